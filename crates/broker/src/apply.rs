@@ -266,6 +266,7 @@ mod tests {
     use crate::testing::{NOW, broker, create_topic};
 
     /// A log directory that has failed stays so for what is opened in it afterwards.
+    /// Covers: disk/open-after-failure
     #[test]
     fn nothing_is_opened_in_a_failed_directory() {
         let broker = broker();

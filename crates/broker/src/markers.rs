@@ -100,6 +100,7 @@ mod tests {
 
     /// Coordinator traps 34 and 35: only a topic that the metadata does not know lets a marker go. A partition that it
     /// knows and nobody serves just now is owed its marker still.
+    /// Covers: coordinator trap 34, coordinator trap 35
     #[test]
     fn only_a_deleted_topic_lets_a_marker_go() {
         let broker = broker();
@@ -113,6 +114,7 @@ mod tests {
     }
 
     /// Coordinator trap 17: whatever else a partition answers, the marker is owed until it is written.
+    /// Covers: coordinator trap 17
     #[test]
     fn an_unexpected_answer_is_tried_again() {
         let (broker, name) = (broker(), TopicPartition::new("t", 0));
@@ -145,6 +147,7 @@ mod tests {
 
     /// Coordinator trap 35: a commit meets a partition that is there and that nobody serves. However long that lasts, its marker
     /// is owed; once the partition is served again, it gets it, and only then is the transaction complete.
+    /// Covers: coordinator trap 35
     #[test]
     fn a_marker_waits_until_its_partition_is_served() {
         let broker = broker();

@@ -80,6 +80,7 @@ fn reply(shard: &GroupShard, request: &Request) -> Reply {
 
 /// storage-formats §13: what Kafka wrote is read and written back byte for byte. Share and streams groups are skipped.
 /// Within an assignment Kafka's order of topics is that of a hash map, so there only the meaning is compared.
+/// Covers: golden/offsets, groups/kafka-records
 #[test]
 fn records_are_written_as_kafka_writes_them() {
     let (mut ours, mut skipped) = (0, 0);
@@ -110,6 +111,7 @@ fn records_are_written_as_kafka_writes_them() {
 }
 
 /// Offsets after the log: committed, aborted, still pending, overtaken (coordinator trap 31), deleted.
+/// Covers: coordinator trap 31, golden/offsets, groups/kafka-offsets
 #[test]
 fn offsets_are_those_of_kafka() {
     let shard = loaded();
@@ -143,6 +145,7 @@ fn offsets_are_those_of_kafka() {
 }
 
 /// The groups after the log, their types and states. (Kafka's streams group is unknown here but for its offsets.)
+/// Covers: golden/offsets, groups/kafka-groups
 #[test]
 fn groups_are_those_of_kafka() {
     let Reply::List(groups) = reply(&loaded(), &Request::ListGroups(ListGroups::default())) else {
@@ -171,6 +174,7 @@ fn groups_are_those_of_kafka() {
 
 /// A consumer's member is stable at 0, and so on; groups of Kafka Streams, whose states begin at 1, are not read as such
 /// (storage-formats trap 26).
+/// Covers: storage-formats trap 26, groups/member-states
 #[test]
 fn a_stable_member_has_state_0() {
     /// Behind the value's version and two epochs.
@@ -202,6 +206,7 @@ fn a_stable_member_has_state_0() {
 
 /// Committed offsets of every version are read: 1 with an expiry, 3 with a leader epoch, 4 with the topic's id in a tag, among
 /// tags that are not known. A later version is not guessed at (storage-formats trap 28, §17).
+/// Covers: storage-formats trap 28, groups/offset-value-versions
 #[test]
 fn offsets_of_every_version_are_read() {
     const KEY: &[u8] = b"\0\x01\0\x01g\0\x06orders\0\0\0\0";
@@ -243,6 +248,7 @@ fn offsets_of_every_version_are_read() {
 }
 
 /// wire-apis trap 29: no bytes in the log make the decoder panic.
+/// Covers: wire-apis trap 29, groups/hostile-logs
 #[test]
 fn no_bytes_make_the_decoder_panic() {
     for (_, key, value) in records() {

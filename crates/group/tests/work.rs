@@ -143,6 +143,7 @@ fn assert_grows_as_a_tree(what: &str, (few, many): (usize, usize)) {
 }
 
 /// Issue 12, B11: to hand out one more member id costs the same, however many wait to be used.
+/// Covers: groups/no-group-copy
 #[test]
 fn one_more_member_id_costs_no_copy_of_the_group() {
     let mut coordinator = Coordinator::new();
@@ -155,6 +156,7 @@ fn one_more_member_id_costs_no_copy_of_the_group() {
 }
 
 /// Issue 12, B11: one more member that joins, and waits, costs the same, however many wait already.
+/// Covers: groups/no-group-copy
 #[test]
 fn one_more_member_costs_no_copy_of_the_group() {
     let mut coordinator = Coordinator::new();
@@ -167,6 +169,7 @@ fn one_more_member_costs_no_copy_of_the_group() {
 }
 
 /// Issue 12, B11: the same by the consumer protocol, between two assignments, which are made at most once in a while.
+/// Covers: groups/no-group-copy
 #[test]
 fn one_more_consumer_costs_no_copy_of_the_group() {
     let mut coordinator = Coordinator::new();
@@ -180,6 +183,7 @@ fn one_more_consumer_costs_no_copy_of_the_group() {
 
 /// Issue 12, B11: so many ids are handed out in one group, and no more: who asks for one more is told to ask again; when they are
 /// forgotten there is room again.
+/// Covers: groups/pending-member-limit
 #[test]
 fn ids_that_nobody_uses_are_bounded() {
     const PENDING_MEMBERS_MAX: usize = 100_000;

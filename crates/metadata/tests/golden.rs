@@ -69,6 +69,7 @@ fn fold_of(batches: &[Batch]) -> ImageFold {
 }
 
 /// Every record of every golden log and snapshot is read, and written to the bytes that it came from (cluster §6.1).
+/// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn records_are_written_to_the_same_bytes() {
     let mut count = 0;
@@ -86,6 +87,7 @@ fn records_are_written_to_the_same_bytes() {
 }
 
 /// The records are what Kafka's own decoder says: type, version and every field it prints.
+/// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn records_are_what_kafka_decodes() {
     for set in ["static-voters", "dynamic-voters"] {
@@ -154,6 +156,7 @@ fn assert_shows(shown: &str, field: &str, value: &Value) {
 }
 
 /// The log folded up to a snapshot's end is the image that Kafka wrote into the snapshot (M1).
+/// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn folding_the_log_gives_kafkas_snapshots() {
     let batches = log("static-voters");
@@ -174,6 +177,7 @@ fn folding_the_log_gives_kafkas_snapshots() {
 }
 
 /// The last image of the static set: what was done to it is in it, what was undone is not.
+/// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn the_static_set_has_what_was_done() {
     let fold = fold_of(&log("static-voters"));
@@ -200,6 +204,7 @@ fn the_static_set_has_what_was_done() {
 }
 
 /// A clean stop leaves partitions without a leader, with the last one eligible (storage-formats §15).
+/// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn a_stopped_node_has_no_leaders() {
     let fold = fold_of(&log("data-dir"));
@@ -214,6 +219,7 @@ fn a_stopped_node_has_no_leaders() {
 }
 
 /// Control records say the level of kraft.version and the voters (cluster §5.5).
+/// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn voters_come_from_control_records() {
     let fold = fold_of(&log("dynamic-voters"));
@@ -226,6 +232,7 @@ fn voters_come_from_control_records() {
 }
 
 /// Both forms of `quorum-state` are read, and written to the same text.
+/// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn quorum_state_is_kafkas_text() {
     for set in SETS {
@@ -238,6 +245,7 @@ fn quorum_state_is_kafkas_text() {
 }
 
 /// A snapshot of ours, read back, is the image it was made of; its control batches are Kafka's.
+/// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn snapshots_of_ours_read_back() {
     for set in SETS {
@@ -258,6 +266,7 @@ fn snapshots_of_ours_read_back() {
 }
 
 /// The record of a snapshot's features comes first, metadata.version before all others.
+/// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn a_snapshot_begins_with_the_level() {
     let image = fold_of(&log("static-voters")).image().clone();
@@ -294,6 +303,7 @@ fn registration(previous_epoch: i64) -> Request {
 /// A directory that Kafka stopped cleanly is taken over: every partition is led again, from the eligible leader replicas,
 /// two leader epochs after the last leadership (storage-formats §7.6). After a crash it is the last known leader who
 /// leads.
+/// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn a_node_of_kafkas_is_taken_over() {
     for (set, previous_epoch) in
@@ -322,6 +332,7 @@ fn a_node_of_kafkas_is_taken_over() {
 
 /// A node is given to Kafka and taken back: each stop and each start counted one leader epoch, the level and what we
 /// wrote stayed (cluster §23).
+/// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn a_node_is_handed_over_and_taken_back() {
     let fold = fold_of(&log("handed-over"));

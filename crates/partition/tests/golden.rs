@@ -147,6 +147,9 @@ fn by_producer(mut snapshot: ProducerSnapshot) -> ProducerSnapshot {
 }
 
 /// Every snapshot is read, and written again to the same bytes.
+/// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/recompressed-0
+/// Covers: golden/idempotent/bytime-0, golden/idempotent/plain-0, golden/idempotent/expired-0
+/// Covers: golden/transactions/txns-0, golden/transactions/txns-1
 #[test]
 fn snapshots_round_trip() {
     let mut count = 0;
@@ -161,6 +164,9 @@ fn snapshots_round_trip() {
 }
 
 /// Every snapshot of an uncompacted log is the fold of the log below it.
+/// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/recompressed-0
+/// Covers: golden/idempotent/bytime-0, golden/idempotent/plain-0, golden/idempotent/expired-0
+/// Covers: golden/transactions/txns-0, golden/transactions/txns-1
 #[test]
 fn snapshots_are_a_fold_of_the_log() {
     for name in WHOLE {
@@ -173,6 +179,7 @@ fn snapshots_are_a_fold_of_the_log() {
 }
 
 /// A compacted log folds to the same state as before compaction: what must be kept was kept (producer-state §14).
+/// Covers: golden/transactions/compacted-0
 #[test]
 fn a_compacted_log_folds_to_the_same_state() {
     let partition = Partition::read(COMPACTED);
@@ -204,6 +211,7 @@ fn snapshot_and_replay_meet() {
 }
 
 /// The transaction index of every segment is the fold of the log, entry by entry.
+/// Covers: golden/transactions/txns-0, golden/transactions/txns-1
 #[test]
 fn transaction_indexes_are_a_fold_of_the_log() {
     let mut count = 0;
@@ -227,6 +235,9 @@ fn transaction_indexes_are_a_fold_of_the_log() {
 }
 
 /// Producers and last stable offset are what a live broker said of the same log.
+/// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/recompressed-0
+/// Covers: golden/idempotent/bytime-0, golden/idempotent/plain-0, golden/idempotent/expired-0
+/// Covers: golden/transactions/txns-0, golden/transactions/txns-1
 #[test]
 fn a_live_broker_says_the_same() {
     for name in WHOLE.into_iter().chain([COMPACTED]) {
@@ -248,6 +259,7 @@ fn a_live_broker_says_the_same() {
 
 /// For every fetch, what the collection names is needed, nothing needed is missing, and Kafka named it, too. (Kafka's
 /// upper bound comes from bytes, so its list may go on beyond the data: storage-formats §7.4.)
+/// Covers: golden/transactions/txns-0, golden/transactions/txns-1, golden/transactions/compacted-0
 #[test]
 fn fetches_name_the_aborted_transactions() {
     let mut count = 0;

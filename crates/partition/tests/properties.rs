@@ -357,6 +357,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     /// Everything above, after every step.
+    /// Covers: log/replay-equals-live, log/aborted-list
     #[test]
     fn live_is_replayed_and_stable_is_decided(steps in prop::collection::vec(step(), 1..70)) {
         let mut replica = Replica::new();

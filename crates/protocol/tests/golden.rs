@@ -16,6 +16,7 @@ fn bytes(frame: &Value, name: &str) -> Option<Bytes> {
 }
 
 /// W4 on real traffic: requests, header and body.
+/// Covers: golden/wire
 #[test]
 fn captured_requests_are_written_back_the_same() {
     let mut seen = 0;
@@ -39,6 +40,7 @@ fn captured_requests_are_written_back_the_same() {
 }
 
 /// W4 on real traffic: responses. W5: the captured answers to ApiVersions have a header of version 0.
+/// Covers: golden/wire
 #[test]
 fn captured_responses_are_written_back_the_same() {
     let mut seen = 0;

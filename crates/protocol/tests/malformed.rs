@@ -23,6 +23,7 @@ fn unknown_versions_are_refused() {
 }
 
 /// Null topics mean all from version 1 on; in version 0 null is malformed and empty means all.
+/// Covers: manners/null-and-empty
 #[test]
 fn null_passes_only_where_it_is_allowed() {
     assert_eq!(metadata(0, &[0xff; 4]), Err(DecodeError::UnexpectedNull));
@@ -51,6 +52,7 @@ fn varints_have_at_most_five_bytes() {
 }
 
 /// Any byte but zero is true; bytes behind the body pass; a name need not be UTF-8.
+/// Covers: manners/malformed
 #[test]
 fn leniencies() {
     let body = metadata(4, &[0, 0, 0, 1, 0, 2, 0xc3, 0x28, 7, 1, 2, 3]).unwrap();
@@ -80,6 +82,7 @@ fn tags_of_other_versions_are_refused() {
 }
 
 /// Tags that are not known here are skipped, in any order and also repeated.
+/// Covers: manners/unknown-tags
 #[test]
 fn unknown_tags_are_skipped() {
     assert!(metadata(9, &[0, 1, 0, 0, 3, 101, 1, 9, 100, 0, 100, 2, 1, 2]).is_ok());
@@ -106,6 +109,7 @@ fn long_strings_are_refused() {
 }
 
 /// Wire-apis trap 29: eight bytes that announce two thousand million topics are refused before anything is reserved.
+/// Covers: wire-apis trap 29
 #[test]
 fn a_count_beyond_the_bytes_is_refused() {
     assert_eq!(metadata(0, &[0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0]), Err(DecodeError::Truncated));
@@ -137,6 +141,7 @@ fn request_headers() {
 
 /// Wire-apis trap 1: the answer to ApiVersions has the old header in every version; SaslHandshake and OffsetDelete
 /// are never flexible.
+/// Covers: wire-apis trap 1
 #[test]
 fn header_versions() {
     for version in ApiKey::ApiVersions.versions() {

@@ -79,6 +79,7 @@ fn api_versions_5() {
 }
 
 /// Wire-apis trap 2: the answer to an unknown version is readable as version 0, with the range of key 18 alone.
+/// Covers: wire-apis trap 2
 #[test]
 fn api_versions_of_an_unknown_version() {
     use api_versions_response::ApiKeys;
@@ -125,6 +126,7 @@ fn topic_ids_in_place_of_names() {
 }
 
 /// Wire-apis trap 31: DescribeProducers has the producer epoch as four bytes.
+/// Covers: wire-apis trap 31
 #[test]
 fn describe_producers_has_a_wide_epoch() {
     use describe_producers_response::ActiveProducers;
@@ -150,6 +152,7 @@ fn describe_producers_has_a_wide_epoch() {
 
 /// Wire-apis trap 6: the preferred read replica stands between the aborted transactions and the records, from
 /// version 11 on.
+/// Covers: wire-apis trap 6
 #[test]
 fn fetch_has_the_preferred_replica_before_the_records() {
     use fetch_response::{AbortedTransactions, Partitions, Responses};

@@ -103,6 +103,9 @@ fn batch_as_json(position: usize, batch: &Batch) -> Value {
 }
 
 /// Every field of every batch and record, with every codec and client.
+/// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/recompressed-0
+/// Covers: golden/idempotent/bytime-0, golden/idempotent/plain-0, golden/idempotent/expired-0
+/// Covers: golden/transactions/txns-0, golden/transactions/txns-1
 #[test]
 fn every_file_reads_as_expected() {
     let expected = std::fs::read_to_string(logs().join("expected.json")).unwrap();
@@ -183,6 +186,7 @@ fn append_time_is_written_as_kafka_wrote_it() {
 
 /// A topic with its own codec: other bytes may come out, but the header's fields and the records are those that Kafka
 /// wrote (R3).
+/// Covers: golden/idempotent/recompressed-0
 #[test]
 fn recompressed_batches_hold_what_kafkas_hold() {
     let zstd = Compression::new(CompressionType::Zstd);
@@ -261,6 +265,7 @@ fn markers_are_built_as_kafka_built_them() {
 }
 
 /// storage-formats trap 17: the coordinators' batches carry sequence 0 without a producer, or none at all.
+/// Covers: storage-formats trap 17
 #[test]
 fn coordinator_batches() {
     let offsets = partition("consumer-offsets");
@@ -279,6 +284,7 @@ fn coordinator_batches() {
 }
 
 /// storage-formats trap 35, §3: KRaft's control records come several to a batch, and are no markers.
+/// Covers: storage-formats trap 35
 #[test]
 fn kraft_control_batches() {
     use ControlRecordType::*;

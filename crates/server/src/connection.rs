@@ -265,6 +265,7 @@ mod tests {
     }
 
     /// Sizes that no frame can have are refused as soon as they are announced.
+    /// Covers: manners/frame-size
     #[test]
     fn impossible_sizes_are_refused() {
         for size in [0, -1, i32::MIN, 101, i32::MAX] {

@@ -184,6 +184,7 @@ mod tests {
     }
 
     /// The longest topic's directory can be retired, and only the topic is cut (storage-formats trap 24).
+    /// Covers: storage-formats trap 24
     #[test]
     fn retired_names_fit() {
         let longest = "t".repeat(TOPIC_NAME_CHARS_MAX);

@@ -480,6 +480,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, max_shrink_iters: 0, failure_persistence: None, ..ProptestConfig::default() })]
 
     /// Any life, to its end.
+    /// Covers: log/replay-equals-live, log/lookups, log/acknowledged-survives, disk/power-loss-random-history
     #[test]
     fn a_log_keeps_what_it_acknowledged(seed: u64) {
         let mut life = Life::new(seed);

@@ -97,6 +97,7 @@ fn is_refused(disk: &MemoryDisk, recovery: Recovery, context: &str) {
 const BYTES: [usize; 6] = [2, 9, 17, 23, 57, 80];
 
 /// A broken batch below what was durable is damage, in any segment that recovery reads: nothing is cut.
+/// Covers: damage/below-recovery-point
 #[test]
 fn a_broken_batch_below_the_durable_end_is_damage() {
     for offset in 0..RECORDS {
@@ -111,6 +112,7 @@ fn a_broken_batch_below_the_durable_end_is_damage() {
 
 /// Above everything that was noted as durable, too: every byte is there, so the batch was whole once, and may have been acknowledged.
 /// A torn tail is told by what was never written.
+/// Covers: damage/above-recovery-point
 #[test]
 fn a_changed_byte_above_the_durable_end_is_damage() {
     for offset in 0..RECORDS {
@@ -127,6 +129,7 @@ fn a_changed_byte_above_the_durable_end_is_damage() {
 
 /// What an operator does who has no copy and wants what is before the damage: the file is cut at the byte that the error names, later
 /// files go, and the log begins to be judged anew.
+/// Covers: damage/manual-truncation
 #[test]
 fn a_log_that_is_cut_by_hand_is_served() {
     let disk = written(false);
@@ -143,6 +146,7 @@ fn a_log_that_is_cut_by_hand_is_served() {
 
 /// A batch that was never written, whatever stands behind it, above everything that was noted as durable: the log is cut there,
 /// and the report says how many bytes, batches and offsets that were.
+/// Covers: damage/unwritten-batch
 #[test]
 fn a_hole_above_the_durable_end_is_cut_and_reported() {
     for (durable_end, lost) in [(0, 0), (0, 1), (3, 3), (3, 10), (RECORDS - 1, RECORDS - 1)] {
@@ -175,6 +179,7 @@ fn written_with(values: &[usize]) -> MemoryDisk {
 
 /// A medium writes whole sectors, in any order: one that is zeros in the midst of a batch was not written, whether whole batches stand
 /// behind it or not. One byte less, or the same somewhere else, is no such sector.
+/// Covers: damage/zeroed-sector
 #[test]
 fn a_sector_that_was_not_written_is_a_hole() {
     const SECTOR: usize = 512;
@@ -204,6 +209,7 @@ fn a_sector_that_was_not_written_is_a_hole() {
 
 /// Offset, length and leader epoch lie before what the checksum covers. A batch that a crash has kept without them, since a sector ends
 /// there, is no batch: it would end its transaction at an offset where no reader looks for it.
+/// Covers: disk/torn-header
 #[test]
 fn a_batch_torn_before_its_checksum_is_cut() {
     for before in 8..=21 {
@@ -221,6 +227,7 @@ fn a_batch_torn_before_its_checksum_is_cut() {
 
 /// In a compacted log offsets may be missing, and a base offset that a flipped bit has moved ahead may look like that. It is
 /// never the reason to cut away what follows, nor the end of the log: not beyond the next segment, not across what was durable.
+/// Covers: damage/offset-jump
 #[test]
 fn a_leap_of_offsets_in_a_compacted_log_cuts_nothing() {
     let compacted = LogConfig { cleanup_policy: CleanupPolicy { delete: false, compact: true }, ..config() };
@@ -245,6 +252,7 @@ fn a_leap_of_offsets_in_a_compacted_log_cuts_nothing() {
 }
 
 /// A batch of which only a part was written is cut, at every length; and a whole log says nothing.
+/// Covers: damage/partial-batch
 #[test]
 fn a_half_written_batch_is_cut_and_reported() {
     let disk = written(false);
@@ -265,6 +273,7 @@ fn a_half_written_batch_is_cut_and_reported() {
 }
 
 /// After a clean stop the newest batches are read, checksums and all: what is broken in them is damage.
+/// Covers: damage/newest-batches
 #[test]
 fn a_broken_tail_after_a_clean_stop_is_damage() {
     for byte in BYTES {
@@ -275,6 +284,7 @@ fn a_broken_tail_after_a_clean_stop_is_damage() {
 }
 
 /// A log that ends before what was durable has lost something, whatever is missing: bytes, a segment, every file.
+/// Covers: damage/missing-end
 #[test]
 fn a_log_that_is_too_short_is_damage() {
     for is_clean in [true, false] {
@@ -295,6 +305,7 @@ fn a_log_that_is_too_short_is_damage() {
 }
 
 /// After a crash a segment that is missing below what was durable is damage.
+/// Covers: damage/missing-early-segment
 #[test]
 fn a_missing_segment_below_the_durable_end_is_damage() {
     let disk = written(false);
@@ -305,6 +316,7 @@ fn a_missing_segment_below_the_durable_end_is_damage() {
 }
 
 /// The same further below, and after a clean stop: each segment goes on where the one before it ends.
+/// Covers: damage/missing-middle-segment
 #[test]
 fn a_missing_segment_in_the_middle_is_damage() {
     for is_clean in [true, false] {
@@ -333,6 +345,7 @@ fn a_missing_segment_in_the_middle_is_damage() {
 }
 
 /// A directory with durable data and without a readable `partition.metadata` is nobody's for sure.
+/// Covers: damage/partition-metadata
 #[test]
 fn data_of_nobody_is_damage() {
     for is_clean in [true, false] {
@@ -347,6 +360,7 @@ fn data_of_nobody_is_damage() {
 }
 
 /// Side files are made anew out of the log, and the report names them.
+/// Covers: damage/side-files
 #[test]
 fn side_files_are_made_anew_and_reported() {
     for suffix in [".index", ".timeindex", ".snapshot", "leader-epoch-checkpoint"] {
@@ -364,6 +378,7 @@ fn side_files_are_made_anew_and_reported() {
 }
 
 /// A checkpoint that is too far while all else agrees with the log is not believed, and reported; one below is the safe side.
+/// Covers: damage/recovery-point
 #[test]
 fn a_wrong_recovery_point_is_reported() {
     for is_clean in [true, false] {
@@ -379,6 +394,7 @@ fn a_wrong_recovery_point_is_reported() {
 
 /// Without the file of leader epochs they are read out of the batches, and what is wrong there is damage: an epoch that rises and falls,
 /// an offset that does not follow. Neither stands below the checksum.
+/// Covers: damage/leader-epochs
 #[test]
 fn epochs_are_not_made_anew_out_of_damaged_batches() {
     for (byte, bit) in [(15, 0), (12, 3), (7, 4), (3, 1)] {
@@ -391,6 +407,7 @@ fn epochs_are_not_made_anew_out_of_damaged_batches() {
 
 /// A replacement that was interrupted says itself what it replaces, by where its batches end. One that is not whole replaces nothing:
 /// no file goes.
+/// Covers: damage/swap-file
 #[test]
 fn a_damaged_replacement_replaces_nothing() {
     for byte in [0, 3, 7, 9, 17, 57, 80] {
@@ -408,6 +425,7 @@ fn a_damaged_replacement_replaces_nothing() {
 }
 
 /// A log start beyond the end of a log that lost nothing must not empty it.
+/// Covers: damage/log-start-beyond-end
 #[test]
 fn a_log_start_beyond_the_end_is_damage() {
     for recovery in [closed(), killed(RECORDS, RECORDS)] {

@@ -133,6 +133,7 @@ fn read_is_right(log: &Log, offset: Offset, bytes_max: usize, batches: &[Batch],
 
 /// A flipped bit in a `.log` after a clean stop: the log is as long as it was and every offset reads as it was written, or there
 /// is an error; nothing is left out or given under other offsets.
+/// Covers: damage/any-bit
 #[test]
 fn a_flipped_bit_in_a_log_is_an_error_or_harmless() {
     let (original, batches) = stopped(false);
@@ -159,6 +160,7 @@ fn a_flipped_bit_in_a_log_is_an_error_or_harmless() {
 }
 
 /// Each low bit and some high ones of every base offset: what is read has the offsets that it was written with, whichever batch it is.
+/// Covers: damage/old-batch-header
 #[test]
 fn no_flipped_base_offset_is_believed() {
     let (original, batches) = stopped(false);
@@ -185,6 +187,7 @@ fn no_flipped_base_offset_is_believed() {
 }
 
 /// A flipped bit in a `.txnindex` after a clean stop: readers hear of the same aborted transactions.
+/// Covers: damage/txnindex-bit
 #[test]
 fn a_flipped_bit_in_a_transaction_index_is_made_good() {
     let (original, batches) = stopped(true);

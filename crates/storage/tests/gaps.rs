@@ -65,6 +65,7 @@ fn offsets(log: &Log) -> BTreeSet<i64> {
 
 /// What was noted as acknowledged is not cut away for a segment that somebody took before it: as with Kafka, readers go on behind
 /// the gap, and offsets are not given out again. The same where the log starts behind the gap.
+/// Covers: disk/missing-segment
 #[test]
 fn what_was_acknowledged_stays_behind_a_gap() {
     let (disk, begin, end) = with_gap();
@@ -84,6 +85,7 @@ fn what_was_acknowledged_stays_behind_a_gap() {
 }
 
 /// A gap that a start has found and kept is no damage to later ones: the checkpoint of the cleaner says that it was seen.
+/// Covers: damage/missing-unsynced-segment
 #[test]
 fn a_gap_that_was_kept_is_kept_after_a_clean_stop() {
     let (disk, begin, end) = with_gap();
@@ -101,6 +103,7 @@ fn a_gap_that_was_kept_is_kept_after_a_clean_stop() {
 
 /// What may never have been acknowledged goes: the end of a segment was lost with the power, and the beginning of the next one was
 /// not. A producer sends the lost batch again, and that one must be the next.
+/// Covers: disk/truncated-segment
 #[test]
 fn what_a_crash_may_have_torn_goes() {
     for noted in [0, 1] {

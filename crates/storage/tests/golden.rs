@@ -95,6 +95,9 @@ fn wanted_view(live: &Value) -> Value {
 
 /// Every directory opens to what Kafka said of it, after a clean stop, after a crash with everything to recover, and
 /// without its snapshots (storage-formats §7.5, §10; producer-state §12).
+/// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/bytime-0
+/// Covers: golden/idempotent/plain-0, golden/idempotent/expired-0, golden/transactions/txns-0
+/// Covers: golden/transactions/txns-1, golden/transactions/compacted-0
 #[test]
 fn directories_open_to_what_kafka_found() {
     let expected = expected();
@@ -122,6 +125,9 @@ fn directories_open_to_what_kafka_found() {
 
 /// A clean open of Kafka's directory touches none of its files, but for leftovers: what Kafka wrote is believed after a
 /// look at it.
+/// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/bytime-0
+/// Covers: golden/idempotent/plain-0, golden/idempotent/expired-0, golden/transactions/txns-0
+/// Covers: golden/transactions/txns-1
 #[test]
 fn a_clean_open_changes_nothing() {
     let expected = expected();
@@ -216,6 +222,9 @@ fn validated(batch: &Batch) -> ValidatedBatch {
 /// Appending what Kafka appended, with its settings and restarts, gives Kafka's directory, file for file and byte for byte:
 /// rolls by size and by time, all indexes, markers, snapshots, epochs (storage-formats §7, §9). The one file of our own, with
 /// the windows of producers, stands beside a snapshot.
+/// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/bytime-0
+/// Covers: golden/idempotent/plain-0, golden/idempotent/expired-0, golden/transactions/txns-0
+/// Covers: golden/transactions/txns-1
 #[test]
 fn the_same_appends_give_the_same_directory() {
     let sets: [(&str, &[i64], bool); 7] = [
@@ -300,6 +309,8 @@ fn gaps_below_the_cleaners_checkpoint_are_no_damage() {
 
 /// Kafka's own answers to Fetch at many offsets and sizes: the same batches, and at least the aborted transactions that the
 /// data needs (storage-formats §7.4, producer-state traps 27, 28).
+/// Covers: producer-state trap 27, producer-state trap 28, golden/transactions/txns-0
+/// Covers: golden/transactions/txns-1, golden/transactions/compacted-0
 #[test]
 fn reads_are_kafkas() {
     let expected = expected();
@@ -350,6 +361,8 @@ fn reads_are_kafkas() {
 }
 
 /// Kafka's own answers to ListOffsets by time and for the largest timestamp.
+/// Covers: golden/idempotent/codecs-0, golden/idempotent/bytime-0, golden/idempotent/plain-0
+/// Covers: golden/idempotent/expired-0
 #[test]
 fn offsets_by_time_are_kafkas() {
     let expected = expected();
@@ -370,6 +383,7 @@ fn offsets_by_time_are_kafkas() {
 
 /// A whole log directory of a node that was stopped cleanly: lock, owner, mark, checkpoints, partitions; every log opens to
 /// what Kafka said of it. The deleted partition is unlinked (storage-formats §6, §8).
+/// Covers: golden/data-dir
 #[test]
 fn a_log_directory_of_kafkas() {
     let expected = &expected()["data-dir"];
@@ -522,6 +536,8 @@ fn last_batch(content: &[u8]) -> usize {
 }
 
 /// What a crash leaves above the recovery point: the log is cut at the first batch that is not whole (storage-formats §10, table).
+/// Covers: unclean/as-killed, unclean/torn-batch, unclean/torn-header, unclean/zero-tail
+/// Covers: unclean/garbage-tail, unclean/preallocated
 #[test]
 fn a_torn_tail_is_cut() {
     let killed = || Damaged::new("as-killed-0");
@@ -545,6 +561,7 @@ fn a_torn_tail_is_cut() {
 }
 
 /// Bytes that were changed above the recovery point are no torn tail, as with Kafka they are (issue 12, A3; decision 30).
+/// Covers: unclean/bad-crc, unclean/bad-crc-mid, unclean/bad-length
 #[test]
 fn what_was_changed_is_not_cut() {
     let refused = |name: &str, change: &dyn Fn(&mut Vec<u8>)| {
@@ -578,6 +595,7 @@ fn segments_after_a_cut_are_gone() {
 }
 
 /// A bit below the recovery point is not looked for, and nothing else suffers (storage-formats §10).
+/// Covers: unclean/bad-crc-old, damage/old-batch
 #[test]
 fn damage_below_the_recovery_point_is_left() {
     let damaged = Damaged::new("as-killed-0").with("00000000000000000000.log", |log| log[70] ^= 1);
@@ -587,6 +605,7 @@ fn damage_below_the_recovery_point_is_left() {
 
 /// A format number that only damage can have made is made right: the batch is whole, and clients can read it. Kafka keeps
 /// it as it is.
+/// Covers: unclean/bad-magic
 #[test]
 fn a_flipped_format_number_is_repaired() {
     let bad_magic = |log: &mut Vec<u8>| {
@@ -600,6 +619,7 @@ fn a_flipped_format_number_is_repaired() {
 }
 
 /// The last batch once more: kept, as Kafka does; the log does not end later by it (storage-formats §10, table).
+/// Covers: unclean/duplicate-tail
 #[test]
 fn a_repeated_batch_is_kept() {
     let again = |log: &mut Vec<u8>| log.extend_from_within(last_batch(log)..);
@@ -611,6 +631,9 @@ fn a_repeated_batch_is_kept() {
 
 /// Indexes that are missing or wrong, above and below the recovery point, are made anew; where Kafka believes them it skips
 /// records or hands out aborted ones (storage-formats trap 34, §10; L5).
+/// Covers: storage-formats trap 34, unclean/no-indexes, unclean/no-old-index, unclean/odd-index
+/// Covers: unclean/garbage-index, unclean/shifted-index, unclean/no-txnindex, unclean/odd-txnindex
+/// Covers: unclean/low-txnindex, unclean/garbage-txnindex
 #[test]
 fn wrong_indexes_are_made_anew() {
     let killed = || Damaged::new("as-killed-0");
@@ -635,6 +658,7 @@ fn wrong_indexes_are_made_anew() {
 }
 
 /// Snapshots that are missing or wrong: state comes from older ones or from the log (storage-formats §7.5, §10).
+/// Covers: unclean/no-snapshots, unclean/bad-snapshot, unclean/short-snapshots
 #[test]
 fn snapshots_are_not_needed() {
     let killed = || Damaged::new("as-killed-0");
@@ -651,6 +675,7 @@ fn snapshots_are_not_needed() {
 
 /// The mark of a clean stop is not believed over missing snapshots or a tail of zeros: Kafka forgets every producer, or does
 /// not start (storage-formats trap 31, §10; producer-state §12).
+/// Covers: storage-formats trap 31, unclean/clean-marker-zero-tail, unclean/false-clean-marker
 #[test]
 fn a_false_clean_mark_does_no_harm() {
     let killed = || Damaged::new("as-killed-0");
@@ -661,6 +686,7 @@ fn a_false_clean_mark_does_no_harm() {
 }
 
 /// The epoch file is made anew out of the whole log (storage-formats §10; Kafka knows only the recovered part).
+/// Covers: unclean/no-epochs
 #[test]
 fn lost_epochs_come_from_the_log() {
     Damaged::new("as-killed-0").without("leader-epoch-checkpoint").recovers_to(60, "no epochs");
@@ -671,6 +697,7 @@ fn lost_epochs_come_from_the_log() {
 
 /// Leftovers of deletion and cleaning go; a replacement that had begun is completed (storage-formats trap 32, §10
 /// rules 1 to 3).
+/// Covers: storage-formats trap 32, unclean/leftovers, unclean/swap
 #[test]
 fn leftovers_are_settled() {
     let damaged = Damaged::new("leftovers-0");
@@ -685,6 +712,7 @@ fn leftovers_are_settled() {
 }
 
 /// A recovery point far beyond the end, or a log start beyond it (storage-formats §8.3).
+/// Covers: unclean/odd-checkpoints
 #[test]
 fn odd_checkpoints() {
     // Everything else agrees with the end that is found: the checkpoint is wrong. Else something is missing.

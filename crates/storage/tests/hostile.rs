@@ -82,6 +82,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, ..ProptestConfig::default() })]
 
     /// Whatever the files of a partition hold, opening it, and using what opened, ends.
+    /// Covers: log/any-directory
     #[test]
     fn partition_directories(seed: u64, mend: bool, clean: bool, recovery_point in 0i64..60) {
         let mut dice = Dice::new(seed);

@@ -102,6 +102,7 @@ fn small_segments() -> LogConfig {
 }
 
 /// L4: nothing is on the disk before the first batch, and then `partition.metadata` comes first (storage-formats trap 20).
+/// Covers: storage-formats trap 20
 #[test]
 fn a_directory_comes_with_the_first_batch() {
     let mut kept = Kept::new(LogConfig::default());
@@ -221,6 +222,7 @@ fn segments_roll_by_full_indexes() {
 }
 
 /// A segment never spans more offsets than an i32 counts (storage-formats trap 13).
+/// Covers: storage-formats trap 13
 #[test]
 fn segments_roll_before_offsets_overflow() {
     let mut kept = Kept::new(LogConfig::default());
@@ -246,6 +248,7 @@ fn a_batch_larger_than_a_segment_is_refused() {
 
 /// A retry is answered with the original and writes nothing; the append time is −1 in a CreateTime topic
 /// (producer-state trap 14, §2).
+/// Covers: producer-state trap 14
 #[test]
 fn a_duplicate_is_not_written() {
     let mut kept = Kept::new(LogConfig::default());
@@ -263,6 +266,7 @@ fn a_duplicate_is_not_written() {
 
 /// A refused batch may have rolled nothing and changed nothing; one that was accepted after it goes on as if it had not been
 /// (producer-state trap 34).
+/// Covers: producer-state trap 34
 #[test]
 fn a_refused_batch_changes_nothing() {
     let mut kept = Kept::new(small_segments());
@@ -276,6 +280,7 @@ fn a_refused_batch_changes_nothing() {
 }
 
 /// A marker sent again is written again; a late one of version 2 is not (storage-formats trap 29; producer-state traps 4, 6).
+/// Covers: producer-state trap 4, producer-state trap 6, storage-formats trap 29
 #[test]
 fn a_marker_is_written_again() {
     let mut kept = Kept::new(LogConfig::default());
@@ -303,6 +308,7 @@ fn markers_carry_the_topics_timestamp_type() {
 
 /// The last stable offset waits for the marker to be acknowledged, and is exclusive (storage-formats trap 11; producer-state
 /// trap 1).
+/// Covers: producer-state trap 1, storage-formats trap 11
 #[test]
 fn the_last_stable_offset_waits_for_the_marker() {
     let mut kept = Kept::new(LogConfig::default());
@@ -350,6 +356,7 @@ fn retention_by_time_and_size() {
 
 /// The active segment goes too, once it is rolled; producers and open transactions stay (storage-formats trap 21;
 /// producer-state trap 32, §12), also over a clean restart of the empty log.
+/// Covers: producer-state trap 32, storage-formats trap 21
 #[test]
 fn retention_of_everything_keeps_producers() {
     let mut kept = Kept::new(LogConfig { retention_ms: 1_000, ..LogConfig::default() });
@@ -416,6 +423,7 @@ fn delete_records() {
 
 /// Cutting into a batch removes all of it, and the log still ends where it was cut to (storage-formats trap 23); state
 /// is that of what is left, and an aborted transaction whose marker went is open again (producer-state §12).
+/// Covers: storage-formats trap 23
 #[test]
 fn truncation_inside_a_batch() {
     let mut kept = Kept::new(small_segments());
@@ -603,6 +611,7 @@ fn ieee(bytes: &[u8]) -> u32 {
 
 /// Index entries name the batch's last offset and its start, and the time index the last offset of the batch that holds the
 /// maximum (storage-formats traps 1, 2).
+/// Covers: storage-formats trap 1, storage-formats trap 2
 #[test]
 fn index_entries_name_the_last_offset() {
     let mut kept = Kept::new(LogConfig { index_interval_bytes: 0, ..LogConfig::default() });
@@ -618,6 +627,7 @@ fn index_entries_name_the_last_offset() {
 
 /// Coordinator batches have base sequence 0 without a producer, and −1 or 0 with one: neither is checked (storage-formats
 /// trap 17; producer-state trap 26).
+/// Covers: producer-state trap 26, storage-formats trap 17
 #[test]
 fn coordinator_batches_have_no_sequences() {
     let mut kept = Kept::new(LogConfig::default());

@@ -75,6 +75,7 @@ fn owners() {
 }
 
 /// The mark of a clean stop holds for one start, whatever becomes of that (storage-formats trap 19, §8.2).
+/// Covers: storage-formats trap 19
 #[test]
 fn the_clean_mark_holds_once() {
     let disk = MemoryDisk::new();

@@ -263,6 +263,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
 
     /// See the page of this file.
+    /// Covers: log/recovery-equals-live, log/aborted-list, log/lookups
     #[test]
     fn any_life_of_a_log(steps in prop::collection::vec(step(), 1..50)) {
         let mut life = Life::new();

@@ -41,6 +41,7 @@ fn small_segments() -> LogConfig {
 
 /// A batch is of the epoch of the leader that appends it, whatever it says itself: an epoch from the future would spoil every
 /// later decision about what to cut (storage-formats trap 12).
+/// Covers: storage-formats trap 12
 #[test]
 fn a_batch_gets_the_epoch_of_its_leader() {
     let disk = MemoryDisk::new();
@@ -57,6 +58,7 @@ fn a_batch_gets_the_epoch_of_its_leader() {
 
 /// Kafka leaves the indexes of its active segment at their full size, zeros behind the entries, when it is killed. Zeros
 /// are no entries for the base offset: they are cut off, and look-ups do without (storage-formats trap 13).
+/// Covers: storage-formats trap 13
 #[test]
 fn zeros_at_the_end_of_an_index_are_no_entries() {
     let config = LogConfig { segment_bytes: 1_500, index_interval_bytes: 200, ..LogConfig::default() };
@@ -110,6 +112,7 @@ fn known(log: &mut Log) -> usize {
 /// Issue 12, A1: a restart knows all five batches; without the file beside the snapshot, or with a damaged one, the newest, as
 /// Kafka does. A damaged one is told of, and never taken for something else; nor is one that Kafka's new snapshot has left
 /// behind (storage-formats trap 6).
+/// Covers: storage-formats trap 6
 #[test]
 fn windows_are_taken_or_told_of() {
     let (disk, [snapshot, windows], open) = five_batches();
@@ -157,6 +160,7 @@ fn windows_without_a_snapshot_go() {
 /// Segment, snapshot, recovery point, in this order: while the syncs of a rolled segment are not done, the recovery point
 /// stays where it was, whatever becomes of them; once it has moved, no crash takes away what lies below it, producers
 /// included (storage-formats trap 30).
+/// Covers: storage-formats trap 30
 #[test]
 fn the_recovery_point_comes_last() {
     for seed in 0..40 {
@@ -199,6 +203,7 @@ fn the_recovery_point_comes_last() {
 
 /// A producer is as old as its newest batch: read with the clock of its time Kafka's data has the producers that Kafka had, a
 /// day later none but those of open transactions (storage-formats trap 36).
+/// Covers: storage-formats trap 36, golden/idempotent/expired-0
 #[test]
 fn producers_of_old_data_are_forgotten() {
     let expected = expected();

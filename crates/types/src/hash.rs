@@ -23,6 +23,7 @@ mod tests {
     use super::*;
 
     /// coordinator trap 1, storage-formats trap 25: abs with MIN → 0, over UTF-16 units.
+    /// Covers: storage-formats trap 25, coordinator trap 1
     #[test]
     fn hash_is_javas_absolute_value() {
         assert_eq!(java_string_hash(""), 0);

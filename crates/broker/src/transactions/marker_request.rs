@@ -74,6 +74,7 @@ mod tests {
     }
 
     /// Coordinator trap 20, KAFKA-20322: the highest version that both speak, whatever else the leader has; none where they have none.
+    /// Covers: coordinator trap 20
     #[test]
     fn the_version_is_the_leaders() {
         for (spoken, version) in [
@@ -91,6 +92,7 @@ mod tests {
 
     /// Coordinator trap 20: what a leader of either version reads in the frame. Only version 2 says by which rule; at
     /// version 1 the marker of a version 2 transaction has its raised epoch and no version, so the older rule judges it.
+    /// Covers: coordinator trap 20
     #[test]
     fn what_a_leader_reads() {
         for transaction_version in [TransactionVersion::V0, TransactionVersion::V2] {

@@ -61,6 +61,7 @@ fn damaged_logs() {
 
 /// An index that is missing, odd in size, full of ones, or off by one (storage-formats trap 1); the last is what makes
 /// Kafka skip offsets.
+/// Covers: storage-formats trap 1
 #[test]
 fn damaged_indexes() {
     let index = "00000000000000000000.index";

@@ -24,6 +24,7 @@ fn options(words: &[String]) -> DumpOptions {
 
 /// Batches, records, indexes, sanity checks, snapshots, transaction indexes, both coordinators' topics, the metadata log, a
 /// metadata snapshot, and five kinds of damage.
+/// Covers: golden/dump
 #[test]
 fn the_text_is_that_of_kafkas_tool() {
     let expect = std::fs::read_to_string(testdata().join("kafka/expect.json")).unwrap();
@@ -51,6 +52,7 @@ fn the_text_is_that_of_kafkas_tool() {
 
 /// What Kafka's tool says at the end, on its standard error: offsets of records that are not consecutive (it counts from −1
 /// in each file), and index entries that do not fit the log.
+/// Covers: golden/dump
 #[test]
 fn the_last_words_are_those_of_kafkas_tool() {
     let disk = disk_with("", &files_of("transactions/compacted-0"));

@@ -84,6 +84,7 @@ fn topics(world: &World) -> Vec<String> {
 }
 
 /// Without time nothing is done, whatever is asked; every row says so.
+/// Covers: manners/zero-timeout
 #[test]
 fn without_time_nothing_is_done() {
     let world = World::new();
@@ -106,6 +107,7 @@ fn without_time_nothing_is_done() {
 }
 
 /// A millisecond is enough, however long the sync takes: a request has its turn when it comes.
+/// Covers: manners/short-timeout
 #[test]
 fn any_time_is_enough() {
     let world = World::new();
@@ -125,6 +127,7 @@ fn any_time_is_enough() {
 }
 
 /// What is refused for its form needs no time, as long as there is nothing else in the request: then all of it is late.
+/// Covers: manners/validation-before-timeout
 #[test]
 fn a_malformed_request_needs_no_time() {
     let world = World::new();

@@ -21,6 +21,7 @@ fn completing_world() -> (std::rc::Rc<World>, Producer) {
 
 /// Coordinator trap 4: EndTxn is answered once its decision is durable. The marker comes after that: here it is not
 /// durable yet, and the transaction is completing.
+/// Covers: coordinator trap 4
 #[test]
 fn end_txn_is_answered_at_the_commit_point() {
     let (world, producer) = completing_world();
@@ -164,6 +165,7 @@ fn only_so_many_are_parked() {
 /// Coordinator trap 18: a marker that is refused for good leaves the transaction completing until the next load. Who
 /// waits for it is told so at once, and so is who comes later; a restart sends the marker again, to no better effect, and
 /// the decision stays.
+/// Covers: coordinator trap 18
 #[test]
 fn nobody_waits_for_a_marker_that_was_given_up() {
     let (world, producer) = completing_world();

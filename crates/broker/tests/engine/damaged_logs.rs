@@ -51,6 +51,7 @@ fn flip(world: &Rc<World>, path: &str, at: usize) {
 /// After a clean stop and a broken newest batch: the partition has no leader, each request gets KAFKA_STORAGE_ERROR, its log is not
 /// touched, its neighbour is served; the same after one more stop and start, which leaves no mark of a clean stop. Put back, it is
 /// served whole.
+/// Covers: damage/isolation
 #[test]
 fn a_damaged_partition_is_offline_and_the_others_are_served() {
     const LOG: &str = "t-0/00000000000000000000.log";
@@ -85,6 +86,7 @@ fn a_damaged_partition_is_offline_and_the_others_are_served() {
 }
 
 /// A directory that has gone with its records is not begun anew at offset 0.
+/// Covers: damage/missing-directory
 #[test]
 fn a_missing_directory_is_damage() {
     let world = world();
@@ -102,6 +104,7 @@ fn a_missing_directory_is_damage() {
 
 /// One broken batch in a coordinator's log: that shard is not there, COORDINATOR_NOT_AVAILABLE, and has not a part of its state;
 /// the broker serves everything else.
+/// Covers: damage/coordinator-log
 #[test]
 fn a_damaged_coordinator_log_takes_one_shard() {
     let find = |world: &Rc<World>, kind: i8, key: &str| -> find_coordinator_response::Coordinators {
@@ -176,6 +179,7 @@ fn lines_of_start(world: &Rc<World>, about: &str) -> Vec<String> {
 
 /// A torn tail is cut off with one line that says what went: bytes, batches and offsets. One of damage names the file and what to do;
 /// one of a checkpoint what is lost with it.
+/// Covers: damage/unreadable-log-start, damage/messages
 #[test]
 fn what_was_cut_is_said() {
     const LOG: &str = "t-0/00000000000000000000.log";
@@ -221,6 +225,7 @@ fn what_was_cut_is_said() {
 }
 
 /// `bootstrap.checkpoint` is for the first start alone: a directory in use is served whatever it says.
+/// Covers: metadata-log/bootstrap-checkpoint
 #[test]
 fn a_damaged_bootstrap_file_in_a_used_directory() {
     let world = world();

@@ -254,6 +254,7 @@ fn troubled(world: &Rc<World>, trouble: impl FnOnce(&World)) -> Told {
 
 /// EIO at calls all through a life: on write, on sync, on creation, renaming, truncation. The broker stops with one sentence and
 /// acknowledges nothing more; what was acknowledged survives, whether the process dies or the machine.
+/// Covers: disk/io-error
 #[test]
 fn an_input_output_error_at_any_call() {
     let mut failures = 0;
@@ -283,6 +284,7 @@ fn an_input_output_error_at_any_call() {
 
 /// A disk that fills up, at bytes all through a life: the write that does not fit is written in part and refused. The
 /// broker goes on and serves what it has; once there is room everything works again, without a restart.
+/// Covers: disk/full
 #[test]
 fn a_disk_that_fills_up() {
     for free in (0..6_000).step_by(151) {
@@ -367,6 +369,7 @@ fn handles_that_run_out() {
 }
 
 /// A machine that loses power at any moment tears and reorders what was not synced: what was acknowledged is there.
+/// Covers: disk/power-loss
 #[test]
 fn power_is_lost_at_any_moment() {
     for seed in 0..60 {
@@ -393,6 +396,7 @@ fn power_is_lost_at_any_moment() {
 }
 
 /// A start on a disk that fails or is full is refused with a sentence, and leaves what is there.
+/// Covers: disk/failing-at-start
 #[test]
 fn a_start_on_a_failing_disk() {
     let world = world();

@@ -210,6 +210,7 @@ fn a_failed_sync_of_the_metadata_log_answers_who_waits() {
 
 /// Wire-apis trap 18, coordinator trap 29: an EndTxn that cannot be written is answered with something that clients
 /// retry, never UNKNOWN_SERVER_ERROR; nothing has changed, no marker leaves, and the retry decides.
+/// Covers: wire-apis trap 18, coordinator trap 29
 #[test]
 fn an_end_that_cannot_be_written_is_undecided() {
     for version in [4, 5] {
@@ -234,6 +235,7 @@ fn an_end_that_cannot_be_written_is_undecided() {
 
 /// Wire-apis trap 28, coordinator trap 7: a fence whose append failed has fenced nobody; the epoch goes up once, when
 /// one succeeds, under the older versions as under version 2.
+/// Covers: wire-apis trap 28, coordinator trap 7
 #[test]
 fn a_fence_that_cannot_be_written_raises_no_epoch() {
     for level in [1, 2] {
@@ -276,6 +278,7 @@ fn a_new_id_that_cannot_be_written_is_not_there() {
 
 /// Coordinator trap 17: a marker that cannot be written is tried again, less and less often, until it can; the broker
 /// goes on.
+/// Covers: coordinator trap 17
 #[test]
 fn a_marker_that_cannot_be_written_is_tried_again() {
     let world = World::new();

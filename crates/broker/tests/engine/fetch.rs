@@ -39,6 +39,7 @@ fn data_wakes_a_fetch_once_it_is_durable() {
 }
 
 /// Wire-apis trap 13: a commit marker wakes a parked read_committed Fetch: no new data, and the last stable offset moves.
+/// Covers: wire-apis trap 13
 #[test]
 fn a_commit_marker_wakes_a_fetch() {
     for version in [11, 12] {
@@ -60,6 +61,7 @@ fn a_commit_marker_wakes_a_fetch() {
 
 /// Wire-apis trap 12: when the wait is over, the answer is a success with what there is: nothing. Exactly then, and not
 /// a tick before.
+/// Covers: wire-apis trap 12
 #[test]
 fn a_wait_ends_with_an_empty_success() {
     let world = World::new();
@@ -79,6 +81,7 @@ fn a_wait_ends_with_an_empty_success() {
 
 /// Wire-apis traps 10 and 11: an offset above the high watermark and not above the log end is not out of range; high
 /// watermark, last stable offset and log start are there on the empty path, and −1 with an error.
+/// Covers: wire-apis trap 10, wire-apis trap 11
 #[test]
 fn an_offset_up_to_the_log_end_is_in_range() {
     let world = World::new();
@@ -138,6 +141,7 @@ fn a_refusal_of_the_log_has_no_list_of_aborted_transactions() {
 
 /// Wire-apis trap 30: the first partition that has data gives a whole batch, however small the limits; the next gives
 /// none beyond them.
+/// Covers: wire-apis trap 30
 #[test]
 fn the_first_batch_comes_whatever_its_size() {
     let world = World::new();
@@ -186,6 +190,7 @@ fn an_answer_holds_little() {
 
 /// Wire-apis trap 9: aborted transactions are listed by their first offset, whatever the order of their markers.
 /// Producer-state trap 30: the list is null for read_uncommitted, and empty for read_committed where there is none.
+/// Covers: producer-state trap 30, wire-apis trap 9
 #[test]
 fn aborted_transactions_are_listed_by_first_offset() {
     let world = World::new();
@@ -207,6 +212,7 @@ fn aborted_transactions_are_listed_by_first_offset() {
 }
 
 /// Wire-apis trap 6: in version 11 the preferred replica stands between the aborted transactions and the records.
+/// Covers: wire-apis trap 6
 #[test]
 fn the_fields_of_version_11_are_in_their_places() {
     let world = World::new();
@@ -235,6 +241,7 @@ fn the_fields_of_version_11_are_in_their_places() {
 
 /// Producer-state trap 28: the upper bound of the look-up comes from the bytes that are returned: an abort beyond them is
 /// not listed, and one that overlaps them is, though the first segment is left behind by a fetch that begins in a later one.
+/// Covers: producer-state trap 28
 #[test]
 fn aborted_transactions_are_those_of_the_bytes_returned() {
     let world = World::new();
@@ -267,6 +274,7 @@ fn aborted_transactions_are_those_of_the_bytes_returned() {
 
 /// Producer-state trap 31: ListOffsets looks at the isolation level for latest and for timestamps, of clients alone:
 /// another replica id sees the log end.
+/// Covers: producer-state trap 31
 #[test]
 fn list_offsets_looks_at_the_isolation_of_clients() {
     const LATEST: i64 = -1;
@@ -292,6 +300,7 @@ fn list_offsets_looks_at_the_isolation_of_clients() {
 }
 
 /// Wire-apis trap 31: DescribeProducers writes the epoch in four bytes.
+/// Covers: wire-apis trap 31
 #[test]
 fn described_producers_have_an_epoch_of_four_bytes() {
     let world = World::new();
@@ -330,6 +339,7 @@ fn in_session(id: i32, epoch: i32, topics: Vec<fetch_request::Topics>) -> FetchR
 }
 
 /// Wire-apis trap 8: an incremental Fetch with nothing new waits like any other, and then names nothing.
+/// Covers: wire-apis trap 8
 #[test]
 fn an_empty_incremental_fetch_waits() {
     let world = World::new();
@@ -354,6 +364,7 @@ fn an_empty_incremental_fetch_waits() {
 }
 
 /// Wire-apis trap 23: topics are answered under the ids of the request, also unknown ones.
+/// Covers: wire-apis trap 23
 #[test]
 fn an_unknown_id_comes_back_as_it_was() {
     let world = World::new();
@@ -371,6 +382,7 @@ fn an_unknown_id_comes_back_as_it_was() {
 }
 
 /// A topic that is deleted ends the wait of those who read it, and of those who wait for what they wrote to it.
+/// Covers: manners/deleted-topic
 #[test]
 fn a_deleted_topic_ends_every_wait() {
     let world = World::new();

@@ -39,6 +39,7 @@ fn fetched(client: &Client, version: i16, id: Uuid) -> i64 {
 
 /// Wire-apis §1: OffsetCommit 2 to 10 and TxnOffsetCommit 0 to 6 write what OffsetFetch 1 to 10 reads, the last of each by the
 /// topic's id alone.
+/// Covers: groups/offset-api-versions, manners/offset-api-versions
 #[test]
 fn every_version_commits_and_fetches() {
     let world = World::new();
@@ -74,6 +75,7 @@ fn every_version_commits_and_fetches() {
 
 /// KAFKA-17507, `coordinator §11.4`: a marker is answered when the offsets of its transaction are there for everyone, and not
 /// before it is durable; until then they are unstable, and a reader of the last stable ones is told so.
+/// Covers: groups/marker-response
 #[test]
 fn a_marker_is_answered_when_its_offsets_are_there() {
     let world = World::new();

@@ -43,6 +43,7 @@ fn join_alone(client: &Client, group_id: &str) -> JoinGroupResponse {
 
 /// Wire-apis trap 25: a first JoinGroup without a member id is sent back with one from version 4 on; older versions are
 /// let in directly.
+/// Covers: wire-apis trap 25, groups/member-id-required
 #[test]
 fn old_clients_join_without_a_member_id() {
     let world = World::new();
@@ -57,6 +58,7 @@ fn old_clients_join_without_a_member_id() {
 }
 
 /// Wire-apis trap 15 (KIP-447): offsets in a transaction are fenced by generation and member.
+/// Covers: wire-apis trap 15, groups/zombies
 #[test]
 fn offsets_of_a_zombie_are_refused() {
     let world = World::new();
@@ -79,6 +81,7 @@ fn offsets_of_a_zombie_are_refused() {
 }
 
 /// Wire-apis trap 26: for a group of the new protocol, too, a commit in a transaction may name no member.
+/// Covers: wire-apis trap 26, groups/commit-without-member
 #[test]
 fn a_commit_without_a_member_is_let_into_a_new_group() {
     let world = World::new();
@@ -104,6 +107,7 @@ fn a_commit_without_a_member_is_let_into_a_new_group() {
 
 /// What does not exist is told as it is, beside what is committed, in the order of the request: by name, and in the
 /// versions that have ids alone by id (`coordinator §11.1`, wire-apis §3).
+/// Covers: groups/unknown-topic-ids
 #[test]
 fn what_does_not_exist_is_told_beside_what_is_committed() {
     let world = World::new();
@@ -160,6 +164,7 @@ fn what_does_not_exist_is_told_beside_what_is_committed() {
 }
 
 /// A second member waits in the rebalance until the first has joined again, or has had its time.
+/// Covers: groups/waiting-join
 #[test]
 fn a_join_waits_for_the_others() {
     let world = World::new();
@@ -187,6 +192,7 @@ fn a_join_waits_for_the_others() {
 }
 
 /// Storage-formats trap 25, coordinator trap 1: a group lives in the partition that Java's hash of its UTF-16 units gives.
+/// Covers: storage-formats trap 25, coordinator trap 1, groups/placement
 #[test]
 fn a_group_lives_where_java_would_look_for_it() {
     // What Java says: `Math.abs("my-app-1".hashCode()) % 50`, of a negative hash, for which a mask would give 44; of UTF-8
@@ -224,6 +230,7 @@ fn consumer_protocol(world: &std::rc::Rc<World>) -> (i16, Vec<(String, i16)>) {
 /// Issue 12, C19: where the consumer protocol is not among `group.coordinator.rebalance.protocols`, or `group.version` is
 /// 0, nobody speaks it: UNSUPPORTED_VERSION, for each group described. Classic members are served, and a group that is
 /// there is not lost.
+/// Covers: groups/consumer-protocol-disabled
 #[test]
 fn the_consumer_protocol_can_be_switched_off() {
     let named = |code: i16| vec![("g".to_owned(), code), ("h".to_owned(), code)];

@@ -34,6 +34,7 @@ fn counted(records: u64) -> RecordsLeft {
 
 /// Operator-experience §3: a group that has read everything of a transactional topic shows 1 by Kafka's count, for the marker,
 /// and has nothing left to read. Also from within a batch, and from beyond the end.
+/// Covers: groups/lag
 #[test]
 fn a_marker_is_lag_and_no_record() {
     let world = World::new();
@@ -49,6 +50,7 @@ fn a_marker_is_lag_and_no_record() {
 }
 
 /// What was aborted nobody gets: only records of the same producer between its first batch and its marker are left out.
+/// Covers: groups/lag
 #[test]
 fn aborted_records_are_not_left_to_read() {
     let world = World::new();
@@ -72,6 +74,7 @@ fn aborted_records_are_not_left_to_read() {
 
 /// An open transaction holds the last stable offset: what is behind that cannot be read yet. An offset that waits for the end
 /// of its transaction does not count, and shows.
+/// Covers: groups/lag
 #[test]
 fn an_open_transaction_is_lag_beyond_the_stable_one() {
     let world = World::new();
@@ -98,6 +101,7 @@ fn an_open_transaction_is_lag_beyond_the_stable_one() {
 }
 
 /// Offsets that compaction has emptied are lag by Kafka's count, and nothing to read.
+/// Covers: groups/lag
 #[test]
 fn a_compacted_gap_is_no_record() {
     let world = World::with(&[("log.cleaner.backoff.ms", "1000")]);
@@ -123,6 +127,7 @@ fn a_compacted_gap_is_no_record() {
 }
 
 /// What one question may cost is bounded: where the limit is met nothing wrong is said. The rest is answered all the same.
+/// Covers: groups/lag
 #[test]
 fn the_work_is_bounded() {
     let world = World::new();
@@ -153,6 +158,7 @@ fn the_work_is_bounded() {
 }
 
 /// Long logs are counted in pieces, and from the log start where an offset lies below it.
+/// Covers: groups/lag
 #[test]
 fn a_long_lag_is_counted_in_pieces() {
     let world = World::new();
@@ -175,6 +181,7 @@ fn a_long_lag_is_counted_in_pieces() {
 }
 
 /// A group without offsets is not there, and one that has read nothing of nothing is not behind.
+/// Covers: groups/lag
 #[test]
 fn what_is_not_there() {
     let world = World::new();

@@ -151,6 +151,7 @@ fn a_write_is_shared() {
 
 /// A crash before and after each call to the disk, of the process in both modes and of the machine with fsync: an answer that
 /// has left holds; without one the log starts where it did or where it was to.
+/// Covers: disk/crash-in-delete-records
 #[test]
 fn a_crash_at_every_call() {
     let (mut answered, mut kept) = (0, [0; 2]);
@@ -190,6 +191,7 @@ fn a_crash_at_every_call() {
 
 /// A segment that went with its records may come back when the machine loses power; what was deleted does not come back with
 /// it. Once the names are durable the checkpoint need not say it any more (storage-formats §8.3).
+/// Covers: disk/deleted-segments-return
 #[test]
 fn segments_that_come_back_stay_deleted() {
     let mut came_back = 0;

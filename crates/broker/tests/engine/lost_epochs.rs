@@ -81,6 +81,7 @@ fn go(world: &World, goes: Goes) {
 /// At every level, at an ordinary epoch and at the last one, whatever the producer has done before and however often the answer
 /// is lost: the pair of the first answer. With it the producer goes on; a new instance ends that
 /// (coordinator traps 9 and 10).
+/// Covers: coordinator trap 9
 #[test]
 fn a_lost_pair_is_told_again_after_any_stop() {
     for level in LEVELS {

@@ -41,6 +41,7 @@ fn nothing_more() -> FetchRequest {
 
 /// Wire-apis trap 7: nobody is preferred over the leader here, and every answer says so, the first of a session and the
 /// incremental ones, also to a client that names its rack.
+/// Covers: wire-apis trap 7
 #[test]
 fn no_answer_sends_a_consumer_elsewhere() {
     let world = World::with(&[("broker.rack", "r")]);
@@ -57,6 +58,7 @@ fn no_answer_sends_a_consumer_elsewhere() {
 
 /// Wire-apis trap 16 (KAFKA-19367): a new instance over an open transaction of version 2 raises the epoch once for the abort and
 /// once for itself, however often it has to ask.
+/// Covers: wire-apis trap 16
 #[test]
 fn a_fence_and_its_retries_raise_the_epoch_once_each() {
     let world = World::new();
@@ -81,6 +83,7 @@ fn a_fence_and_its_retries_raise_the_epoch_once_each() {
 }
 
 /// Wire-apis trap 17 (KAFKA-9600): an EndTxn with a newer epoch than the stored one is fenced like one with an older.
+/// Covers: wire-apis trap 17
 #[test]
 fn an_end_needs_the_very_epoch() {
     for (version, fenced) in [(1, ErrorCode::InvalidProducerEpoch), (4, ErrorCode::ProducerFenced)] {
@@ -101,6 +104,7 @@ fn an_end_needs_the_very_epoch() {
 
 /// Wire-apis trap 19: under version 1 a late batch of an ended transaction is not taken into the next one: its partition is not in
 /// that, and the leader asks the coordinator. Under version 2 it has the epoch of before.
+/// Covers: wire-apis trap 19
 #[test]
 fn a_late_batch_does_not_join_the_next_transaction() {
     let world = World::new();
@@ -128,6 +132,7 @@ fn a_late_batch_does_not_join_the_next_transaction() {
 
 /// Wire-apis trap 22: for tools that a new version breaks an operator takes it back: it is neither shown nor served. What is no
 /// version of an API stops the start with a sentence.
+/// Covers: wire-apis trap 22
 #[test]
 fn an_operator_can_take_versions_back() {
     let world = World::with(&[("fencepost.api.versions.max", "OffsetCommit:9, ApiVersions:4,Produce:9")]);
@@ -158,6 +163,7 @@ fn an_operator_can_take_versions_back() {
 
 /// Wire-apis §6: a session that was dropped, by its client or for another, is FETCH_SESSION_ID_NOT_FOUND; one that is asked out of turn
 /// is INVALID_FETCH_SESSION_EPOCH and lives on; without a slot a client is served all the same, with session id 0.
+/// Covers: manners/fetch-session-errors
 #[test]
 fn a_client_without_a_session_is_served() {
     let world = World::new();
@@ -197,6 +203,7 @@ fn client_closes(client: &Client, session: i32) {
 }
 
 /// Wire-apis §10: nobody is throttled, and every answer that has room for it says 0.
+/// Covers: manners/throttle-time
 #[test]
 fn nobody_is_told_to_wait() {
     let world = World::new();
@@ -215,6 +222,7 @@ fn nobody_is_told_to_wait() {
 
 /// Wire-apis §7: a topic that is asked for is made where client and broker both allow it, and is there for the next
 /// request; where one of them does not, it is unknown and stays so. Listing all topics makes none.
+/// Covers: manners/auto-create
 #[test]
 fn topics_are_made_where_both_sides_allow_it() {
     for (broker_allows, client_allows) in [(true, true), (true, false), (false, true), (false, false)] {
@@ -244,6 +252,7 @@ fn topics_are_made_where_both_sides_allow_it() {
 
 /// Wire-apis §10: on a listener without SASL a handshake is ILLEGAL_SASL_STATE and names no mechanism, and a token is
 /// ILLEGAL_SASL_STATE too; the connection stays usable.
+/// Covers: manners/unexpected-sasl
 #[test]
 fn sasl_is_refused_where_there_is_none() {
     let client = World::new().client();

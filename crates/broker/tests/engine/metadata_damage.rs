@@ -76,6 +76,7 @@ fn batches(content: &[u8]) -> Vec<(i64, usize)> {
 
 /// Any byte of the log that is not what it was, also of those that no checksum covers, after a clean stop and after a kill:
 /// a process that is killed tears nothing.
+/// Covers: metadata-log/changed-byte
 #[test]
 fn a_flipped_byte_stops_the_start() {
     for is_clean in [true, false] {
@@ -107,6 +108,7 @@ fn the_sentence_says_where_and_what_to_do() {
 
 /// After a clean stop the log ends where it did: one that is shorter, by whole batches too, or longer by anything that is
 /// no batch, is damaged.
+/// Covers: metadata-log/wrong-length
 #[test]
 fn a_shorter_log_after_a_clean_stop() {
     let (world, whole) = stopped(true);
@@ -126,6 +128,7 @@ fn a_shorter_log_after_a_clean_stop() {
 
 /// A torn tail after a crash goes: a batch that is there in part, zeros where it should be, zeros after it. What stands before
 /// stays, and the directories of partitions are left alone.
+/// Covers: metadata-log/torn-tail
 #[test]
 fn a_torn_tail_after_a_crash_is_cut() {
     let (world, whole) = stopped(false);
@@ -172,6 +175,7 @@ fn a_torn_tail_after_a_crash_is_cut() {
 
 /// A log that is missing, or empty, or cut below what was noted as durable, with what else there is to tell that the
 /// directory was in use: nothing is bootstrapped.
+/// Covers: metadata-log/missing
 #[test]
 fn nothing_is_bootstrapped_over_a_used_directory() {
     for is_clean in [true, false] {
@@ -213,6 +217,7 @@ fn nothing_is_bootstrapped_over_a_used_directory() {
 }
 
 /// `meta.properties` is missing, or another node's, from a directory that was in use (Kafka does not start without it at all).
+/// Covers: metadata-log/meta-properties, damage/meta-properties
 #[test]
 fn the_owner_of_a_used_directory() {
     let (world, whole) = stopped(true);
@@ -231,6 +236,7 @@ fn the_owner_of_a_used_directory() {
 
 /// `quorum-state` that is no JSON of its kind stops the start, as Kafka's does; without the file the log says the epoch. None is
 /// led twice, and none below what the log has.
+/// Covers: metadata-log/damaged-quorum-state, metadata-log/missing-quorum-state
 #[test]
 fn a_damaged_quorum_state() {
     let (world, whole) = stopped(true);
@@ -255,6 +261,7 @@ fn a_damaged_quorum_state() {
 }
 
 /// What else lies in the directory of the metadata log is made anew: missing, empty, cut, of noise, with any bit flipped.
+/// Covers: metadata-log/side-files
 #[test]
 fn side_files_of_the_metadata_log() {
     for is_clean in [true, false] {
@@ -291,6 +298,7 @@ fn side_files_of_the_metadata_log() {
 
 /// A whole batch with a right checksum whose record nobody knows: an unknown type, an unknown version, a record that does
 /// not fit. It is not passed over, and what was there stays (cluster §6.3).
+/// Covers: metadata-log/unknown-record
 #[test]
 fn a_record_that_nobody_knows() {
     let (world, whole) = stopped(false);
@@ -320,6 +328,7 @@ fn a_wrong_setting_touches_nothing() {
 }
 
 /// A first start that is interrupted at any call is begun anew by the next one: nothing was promised to anybody yet.
+/// Covers: metadata-log/interrupted-first-start
 #[test]
 fn an_interrupted_first_start() {
     for calls in 0..2_000 {

@@ -118,6 +118,7 @@ fn a_change_costs_what_it_changes() {
 
 /// A snapshot when so many bytes have come since the last one: named after the offset that it ends at, and the image as of
 /// there. The next start reads it and what follows it, whether the stop was clean or not.
+/// Covers: metadata-snapshot/by-size
 #[test]
 fn a_snapshot_after_so_many_bytes() {
     let world = World::with(&[BYTES_BETWEEN, (INTERVAL_MS, "0")]);
@@ -156,6 +157,7 @@ fn a_snapshot_after_so_many_bytes() {
 }
 
 /// A snapshot when so much time has gone by since the last one and something was written, and none where nothing was.
+/// Covers: metadata-snapshot/by-time
 #[test]
 fn a_snapshot_after_so_much_time() {
     let world = World::with(&[(INTERVAL_MS, "600000")]);
@@ -188,6 +190,7 @@ fn a_snapshot_after_so_much_time() {
 
 /// Log and snapshots stay within what may be kept and what comes between two snapshots: old snapshots go, the log begins where
 /// the oldest one left ends, and segments below are unlinked. Nothing that was decided is lost.
+/// Covers: metadata-snapshot/retention-by-size
 #[test]
 fn the_directory_stays_bounded() {
     let world = World::with(&[BYTES_BETWEEN, RETENTION_BYTES]);
@@ -214,6 +217,7 @@ fn the_directory_stays_bounded() {
 }
 
 /// A snapshot that is older than may be kept goes, with what is below the next one.
+/// Covers: metadata-snapshot/retention-by-time
 #[test]
 fn old_snapshots_go() {
     let world = World::with(&[BYTES_BETWEEN, (INTERVAL_MS, "0"), ("metadata.max.retention.ms", "3600000")]);
@@ -232,6 +236,7 @@ fn old_snapshots_go() {
 
 /// A crash at any call while snapshots are written, renamed, and old segments and snapshots go: every change that was
 /// acknowledged is there, and nothing unfinished stays.
+/// Covers: metadata-snapshot/crash
 #[test]
 fn a_crash_at_every_call() {
     let lived = World::with(&[BYTES_BETWEEN, RETENTION_BYTES]);
@@ -316,6 +321,7 @@ fn an_old_metadata_segment_is_closed() {
 
 /// A damaged newest snapshot: an older one stands in for it where the log reaches back to that, and otherwise the start is
 /// refused and everything stays as it was (A3). Every byte counts.
+/// Covers: metadata-snapshot/changed-byte
 #[test]
 fn a_damaged_snapshot() {
     for retention in [RETENTION_BYTES, ("metadata.max.retention.bytes", "1")] {
@@ -371,6 +377,7 @@ fn is_outside_checksums(at: usize, content: &[u8]) -> bool {
 }
 
 /// A full disk puts the snapshot off and nobody is refused for it; once there is room it is made.
+/// Covers: metadata-snapshot/full-disk
 #[test]
 fn a_full_disk_puts_it_off() {
     let world = || {
@@ -398,6 +405,7 @@ fn a_full_disk_puts_it_off() {
 }
 
 /// A large image is written in pieces, with a turn for the other chores between two of them.
+/// Covers: metadata-snapshot/in-pieces
 #[test]
 fn a_large_image_is_written_in_pieces() {
     const PIECE_BYTES_MAX: usize = 3 << 20;

@@ -82,6 +82,7 @@ fn is_strict(version: i16, transaction_version: i8) -> bool {
 /// The table of producer-state §7.2, each cell over the wire (producer-state traps 4, 5, 7). Version 1 of the request has no
 /// transaction version and goes by the old rule, whatever its sender thinks; 3 to 127 go by the strict one. "Greater" is not
 /// "one more". What is refused has written nothing and leaves the transaction as it was, also over a restart.
+/// Covers: producer-state trap 4, producer-state trap 5, producer-state trap 7
 #[test]
 fn a_marker_is_judged_by_its_version() {
     const EPOCH: i16 = 3;
@@ -122,6 +123,7 @@ fn a_marker_is_judged_by_its_version() {
 /// KAFKA-19999 (producer-state traps 4, 6): the answer of a marker was lost, or its coordinator moved; it is sent again with the
 /// same epoch, finds nothing open, and is written again. So it is under every rule, after a restart too. A reader of
 /// committed records sees what it saw.
+/// Covers: producer-state trap 4, producer-state trap 6
 #[test]
 fn a_repeated_marker_is_written_again() {
     for (produce_version, end_version, transaction_version) in
@@ -157,6 +159,7 @@ fn a_repeated_marker_is_written_again() {
 
 /// The late marker of a transaction whose successor has written here already. Version 2: it is refused, and the next
 /// transaction commits. Versions 0 and 1: it ends the next one, and no leader can tell (producer-state trap 39, §7.5).
+/// Covers: producer-state trap 39
 #[test]
 fn a_late_marker_and_the_next_transaction() {
     let world = World::new();
@@ -186,6 +189,7 @@ fn a_late_marker_and_the_next_transaction() {
 /// An operator aborts the transaction of a partition with what DescribeProducers says of it: the transaction's own epoch and no
 /// transaction version, by the old rule, though the transaction is one of version 2 (KIP-664, producer-state trap 7). Under
 /// the strict rule the same marker would be refused.
+/// Covers: producer-state trap 7
 #[test]
 fn an_admin_abort_goes_by_the_old_rule() {
     let world = World::new();
@@ -211,6 +215,7 @@ fn an_admin_abort_goes_by_the_old_rule() {
 
 /// Coordinator epochs: the same one passes, a lower one is fenced and leaves the transaction open; kept per producer, not per
 /// partition, and over a restart and a clean stop (producer-state trap 10). The producer's epoch is looked at before.
+/// Covers: producer-state trap 10
 #[test]
 fn an_older_coordinator_is_fenced() {
     let world = World::new();
@@ -243,6 +248,7 @@ fn an_older_coordinator_is_fenced() {
 
 /// A marker of a producer that never wrote here is written and makes it known: whoever comes with an older epoch is fenced,
 /// also after a restart (producer-state trap 11), by every rule.
+/// Covers: producer-state trap 11
 #[test]
 fn a_marker_fences_where_the_producer_never_was() {
     let world = World::new();
@@ -264,6 +270,7 @@ fn a_marker_fences_where_the_producer_never_was() {
 
 /// A transaction that timed out: the late batch of its producer is told that it is fenced, with which clients abort and go on, and
 /// not that its transaction is unknown, which is fatal to them (KAFKA-19690, producer-state trap 3).
+/// Covers: producer-state trap 3
 #[test]
 fn a_late_batch_is_fenced_and_can_go_on() {
     for version in [PRODUCE_V1, PRODUCE_V2] {
@@ -283,6 +290,7 @@ fn a_late_batch_is_fenced_and_can_go_on() {
 
 /// A producer at epoch 32767 ends its own transaction at that epoch, strict rule or not (KAFKA-20090), and no epoch is above it
 /// (producer-state trap 40).
+/// Covers: producer-state trap 40
 #[test]
 fn the_last_epoch_ends_its_own_transaction() {
     // No coordinator hands this epoch out, so none can be asked about it.
@@ -329,6 +337,7 @@ fn impossible_markers_are_refused_alone() {
 /// With `transaction.partition.verification.enable=false` nobody is asked whether a partition is in an older client's
 /// transaction; a version 2 client's batch adds its partition all the same, so that its end is marked there
 /// (producer-state trap 22).
+/// Covers: producer-state trap 22
 #[test]
 fn the_verification_switch_does_not_touch_the_implicit_add() {
     let world = World::with(&[("transaction.partition.verification.enable", "false")]);

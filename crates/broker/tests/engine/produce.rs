@@ -9,6 +9,7 @@ use crate::harness::requests::{READ_UNCOMMITTED, committed_values, produce, read
 use crate::harness::{Producer, World, batch, plain_batch, values_of};
 
 /// Wire-apis trap 32: acks 0 is not answered, and an error closes the connection.
+/// Covers: wire-apis trap 32
 #[test]
 fn acks_0_is_not_answered() {
     let world = World::new();
@@ -24,6 +25,7 @@ fn acks_0_is_not_answered() {
 
 /// What a connection asks after a Produce of acks 0 finds its records, though nobody waited for them (as with Kafka,
 /// whose high watermark has moved by then); the requests keep their order.
+/// Covers: manners/after-acks-0
 #[test]
 fn what_comes_after_acks_0_finds_its_records() {
     let world = World::new();
@@ -42,6 +44,7 @@ fn what_comes_after_acks_0_finds_its_records() {
 
 /// Several batches of one producer on one connection, while the first waits for its partition to be added to the
 /// transaction: none overtakes it, and no sequence is refused.
+/// Covers: manners/produce-order
 #[test]
 fn batches_keep_their_order_while_the_first_is_added() {
     let world = World::new();
@@ -145,6 +148,7 @@ fn the_coordinator_is_asked_before_acks_and_internal_topics() {
 }
 
 /// Producer-state trap 37: one failing partition does not fail the others; two producers in one request fail it all.
+/// Covers: producer-state trap 37
 #[test]
 fn one_failing_partition_is_alone_two_producers_are_not() {
     let world = World::new();
@@ -173,6 +177,7 @@ fn one_failing_partition_is_alone_two_producers_are_not() {
 }
 
 /// Producer-state trap 23: a request may mix transactional and plain batches, in different partitions.
+/// Covers: producer-state trap 23
 #[test]
 fn transactional_and_plain_batches_mix() {
     let world = World::new();
@@ -207,6 +212,7 @@ fn a_transactional_batch_needs_a_transactional_id() {
 }
 
 /// Wire-apis trap 23: the answer carries the ids that the request did, also unknown ones, and in its order.
+/// Covers: wire-apis trap 23
 #[test]
 fn the_answer_has_the_ids_of_the_request() {
     let world = World::new();
@@ -238,6 +244,7 @@ fn the_answer_has_the_ids_of_the_request() {
 
 /// Producer-state traps 14 and 25: a retry of an acknowledged batch is answered with the original's place, also as the
 /// first batch of a transaction; while the original is not durable, the retry waits for it.
+/// Covers: producer-state trap 14, producer-state trap 25
 #[test]
 fn a_duplicate_waits_for_the_original() {
     let world = World::new();

@@ -20,6 +20,7 @@ fn write(world: &Rc<World>, topic: &str, producer_id: i64, sequence: i32) -> i16
 
 /// A partition that is full refuses who is new, in a way that clients retry, and nobody else; once somebody has been silent
 /// long enough, the longest silent makes room. A transaction's producer never does.
+/// Covers: producer-budget/partition
 #[test]
 fn a_full_partition() {
     let world = World::with(&[("fencepost.producer.entries.partition.max", "3")]);
@@ -47,6 +48,7 @@ fn a_full_partition() {
 }
 
 /// A broker that is full makes room in other partitions, for the retry of who was refused.
+/// Covers: producer-budget/broker
 #[test]
 fn a_full_broker() {
     let world = World::with(&[("fencepost.producer.entries.max", "3")]);
@@ -70,6 +72,7 @@ fn a_full_broker() {
 }
 
 /// A marker is never refused: a transaction ends, whatever the table holds.
+/// Covers: producer-budget/transactions-end
 #[test]
 fn a_marker_is_never_refused() {
     let world = World::with(&[("fencepost.producer.entries.partition.max", "1")]);

@@ -27,6 +27,7 @@ fn open_transaction(end_version: i16) -> (std::rc::Rc<World>, Producer) {
 
 /// Coordinator traps 27 and 35: a decision that is in the log gets all its markers after a restart (a kill, or a clean
 /// stop), whatever had been done about it before: nothing, one partition, or everything but the completion.
+/// Covers: coordinator trap 27, coordinator trap 35
 #[test]
 fn a_decided_transaction_gets_its_markers_after_a_restart() {
     for end_version in [4, 5] {
@@ -129,6 +130,7 @@ fn a_stop_and_a_kill_lose_nothing() {
 
 /// Wire-apis trap 14: an offset that waits for its transaction is unstable, also after a restart, and no longer once the
 /// transaction has ended.
+/// Covers: wire-apis trap 14, groups/unstable-after-restart
 #[test]
 fn an_unstable_offset_clears_after_a_restart() {
     const UNSTABLE: i16 = ErrorCode::UnstableOffsetCommit as i16;
@@ -152,6 +154,7 @@ fn an_unstable_offset_clears_after_a_restart() {
 }
 
 /// Coordinator trap 34: a partition whose topic has been deleted is owed nothing; the transaction completes.
+/// Covers: coordinator trap 34
 #[test]
 fn a_deleted_topic_does_not_hold_a_transaction() {
     for restarts in [false, true] {
@@ -172,6 +175,7 @@ fn a_deleted_topic_does_not_hold_a_transaction() {
 
 /// Coordinator trap 33: the coordinators' topics are not deleted, by name or by id: what every partition remembers of
 /// coordinator epochs would be above those of a new one. What they hold goes on.
+/// Covers: coordinator trap 33
 #[test]
 fn internal_topics_are_not_deleted() {
     let world = World::new();

@@ -257,6 +257,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..ProptestConfig::default() })]
 
     /// See the page of this file (producer-state trap 16).
+    /// Covers: producer-state trap 16
     #[test]
     fn what_is_sent_again_is_in_the_log_once(steps in prop::collection::vec(step(), 1..60)) {
         let mut life = Life::new();

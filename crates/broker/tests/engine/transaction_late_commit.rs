@@ -39,6 +39,7 @@ fn aborted(abort: Abort, initial_epoch: &str, is_version_2: bool) -> (Rc<World>,
 
 /// Coordinator trap 11: before the first marker, between the markers, after the last one, after the completion, and over a
 /// crash at each of these; at an ordinary epoch and at the last one, where the producer id rotates.
+/// Covers: coordinator trap 11
 #[test]
 fn a_late_commit_is_fenced_at_every_stage() {
     for abort in [Abort::Timeout, Abort::NewInstance] {

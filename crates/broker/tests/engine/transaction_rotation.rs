@@ -91,6 +91,7 @@ fn ended(end: End, crash_after: Option<usize>) -> (Rc<World>, (i64, i16), Option
 
 /// §8, coordinator traps 5 and 8, KAFKA-20090: whoever ends the transaction, its markers carry the old producer id at
 /// 32767, afterwards the next producer id stands at epoch 0, and a crash anywhere on the way changes none of it.
+/// Covers: coordinator trap 5, coordinator trap 8
 #[test]
 fn every_end_at_the_last_epoch_rotates() {
     for end in End::ALL {

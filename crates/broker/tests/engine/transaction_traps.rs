@@ -23,6 +23,7 @@ fn coordinator_epochs(world: &Rc<World>) -> Vec<i32> {
 
 /// Coordinator trap 25: a load is made once, under a new epoch, and nothing that the metadata says later takes it back:
 /// transactions go on while topics, settings and levels change, and every start has an epoch above the one before.
+/// Covers: coordinator trap 25
 #[test]
 fn every_load_has_a_newer_epoch_and_is_never_undone() {
     let world = World::new();
@@ -55,6 +56,7 @@ fn every_load_has_a_newer_epoch_and_is_never_undone() {
 
 /// Coordinator trap 26: a load gets past batches that hold no record of a transactional id: a control batch, and one that
 /// compaction has emptied, in the middle of the log and at its end.
+/// Covers: coordinator trap 26
 #[test]
 fn a_load_gets_past_control_and_empty_batches() {
     let world = World::new();

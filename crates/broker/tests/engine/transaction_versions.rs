@@ -150,6 +150,7 @@ fn the_coordinators_own_aborts_go_by_the_level_in_force() {
 
 /// Coordinator trap 21: at level 0 a value has no room for what version 2 needs. It is written without it, never refused:
 /// a transaction of a version 2 client commits, over a crash, at its raised epoch.
+/// Covers: coordinator trap 21
 #[test]
 fn level_0_serves_clients_of_version_2() {
     for syncs in 0..5 {

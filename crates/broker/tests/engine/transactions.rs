@@ -12,6 +12,7 @@ use crate::harness::{Producer, World, batch};
 
 /// Invariant 7 of the design, coordinator trap 15: a transaction is aborted once it is more than its timeout old, to the
 /// tick, and its partitions' last stable offset moves.
+/// Covers: coordinator trap 15
 #[test]
 fn a_timeout_is_exact_to_the_tick() {
     let world = World::new();
@@ -56,6 +57,7 @@ fn timeouts_of_many_come_together() {
 
 /// Wire-apis trap 27: a producer id without an epoch, or the reverse, is INVALID_REQUEST, with a transactional id or
 /// without one; so is an empty transactional id.
+/// Covers: wire-apis trap 27
 #[test]
 fn half_a_producer_is_refused() {
     let client = World::new().client();
@@ -73,6 +75,7 @@ fn half_a_producer_is_refused() {
 /// Coordinator trap 22: in a batch between brokers one bad partition fails its transaction (the others of it are not
 /// attempted) and not the batch; the answer waits for every transaction. `coordinator §7.1`: an empty batch is answered,
 /// and two entries of one id are treated one by one.
+/// Covers: coordinator trap 22
 #[test]
 fn a_batch_of_transactions_fails_one_by_one() {
     let world = World::new();
@@ -151,6 +154,7 @@ fn a_partition_named_twice_is_verified_once() {
 
 /// Coordinator trap 23: what a producer is told of a partition that is not in its transaction goes by the version of its
 /// own request, though several of different versions wait at once.
+/// Covers: coordinator trap 23
 #[test]
 fn every_waiting_request_is_told_in_its_own_version() {
     let world = World::new();
@@ -177,6 +181,7 @@ fn every_waiting_request_is_told_in_its_own_version() {
 
 /// Coordinator trap 24: two instances that add partitions at once are not merged: the stale one is fenced, the other is
 /// served, and only its partition is in the transaction.
+/// Covers: coordinator trap 24
 #[test]
 fn a_stale_instance_does_not_ride_along() {
     let world = World::new();
@@ -197,6 +202,7 @@ fn a_stale_instance_does_not_ride_along() {
 /// Producer-state traps 7 and 38, coordinator trap 20: WriteTxnMarkers 1 has no transaction version and goes by the old
 /// rule, version 2 by the one it names. The answer comes once, after every partition of every marker is durable, the one
 /// of the group coordinator among them; what does not exist is refused for itself.
+/// Covers: producer-state trap 7, producer-state trap 38, coordinator trap 20
 #[test]
 fn markers_are_counted_one_by_one() {
     let world = World::new();

@@ -24,6 +24,7 @@ fn api_versions() -> ApiVersionsRequest {
 }
 
 /// Wire-apis trap 1: the answer to a flexible ApiVersions has the old header, without tags, and a flexible body.
+/// Covers: wire-apis trap 1
 #[test]
 fn the_answer_to_api_versions_has_header_version_0() {
     let client = World::new().client();
@@ -38,6 +39,7 @@ fn the_answer_to_api_versions_has_header_version_0() {
 
 /// Wire-apis trap 2: a version that is not known is answered in version 0 with error 35 and the range of this one API,
 /// whatever the body holds; also version −1. Its header must be good.
+/// Covers: wire-apis trap 2
 #[test]
 fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     let client = World::new().client();
@@ -61,6 +63,7 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
 
 /// Wire-apis §2: an unknown API, a version that is not served, a body or a header that cannot be read: the connection
 /// is closed, as no answer could be decoded.
+/// Covers: manners/unknown-request
 #[test]
 fn what_cannot_be_answered_closes_the_connection() {
     let client = World::new().client();
@@ -91,6 +94,7 @@ fn what_cannot_be_answered_closes_the_connection() {
 
 /// Wire-apis trap 3: Produce is advertised from 0 and JoinGroup from 0, or old librdkafka loses compression and groups.
 /// Wire-apis §3: AddPartitionsToTxn up to 3, InitProducerId up to 5.
+/// Covers: wire-apis trap 3
 #[test]
 fn what_is_advertised_is_what_old_clients_probe_for() {
     let client = World::new().client();
@@ -148,6 +152,7 @@ fn unstable_versions_are_served_where_they_are_enabled() {
 }
 
 /// Wire-apis trap 4: features whose lowest level is 0 are kept from request version 3, which cannot bear them.
+/// Covers: wire-apis trap 4
 #[test]
 fn features_from_level_0_are_kept_from_version_3() {
     let client = World::new().client();
@@ -191,6 +196,7 @@ fn what_is_said_to_be_supported_can_be_finalized() {
 }
 
 /// Wire-apis trap 5: the epoch of the finalized features is never −1, grows with every change, and outlives a restart.
+/// Covers: wire-apis trap 5
 #[test]
 fn the_epoch_of_features_grows() {
     let world = World::new();
@@ -206,6 +212,7 @@ fn the_epoch_of_features_grows() {
 
 /// Wire-apis trap 24: a node id without a cluster id (and the reverse) is INVALID_REQUEST; the wrong cluster or node is
 /// REBOOTSTRAP_REQUIRED; ours is fine.
+/// Covers: wire-apis trap 24
 #[test]
 fn api_versions_checks_whom_the_client_expects() {
     let client = World::new().client();
@@ -224,6 +231,7 @@ fn api_versions_checks_whom_the_client_expects() {
 }
 
 /// Wire-apis trap 33: who comes by a listener is told that listener's address, by Metadata and by FindCoordinator.
+/// Covers: wire-apis trap 33
 #[test]
 fn clients_are_told_the_address_of_their_own_listener() {
     let world = World::new();
@@ -243,6 +251,7 @@ fn clients_are_told_the_address_of_their_own_listener() {
 
 /// Wire-apis trap 20: the node that a KIP-951 hint names is in the answer's endpoints, at the address that Metadata
 /// gives.
+/// Covers: wire-apis trap 20
 #[test]
 fn a_leader_hint_comes_with_its_endpoint() {
     let world = World::new();
@@ -279,6 +288,7 @@ fn a_leader_hint_comes_with_its_endpoint() {
 }
 
 /// Wire-apis trap 21: every topic has an id other than zero, the internal ones too, and keeps it over a restart.
+/// Covers: wire-apis trap 21
 #[test]
 fn topics_have_ids() {
     let world = World::new();

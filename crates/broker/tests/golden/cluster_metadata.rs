@@ -95,6 +95,7 @@ fn next_producer_id(node: &Node) -> i64 {
 
 /// A node with static voters is gone on with: its topics, settings and levels, the next epoch, the next producer ids; and
 /// `quorum-state` keeps the form that Kafka reads there (storage-formats §15).
+/// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn static_voters() {
     let disk = archive::disk(SET, "static-voters");
@@ -127,6 +128,7 @@ fn static_voters() {
 }
 
 /// A node whose voters stand in the log, with the id of its directory (KIP-853).
+/// Covers: golden/cluster-metadata/dynamic-voters
 #[test]
 fn dynamic_voters() {
     let disk = archive::disk(SET, "dynamic-voters");
@@ -145,6 +147,7 @@ fn dynamic_voters() {
 
 /// A directory that was only formatted: the log begins as Kafka's own began, with the levels, the version of the quorum
 /// and the voters that the checkpoint holds (KIP-1170, storage-formats §3, §15).
+/// Covers: golden/cluster-metadata/just-formatted-dynamic
 #[test]
 fn a_formatted_directory() {
     let disk = archive::disk(SET, "just-formatted-dynamic");
@@ -213,6 +216,7 @@ fn cut_below(disk: &MemoryDisk, base: i64) {
 
 /// A log that begins above 0 goes on from its snapshot, and gives what the whole log gave (cluster §5.4). Without a snapshot
 /// that reaches to its beginning it cannot be read, and nothing is made up.
+/// Covers: metadata-log/starts-above-snapshots
 #[test]
 fn a_log_that_begins_at_a_snapshot() {
     let whole = Node::start(archive::disk(SET, "static-voters"), AS_OF_MS);
@@ -240,6 +244,7 @@ fn a_log_that_begins_at_a_snapshot() {
 }
 
 /// A snapshot that cannot be read is passed over: the one before it and the log say the same.
+/// Covers: metadata-log/unreadable-snapshot
 #[test]
 fn an_unreadable_snapshot() {
     let disk = archive::disk(SET, "static-voters");
@@ -256,6 +261,7 @@ fn an_unreadable_snapshot() {
 
 /// A log that ends before the newest snapshot has lost records: a node that leads alone takes snapshots of its own log. The
 /// start is refused, and nothing is touched (issue 12, A3).
+/// Covers: metadata-log/ends-below-snapshot
 #[test]
 fn a_snapshot_beyond_the_log() {
     let disk = archive::disk(SET, "static-voters");

@@ -55,6 +55,7 @@ fn check_all(node: &Node, expected: &Value) {
 /// A directory that Kafka stopped cleanly is served: offsets, stable offsets, producers, what each kind of reader reads,
 /// groups, transactions. So it is after a kill, after a clean stop, and without the mark of the clean stop (storage-formats
 /// §8, §10, §15).
+/// Covers: golden/data-dir
 #[test]
 fn kafkas_directory_is_served() {
     let expected = archive::expected(SET);
@@ -73,6 +74,7 @@ fn kafkas_directory_is_served() {
 
 /// Topics with their ids, and settings; every partition is led by this node, two leader epochs after Kafka's last
 /// (storage-formats §7.6). Deleted topics are gone, and nothing is taken for a stray.
+/// Covers: golden/data-dir
 #[test]
 fn topics_and_configs_are_kafkas() {
     let expected = archive::expected(SET);
@@ -176,6 +178,7 @@ fn end(
 
 /// The transactions that were open under Kafka are gone on with here and end: one commits, one aborts, and the last stable
 /// offset follows. A batch that Kafka has acknowledged is known to be a repetition.
+/// Covers: golden/data-dir
 #[test]
 fn open_transactions_go_on() {
     const OPEN_AT: i64 = 20;

@@ -171,6 +171,10 @@ fn assert_same(found: Map<String, Value>, wanted: &Map<String, Value>, what: &st
 }
 
 /// Every file of every directory, read by this.
+/// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/recompressed-0
+/// Covers: golden/idempotent/bytime-0, golden/idempotent/plain-0, golden/idempotent/expired-0
+/// Covers: golden/transactions/txns-0, golden/transactions/txns-1, golden/transactions/compacted-0
+/// Covers: golden/coordinator, golden/offsets, golden/data-dir
 #[test]
 fn every_file_is_read_as_expected() {
     let expected = expected();
@@ -222,6 +226,9 @@ fn view(log: &Log) -> Value {
 
 /// Every partition of user data, opened after a clean stop and after a crash: offsets, producers, and every look-up by time, are
 /// what a live Kafka said. (What it said to fetches is compared in `crates/storage/tests/golden.rs`.)
+/// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/recompressed-0
+/// Covers: golden/idempotent/bytime-0, golden/idempotent/plain-0, golden/idempotent/expired-0
+/// Covers: golden/transactions/txns-0, golden/transactions/txns-1, golden/transactions/compacted-0
 #[test]
 fn logs_open_to_what_kafka_said() {
     let expected = expected();
@@ -255,6 +262,7 @@ fn logs_open_to_what_kafka_said() {
 
 /// The log of a partition of `__consumer_offsets`, with all its side files gone: offsets and producers are what a live Kafka
 /// said, transaction indexes and the last snapshot are Kafka's.
+/// Covers: golden/offsets
 #[test]
 fn the_coordinators_log_recovers() {
     const DIRECTORY: &str = "__consumer_offsets-0";
@@ -308,6 +316,12 @@ const DIFFERENT: [(&str, &str); 9] = [
 
 /// Each fault but damage, recovered and stopped: its files are those that Kafka made of it, but for the list above; there they are those
 /// of the undamaged directory.
+/// Covers: unclean/as-killed, unclean/torn-batch, unclean/torn-header, unclean/bad-crc-old, unclean/bad-magic
+/// Covers: unclean/zero-tail, unclean/garbage-tail, unclean/duplicate-tail, unclean/no-indexes
+/// Covers: unclean/no-old-index, unclean/odd-index, unclean/garbage-index, unclean/shifted-index
+/// Covers: unclean/no-txnindex, unclean/odd-txnindex, unclean/low-txnindex, unclean/no-snapshots
+/// Covers: unclean/bad-snapshot, unclean/short-snapshots, unclean/no-epochs, unclean/leftovers, unclean/swap
+/// Covers: unclean/preallocated
 #[test]
 fn faults_recover_to_kafkas_files() {
     let expected = expected();
@@ -350,6 +364,7 @@ fn control_records(content: bytes::Bytes) -> Value {
 
 /// The metadata log: its batches, what `quorum-state` says, and the control records around each snapshot. (The records themselves
 /// are compared in `crates/metadata/tests/golden.rs`.)
+/// Covers: golden/cluster-metadata/static-voters, golden/cluster-metadata/dynamic-voters
 #[test]
 fn the_metadata_log_is_read_as_expected() {
     for (voters, wanted) in expected()["cluster-metadata"].as_object().unwrap() {
@@ -371,6 +386,7 @@ fn the_metadata_log_is_read_as_expected() {
 }
 
 /// Groups and transactional ids live in the partitions where Kafka looked for them.
+/// Covers: golden/coordinator, golden/offsets
 #[test]
 fn ids_live_where_kafka_looks_for_them() {
     let expected = expected();

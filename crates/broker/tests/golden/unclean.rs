@@ -88,6 +88,13 @@ fn topics_of(disk: &MemoryDisk) -> Vec<String> {
 
 /// Every fault of a partition but damage, the one that Kafka does not survive among them. Afterwards and after a second start all is
 /// the same, and the epochs are Kafka's (storage-formats traps 13, 32, 34; §10).
+/// Covers: storage-formats trap 13, storage-formats trap 32, storage-formats trap 34, unclean/as-killed
+/// Covers: unclean/torn-batch, unclean/torn-header, unclean/bad-crc-old, unclean/bad-magic, unclean/zero-tail
+/// Covers: unclean/garbage-tail, unclean/duplicate-tail, unclean/no-indexes, unclean/no-old-index
+/// Covers: unclean/odd-index, unclean/garbage-index, unclean/shifted-index, unclean/no-txnindex
+/// Covers: unclean/odd-txnindex, unclean/low-txnindex, unclean/no-snapshots, unclean/bad-snapshot
+/// Covers: unclean/short-snapshots, unclean/no-epochs, unclean/no-metadata, unclean/leftovers, unclean/swap
+/// Covers: unclean/preallocated, unclean/garbage-txnindex
 #[test]
 fn every_fault_recovers() {
     let answers = archive::expected(SET);
@@ -116,6 +123,7 @@ fn every_fault_recovers() {
 /// Without `partition.metadata` nobody knows whose the records are, and that there were records is known: the partition is
 /// offline, its files stay, and no client is told that the topic is empty (storage-formats §7.7; issue 12, A3). After the next
 /// start, too. Kafka puts the directory aside and begins anew at offset 0.
+/// Covers: unclean/no-metadata
 #[test]
 fn a_directory_of_nobody_is_offline() {
     let mut node = Node::start(archive::disk(SET, "faults"), AS_OF_MS);
@@ -130,6 +138,7 @@ fn a_directory_of_nobody_is_offline() {
 
 /// A batch with a wrong checksum, in the newest segment or before it, and one with a wrong length, all above the recovery point: the
 /// partition is offline, and nothing of its log is cut; after the next start, too (issue 12, A3; decision 30).
+/// Covers: unclean/bad-crc, unclean/bad-crc-mid, unclean/bad-length
 #[test]
 fn what_was_changed_is_offline() {
     let mut node = Node::start(archive::disk(SET, "faults"), AS_OF_MS);
@@ -152,6 +161,7 @@ fn what_was_changed_is_offline() {
 }
 
 /// Missing checkpoints cost time and nothing else (storage-formats §8.3).
+/// Covers: unclean/no-checkpoints
 #[test]
 fn missing_checkpoints() {
     let answers = archive::expected(SET);
@@ -164,6 +174,7 @@ fn missing_checkpoints() {
 
 /// A recovery point far beyond the end is not believed where all else agrees with the end. A log start beyond it would empty the
 /// log: that partition is offline (storage-formats §8.3; issue 12, A3). With Kafka that log begins anew there.
+/// Covers: unclean/odd-checkpoints
 #[test]
 fn odd_checkpoints() {
     let answers = archive::expected(SET);
@@ -175,6 +186,7 @@ fn odd_checkpoints() {
 }
 
 /// A checkpoint that cannot be read keeps Kafka from starting. Here it counts as missing (storage-formats §8.3).
+/// Covers: unclean/bad-recovery-point, damage/unreadable-checkpoint
 #[test]
 fn an_unreadable_checkpoint() {
     let answers = archive::expected(SET);
@@ -188,6 +200,7 @@ fn an_unreadable_checkpoint() {
 
 /// The mark of a clean stop over a tail of zeros keeps Kafka from starting. Here the mark is not believed over it
 /// (storage-formats §10).
+/// Covers: unclean/clean-marker-zero-tail
 #[test]
 fn a_clean_mark_over_a_tail_of_zeros() {
     let answers = archive::expected(SET);
@@ -201,6 +214,7 @@ fn a_clean_mark_over_a_tail_of_zeros() {
 
 /// The mark of a clean stop where no snapshots are: Kafka forgets all producers and lets readers of committed records see
 /// an open transaction. Here they are folded out of the log (storage-formats trap 31).
+/// Covers: storage-formats trap 31, unclean/false-clean-marker
 #[test]
 fn a_false_clean_mark() {
     let answers = archive::expected(SET);

@@ -409,6 +409,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
     /// G1, G2, G3, G5: after every step (see the driver), and nobody waits for ever.
+    /// Covers: groups/invariants
     #[test]
     fn any_conversation_keeps_the_invariants(steps in prop::collection::vec(step(), 1..80)) {
         let mut clients = Clients::new();

@@ -287,6 +287,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 150, ..ProptestConfig::default() })]
 
     /// G5, G6: whatever members do, and then each partition that somebody reads is with one that reads it.
+    /// Covers: groups/single-owner
     #[test]
     fn partitions_are_never_shared_and_finally_assigned(
         steps in prop::collection::vec(step(), 1..70),

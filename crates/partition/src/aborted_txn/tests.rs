@@ -65,6 +65,7 @@ fn overlapping_transactions_are_named() {
 
 /// The walk stops on the last stable offset alone: a transaction that began in the range may end far behind others that
 /// began after it (producer-state trap 27).
+/// Covers: producer-state trap 27
 #[test]
 fn the_walk_stops_on_the_last_stable_offset_alone() {
     // Producer 1 is open from 0 to 30; producer 2 aborts twice in between, beyond the bound.

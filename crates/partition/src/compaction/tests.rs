@@ -5,6 +5,7 @@ use crate::{BatchContent, BatchFacts, LastRecord};
 
 /// Kept for each producer: the batch with its last data, or, without data of its epoch, the marker of that epoch; else
 /// a zombie gets through after a restart (producer-state trap 35).
+/// Covers: producer-state trap 35
 #[test]
 fn the_last_record_of_each_producer() {
     let mut replica = Replica::new();

@@ -28,6 +28,7 @@ fn a_forgotten_producer_begins_at_0_under_version_2() {
 
 /// Back-dated records do not make a live producer expire: the time of the append counts where it is later. Differs from
 /// Kafka (producer-state trap 17). After a restart only the records' time is left.
+/// Covers: producer-state trap 17
 #[test]
 fn back_dated_records_do_not_expire_a_live_producer() {
     let mut replica = Replica::new();
@@ -49,6 +50,7 @@ fn replay_without_a_clock_uses_record_time() {
 }
 
 /// An open transaction never expires, whatever its age; its producer does once it is over (producer-state trap 18).
+/// Covers: producer-state trap 18
 #[test]
 fn an_open_transaction_never_expires() {
     let mut replica = Replica::new();
@@ -65,6 +67,7 @@ fn an_open_transaction_never_expires() {
 }
 
 /// A marker's timestamp keeps a producer alive (storage-formats trap 4).
+/// Covers: storage-formats trap 4
 #[test]
 fn a_marker_is_a_sign_of_life() {
     let mut replica = Replica::new();

@@ -15,6 +15,7 @@ fn answer(open: bool, version: Option<i8>, epoch: i16) -> Option<ErrorCode> {
 
 /// The acceptance table of producer-state §7.2, KIP-1228 (producer-state traps 4, 5, 7): "greater", not "one more"; an equal
 /// epoch with nothing open is a retry (KAFKA-19999); no version field means legacy; 3 to 127 are strict.
+/// Covers: producer-state trap 4, producer-state trap 5
 #[test]
 fn acceptance_by_version_and_epoch() {
     for version in [None, Some(0), Some(1)] {
@@ -37,6 +38,7 @@ fn acceptance_by_version_and_epoch() {
 
 /// A producer at the last epoch ends its transaction at that epoch, strict rule or not (KAFKA-20090); 32767 is legal in
 /// markers and in the table (producer-state trap 40).
+/// Covers: producer-state trap 40
 #[test]
 fn the_last_epoch_may_end_its_own_transaction() {
     let mut replica = Replica::new();
@@ -63,6 +65,7 @@ fn negative_numbers_are_invalid() {
 }
 
 /// A retried marker is written again, ends nothing, and stores the newer coordinator epoch (producer-state traps 4, 6).
+/// Covers: producer-state trap 4, producer-state trap 6
 #[test]
 fn a_retried_marker_is_written_again() {
     let mut replica = Replica::new();
@@ -94,6 +97,7 @@ fn a_late_version_2_marker_spares_the_next_transaction() {
 }
 
 /// Version 1: the late marker does end the next transaction; the leader cannot tell (producer-state trap 39).
+/// Covers: producer-state trap 39
 #[test]
 fn a_late_version_1_marker_ends_the_next_transaction() {
     let mut replica = Replica::new();
@@ -106,6 +110,7 @@ fn a_late_version_1_marker_ends_the_next_transaction() {
 
 /// An administrator's abort has no version field and the transaction's own epoch: it ends a hanging transaction of
 /// version 2, too (producer-state trap 7).
+/// Covers: producer-state trap 7
 #[test]
 fn an_admin_abort_ends_a_hanging_transaction() {
     let mut replica = Replica::new();
@@ -117,6 +122,7 @@ fn an_admin_abort_ends_a_hanging_transaction() {
 
 /// A marker for an unknown producer makes an entry: the fence reaches a partition that never saw it (producer-state
 /// trap 11).
+/// Covers: producer-state trap 11
 #[test]
 fn a_marker_makes_an_entry() {
     let mut replica = Replica::new();
@@ -128,6 +134,7 @@ fn a_marker_makes_an_entry() {
 
 /// Coordinator epochs: equal passes, lower is fenced, kept per producer, and survives a restart (producer-state
 /// trap 10). A fenced marker leaves the transaction open.
+/// Covers: producer-state trap 10
 #[test]
 fn a_lower_coordinator_epoch_is_fenced() {
     let mut replica = Replica::new();
@@ -161,6 +168,7 @@ fn the_producer_epoch_comes_first() {
 
 /// Replication applies what the log says: lower producer epochs, lower coordinator epochs, repeated markers
 /// (producer-state traps 6, 8).
+/// Covers: producer-state trap 6, producer-state trap 8
 #[test]
 fn replication_applies_every_marker() {
     let mut replica = Replica::new();
@@ -180,6 +188,7 @@ fn replication_applies_every_marker() {
 
 /// A control batch that compaction emptied, or of another type, closes nothing and makes no entry (producer-state
 /// trap 36).
+/// Covers: producer-state trap 36
 #[test]
 fn an_empty_control_batch_closes_nothing() {
     let mut replica = Replica::new();

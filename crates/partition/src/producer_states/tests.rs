@@ -4,6 +4,7 @@ use crate::testing::{Replica, abort, commit, data, txn};
 use crate::{BatchFacts, ProducerStates};
 
 /// A lower epoch in the log is taken as it stands, and empties the window (producer-state trap 8).
+/// Covers: producer-state trap 8
 #[test]
 fn replay_takes_a_lower_epoch() {
     let mut replica = Replica::new();

@@ -8,6 +8,7 @@ const OUT_OF_ORDER: Result<i64, ErrorCode> = Err(ErrorCode::OutOfOrderSequenceNu
 
 /// UNKNOWN_PRODUCER_ID is gone: an unknown producer may begin anywhere, and counts from there (KIP-360, producer-state
 /// trap 12).
+/// Covers: producer-state trap 12
 #[test]
 fn an_unknown_producer_begins_anywhere() {
     let mut replica = Replica::new();
@@ -20,6 +21,7 @@ fn an_unknown_producer_begins_anywhere() {
 }
 
 /// … except under version 2, where an unknown producer's transaction begins at 0 (KAFKA-18202, producer-state trap 12).
+/// Covers: producer-state trap 12
 #[test]
 fn under_version_2_an_unknown_producer_begins_at_0() {
     let mut replica = Replica::new();
@@ -40,6 +42,7 @@ fn a_bumped_epoch_begins_at_0() {
 
 /// After 2147483647 comes 0, at a boundary and inside a batch, and derived first sequences wrap back (producer-state
 /// trap 15).
+/// Covers: producer-state trap 15
 #[test]
 fn sequences_wrap() {
     let mut replica = Replica::new();
@@ -53,6 +56,7 @@ fn sequences_wrap() {
 }
 
 /// A marker of the same epoch keeps the sequences, one of a new epoch starts them again (producer-state trap 9).
+/// Covers: producer-state trap 9
 #[test]
 fn a_marker_keeps_or_restarts_sequences() {
     let mut replica = Replica::new();
@@ -76,6 +80,7 @@ fn an_empty_window_expects_0() {
 
 /// After a failed verification a higher sequence of an unknown producer waits for the lowest one (KAFKA-14920,
 /// producer-state trap 20).
+/// Covers: producer-state trap 20
 #[test]
 fn the_lowest_sequence_comes_first() {
     let mut replica = Replica::new();
@@ -88,6 +93,7 @@ fn the_lowest_sequence_comes_first() {
 
 /// … across the wrap as well: 2147483647 goes before 0. Differs from Kafka, where neither is ever accepted
 /// (producer-state trap 20).
+/// Covers: producer-state trap 20
 #[test]
 fn the_lowest_sequence_is_told_across_the_wrap() {
     let mut replica = Replica::new();
@@ -103,6 +109,7 @@ fn the_lowest_sequence_is_told_across_the_wrap() {
 
 /// TV1: the late retry of a batch that is written, come after its marker, does not keep the next transaction out.
 /// Differs from Kafka (producer-state §4, producer-state trap 20).
+/// Covers: producer-state trap 20
 #[test]
 fn a_written_sequence_holds_nobody_up() {
     let mut replica = Replica::new();
@@ -115,6 +122,7 @@ fn a_written_sequence_holds_nobody_up() {
 }
 
 /// A refused low sequence does not keep the right one out. Differs from Kafka (producer-state §4, producer-state trap 20).
+/// Covers: producer-state trap 20
 #[test]
 fn a_refused_sequence_holds_nobody_up() {
     let mut replica = Replica::new();

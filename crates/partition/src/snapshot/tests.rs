@@ -34,6 +34,7 @@ fn an_empty_snapshot() {
 
 /// A snapshot alone keeps one batch of the window: without the windows beside it retries of older ones are gaps after a restart
 /// (producer-state trap 16, storage-formats trap 6).
+/// Covers: producer-state trap 16, storage-formats trap 6
 #[test]
 fn a_snapshot_alone_keeps_one_batch() {
     let mut replica = Replica::new();

@@ -4,6 +4,7 @@ use crate::testing::{Replica, START, abort, commit, data, txn};
 use crate::{BatchFacts, LATE_TRANSACTION_BUFFER_MS};
 
 /// The last stable offset waits until the marker itself is replicated (producer-state trap 1).
+/// Covers: producer-state trap 1
 #[test]
 fn a_marker_counts_once_it_is_replicated() {
     let mut replica = Replica::new();
@@ -62,6 +63,7 @@ fn the_earliest_transaction_counts() {
 
 /// A log start beyond an open transaction's beginning clamps the offset; the transaction stays open (producer-state
 /// trap 32). Differs from Kafka: the clamp is the log start itself, also inside a batch.
+/// Covers: producer-state trap 32
 #[test]
 fn the_log_start_clamps() {
     let mut replica = Replica::new();
@@ -80,6 +82,7 @@ fn the_log_start_clamps() {
 
 /// What the transaction index keeps: the earliest open transaction of another producer, else the offset after the
 /// marker; transactions that wait for replication do not count (producer-state trap 29).
+/// Covers: producer-state trap 29
 #[test]
 fn the_stable_offset_of_an_index_entry() {
     let mut replica = Replica::new();
@@ -95,6 +98,7 @@ fn the_stable_offset_of_an_index_entry() {
 }
 
 /// State from a snapshot or from replay knows offsets alone, and that is enough (producer-state trap 33).
+/// Covers: producer-state trap 33
 #[test]
 fn the_first_unstable_offset_survives_a_restart() {
     let mut replica = Replica::new();

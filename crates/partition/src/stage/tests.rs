@@ -19,6 +19,7 @@ fn a_batch_without_producer_passes() {
 
 /// The five newest batches are recognised; an older retry, and one with other boundaries, is a gap (producer-state
 /// trap 13: not DUPLICATE_SEQUENCE_NUMBER).
+/// Covers: producer-state trap 13
 #[test]
 fn five_batches_are_recognised() {
     let mut replica = Replica::new();
@@ -36,6 +37,7 @@ fn five_batches_are_recognised() {
 }
 
 /// A duplicate is answered with the offsets and timestamp of the original (producer-state trap 14).
+/// Covers: producer-state trap 14
 #[test]
 fn a_duplicate_names_the_original() {
     let mut replica = Replica::new();
@@ -63,6 +65,7 @@ fn a_duplicate_does_not_refresh_the_window() {
 
 /// Duplicates are looked for in the present epoch alone: after a bump, the same range is a fenced one below and a new
 /// batch above (producer-state trap 13).
+/// Covers: producer-state trap 13
 #[test]
 fn a_duplicate_needs_the_same_epoch() {
     let mut replica = Replica::new();
@@ -74,6 +77,7 @@ fn a_duplicate_needs_the_same_epoch() {
 
 /// The retry of a transaction's first batch finds the transaction open, asks nobody, and is a duplicate
 /// (producer-state trap 25).
+/// Covers: producer-state trap 25
 #[test]
 fn the_retry_of_the_first_batch_is_a_duplicate() {
     let mut replica = Replica::new();
@@ -87,6 +91,7 @@ fn the_retry_of_the_first_batch_is_a_duplicate() {
 
 /// A transaction that an older epoch left open does not count: the next transaction's first batch is verified, and then
 /// joins it (producer-state trap 2).
+/// Covers: producer-state trap 2
 #[test]
 fn an_open_transaction_of_another_epoch_does_not_count() {
     let mut replica = Replica::new();
@@ -103,6 +108,7 @@ fn an_open_transaction_of_another_epoch_does_not_count() {
 
 /// After an abort with a bumped epoch the late batch is fenced (abortable), not "not in a transaction" (fatal):
 /// KAFKA-19690, producer-state trap 3.
+/// Covers: producer-state trap 3
 #[test]
 fn the_epoch_comes_before_the_guard() {
     let mut replica = Replica::new();
@@ -119,6 +125,7 @@ fn the_epoch_comes_before_the_guard() {
 }
 
 /// With the switch off, check 3 alone is left out; fences and sequences hold (producer-state trap 22).
+/// Covers: producer-state trap 22
 #[test]
 fn the_verification_switch_leaves_out_the_guard_alone() {
     let mut replica = Replica::new();
@@ -137,6 +144,7 @@ fn the_verification_switch_leaves_out_the_guard_alone() {
 
 /// A plain batch while the producer's transaction is open is INVALID_TXN_STATE, after the checks of epoch and sequence,
 /// and after the duplicate check (producer-state trap 24).
+/// Covers: producer-state trap 24
 #[test]
 fn a_plain_batch_inside_a_transaction_is_refused() {
     let mut replica = Replica::new();
@@ -167,6 +175,7 @@ fn a_plain_batch_between_transactions_passes() {
 
 /// Offset commits inside a transaction come with base sequence −1: the epoch is checked, sequences are not
 /// (producer-state trap 26).
+/// Covers: producer-state trap 26
 #[test]
 fn a_coordinators_batch_has_no_sequence() {
     let mut replica = Replica::new();
@@ -204,6 +213,7 @@ fn content_comes_before_state() {
 }
 
 /// Replication is never refused an epoch, a sequence or a guard (producer-state trap 8).
+/// Covers: producer-state trap 8
 #[test]
 fn replication_is_not_refused() {
     let mut replica = Replica::new();
@@ -217,6 +227,7 @@ fn replication_is_not_refused() {
 
 /// A refused or repeated batch changes nothing, so a segment rolled before the refusal does no harm (producer-state
 /// trap 34).
+/// Covers: producer-state trap 34
 #[test]
 fn staging_changes_nothing() {
     let mut replica = Replica::new();

@@ -32,6 +32,7 @@ fn the_guard_must_match() {
 
 /// Verified, then aborted before the append: the marker takes the guard with it, so nothing hangs (producer-state
 /// trap 19, §6.5).
+/// Covers: producer-state trap 19
 #[test]
 fn a_marker_ends_the_verification() {
     for epoch in [0, 1] {
@@ -57,6 +58,7 @@ fn an_old_answer_does_not_open_the_next_transaction() {
 
 /// Version 2: the marker of transaction n carries the epoch of n + 1 and spares the verification of n + 1; a marker of
 /// a higher epoch does not (KAFKA-18654, producer-state trap 19).
+/// Covers: producer-state trap 19
 #[test]
 fn a_version_2_marker_spares_the_next_verification() {
     let mut replica = Replica::new();
@@ -93,6 +95,7 @@ fn an_entry_keeps_what_it_began_with() {
 }
 
 /// Verifications expire by the time they began, not by their last retry (producer-state trap 21).
+/// Covers: producer-state trap 21
 #[test]
 fn verifications_expire_by_their_beginning() {
     let mut replica = Replica::new();

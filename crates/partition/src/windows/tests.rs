@@ -33,6 +33,7 @@ fn loaded(snapshot: &[u8], end: Offset) -> ProducerStates {
 
 /// Issue 12, A1: snapshot and windows together are the whole table, each batch with its own time; every batch of a window
 /// is known again, with its first offset (producer-state trap 16).
+/// Covers: producer-state trap 16
 #[test]
 fn a_restart_knows_whole_windows() {
     let mut replica = replica();

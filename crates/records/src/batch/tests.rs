@@ -47,6 +47,7 @@ fn what_the_checksum_covers() {
 }
 
 /// storage-formats trap 10: a batch without records is served like any other; readers go on behind its last offset.
+/// Covers: storage-formats trap 10
 #[test]
 fn an_empty_batch_keeps_its_range() {
     let batch = Batch::parse(empty_vector()).unwrap();

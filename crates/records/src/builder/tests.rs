@@ -68,6 +68,7 @@ fn deltas_may_be_negative() {
 
 /// storage-formats trap 17: coordinators of groups write sequence 0 without a producer id, and readers do not infer
 /// idempotence from it.
+/// Covers: storage-formats trap 17
 #[test]
 fn a_sequence_without_a_producer() {
     let mut builder = BatchBuilder::new(Offset(7), LeaderEpoch(0)).base_sequence(Sequence(0));
@@ -79,6 +80,7 @@ fn a_sequence_without_a_producer() {
 }
 
 /// storage-formats trap 22: a delete horizon stays when a batch is rewritten, and deltas count from it.
+/// Covers: storage-formats trap 22
 #[test]
 fn a_delete_horizon_survives_a_rewrite() {
     let horizon = Millis(T + 86_400_000);
@@ -122,6 +124,7 @@ fn control_and_empty_batches_stay_plain() {
 }
 
 /// storage-formats trap 14: a batch may grow when it is written again in its codec; nothing bounds it here.
+/// Covers: storage-formats trap 14
 #[cfg(feature = "compression")]
 #[test]
 fn a_batch_may_grow_when_compressed() {

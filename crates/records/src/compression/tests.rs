@@ -62,6 +62,7 @@ fn compressed(codec: CompressionType, plain: &[u8]) -> Vec<u8> {
 }
 
 /// storage-formats §5, storage-formats trap 16: what clients write is read, snappy with and without the xerial stream.
+/// Covers: storage-formats trap 16
 #[test]
 fn clients_payloads_are_read() {
     for (name, codec, payload) in client_payloads() {
@@ -74,6 +75,7 @@ fn clients_payloads_are_read() {
 
 /// storage-formats §5: the framings that the Java client writes; snappy always with the xerial stream (storage-formats
 /// trap 16).
+/// Covers: storage-formats trap 16
 #[test]
 fn framings_written() {
     let lz4 = compressed(CompressionType::Lz4, &six_records());
@@ -133,6 +135,7 @@ fn cut_off_and_garbage() {
 
 /// storage-formats trap 15: what the Java client refuses to read is not taken: dependent blocks, other versions,
 /// dictionaries, wrong header checksums (which only formats 0 and 1 had), blocks above their size.
+/// Covers: storage-formats trap 15
 #[test]
 fn lz4_frames_that_java_refuses() {
     let header = |flags: u8, descriptor: u8| {

@@ -13,6 +13,7 @@ fn marker_batch(result: TransactionResult) -> Batch {
 }
 
 /// storage-formats trap 5, §17: the commit marker, 78 bytes, byte for byte, with a version before the epoch.
+/// Covers: storage-formats trap 5
 #[test]
 fn marker_vector_both_ways() {
     let text = "000000000000002a00000042000000050223f1f13a0030000000000000018bcf\
@@ -65,6 +66,7 @@ fn empty_control_batches_and_data() {
 }
 
 /// storage-formats trap 35: with a delete horizon a marker has 81 bytes, 82 when more than 37 hours from it.
+/// Covers: storage-formats trap 35
 #[test]
 fn markers_grow_with_a_horizon() {
     let first = marker_batch(Commit);

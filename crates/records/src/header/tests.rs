@@ -64,6 +64,7 @@ fn length_and_magic_are_checked() {
 }
 
 /// storage-formats trap 18: the last sequence wraps to 0; a batch without a sequence has no last one either.
+/// Covers: storage-formats trap 18
 #[test]
 fn last_sequence_wraps_to_zero() {
     let with = |base_sequence, last_offset_delta| BatchHeader {
@@ -110,6 +111,7 @@ fn attribute_bits() {
 
 /// Under append time each record's time is the batch's; under CreateTime deltas count, also negative ones, and also
 /// from a delete horizon (storage-formats trap 22).
+/// Covers: storage-formats trap 22
 #[test]
 fn record_timestamps() {
     let create = vector_header();

@@ -364,6 +364,7 @@ fn append_time() {
 
 /// storage-formats trap 3. Scenario `produce-max-timestamp-recomputed`: the maximum is taken from the records, never from
 /// the header, and the checksum follows; where nothing changed it stays.
+/// Covers: storage-formats trap 3
 #[test]
 fn the_maximum_timestamp_is_the_records() {
     let raw = Raw::records(&[(None, 5), (None, -7), (None, 3)]);

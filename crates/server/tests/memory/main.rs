@@ -43,6 +43,7 @@ fn send_until_full(client: &SocketClient, bytes: &[u8]) {
 
 /// E1, E4: sizes that are announced and not sent, frames that are half sent, garbage, and clients that ask for far more than
 /// they ever read, cost next to nothing.
+/// Covers: manners/announced-size
 #[test]
 fn hostile_clients_cost_next_to_nothing() {
     let server = TestServer::ephemeral();

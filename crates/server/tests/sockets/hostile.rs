@@ -42,6 +42,7 @@ fn garbage_closes_its_connection_alone() {
 }
 
 /// A frame of an impossible size closes the connection; what was asked before it is answered.
+/// Covers: manners/answer-before-bad-frame
 #[test]
 fn what_came_before_a_bad_frame_is_answered() {
     let server = TestServer::ephemeral();
@@ -58,6 +59,7 @@ fn what_came_before_a_bad_frame_is_answered() {
 }
 
 /// A client that has closed its own direction gets what it had asked for, then the end.
+/// Covers: manners/half-close
 #[test]
 fn a_half_closed_client_is_answered() {
     let server = TestServer::ephemeral();
@@ -140,6 +142,7 @@ fn clients_that_vanish_do_no_harm() {
 }
 
 /// A connection on which nothing is said is closed when its time is over.
+/// Covers: manners/idle-connection
 #[test]
 fn an_idle_connection_is_closed() {
     let server = TestServer::with(&[("connections.max.idle.ms", "300")]);
@@ -160,6 +163,7 @@ fn an_idle_connection_is_closed() {
 }
 
 /// A client that asks on and on and never reads is given up when it has taken nothing for the idle time.
+/// Covers: manners/client-never-reads
 #[test]
 fn a_client_that_never_reads_is_given_up() {
     let server = TestServer::with(&[("connections.max.idle.ms", "500")]);

@@ -24,6 +24,7 @@ fn value<'a>(page: &'a str, series: &str) -> Option<&'a str> {
 }
 
 /// What the page shows follows what clients do.
+/// Covers: producer-budget/metrics
 #[test]
 fn the_page_shows_what_is_there() {
     let server = TestServer::with(&[("fencepost.metrics.listener", "127.0.0.1:0")]);
@@ -55,6 +56,7 @@ fn the_page_shows_what_is_there() {
 }
 
 /// The lag of groups is JSON: of every group, or of the one that is named.
+/// Covers: groups/lag
 #[test]
 fn the_lag_of_groups_is_shown() {
     let server = TestServer::with(&[("fencepost.metrics.listener", "127.0.0.1:0")]);

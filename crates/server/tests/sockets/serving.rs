@@ -127,6 +127,7 @@ fn a_port_that_is_taken_is_refused() {
 }
 
 /// Pipelined requests are answered in their order, the parked one first though the later ones are ready.
+/// Covers: manners/response-order
 #[test]
 fn answers_keep_the_order_of_requests() {
     let server = TestServer::ephemeral();
@@ -144,6 +145,7 @@ fn answers_keep_the_order_of_requests() {
 }
 
 /// A thousand requests at once, read at leisure: all answers are there, in order.
+/// Covers: manners/pipelining
 #[test]
 fn a_thousand_pipelined_requests_are_answered() {
     let server = TestServer::ephemeral();

@@ -34,6 +34,7 @@ fn before(disk: &MemoryDisk) {
 
 /// Our pass over the same segments, at the same time, writes what Kafka's wrote, byte for byte: logs, indexes, no
 /// transaction index. But for C4: the last batch of a replacement stays, emptied.
+/// Covers: golden/transactions/compacted-0
 #[test]
 fn kafkas_pass_again() {
     let disk = MemoryDisk::new();

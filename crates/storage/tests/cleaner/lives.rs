@@ -264,6 +264,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, rng_seed: RngSeed::Fixed(28), ..ProptestConfig::default() })]
 
     /// See the page of this file.
+    /// Covers: log/cleaning-is-invisible
     #[test]
     fn nobody_sees_that_a_log_was_cleaned(seed in any::<u64>()) {
         live(seed);

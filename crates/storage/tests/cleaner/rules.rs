@@ -66,6 +66,7 @@ fn records_without_a_key_go() {
 /// C2, storage-formats traps 8, 9 and 35: aborted data goes at once; its marker, and that of a committed transaction whose
 /// data was replaced, gets a horizon in the first pass that meets no data, and goes in the first pass after the horizon. All
 /// commit markers have the same key, which means nothing.
+/// Covers: storage-formats trap 8, storage-formats trap 9
 #[test]
 fn markers_outlive_their_data_by_the_horizon() {
     let mut writer = writer();
@@ -113,6 +114,7 @@ fn markers_outlive_their_data_by_the_horizon() {
 }
 
 /// A horizon far from the marker's time takes one byte more (storage-formats trap 35).
+/// Covers: storage-formats trap 35
 #[test]
 fn a_marker_grows_with_its_distance_from_the_horizon() {
     let mut writer = writer();
@@ -125,6 +127,7 @@ fn a_marker_grows_with_its_distance_from_the_horizon() {
 
 /// A tombstone stays until its horizon, counted from the pass that first met it; a batch that is written again keeps the
 /// horizon it has, and the times of its records (storage-formats trap 22).
+/// Covers: storage-formats trap 22
 #[test]
 fn tombstones_go_after_their_horizon() {
     let mut writer = writer();
@@ -159,6 +162,7 @@ fn tombstones_go_after_their_horizon() {
 
 /// C3: the last data batch of a live producer stays, emptied, so that a rebuild knows the sequence; so does the marker after
 /// it. With the next batch it goes. Readers get on over it by its last offset (storage-formats trap 10).
+/// Covers: storage-formats trap 10
 #[test]
 fn the_last_batch_of_a_producer_stays_empty() {
     let mut writer = writer();
@@ -187,6 +191,7 @@ fn the_last_batch_of_a_producer_stays_empty() {
 
 /// C3, producer-state traps 35 and 36: the marker of a producer without data stays with its record, past its horizon, as
 /// long as the producer is known: emptied it would tell a rebuild nothing, and a zombie would get through.
+/// Covers: producer-state trap 35
 #[test]
 fn the_last_marker_of_a_producer_stays_whole() {
     let mut writer = writer();
@@ -217,6 +222,7 @@ fn the_last_marker_of_a_producer_stays_whole() {
 }
 
 /// Two equal markers in a row, as a retry leaves them, are two markers: the second ends nothing (storage-formats trap 29).
+/// Covers: storage-formats trap 29
 #[test]
 fn a_repeated_marker_ends_nothing() {
     let mut writer = writer();
@@ -306,6 +312,7 @@ fn transactions_span_passes() {
 
 /// C4, storage-formats trap 7: a segment of which nothing stays keeps its last batch without records, and with the next one in
 /// reach of one segment it goes.
+/// Covers: storage-formats trap 7
 #[test]
 fn a_segment_reaches_up_to_the_next() {
     let config = LogConfig { segment_bytes: 250, ..compacted() };
@@ -341,6 +348,7 @@ fn a_segment_reaches_up_to_the_next() {
 
 /// Compressed batches are written again in their own codec, and may come out larger than they were: nothing that they pass
 /// through has a size of its own (storage-formats trap 14).
+/// Covers: storage-formats trap 14
 #[test]
 fn codecs_stay_and_batches_may_grow() {
     for codec in CompressionType::ALL {

@@ -45,6 +45,7 @@ fn every_state_under_version_0() {
 /// §9.3: every state by every producer and both results, under version 2. While completing, nothing else matters
 /// (coordinator trap 2); a commit at the epoch before an abort is fenced (coordinator trap 11, KAFKA-20785); an abort
 /// at the current epoch of a complete transaction is a new one that raises the epoch (coordinator trap 12).
+/// Covers: coordinator trap 2, coordinator trap 11, coordinator trap 12
 #[test]
 fn every_state_under_version_2() {
     const FENCED: &str = "PRODUCER_FENCED";
@@ -115,6 +116,7 @@ fn unknown_and_empty_ids_are_refused() {
 }
 
 /// coordinator trap 4: the decision alone answers the client; no marker has been written, and nothing is complete.
+/// Covers: coordinator trap 4
 #[test]
 fn the_decision_is_the_commit_point() {
     let mut coordinator = Coordinator::with(V2, txn_in(Ongoing, V2));
@@ -186,6 +188,7 @@ fn what_completion_makes() {
 
 /// §8, coordinator trap 5: at epoch 32766 the answer names the pair that holds after completion, while the state still
 /// shows the old producer id at 32767; a retry gets the same, before (it is asked to wait) and after.
+/// Covers: coordinator trap 5
 #[test]
 fn an_exhausted_epoch_rotates() {
     for (result, prepare, complete) in
@@ -210,6 +213,7 @@ fn an_exhausted_epoch_rotates() {
 }
 
 /// coordinator trap 13: an abort of nothing starts now, so its completion has a start to keep.
+/// Covers: coordinator trap 13
 #[test]
 fn an_abort_of_nothing_has_a_start() {
     for state in [Empty, CompleteCommit, CompleteAbort] {
@@ -225,6 +229,7 @@ fn an_abort_of_nothing_has_a_start() {
 
 /// coordinator trap 12 (KAFKA-14563): an abort of nothing moves the epoch on, so that a produce of the epoch before,
 /// arriving late, is fenced.
+/// Covers: coordinator trap 12
 #[test]
 fn an_abort_of_nothing_fences_a_late_produce() {
     let mut coordinator = Coordinator::new();

@@ -18,6 +18,7 @@ fn old_versions_know_no_producer_fenced() {
 }
 
 /// producer-state §6.4, by the version of each request by itself (coordinator trap 23).
+/// Covers: coordinator trap 23
 #[test]
 fn produce_hears_of_the_verification_by_its_version() {
     use ErrorCode::*;
@@ -70,6 +71,7 @@ fn txn_offset_commit_hears_of_the_verification_by_its_version() {
 
 /// §5: what a failed append to the transaction log is to the one who asked (coordinator trap 29: it may yet be
 /// replicated, so retriable failures say that the coordinator is not available).
+/// Covers: coordinator trap 29
 #[test]
 fn failed_appends_have_codes_of_their_own() {
     use ErrorCode::*;
@@ -90,6 +92,7 @@ fn failed_appends_have_codes_of_their_own() {
 
 /// §10.3: which answers to a marker settle it, end it, or ask for another try; a code that no leader should send is
 /// of the last kind and harms nothing (coordinator trap 17).
+/// Covers: coordinator trap 17
 #[test]
 fn every_answer_to_a_marker_has_an_action() {
     use ErrorCode::*;

@@ -81,6 +81,7 @@ fn the_old_producer_is_fenced_below_level_2() {
 
 /// coordinator traps 6 and 7: the fence and the abort raise the epoch once, also when the append of an earlier try
 /// failed, and also next to the largest epoch.
+/// Covers: coordinator trap 6, coordinator trap 7
 #[test]
 fn a_fence_raises_the_epoch_once() {
     for (level, epoch) in [(V1, 5), (V1, 32766), (V2, 5), (V2, 32766)] {
@@ -98,6 +99,7 @@ fn a_fence_raises_the_epoch_once() {
 
 /// coordinator trap 8 (KAFKA-20090): at epoch 32766 a fence brings the next producer id with it at level 2. At level 1
 /// markers carry 32767, and the next InitProducerId rotates (§8).
+/// Covers: coordinator trap 8
 #[test]
 fn a_fence_at_the_last_epoch_rotates() {
     let mut two = Coordinator::with(V2, txn_at(Ongoing, V2, 32766));
@@ -116,6 +118,7 @@ fn a_fence_at_the_last_epoch_rotates() {
 }
 
 /// coordinator trap 8: a timeout rotates as well, and the old pair can still ask for it (KAFKA-20785).
+/// Covers: coordinator trap 8
 #[test]
 fn a_timeout_at_the_last_epoch_rotates() {
     let mut coordinator = timed_out(V2, txn_at(Ongoing, V2, 32766));
@@ -145,6 +148,7 @@ fn epoch_32767_is_survived() {
 
 /// coordinator trap 14: a client's EndTxn comes before the fence and decides, or after it and is told; there is no
 /// third way.
+/// Covers: coordinator trap 14
 #[test]
 fn no_request_comes_between_fence_and_abort() {
     for version in [V0, V2] {
@@ -166,6 +170,7 @@ fn no_request_comes_between_fence_and_abort() {
 
 /// coordinator trap 15: under version 0 a second transaction has producer id and epoch of the first; the deadline of
 /// the first does not end it.
+/// Covers: coordinator trap 15
 #[test]
 fn a_deadline_is_that_of_the_open_transaction() {
     let mut coordinator = Coordinator::with(V1, txn_in(Empty, V0));

@@ -48,6 +48,7 @@ fn every_state_by_every_expected_pair() {
 
 /// §6, step 11, E ≥ 32766: a rotation where the pair is current or none; the legal retry of the last bump gets the
 /// same answer, any other epoch is fenced (coordinator trap 10: Kafka answers both UNKNOWN_SERVER_ERROR).
+/// Covers: coordinator trap 10
 #[test]
 fn exhausted_epochs_rotate_and_the_last_bump_can_be_asked_for_again() {
     let fenced = "PRODUCER_FENCED";
@@ -65,6 +66,7 @@ fn exhausted_epochs_rotate_and_the_last_bump_can_be_asked_for_again() {
 
 /// The answer of a rotation may be lost as often as it likes, over failovers too, at every level; a transaction of the new pair,
 /// or a new instance, ends that (issue 12, A2; coordinator traps 9 and 10; KAFKA-20357).
+/// Covers: coordinator trap 10
 #[test]
 fn a_rotation_can_be_asked_for_until_it_is_heard_of() {
     for level in [V0, V1, V2] {
@@ -112,6 +114,7 @@ fn only_new_ids_and_rotations_need_a_producer_id() {
 }
 
 /// §6, first row: a record without an epoch counts as new, whatever pair is expected (coordinator trap 28).
+/// Covers: coordinator trap 28
 #[test]
 fn an_id_without_an_epoch_begins_at_0() {
     let mut txn = txn_at(Empty, V0, -1);
@@ -265,6 +268,7 @@ fn a_new_instance_aborts_the_open_transaction() {
 
 /// coordinator trap 32: a stale instance with the right producer id ends the transaction of its successor, and is
 /// fenced only when it comes again. Kafka behaves this way, and so do we.
+/// Covers: coordinator trap 32
 #[test]
 fn a_stale_instance_ends_its_successors_transaction() {
     let mut coordinator = Coordinator::new();

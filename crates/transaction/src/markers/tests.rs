@@ -19,6 +19,7 @@ fn owed(coordinator: &Coordinator) -> Vec<i32> {
 
 /// §10.2, coordinator trap 19: what markers carry is read off the decided state; their version is that of the newest
 /// add or end, and of the finalized level where the coordinator aborts.
+/// Covers: coordinator trap 19
 #[test]
 fn what_markers_carry() {
     for (state, result, version) in [
@@ -121,6 +122,7 @@ fn after_a_load_everything_is_owed_again() {
 
 /// coordinator traps 34 and 35: a partition leaves the owed ones by its marker, or because its topic id was seen
 /// deleted; nothing else takes it away, however long it lasts.
+/// Covers: coordinator trap 34, coordinator trap 35
 #[test]
 fn only_a_marker_or_a_deletion_settles_a_partition() {
     let mut coordinator = Coordinator::with(V2, txn_in(PrepareCommit, V2));
@@ -137,6 +139,7 @@ fn only_a_marker_or_a_deletion_settles_a_partition() {
 
 /// coordinator trap 18: a marker that is refused for good leaves the transaction decided, with that partition owed
 /// and described but asked no more; waiting for it is no use. A load tries again.
+/// Covers: coordinator trap 18
 #[test]
 fn a_refused_marker_leaves_the_transaction_decided() {
     let mut coordinator = Coordinator::with(V2, txn_in(PrepareCommit, V0));

@@ -12,6 +12,7 @@ const PRODUCERS: [(ProducerId, i16); 4] = [(P, 5), (P, 4), (P, 6), (STRANGER, 5)
 
 /// §7.1: every state by every producer. While completing, even a wrong producer is told to come again
 /// (coordinator trap 2).
+/// Covers: coordinator trap 2
 #[test]
 fn adding_in_every_state_by_every_producer() {
     let refused = ["PRODUCER_FENCED", "PRODUCER_FENCED", "INVALID_PRODUCER_ID_MAPPING"];
@@ -33,6 +34,7 @@ fn adding_in_every_state_by_every_producer() {
 
 /// §7.2: every state by every producer. Completing comes after the producer, so that the first produce after an add
 /// does not fail (coordinator trap 3, KAFKA-14904). Nothing is written.
+/// Covers: coordinator trap 3
 #[test]
 fn verifying_in_every_state_by_every_producer() {
     let refused = ["PRODUCER_FENCED", "PRODUCER_FENCED", "INVALID_PRODUCER_ID_MAPPING"];
@@ -135,6 +137,7 @@ fn the_newest_add_decides_the_version() {
 }
 
 /// coordinator trap 28: an id without an epoch takes no client's word for it.
+/// Covers: coordinator trap 28
 #[test]
 fn no_epoch_never_matches() {
     let mut txn = txn_at(Empty, V0, -1);
@@ -152,6 +155,7 @@ fn no_epoch_never_matches() {
 }
 
 /// coordinator trap 24: a stale epoch gets no ride on an add of the current one; each request stands for itself.
+/// Covers: coordinator trap 24
 #[test]
 fn a_stale_epoch_does_not_ride_along() {
     let mut coordinator = Coordinator::with(V2, txn_in(Empty, V0));

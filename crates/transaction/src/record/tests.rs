@@ -97,6 +97,7 @@ fn kafkas_log() -> Vec<(Bytes, Option<Bytes>, Option<&'static str>)> {
 /// Every record of a log that Kafka wrote is read with every field, and written again to the same bytes; the previous producer
 /// id is mostly the record's own (storage-formats trap 33). (Order of partitions means nothing; Kafka happened to write them in
 /// order.)
+/// Covers: storage-formats trap 33, golden/coordinator
 #[test]
 fn kafkas_log_is_read_and_written_again() {
     let log = kafkas_log();
@@ -128,6 +129,7 @@ fn kafka_described(when: &str) -> BTreeMap<String, String> {
 
 /// Kafka's log, loaded: every id as Kafka described it before it was killed; and, with the markers written that are
 /// owed, as Kafka described it after it had started again (§17.5).
+/// Covers: golden/coordinator
 #[test]
 fn kafkas_log_is_loaded_and_carried_on() {
     let mut coordinator = Coordinator::new();
@@ -145,6 +147,7 @@ fn kafkas_log_is_loaded_and_carried_on() {
 
 /// coordinator trap 9: the last epoch is in the log. Where it follows from the rest, as at the end of a transaction
 /// under version 2, a value is exactly Kafka's; elsewhere a tag of ours carries it.
+/// Covers: coordinator trap 9
 #[test]
 fn the_last_epoch_is_in_the_log() {
     let ends = |value: &TransactionRecord| hex::encode(value.encode().1.expect("a value"));
@@ -197,6 +200,7 @@ fn the_replaced_producer_id_is_in_the_log() {
 
 /// coordinator trap 9, storage-formats trap 27: legal retries are answered after a failover as before (KAFKA-20310,
 /// KAFKA-20357).
+/// Covers: storage-formats trap 27, coordinator trap 9
 #[test]
 fn a_failover_forgets_no_retry() {
     let mut one = Coordinator::with(V2, txn_in(TransactionState::Empty, V0));
@@ -220,6 +224,7 @@ fn a_failover_forgets_no_retry() {
 
 /// coordinator trap 21: at level 0 a transaction of version 2 is written without the tags; it is not refused. What a
 /// failover then forgets ends well nevertheless: markers of version 0, and a rotation at the next InitProducerId.
+/// Covers: coordinator trap 21
 #[test]
 fn level_0_writes_version_2_transactions_without_tags() {
     let mut coordinator = Coordinator::with(V0, txn_at(TransactionState::Ongoing, V2, 32766));
@@ -248,6 +253,7 @@ fn the_level_decides_the_value_version() {
 
 /// coordinator trap 9, issue 12, A2: at level 0 a value is flexible where it is the answer of an InitProducerId that may be lost, and
 /// there alone; a failover then answers the retry as before.
+/// Covers: coordinator trap 9
 #[test]
 fn level_0_keeps_the_last_epoch() {
     let mut coordinator = Coordinator::at_level(V0);

@@ -40,6 +40,7 @@ fn states_have_their_predecessors() {
 }
 
 /// coordinator trap 1: the partition of a transactional id, as Kafka computed it for these, among 50.
+/// Covers: coordinator trap 1
 #[test]
 fn ids_have_kafkas_partitions() {
     for (id, partition) in [

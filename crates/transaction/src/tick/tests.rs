@@ -43,6 +43,7 @@ fn a_timeout_is_exact_to_the_millisecond() {
 }
 
 /// coordinator trap 16: a timeout of i32::MAX is that of a two-phase commit, and never comes.
+/// Covers: coordinator trap 16
 #[test]
 fn two_phase_commit_waits_for_ever() {
     let mut coordinator =
@@ -149,6 +150,7 @@ fn unused_ids_are_forgotten() {
 }
 
 /// §14: an id in use is kept. So is one whose epoch is none kept no longer than others (coordinator trap 28).
+/// Covers: coordinator trap 28
 #[test]
 fn ids_in_use_are_kept() {
     for state in [Ongoing, PrepareCommit, PrepareAbort] {

@@ -347,6 +347,7 @@ mod tests {
 
     /// However many sessions and partitions clients make up, so many are remembered; who gets no session is served all the
     /// same, and what a session held is free again when it goes.
+    /// Covers: manners/fetch-session-limit
     #[test]
     fn what_is_remembered_is_bounded() {
         let sessions = FetchSessions::remembering(10, 100);
@@ -378,6 +379,7 @@ mod tests {
     }
 
     /// As many sessions as are configured; the next one takes the place of the longest unused, once that may go.
+    /// Covers: manners/fetch-session-eviction
     #[test]
     fn an_unused_session_makes_room() {
         let sessions = with_slots("3");

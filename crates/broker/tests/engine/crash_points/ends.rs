@@ -71,6 +71,7 @@ fn ends_of_an_older_client() {
 }
 
 /// Offsets of two groups beside records in two topics; the abort of later offsets leaves the earlier ones.
+/// Covers: groups/power-loss
 #[test]
 fn offsets_of_two_groups() {
     every_point(&[], |run| {

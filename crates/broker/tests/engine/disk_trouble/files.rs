@@ -69,6 +69,8 @@ fn is_offline_and_whole(world: &Rc<World>, whole: &TestDisk, metadata: &str) -> 
 
 /// Each side file missing, empty, cut in half, overwritten with zeros or with noise, in every directory: everything is as it
 /// was, after a clean stop and after a kill.
+/// Covers: disk/damaged-side-file, damage/txnindex, damage/other-checkpoints, damage/missing-clean-marker
+/// Covers: damage/damaged-clean-marker
 #[test]
 fn each_side_file_missing_or_corrupt() {
     for is_clean in [true, false] {
@@ -155,6 +157,7 @@ fn check_served(world: &Rc<World>, before: &View, context: &str) {
 
 /// A flipped bit in each kind of file. In a side file it changes nothing. In the log itself it is never served: either the
 /// start is refused with a sentence, or the log ends before it, or it is in what the reader's checksum covers.
+/// Covers: disk/flipped-bit
 #[test]
 fn a_flipped_bit_in_each_kind_of_file() {
     for is_clean in [true, false] {

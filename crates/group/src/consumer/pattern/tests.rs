@@ -26,6 +26,7 @@ fn a_pattern_matches_whole_names() {
 }
 
 /// Every pattern that Kafka was asked about is taken or refused as there, and matches the same topics.
+/// Covers: groups/pattern-dialect
 #[test]
 fn patterns_are_those_of_re2j() {
     let asked = include_str!("../../../testdata/kafka-4.4.0-patterns.txt");
@@ -41,6 +42,7 @@ fn patterns_are_those_of_re2j() {
 }
 
 /// The same for patterns of transactional ids, which may hold any character: those of ListTransactions (KIP-1152).
+/// Covers: groups/transactional-id-patterns
 #[test]
 fn patterns_of_ids_are_those_of_re2j() {
     let asked = include_str!("../../../testdata/kafka-4.4.0-id-patterns.txt");
@@ -62,6 +64,7 @@ fn patterns_of_ids_are_those_of_re2j() {
 }
 
 /// What would take too much memory or depth is refused; long names are not.
+/// Covers: groups/pattern-limits
 #[test]
 fn expressions_have_a_limit() {
     for pattern in ["(a{1000}){1000}", "((.{1000}){10}){10}", &"(".repeat(5_000)] {
