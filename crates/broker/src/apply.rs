@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use fencepost_config::{BrokerConfig, ConfigView, ResourceType, StaticConfig, TopicConfig};
 use fencepost_group::{GroupShard, Reply, Request as GroupRequest, TopicFacts, Topics, TopicsDeleted};
-use fencepost_metadata::image::ResourceType;
-use fencepost_metadata::{BrokerConfig, ConfigView, Delta, Image, LocalChange, StaticConfig, TopicConfig};
+use fencepost_metadata::{Delta, Image, LocalChange};
 use fencepost_storage::{Checkpoint, Shortage, StorageError};
 use fencepost_types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicName, TopicPartition, Uuid};
 

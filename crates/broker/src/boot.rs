@@ -8,13 +8,13 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
-use fencepost_group::{GroupShard, Topics};
-use fencepost_metadata::config::{
-    InternalTopic, check_dynamic_broker_configs, offsets_topic, transaction_state_topic,
+use fencepost_config::{
+    BrokerConfig, InternalTopic, check_dynamic_broker_configs, offsets_topic, transaction_state_topic,
 };
+use fencepost_group::{GroupShard, Topics};
 use fencepost_metadata::controller::{NewTopic, RegisterBroker, RegisterController};
 use fencepost_metadata::image::{BrokerEpoch, Endpoint};
-use fencepost_metadata::{BrokerConfig, Controller, Image, Reply, Request};
+use fencepost_metadata::{Controller, Image, Reply, Request};
 use fencepost_storage::{Disk, LogDir, MetaProperties, StorageError};
 use fencepost_transaction::TransactionShard;
 use fencepost_types::{ErrorCode, Now, TopicPartition, Uuid};

@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
+use fencepost_config::keys::connection_limits;
+use fencepost_config::{BrokerConfig, StaticConfig};
 use fencepost_group::Topics;
+use fencepost_metadata::Image;
 use fencepost_metadata::image::BrokerEpoch;
-use fencepost_metadata::keys::connection_limits;
-use fencepost_metadata::{BrokerConfig, Image, StaticConfig};
 use fencepost_storage::{Disk, LogDir};
 use fencepost_types::{BrokerId, Nanos, Now, Uuid};
 

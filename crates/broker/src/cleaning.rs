@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use fencepost_metadata::{BrokerConfig, TopicConfig};
+use fencepost_config::{BrokerConfig, TopicConfig};
 use fencepost_storage::{Checkpoint, CleanerConfig, Cleaning, CleaningStep, CleaningTurn, StorageError};
 use fencepost_types::{Now, TopicName, TopicPartition, Uuid};
 

@@ -1,6 +1,6 @@
 //! When a log is synced that is left to the page cache otherwise.
 
-use fencepost_metadata::TopicConfig;
+use fencepost_config::TopicConfig;
 
 /// What a topic asks for, see `docs/configuration.md`. Under `fsync` every append is synced anyway.
 #[derive(Clone, Copy, Debug)]

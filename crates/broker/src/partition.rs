@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use fencepost_metadata::TopicConfig;
+use fencepost_config::TopicConfig;
 use fencepost_partition::VerificationGuard;
 use fencepost_records::{AppendRules, Batch, ValidatedBatch};
 use fencepost_storage::{

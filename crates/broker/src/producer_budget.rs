@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use fencepost_metadata::BrokerConfig;
+use fencepost_config::BrokerConfig;
 use fencepost_partition::PRODUCER_EVICTION_IDLE_MIN_MS;
 use fencepost_types::{ErrorCode, Millis, Now, ProducerId};
 

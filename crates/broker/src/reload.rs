@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fencepost_metadata::StaticConfig;
-use fencepost_metadata::config::{ConfigError, LISTENERS};
-use fencepost_metadata::keys::{Scope, Update};
+use fencepost_config::keys::{Scope, Update};
+use fencepost_config::{ConfigError, LISTENERS, StaticConfig};
 
 use crate::Broker;
 

@@ -2,8 +2,8 @@
 
 use core::net::IpAddr;
 
-use fencepost_metadata::keys::CompressionChoice;
-use fencepost_metadata::{Durability as ConfiguredDurability, StaticConfig, TopicConfig};
+use fencepost_config::keys::CompressionChoice;
+use fencepost_config::{Durability as ConfiguredDurability, StaticConfig, TopicConfig};
 use fencepost_records::{AppendRules, Compression, CompressionType, TimestampType};
 use fencepost_storage::{CleanupPolicy, LogConfig};
 use fencepost_types::BrokerId;
@@ -26,7 +26,7 @@ pub struct BrokerSettings {
 impl BrokerSettings {
     /// The settings that `statics` ask for.
     pub fn new(statics: StaticConfig, log_dir_path: String) -> Self {
-        let config = fencepost_metadata::BrokerConfig::from_static(&statics);
+        let config = fencepost_config::BrokerConfig::from_static(&statics);
         let durability = match config.durability {
             ConfiguredDurability::Fsync => Durability::Fsync,
             ConfiguredDurability::PageCache => Durability::PageCache,
@@ -123,12 +123,9 @@ mod tests {
     fn with(pairs: &[(&str, &str)]) -> (LogConfig, AppendRules) {
         let pairs = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         let statics = StaticConfig::new(pairs).expect("the settings are good");
-        let configs = fencepost_metadata::image::Configs::default();
-        let view = fencepost_metadata::config::ConfigView {
-            statics: &statics,
-            configs: &configs,
-            node_id: BrokerId(1),
-        };
+        let configs = fencepost_config::Configs::default();
+        let view =
+            fencepost_config::ConfigView { statics: &statics, configs: &configs, node_id: BrokerId(1) };
         let topic = TopicConfig::resolve(view, "t");
         (log_config(&topic, 86_400_000), append_rules(&topic))
     }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use fencepost_config::keys::{AssignorChoice, GroupMigration, Scope, Value};
+use fencepost_config::{BrokerConfig, ResourceType};
 use fencepost_group::{Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy};
-use fencepost_metadata::image::ResourceType;
-use fencepost_metadata::keys::{AssignorChoice, GroupMigration, Scope, Value};
-use fencepost_metadata::{BrokerConfig, Image};
+use fencepost_metadata::Image;
 use fencepost_transaction::ShardConfig;
 use fencepost_types::ProducerEpoch;
 

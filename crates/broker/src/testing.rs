@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use fencepost_config::StaticConfig;
 use fencepost_metadata::controller::NewTopic;
-use fencepost_metadata::{Reply, Request, StaticConfig};
+use fencepost_metadata::{Reply, Request};
 use fencepost_storage::MemoryDisk;
 use fencepost_types::{Millis, Nanos, Now, TopicPartition, Uuid};
 

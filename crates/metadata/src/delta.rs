@@ -5,9 +5,10 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use fencepost_config::ConfigResource;
 use fencepost_types::{BrokerId, PartitionIndex};
 
-use crate::image::{ConfigResource, Image, Partition, Topic, Touched};
+use crate::image::{Image, Partition, Topic, Touched};
 
 /// What changed from one image to a later one. Computed from the two, so that a snapshot is taken in like records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 //! The cluster's metadata: the records of `__cluster_metadata-0`, the image they fold into, what changed from one image
-//! to the next, the embedded controller of a node that stands alone, and the table of configuration keys.
+//! to the next, and the embedded controller of a single node.
 //!
 //! ```text
 //! request ─► Controller::decide ─► records ─► __cluster_metadata-0
@@ -7,7 +7,7 @@
 //!                                                  ▼
 //!            handlers ◄── Image (immutable, shared) ◄── ImageFold ──► Delta ──► replicas, coordinators, configs
 //!                            │
-//!            key table ──────┴─► BrokerConfig, TopicConfig, DescribeConfigs, docs/configuration.md
+//!     fencepost-config ──────┴─► DescribeConfigs
 //! ```
 //!
 //! Invariants
@@ -27,11 +27,10 @@
 
 extern crate alloc;
 
-pub mod config;
 pub mod controller;
+pub mod describe;
 pub mod features;
 pub mod image;
-pub mod keys;
 pub mod quorum;
 
 mod delta;
@@ -40,11 +39,9 @@ mod log;
 mod record;
 mod topic_name;
 
-pub use config::{
-    BrokerConfig, ConfigEntry, ConfigSource, ConfigView, Durability, StaticConfig, TopicConfig,
-};
 pub use controller::{Controller, ControllerRefusal, Reply, Request};
 pub use delta::{Delta, LocalChange, LocalChanges, PartitionDelta};
+pub use describe::ConfigEntry;
 pub use image::{Image, ImageFold};
 pub use level::MetadataVersion;
 pub use log::{MetadataLogError, QuorumRecord, SnapshotWriter, control_batch, read_snapshot, snapshot_time};

@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fencepost_config::{ConfigResource, ResourceType, StaticConfig};
 use fencepost_coordinator::{LogPosition, Shard, Token};
-use fencepost_metadata::image::{BrokerEpoch, ConfigResource, Endpoint, LeaderRecoveryState, ResourceType};
+use fencepost_metadata::image::{BrokerEpoch, Endpoint, LeaderRecoveryState};
 use fencepost_metadata::quorum::{QuorumState, parse_checkpoint_file_name};
 use fencepost_metadata::{
-    Controller, Delta, Image, ImageFold, MetadataRecord, Request, SnapshotWriter, StaticConfig,
-    VersionedRecord, read_snapshot, snapshot_time,
+    Controller, Delta, Image, ImageFold, MetadataRecord, Request, SnapshotWriter, VersionedRecord,
+    read_snapshot, snapshot_time,
 };
 use fencepost_records::{Batch, Batches};
 use fencepost_types::{BrokerId, LeaderEpoch, Millis, Now, Offset, ProducerId, Uuid};

@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
-use fencepost_broker::{BrokerSettings, metadata};
-use metadata::config::{key_of_variable, parse_properties};
-use metadata::{BrokerConfig, StaticConfig};
+use fencepost_broker::BrokerSettings;
+use fencepost_config::{BrokerConfig, StaticConfig, key_of_variable, parse_properties};
 
 use crate::server::{ServerError, ServerSettings, Storage};
 
@@ -98,5 +97,5 @@ pub(crate) fn listening_on(statics: StaticConfig, address: &str) -> StaticConfig
 
 /// The page of configuration keys.
 pub fn configuration_page() -> String {
-    metadata::config::render_configuration_page()
+    fencepost_config::render_configuration_page()
 }

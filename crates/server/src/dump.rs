@@ -6,11 +6,11 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
-pub use fencepost_broker::dump::{Decoder, DumpOptions, Sink, Summary, render};
+pub use fencepost_dump::{Decoder, DumpOptions, Sink, Summary, render};
 use fencepost_storage::{DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult};
 use fencepost_types::Millis;
 
-/// Dumps files and directories of this machine, see [`fencepost_broker::dump::dump`]. Paths are as the process sees them.
+/// Dumps files and directories of this machine, see [`fencepost_dump::dump`]. Paths are as the process sees them.
 ///
 /// Errors: the sink's own.
 pub fn dump(
@@ -18,7 +18,7 @@ pub fn dump(
     options: &DumpOptions,
     sink: &mut dyn Sink,
 ) -> Result<Summary, std::fmt::Error> {
-    fencepost_broker::dump::dump(&ReadOnlyDisk, paths, options, sink)
+    fencepost_dump::dump(&ReadOnlyDisk, paths, options, sink)
 }
 
 /// The whole file system, to be read. Whatever would change it is an error.

@@ -34,6 +34,7 @@ mod workers;
 pub use clock::Clock;
 pub use configuration::{configuration_page, settings_from};
 pub use disk::RealDisk;
-pub use fencepost_broker::{Reloaded, metadata::config::ConfigError};
+pub use fencepost_broker::Reloaded;
+pub use fencepost_config::ConfigError;
 pub use logging::{Logging, start_logging};
 pub use server::{Server, ServerError, ServerSettings, Storage};

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use fencepost_broker::metadata::config::ConfigError;
 use fencepost_broker::{Broker, BrokerSettings, ConnectionId, Listener, LogLimit, Reloaded, StartError};
+use fencepost_config::ConfigError;
 use fencepost_storage::{Disk, MemoryDisk};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;

@@ -4,16 +4,19 @@ use anyhow::Result;
 use serde_json::Value;
 
 /// A crate of ours and the crates of ours that it may import.
-const ALLOWED: [(&str, &[&str]); 14] = [
+const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-types", &[]),
+    ("fencepost-config", &["types"]),
     ("fencepost-protocol", &["types"]),
     ("fencepost-records", &["types"]),
     ("fencepost-coordinator", &["types"]),
     ("fencepost-partition", &["types", "records", "coordinator"]),
     ("fencepost-transaction", &["types", "records", "coordinator"]),
     ("fencepost-group", &["types", "records", "coordinator"]),
-    ("fencepost-metadata", &["types", "records", "coordinator"]),
+    ("fencepost-metadata", &["types", "config", "records", "coordinator"]),
     ("fencepost-storage", &["types", "records", "partition"]),
+    ("fencepost-dump", &["types", "records", "partition", "storage"]),
+    ("fencepost-engine", &["types", "records", "coordinator", "partition", "storage"]),
     (
         "fencepost-broker",
         &[
@@ -25,10 +28,12 @@ const ALLOWED: [(&str, &[&str]); 14] = [
             "transaction",
             "group",
             "metadata",
+            "config",
             "storage",
+            "engine",
         ],
     ),
-    ("fencepost-server", &["broker", "storage", "protocol", "types"]),
+    ("fencepost-server", &["broker", "engine", "dump", "storage", "protocol", "config", "types"]),
     ("fencepost-client", &["types", "protocol", "records"]),
     ("fencepost", &["server", "client"]),
     ("xtask", &[]),
@@ -38,9 +43,18 @@ const ALLOWED: [(&str, &[&str]); 14] = [
 const CORE_TAKES: [&str; 10] =
     ["bytes", "thiserror", "crc32c", "flate2", "lz4_flex", "rpds", "snap", "zstd", "regex", "serde_json"];
 const ENGINE_TAKES: [&str; 4] = ["tracing", "arc-swap", "hmac", "sha2"];
-const CORE: [&str; 8] =
-    ["types", "protocol", "records", "coordinator", "partition", "transaction", "group", "metadata"];
-const ENGINE: [&str; 2] = ["storage", "broker"];
+const CORE: [&str; 9] = [
+    "types",
+    "config",
+    "protocol",
+    "records",
+    "coordinator",
+    "partition",
+    "transaction",
+    "group",
+    "metadata",
+];
+const ENGINE: [&str; 4] = ["storage", "dump", "engine", "broker"];
 
 /// One sentence for each arrow that the table does not have.
 pub fn violations(metadata: &Value) -> Result<Vec<String>> {
@@ -120,6 +134,15 @@ mod tests {
         }
         let dev = json!({"name": "fencepost-broker", "path": "/r/x", "kind": "dev"});
         assert_eq!(with("fencepost-storage", "crates/storage", dev).len(), 1);
+    }
+
+    // The engine knows neither the broker, nor the wire, nor any particular coordinator.
+    #[test]
+    fn the_engine_imports_nothing_above_it() {
+        let refused =
+            |to: &str| with("fencepost-engine", "crates/engine", ours(&format!("fencepost-{to}"))).len();
+        assert_eq!(["broker", "protocol", "metadata", "group", "transaction"].map(refused), [1; 5]);
+        assert_eq!(["types", "records", "coordinator", "partition", "storage"].map(refused), [0; 5]);
     }
 
     // The arrows of the table pass, and testing may import anything.

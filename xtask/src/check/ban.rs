@@ -85,7 +85,7 @@ const fn ban(
 fn ring(path: &str) -> Option<Ring> {
     let mut parts = path.split('/');
     match (parts.next()?, parts.next()?) {
-        ("crates", "storage" | "broker") => Some(Ring::Engine),
+        ("crates", "storage" | "engine" | "broker" | "dump") => Some(Ring::Engine),
         ("crates", "server" | "client" | "fencepost") => Some(Ring::Edge),
         ("crates", _) => Some(Ring::Core),
         // The shell of the simulator: arguments, output, one thread for each core.
@@ -142,7 +142,7 @@ fn no_std(file: &SourceFile, text: &str, ring: Ring, found: &mut Vec<String>) {
 }
 
 /// Crates whose types live as long as the broker, in their folders.
-const STATE_CRATES: [&str; 5] = ["coordinator", "group", "metadata", "partition", "transaction"];
+const STATE_CRATES: [&str; 6] = ["config", "coordinator", "group", "metadata", "partition", "transaction"];
 
 /// What lives on does not hold the frame or the file that it was read from: in types of state `Bytes` is no field.
 fn kept(file: &SourceFile, text: &str, lasting: &str, found: &mut Vec<String>) {

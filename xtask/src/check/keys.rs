@@ -11,14 +11,12 @@ use regex::Regex;
 use super::rust_text::{blanked, is_test_path, without_tests};
 use crate::workspace::SourceFile;
 
-const TABLES: &str = "crates/metadata/src/keys/";
-const SYNONYMS: &str = "crates/metadata/src/keys/synonyms.rs";
-const TOPIC_TABLE: &str = "crates/metadata/src/keys/topic.rs";
+const TABLES: &str = "crates/config/src/keys/";
+const SYNONYMS: &str = "crates/config/src/keys/synonyms.rs";
+const TOPIC_TABLE: &str = "crates/config/src/keys/topic.rs";
 /// Where typed settings are declared, with the name of the type.
-const DECLARATIONS: [(&str, &str); 2] = [
-    ("crates/metadata/src/config/broker.rs", "BrokerConfig"),
-    ("crates/metadata/src/config/topic.rs", "TopicConfig"),
-];
+const DECLARATIONS: [(&str, &str); 2] =
+    [("crates/config/src/broker.rs", "BrokerConfig"), ("crates/config/src/topic.rs", "TopicConfig")];
 /// How code gets at typed settings; a field of the same name elsewhere is another's.
 const HOLDERS: &str = r"\b(?:config|broker|topic|topic_config|self)(?:\([^()]*\))?(?:\.load\(\))?";
 
@@ -137,8 +135,8 @@ mod tests {
         let declared = "typed_config! {\n    BrokerConfig => {\n        a_b: i32 = \"a.b\",\n        g_h: i32 = \"g.h\",\n    }\n}\n";
         let reader = "fn f(config: &BrokerConfig) { config.g_h; }\n#[cfg(test)]\nmod tests { fn f() { config.a_b; g(\"c.d\"); } }\n";
         let files = [
-            file("crates/metadata/src/keys/broker_log.rs", table),
-            file("crates/metadata/src/config/broker.rs", declared),
+            file("crates/config/src/keys/broker_log.rs", table),
+            file("crates/config/src/broker.rs", declared),
             file("crates/broker/src/reader.rs", reader),
         ];
         let found = violations(&files);
@@ -152,7 +150,7 @@ mod tests {
         let declared =
             "typed_config! {\n    TopicConfig => {\n        flush_ms: i64 = \"flush.ms\",\n    }\n}\n";
         let files = [
-            file("crates/metadata/src/config/topic.rs", declared),
+            file("crates/config/src/topic.rs", declared),
             file("crates/storage/src/log.rs", "fn f(log: &Log) { log.config.flush_ms; }"),
         ];
         assert_eq!(violations(&files).len(), 1);

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use fencepost_broker::metadata::StaticConfig;
 use fencepost_broker::{Broker, BrokerSettings, Connection, ConnectionId, Edge, Listener, Outcome};
+use fencepost_config::StaticConfig;
 use fencepost_protocol::messages::{CreateTopicsRequest, create_topics_request};
 use fencepost_protocol::{Message, Request, ResponseHeader, encode_request};
 use fencepost_storage::{Disk, MemoryDisk};

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fencepost_metadata::config::{SynonymEntry, describe};
+use fencepost_config::{ConfigResource, ResourceType};
 use fencepost_metadata::controller::{AlterConfigs, AlterMode, ConfigChange, ConfigChanges};
-use fencepost_metadata::image::{ConfigResource, ResourceType};
+use fencepost_metadata::describe::{SynonymEntry, describe};
 use fencepost_metadata::{ConfigEntry, Image, Reply, Request};
 use fencepost_protocol::messages::describe_configs_response::{Configs, Results, Synonyms};
 use fencepost_protocol::messages::list_config_resources_response::ConfigResources;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use fencepost_config::keys::GroupProtocol;
 use fencepost_group as group;
 use fencepost_group::{GroupShard, Reply, Request};
 use fencepost_metadata::features::GROUP_VERSION;
-use fencepost_metadata::keys::GroupProtocol;
 use fencepost_protocol::messages::consumer_group_describe_response as described;
 use fencepost_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use fencepost_protocol::messages::{

@@ -14,8 +14,9 @@
 
 use std::sync::Arc;
 
+use fencepost_config::StaticConfig;
 use fencepost_metadata::quorum::{QUORUM_STATE_FILE, QuorumState, Voter};
-use fencepost_metadata::{Controller, Image, StaticConfig};
+use fencepost_metadata::{Controller, Image};
 use fencepost_records::Batch;
 use fencepost_storage::{Checkpoint, Inspection, LogDir, LogFault, inspect_log};
 use fencepost_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, Uuid};

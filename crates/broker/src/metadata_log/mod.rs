@@ -10,8 +10,9 @@ mod turns;
 
 use std::sync::Arc;
 
+use fencepost_config::{BrokerConfig, StaticConfig, TopicConfig};
 use fencepost_metadata::quorum::{QUORUM_STATE_FILE, QuorumState, Voter, VoterEndpoint};
-use fencepost_metadata::{BrokerConfig, Controller, Image, Request, StaticConfig, TopicConfig, features};
+use fencepost_metadata::{Controller, Image, Request, features};
 use fencepost_records::AppendRules;
 use fencepost_storage::{
     Checkpoint, DiskErrorKind, Log, LogConfig, LogDir, Recovery, StorageError, write_atomically,

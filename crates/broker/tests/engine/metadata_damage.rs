@@ -321,7 +321,7 @@ fn a_wrong_setting_touches_nothing() {
     let inner = Rc::get_mut(&mut wrong).unwrap();
     inner.kill();
     let statics = [("fencepost.api.versions.max".to_owned(), "Produce:nonsense".to_owned())];
-    inner.settings.statics = fencepost_broker::metadata::StaticConfig::new(statics).unwrap();
+    inner.settings.statics = fencepost_config::StaticConfig::new(statics).unwrap();
     wrong.disk.restore(&whole);
     assert_refused(&wrong, &[], "a wrong setting");
     drop(world);

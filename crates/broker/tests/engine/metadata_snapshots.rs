@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use fencepost_broker::metadata::image::ConfigResource;
-use fencepost_broker::metadata::quorum::parse_checkpoint_file_name;
-use fencepost_broker::metadata::{Image, read_snapshot};
+use fencepost_config::ConfigResource;
+use fencepost_metadata::quorum::parse_checkpoint_file_name;
+use fencepost_metadata::{Image, read_snapshot};
 use fencepost_protocol::Request;
 use fencepost_protocol::messages::create_topics_request::Topics as NewTopic;
 use fencepost_protocol::messages::delete_topics_request::Topics as GoneTopic;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use fencepost_broker::metadata::image::{ConfigResource, ResourceType};
-use fencepost_broker::metadata::quorum::QuorumState;
-use fencepost_broker::metadata::{Image, ImageFold, VersionedRecord};
+use fencepost_config::{ConfigResource, ResourceType};
+use fencepost_metadata::quorum::QuorumState;
+use fencepost_metadata::{Image, ImageFold, VersionedRecord};
 use fencepost_protocol::messages::{
     ApiVersionsRequest, DescribeQuorumRequest, InitProducerIdRequest, describe_quorum_request,
 };

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use fencepost_broker::metadata::StaticConfig;
 use fencepost_broker::{
     Broker, BrokerSettings, Connection, ConnectionId, Edge, KnownWindows, Listener, Outcome, StartError,
 };
+use fencepost_config::StaticConfig;
 use fencepost_protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, FetchRequest, ListOffsetsRequest, MetadataRequest,
     MetadataResponse, OffsetFetchRequest, describe_producers_request, fetch_request, fetch_response,

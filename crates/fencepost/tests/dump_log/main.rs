@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 fn testdata() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../broker/testdata/dump")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../dump/testdata")
 }
 
 fn dump_log(directory: &Path, arguments: &[&str]) -> Output {

@@ -3,21 +3,20 @@
 //! Source: KIP-339, wire-apis §7, Kafka ConfigAdminManager, ConfigurationControlManager.
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use fencepost_config::keys::{Key, Kind, Scope};
+use fencepost_config::{
+    ConfigFault, ConfigResource, ResourceType, check_broker_changes, check_client_metrics,
+    check_group_config, check_topic_config,
+};
 use fencepost_coordinator::{Refusal, Token};
 use fencepost_records::persisted::clear_elr_record::ClearElrRecord;
 use fencepost_records::persisted::config_record::ConfigRecord;
 use fencepost_types::{BrokerId, ErrorCode};
 
 use super::{Controller, Decided, Reply, times};
-use crate::config::{
-    ConfigFault, check_broker_changes, check_client_metrics, check_group_config, check_topic_config,
-};
-use crate::image::{ConfigResource, ResourceType};
-use crate::keys::{Key, Kind, Scope};
 use crate::record::MetadataRecord;
 use crate::topic_name::{self, TopicNameFault};
 
@@ -445,18 +444,4 @@ fn check_changes(changes: &[ConfigChange]) -> Result<(), AlterConfigsRefusal> {
     let is_null = |change: &&ConfigChange| change.value.is_none() && change.operation != ConfigChange::DELETE;
     let nulls: Vec<String> = changes.iter().filter(is_null).map(|change| change.key.clone()).collect();
     if nulls.is_empty() { Ok(()) } else { Err(AlterConfigsRefusal::NoValue(nulls)) }
-}
-
-impl core::fmt::Display for ConfigResource {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        let text = match self.kind {
-            ResourceType::TOPIC => format!("topic {}", self.name),
-            ResourceType::BROKER if self.name.is_empty() => "all brokers".to_string(),
-            ResourceType::BROKER => format!("broker {}", self.name),
-            ResourceType::GROUP => format!("group {}", self.name),
-            ResourceType::CLIENT_METRICS => format!("client metrics {}", self.name),
-            ResourceType(kind) => format!("resource {} of kind {kind}", self.name),
-        };
-        f.write_str(&text)
-    }
 }

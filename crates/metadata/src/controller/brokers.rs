@@ -7,6 +7,7 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use fencepost_config::ConfigResource;
 use fencepost_coordinator::{Decision, Token};
 use fencepost_records::persisted::abort_transaction_record::AbortTransactionRecord;
 use fencepost_records::persisted::begin_transaction_record::BeginTransactionRecord;
@@ -20,9 +21,7 @@ use super::leadership::{self, Departure};
 use super::update_features::MIN_INSYNC_REPLICAS;
 use super::{Controller, ControllerRefusal, Decided, Reply};
 use crate::features;
-use crate::image::{
-    Broker, BrokerEpoch, ConfigResource, ControllerRegistration, Endpoint, Image, LevelRange,
-};
+use crate::image::{Broker, BrokerEpoch, ControllerRegistration, Endpoint, Image, LevelRange};
 use crate::level::MetadataVersion;
 use crate::record::{MetadataRecord, at_level};
 

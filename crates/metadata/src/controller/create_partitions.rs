@@ -6,13 +6,13 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_coordinator::{Refusal, Token};
 use fencepost_types::{BrokerId, ErrorCode, PartitionIndex};
 
 use super::create_topics::NEW_PARTITIONS_PER_REQUEST_MAX;
 use super::placement::AssignmentFault;
 use super::{Controller, Decided, Reply, placement, times};
-use crate::config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::image::Topic;
 use crate::record::MetadataRecord;
 

@@ -6,6 +6,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use fencepost_config::keys::Scope;
+use fencepost_config::{ConfigFault, ResourceType, check_topic_config};
 use fencepost_coordinator::{Refusal, Token};
 use fencepost_records::persisted::clear_elr_record::ClearElrRecord;
 use fencepost_records::persisted::config_record::ConfigRecord;
@@ -14,9 +16,7 @@ use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, Uuid};
 
 use super::placement::{self, AssignmentFault};
 use super::{Controller, Decided, Reply, times};
-use crate::config::{ConfigEntry, ConfigFault, check_topic_config, topic_entry_of};
-use crate::image::ResourceType;
-use crate::keys::Scope;
+use crate::describe::{ConfigEntry, topic_entry_of};
 use crate::record::MetadataRecord;
 use crate::topic_name::{self, TopicNameFault};
 

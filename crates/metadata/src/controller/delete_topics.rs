@@ -7,14 +7,14 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use fencepost_config::keys::{Scope, Value};
+use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_coordinator::{Refusal, Token};
 use fencepost_records::persisted::remove_topic_record::RemoveTopicRecord;
 use fencepost_types::{ErrorCode, Uuid};
 
 use super::{Controller, Decided, Reply, times};
-use crate::config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::image::Topic;
-use crate::keys::{Scope, Value};
 
 /// A topic by its name or its id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

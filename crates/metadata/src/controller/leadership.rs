@@ -4,12 +4,12 @@
 
 use alloc::vec::Vec;
 
+use fencepost_config::keys::{Scope, Value};
 use fencepost_records::persisted::partition_change_record::PartitionChangeRecord;
 use fencepost_types::{BrokerId, PartitionIndex, Uuid};
 
 use super::Controller;
 use crate::image::{Broker, Image, Partition, Topic, numbers};
-use crate::keys::{Scope, Value};
 use crate::record::MetadataRecord;
 
 /// How a broker went.

@@ -22,6 +22,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::convert::Infallible;
 
+use fencepost_config::{ConfigView, StaticConfig};
 use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
 use fencepost_records::Batch;
 use fencepost_records::persisted::no_op_record::NoOpRecord;
@@ -42,7 +43,6 @@ pub use request::{ControllerRefusal, ItemResult, Reply, Request};
 pub use scram::{ScramChanges, ScramDeletion, ScramRefusal, ScramUpsertion};
 pub use update_features::{FeatureFault, FeatureUpdate, UpdateFeaturesRefusal};
 
-use crate::config::{ConfigView, StaticConfig};
 use crate::image::{BrokerEpoch, Image, ImageFold, ReplayError};
 use crate::level::MetadataVersion;
 use crate::log::MetadataLogError;

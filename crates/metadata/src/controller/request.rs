@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use fencepost_config::ConfigResource;
 use fencepost_coordinator::Refusal;
 use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, ProducerId, TopicName};
 
@@ -13,7 +14,7 @@ use super::{
     QuotaRefusal, Reassignment, ReassignmentRefusal, RegisterBroker, RegisterController, ScramChanges,
     ScramRefusal, TopicRef, UpdateFeaturesRefusal,
 };
-use crate::image::{BrokerEpoch, ConfigResource, Image, LevelRange, ReplayError};
+use crate::image::{BrokerEpoch, Image, LevelRange, ReplayError};
 
 /// A request.
 #[derive(Clone, Debug, PartialEq)]

@@ -10,11 +10,12 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use fencepost_config::ConfigResource;
 use fencepost_coordinator::{LogPosition, Record, Refusal, Shard, Token};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Millis, Now, Uuid};
 
 use super::*;
-use crate::image::{ConfigResource, Endpoint};
+use crate::image::Endpoint;
 use crate::log::{QuorumRecord, control_batch};
 use crate::quorum;
 

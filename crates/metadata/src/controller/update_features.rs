@@ -5,6 +5,7 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use fencepost_config::{ConfigResource, ResourceType};
 use fencepost_coordinator::{Refusal, Token};
 use fencepost_records::persisted::config_record::ConfigRecord;
 use fencepost_records::persisted::feature_level_record::FeatureLevelRecord;
@@ -12,7 +13,7 @@ use fencepost_types::{BrokerId, ErrorCode};
 
 use super::{Controller, Decided, Reply};
 use crate::features::{self, ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION};
-use crate::image::{ConfigResource, LevelRange, ResourceType};
+use crate::image::LevelRange;
 use crate::level::MetadataVersion;
 use crate::record::MetadataRecord;
 

@@ -2,7 +2,6 @@
 //! everything that did not change, and a change costs as much as it changes.
 
 mod broker;
-mod config;
 mod fold;
 mod recent;
 mod replay;
@@ -15,12 +14,12 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use fencepost_config::Configs;
 use fencepost_types::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, SharedMap, TopicName, TransactionVersion, Uuid,
 };
 
 pub use broker::{Broker, BrokerEpoch, ControllerRegistration, Endpoint, LevelRange, MIGRATING, UNASSIGNED};
-pub use config::{ConfigResource, ConfigValues, Configs, ResourceType};
 pub use fold::ImageFold;
 #[cfg(test)]
 pub(crate) use recent::RECENT_RECORDS_MAX;

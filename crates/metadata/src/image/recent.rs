@@ -5,9 +5,10 @@ use alloc::sync::Arc;
 use core::hash::{Hash, Hasher};
 use core::ops::Bound;
 
+use fencepost_config::{ConfigResource, ResourceType};
 use fencepost_types::{Offset, SharedMap, Uuid};
 
-use super::{ConfigResource, Image, QuotaEntity, ResourceType, ScramMechanism};
+use super::{Image, QuotaEntity, ScramMechanism};
 use crate::record::MetadataRecord;
 
 /// Records whose changes are known. Images are published one record or one batch apart; two that are further apart are

@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use fencepost_config::{ConfigResource, ResourceType};
 use fencepost_records::persisted::access_control_entry_record::AccessControlEntryRecord;
 use fencepost_records::persisted::broker_registration_change_record::BrokerRegistrationChangeRecord;
 use fencepost_records::persisted::client_quota_record::ClientQuotaRecord;
@@ -19,9 +20,8 @@ use fencepost_types::{BrokerId, KeptBytes, LeaderEpoch, Offset, PartitionIndex, 
 
 use super::topic::{LeaderRecoveryState, brokers};
 use super::{
-    AccessControlEntry, Broker, BrokerEpoch, ConfigResource, ControllerRegistration, DelegationToken, Image,
-    MIGRATING, Partition, PartitionEpoch, QuotaEntity, QuotaValue, ResourceType, ScramCredential,
-    ScramMechanism, Topic,
+    AccessControlEntry, Broker, BrokerEpoch, ControllerRegistration, DelegationToken, Image, MIGRATING,
+    Partition, PartitionEpoch, QuotaEntity, QuotaValue, ScramCredential, ScramMechanism, Topic,
 };
 use crate::features;
 use crate::level::MetadataVersion;

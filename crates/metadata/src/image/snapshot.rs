@@ -3,6 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use fencepost_config::{ConfigResource, ConfigValues};
 use fencepost_records::persisted::access_control_entry_record::AccessControlEntryRecord;
 use fencepost_records::persisted::client_quota_record::{ClientQuotaRecord, Entity};
 use fencepost_records::persisted::config_record::ConfigRecord;
@@ -14,7 +15,7 @@ use fencepost_records::persisted::user_scram_credential_record::UserScramCredent
 use fencepost_types::{LeaderEpoch, Offset, ProducerId, TopicName};
 
 use super::recent::Recent;
-use super::{ConfigResource, ConfigValues, Image, QuotaEntity, Topic};
+use super::{Image, QuotaEntity, Topic};
 use crate::features;
 use crate::level::MetadataVersion;
 use crate::record::{MetadataRecord, VersionedRecord, at_level};

@@ -19,8 +19,8 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use fencepost_broker::BrokerSettings;
-use fencepost_broker::metadata::StaticConfig;
 use fencepost_client::requests::code;
+use fencepost_config::StaticConfig;
 use fencepost_protocol::messages::create_topics_request::{Configs, Topics};
 use fencepost_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use fencepost_types::{ErrorCode, TopicPartition, TransactionVersion};

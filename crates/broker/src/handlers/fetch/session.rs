@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use fencepost_metadata::BrokerConfig;
+use fencepost_config::BrokerConfig;
 use fencepost_types::{ErrorCode, Nanos, Now, Offset, PartitionIndex, TopicName, Uuid};
 
 /// What a client says of a partition that it fetches.
@@ -320,7 +320,7 @@ pub(crate) struct Told {
 
 #[cfg(test)]
 mod tests {
-    use fencepost_metadata::StaticConfig;
+    use fencepost_config::StaticConfig;
 
     use super::*;
     use crate::testing::{NOW, later};

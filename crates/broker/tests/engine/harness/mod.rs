@@ -12,10 +12,10 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use fencepost_broker::metadata::StaticConfig;
 use fencepost_broker::{
     Broker, BrokerSettings, ConnectionId, Durability, Edge, KnownWindows, Listener, Span, Standing, Work,
 };
+use fencepost_config::StaticConfig;
 use fencepost_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, UpdateFeaturesRequest, create_topics_request,
     update_features_request,

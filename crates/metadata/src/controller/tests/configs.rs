@@ -3,9 +3,10 @@
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
+use fencepost_config::ResourceType;
+use fencepost_config::keys::Scope;
+
 use super::*;
-use crate::image::ResourceType;
-use crate::keys::Scope;
 
 const SET: i8 = ConfigChange::SET;
 const DELETE: i8 = ConfigChange::DELETE;

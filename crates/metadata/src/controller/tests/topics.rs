@@ -4,7 +4,7 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use super::*;
-use crate::config::ConfigSource;
+use fencepost_config::ConfigSource;
 use fencepost_types::PartitionIndex;
 
 /// Which names a topic may have.

@@ -4,9 +4,8 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use super::*;
-use crate::image::{
-    BrokerEpoch, ConfigResource, LeaderRecoveryState, MIGRATING, Partition, PartitionEpoch, ResourceType,
-};
+use crate::image::{BrokerEpoch, LeaderRecoveryState, MIGRATING, Partition, PartitionEpoch};
+use fencepost_config::{ConfigResource, ResourceType};
 use fencepost_records::persisted::abort_transaction_record::AbortTransactionRecord;
 use fencepost_records::persisted::begin_transaction_record::BeginTransactionRecord;
 use fencepost_records::persisted::broker_registration_change_record::BrokerRegistrationChangeRecord;

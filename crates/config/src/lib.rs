@@ -1,0 +1,52 @@
+//! The table of configuration keys, and the rules that decide which value of a key is in effect.
+//!
+//! ```text
+//! file, environment, flags ─► StaticConfig ─┐
+//! metadata log ─────────────► Configs ──────┼─► ConfigView ─► BrokerConfig, TopicConfig
+//! key table (keys/) ────────► defaults ─────┘
+//! ```
+//!
+//! The effective value of a key is the first of these that is set: the resource's own value, the broker's dynamic
+//! value, the cluster's dynamic value, the static value, the default. `docs/configuration.md` is generated from the table.
+
+#![no_std]
+
+extern crate alloc;
+
+pub mod keys;
+
+mod alone;
+mod broker;
+mod documentation;
+mod environment;
+mod internal_topics;
+mod listeners;
+mod overrides;
+mod properties;
+mod resolve;
+mod statics;
+mod topic;
+mod typed;
+mod validate;
+
+pub use broker::BrokerConfig;
+pub use documentation::render_configuration_page;
+pub use environment::{key_of_variable, variable_of_key};
+pub use internal_topics::{
+    InternalTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, offsets_topic,
+    transaction_state_topic,
+};
+pub use keys::Durability;
+pub use listeners::{ListenerAddress, SecurityProtocol};
+pub use overrides::{ConfigResource, ConfigValues, Configs, ResourceType};
+pub use properties::{PropertiesError, parse_properties};
+pub use resolve::{ConfigSource, ConfigView, SourcedValue, in_force};
+pub use statics::{ConfigError, IgnoredKey, StaticConfig};
+pub use topic::TopicConfig;
+pub use validate::{
+    ConfigFault, LISTENERS, check_broker_changes, check_client_metrics, check_dynamic_broker_configs,
+    check_group_config, check_topic_config,
+};
+
+#[cfg(test)]
+mod tests;
