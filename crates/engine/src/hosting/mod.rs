@@ -1,0 +1,7 @@
+//! One runtime for all coordinators: it drives a [`Shard`](fencepost_coordinator::Shard) over the log of one replica.
+
+mod arming;
+pub(crate) mod ask;
+pub(crate) mod cell;
+pub(crate) mod load;
+pub(crate) mod shards;

@@ -1,0 +1,81 @@
+//! What the engine needs from the threads around it. The server and the simulator each implement it.
+
+use std::fmt;
+
+use fencepost_types::{Nanos, Now};
+
+/// Hooks that wake the threads around the engine. Except for [`Edge::work`], they may be called under a lock and must not
+/// call back into the engine.
+pub trait Edge: Send + Sync {
+    /// The earliest deadline of the prompt lane is now `at`.
+    fn deadline_changed(&self, at: Nanos);
+
+    /// The earliest deadline of the chores lane is now `at`.
+    fn chores_changed(&self, at: Nanos) {
+        self.deadline_changed(at);
+    }
+
+    /// A replica has joined the sync queue.
+    fn sync_needed(&self);
+
+    /// Runs `work` soon on a thread that serves no connection, taking connections in turn. No lock is held, so a
+    /// single-threaded edge may run it at once.
+    fn work(&self, work: Work) {
+        let now = work.handed_over;
+        work.run(now);
+    }
+
+    /// 128 random bits, for topic ids, member ids and incarnation ids.
+    fn random(&self) -> u128;
+
+    /// The broker cannot continue: stops the process with one sentence for the operator.
+    fn stop(&self, sentence: &str);
+}
+
+/// Identifies a connection within this process. A later connection has a higher id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ConnectionId(pub u64);
+
+/// An estimate of how long a piece of work takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Span {
+    /// Tens of milliseconds: what a well-behaved client may need.
+    Short,
+    /// Seconds.
+    Long,
+}
+
+/// A piece of work that is too heavy for a thread that serves connections. An edge that is stopping may drop it; its
+/// request then gets no response.
+pub struct Work {
+    /// The connection that caused it.
+    pub connection: ConnectionId,
+    /// How long it may take. Short work should not wait behind long work.
+    pub span: Span,
+    /// When it was handed to the edge.
+    pub handed_over: Now,
+    run: Box<dyn FnOnce(Now) + Send>,
+}
+
+impl Work {
+    /// Work that calls `run` with the time at which it starts.
+    pub fn new(
+        connection: ConnectionId,
+        span: Span,
+        handed_over: Now,
+        run: impl FnOnce(Now) + Send + 'static,
+    ) -> Self {
+        Self { connection, span, handed_over, run: Box::new(run) }
+    }
+
+    /// Does the work. It may call [`Edge::work`] again, so the edge must not hold its own lock.
+    pub fn run(self, now: Now) {
+        (self.run)(now);
+    }
+}
+
+impl fmt::Debug for Work {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Work").field("connection", &self.connection).finish_non_exhaustive()
+    }
+}

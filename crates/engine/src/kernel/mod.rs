@@ -1,0 +1,150 @@
+//! The kernel: how code enters the engine, and how it arranges for something to run later.
+
+pub(crate) mod deadlines;
+pub(crate) mod edge;
+pub(crate) mod gather;
+pub(crate) mod health;
+pub(crate) mod lock;
+pub(crate) mod log_limit;
+mod turns;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use fencepost_types::{Millis, Nanos, Now};
+
+use deadlines::{DeadlineKey, Deadlines, Lane};
+use edge::{ConnectionId, Edge, Span, Work};
+use health::Health;
+use turns::Turns;
+
+/// Something to run once no lock is held.
+pub type Task = Box<dyn FnOnce(&mut Cx) + Send>;
+
+/// The context of one entry into the engine: the time, the kernel, and the tasks woken so far.
+///
+/// Code under a lock never calls a continuation. It pushes a task, and [`Kernel::enter`] runs the tasks in order after all
+/// locks are released.
+pub struct Cx<'k> {
+    /// The current time, fixed for the whole entry.
+    pub now: Now,
+    /// The kernel that was entered.
+    pub kernel: &'k Arc<Kernel>,
+    tasks: VecDeque<Task>,
+}
+
+impl Cx<'_> {
+    /// Runs `task` in this entry, after the tasks pushed before it.
+    pub fn push(&mut self, task: impl FnOnce(&mut Cx) + Send + 'static) {
+        self.push_boxed(Box::new(task));
+    }
+
+    /// [`Self::push`] for a task that is already boxed.
+    pub fn push_boxed(&mut self, task: Task) {
+        self.tasks.push_back(task);
+    }
+
+    /// Runs `task` in `lane` after `delay_ms`, unless it is cancelled first.
+    pub fn after(
+        &self,
+        lane: Lane,
+        delay_ms: i64,
+        task: impl FnOnce(&mut Cx) + Send + 'static,
+    ) -> DeadlineKey {
+        self.kernel.at(lane, self.now.mono.plus_ms(delay_ms), task)
+    }
+
+    /// Runs `chore` every `interval_ms` (at least 1), starting one interval from now.
+    pub fn every(&self, interval_ms: i64, chore: impl Fn(&mut Cx) + Send + 'static) {
+        self.after(Lane::Chores, interval_ms.max(1), move |cx| {
+            chore(cx);
+            cx.every(interval_ms, chore);
+        });
+    }
+
+    /// Hands `task` to the edge's worker threads. The caller must hold no lock.
+    pub fn work(&self, connection: ConnectionId, span: Span, task: impl FnOnce(&mut Cx) + Send + 'static) {
+        let kernel = Arc::downgrade(self.kernel);
+        self.kernel.edge.work(Work::new(connection, span, self.now, move |now| {
+            if let Some(kernel) = kernel.upgrade() {
+                kernel.enter(now, task);
+            }
+        }));
+    }
+
+    /// 128 random bits from the edge.
+    pub fn random(&self) -> u128 {
+        self.kernel.edge.random()
+    }
+}
+
+/// What every part of the engine shares: the deadlines, the health of the process, and the edge.
+pub struct Kernel {
+    /// The threads around the engine.
+    pub edge: Arc<dyn Edge>,
+    /// Whether the process is stopping, or has lost its log directory.
+    pub health: Health,
+    pub(crate) turns: Turns,
+    deadlines: Deadlines<Task>,
+}
+
+impl Kernel {
+    /// A kernel with nothing to do yet.
+    pub fn new(edge: Arc<dyn Edge>) -> Arc<Self> {
+        Arc::new(Self {
+            edge,
+            health: Health::default(),
+            turns: Turns::default(),
+            deadlines: Deadlines::new(),
+        })
+    }
+
+    /// The only way into the engine: runs `act`, then every task that it wakes, directly or not.
+    pub fn enter<T>(self: &Arc<Self>, now: Now, act: impl FnOnce(&mut Cx) -> T) -> T {
+        let mut cx = Cx { now, kernel: self, tasks: VecDeque::new() };
+        let result = act(&mut cx);
+        while let Some(task) = cx.tasks.pop_front() {
+            task(&mut cx);
+        }
+        result
+    }
+
+    /// Runs `act` and drops the tasks that it wakes. A waiting task often owns what it waits for; this frees both without
+    /// sending a response, as the end of the process would.
+    pub fn dismantle(self: &Arc<Self>, act: impl FnOnce(&mut Cx)) {
+        let now = Now { wall: Millis::NONE, mono: Nanos(0) };
+        act(&mut Cx { now, kernel: self, tasks: VecDeque::new() });
+    }
+
+    /// Runs `task` in `lane` at `at`, unless it is cancelled first.
+    pub fn at(&self, lane: Lane, at: Nanos, task: impl FnOnce(&mut Cx) + Send + 'static) -> DeadlineKey {
+        let key = self.deadlines.add(lane, at, Box::new(task));
+        if self.deadlines.next(lane) == Some(at) {
+            match lane {
+                Lane::Prompt => self.edge.deadline_changed(at),
+                Lane::Chores => self.edge.chores_changed(at),
+            }
+        }
+        key
+    }
+
+    /// Cancels a deadline. Does nothing if its task has already been woken.
+    pub fn cancel(&self, key: DeadlineKey) {
+        drop(self.deadlines.remove(key));
+    }
+
+    /// Runs the tasks of `lane` that are due at `now`.
+    pub fn tick(self: &Arc<Self>, lane: Lane, now: Now) {
+        self.enter(now, |cx| self.deadlines.take_due(lane, now.mono, &mut cx.tasks));
+    }
+
+    /// When [`Self::tick`] next has something to do in `lane`.
+    pub fn next_deadline(&self, lane: Lane) -> Option<Nanos> {
+        self.deadlines.next(lane)
+    }
+
+    /// The number of deadlines in `lane`.
+    pub fn deadline_count(&self, lane: Lane) -> usize {
+        self.deadlines.count(lane)
+    }
+}

@@ -1,0 +1,48 @@
+//! What a broker runs on: tasks and deadlines, replicas, and the runtime of coordinator shards. It knows no wire message,
+//! no metadata and no particular coordinator.
+//!
+//! ```text
+//! hosting   ShardCell: decide ─► append ─► replay ─► wait ─► reply      Shards: elect, resign
+//!    │
+//! replica   Replica: append ─► sync ─► high watermark ─► wake           Replicas: one log directory
+//!    │
+//! kernel    Cx, tasks, deadlines, health, the Edge
+//! ```
+//!
+//! The engine is synchronous. It reaches the world through the [`Disk`](fencepost_storage::Disk), the [`Edge`] and its
+//! arguments (`now`), so it runs unchanged in the simulator.
+//!
+//! Invariants
+//! - E1: no lock is held over a sync, a wait or a continuation. Code under a lock pushes a task to the [`Cx`]. The
+//!   exceptions: the [`Edge`] is notified under locks, and the remains of a failed write are truncated durably under the
+//!   replica's lock.
+//! - E2: a reply waits until the high watermark has passed everything that it depends on.
+//! - E3: a wait ends with its [`Tenure`], and a shard appends only in the tenure in which it was loaded.
+//! - E4: nothing polls or sleeps. Conditions wake tasks, and deadlines sit in the queue of their [`Lane`].
+//! - E5: a shard's lock is taken before its replica's. Every other lock is a leaf.
+//! - E6: tasks reach the [`Kernel`] only through their [`Cx`], so no task keeps the kernel alive.
+
+mod hosting;
+mod kernel;
+mod replica;
+
+pub use hosting::ask::{Ask, AskError, OnReply, Submission};
+pub use hosting::cell::{ShardCell, ShardHost};
+pub use hosting::load::{ShardLog, load};
+pub use hosting::shards::Shards;
+pub use kernel::deadlines::{DeadlineKey, Lane};
+pub use kernel::edge::{ConnectionId, Edge, Span, Work};
+pub use kernel::gather::Gather;
+pub use kernel::health::Health;
+pub use kernel::lock::Lock;
+pub use kernel::log_limit::{Allowed, LogLimit};
+pub use kernel::{Cx, Kernel, Task};
+pub use replica::cleaning::{Cleaner, CleanerPace};
+pub use replica::config::{HighWatermarkRule, ReplicaConfig};
+pub use replica::fetch_wait::{Available, FetchPoint, FetchWait, FetchWatch};
+pub use replica::log_starts::LogStarts;
+pub use replica::opening::NewReplica;
+pub use replica::producer_budget::ProducerBudget;
+pub use replica::role::Tenure;
+pub use replica::set::Replicas;
+pub use replica::{CoordinatorAppend, Replica, ReplicaState, SyncRound};

@@ -1,0 +1,92 @@
+//! The checkpoint files of the log directory, and the closing of all logs at a clean stop.
+
+use fencepost_storage::{Checkpoint, LogOffsets, StorageError};
+use fencepost_types::ErrorCode;
+
+use super::config::HighWatermarkRule;
+use super::set::Replicas;
+use crate::kernel::Cx;
+
+impl Replicas {
+    /// Writes the checkpoint files named in `which`.
+    ///
+    /// Errors: the disk fails or is full, or the log directory has failed before.
+    pub fn write_checkpoints(&self, cx: &Cx, which: &[Checkpoint]) -> Result<(), StorageError> {
+        self.log_dir.write_checkpoints(which, || self.log_offsets(cx))
+    }
+
+    /// [`Self::write_checkpoints`] as a chore: on a full disk it is left to the next checkpoint.
+    pub fn checkpoint(&self, cx: &mut Cx, which: &[Checkpoint]) {
+        if let Err(error) = self.write_checkpoints(cx, which) {
+            self.chore_failed(cx, &error);
+        }
+    }
+
+    /// Queues a sync for the replicas that do not sync every append, so that their recovery points advance.
+    pub fn sync_rolled_segments(&self, cx: &Cx) {
+        for replica in self.all() {
+            if replica.state.lock().config.high_watermark_rule != HighWatermarkRule::OwnDisk {
+                replica.queue_sync(cx);
+            }
+        }
+    }
+
+    /// At the start, removes the checkpoint entries of partitions that no longer exist.
+    ///
+    /// Errors: the disk fails. A shortage only postpones it.
+    pub fn prune_checkpoints(&self, cx: &mut Cx) -> Result<(), StorageError> {
+        let offsets = self.log_offsets(cx)?;
+        if self.log_dir.remembered().all(|partition| offsets.has(partition)) {
+            return Ok(());
+        }
+        match self.write_checkpoints(cx, &Checkpoint::ALL) {
+            Err(error) if error.shortage().is_some() => self.chore_failed(cx, &error),
+            written => written?,
+        }
+        Ok(())
+    }
+
+    /// Closes every log and writes the checkpoints. Later appends are refused, so the producer snapshots are final.
+    ///
+    /// Errors: the disk fails or is full, or the log directory has failed before.
+    pub fn close(&self, cx: &mut Cx) -> Result<(), StorageError> {
+        let mut offsets = LogOffsets::default();
+        for replica in self.all_with_unlisted() {
+            let closed = replica.with(|state| -> Result<(), StorageError> {
+                state.log.close()?;
+                offsets.add(&state.log);
+                state.take_offline(cx, ErrorCode::NotLeaderOrFollower);
+                Ok(())
+            });
+            closed.unwrap_or(Ok(()))?;
+        }
+        let offsets = self.complete(cx, offsets)?;
+        self.log_dir.write_checkpoints(&Checkpoint::ALL, || Ok(offsets))
+    }
+
+    fn log_offsets(&self, cx: &Cx) -> Result<LogOffsets, StorageError> {
+        let mut offsets = LogOffsets::default();
+        for replica in self.all_with_unlisted() {
+            replica.visit(|state| offsets.add(&state.log));
+        }
+        self.complete(cx, offsets)
+    }
+
+    /// Adds the damaged replicas to the `offsets` of the online ones: the next start judges their logs by these entries.
+    fn complete(&self, cx: &Cx, mut offsets: LogOffsets) -> Result<LogOffsets, StorageError> {
+        for name in self.damaged() {
+            if let Some(replica) = self.get(&name) {
+                offsets.add(&replica.state.lock().log);
+            }
+            if !offsets.has(&name) {
+                self.log_dir.keep_remembered(&name, &mut offsets);
+            }
+        }
+        // Checked last: a failure takes replicas offline, and the files must not lose their entries.
+        if cx.kernel.health.has_log_dir_failed() {
+            let reason = "it has failed before".to_owned();
+            return Err(StorageError::Offline { directory: String::new(), reason });
+        }
+        Ok(offsets)
+    }
+}

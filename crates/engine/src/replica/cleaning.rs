@@ -1,0 +1,216 @@
+//! The log cleaner. It compacts one log at a time, the dirtiest first, in small steps between the other chores.
+//!
+//! A step reads and writes without the replica's lock; only swapping in a cleaned segment takes it. Internal topics are
+//! compacted like any other.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use fencepost_storage::{Checkpoint, Cleaning, CleaningStep, CleaningTurn, StorageError};
+use fencepost_types::{TopicPartition, Uuid};
+
+use super::Replica;
+use super::set::Replicas;
+use crate::kernel::Cx;
+use crate::kernel::deadlines::Lane;
+use crate::kernel::lock::Lock;
+
+/// Log bytes processed in one step. That delays other chores by a few milliseconds.
+const STEP_BYTES: u64 = 1 << 20;
+/// Milliseconds in a second.
+const SECOND_MS: f64 = 1_000.0;
+/// The longest pause that the throttle puts between two steps.
+const THROTTLE_MS_MAX: f64 = 60_000.0;
+
+/// How fast the cleaner works.
+#[derive(Clone, Copy, Debug)]
+pub struct CleanerPace {
+    /// `log.cleaner.backoff.ms`: the pause when there is nothing to compact.
+    pub backoff_ms: i64,
+    /// `log.cleaner.io.max.bytes.per.second`: bytes read and written together.
+    pub bytes_per_second_max: f64,
+}
+
+/// The cleaner of all compacted logs.
+pub struct Cleaner {
+    replicas: Arc<Replicas>,
+    pace: Box<dyn Fn() -> CleanerPace + Send + Sync>,
+    current: Lock<Option<Box<Pass>>>,
+    /// Logs with an unreadable batch. As in Kafka, they are skipped until the next start.
+    uncleanable: Lock<BTreeSet<(TopicPartition, Uuid)>>,
+}
+
+/// The compaction of one log.
+struct Pass {
+    replica: Arc<Replica>,
+    cleaning: Cleaning,
+}
+
+enum Stepped {
+    Continues(Box<Pass>),
+    Ended,
+    Failed,
+}
+
+impl Cleaner {
+    /// An idle cleaner. `pace` is called for every step, because the settings can change.
+    pub fn new(replicas: Arc<Replicas>, pace: impl Fn() -> CleanerPace + Send + Sync + 'static) -> Arc<Self> {
+        Arc::new(Self {
+            replicas,
+            pace: Box::new(pace),
+            current: Lock::default(),
+            uncleanable: Lock::default(),
+        })
+    }
+
+    /// Schedules the first step, one back-off from now.
+    pub fn start(self: &Arc<Self>, cx: &Cx) {
+        Arc::clone(self).schedule(cx, None);
+    }
+
+    /// Before a clean stop: completes a swap of segments that has begun, and abandons the rest of the pass.
+    pub fn stop(&self, cx: &mut Cx) {
+        let mut current = self.current.lock().take();
+        while let Some(swapping) = current.take_if(|pass| !pass.cleaning.is_harmless()) {
+            if let Stepped::Continues(pass) = self.step(cx, swapping) {
+                current = Some(pass);
+            }
+        }
+        if let Some(pass) = current {
+            pass.cleaning.abandon();
+        }
+    }
+
+    /// Schedules the next step after `delay_ms`, or after the back-off if there is none.
+    fn schedule(self: Arc<Self>, cx: &Cx, delay_ms: Option<i64>) {
+        let delay_ms = delay_ms.unwrap_or_else(|| (self.pace)().backoff_ms.max(1));
+        cx.after(Lane::Chores, delay_ms, move |cx| {
+            let delay_ms = self.advance(cx);
+            self.schedule(cx, delay_ms);
+        });
+    }
+
+    /// Does one step of the current pass or of a new one. Returns the milliseconds until the next step, or `None` to back off.
+    fn advance(&self, cx: &mut Cx) -> Option<i64> {
+        let current = self.current.lock().take();
+        let pass = current.or_else(|| self.begin_dirtiest(cx))?;
+        let moved_before = pass.cleaning.report().bytes_moved;
+        match self.step(cx, pass) {
+            Stepped::Continues(pass) => {
+                let moved = pass.cleaning.report().bytes_moved - moved_before;
+                *self.current.lock() = Some(pass);
+                let delay_ms = moved as f64 * SECOND_MS / (self.pace)().bytes_per_second_max.max(1.0);
+                Some(delay_ms.min(THROTTLE_MS_MAX) as i64)
+            }
+            Stepped::Ended => Some(0),
+            Stepped::Failed => None,
+        }
+    }
+
+    fn step(&self, cx: &mut Cx, mut pass: Box<Pass>) -> Stepped {
+        let stepped = pass.step();
+        let retired = pass.cleaning.take_retired();
+        if !retired.is_empty() {
+            pass.replica.unlink_later(cx, retired);
+        }
+        match stepped {
+            Ok(CleaningTurn::GoOn) => Stepped::Continues(pass),
+            Ok(CleaningTurn::Done) => {
+                pass.log_report();
+                self.replicas.checkpoint(cx, &[Checkpoint::Cleaner]);
+                Stepped::Ended
+            }
+            Ok(CleaningTurn::Stale) => {
+                pass.cleaning.abandon();
+                Stepped::Ended
+            }
+            Err(error) => {
+                self.pass_failed(cx, *pass, &error);
+                Stepped::Failed
+            }
+        }
+    }
+
+    fn pass_failed(&self, cx: &mut Cx, Pass { replica, cleaning }: Pass, error: &StorageError) {
+        let is_harmless = cleaning.is_harmless();
+        cleaning.abandon();
+        if replica.is_offline() {
+            return;
+        }
+        if matches!(error, StorageError::Corrupt { .. }) {
+            self.mark_uncleanable(&replica, error);
+        } else if error.shortage().is_some() && is_harmless {
+            tracing::warn!(partition = %replica.name, %error, "a log cannot be compacted for now");
+        } else {
+            self.replicas.fail(cx, error);
+        }
+    }
+
+    /// Begins a pass over the dirtiest log that is due.
+    fn begin_dirtiest(&self, cx: &mut Cx) -> Option<Box<Pass>> {
+        let mut dirtiest: Option<(f64, Arc<Replica>)> = None;
+        for replica in self.replicas.all() {
+            let Some(ratio) = self.dirty_ratio_if_due(cx, &replica) else { continue };
+            if dirtiest.as_ref().is_none_or(|(highest, _)| ratio > *highest) {
+                dirtiest = Some((ratio, replica));
+            }
+        }
+        let (_, replica) = dirtiest?;
+        let started = replica.with(|state| state.log.start_cleaning(cx.now, &state.config.cleaner)).ok()?;
+        let cleaning = started.inspect_err(|error| self.cannot_begin(cx, &replica, error)).ok()??;
+        Some(Box::new(Pass { replica, cleaning }))
+    }
+
+    fn dirty_ratio_if_due(&self, cx: &mut Cx, replica: &Replica) -> Option<f64> {
+        let (policy, config) =
+            replica.with(|state| (state.log.config().cleanup_policy, state.config.cleaner)).ok()?;
+        if !policy.compact || self.uncleanable.lock().contains(&(replica.name.clone(), replica.topic_id)) {
+            return None;
+        }
+        let cleanable = replica.with(|state| state.log.cleanable(cx.now, &config)).ok()?;
+        let cleanable = cleanable.inspect_err(|error| self.cannot_begin(cx, replica, error)).ok()?;
+        cleanable.is_due(config.min_cleanable_dirty_ratio).then(|| cleanable.dirty_ratio())
+    }
+
+    fn cannot_begin(&self, cx: &mut Cx, replica: &Replica, error: &StorageError) {
+        if matches!(error, StorageError::Corrupt { .. }) {
+            self.mark_uncleanable(replica, error);
+        } else {
+            self.replicas.chore_failed(cx, error);
+        }
+    }
+
+    fn mark_uncleanable(&self, replica: &Replica, error: &StorageError) {
+        tracing::warn!(partition = %replica.name, %error, "a log cannot be compacted, and is left as it is");
+        self.uncleanable.lock().insert((replica.name.clone(), replica.topic_id));
+    }
+}
+
+impl Pass {
+    fn step(&mut self) -> Result<CleaningTurn, StorageError> {
+        // A deleted log has lost its directory, and a new log may have the same name.
+        if self.replica.is_offline() {
+            return Ok(CleaningTurn::Stale);
+        }
+        match self.cleaning.step(STEP_BYTES)? {
+            CleaningStep::More => Ok(CleaningTurn::GoOn),
+            CleaningStep::WantsLog => {
+                let turn = self.replica.with(|state| self.cleaning.with_log(&mut state.log));
+                turn.unwrap_or(Ok(CleaningTurn::Stale))
+            }
+        }
+    }
+
+    fn log_report(&self) {
+        let report = self.cleaning.report();
+        tracing::info!(
+            partition = %self.replica.name,
+            from = %report.first_dirty_offset,
+            to = %report.clean_end_offset,
+            keys = report.keys,
+            bytes_before = report.bytes_before,
+            bytes_after = report.bytes_after,
+            "a log was compacted"
+        );
+    }
+}

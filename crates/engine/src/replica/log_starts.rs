@@ -1,0 +1,95 @@
+//! Moving log start offsets. DeleteRecords is answered only when the new offsets are in their checkpoint file and that file
+//! is synced, so a restart cannot bring deleted records back (decision 5).
+//!
+//! The write is a chore, so no Produce waits for it. All requests that arrive during one write share the next.
+
+use std::sync::Arc;
+
+use fencepost_storage::Checkpoint;
+use fencepost_types::{ErrorCode, Offset};
+
+use super::set::Replicas;
+use super::{Replica, ReplicaState};
+use crate::kernel::Cx;
+use crate::kernel::deadlines::Lane;
+use crate::kernel::lock::Lock;
+
+/// The requests that wait for log start offsets to be checkpointed.
+pub struct LogStarts {
+    replicas: Arc<Replicas>,
+    waiting: Lock<Vec<Waiting>>,
+}
+
+struct Waiting {
+    moved: Vec<(Arc<Replica>, Offset)>,
+    then: Box<dyn FnOnce(&mut Cx, Result<(), ErrorCode>) + Send>,
+}
+
+impl LogStarts {
+    /// For the checkpoint file of `replicas`.
+    pub fn new(replicas: Arc<Replicas>) -> Arc<Self> {
+        Arc::new(Self { replicas, waiting: Lock::default() })
+    }
+
+    /// Calls `then` once the log start offsets in `moved` are checkpointed, or with `KAFKA_STORAGE_ERROR` if the write fails.
+    pub fn checkpoint(
+        self: &Arc<Self>,
+        cx: &Cx,
+        moved: Vec<(Arc<Replica>, Offset)>,
+        then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
+    ) {
+        let mut waiting = self.waiting.lock();
+        waiting.push(Waiting { moved, then: Box::new(then) });
+        if waiting.len() == 1 {
+            drop(waiting);
+            let log_starts = Arc::clone(self);
+            cx.after(Lane::Chores, 0, move |cx| log_starts.write(cx));
+        }
+    }
+
+    fn write(&self, cx: &mut Cx) {
+        // Taken before the offsets are read, so this write covers all of them.
+        let waiting = std::mem::take(&mut *self.waiting.lock());
+        let written = self.replicas.write_checkpoints(cx, &[Checkpoint::LogStart]).map_err(|error| {
+            match error.shortage() {
+                Some(shortage) => tracing::error!(%error, "DeleteRecords fails: {shortage}"),
+                None => self.replicas.fail(cx, &error),
+            }
+            ErrorCode::KafkaStorageError
+        });
+        for Waiting { moved, then } in waiting {
+            if written.is_ok() {
+                for (replica, offset) in moved {
+                    replica.visit(|state| {
+                        state.checkpointed_log_start = state.checkpointed_log_start.max(offset)
+                    });
+                }
+            }
+            cx.push(move |cx| then(cx, written));
+        }
+    }
+}
+
+impl Replica {
+    /// Raises the log start offset to `offset`, wakes the fetches below it, and returns the new log start offset. A client may
+    /// be told only after [`LogStarts::checkpoint`].
+    ///
+    /// Errors: this replica is not the leader, or `offset` is above the high watermark.
+    pub fn delete_records(&self, cx: &mut Cx, offset: Offset) -> Result<Offset, ErrorCode> {
+        self.as_leader(|state| {
+            let start_before = state.log.log_start_offset();
+            let start = state.log.delete_records(offset).map_err(|error| error.code())?;
+            if start > start_before {
+                state.wake_satisfied_fetches(cx);
+            }
+            Ok(start)
+        })?
+    }
+}
+
+impl ReplicaState {
+    /// Whether the current log start offset would survive a restart.
+    pub fn is_log_start_checkpointed(&self) -> bool {
+        self.checkpointed_log_start >= self.log.log_start_offset()
+    }
+}

@@ -1,0 +1,408 @@
+//! A replica: this broker's copy of one partition. This file is the whole way of a write.
+//!
+//! ```text
+//! append ─► sync queue ─► SyncRound (no lock) ─► high watermark ─► waits end, fetches wake
+//!    └──────────────── page cache ──────────────────────┘
+//! ```
+//!
+//! One lock covers stage, append and replay. A replica is in the sync queue at most once, and all appends that arrive
+//! during a round share the next one (group commit).
+
+mod checkpoints;
+pub(crate) mod cleaning;
+pub(crate) mod config;
+pub(crate) mod fetch_wait;
+pub(crate) mod log_starts;
+pub(crate) mod opening;
+pub(crate) mod producer_budget;
+mod retention;
+pub(crate) mod role;
+mod scan;
+pub(crate) mod set;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use fencepost_partition::VerificationGuard;
+use fencepost_records::{Batch, ValidatedBatch};
+use fencepost_storage::{
+    AppendError, AppendOutcome, FlushScope, FlushTicket, Log, LogConfig, MarkerAppend, Shortage, StorageError,
+};
+use fencepost_types::{ErrorCode, LeaderEpoch, Offset, ProducerId, TopicPartition, Uuid};
+
+use crate::kernel::Cx;
+use crate::kernel::deadlines::Lane;
+use crate::kernel::lock::Lock;
+use config::{HighWatermarkRule, ReplicaConfig};
+use fetch_wait::FetchWatches;
+use producer_budget::ProducerCount;
+use role::{Role, Tenure};
+use set::Replicas;
+
+/// Longest an append that no request waits for may stay unsynced.
+const UNHURRIED_SYNC_MS: i64 = 5;
+/// Delay before a sync that lacked a file handle is retried.
+const SYNC_RETRY_MS: i64 = 50;
+
+/// This broker's copy of one partition: its log, its role, and the requests that wait for it.
+pub struct Replica {
+    /// Topic and partition.
+    pub name: TopicPartition,
+    /// The topic's id.
+    pub topic_id: Uuid,
+    set: Arc<Replicas>,
+    state: Lock<ReplicaState>,
+}
+
+/// What a replica's lock guards.
+pub struct ReplicaState {
+    /// The log. Append through [`Replica`], which syncs it and wakes the waiters.
+    pub log: Log,
+    /// The partition's current leader epoch.
+    pub leader_epoch: LeaderEpoch,
+    /// The settings in force.
+    pub config: ReplicaConfig,
+    role: Role,
+    /// Waits for the high watermark, by offset and then by arrival.
+    waits: BTreeMap<(Offset, u64), Box<dyn FnOnce(&mut Cx, Result<(), ErrorCode>) + Send>>,
+    waits_added: u64,
+    fetches: FetchWatches,
+    sync: SyncState,
+    producers: ProducerCount,
+    /// Whether the last append lacked disk space or a file handle. Logged once, not for every retry.
+    is_short: bool,
+    /// A log start offset that survives any restart.
+    checkpointed_log_start: Offset,
+}
+
+#[derive(Default)]
+struct SyncState {
+    phase: SyncPhase,
+    /// Whether there are unsynced appends that no queued round covers.
+    is_owed: bool,
+    /// Whether a deadline will queue the owed round.
+    has_deadline: bool,
+    /// Whether `flush.messages` or `flush.ms` requires the next round to sync the active segment too.
+    is_flush_due: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum SyncPhase {
+    #[default]
+    Idle,
+    Queued,
+    Running,
+    /// A round is running, and there have been appends since it began.
+    RunningAndDirty,
+}
+
+/// Options for appending a coordinator's batch.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CoordinatorAppend {
+    /// For offsets in a transaction: the guard of the verification that the batch passed.
+    pub guard: Option<VerificationGuard>,
+    /// Set if no client waits for the batch. Its sync then rides on the next append's, or runs alone after 5 ms.
+    pub is_unhurried: bool,
+}
+
+impl Replica {
+    /// A leader over an opened log. Opening has synced the log, so all of it is acknowledged.
+    fn new(
+        set: &Arc<Replicas>,
+        topic_id: Uuid,
+        leader_epoch: LeaderEpoch,
+        mut log: Log,
+        config: ReplicaConfig,
+    ) -> Arc<Self> {
+        log.assign_leader_epoch(leader_epoch);
+        log.update_high_watermark(log.log_end_offset());
+        let name = log.partition().clone();
+        let state = ReplicaState {
+            role: Role::first(&log),
+            checkpointed_log_start: log.log_start_offset(),
+            log,
+            leader_epoch,
+            config,
+            waits: BTreeMap::new(),
+            waits_added: 0,
+            fetches: FetchWatches::default(),
+            sync: SyncState::default(),
+            producers: ProducerCount::default(),
+            is_short: false,
+        };
+        Arc::new(Self { name, topic_id, set: Arc::clone(set), state: Lock::new(state) })
+    }
+
+    /// Puts new settings in force.
+    pub fn configure(&self, log_config: LogConfig, config: ReplicaConfig) {
+        let mut state = self.state.lock();
+        state.log.update_config(log_config);
+        state.config = config;
+    }
+
+    /// The offset after the last record.
+    pub fn log_end_offset(&self) -> Offset {
+        self.state.lock().log.log_end_offset()
+    }
+
+    /// The offset below which records are acknowledged.
+    pub fn high_watermark(&self) -> Offset {
+        self.state.lock().log.high_watermark()
+    }
+
+    /// Appends a produced batch.
+    ///
+    /// Errors: `tenure` is over, the producer state refuses the batch or has no room, or the disk fails.
+    pub fn append_as_leader(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        tenure: Tenure,
+        batch: &ValidatedBatch,
+        guard: Option<VerificationGuard>,
+    ) -> Result<AppendOutcome, ErrorCode> {
+        let now = cx.now;
+        self.append(cx, tenure, Some(batch.header().producer_id), false, |state| {
+            state.log.append_as_leader(
+                now,
+                batch,
+                state.leader_epoch,
+                guard,
+                state.config.verifies_transactions,
+            )
+        })
+    }
+
+    /// Appends a coordinator's batch and returns its base offset. Errors: as for [`Self::append_as_leader`].
+    pub(crate) fn append_as_coordinator(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        tenure: Tenure,
+        batch: &Batch,
+        options: CoordinatorAppend,
+    ) -> Result<Offset, ErrorCode> {
+        let now = cx.now;
+        self.append(cx, tenure, Some(batch.header().producer_id), options.is_unhurried, |state| {
+            let (epoch, verifies) = (state.leader_epoch, state.config.verifies_transactions);
+            Ok(state.log.append_as_coordinator(now, batch, epoch, options.guard, verifies)?.base_offset)
+        })
+    }
+
+    /// Appends a transaction marker and returns its offset.
+    ///
+    /// Errors: `tenure` is over, the marker is fenced, or the disk fails.
+    pub fn append_marker(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        tenure: Tenure,
+        marker: MarkerAppend,
+    ) -> Result<Offset, ErrorCode> {
+        let now = cx.now;
+        self.append(cx, tenure, None, false, |state| {
+            Ok(state.log.append_marker(now, marker, state.leader_epoch)?.base_offset)
+        })
+    }
+
+    /// Runs `write` under the lock if `tenure` still lasts and the producer budget has room for `producer`.
+    fn append<T>(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        tenure: Tenure,
+        producer: Option<ProducerId>,
+        is_unhurried: bool,
+        write: impl FnOnce(&mut ReplicaState) -> Result<T, AppendError>,
+    ) -> Result<T, ErrorCode> {
+        let mut state = self.state.lock();
+        state.role.check(tenure)?;
+        if let Some(producer_id) = producer {
+            self.set.admit_producer(cx, &mut state, producer_id)?;
+        }
+        let end_before = state.log.log_end_offset();
+        let appended = match write(&mut state) {
+            Ok(appended) => appended,
+            Err(error) => {
+                drop(state);
+                self.append_failed(cx, &error);
+                return Err(error.code());
+            }
+        };
+        if std::mem::take(&mut state.is_short) {
+            tracing::info!(partition = %self.name, "appends succeed again");
+        }
+        if state.log.log_end_offset() > end_before {
+            self.set.producer_budget.recount(&mut state);
+            self.acknowledge_or_queue(cx, &mut state, is_unhurried);
+        }
+        Ok(appended)
+    }
+
+    fn append_failed(&self, cx: &mut Cx, error: &AppendError) {
+        let AppendError::Storage(error) = error else {
+            tracing::debug!(partition = %self.name, %error, "an append was refused");
+            return;
+        };
+        // A shortage leaves the log unchanged, and appends succeed again once it has passed.
+        let Some(shortage) = error.shortage() else { return self.set.fail(cx, error) };
+        if !std::mem::replace(&mut self.state.lock().is_short, true) {
+            tracing::error!(partition = %self.name, %error, "appends fail: {shortage}");
+        }
+    }
+
+    /// Applies the [`HighWatermarkRule`] to a log that has grown.
+    fn acknowledge_or_queue(self: &Arc<Self>, cx: &mut Cx, state: &mut ReplicaState, is_unhurried: bool) {
+        match state.config.high_watermark_rule {
+            HighWatermarkRule::OwnDisk if is_unhurried => self.queue_after(cx, state, UNHURRIED_SYNC_MS),
+            HighWatermarkRule::OwnDisk => self.queue(cx, state),
+            HighWatermarkRule::PageCache { flush_messages, flush_ms } => {
+                let end = state.log.log_end_offset();
+                if end.0.saturating_sub(state.log.durable_end().0) >= flush_messages {
+                    state.sync.is_flush_due = true;
+                    return self.queue(cx, state);
+                }
+                state.advance_high_watermark(cx, end);
+                if flush_ms < i64::MAX {
+                    state.sync.is_flush_due = true;
+                    self.queue_after(cx, state, flush_ms);
+                }
+            }
+        }
+    }
+
+    /// Calls `then` once the high watermark is at or above `offset`, or with an error once `tenure` is over. A later leader
+    /// may have other records at that offset, so the high watermark of a later tenure proves nothing.
+    ///
+    /// Source: Kafka PartitionWriter, DelayedProduce.
+    pub fn wait(
+        &self,
+        cx: &mut Cx,
+        offset: Offset,
+        tenure: Tenure,
+        then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
+    ) {
+        let mut state = self.state.lock();
+        let leads = state.role.check(tenure);
+        if leads.is_err() || state.log.high_watermark() >= offset {
+            return cx.push(move |cx| then(cx, leads));
+        }
+        state.waits_added += 1;
+        let key = (offset, state.waits_added);
+        state.waits.insert(key, Box::new(then));
+    }
+
+    /// Queues a sync, whether or not a request waits for it.
+    pub fn queue_sync(self: &Arc<Self>, cx: &Cx) {
+        self.visit(|state| self.queue(cx, state));
+    }
+
+    /// Queues the sync that an unhurried append has put off, if there is one.
+    pub(crate) fn queue_owed_sync(self: &Arc<Self>, cx: &Cx) {
+        self.visit(|state| {
+            if state.sync.is_owed {
+                self.queue(cx, state);
+            }
+        });
+    }
+
+    /// Leaves the appends to the next round, and makes sure that one is queued within `delay_ms`.
+    fn queue_after(self: &Arc<Self>, cx: &Cx, state: &mut ReplicaState, delay_ms: i64) {
+        state.sync.is_owed = true;
+        if !std::mem::replace(&mut state.sync.has_deadline, true) {
+            let replica = Arc::clone(self);
+            cx.after(Lane::Prompt, delay_ms, move |cx| {
+                replica.state.lock().sync.has_deadline = false;
+                replica.queue_owed_sync(cx);
+            });
+        }
+    }
+
+    fn queue(self: &Arc<Self>, cx: &Cx, state: &mut ReplicaState) {
+        state.sync.is_owed = false;
+        match state.sync.phase {
+            SyncPhase::Idle => {
+                state.sync.phase = SyncPhase::Queued;
+                self.join_sync_queue(cx);
+            }
+            SyncPhase::Running => state.sync.phase = SyncPhase::RunningAndDirty,
+            SyncPhase::Queued | SyncPhase::RunningAndDirty => {}
+        }
+    }
+
+    fn join_sync_queue(self: &Arc<Self>, cx: &Cx) {
+        self.set.sync_queue.lock().push_back(Arc::clone(self));
+        cx.kernel.edge.sync_needed();
+    }
+}
+
+/// One sync of one replica, in three steps. Several threads may run rounds at once, each for another replica. The
+/// simulator lets other things happen between the steps.
+pub struct SyncRound {
+    replica: Arc<Replica>,
+    ticket: Option<FlushTicket>,
+}
+
+impl SyncRound {
+    /// Takes the next replica off the sync queue, if there is one. It accepts appends throughout the round.
+    pub fn begin(replicas: &Replicas) -> Option<Self> {
+        let replica = replicas.sync_queue.lock().pop_front()?;
+        let ticket = replica.with(|state| {
+            (state.sync.phase, state.sync.is_owed) = (SyncPhase::Running, false);
+            let is_flush_due = std::mem::take(&mut state.sync.is_flush_due);
+            state.log.dirty(match state.config.high_watermark_rule {
+                // Rolled segments are synced only so that recovery has less to read.
+                HighWatermarkRule::PageCache { .. } if !is_flush_due => FlushScope::RolledSegments,
+                HighWatermarkRule::PageCache { .. } | HighWatermarkRule::OwnDisk => FlushScope::All,
+            })
+        });
+        Some(Self { replica, ticket: ticket.ok().flatten() })
+    }
+
+    /// Syncs the files. This is the slow step, and it holds no lock.
+    pub fn run(&self) -> Result<(), StorageError> {
+        self.ticket.as_ref().map_or(Ok(()), |ticket| Ok(ticket.run()?))
+    }
+
+    /// Advances the high watermark after a successful [`Self::run`]. A round that lacked a file handle has lost nothing and is
+    /// retried. Any other failure takes the log directory offline.
+    pub fn end(self, cx: &mut Cx, synced: Result<(), StorageError>) {
+        let Self { replica, ticket } = self;
+        if let Err(error) = synced {
+            if error.shortage() != Some(Shortage::Handles) {
+                return replica.set.fail(cx, &error);
+            }
+            let sync = &mut replica.state.lock().sync;
+            // The failed round may have been a flush that a request waits for.
+            (sync.phase, sync.is_flush_due) = (SyncPhase::Queued, true);
+            let replica = Arc::clone(&replica);
+            cx.after(Lane::Prompt, SYNC_RETRY_MS, move |cx| replica.join_sync_queue(cx));
+            return;
+        }
+        let mut state = replica.state.lock();
+        if let Some(ticket) = &ticket {
+            let durable_end = state.log.mark_synced(ticket);
+            state.advance_high_watermark(cx, durable_end);
+        }
+        if std::mem::take(&mut state.sync.phase) == SyncPhase::RunningAndDirty {
+            state.sync.phase = SyncPhase::Queued;
+            replica.join_sync_queue(cx);
+        }
+    }
+}
+
+impl ReplicaState {
+    /// Raises a leader's high watermark to `end`, ends the waits up to it in order, and wakes fetches.
+    fn advance_high_watermark(&mut self, cx: &mut Cx, end: Offset) {
+        if end <= self.log.high_watermark() || self.role.tenure().is_err() {
+            return;
+        }
+        self.log.update_high_watermark(end);
+        let high_watermark = self.log.high_watermark();
+        while let Some(wait) = self.waits.first_entry().filter(|wait| wait.key().0 <= high_watermark) {
+            let then = wait.remove();
+            cx.push(move |cx| then(cx, Ok(())));
+        }
+        self.wake_satisfied_fetches(cx);
+    }
+
+    fn wake_satisfied_fetches(&mut self, cx: &mut Cx) {
+        self.fetches.wake_satisfied(cx, &mut self.log);
+    }
+}

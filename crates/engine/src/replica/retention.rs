@@ -1,0 +1,73 @@
+//! What goes with age: old segments and idle producers.
+
+use std::sync::Arc;
+
+use fencepost_storage::{DiskErrorKind, StorageError};
+
+use super::Replica;
+use super::set::Replicas;
+use crate::kernel::Cx;
+use crate::kernel::deadlines::Lane;
+
+impl Replicas {
+    /// Applies retention to every replica.
+    pub fn apply_retention(&self, cx: &mut Cx) {
+        for replica in self.all() {
+            match replica.apply_retention(cx) {
+                Ok(()) => {}
+                Err(error @ StorageError::Corrupt { .. }) => replica.mark_damaged(cx, &error.to_string()),
+                Err(error) => self.chore_failed(cx, &error),
+            }
+        }
+    }
+
+    /// Removes the producers that have been idle for `producer.id.expiration.ms`.
+    pub fn expire_producers(&self, cx: &Cx) {
+        for replica in self.all() {
+            replica.visit(|state| {
+                let expiration_ms = state.log.config().producer_id_expiration_ms;
+                state.log.producer_states_mut().expire(cx.now.wall, expiration_ms);
+                self.producer_budget.recount(state);
+            });
+        }
+    }
+}
+
+impl Replica {
+    /// Removes the segments that are past retention or below the log start offset.
+    ///
+    /// Errors: the disk fails, or a segment is damaged.
+    pub fn apply_retention(self: &Arc<Self>, cx: &mut Cx) -> Result<(), StorageError> {
+        let retired = self.with(|state| -> Result<_, StorageError> {
+            let start_before = state.log.log_start_offset();
+            let retired = state.log.apply_retention(cx.now)?;
+            if state.log.log_start_offset() > start_before {
+                state.wake_satisfied_fetches(cx);
+            }
+            Ok(retired.files)
+        });
+        let files = retired.unwrap_or(Ok(Vec::new()))?;
+        if !files.is_empty() {
+            // The sync makes the renames durable. Until then the checkpoint holds the log start offset.
+            self.queue_sync(cx);
+            self.unlink_later(cx, files);
+        }
+        Ok(())
+    }
+
+    /// Unlinks the files of removed segments after `file.delete.delay.ms`.
+    pub(super) fn unlink_later(&self, cx: &Cx, files: Vec<String>) {
+        let delay_ms = self.state.lock().config.file_delete_delay_ms;
+        let disk = Arc::clone(self.set.log_dir.disk());
+        cx.after(Lane::Chores, delay_ms, move |_| {
+            for file in &files {
+                match disk.remove(file) {
+                    Ok(()) => {}
+                    // The topic was deleted, or two removed segments had the same name.
+                    Err(error) if error.kind == DiskErrorKind::NotFound => {}
+                    Err(error) => tracing::warn!(file, %error, "an old segment could not be unlinked"),
+                }
+            }
+        });
+    }
+}

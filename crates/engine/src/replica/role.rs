@@ -1,0 +1,135 @@
+//! The role of a replica, and what a change of role does to the requests that wait for it.
+
+use std::sync::Arc;
+
+use fencepost_storage::Log;
+use fencepost_types::{ErrorCode, LeaderEpoch};
+
+use super::{Replica, ReplicaState};
+use crate::kernel::Cx;
+
+/// One unbroken period in which a replica leads. It may span several leader epochs. Within a tenure the log is never
+/// truncated, so an offset keeps its record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Tenure(u64);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    Leader(Tenure),
+    /// Another broker leads, or none does. `last` is the tenure that has ended.
+    Follower {
+        last: Tenure,
+    },
+    /// Deleted, damaged or closed, for good. Requests get this code.
+    Offline(ErrorCode),
+}
+
+impl Role {
+    /// The role of a replica whose log has just been opened, or could not be.
+    pub(super) fn first(log: &Log) -> Self {
+        if log.is_unopened() { Self::Offline(ErrorCode::KafkaStorageError) } else { Self::Leader(Tenure(0)) }
+    }
+
+    pub(super) fn tenure(self) -> Result<Tenure, ErrorCode> {
+        match self {
+            Self::Leader(tenure) => Ok(tenure),
+            Self::Follower { .. } => Err(ErrorCode::NotLeaderOrFollower),
+            Self::Offline(code) => Err(code),
+        }
+    }
+
+    /// Fails unless `tenure` still lasts.
+    pub(super) fn check(self, tenure: Tenure) -> Result<(), ErrorCode> {
+        if self.tenure()? == tenure { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
+    }
+}
+
+impl Replica {
+    /// Leads in `leader_epoch`. A follower begins a new tenure; a leader keeps its own. An epoch that is not newer than the
+    /// current one is ignored.
+    pub fn lead(self: &Arc<Self>, cx: &mut Cx, leader_epoch: LeaderEpoch) {
+        let mut state = self.state.lock();
+        if leader_epoch <= state.leader_epoch {
+            return;
+        }
+        state.leader_epoch = leader_epoch;
+        state.log.assign_leader_epoch(leader_epoch);
+        // Parked fetches may name the old epoch.
+        state.fetches.wake_all(cx);
+        if let Role::Follower { last } = state.role {
+            state.role = Role::Leader(Tenure(last.0 + 1));
+            // The last tenure may have left records above the high watermark, synced or not.
+            let durable_end = state.log.durable_end();
+            state.advance_high_watermark(cx, durable_end);
+            self.acknowledge_or_queue(cx, &mut state, false);
+        }
+    }
+
+    /// Stops leading as of `leader_epoch`. Every wait ends with `NOT_LEADER_OR_FOLLOWER`. An older epoch is ignored.
+    pub fn follow(&self, cx: &mut Cx, leader_epoch: LeaderEpoch) {
+        let mut state = self.state.lock();
+        if leader_epoch < state.leader_epoch {
+            return;
+        }
+        state.leader_epoch = leader_epoch;
+        if let Role::Leader(last) = state.role {
+            state.role = Role::Follower { last };
+            state.end_waits(cx, ErrorCode::NotLeaderOrFollower);
+        }
+    }
+
+    /// Stops serving for good. Waiting and later requests get `code`, unless the replica was offline already.
+    pub(super) fn take_offline(&self, cx: &mut Cx, code: ErrorCode) {
+        self.visit(|state| state.take_offline(cx, code));
+    }
+
+    /// The current tenure. Errors: the code for clients if this replica is not the leader.
+    pub fn tenure(&self) -> Result<Tenure, ErrorCode> {
+        self.state.lock().role.tenure()
+    }
+
+    /// The leader epoch, while `tenure` lasts.
+    pub(crate) fn leader_epoch_in(&self, tenure: Tenure) -> Result<LeaderEpoch, ErrorCode> {
+        let state = self.state.lock();
+        state.role.check(tenure).map(|()| state.leader_epoch)
+    }
+
+    /// Whether the replica is deleted, damaged or closed.
+    pub fn is_offline(&self) -> bool {
+        self.with(|_| ()).is_err()
+    }
+
+    /// Runs `act` under the lock on behalf of a client. Errors: this replica is not the leader.
+    pub fn as_leader<T>(&self, act: impl FnOnce(&mut ReplicaState) -> T) -> Result<T, ErrorCode> {
+        let mut state = self.state.lock();
+        state.role.tenure().map(|_| act(&mut state))
+    }
+
+    /// Runs `act` under the lock, as leader or follower. Errors: the replica is offline.
+    pub fn with<T>(&self, act: impl FnOnce(&mut ReplicaState) -> T) -> Result<T, ErrorCode> {
+        let mut state = self.state.lock();
+        match state.role {
+            Role::Leader(_) | Role::Follower { .. } => Ok(act(&mut state)),
+            Role::Offline(code) => Err(code),
+        }
+    }
+
+    /// [`Self::with`] for upkeep, which an offline replica does not need.
+    pub(super) fn visit(&self, act: impl FnOnce(&mut ReplicaState)) {
+        let _offline = self.with(act);
+    }
+}
+
+impl ReplicaState {
+    pub(super) fn take_offline(&mut self, cx: &mut Cx, code: ErrorCode) {
+        self.role = Role::Offline(code);
+        self.end_waits(cx, code);
+    }
+
+    fn end_waits(&mut self, cx: &mut Cx, code: ErrorCode) {
+        for then in std::mem::take(&mut self.waits).into_values() {
+            cx.push(move |cx| then(cx, Err(code)));
+        }
+        self.fetches.wake_all(cx);
+    }
+}

@@ -1,0 +1,136 @@
+//! The replicas of a log directory, and what they share: the sync queue, the producer budget, and failure.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use fencepost_storage::{LogDir, StorageError};
+use fencepost_types::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition};
+
+use super::producer_budget::ProducerBudget;
+use super::{Replica, ReplicaState};
+use crate::kernel::Cx;
+use crate::kernel::deadlines::Lane;
+use crate::kernel::lock::Lock;
+
+/// All replicas of this broker. Each replica refers back to the set, so the owner must call [`Self::clear`] to free them.
+pub struct Replicas {
+    /// The directory that holds their logs.
+    pub log_dir: LogDir,
+    /// The limit on the producer state of all of them.
+    pub producer_budget: ProducerBudget,
+    pub(super) sync_queue: Lock<VecDeque<Arc<Replica>>>,
+    members: RwLock<Members>,
+}
+
+#[derive(Default)]
+pub(super) struct Members {
+    pub(super) by_name: BTreeMap<TopicPartition, Arc<Replica>>,
+    /// The names in `by_name` whose logs are damaged.
+    pub(super) damaged: BTreeSet<TopicPartition>,
+    /// Replicas that clients, retention and the cleaner do not see.
+    pub(super) unlisted: Vec<Arc<Replica>>,
+}
+
+impl Replicas {
+    /// An empty set over `log_dir`.
+    pub fn new(log_dir: LogDir, producer_budget: ProducerBudget) -> Arc<Self> {
+        Arc::new(Self { log_dir, producer_budget, sync_queue: Lock::default(), members: RwLock::default() })
+    }
+
+    /// The replica of a partition.
+    pub fn get(&self, name: &TopicPartition) -> Option<Arc<Replica>> {
+        self.members().by_name.get(name).cloned()
+    }
+
+    /// Every replica, ordered by name.
+    pub fn all(&self) -> Vec<Arc<Replica>> {
+        self.members().by_name.values().cloned().collect()
+    }
+
+    /// The replicas of one topic, ordered by partition.
+    pub fn of_topic(&self, topic: &TopicName) -> Vec<Arc<Replica>> {
+        let first = TopicPartition { topic: topic.clone(), partition: PartitionIndex(i32::MIN) };
+        let members = self.members();
+        let of_topic = members.by_name.range(first..).take_while(|(name, _)| name.topic == *topic);
+        of_topic.map(|(_, replica)| Arc::clone(replica)).collect()
+    }
+
+    /// The number of replicas.
+    pub fn count(&self) -> usize {
+        self.members().by_name.len()
+    }
+
+    /// The number of replicas in the sync queue.
+    pub fn dirty_count(&self) -> usize {
+        self.sync_queue.lock().len()
+    }
+
+    /// The partitions that are offline because their logs are damaged.
+    pub fn damaged(&self) -> BTreeSet<TopicPartition> {
+        self.members().damaged.clone()
+    }
+
+    /// Takes the log directory offline and stops the process. Nothing that depended on it is ever acknowledged.
+    pub fn fail(&self, cx: &mut Cx, error: &StorageError) {
+        tracing::error!(%error, "the log directory has failed and is taken offline");
+        let is_first = cx.kernel.health.fail_log_dir();
+        for replica in self.all_with_unlisted() {
+            replica.take_offline(cx, ErrorCode::KafkaStorageError);
+        }
+        if is_first {
+            cx.kernel.edge.stop(&format!("the log directory failed: {error}"));
+        }
+    }
+
+    /// Handles the error of a chore. A lack of disk space or file handles postpones the chore to its next run; anything else
+    /// takes the log directory offline.
+    pub fn chore_failed(&self, cx: &mut Cx, error: &StorageError) {
+        match error.shortage() {
+            Some(shortage) => tracing::warn!(%error, "put off: {shortage}"),
+            None => self.fail(cx, error),
+        }
+    }
+
+    /// Ends every wait and forgets every replica, without touching the disk.
+    pub fn clear(&self, cx: &mut Cx) {
+        for replica in self.all_with_unlisted() {
+            replica.take_offline(cx, ErrorCode::NotLeaderOrFollower);
+        }
+        *self.members_mut() = Members::default();
+        self.sync_queue.lock().clear();
+    }
+
+    /// Fails with a retriable code if the producer budget has no room for `producer_id` in the replica of `state`.
+    pub(super) fn admit_producer(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        state: &mut ReplicaState,
+        producer_id: ProducerId,
+    ) -> Result<(), ErrorCode> {
+        if self.producer_budget.admit(cx.now, state, producer_id) {
+            return Ok(());
+        }
+        if self.producer_budget.begin_sweep() {
+            // Other replicas may have idle producers. The retry of this batch then finds room.
+            let (set, expiration_ms) = (Arc::clone(self), state.log.config().producer_id_expiration_ms);
+            cx.push(move |cx| {
+                let pause_ms = set.producer_budget.sweep(cx.now, &set.all(), expiration_ms);
+                cx.after(Lane::Prompt, pause_ms, move |_| set.producer_budget.end_sweep());
+            });
+        }
+        Err(ErrorCode::NotEnoughReplicas)
+    }
+
+    pub(super) fn all_with_unlisted(&self) -> Vec<Arc<Replica>> {
+        let members = self.members();
+        members.by_name.values().chain(&members.unlisted).cloned().collect()
+    }
+
+    fn members(&self) -> RwLockReadGuard<'_, Members> {
+        self.members.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn members_mut(&self) -> RwLockWriteGuard<'_, Members> {
+        self.members.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
