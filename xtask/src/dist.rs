@@ -40,18 +40,26 @@ pub fn run() -> Result<Summary> {
 
 /// Builds the broker as one static file, and returns where it is. Where the platform has no static C library, an ordinary build.
 pub fn build() -> Result<PathBuf> {
+    release("fencepost")
+}
+
+/// Builds the broker or the simulator in release mode and returns its path.
+///
+/// Both packages are always selected, so that cargo resolves the same features for both and compiles the engine once.
+pub fn release(binary: &str) -> Result<PathBuf> {
     let host = host()?;
     let mut command = workspace::cargo();
-    command.args(["build", "--quiet", "--release", "--locked", "--package", "fencepost", "--target", &host]);
+    command.args(["build", "--quiet", "--release", "--locked", "--target", &host, "--bin", binary]);
+    command.args(["--package", "fencepost", "--package", "fencepost-sim"]);
     let linux = host.contains("-linux-");
     if linux {
         command.env("CARGO_ENCODED_RUSTFLAGS", STATIC);
     }
     ensure!(
         command.status()?.success(),
-        "building the broker failed; its linker needs the static C library (libc.a)"
+        "building {binary} failed; its linker needs the static C library (libc.a)"
     );
-    let built = workspace::target_dir().join(&host).join("release/fencepost");
+    let built = workspace::target_dir().join(&host).join("release").join(binary);
     if linux {
         let content = fs::read(&built).with_context(|| built.display().to_string())?;
         is_whole(&content).with_context(|| built.display().to_string())?;

@@ -1,13 +1,13 @@
 //! `cargo xtask sim`: the simulator of the whole engine, built in release mode.
 
 use std::io::{BufRead, BufReader};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use anyhow::Result;
 use clap::Args;
 
+use crate::dist;
 use crate::summary::Summary;
-use crate::workspace;
 
 /// What to run.
 #[derive(Args, Debug)]
@@ -37,8 +37,7 @@ impl Default for Sim {
 
 /// Runs it; the simulator prints failing seeds and how to replay them.
 pub fn run(options: &Sim) -> Result<Summary> {
-    let mut command = workspace::cargo();
-    command.args(["run", "--quiet", "--release", "--locked", "--package", "fencepost-sim", "--"]);
+    let mut command = Command::new(dist::release("fencepost-sim")?);
     match options.seed {
         Some(seed) => command.args(["--seed", &seed.to_string()]),
         None => command.args(["--seeds", &options.seeds.to_string(), "--base", &options.base.to_string()]),
