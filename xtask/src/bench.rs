@@ -37,8 +37,9 @@ pub struct Bench {
     executable: Option<PathBuf>,
 }
 
+/// The benchmarks.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Name {
+pub enum Name {
     /// Start to first committed transaction, memory, transactions per second; writes docs/performance.md.
     Start,
     /// Back-to-back transactions of three clients; writes its section of docs/performance.md.

@@ -36,6 +36,7 @@ impl Program {
         match self {
             Program::Fencepost => dist::build(),
             Program::Kafka => {
+                let _installing = workspace::lock("maven")?;
                 let script = workspace::root().join("testing/interop/kafka.sh");
                 ensure!(
                     Command::new(&script).arg("install").status()?.success(),

@@ -1,5 +1,9 @@
-//! `cargo xtask ci`: all that has to hold before a change is done, and one line that counts.
+//! `cargo xtask ci`: everything a change must pass. The last line gives the totals.
+//!
+//! Conformance and interop spend most of their time waiting, so the work that only needs the processor runs beside them at the
+//! lowest priority. The tests run last and alone, because some of them measure time.
 
+use std::thread;
 use std::time::Instant;
 
 use anyhow::Result;
@@ -7,33 +11,40 @@ use anyhow::Result;
 use crate::summary::Summary;
 use crate::{check, conformance, interop, sim, test};
 
-type Part = (&'static str, fn() -> Result<Summary>);
+const LOWEST_PRIORITY: i32 = 19;
 
-/// In the order of what they cost.
-const PARTS: [Part; 5] = [
-    ("check", || check::run(&[])),
-    ("test", || test::run(None)),
-    ("sim", || sim::run(&sim::Sim::default())),
-    ("conformance", || conformance::run(&conformance::Conformance::default())),
-    ("interop", || interop::run(&interop::Interop::default())),
-];
-
-/// Runs every part, also after one has failed. Conformance failures that are listed as known are not failures here.
+/// Runs every part, even after a failure. Conformance failures that are listed as known do not count.
 pub fn run() -> Summary {
-    let (mut passed, mut failed, mut lines) = (0, 0, Vec::new());
-    for (name, part) in PARTS {
-        println!("ci: {name}");
-        let began = Instant::now();
-        let summary = part().unwrap_or_else(|error| Summary {
-            line: format!("{name}: {error:#}"),
-            passed: 0,
-            failed: 1,
-        });
+    let began = Instant::now();
+    let background = thread::spawn(|| {
+        // On Linux this affects only the calling thread and the processes that it starts.
+        if let Err(error) = rustix::process::nice(LOWEST_PRIORITY) {
+            println!("ci: could not lower the priority of the builds: {error}");
+        }
+        let check = part("check", || check::run(&[]));
+        test::build();
+        [check, part("sim", || sim::run(&sim::Sim::default()))]
+    });
+    let conformance = part("conformance", || conformance::run(&conformance::Conformance::default()));
+    let interop = part("interop", || interop::run(&interop::Interop::default()));
+    let [check, sim] = background.join().expect("a part does not panic");
+    let test = part("test", || test::run(None, None));
+
+    println!("\nci took {} s; the times below overlap", began.elapsed().as_secs());
+    let (mut passed, mut failed) = (0, 0);
+    for summary in [check, test, sim, conformance, interop] {
         println!("{}", summary.line);
         passed += summary.passed;
         failed += summary.failed;
-        lines.push(format!("{} ({} s)", summary.line, began.elapsed().as_secs()));
     }
-    println!("\n{}", lines.join("\n"));
     Summary { line: format!("{passed} passed, {failed} failed"), passed, failed }
+}
+
+fn part(name: &str, run: fn() -> Result<Summary>) -> Summary {
+    println!("ci: {name}");
+    let began = Instant::now();
+    let summary =
+        run().unwrap_or_else(|error| Summary { line: format!("{name}: {error:#}"), passed: 0, failed: 1 });
+    println!("{}", summary.line);
+    Summary { line: format!("{} ({} s)", summary.line, began.elapsed().as_secs()), ..summary }
 }

@@ -8,6 +8,7 @@ mod hostile;
 mod java;
 mod kafka_tests;
 mod matrix;
+pub mod parts;
 mod races;
 mod streams;
 mod swap;
@@ -17,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 
 use crate::broker::{Broker, Program, Setup};
@@ -26,6 +27,7 @@ use crate::summary::Summary;
 use crate::{process, python, workspace};
 
 pub use java::command as java_command;
+use parts::{PARTS, QUICK};
 
 const CLIENT_REQUIREMENTS: &str = "testing/interop/python/requirements.txt";
 /// One part of the quick run.
@@ -38,49 +40,47 @@ const FLIP_MAX: Duration = Duration::from_secs(10);
 const SEQUENCE_MAX: Duration = Duration::from_secs(5);
 /// All three suites, the building of them included.
 const SUITES_MAX: Duration = Duration::from_secs(4 * 3600);
-/// Rounds where no number is given.
+/// Default number of rounds.
 const ROUNDS: u32 = 10;
-/// Flipped bits where no number is given.
+/// Default number of flipped bits.
 const FLIPS: u32 = 200;
-/// What runs where no part is named.
-const QUICK: [&str; 7] = ["python", "java", "tools", "connections", "swap", "dump", "quick-matrix"];
 /// Parts that are about Fencepost's files.
 const FILES: [&str; 2] = ["swap", "dump"];
 
 /// What to run.
 #[derive(Args, Debug, Default)]
 pub struct Interop {
-    /// python, java, tools, connections, swap, dump, quick-matrix (all of them where none is named), matrix, which runs every
-    /// client and writes docs/clients.md, late-commit, delayed-requests, differential, transactions-tool, groups-tool, features, two-phase,
-    /// full-disk, which mounts one, damage, bounce, hostile, or streams, suites and kafka-tests (or quick-kafka-tests), which are other people's tests, crash,
-    /// epochs and restarts, the long ones.
+    /// The parts to run (see --list); by default those of `cargo xtask ci`.
     names: Vec<String>,
+    /// Print one line per part and run nothing.
+    #[arg(long)]
+    list: bool,
     /// The broker to talk to.
     #[arg(long, value_enum, default_value = "fencepost")]
     against: Program,
-    /// Use this executable, which knows `serve`, instead of building one.
+    /// Use this executable, which has a `serve` command, instead of building one.
     #[arg(long)]
     executable: Option<PathBuf>,
     /// Rounds of crash, for each client, of restarts, sequences of differential, and of kills in each scenario of streams: 10; restarts
     /// in each scenario of bounce: 20; flipped bits of damage: 200.
     #[arg(long)]
     rounds: Option<u32>,
-    /// Clients of the crash runner, of the matrix or of the suites; all where none is named.
+    /// Clients of the crash runner, of the matrix or of the suites; all by default.
     #[arg(long = "client")]
     clients: Vec<String>,
     /// Classes of Apache Kafka's tests; all of kafka-tests or quick-kafka-tests where none is named.
     #[arg(long = "class")]
     classes: Vec<String>,
-    /// Of these classes only the methods whose name this regular expression finds.
+    /// Only the test methods that match this regular expression.
     #[arg(short = 'm', long)]
     methods: Option<String>,
     /// The one scenario of streams or of bounce to run, or the cases of hostile (B6).
     #[arg(long)]
     scenario: Option<String>,
-    /// How often Fencepost and Apache Kafka change places: 20 where swap is named, 4 where all parts run.
+    /// Number of swaps: by default 20 if swap is named, otherwise 4.
     #[arg(long)]
     swaps: Option<u32>,
-    /// Where the crash runner, the swaps, the restarts, damage and the differential run begin their random choices.
+    /// Seed of the random choices.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -88,6 +88,10 @@ pub struct Interop {
 impl Interop {
     fn rounds(&self) -> u32 {
         self.rounds.unwrap_or(ROUNDS)
+    }
+
+    fn swaps(&self) -> u32 {
+        self.swaps.unwrap_or(if self.names.is_empty() { swap::SHORT } else { swap::LONG })
     }
 }
 
@@ -98,12 +102,10 @@ pub fn interpreter() -> Result<PathBuf> {
 
 /// Runs the named parts, each on its own broker.
 pub fn run(options: &Interop) -> Result<Summary> {
+    if options.list {
+        return Ok(list());
+    }
     let began = Instant::now();
-    let executable = match &options.executable {
-        Some(path) => workspace::root().join(path),
-        None => options.against.prepare()?,
-    };
-    let scratch = workspace::scratch("interop")?;
     let names: Vec<&str> = match options.names.is_empty() {
         true => {
             let ours = options.against == Program::Fencepost;
@@ -111,16 +113,25 @@ pub fn run(options: &Interop) -> Result<Summary> {
         }
         false => options.names.iter().map(String::as_str).collect(),
     };
+    let find = |name: &&str| parts::find(name).with_context(|| format!("no part named {name}; see --list"));
+    let parts = names.iter().map(find).collect::<Result<Vec<_>>>()?;
+    let executable = match &options.executable {
+        Some(path) => workspace::root().join(path),
+        None => options.against.prepare()?,
+    };
     let (mut passed, mut failed) = (0, Vec::new());
-    for name in &names {
+    for part in parts {
+        // One directory per part, because the nightly run may start several parts at once.
+        let scratch = workspace::scratch(&format!("interop/{}", part.name))?;
         let setup = Setup {
             executable: executable.clone(),
-            data: scratch.join(name),
+            data: scratch.join(part.name),
             // New groups start at once; Kafka's own quick start has the same.
             settings: vec!["group.initial.rebalance.delay.ms=0".into()],
             log: scratch.join("broker.log"),
         };
-        for (what, done) in part(name, setup, options)? {
+        let checks = (part.run)(setup, options).unwrap_or_else(|error| vec![(part.name.into(), Err(error))]);
+        for (what, done) in checks {
             match done {
                 Ok(()) => passed += 1,
                 Err(error) => {
@@ -130,13 +141,9 @@ pub fn run(options: &Interop) -> Result<Summary> {
             }
         }
     }
-    let outcome = if failed.is_empty() {
-        "all as wanted".into()
-    } else {
-        format!("not as wanted: {}", failed.join(", "))
-    };
+    let outcome = if failed.is_empty() { String::new() } else { format!(", failed: {}", failed.join(", ")) };
     let line = format!(
-        "interop: {} against {}: {passed} of {} checks passed, {outcome}; {} s",
+        "interop: {} against {}: {passed} of {} checks passed{outcome}; {} s",
         names.join(", "),
         options.against.name(),
         passed + failed.len(),
@@ -147,68 +154,34 @@ pub fn run(options: &Interop) -> Result<Summary> {
 
 type Checks = Vec<(String, Result<()>)>;
 
-fn part(name: &str, setup: Setup, options: &Interop) -> Result<Checks> {
-    match name {
-        "python" => python_pipelines(&Broker::start(setup)?),
-        "java" => java_pipelines(&Broker::start(setup)?),
-        "tools" => kafka_tools(&Broker::start(setup)?),
-        "connections" => {
-            let mut broker = Broker::start(setup)?;
-            Ok(vec![("200 connections".into(), connections::check(&mut broker))])
-        }
-        "full-disk" => {
-            let mut command = python_program(&interpreter()?, "testing/interop/full_disk.py");
-            Ok(vec![check("full disk", command.arg(&setup.executable))])
-        }
-        "swap" => {
-            let default = if options.names.is_empty() { swap::SHORT } else { swap::LONG };
-            swap::run(&setup, options.against, options.swaps.unwrap_or(default), options.seed)
-        }
-        "dump" => dump::run(setup, options.against),
-        "matrix" => matrix::run(&setup, options.against, &options.clients, false),
-        "quick-matrix" => matrix::run(&setup, options.against, &options.clients, true),
-        "groups-tool" => {
-            Program::Kafka.prepare()?;
-            let broker = Broker::start(setup)?;
-            let mut command = python_program(&interpreter()?, "testing/interop/groups_tool.py");
-            command.args(["--bootstrap", &broker.address().to_string()]);
-            Ok(vec![check("groups tool", &mut command)])
-        }
-        "transactions-tool" => {
-            Program::Kafka.prepare()?;
-            let mut setup = setup;
-            // Only without verification can a transaction be made to hang.
-            setup.settings.push("transaction.partition.verification.enable=false".into());
-            let broker = Broker::start(setup)?;
-            let mut command = python_program(&interpreter()?, "testing/interop/transactions_tool.py");
-            command.args(["--bootstrap", &broker.address().to_string()]);
-            Ok(vec![check("transactions tool", &mut command)])
-        }
-        "features" => versions::features(setup, options.against),
-        "two-phase" => versions::two_phase(&setup),
-        "epochs" => versions::epochs(&setup, options.against),
-        "late-commit" => races::late_commit(setup, options.against),
-        "delayed-requests" => races::delayed_requests(setup, options.against),
-        "differential" => differential(&setup, options),
-        "restarts" => {
-            let mut command = python_program(&interpreter()?, "testing/interop/restarts.py");
-            command.args([&setup.executable, &setup.data]).args(["--rounds", &options.rounds().to_string()]);
-            command.args(["--seed", &options.seed.to_string()]);
-            Ok(vec![check_within("restarts", &mut command, RESTART_MAX * options.rounds())])
-        }
-        "damage" => damage(&setup, options),
-        "bounce" => bounce::run(&setup, options),
-        "hostile" => hostile::run(&setup, options),
-        "streams" => streams::run(&setup, options),
-        "suites" => suites(&setup, options),
-        "kafka-tests" => kafka_tests::run(&setup, options, false),
-        "quick-kafka-tests" => kafka_tests::run(&setup, options, true),
-        "crash" => crash::run(setup, options.rounds(), options.seed, &options.clients),
-        other => bail!(
-            "no part named {other}; there are {}, late-commit, delayed-requests, differential, transactions-tool, groups-tool, features, two-phase, full-disk, damage, bounce, hostile, streams, suites, kafka-tests, quick-kafka-tests, crash, epochs, restarts",
-            QUICK.join(", ")
-        ),
+fn list() -> Summary {
+    for part in PARTS {
+        let tier = if QUICK.contains(&part.name) { "ci" } else { "nightly" };
+        println!("{:18} {tier:8} {}", part.name, part.about);
     }
+    Summary { line: format!("interop: {} parts", PARTS.len()), passed: 0, failed: 0 }
+}
+
+fn full_disk(setup: &Setup) -> Result<Checks> {
+    let mut command = python_program(&interpreter()?, "testing/interop/full_disk.py");
+    Ok(vec![check("full disk", command.arg(&setup.executable))])
+}
+
+fn groups_tool(setup: Setup) -> Result<Checks> {
+    tool_script("groups tool", "testing/interop/groups_tool.py", &Broker::start(setup)?)
+}
+
+fn transactions_tool(mut setup: Setup) -> Result<Checks> {
+    // A transaction can only be made to hang when verification is off.
+    setup.settings.push("transaction.partition.verification.enable=false".into());
+    tool_script("transactions tool", "testing/interop/transactions_tool.py", &Broker::start(setup)?)
+}
+
+fn restarts(setup: &Setup, options: &Interop) -> Result<Checks> {
+    let mut command = python_program(&interpreter()?, "testing/interop/restarts.py");
+    command.args([&setup.executable, &setup.data]).args(["--rounds", &options.rounds().to_string()]);
+    command.args(["--seed", &options.seed.to_string()]);
+    Ok(vec![check_within("restarts", &mut command, RESTART_MAX * options.rounds())])
 }
 
 /// Random conversations with Fencepost and with Apache Kafka, answer by answer.
@@ -231,7 +204,7 @@ fn damage(setup: &Setup, options: &Interop) -> Result<Checks> {
     Ok(vec![check_within("damage", &mut command, PART_MAX + FLIP_MAX * rounds)])
 }
 
-/// Other people's tests: each suite passes what is listed as passed before.
+/// The clients' own test suites. Every test listed as passing must still pass.
 fn suites(setup: &Setup, options: &Interop) -> Result<Checks> {
     // Some of librdkafka's tests call Kafka's tools.
     Program::Kafka.prepare()?;
@@ -287,7 +260,12 @@ fn java_pipelines(broker: &Broker) -> Result<Checks> {
 }
 
 fn kafka_tools(broker: &Broker) -> Result<Checks> {
+    tool_script("tools", "testing/interop/tools.py", broker)
+}
+
+/// Runs a script that drives Kafka's command-line tools.
+fn tool_script(what: &str, script: &str, broker: &Broker) -> Result<Checks> {
     Program::Kafka.prepare()?;
-    let mut command = python_program(&interpreter()?, "testing/interop/tools.py");
-    Ok(vec![check("tools", command.args(["--bootstrap", &broker.address().to_string()]))])
+    let mut command = python_program(&interpreter()?, script);
+    Ok(vec![check(what, command.args(["--bootstrap", &broker.address().to_string()]))])
 }

@@ -1,4 +1,4 @@
-//! Every habit of the project as one command: `cargo xtask TASK`. Each says in one line at its end what it did.
+//! The development tasks: `cargo xtask TASK`. Each task ends with a one-line summary.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -13,18 +13,21 @@ mod ci;
 mod codegen;
 mod conformance;
 mod dist;
+mod fuzz;
 mod interop;
 mod mutate;
+mod nightly;
 mod process;
 mod python;
 mod sections;
 mod sim;
 mod summary;
 mod test;
+mod tools;
 mod workspace;
 
 #[derive(Parser)]
-#[command(name = "cargo xtask", about = "Every habit of the project as one command")]
+#[command(name = "cargo xtask", about = "Builds, checks, tests and measures Fencepost")]
 enum Task {
     /// Format, clippy as errors, documentation, arrows between crates, ban list, tidy, licences, generated files.
     Check {
@@ -35,6 +38,9 @@ enum Task {
     Test {
         /// Only tests whose name contains this.
         filter: Option<String>,
+        /// Cases per property test, instead of each test's own number.
+        #[arg(long)]
+        cases: Option<u32>,
     },
     /// The simulator of the whole engine.
     Sim(sim::Sim),
@@ -42,9 +48,9 @@ enum Task {
     Conformance(conformance::Conformance),
     /// Unmodified clients and Kafka's own tools against a broker.
     Interop(interop::Interop),
-    /// Mistakes made on purpose, one by one: the tests that are named with them must fail.
+    /// Injects known bugs one at a time; the tests listed with each must fail.
     Mutate(mutate::Mutate),
-    /// Figures beside Apache Kafka on the same machine; writes docs/performance.md.
+    /// Benchmarks against Apache Kafka on the same machine; writes docs/performance.md.
     Bench(bench::Bench),
     /// The broker as one static file, which loads nothing else.
     Dist,
@@ -54,8 +60,12 @@ enum Task {
         #[arg(long)]
         check: bool,
     },
-    /// Check, test, sim, conformance and interop, and one line that counts.
+    /// Everything a change must pass: check, test, sim, conformance and the quick interop parts.
     Ci,
+    /// The long runs that `ci` leaves out; writes docs/nightly.md.
+    Nightly(nightly::Nightly),
+    /// Coverage-guided fuzzing of the decoders.
+    Fuzz(fuzz::Fuzz),
     /// What conformance scenarios call to have their broker restarted.
     #[command(hide = true)]
     RestartBroker {
@@ -69,7 +79,7 @@ enum Task {
 fn main() -> Result<ExitCode> {
     let summary = match Task::parse() {
         Task::Check { steps } => check::run(&steps)?,
-        Task::Test { filter } => test::run(filter.as_deref())?,
+        Task::Test { filter, cases } => test::run(filter.as_deref(), cases)?,
         Task::Sim(options) => sim::run(&options)?,
         Task::Conformance(options) => conformance::run(&options)?,
         Task::Interop(options) => interop::run(&options)?,
@@ -78,6 +88,8 @@ fn main() -> Result<ExitCode> {
         Task::Dist => dist::run()?,
         Task::Codegen { check } => generate(check)?,
         Task::Ci => ci::run(),
+        Task::Nightly(options) => nightly::run(&options)?,
+        Task::Fuzz(options) => fuzz::run(&options)?,
         Task::RestartBroker { socket, how } => return conformance::restart_broker(&socket, &how),
     };
     Ok(summary.finish())

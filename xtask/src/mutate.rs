@@ -28,6 +28,9 @@ const LIMIT: Duration = Duration::from_secs(600);
 pub struct Mutate {
     /// Only mistakes whose title or file contains this.
     filter: Option<String>,
+    /// Try only this percentage of the mutations, spread evenly over the lists.
+    #[arg(long, default_value_t = 100)]
+    percent: usize,
 }
 
 /// How a test ended.
@@ -45,6 +48,9 @@ pub fn run(options: &Mutate) -> Result<Summary> {
     if let Some(filter) = &options.filter {
         mutations.retain(|mutation| mutation.title.contains(filter) || mutation.is_in(filter));
     }
+    let mut is_chosen = (0..).map(|index| index * options.percent % 100 < options.percent);
+    mutations.retain(|_| is_chosen.next() == Some(true));
+    ensure!(!mutations.is_empty(), "no mutation was selected");
     let tree = copy_of_the_tree()?;
     let mut wrong = Vec::new();
     let tests: BTreeSet<&Test> = mutations.iter().flat_map(|mutation| &mutation.tests).collect();

@@ -1,6 +1,7 @@
 //! Child processes with a limit on their time.
 
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::thread;
@@ -39,6 +40,19 @@ pub fn succeeds(command: &mut Command, limit: Duration) -> Result<bool> {
     let spawned = command.stdin(Stdio::null()).spawn();
     let mut child = Guarded(spawned.with_context(|| format!("starting {:?}", command.get_program()))?);
     Ok(wait(&mut child, limit)?.success())
+}
+
+/// Runs a command and then kills every process that it left behind. Returns `None` if the time limit ran out.
+pub fn run_in_group(command: &mut Command, limit: Duration) -> Result<Option<ExitStatus>> {
+    // The leader kills its own new group when its stdin closes, which also happens if this process is interrupted.
+    let mut leader = Command::new("sh");
+    let mut leader =
+        leader.args(["-c", "read _; kill -KILL 0"]).stdin(Stdio::piped()).process_group(0).spawn()?;
+    let child = command.stdin(Stdio::null()).process_group(leader.id().cast_signed()).spawn();
+    let status = child.map(|child| wait(&mut Guarded(child), limit).ok());
+    // Waiting closes the leader's stdin.
+    leader.wait()?;
+    Ok(status?)
 }
 
 /// Runs a command and returns what it printed on stdout; failure is an error that holds it.
@@ -103,6 +117,19 @@ mod tests {
         let late = output(&mut shell("exec sleep 30"), Duration::from_millis(20)).unwrap_err();
         assert_eq!(late.to_string(), "no end within 0 s");
         assert!(!succeeds(&mut shell("exit 1"), limit).unwrap());
+    }
+
+    // The pipe closes only when the grandchild is gone. If it survived, it would print.
+    #[test]
+    fn a_group_leaves_no_process_behind() {
+        for (end, limit_ms, code) in [("wait", 100, None), ("exit 3", 20_000, Some(3))] {
+            let (reader, writer) = std::io::pipe().unwrap();
+            let script = format!("(sleep 30; echo survived) & {end}");
+            let status =
+                run_in_group(shell(&script).stdout(writer), Duration::from_millis(limit_ms)).unwrap();
+            assert_eq!(status.and_then(|status| status.code()), code);
+            assert_eq!(std::io::read_to_string(reader).unwrap(), "");
+        }
     }
 
     // A child's wish is granted before it goes on, and its ends are told apart likewise.

@@ -10,6 +10,7 @@ use crate::workspace;
 
 /// The interpreter of an environment that has the packages of the requirements files, made when they have changed.
 pub fn environment(requirements: &[&str]) -> Result<PathBuf> {
+    let _installing = workspace::lock("python")?;
     let directory = workspace::target_dir().join("xtask").join("python");
     let mark = directory.join("installed.txt");
     let mut wanted = String::new();

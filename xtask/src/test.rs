@@ -8,10 +8,18 @@ use anyhow::Result;
 use crate::summary::Summary;
 use crate::workspace;
 
-/// Runs the tests whose name contains the filter and counts them. All binaries run, also after one has failed.
-pub fn run(filter: Option<&str>) -> Result<Summary> {
+/// Compiles the tests without running them. Errors are left for [`run`] to report.
+pub fn build() {
+    let _ = workspace::cargo().args(["test", "--quiet", "--locked", "--no-run"]).output();
+}
+
+/// Runs and counts the tests whose name contains the filter. A failing test binary does not stop the others.
+///
+/// `cases` replaces the number of cases of every property test.
+pub fn run(filter: Option<&str>, cases: Option<u32>) -> Result<Summary> {
     let mut command = workspace::cargo();
     command.args(["test", "--quiet", "--locked", "--no-fail-fast"]).args(filter);
+    command.envs(cases.map(|cases| ("PROPTEST_CASES", cases.to_string())));
     let mut child = command.stdout(Stdio::piped()).spawn()?;
     let stdout = child.stdout.take().expect("stdout is piped");
     let (mut passed, mut failed) = (0, 0);

@@ -33,6 +33,15 @@ pub fn scratch(name: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
+/// Waits for the lock with this name and holds it until the file is dropped. Concurrent tasks take it around shared installations.
+pub fn lock(name: &str) -> Result<fs::File> {
+    let directory = target_dir().join("xtask");
+    fs::create_dir_all(&directory)?;
+    let file = fs::File::create(directory.join(format!("{name}.lock")))?;
+    file.lock().with_context(|| format!("locking {name}"))?;
+    Ok(file)
+}
+
 /// The cargo that runs this task.
 pub fn cargo() -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));

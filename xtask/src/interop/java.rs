@@ -44,6 +44,7 @@ pub fn classpath(project: &str, version: &str) -> Result<String> {
         .filter(|file| file.path.starts_with(&below))
         .map(|file| file.path + "\n" + &file.text.unwrap_or_default())
         .collect();
+    let _building = workspace::lock("maven")?;
     let mark = built.join("source.txt");
     if fs::read_to_string(&mark).unwrap_or_default() != source {
         let status = Command::new("mvn")

@@ -1,0 +1,161 @@
+//! The table of interop parts. `cargo xtask ci` runs those in [`QUICK`]; `cargo xtask nightly` runs the others.
+
+use anyhow::Result;
+
+use super::{
+    Checks, Interop, bounce, connections, crash, dump, hostile, kafka_tests, matrix, races, streams, swap,
+    versions,
+};
+use crate::broker::{Broker, Setup};
+
+/// The parts that run when none is named.
+pub const QUICK: [&str; 7] = ["python", "java", "tools", "connections", "swap", "dump", "quick-matrix"];
+
+/// One named group of checks.
+pub struct Part {
+    /// The name on the command line.
+    pub name: &'static str,
+    /// What it tests, in one line.
+    pub about: &'static str,
+    /// Starts the brokers that it needs and runs the checks.
+    pub run: fn(Setup, &Interop) -> Result<Checks>,
+}
+
+/// Every part, in the order of `--list`.
+pub const PARTS: &[Part] = &[
+    Part {
+        name: "python",
+        about: "Exactly-once pipelines with confluent-kafka and aiokafka",
+        run: |setup, _| super::python_pipelines(&Broker::start(setup)?),
+    },
+    Part {
+        name: "java",
+        about: "Exactly-once pipelines with the Java client, on both group protocols",
+        run: |setup, _| super::java_pipelines(&Broker::start(setup)?),
+    },
+    Part {
+        name: "tools",
+        about: "Kafka's command-line tools",
+        run: |setup, _| super::kafka_tools(&Broker::start(setup)?),
+    },
+    Part {
+        name: "connections",
+        about: "200 connections at once",
+        run: |setup, _| Ok(vec![("200 connections".into(), connections::check(&mut Broker::start(setup)?))]),
+    },
+    Part {
+        name: "swap",
+        about: "Fencepost and Apache Kafka take turns on one data directory under load",
+        run: |setup, options| swap::run(&setup, options.against, options.swaps(), options.seed),
+    },
+    Part {
+        name: "dump",
+        about: "Kafka's dump tool reads our files and prints the same as ours",
+        run: |setup, options| dump::run(setup, options.against),
+    },
+    Part {
+        name: "quick-matrix",
+        about: "The client matrix for four clients",
+        run: |setup, options| matrix::run(&setup, options.against, &options.clients, true),
+    },
+    Part {
+        name: "matrix",
+        about: "Every capability with every client; writes docs/clients.md",
+        run: |setup, options| matrix::run(&setup, options.against, &options.clients, false),
+    },
+    Part {
+        name: "groups-tool",
+        about: "Kafka's consumer groups tool prints the same as against Kafka",
+        run: |setup, _| super::groups_tool(setup),
+    },
+    Part {
+        name: "transactions-tool",
+        about: "Kafka's transactions tool, including a hanging transaction",
+        run: |setup, _| super::transactions_tool(setup),
+    },
+    Part {
+        name: "features",
+        about: "Kafka's features tool, and changes of transaction.version under load",
+        run: |setup, options| versions::features(setup, options.against),
+    },
+    Part {
+        name: "two-phase",
+        about: "Two-phase commit, enabled and disabled",
+        run: |setup, _| versions::two_phase(&setup),
+    },
+    Part {
+        name: "epochs",
+        about: "Real clients exhaust the producer epoch",
+        run: |setup, options| versions::epochs(&setup, options.against),
+    },
+    Part {
+        name: "late-commit",
+        about: "Commits that race an abort (KAFKA-20785)",
+        run: |setup, options| races::late_commit(setup, options.against),
+    },
+    Part {
+        name: "delayed-requests",
+        about: "Requests delayed into the next transaction (KAFKA-17754)",
+        run: |setup, options| races::delayed_requests(setup, options.against),
+    },
+    Part {
+        name: "differential",
+        about: "Random transactional requests to Fencepost and Kafka, with the responses compared",
+        run: |setup, options| super::differential(&setup, options),
+    },
+    Part {
+        name: "crash",
+        about: "Workers and the broker are killed in the middle of transactions",
+        run: |setup, options| crash::run(setup, options.rounds(), options.seed, &options.clients),
+    },
+    Part {
+        name: "restarts",
+        about: "Everything acknowledged is still there after each restart",
+        run: |setup, options| super::restarts(&setup, options),
+    },
+    Part {
+        name: "bounce",
+        about: "The broker is stopped or killed under a producer with five requests in flight",
+        run: |setup, options| bounce::run(&setup, options),
+    },
+    Part {
+        name: "full-disk",
+        about: "The disk fills up (mounts a small file system)",
+        run: |setup, _| super::full_disk(&setup),
+    },
+    Part {
+        name: "damage",
+        about: "One bit of a file is flipped, then everything served is compared",
+        run: |setup, options| super::damage(&setup, options),
+    },
+    Part {
+        name: "hostile",
+        about: "What abusive clients cost a well-behaved one",
+        run: |setup, options| hostile::run(&setup, options),
+    },
+    Part {
+        name: "streams",
+        about: "Kafka Streams counts exactly while instances and the broker are killed",
+        run: |setup, options| streams::run(&setup, options),
+    },
+    Part {
+        name: "suites",
+        about: "The test suites of franz-go, sarama and librdkafka",
+        run: |setup, options| super::suites(&setup, options),
+    },
+    Part {
+        name: "quick-kafka-tests",
+        about: "A selection of Apache Kafka's own integration tests",
+        run: |setup, options| kafka_tests::run(&setup, options, true),
+    },
+    Part {
+        name: "kafka-tests",
+        about: "Apache Kafka's own integration tests",
+        run: |setup, options| kafka_tests::run(&setup, options, false),
+    },
+];
+
+/// The part with this name.
+pub fn find(name: &str) -> Option<&'static Part> {
+    PARTS.iter().find(|part| part.name == name)
+}

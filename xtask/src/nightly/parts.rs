@@ -1,0 +1,149 @@
+//! The table of nightly parts.
+
+use std::time::Duration;
+
+use crate::interop;
+
+/// At effort 1, tests that read `FENCEPOST_EFFORT` try this many times more crash points than in `ci`.
+pub const CI_TO_NIGHTLY: f64 = 5.0;
+
+/// Every part. The short ones come first, so that a run with `--minutes` covers as many as it can.
+pub const PARTS: &[Part] = &[
+    task("advisories", "check advisories", 20, "Dependencies against the RustSec database"),
+    interop("two-phase", 10),
+    interop("groups-tool", 10),
+    interop("transactions-tool", 10),
+    interop("delayed-requests", 15),
+    interop("features", 15),
+    interop("full-disk", 10),
+    interop("epochs", 20),
+    interop("restarts", 30).scaled("--rounds", 30),
+    interop("bounce", 45).scaled("--rounds", 20),
+    interop("crash", 60).scaled("--rounds", 20),
+    interop("damage", 60).scaled("--rounds", 1_000),
+    interop("differential", 45).scaled("--rounds", 300),
+    interop("swap", 30).scaled("--swaps", 40),
+    interop("late-commit", 30),
+    interop("streams", 60).scaled("--rounds", 10),
+    interop("matrix", 45),
+    interop("hostile", 10).alone(),
+    task("sim", "sim", 180, "The simulator on many seeds").scaled("--seeds", 20_000),
+    interop("quick-kafka-tests", 45),
+    task("fuzz", "fuzz", 45, "Coverage-guided fuzzing of the decoders").scaled("--seconds", 300),
+    task("properties", "test", 90, "The tests with more cases and crash points")
+        .scaled("--cases", 2_000)
+        .alone(),
+    // The benchmarks publish their figures in docs/performance.md, so the effort does not shrink them.
+    task("bench-start", "bench start", 45, "Start time and memory, against Kafka").alone(),
+    task("bench-txn", "bench txn", 90, "Transactions per second, against Kafka").alone(),
+    task("bench-compaction", "bench compaction", 45, "Disk use after a million commits").alone(),
+    task("bench-metadata", "bench metadata", 45, "The cost of a million metadata changes").alone(),
+    task("mutate", "mutate", 240, "Injected bugs must fail their tests").scaled("--percent", 100),
+    interop("suites", 250),
+    interop("kafka-tests", 250),
+];
+
+/// One xtask command of the nightly run.
+pub struct Part {
+    /// The name on the command line and on the page.
+    pub name: &'static str,
+    /// Whether it measures time and so needs the machine to itself.
+    pub alone: bool,
+    /// The xtask command and its description; `None` for the interop part of the same name.
+    task: Option<(&'static str, &'static str)>,
+    /// The option that the effort multiplies, and its value at effort 1.
+    scaled: Option<(&'static str, u32)>,
+    limit_minutes: u64,
+}
+
+const fn interop(name: &'static str, limit_minutes: u64) -> Part {
+    Part { name, alone: false, task: None, scaled: None, limit_minutes }
+}
+
+const fn task(name: &'static str, command: &'static str, limit_minutes: u64, about: &'static str) -> Part {
+    Part { task: Some((command, about)), ..interop(name, limit_minutes) }
+}
+
+impl Part {
+    const fn scaled(self, option: &'static str, value: u32) -> Part {
+        Part { scaled: Some((option, value)), ..self }
+    }
+
+    const fn alone(self) -> Part {
+        Part { alone: true, ..self }
+    }
+
+    /// Whether it is a part of `cargo xtask interop`.
+    pub fn is_interop(&self) -> bool {
+        self.task.is_none()
+    }
+
+    /// What it tests, in one line.
+    pub fn about(&self) -> &'static str {
+        match self.task {
+            Some((_, about)) => about,
+            None => interop::parts::find(self.name).expect("an interop part of this name").about,
+        }
+    }
+
+    /// The arguments of xtask at this effort.
+    pub fn arguments(&self, effort: f64) -> Vec<String> {
+        let command =
+            self.task.map_or_else(|| format!("interop {}", self.name), |(command, _)| command.into());
+        let size = self.size(effort).unwrap_or_default();
+        format!("{command} {size}").split_whitespace().map(String::from).collect()
+    }
+
+    /// The scaled option with its value, which is at least 1; `None` if the part has a fixed size.
+    pub fn size(&self, effort: f64) -> Option<String> {
+        self.scaled
+            .map(|(option, value)| format!("{option} {}", (f64::from(value) * effort).round().max(1.0)))
+    }
+
+    /// The time limit. A low effort does not shorten it, because builds and downloads take just as long.
+    pub fn limit(&self, effort: f64) -> Duration {
+        Duration::from_mins(self.limit_minutes).mul_f64(self.scaled.map_or(1.0, |_| effort.max(1.0)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Parser, ValueEnum};
+
+    use super::*;
+    use crate::interop::parts::QUICK;
+
+    fn is_nightly(task: &str, name: &str) -> bool {
+        PARTS.iter().any(|part| part.arguments(1.0).starts_with(&[task.into(), name.into()]))
+    }
+
+    // A new interop part or benchmark cannot be left out of both tiers.
+    #[test]
+    fn every_part_is_in_a_tier() {
+        for part in interop::parts::PARTS {
+            assert!(QUICK.contains(&part.name) || is_nightly("interop", part.name), "{}", part.name);
+        }
+        for bench in crate::bench::Name::value_variants() {
+            assert!(is_nightly("bench", bench.to_possible_value().unwrap().get_name()), "{bench:?}");
+        }
+    }
+
+    // A renamed task or option is noticed now, not at night.
+    #[test]
+    fn every_command_parses() {
+        for part in PARTS {
+            let line = ["xtask".to_owned()].into_iter().chain(part.arguments(0.33));
+            assert!(crate::Task::try_parse_from(line).is_ok() && !part.about().is_empty(), "{}", part.name);
+        }
+    }
+
+    // The effort scales a size in both directions, but never to zero.
+    #[test]
+    fn effort_scales_size_and_limit() {
+        let part = interop("crash", 10).scaled("--rounds", 20);
+        for (effort, rounds, minutes) in [(0.001, "1", 10), (0.25, "5", 10), (3.0, "60", 30)] {
+            assert_eq!(part.arguments(effort), ["interop", "crash", "--rounds", rounds]);
+            assert_eq!(part.limit(effort), Duration::from_mins(minutes));
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Pinned third-party tools, installed below the build directory on first use.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::workspace;
+
+/// The directory of a tool. Calls `install` with that directory unless an earlier installation completed.
+pub fn installed(name: &str, version: &str, install: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+    let _installing = workspace::lock(name)?;
+    let directory = workspace::target_dir().join(format!("xtask/tools/{name}-{version}"));
+    let mark = directory.join("installed");
+    if !mark.exists() {
+        println!("installing {name} {version}");
+        if directory.exists() {
+            fs::remove_dir_all(&directory)?;
+        }
+        install(&directory).with_context(|| format!("installing {name} {version}"))?;
+        fs::write(mark, "")?;
+    }
+    Ok(directory)
+}
+
+/// A command for a tool written in Rust: conda-forge's build if micromamba can get it, otherwise compiled from crates.io.
+pub fn rust(name: &str, version: &str) -> Result<Command> {
+    let directory = installed(name, version, |directory| {
+        let mut conda = Command::new("micromamba");
+        conda.args([
+            "create",
+            "--yes",
+            "--quiet",
+            "--override-channels",
+            "--channel",
+            "conda-forge",
+            "--prefix",
+        ]);
+        if run(conda.arg(directory).arg(format!("{name}=={version}"))).is_ok() {
+            return Ok(());
+        }
+        println!("no prebuilt {name} through micromamba; compiling it, which takes a few minutes once");
+        let mut cargo = workspace::cargo();
+        cargo.args(["install", "--quiet", "--locked", "--debug", name, "--version", version, "--root"]);
+        run(cargo.arg(directory).env("CARGO_PROFILE_DEV_DEBUG", "false")).map(drop)
+    })?;
+    Ok(command(directory.join("bin").join(name)))
+}
+
+/// A command that runs in the root of the repository.
+pub fn command(program: impl AsRef<Path>) -> Command {
+    let mut command = Command::new(program.as_ref());
+    command.current_dir(workspace::root());
+    command
+}
+
+/// Runs a command and returns its stdout. If it fails, the error holds everything that it printed.
+pub fn run(command: &mut Command) -> Result<String> {
+    let out = command.output().with_context(|| format!("starting {:?}", command.get_program()))?;
+    let (stdout, stderr) = (String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
+    ensure!(out.status.success(), "{stdout}{}", stderr.trim_end());
+    Ok(stdout.trim_end().to_owned())
+}
