@@ -21,7 +21,7 @@ pub fn render_configuration_page() -> String {
         }
         let refused: Vec<String> = keys.iter().filter_map(|key| refusal(key)).collect();
         if !refused.is_empty() {
-            page.push_str("\nAny other value stops the start, as ignoring it would cost safety or data:\n\n");
+            page.push_str("\nThese keys accept only the listed values. Any other prevents startup, because ignoring it would put security or data at risk:\n\n");
             refused.iter().for_each(|line| page.push_str(line));
         }
         let ignored: Vec<String> = keys
@@ -30,7 +30,7 @@ pub fn render_configuration_page() -> String {
             .map(|key| format!("`{}` ({})\n", key.name, key.documentation.trim_end_matches('.')))
             .collect();
         if !ignored.is_empty() {
-            page.push_str("\nAccepted, shown by DescribeConfigs, and without effect:\n\n");
+            page.push_str("\nThese keys are accepted and shown by DescribeConfigs, but have no effect:\n\n");
             ignored.iter().for_each(|line| page.push_str(&format!("- {line}")));
         }
     }
@@ -42,14 +42,14 @@ const HEAD: &str = "<!-- Generated from the table of keys in crates/config/src/k
 
 Keys have Kafka's names, units and defaults. They are read from the file given with `--config`, then from environment
 variables (`KAFKA_LOG_RETENTION_MS` is `log.retention.ms`: a dot becomes `_`, an underscore `__`, a dash `___`), then from
-`-X key=value`; the last one counts. A value out of range stops the start. A key that has no effect is listed at start.
+`-X key=value`. Later sources override earlier ones. An out-of-range value prevents startup. Ignored keys are logged at startup.
 
-So far a node stands alone and speaks PLAINTEXT on one listener. What asks for more stops the start with one sentence: a second listener or
-one that asks for SSL or SASL, a second directory, another `metadata.log.dir` than the directory of the data, `process.roles` without
-`broker` or without `controller`, voters or bootstrap servers that are not this node, `zookeeper.connect`.
+Fencepost runs as a single node with one PLAINTEXT listener. It refuses to start with a second listener, an SSL or SASL listener,
+a second log directory, a `metadata.log.dir` other than the log directory, `process.roles` that lacks
+`broker` or `controller`, quorum voters or bootstrap servers other than this node, or `zookeeper.connect`.
 
-While the broker runs, the value in force is the first of: the topic's or group's own, the broker's (IncrementalAlterConfigs),
-that of all brokers, the one given at start, the default. The column Change says what can be set while it runs.
+At run time the order of precedence is: the topic or group override, the per-broker dynamic value (IncrementalAlterConfigs), the
+cluster-wide dynamic value, the startup value, the default. The Change column shows which keys can be set at run time.
 ";
 
 fn title(scope: Scope) -> &'static str {

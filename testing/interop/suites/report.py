@@ -24,7 +24,7 @@ def keep(suite, program, passed):
 
 
 def explained():
-    """The lines of differences.txt: a suite, a pattern of names, and why such tests pass on Apache Kafka alone, or on neither."""
+    """The lines of differences.txt: a suite, a pattern of names, and why such tests pass only on Apache Kafka, or on neither."""
     return [line.split(None, 2) for line in (HERE / 'differences.txt').read_text().splitlines()]
 
 
@@ -42,22 +42,22 @@ def section(suites):
         kafka, ours = kept(name, 'kafka'), kept(name, 'fencepost')
         rows.append('| %s | `%s` | %d | %d | %d |' % (name, suite.version, len(kafka), len(ours), len(kafka & ours)))
         for test in sorted(kafka ^ ours):
-            where = 'pass on Apache Kafka alone' if test in kafka else 'pass on Fencepost alone'
+            where = 'pass only on Apache Kafka' if test in kafka else 'pass only on Fencepost'
             differences.setdefault((name, where, reason(name, test) or 'not explained'), []).append('`%s`' % test)
         neither += ['- %s, `%s`: %s' % (of, pattern, why) for of, pattern, why in explained()
                     if of == name and not fnmatch.filter(kafka | ours, pattern) and '*' not in pattern]
     told = ['- %s: %s %s (%s).' % (name, ', '.join(tests), where, why) for (name, where, why), tests in differences.items()]
     return '\n'.join([
-        BEGIN, '', "## Other people's tests", '',
-        'The tests of three client libraries, unchanged but for topics of one replica, against one Fencepost and against one Apache Kafka',
-        '4.4.0 with the same settings: `cargo xtask interop suites`, `--client NAME` for one suite, and `--against kafka`. What passed is',
-        'kept in `testing/interop/suites`, a list for each suite and program; a run fails when a listed test does not pass, also not by itself.', '',
+        BEGIN, '', "## Client test suites", '',
+        '`cargo xtask interop suites` runs the test suites of three client libraries, changed only to use a replication factor of 1. `--client NAME`',
+        'selects one suite, and `--against kafka` runs on one Apache Kafka 4.4.0 node with the same settings. `testing/interop/suites` lists the',
+        'passing tests for each suite and broker. A run fails if a listed test fails both in the suite and when rerun alone.', '',
         '| suite | version | pass on Apache Kafka | pass on Fencepost | on both |', '|---|---|---:|---:|---:|', *rows, '',
-        'Of franz-go the tests of `kgo` that use a broker are counted, of sarama the functional tests, of librdkafka all that are not for',
-        "runs by hand; parts of a test that have names of their own count too. sarama's tests reach the broker through a small stand-in for",
-        'toxiproxy (`proxy.py`); librdkafka runs in full mode, with the timeouts of its tests three times as long.', '',
+        'The counts include named subtests. They cover the `kgo` tests of franz-go that use a broker, the functional tests of sarama, and all',
+        "librdkafka tests except the manual ones. sarama's tests connect through `proxy.py`, a small replacement for",
+        'toxiproxy. librdkafka runs in full mode with its test timeouts tripled.', '',
         'Differences:' if told else 'There is no difference.', '', *told, *([''] if told else []),
-        'Counted on neither, and what they need:', '', *neither, '', END])
+        'Tests excluded on both brokers, with what they require:', '', *neither, '', END])
 
 
 def document(suites):
