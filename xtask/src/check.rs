@@ -3,6 +3,7 @@
 mod arrows;
 mod ban;
 mod catch_all;
+mod circles;
 mod keys;
 mod licences;
 mod rust_text;
@@ -18,8 +19,9 @@ use crate::{codegen, workspace};
 type Step = (&'static str, fn() -> Result<()>);
 
 /// The quick ones first.
-const STEPS: [Step; 10] = [
+const STEPS: &[Step] = &[
     ("arrows", arrows),
+    ("circles", circles),
     ("ban", ban_list),
     ("tidy", tidy),
     ("keys", keys),
@@ -62,6 +64,10 @@ pub fn run(names: &[String]) -> Result<Summary> {
 fn none(violations: &[String]) -> Result<()> {
     ensure!(violations.is_empty(), "{}", violations.join("\n"));
     Ok(())
+}
+
+fn circles() -> Result<()> {
+    none(&circles::violations(&workspace::files()?)?)
 }
 
 fn arrows() -> Result<()> {

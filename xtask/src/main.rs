@@ -31,7 +31,7 @@ mod workspace;
 enum Task {
     /// Format, clippy as errors, documentation, arrows between crates, ban list, tidy, licences, generated files.
     Check {
-        /// arrows, ban, tidy, licences, format, generated, clippy, docs, config; all where none is named.
+        /// arrows, circles, ban, tidy, licences, format, generated, clippy, docs, config; all where none is named.
         steps: Vec<String>,
     },
     /// The tests of the default members.
