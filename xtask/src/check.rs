@@ -4,6 +4,7 @@ mod arrows;
 mod ban;
 mod catch_all;
 mod circles;
+mod citations;
 mod keys;
 mod licences;
 mod rust_text;
@@ -14,7 +15,7 @@ use std::fs;
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::summary::Summary;
-use crate::{codegen, workspace};
+use crate::{codegen, register, workspace};
 
 type Step = (&'static str, fn() -> Result<()>);
 
@@ -25,6 +26,8 @@ const STEPS: &[Step] = &[
     ("ban", ban_list),
     ("tidy", tidy),
     ("keys", keys),
+    ("citations", citations),
+    ("covers", covers),
     ("licences", licences),
     ("format", format),
     ("generated", generated_code),
@@ -83,6 +86,14 @@ fn tidy() -> Result<()> {
     let mut found = tidy::violations(&files);
     found.extend(catch_all::violations(&files));
     none(&found)
+}
+
+fn citations() -> Result<()> {
+    none(&citations::violations(&workspace::files()?))
+}
+
+fn covers() -> Result<()> {
+    none(&register::violations(&workspace::files()?)?)
 }
 
 fn keys() -> Result<()> {

@@ -19,8 +19,10 @@ mod mutate;
 mod nightly;
 mod process;
 mod python;
+mod register;
 mod sections;
 mod sim;
+mod spec;
 mod summary;
 mod test;
 mod tools;
@@ -31,7 +33,7 @@ mod workspace;
 enum Task {
     /// Format, clippy as errors, documentation, arrows between crates, ban list, tidy, licences, generated files.
     Check {
-        /// arrows, circles, ban, tidy, licences, format, generated, clippy, docs, config; all where none is named.
+        /// arrows, circles, ban, tidy, citations, covers, licences, format, generated, clippy, docs, config; all where none is named.
         steps: Vec<String>,
     },
     /// The tests of the default members.
@@ -54,6 +56,8 @@ enum Task {
     Bench(bench::Bench),
     /// The broker as one static file, which loads nothing else.
     Dist,
+    /// Writes docs/tests.md from the `Covers:` comments beside the tests.
+    Register,
     /// Generates the codecs from the schema, and docs/configuration.md from the table of keys.
     Codegen {
         /// Only fail where generated files are stale.
@@ -86,6 +90,7 @@ fn main() -> Result<ExitCode> {
         Task::Mutate(options) => mutate::run(&options)?,
         Task::Bench(options) => bench::run(&options)?,
         Task::Dist => dist::run()?,
+        Task::Register => register::run()?,
         Task::Codegen { check } => generate(check)?,
         Task::Ci => ci::run(),
         Task::Nightly(options) => nightly::run(&options)?,

@@ -14,7 +14,7 @@ use crate::process::{Guarded, wait};
 use crate::summary::Summary;
 use crate::workspace;
 
-mod list;
+pub mod list;
 
 use list::{Mutation, Test};
 

@@ -1,7 +1,7 @@
 //! The form in which mistakes are listed: a title, the lines that are changed, the tests that must fail.
 //!
 //! ```text
-//! == trap 2: the producer is looked at first
+//! == coordinator trap 2: the producer is looked at first
 //! in crates/transaction/src/partitions.rs
 //! -        self.refuse_completing(id, txn)?;
 //! +
@@ -43,8 +43,10 @@ pub struct Change {
 /// A test by its file and name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Test {
-    file: String,
-    name: String,
+    /// Relative to the root.
+    pub file: String,
+    /// The function's name or the transcript's title.
+    pub name: String,
 }
 
 /// The mistakes of one list.
