@@ -1,4 +1,5 @@
-//! Back-to-back transactions of one record each by one raw producer, timed: what a broker can do when the client costs nothing.
+//! Times back-to-back single-record transactions from one minimal producer. This shows the broker's
+//! throughput with almost no client overhead.
 //!
 //!   back_to_back HOST:PORT TOPIC SECONDS
 //!
@@ -11,7 +12,7 @@ use fencepost_types::{Millis, PartitionIndex, TopicName, TopicPartition, Transac
 
 const WARM_UP: usize = 200;
 const TIMEOUT_MS: i32 = 60_000;
-/// So many durations are kept, and no more transactions are made.
+/// The run stops after this many transactions, which bounds the durations kept in memory.
 const TRANSACTIONS_MAX: usize = 1_000_000;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -1,11 +1,12 @@
-//! Stands between clients and a broker, and after a few transactions answers them itself, from memory: what a client can do when the
-//! broker costs nothing.
+//! A proxy that, after a few transactions, replays the broker's responses from memory. This shows a client's
+//! throughput with almost no broker overhead.
 //!
 //!   from_memory LISTEN BROKER
 //!
-//! The broker must advertise LISTEN. The first [`LEARNT`] transactions reach it; from then on its last answer to each kind of request is
-//! repeated, until a topic is made or a producer asks for its id, which begins anew. All that is not part of a transaction is passed
-//! on. Ends when its standard input does.
+//! The broker must advertise LISTEN. The first [`LEARNT`] transactions are forwarded to it. After that the
+//! proxy repeats the broker's last response to each API, until a CreateTopics or InitProducerId request
+//! resets it. Requests that are not part of a transaction are always forwarded. The proxy exits when its
+//! standard input closes.
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
@@ -15,7 +16,7 @@ use std::thread;
 
 use fencepost_protocol::ApiKey;
 
-/// So many transactions end at the broker before the first answer is repeated.
+/// Number of transactions forwarded to the broker before responses are replayed.
 const LEARNT: u32 = 20;
 /// Largest frame that is passed on.
 const FRAME_BYTES_MAX: usize = 1 << 24;
@@ -27,11 +28,11 @@ const REPEATED: [ApiKey; 5] = [
     ApiKey::EndTxn,
 ];
 
-/// What the broker has said.
+/// The broker's recorded responses.
 #[derive(Default)]
 struct Memory {
     ended: u32,
-    /// The last answer, by the bytes of api key and version.
+    /// The last response, keyed by the bytes of API key and version.
     answers: HashMap<[u8; 4], Vec<u8>>,
 }
 
@@ -46,7 +47,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     thread::spawn(move || {
         for client in listener.incoming() {
             let (broker, memory) = (broker.clone(), Arc::clone(&memory));
-            // A connection that ends is a client that is done.
+            // A connection error only means that the client has finished.
             thread::spawn(move || client.and_then(|client| serve(client, &broker, &memory)));
         }
     });

@@ -1,4 +1,4 @@
-//! What a broker says that it can do.
+//! The API versions and features that a broker advertises.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use fencepost_types::TransactionVersion;
 
 use crate::ClientError;
 
-/// The feature by whose level a producer chooses its transaction version.
+/// The feature whose level selects a producer's transaction version.
 const TRANSACTION_VERSION_FEATURE: &str = "transaction.version";
 
-/// The versions of each API and the features, from an answer to ApiVersions.
+/// The API version ranges and features from an ApiVersions response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Apis {
     ranges: BTreeMap<i16, (i16, i16)>,
@@ -19,7 +19,7 @@ pub struct Apis {
 }
 
 impl Apis {
-    /// Reads the answer.
+    /// Extracts the version ranges and features from `response`.
     pub fn new(response: &ApiVersionsResponse) -> Self {
         let ranges = response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
         let features = response.finalized_features.iter();
@@ -30,7 +30,7 @@ impl Apis {
         }
     }
 
-    /// The lowest and highest version that the broker serves of an API.
+    /// The lowest and highest version of an API that the broker supports.
     pub fn range(&self, api_key: ApiKey) -> Option<(i16, i16)> {
         self.ranges.get(&api_key.code()).copied()
     }

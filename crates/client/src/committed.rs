@@ -1,5 +1,5 @@
-//! The reader's half of read_committed: the broker stops at the last stable offset, the client leaves out what was
-//! aborted below it.
+//! The client side of read_committed: the broker stops at the last stable offset, and the client filters out
+//! the aborted records below it.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -16,7 +16,7 @@ use crate::{ClientError, Connection};
 /// A record that a read_committed reader sees.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedRecord {
-    /// Where it lies.
+    /// The record's offset.
     pub offset: Offset,
     /// `None` is null.
     pub key: Option<Bytes>,
@@ -24,7 +24,8 @@ pub struct CommittedRecord {
     pub value: Option<Bytes>,
 }
 
-/// Reads a partition from `from` to the last stable offset of the moment. Answers the records and where to read on.
+/// Reads a partition from `from` to the current last stable offset. Returns the records and the next fetch
+/// offset.
 pub fn read_committed(
     connection: &mut Connection,
     partition: &TopicPartition,
@@ -43,7 +44,7 @@ pub fn read_committed(
     }
 }
 
-/// The one partition of an answer to Fetch. Errors: the code of the answer or of the partition.
+/// The only partition in a Fetch response. Errors: the top-level or the partition's error code.
 pub fn partition_answer(response: &FetchResponse) -> Result<&Partitions, ClientError> {
     ClientError::check(ApiKey::Fetch, code(response.error_code))?;
     let partition = response.responses.iter().flat_map(|topic| &topic.partitions).next();
@@ -52,8 +53,8 @@ pub fn partition_answer(response: &FetchResponse) -> Result<&Partitions, ClientE
     Ok(partition)
 }
 
-/// Adds the committed records of an answer to `records`; those below `from` (the first batch may begin there) are left
-/// out. Answers where to read on: `from` when the answer holds no batch.
+/// Appends the committed records of a response to `records`, skipping those below `from` (the first batch may
+/// start earlier). Returns the next fetch offset, which is `from` if the response has no batch.
 ///
 /// Source: Kafka CompletedFetch (`isBatchAborted`, `consumeAbortedTransactionsUpTo`).
 pub fn committed(
@@ -92,7 +93,7 @@ pub fn committed(
     Ok(next)
 }
 
-/// Which producers' records are aborted at the place where the reader stands.
+/// Tracks the producers that are inside an aborted transaction at the current read position.
 struct AbortFilter {
     ahead: VecDeque<(i64, i64)>,
     aborting: BTreeSet<i64>,
@@ -106,7 +107,7 @@ impl AbortFilter {
         Self { ahead: ahead.into(), aborting: BTreeSet::new() }
     }
 
-    /// Takes in the transactions that begin up to and at `last_offset`.
+    /// Activates the aborted transactions that start at or before `last_offset`.
     fn advance(&mut self, last_offset: Offset) {
         while let Some((_, producer_id)) = self.ahead.pop_front_if(|(first, _)| *first <= last_offset.0) {
             self.aborting.insert(producer_id);

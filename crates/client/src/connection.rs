@@ -13,17 +13,17 @@ use fencepost_types::wire::Reader;
 use crate::requests::code;
 use crate::{Apis, ClientError};
 
-/// The largest answer that is taken.
+/// Maximum size of a response, in bytes.
 pub const FRAME_BYTES_MAX: i32 = 100 << 20;
-/// ApiVersions is first asked in this version, then as the broker wants it.
+/// The ApiVersions version to try first. The fallback is version 0.
 const API_VERSIONS_VERSION: i16 = 3;
 
 /// How to connect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// What this client calls itself.
+    /// The client id sent in request headers.
     pub client_id: String,
-    /// How long one answer may take.
+    /// Timeout of each socket read and write.
     pub timeout: Duration,
 }
 
@@ -33,7 +33,7 @@ impl Default for Options {
     }
 }
 
-/// A connection that knows what its broker can do. See the page of this crate.
+/// A connection and the API versions that its broker supports. See the crate documentation.
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
@@ -58,23 +58,23 @@ impl Connection {
         Ok(connection)
     }
 
-    /// What the broker can do.
+    /// The broker's API versions and features.
     pub fn apis(&self) -> &Apis {
         &self.apis
     }
 
-    /// Asks in the highest version that both sides know.
+    /// Sends a request at the highest version that both sides support.
     pub fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, ClientError> {
         self.call_up_to(R::VERSION_MAX, request)
     }
 
-    /// Asks in the highest version up to `wanted` that both sides know.
+    /// Sends a request at the highest version up to `wanted` that both sides support.
     pub fn call_up_to<R: Request>(&mut self, wanted: i16, request: &R) -> Result<R::Response, ClientError> {
         let version = self.apis.version::<R>(wanted)?;
         self.call_at(version, request)
     }
 
-    /// Asks in exactly this version, whatever the broker says about it.
+    /// Sends a request at exactly this version, even if the broker does not advertise it.
     pub fn call_at<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response, ClientError> {
         let mut reader = self.exchange(version, request)?;
         R::Response::decode(&mut reader, version).map_err(|source| malformed::<R>(version, source))
@@ -101,7 +101,7 @@ impl Connection {
         Ok(Apis::new(&response))
     }
 
-    /// Sends a request and answers a reader that stands before the body of what came back.
+    /// Sends a request and returns a reader positioned at the response body.
     fn exchange<R: Request>(&mut self, version: i16, request: &R) -> Result<Reader, ClientError> {
         let expected = self.next_correlation_id;
         self.next_correlation_id = expected.wrapping_add(1);
@@ -126,7 +126,7 @@ impl Connection {
 
     fn read_frame(&mut self) -> Result<Bytes, ClientError> {
         let mut length = [0; 4];
-        self.stream.read_exact(&mut length).map_err(during("wait for an answer"))?;
+        self.stream.read_exact(&mut length).map_err(during("wait for a response"))?;
         let length = i32::from_be_bytes(length);
         if length <= 0 || length > FRAME_BYTES_MAX {
             return Err(ClientError::FrameSize(length));
@@ -134,9 +134,9 @@ impl Connection {
         // K2: `read_to_end` grows the buffer as bytes come.
         let mut frame = Vec::new();
         let read = Read::by_ref(&mut self.stream).take(length as u64).read_to_end(&mut frame);
-        match read.map_err(during("read an answer"))? {
+        match read.map_err(during("read a response"))? {
             read if read == length as usize => Ok(frame.into()),
-            _ => Err(during("read an answer")(ErrorKind::UnexpectedEof.into())),
+            _ => Err(during("read a response")(ErrorKind::UnexpectedEof.into())),
         }
     }
 }

@@ -1,40 +1,40 @@
-//! What can go wrong on this side of the wire, and what the broker may answer.
+//! Client-side errors and error codes returned by the broker.
 
 use fencepost_protocol::ApiKey;
 use fencepost_records::BatchError;
 use fencepost_types::ErrorCode;
 use fencepost_types::wire::DecodeError;
 
-/// Why a call has no answer, or none that helps.
+/// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The transport failed, or its patience ended: what was asked may have happened.
+    /// An I/O error or a timeout. The broker may still have executed the request.
     #[error("{operation}: {source}")]
     Io {
         /// What was being done.
         operation: &'static str,
-        /// The system's words.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// The peer announced a frame that is empty or larger than [`crate::FRAME_BYTES_MAX`].
     #[error("the peer announces a frame of {0} bytes")]
     FrameSize(i32),
-    /// The answer cannot be read.
-    #[error("the answer to {api_key:?} version {version} cannot be read: {source}")]
+    /// The response cannot be decoded.
+    #[error("cannot decode the {api_key:?} version {version} response: {source}")]
     Malformed {
         /// The API.
         api_key: ApiKey,
-        /// The version asked in.
+        /// The request version.
         version: i16,
         /// What is wrong with it.
         source: DecodeError,
     },
-    /// The answer belongs to another request (K1).
-    #[error("an answer to request {found}, expected one to {expected}")]
+    /// The response belongs to another request (K1).
+    #[error("the response has correlation id {found}, expected {expected}")]
     Correlation {
-        /// What was sent.
+        /// The request's correlation id.
         expected: i32,
-        /// What came back.
+        /// The response's correlation id.
         found: i32,
     },
     /// The two sides have no version in common (K4).
@@ -42,32 +42,32 @@ pub enum ClientError {
     NoCommonVersion {
         /// The API.
         api_key: ApiKey,
-        /// The highest version that would have done.
+        /// The highest version that the caller accepts.
         wanted: i16,
     },
-    /// The records in an answer cannot be read.
+    /// The records in a response cannot be decoded.
     #[error("records of {partition} cannot be read: {source}")]
     Records {
-        /// Where they come from.
+        /// The partition that was read.
         partition: String,
         /// What is wrong with them.
         source: BatchError,
     },
-    /// The broker refused.
+    /// The broker returned an error code.
     #[error("{api_key:?} was refused: {code}")]
     Refused {
         /// The API.
         api_key: ApiKey,
-        /// Why.
+        /// The error code.
         code: ErrorCode,
     },
-    /// The answer leaves out what was asked about.
-    #[error("the answer to {0:?} is incomplete")]
+    /// The response lacks an entry that was requested.
+    #[error("the {0:?} response is incomplete")]
     Incomplete(ApiKey),
 }
 
 impl ClientError {
-    /// What the broker said, if it said something.
+    /// The broker's error code, if it returned one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused { code, .. } => Some(*code),
@@ -81,7 +81,7 @@ impl ClientError {
         }
     }
 
-    /// Turns a code into an error, unless it is none.
+    /// Converts any code other than `NONE` into an error.
     pub(crate) fn check(api_key: ApiKey, code: ErrorCode) -> Result<(), Self> {
         if code.is_none() { Ok(()) } else { Err(Self::Refused { api_key, code }) }
     }

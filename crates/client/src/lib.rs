@@ -1,5 +1,5 @@
-//! A small protocol client for the command line and the tests: blocking, one connection, one request at a time. It
-//! speaks both transaction versions, which no library client does at will.
+//! A small protocol client for the command line and the tests: blocking, one connection, one request at a
+//! time. Unlike the usual client libraries, it lets the caller choose the transaction version.
 //!
 //! ```text
 //! TransactionalProducer   read_committed
@@ -12,9 +12,9 @@
 //! ```
 //!
 //! Invariants
-//! - K1: an answer that does not carry the correlation id of the request is an error, never another request's answer.
-//! - K2: memory grows with the bytes that have come, never with the length that a peer announces.
-//! - K3: after an error of the transport the connection is not used again: what was asked may have happened.
+//! - K1: a response with the wrong correlation id is an error and is never matched to another request.
+//! - K2: memory grows with the bytes received, not with the length that the peer announces.
+//! - K3: the caller must not reuse a connection after an I/O error: the request may have been executed.
 //! - K4: a version is used only if both sides know it.
 //!
 //! [`requests`] and [`committed`] do no I/O and read no clock; the simulator builds its requests with them.

@@ -1,4 +1,4 @@
-//! A transactional producer under either version.
+//! A transactional producer that supports every transaction version.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,15 +15,15 @@ use crate::requests::{
 };
 use crate::{ClientError, Connection};
 
-/// A code that says "later" is obeyed so many times …
+/// Maximum number of attempts for a request that fails with a retriable error.
 const TRIES_MAX: u32 = 200;
-/// … with this long in between, as in the Java client when a transaction is still being completed.
+/// Pause between attempts. The Java client uses the same value while a transaction is still completing.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// How long the broker may take for one Produce.
 const PRODUCE_TIMEOUT_MS: i32 = 30_000;
 
-/// One transaction after the other, each request answered before the next. A refusal that is not about time leaves the
-/// transaction to [`TransactionalProducer::end`] with an abort, or to its timeout.
+/// Runs transactions one at a time and waits for each response. After a non-retriable error, abort the
+/// transaction with [`TransactionalProducer::end`] or let it time out.
 #[derive(Debug)]
 pub struct TransactionalProducer {
     connection: Connection,
@@ -31,13 +31,13 @@ pub struct TransactionalProducer {
     version: TransactionVersion,
     versions: Versions,
     sequences: BTreeMap<TopicPartition, Sequence>,
-    /// What the coordinator was told of the open transaction. Stays empty under version 2.
+    /// Partitions added to the open transaction with AddPartitionsToTxn. Always empty under version 2.
     added: BTreeSet<TopicPartition>,
 }
 
 impl TransactionalProducer {
-    /// Takes over `transactional_id`: whoever held it is fenced, and an open transaction of it is aborted. Without a
-    /// `version` the broker's features decide.
+    /// Initializes `transactional_id`, which fences the previous producer and aborts its open transaction. If
+    /// `version` is `None`, the broker's features select it.
     pub fn open(
         connection: Connection,
         transactional_id: &str,
@@ -60,7 +60,7 @@ impl TransactionalProducer {
         Ok(producer)
     }
 
-    /// Producer id and epoch as they are now.
+    /// The current producer id and epoch.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
@@ -75,7 +75,7 @@ impl TransactionalProducer {
         &mut self.connection
     }
 
-    /// Writes one batch in the open transaction, and opens one if there is none. Answers the batch's first offset.
+    /// Writes one batch, starting a transaction if none is open. Returns the batch's base offset.
     pub fn send(
         &mut self,
         partition: &TopicPartition,
@@ -125,7 +125,7 @@ impl TransactionalProducer {
         Ok(())
     }
 
-    /// Asks until the broker no longer says "later".
+    /// Sends a request and retries it on retriable errors.
     fn ask<R: Request>(
         &mut self,
         wanted: i16,

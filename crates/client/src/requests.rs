@@ -1,4 +1,4 @@
-//! The requests of a transactional client as values, and what their answers say. No I/O.
+//! Builds the requests of a transactional client and extracts error codes from the responses. No I/O.
 
 use bytes::Bytes;
 use fencepost_protocol::messages::{
@@ -19,9 +19,9 @@ const ACKS_ALL: i16 = -1;
 const READ_COMMITTED: i8 = 1;
 /// The most bytes that one Fetch asks for.
 const FETCH_BYTES_MAX: i32 = 16 << 20;
-/// The newest Fetch that names topics; later ones take topic ids alone.
+/// The newest Fetch version with topic names; later versions use topic ids.
 pub const FETCH_VERSION: i16 = 12;
-/// AddPartitionsToTxn of clients; later versions are between brokers.
+/// The newest AddPartitionsToTxn version for clients; later versions are for brokers.
 pub const ADD_PARTITIONS_VERSION: i16 = 3;
 /// The newest stable InitProducerId.
 pub const INIT_PRODUCER_ID_VERSION: i16 = 5;
@@ -29,16 +29,16 @@ pub const INIT_PRODUCER_ID_VERSION: i16 = 5;
 /// The highest versions that a producer of one transaction version uses. Source: KIP-890, wire-apis §4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// Of Produce. Version 13 is left out: it names topics by id.
+    /// Produce version. Version 13 is not used because it needs topic ids.
     pub produce: i16,
-    /// Of TxnOffsetCommit.
+    /// TxnOffsetCommit version.
     pub txn_offset_commit: i16,
-    /// Of EndTxn.
+    /// EndTxn version.
     pub end_txn: i16,
 }
 
 impl Versions {
-    /// Those of `version`.
+    /// The API versions for transaction version `version`.
     pub fn of(version: TransactionVersion) -> Self {
         if version.bumps_epoch() {
             Self { produce: 12, txn_offset_commit: 5, end_txn: 5 }
@@ -48,7 +48,7 @@ impl Versions {
     }
 }
 
-/// Who a transactional producer is.
+/// A producer's transactional id, producer id and epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The name that survives restarts.
@@ -60,13 +60,14 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Before InitProducerId.
+    /// An identity without producer id and epoch, as before InitProducerId.
     pub fn new(transactional_id: impl Into<String>) -> Self {
         let (producer_id, producer_epoch) = (ProducerId::NONE, ProducerEpoch::NONE);
         Self { transactional_id: transactional_id.into(), producer_id, producer_epoch }
     }
 
-    /// Asks for producer id and epoch: for the next epoch of the present ones where there are any, else as a new instance.
+    /// Requests an epoch bump if there is a producer id already; otherwise initializes a new producer
+    /// instance.
     pub fn init_producer_id(&self, timeout_ms: i32) -> InitProducerIdRequest {
         InitProducerIdRequest {
             transactional_id: Some(self.transactional_id.clone()),
@@ -77,7 +78,7 @@ impl Identity {
         }
     }
 
-    /// Adds partitions to the transaction, before anything is written to them. Versions below 2 alone.
+    /// Adds partitions to the transaction before writing to them. Only for transaction versions below 2.
     pub fn add_partitions(&self, partitions: &[TopicPartition]) -> AddPartitionsToTxnRequest {
         let topic = |partition: &TopicPartition| add_partitions_to_txn_request::V3AndBelowTopics {
             name: partition.topic.to_string(),
@@ -126,7 +127,7 @@ impl Identity {
         }
     }
 
-    /// Adds the group's offsets to the transaction. Versions below 2 alone.
+    /// Adds the group's offsets to the transaction. Only for transaction versions below 2.
     pub fn add_offsets(&self, group_id: &str) -> AddOffsetsToTxnRequest {
         AddOffsetsToTxnRequest {
             transactional_id: self.transactional_id.clone(),
@@ -136,7 +137,7 @@ impl Identity {
         }
     }
 
-    /// Writes offsets of a group in the transaction, as somebody who is not a member.
+    /// Commits a group's offsets in the transaction, without member id or generation.
     pub fn txn_offset_commit(
         &self,
         group_id: &str,
@@ -196,25 +197,25 @@ pub fn fetch_committed(partition: &TopicPartition, offset: Offset, max_wait_ms: 
     }
 }
 
-/// A code off the wire; one that nobody knows counts as an error without a name.
+/// Decodes a wire error code. An unknown code becomes `UNKNOWN_SERVER_ERROR`.
 pub fn code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
-/// The first error among the partitions of an answer to Produce.
+/// The first partition error in a Produce response.
 pub fn produce_code(response: &ProduceResponse) -> ErrorCode {
     let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     first_error(partitions.map(|partition| partition.error_code))
 }
 
-/// The first error among the partitions of an answer to AddPartitionsToTxn, version 3 and below.
+/// The first partition error in an AddPartitionsToTxn response, version 3 and below.
 pub fn add_partitions_code(response: &AddPartitionsToTxnResponse) -> ErrorCode {
     let topics = response.results_by_topic_v3_and_below.iter();
     let partitions = topics.flat_map(|topic| &topic.results_by_partition);
     first_error(partitions.map(|partition| partition.partition_error_code))
 }
 
-/// The first error among the partitions of an answer to TxnOffsetCommit.
+/// The first partition error in a TxnOffsetCommit response.
 pub fn txn_offset_commit_code(response: &TxnOffsetCommitResponse) -> ErrorCode {
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     first_error(partitions.map(|partition| partition.error_code))

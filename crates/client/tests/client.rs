@@ -1,4 +1,4 @@
-//! The client against a listener in this process: which versions it asks in, and what it makes of odd answers.
+//! Tests the client against a fake broker: version negotiation and malformed responses.
 
 mod fake;
 
@@ -14,7 +14,8 @@ use fencepost_types::{
     TopicPartition, TransactionResult, TransactionVersion,
 };
 
-/// Says yes to everything a transactional producer asks. The first `later` answers to Produce say "later".
+/// Accepts every request of a transactional producer, except that the first `later` Produce requests get a
+/// retriable error.
 fn agreeable(mut later: u32) -> Answer {
     Box::new(move |_, body| {
         Reply::Body(match body {
@@ -44,14 +45,15 @@ fn agreeable(mut later: u32) -> Answer {
                 producer_epoch: request.producer_epoch + 1,
                 ..Default::default()
             }),
-            other => panic!("nobody asks for {other:?}"),
+            other => panic!("unexpected request {other:?}"),
         })
     })
 }
 
 fn run_transaction(fake: &fake::Fake) -> (TransactionalProducer, Offset) {
     let connection = Connection::open(fake.address, &Options::default()).expect("connects");
-    let mut producer = TransactionalProducer::open(connection, "id", 1_000, None).expect("is given an id");
+    let mut producer =
+        TransactionalProducer::open(connection, "id", 1_000, None).expect("InitProducerId succeeds");
     let partition = TopicPartition::new("t", 0);
     let offset = producer.send(&partition, Millis(1), &[(Some(b"k"), Some(b"v"))]).expect("is written");
     producer.send_offsets("g", &[(partition, Offset(9))]).expect("is written");
@@ -79,8 +81,8 @@ fn version_2_adds_by_writing_and_takes_its_epoch_from_end_txn() {
     assert_eq!(seen, expected);
 }
 
-/// Below version 2 partitions and offsets are added first, the versions stay below those of version 2, and the epoch
-/// stays (wire-apis §4).
+/// Below transaction version 2, the producer adds partitions and offsets explicitly, uses the older API
+/// versions and keeps its epoch (wire-apis §4).
 #[test]
 fn version_1_adds_first_and_keeps_its_epoch() {
     let fake = listen(1, true, agreeable(0));
@@ -100,7 +102,7 @@ fn version_1_adds_first_and_keeps_its_epoch() {
     assert_eq!(seen, expected);
 }
 
-/// A code that says "later" is obeyed, with the same request.
+/// A request that fails with a retriable error is sent again.
 #[test]
 fn a_retriable_refusal_is_asked_again() {
     let fake = listen(2, true, agreeable(2));
@@ -121,7 +123,7 @@ fn an_older_broker_is_asked_in_version_0() {
     assert_eq!(seen, [(ApiKey::ApiVersions, 3), (ApiKey::ApiVersions, 0)]);
 }
 
-/// K1: an answer under another correlation id is nobody's answer.
+/// K1: a response with the wrong correlation id is an error.
 #[test]
 fn another_requests_answer_is_an_error() {
     let misplaced = |_: &_, _| Reply::Misplaced(ResponseBody::EndTxn(Default::default()));
@@ -131,7 +133,7 @@ fn another_requests_answer_is_an_error() {
     assert!(matches!(answer, Err(ClientError::Correlation { expected: 1, found: 2 })), "{answer:?}");
 }
 
-/// K2: a frame that is announced larger than the limit, empty, or longer than what comes is an error.
+/// K2: a frame length that is above the limit, zero, or larger than the bytes sent is an error.
 #[test]
 fn announced_lengths_are_not_believed() {
     for bytes in [vec![0x7f, 0xff, 0xff, 0xff], vec![0; 4], vec![0x06, 0, 0, 0, 1, 2, 3]] {
@@ -142,7 +144,7 @@ fn announced_lengths_are_not_believed() {
     }
 }
 
-/// K4: an API that the broker does not serve is not asked for.
+/// K4: the client does not use an API that the broker does not advertise.
 #[test]
 fn a_version_that_one_side_lacks_is_not_used() {
     let apis = fencepost_client::Apis::new(&m::ApiVersionsResponse::default());
@@ -150,7 +152,7 @@ fn a_version_that_one_side_lacks_is_not_used() {
     assert!(matches!(version, Err(ClientError::NoCommonVersion { api_key: ApiKey::EndTxn, wanted: 5 })));
 }
 
-/// The batches of two producers: 7 aborts what begins at 0 and later commits, 8 commits.
+/// Batches of two producers: 7 aborts the transaction at offset 0 and commits its next one, 8 commits.
 fn interleaved() -> Partitions {
     let data = |id: i64, base: i64, sequence: i32, value: &[u8]| {
         let identity = Identity {
@@ -159,7 +161,7 @@ fn interleaved() -> Partitions {
             producer_epoch: ProducerEpoch(0),
         };
         let mut bytes = identity.batch(Sequence(sequence), Millis(1), &[(None, Some(value))]).to_vec();
-        // The base offset is the leader's to set, outside the checksum.
+        // The leader assigns the base offset, which the CRC does not cover.
         bytes[..8].copy_from_slice(&base.to_be_bytes());
         bytes
     };
@@ -184,7 +186,7 @@ fn interleaved() -> Partitions {
     }
 }
 
-/// What was aborted is left out from its first offset to its marker, not before and not after.
+/// Records are filtered out only between an aborted transaction's first offset and its marker.
 #[test]
 fn aborted_records_are_left_out_up_to_their_marker() {
     let mut records = Vec::new();

@@ -1,4 +1,4 @@
-//! `fencepost dump-log`: what is in the files of a log directory, and what is wrong with them. Reads, never writes.
+//! `fencepost dump-log`: prints and checks the files of a log directory. It never writes to them.
 
 use std::fmt;
 use std::io::{self, BufWriter, ErrorKind, Write};
@@ -8,25 +8,25 @@ use clap::{Args, ValueEnum};
 use fencepost_server::dump::render::{JsonText, KafkaText, NdjsonText, TableText};
 use fencepost_server::dump::{Decoder, DumpOptions, Summary, dump, working_directory};
 
-/// What can be said on the command line. Options that Kafka's kafka-dump-log has are named as there.
+/// Command-line arguments. Options shared with kafka-dump-log have the same names.
 #[derive(Args)]
 pub struct DumpLogArguments {
     /// Files, partition directories, or whole log directories.
     #[arg(value_name = "PATH", required_unless_present = "files")]
     paths: Vec<String>,
-    /// Files, with commas between them.
+    /// Comma-separated list of files.
     #[arg(long, value_name = "FILE,…", value_delimiter = ',')]
     files: Vec<String>,
-    /// How to write: columns, one JSON document, one JSON object to a line, or the text of Kafka's own tool.
+    /// Output format: a table, one JSON document, one JSON object per line, or kafka-dump-log's text.
     #[arg(long, value_enum, default_value_t = Format::Table)]
     format: Format,
-    /// Read everything, say only what is wrong; the exit status tells whether anything is.
+    /// Check everything and print only problems; exit with status 1 if there are errors.
     #[arg(long)]
     problems: bool,
     /// Show the records of each batch.
     #[arg(long)]
     deep_iteration: bool,
-    /// Show keys and values of records too. Those of Kafka's own topics are decoded.
+    /// Also show record keys and values. Records of internal topics are decoded.
     #[arg(long)]
     print_data_log: bool,
     /// Show contents of records without their offsets, times and sizes (Kafka's format only).
@@ -35,7 +35,7 @@ pub struct DumpLogArguments {
     /// Compare indexes with the log, do not show their entries.
     #[arg(long)]
     verify_index_only: bool,
-    /// Look at indexes only as a start-up would.
+    /// Run only the index sanity checks that a broker runs at startup.
     #[arg(long)]
     index_sanity_check: bool,
     /// Decode records as those of __consumer_offsets.
@@ -50,7 +50,7 @@ pub struct DumpLogArguments {
     /// Decode records as those of __share_group_state.
     #[arg(long, group = "decoder")]
     share_group_state_decoder: bool,
-    /// Read so many bytes of each log, in whole batches.
+    /// Read at most this many bytes of each log file, in whole batches.
     #[arg(long, value_name = "BYTES")]
     max_bytes: Option<u64>,
     /// The largest batch that an index entry may point at.
@@ -80,7 +80,7 @@ pub fn run(arguments: &DumpLogArguments) -> anyhow::Result<()> {
     };
     let written = out.end().and(aside.end());
     match (written, dumped) {
-        // Whoever reads has seen enough.
+        // The reader closed the pipe, as `head` does.
         (Err(error), _) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         (Err(error), _) => Err(error.into()),
         (Ok(()), Err(error)) => Err(error.into()),
@@ -133,7 +133,7 @@ impl DumpLogArguments {
     }
 }
 
-/// Text on its way to a file of the process. An error stops it, and is told at the end.
+/// Adapts stdout or stderr to `fmt::Write`. An I/O error stops the output and is returned by `end`.
 struct Text<W: Write> {
     out: BufWriter<W>,
     failed: Option<io::Error>,

@@ -1,4 +1,4 @@
-//! The binary. It parses the command line, starts what was asked for, and says what went wrong in one sentence.
+//! The binary. It parses the command line, runs the subcommand and reports a failure in one line.
 //!
 //! ```text
 //! serve ─► settings (file < environment < -X) ─► fencepost_server::Server ─► "fencepost ready HOST:PORT" ─► signal ─► clean stop
@@ -6,10 +6,10 @@
 //!
 //! Invariants
 //! - M1: stdout carries the ready line and what a command was asked to print; everything else goes to stderr.
-//! - M2: SIGTERM and SIGINT stop cleanly, exit code 0; a start or a broker that fails is one sentence and exit code 1. A
-//!   second one ends the process at once. SIGHUP reads the settings again, SIGQUIT and SIGUSR1 log the state, SIGUSR2 does
-//!   nothing.
-//! - M3: neither stdout nor stderr, closed, full or read by nobody, ends the process or makes a client wait.
+//! - M2: SIGTERM and SIGINT cause a clean shutdown with exit code 0; a second such signal exits immediately.
+//!   A failure during or after startup prints one line and exits with code 1. SIGHUP reloads the settings,
+//!   SIGQUIT and SIGUSR1 log the broker's state, and SIGUSR2 is ignored.
+//! - M3: a closed, full or unread stdout or stderr never ends the process or delays a client.
 
 mod dump_log;
 mod memory;
@@ -19,7 +19,7 @@ use std::io::Write;
 
 use clap::{Parser, Subcommand};
 
-/// A Kafka-compatible broker whose heart is exactly-once.
+/// A Kafka-compatible broker built around exactly-once semantics.
 #[derive(Parser)]
 #[command(version, about)]
 struct Arguments {
@@ -31,9 +31,9 @@ struct Arguments {
 enum Command {
     /// Runs the broker.
     Serve(serve::ServeArguments),
-    /// Shows what is in the files of a log directory, and what is wrong with them.
+    /// Prints and checks the files of a log directory.
     DumpLog(dump_log::DumpLogArguments),
-    /// Prints the page of configuration keys.
+    /// Prints the configuration reference.
     #[command(hide = true)]
     ConfigDoc,
 }
@@ -51,7 +51,7 @@ fn main() -> std::process::ExitCode {
     match done {
         Ok(()) => std::process::ExitCode::SUCCESS,
         Err(error) => {
-            // Where stderr is closed, the exit code says it alone.
+            // If stderr is closed, the exit code still reports the failure.
             let _ = writeln!(std::io::stderr(), "fencepost: {error:#}");
             std::process::ExitCode::FAILURE
         }

@@ -1,4 +1,5 @@
-//! `fencepost serve`: settings from the file, the environment and the command line; then the broker, until a signal.
+//! `fencepost serve`: reads the settings from the file, the environment and the command line, then runs the
+//! broker until a signal stops it.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -9,37 +10,37 @@ use clap::Args;
 use fencepost_server::{Server, ServerSettings, Storage, settings_from, start_logging};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Where the data is kept when nothing else is said.
+/// The default data directory.
 const DEFAULT_DATA: &str = "fencepost-data";
 
-/// What can be said on the command line.
+/// Command-line arguments.
 #[derive(Args)]
 pub struct ServeArguments {
-    /// A file of Kafka's broker properties.
+    /// A Kafka broker properties file.
     #[arg(long, value_name = "server.properties")]
     config: Option<PathBuf>,
-    /// The directory of the data [default: log.dirs of the configuration, or ./fencepost-data].
+    /// The data directory [default: log.dirs of the configuration, or ./fencepost-data].
     #[arg(long, value_name = "DIR", conflicts_with = "ephemeral")]
     data: Option<PathBuf>,
-    /// Keep the data in memory; it is gone with the process.
+    /// Keep the data in memory; it is lost when the process exits.
     #[arg(long)]
     ephemeral: bool,
     /// Where to listen [default: listeners of the configuration, or 127.0.0.1:9092]; port 0 picks a free one.
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
-    /// A property by Kafka's name; goes before the environment (KAFKA_…) and the file.
+    /// Set a Kafka property; overrides the environment (KAFKA_…) and the file.
     #[arg(short = 'X', value_name = "kafka.property=value")]
     properties: Vec<String>,
 }
 
 /// Runs the broker until SIGTERM or SIGINT.
 pub fn run(arguments: &ServeArguments) -> anyhow::Result<()> {
-    // Dropped last: what is still to be written gets a moment.
+    // Dropped last, which flushes the queued log lines.
     let _logging = start_logging();
     let settings = settings(arguments)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let result = runtime.block_on(serve(settings, arguments));
-    // A connection that still waits must not hold the process.
+    // A pending connection task must not delay the exit.
     runtime.shutdown_background();
     result
 }
@@ -58,7 +59,7 @@ fn settings(arguments: &ServeArguments) -> anyhow::Result<ServerSettings> {
         };
         given.push((key.trim().to_owned(), value.trim().to_owned()));
     }
-    // A variable that is no UTF-8 is none of ours.
+    // A variable that is not UTF-8 cannot be a setting.
     let environment = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let storage = if arguments.ephemeral {
@@ -80,7 +81,7 @@ async fn serve(settings: ServerSettings, arguments: &ServeArguments) -> anyhow::
             started = &mut starting => break started?,
             asked = signals.next() => match asked {
                 Asked::End(signal) => {
-                    tracing::info!(signal, "ending before it was ready");
+                    tracing::info!(signal, "exiting before startup completed");
                     return Ok(());
                 }
                 Asked::Reload | Asked::Report(_) | Asked::Nothing(_) => {}
@@ -101,17 +102,17 @@ async fn serve(settings: ServerSettings, arguments: &ServeArguments) -> anyhow::
                     tracing::info!(signal, "the state of the broker:");
                     server.report().iter().for_each(|line| tracing::info!("{line}"));
                 }
-                Asked::Nothing(signal) => tracing::info!(signal, "this signal has no meaning here"),
+                Asked::Nothing(signal) => tracing::info!(signal, "ignoring signal"),
             },
             failure = server.failure() => {
-                tracing::error!(error = %failure, "ending: the broker cannot go on");
+                tracing::error!(error = %failure, "exiting after a fatal error");
                 return Err(failure.into());
             }
         }
     }
 }
 
-/// The ready line. Whoever started the broker may have closed stdout, or reads nothing from it: that is no reason to wait.
+/// Prints the ready line from another thread, so that a closed or unread stdout cannot block the broker.
 fn say_ready(server: &Server) {
     let line = format!("fencepost ready {}\n", server.address());
     tokio::task::spawn_blocking(move || {
@@ -130,18 +131,18 @@ async fn stop(server: Server, mut signals: Signals) -> anyhow::Result<()> {
     loop {
         tokio::select! {
             stopped = &mut stopping => {
-                stopped.context("the stop was cut short")??;
+                stopped.context("shutdown was interrupted")??;
                 tracing::info!(took_ms = begun.elapsed().as_millis() as u64, "stopped");
                 return Ok(());
             }
             asked = signals.next() => if let Asked::End(signal) = asked {
-                bail!("ended by a second {signal} before it had stopped; the next start recovers");
+                bail!("a second {signal} interrupted the shutdown; the next start will run recovery");
             },
         }
     }
 }
 
-/// Reads the settings again, from where they were read at the start. What is wrong with them changes nothing.
+/// Reloads the settings from the same sources as at startup. If they are invalid, nothing changes.
 fn reload(server: &Server, arguments: &ServeArguments) {
     let given = match settings(arguments) {
         Ok(given) => given,
@@ -172,7 +173,7 @@ enum Asked {
     Nothing(&'static str),
 }
 
-/// Every signal that would otherwise end the process without a word.
+/// The handled signals. By default each of them would terminate the process silently.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,

@@ -1,7 +1,7 @@
-//! The answers of one connection on their way out, in the order of its requests.
+//! Writes a connection's responses in request order.
 //!
-//! Records that lie in a file are read when the socket has room, a piece at a time, into a buffer that all connections of a
-//! thread share. What the socket does not take of a piece is read again later: so a client that takes nothing holds nothing.
+//! Records in files are read only when the socket is writable, piece by piece, into a per-thread buffer.
+//! Bytes that the socket does not accept are read again later, so a stalled client pins no memory for them.
 
 use std::cell::RefCell;
 use std::io::{self, IoSlice};
@@ -17,19 +17,19 @@ use tokio::sync::{mpsc, oneshot};
 use crate::farewell::{LINGER, STOPPED, Stop};
 use crate::load::{Load, Progress};
 
-/// Slices that one vectored write takes.
+/// Maximum number of slices in one vectored write.
 const SLICES_MAX: usize = 64;
-/// The most that is read of files at a time, bytes. Two of them fit into a processor's cache.
+/// Maximum bytes read from files at a time. Two such pieces fit in a CPU cache.
 const PIECE_BYTES_MAX: usize = 256 * 1024;
-/// And the least, for a socket that takes little.
+/// Minimum piece size in bytes, used for a slow socket.
 const PIECE_BYTES_MIN: usize = 16 * 1024;
 
 thread_local! {
-    /// Where pieces of files are read to; empty until the first one.
+    /// The buffer for file reads, allocated on first use.
     static PIECE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Writes what comes through `queue` until that ends, or until the connection does.
+/// Writes the responses from `queue` until the queue or the connection closes.
 pub(crate) async fn write_answers(
     mut writing: OwnedWriteHalf,
     mut queue: mpsc::Receiver<oneshot::Receiver<Outcome>>,
@@ -53,27 +53,27 @@ pub(crate) async fn write_answers(
     let _ = writing.shutdown().await;
 }
 
-/// Why the rest of an answer is not sent, and the connection ends.
+/// Why a connection is closed in the middle of a response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Lost {
-    /// The client has gone.
+    /// The client disconnected.
     #[error(transparent)]
     Client(#[from] io::Error),
-    /// It takes nothing.
-    #[error("the client was idle in the middle of an answer")]
+    /// The client read nothing for the idle timeout.
+    #[error("the client was idle in the middle of a response")]
     Idle,
-    /// The server cannot wait for it.
+    /// The server is shutting down.
     #[error("{STOPPED}")]
     Stopped,
-    /// It takes nothing, and all who do so hold too much.
-    #[error("too much is held for clients that do not go on, and this one does not")]
+    /// The client is stalled while the memory limit for all connections is exceeded.
+    #[error("the client is stalled and the memory limit for all connections is exceeded")]
     TooMuch,
     /// Records could not be read from their file.
     #[error(transparent)]
     Disk(#[from] DiskError),
 }
 
-/// How long a client may take nothing of an answer before it is given up.
+/// Decides when to disconnect a client that does not read its response.
 pub(crate) struct Patience {
     idle: Duration,
     stop: Stop,
@@ -82,12 +82,12 @@ pub(crate) struct Patience {
 }
 
 impl Patience {
-    /// For a client that may be idle for so long.
+    /// `idle` is the connection's idle timeout.
     pub(crate) fn new(idle: Duration, stop: Stop, load: Arc<Load>) -> Self {
         Self { idle, stop, load, progress: Progress::begin() }
     }
 
-    /// Ends when it is over; says why.
+    /// Resolves with the reason when the client must be disconnected.
     async fn ends(&mut self) -> Lost {
         tokio::select! {
             () = tokio::time::sleep(self.idle) => Lost::Idle,
@@ -97,7 +97,7 @@ impl Patience {
     }
 }
 
-/// Writes a frame; a client that takes nothing of it for too long is given up.
+/// Writes a frame. Fails if the client stops reading for too long.
 async fn write_frame(writing: &OwnedWriteHalf, frame: &Frame, patience: &mut Patience) -> Result<(), Lost> {
     patience.progress = Progress::begin();
     let (mut rest, mut piece_bytes) = (Rest::new(frame), PIECE_BYTES_MAX);
@@ -116,7 +116,7 @@ async fn write_frame(writing: &OwnedWriteHalf, frame: &Frame, patience: &mut Pat
                 piece_bytes = if is_fast { piece_bytes * 2 } else { written };
                 piece_bytes = piece_bytes.clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX);
                 if is_fast && !rest.is_empty() {
-                    // A client that takes whatever comes does not keep the thread for itself.
+                    // A fast reader must not monopolize the thread.
                     tokio::task::yield_now().await;
                 }
             }
@@ -127,7 +127,7 @@ async fn write_frame(writing: &OwnedWriteHalf, frame: &Frame, patience: &mut Pat
     Ok(())
 }
 
-/// What of a frame is not written.
+/// The unwritten part of a frame.
 struct Rest<'a> {
     length: [u8; 4],
     /// How many bytes of the length are written.
@@ -147,7 +147,8 @@ impl<'a> Rest<'a> {
         self.length_at == self.length.len() && self.chunks.is_empty()
     }
 
-    /// Offers the socket what comes next, at most `piece_bytes` of it out of files; answers how much it took, and of how much.
+    /// Tries one write that includes at most `piece_bytes` from files. Returns the bytes written and the
+    /// bytes offered.
     fn try_write(
         &self,
         writing: &OwnedWriteHalf,
@@ -223,7 +224,7 @@ mod tests {
     use crate::clock::Clock;
     use crate::load::{Held, PROGRESS_WITHIN};
 
-    /// A connection whose answers are written by [`write_answers`], and what is needed to see how that goes.
+    /// A test connection served by [`write_answers`].
     struct Answering {
         client: TcpStream,
         answers: mpsc::Sender<oneshot::Receiver<Outcome>>,
@@ -263,11 +264,11 @@ mod tests {
         Frame::from(Bytes::from(vec![7; bytes]))
     }
 
-    /// Issue 12, B8: when all hold too much, who holds much of it and reads nothing is closed; who holds little, who reads, and who
-    /// comes later, is not.
+    /// Above the shared memory limit, a stalled connection that holds much memory is closed. Connections that
+    /// hold little or keep reading stay open.
     #[test]
     fn who_does_not_read_goes_first() {
-        // More than a socket's buffers take.
+        // More than the socket buffers hold.
         const MUCH: usize = 40 << 20;
         run(async {
             let all = Held::new(MUCH, Clock::start());
@@ -284,7 +285,7 @@ mod tests {
                 tokio::time::sleep(PROGRESS_WITHIN / 20).await;
             }
             unread.writer.await.unwrap();
-            assert!(begun.elapsed() > PROGRESS_WITHIN, "it has had its time");
+            assert!(begun.elapsed() > PROGRESS_WITHIN, "closed before its grace period ended");
             reading.client.read_exact(&mut [0; 4]).await.unwrap();
             assert!(!reading.writer.is_finished() && !little.writer.is_finished());
             drop((unread.load, reading, little));

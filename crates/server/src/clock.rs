@@ -16,13 +16,13 @@ impl Clock {
         Self { origin: Instant::now() }
     }
 
-    /// The present.
+    /// The current time.
     pub fn now(&self) -> Now {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
         Now { wall: Millis(wall), mono: Nanos(self.origin.elapsed().as_nanos() as u64) }
     }
 
-    /// How long it is until monotonic time `at`; nothing when that has been.
+    /// The time until monotonic time `at`; zero if it has passed.
     pub(crate) fn until(&self, at: Nanos) -> Duration {
         Duration::from_nanos(at.0).saturating_sub(self.origin.elapsed())
     }

@@ -1,4 +1,4 @@
-//! From properties to settings: the file, then the environment, then the command line.
+//! Builds the settings from the file, the environment and the command line.
 
 use std::path::PathBuf;
 
@@ -7,11 +7,11 @@ use fencepost_config::{BrokerConfig, StaticConfig, key_of_variable, parse_proper
 
 use crate::server::{ServerError, ServerSettings, Storage};
 
-/// Where to listen when nothing else is said.
+/// The default listen address.
 const DEFAULT_LISTEN: &str = "127.0.0.1:9092";
 
-/// Puts the settings together; of several values for a key, the command line's counts, then the environment's, then
-/// the file's. A value out of range is one sentence.
+/// Merges the settings: the command line overrides the environment, which overrides the file. An invalid
+/// value yields a one-line error.
 pub fn settings_from(
     file: &str,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -64,7 +64,7 @@ pub fn settings_from(
     })
 }
 
-/// The settings with the listener and the directory that are in force, wherever they come from: DescribeConfigs shows them.
+/// Records the effective listener and directory in the settings, so that DescribeConfigs shows them.
 fn in_force(statics: StaticConfig, listen: &str, storage: &Storage) -> StaticConfig {
     let statics = match storage {
         Storage::Directory(path) => {
@@ -77,7 +77,7 @@ fn in_force(statics: StaticConfig, listen: &str, storage: &Storage) -> StaticCon
     listening_on(statics, listen)
 }
 
-/// The settings with the client's listener at `address`. The host stays empty where every interface was asked for.
+/// Sets the client listener to `address`. An empty host, which means all interfaces, stays empty.
 pub(crate) fn listening_on(statics: StaticConfig, address: &str) -> StaticConfig {
     let (Ok(clients), Ok(controllers)) = (statics.broker_listeners(), statics.controller_listeners()) else {
         return statics;
@@ -95,7 +95,7 @@ pub(crate) fn listening_on(statics: StaticConfig, address: &str) -> StaticConfig
     statics.with_value_in_force("listeners", listeners.join(","))
 }
 
-/// The page of configuration keys.
+/// Renders the configuration reference.
 pub fn configuration_page() -> String {
     fencepost_config::render_configuration_page()
 }

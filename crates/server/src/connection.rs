@@ -1,11 +1,12 @@
-//! One client connection: frames in, answers out in the order of the requests.
+//! One client connection: reads request frames and writes the responses in request order.
 //!
-//! What a client can make us hold is bounded, whatever it sends and however slowly it reads: requests in flight, answers
-//! that it has not taken yet, one Fetch at a time ([`crate::load`]), and a buffer that grows with the bytes that have come.
+//! A connection's memory is bounded, whatever the client sends and however slowly it reads. In-flight
+//! requests and unsent responses are limited, only one Fetch runs at a time ([`crate::load`]), and the read
+//! buffer grows only with the bytes received.
 //!
-//! While it has asked for heavy work that is not done, nothing more is read from it ([`crate::workers`]).
+//! A connection is not read while it has heavy work pending ([`crate::workers`]).
 //!
-//! When the server stops, nothing more is taken from a client, and what was taken is answered ([`crate::farewell`]).
+//! At shutdown no further requests are read, and those already accepted are answered ([`crate::farewell`]).
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -27,17 +28,17 @@ use crate::clock::Clock;
 use crate::farewell::{LINGER, STOPPED, Stop, say_farewell};
 use crate::load::{Arriving, Held, Load, Progress, is_fetch};
 
-/// Requests of one connection that may be read and not yet answered.
+/// Maximum number of in-flight requests per connection.
 const IN_FLIGHT_MAX: usize = 32;
 /// A frame's buffer grows by at most this much before its bytes have arrived.
 const READ_AHEAD_BYTES: usize = 64 * 1024;
 
-/// Why a connection is closed whose request comes too slowly, or waits too long for its client to take earlier answers.
+/// Close reason: a request arrives too slowly, or waits too long for the client to read earlier responses.
 const TOO_SLOW: &str = "its request takes too long";
-/// Why a connection ends whose writer has ended.
-const CUT_OFF: &str = "an answer closed it";
+/// Close reason: the writer task has ended.
+const CUT_OFF: &str = "the response writer closed it";
 
-/// What every connection is served with.
+/// State shared by all connections.
 #[derive(Clone)]
 pub(crate) struct Service {
     pub(crate) broker: Arc<Broker>,
@@ -45,16 +46,16 @@ pub(crate) struct Service {
     pub(crate) listener: Listener,
     pub(crate) request_bytes_max: usize,
     pub(crate) idle: Duration,
-    /// How many connections are open, for an operator who asks.
+    /// The number of open connections, for the state report.
     pub(crate) connections: Arc<AtomicUsize>,
-    /// What all connections make us hold.
+    /// The memory held by all connections.
     pub(crate) held: Arc<Held>,
     pub(crate) stop: Stop,
 }
 
 /// Serves a connection until it ends.
 pub(crate) async fn serve(service: Service, stream: TcpStream, peer: SocketAddr, id: ConnectionId) {
-    // Answers are written whole; waiting for more only delays them.
+    // Responses are written whole, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
     let connection = Connection::new(id, format!("/{}", peer.ip()), service.listener.clone());
     let (reading, writing) = stream.into_split();
@@ -66,7 +67,7 @@ pub(crate) async fn serve(service: Service, stream: TcpStream, peer: SocketAddr,
     tracing::debug!(%peer, reason = why, "connection closed");
 }
 
-/// The task that writes. It ends with the connection, whatever it waits for.
+/// The writer task. It is aborted when the connection ends.
 struct Writer(JoinHandle<()>);
 
 impl Drop for Writer {
@@ -132,7 +133,7 @@ async fn read_requests(
             _ = &mut writer.0 => return CUT_OFF,
         }
     };
-    // What was asked before is still answered, to a client that has only closed its own direction.
+    // A client that has only half-closed still gets the responses to its earlier requests.
     drop(answers);
     if why == STOPPED {
         say_farewell(&mut reading, &mut writer.0).await;
@@ -142,7 +143,8 @@ async fn read_requests(
     why
 }
 
-/// Waits until `frame` may be handed in; a large one not for as long as its client likes.
+/// Waits until `frame` may be passed to the broker. Under memory pressure the wait of a large frame times
+/// out.
 async fn wait_for_room(load: &Load, frame: &Bytes, arriving: &Arriving) -> Result<(), &'static str> {
     let waiting = Progress::begin();
     tokio::select! {
@@ -174,7 +176,7 @@ async fn read_frame(
                 buffer.advance(4);
                 let frame = buffer.split_to(size).freeze();
                 if size > READ_AHEAD_BYTES {
-                    // The room of a large frame goes with the frame.
+                    // Use a new buffer, so that the large allocation is freed with the frame.
                     *buffer = BytesMut::from(&buffer[..]);
                 }
                 return Ok(Some(frame));
@@ -210,7 +212,7 @@ async fn read_frame(
 mod tests {
     use super::*;
 
-    /// A reader that gives so many bytes at a time.
+    /// A reader that returns `step` bytes at a time.
     struct Slowly<'a> {
         bytes: &'a [u8],
         step: usize,
@@ -243,7 +245,8 @@ mod tests {
         [&(size as u32).to_be_bytes()[..], &vec![byte; size]].concat()
     }
 
-    /// However the bytes are torn, the frames come out whole and in order, and then the end.
+    /// However the stream is split, the frames are returned whole and in order, followed by the end of the
+    /// stream.
     #[test]
     fn frames_come_out_whole() {
         let sizes =
@@ -278,7 +281,7 @@ mod tests {
         }
     }
 
-    /// E1: a size that is announced takes no room, and the room of a large frame goes with it.
+    /// E1: an announced size allocates nothing, and a large frame's buffer is freed with the frame.
     #[test]
     fn room_grows_with_the_bytes() {
         run(async {
@@ -319,8 +322,8 @@ mod tests {
         }
     }
 
-    /// Issue 12, B8, the other direction: half a large request counts; when all hold too much, its sender has to go on. One of
-    /// a small request, or of a large one while there is room, may take its time.
+    /// A partly received large request counts toward the shared memory limit. Above the limit its sender must
+    /// keep sending. A small request, or a large one below the limit, may arrive slowly.
     #[test]
     fn half_a_large_request_does_not_stay() {
         const LARGE: usize = 1_000_000;

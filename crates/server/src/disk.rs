@@ -1,4 +1,4 @@
-//! The real disk: one log directory of the operating system, by `std` and `rustix`.
+//! The real disk: a log directory on the file system, accessed through `std` and `rustix`.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, IoSlice};
@@ -15,7 +15,7 @@ use rustix::fs::{FlockOperation, fcntl_lock, statvfs};
 
 use crate::handles::{CachedFile, HandleLimits, Handles, is_out_of_handles};
 
-/// A directory of the operating system. Clones are the same directory.
+/// A directory on the file system. Clones share the same directory.
 #[derive(Clone, Debug)]
 pub struct RealDisk {
     root: Arc<Path>,
@@ -23,20 +23,20 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// The directory at `root`; it and its parents are created where they are missing. It keeps as many files open as its
-    /// share of the process's handles allows.
+    /// Opens the directory at `root`, creating it and its parents if needed. Open files are limited to a
+    /// share of the process's file handles.
     pub fn open(root: impl AsRef<Path>) -> DiskResult<Self> {
         Self::open_within(root, HandleLimits::current().open_files_max)
     }
 
-    /// The same, with `open_files_max` files open at a time.
+    /// Like `open`, with at most `open_files_max` files open at a time.
     pub(crate) fn open_within(root: impl AsRef<Path>, open_files_max: usize) -> DiskResult<Self> {
         let root = root.as_ref();
         let failed = |error: io::Error| disk_error("open", &root.display().to_string(), &error);
         fs::create_dir_all(root).map_err(failed)?;
         let root = root.canonicalize().map_err(failed)?;
         if let Some(parent) = root.parent() {
-            // So that a directory just made is still there after a crash. A parent that may not be opened is not ours.
+            // Make a newly created directory durable. If the parent cannot be opened, we did not create it.
             let _ = File::open(parent).and_then(|parent| parent.sync_all());
         }
         let root: Arc<Path> = root.into();
@@ -50,7 +50,7 @@ impl RealDisk {
         Arc::clone(&self.handles)
     }
 
-    /// Where it lies.
+    /// The directory's path.
     pub fn root(&self) -> &Path {
         &self.root
     }
@@ -103,7 +103,7 @@ impl Disk for RealDisk {
         let mut entries = Vec::new();
         for entry in self.handles.with_room(|| fs::read_dir(self.at(path))).map_err(failed)? {
             let entry = entry.map_err(failed)?;
-            // What is gone by now was not there.
+            // Skip entries that were removed since the listing.
             let Ok(metadata) = fs::metadata(entry.path()) else { continue };
             let is_dir = metadata.is_dir();
             let bytes = if is_dir { 0 } else { metadata.len() };
@@ -123,13 +123,14 @@ impl Disk for RealDisk {
         let options = OpenOptions::new().read(true).write(true).create(true).truncate(false).clone();
         let file = self.handles.with_room(|| options.open(self.at(path))).map_err(failed)?;
         let held = || DiskError::new(DiskErrorKind::Locked, "lock", path, "held by another process");
-        // Two kinds of lock that do not see one another: this one excludes a second holder within the process …
+        // `flock` and `fcntl` locks are independent, so take both. `flock` also excludes a second holder in
+        // this process.
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(held()),
             Err(TryLockError::Error(error)) => return Err(failed(error)),
         }
-        // … and this one is what a Java process takes.
+        // The `fcntl` lock excludes a Java process, such as Kafka.
         match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Box::new(RealLock { _file: file })),
             Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => Err(held()),
@@ -144,7 +145,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// Closing the file gives the lock back.
+/// Closing the file releases the lock.
 #[derive(Debug)]
 struct RealLock {
     _file: File,
@@ -167,7 +168,7 @@ impl DiskFile for RealFile {
     fn write_at(&self, mut position: u64, slices: &[&[u8]]) -> DiskResult<()> {
         let mut slices: Vec<IoSlice<'_>> = slices.iter().map(|slice| IoSlice::new(slice)).collect();
         let mut rest = &mut slices[..];
-        // Takes the empty slices away, so that "wrote nothing" below means a disk that takes nothing.
+        // Skip empty slices, so that a write of zero bytes below is really an error.
         IoSlice::advance_slices(&mut rest, 0);
         if rest.is_empty() {
             return Ok(());
@@ -256,7 +257,8 @@ mod tests {
         (directory, disk)
     }
 
-    /// Slices go one after the other, at the position asked for; a file grows, is cut, and is read beyond its end.
+    /// Slices are written consecutively at the given position. A file can grow, be truncated and be read past
+    /// its end.
     #[test]
     fn a_file_is_written_read_and_cut() {
         let (_directory, disk) = disk();
@@ -280,7 +282,7 @@ mod tests {
         assert_eq!(disk.create("a-0/x.log").unwrap().bytes().unwrap(), 0);
     }
 
-    /// More slices than one call takes still arrive whole.
+    /// A write with more slices than one system call accepts is still complete.
     #[test]
     fn many_slices_are_written() {
         let (_directory, disk) = disk();
@@ -290,7 +292,8 @@ mod tests {
         assert_eq!(file.read(0, 10_000).unwrap(), b"ab".repeat(3_000));
     }
 
-    /// Names: rename replaces, a handle outlives its name, errors say what is missing.
+    /// A rename replaces its target, a removed file stays readable through its handle, and a missing name is
+    /// `NotFound`.
     #[test]
     fn names_and_handles() {
         let (_directory, disk) = disk();
@@ -310,7 +313,7 @@ mod tests {
         assert_eq!(disk.remove("y").unwrap_err().kind, DiskErrorKind::NotFound);
     }
 
-    /// One log directory, one owner, also within a process.
+    /// A log directory's lock is exclusive, even within one process.
     #[test]
     fn a_lock_is_exclusive_until_dropped() {
         let (_directory, disk) = disk();
@@ -320,9 +323,8 @@ mod tests {
         disk.lock(".lock").unwrap();
     }
 
-    /// The cleaner, housekeeping and the deletion of a topic write checkpoints, each when it is due, on threads of their
-    /// own. None of them may fail for another, and none may put an older view over a newer one: what was looked up last is
-    /// what stays.
+    /// The cleaner, housekeeping and topic deletion write checkpoints from different threads. Concurrent
+    /// writes must not fail, and older offsets must not overwrite newer ones.
     #[test]
     fn checkpoints_are_written_in_turns() {
         const WRITES: i64 = 25;
@@ -335,7 +337,7 @@ mod tests {
         let offsets = || {
             assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "one at a time");
             let offset = Offset(looked_up.fetch_add(1, Ordering::SeqCst));
-            // Whoever would not wait for its turn gets the chance to come in between.
+            // Give an unsynchronized writer the chance to interleave.
             (0..50).for_each(|_| std::thread::yield_now());
             inside.fetch_sub(1, Ordering::SeqCst);
             BTreeMap::from([(partition.clone(), offset)])

@@ -1,4 +1,4 @@
-//! Reading the files of a log directory without touching them: the engine's dump over the real disk, read only.
+//! Runs the dump over a read-only view of the real file system.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, ErrorKind};
@@ -12,7 +12,7 @@ use fencepost_types::Millis;
 
 /// Dumps files and directories of this machine, see [`fencepost_dump::dump`]. Paths are as the process sees them.
 ///
-/// Errors: the sink's own.
+/// Errors: only those of the sink.
 pub fn dump(
     paths: &[String],
     options: &DumpOptions,
@@ -21,12 +21,12 @@ pub fn dump(
     fencepost_dump::dump(&ReadOnlyDisk, paths, options, sink)
 }
 
-/// The whole file system, to be read. Whatever would change it is an error.
+/// A read-only view of the whole file system. Every modification fails.
 #[derive(Debug)]
 struct ReadOnlyDisk;
 
 fn read_only<T>(operation: &'static str, path: &str) -> DiskResult<T> {
-    Err(DiskError::new(DiskErrorKind::Io, operation, path, "the disk is only read"))
+    Err(DiskError::new(DiskErrorKind::Io, operation, path, "the disk is read-only"))
 }
 
 fn disk_error(operation: &'static str, path: &str, error: &io::Error) -> DiskError {
@@ -41,7 +41,7 @@ impl Disk for ReadOnlyDisk {
         let nonblocking = rustix::fs::OFlags::NONBLOCK.bits() as i32;
         let file = OpenOptions::new().read(true).custom_flags(nonblocking).open(path).map_err(failed)?;
         if !file.metadata().map_err(failed)?.is_file() {
-            return Err(DiskError::new(DiskErrorKind::Io, "open", path, "is no regular file"));
+            return Err(DiskError::new(DiskErrorKind::Io, "open", path, "is not a regular file"));
         }
         Ok(Arc::new(ReadOnlyFile { file, path: path.into() }))
     }
@@ -52,7 +52,7 @@ impl Disk for ReadOnlyDisk {
         let mut entries = Vec::new();
         for entry in fs::read_dir(path).map_err(failed)? {
             let entry = entry.map_err(failed)?;
-            // What is gone by now was not there.
+            // Skip entries that were removed since the listing.
             let Ok(metadata) = fs::metadata(entry.path()) else { continue };
             let is_dir = metadata.is_dir();
             let bytes = if is_dir { 0 } else { metadata.len() };
@@ -138,7 +138,7 @@ impl DiskFile for ReadOnlyFile {
     }
 }
 
-/// The directory that relative paths begin in, for [`DumpOptions::working_directory`].
+/// The base of relative paths, for [`DumpOptions::working_directory`].
 pub fn working_directory() -> String {
     let here = std::env::current_dir().unwrap_or_else(|_| Path::new(".").to_owned());
     here.to_string_lossy().into_owned()
@@ -151,7 +151,8 @@ mod tests {
 
     use super::*;
 
-    /// Files and directories that may only be read are dumped, and are as they were; a pipe is no file.
+    /// Read-only files and directories can be dumped and stay unchanged. A named pipe is reported as an
+    /// error.
     #[test]
     fn nothing_is_touched() {
         let directory = tempfile::tempdir().unwrap();
@@ -179,7 +180,7 @@ mod tests {
         let summary = dump(&paths, &DumpOptions::default(), &mut sink).unwrap();
 
         assert!(text.contains("\"value\":\"AAAAAAAAAAAAAAAAAAAAAQ\""), "{text}");
-        assert!(text.contains("is no regular file"), "{text}");
+        assert!(text.contains("is not a regular file"), "{text}");
         assert!(summary.errors > 0);
         assert_eq!([&partition, &name].map(|path| state(path)), before);
         assert_eq!(fs::read_dir(&partition).unwrap().count(), 2);

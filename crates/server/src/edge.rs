@@ -1,4 +1,4 @@
-//! The threads around the engine: a timer for each lane of deadlines, a few syncers, workers, and what wakes them.
+//! The threads that drive the engine: one timer per deadline lane, the sync threads and the workers.
 
 use std::fs::File;
 use std::io::Read;
@@ -13,7 +13,7 @@ use crate::clock::Clock;
 use crate::timer::{Timer, run_timer};
 use crate::workers::{Workers, start_workers};
 
-/// Threads that sync files. Each takes another partition, so that syncs of different files overlap.
+/// Number of sync threads. Each syncs a different partition, so that fsyncs overlap.
 const SYNC_THREADS: usize = 2;
 /// Random bytes are read from the system in pieces of this size.
 const RANDOM_POOL_BYTES: usize = 512;
@@ -58,7 +58,7 @@ impl RealEdge {
         })
     }
 
-    /// Resolves when the engine says that it cannot go on.
+    /// Resolves when the engine reports a fatal error.
     pub(crate) async fn failure(&self) -> String {
         loop {
             let failed = self.failed.notified();
@@ -134,7 +134,7 @@ impl Edge for RealEdge {
     }
 }
 
-/// The running threads; they end when told to.
+/// The running threads.
 pub(crate) struct Threads {
     edge: Arc<RealEdge>,
     timers: Vec<JoinHandle<()>>,
@@ -165,14 +165,14 @@ impl Threads {
         Ok(Self { edge: Arc::clone(edge), timers, syncers, workers })
     }
 
-    /// Ends the timers, the syncers and the workers; what is dirty stays dirty.
+    /// Stops the timers, the sync threads and the workers. Does not sync pending writes.
     pub(crate) fn stop(self) {
-        // A timer may be in the middle of a tick, which the clean stop must not meet.
+        // A tick in progress must finish before the broker shuts down.
         Lane::ALL.into_iter().for_each(|lane| self.edge.timer(lane).stop());
         self.edge.stop_syncers();
         self.edge.workers.stop();
         for thread in self.timers.into_iter().chain(self.syncers).chain(self.workers) {
-            // One that panicked has aborted the process already.
+            // A thread that panicked has already aborted the process.
             let _ = thread.join();
         }
     }

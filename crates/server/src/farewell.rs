@@ -1,10 +1,9 @@
-//! The end of a connection when the server stops: everything that was taken from the client is answered, in order, and
-//! nothing more is taken.
+//! Drains a connection at shutdown: accepted requests are answered in order, and no new ones are accepted.
 //!
-//! A producer has several batches in flight. One that is appended and not answered is sent again to the next life of the
-//! server; so the reading ends first of all, and the answers are waited for. The client's bytes are read and thrown away
-//! meanwhile: closing a socket with unread bytes resets the connection, and the peer's system may then drop answers that
-//! have arrived.
+//! A producer has several batches in flight, and resends after the restart any that were appended but not
+//! acknowledged. To avoid this, the server first stops accepting requests and then waits for the responses.
+//! Meanwhile it reads and discards incoming bytes: closing a socket with unread bytes resets the connection,
+//! and the peer's OS may then drop responses that it has already received.
 
 use std::time::Duration;
 
@@ -14,31 +13,32 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-/// Why a connection is closed whose client has done nothing.
-pub(crate) const STOPPED: &str = "the server stops";
-/// So long a stop waits for the answers to what was taken in: syncs, and markers with syncs of their own. Milliseconds, on a
-/// disk that is busy seconds; the parked have been answered before.
+/// Close reason: the server is shutting down.
+pub(crate) const STOPPED: &str = "the server is shutting down";
+/// How long a shutdown waits for responses that depend on fsyncs or markers. These take milliseconds, or
+/// seconds on a busy disk. Parked requests have been answered by then.
 const ANSWERS_GRACE: Duration = Duration::from_secs(5);
-/// A client that has said its last word, or hears that of the server, is given so long to take what it had asked for.
+/// How long a client has to read its pending responses after it half-closes or the shutdown begins.
 pub(crate) const LINGER: Duration = Duration::from_millis(1_000);
-/// After its last answer a client is given so long to close. Most do at once, when they see that nothing more comes.
+/// How long a client has to close after its last response. Most close as soon as they see the end of the
+/// stream.
 const CLOSE_GRACE: Duration = Duration::from_millis(500);
-/// The longest that a connection lives when the server stops.
+/// The longest that a connection stays open after the shutdown begins.
 pub(crate) const FAREWELL_MAX: Duration = ANSWERS_GRACE.saturating_add(CLOSE_GRACE);
-/// Bytes that are thrown away at a time.
+/// Size of the buffer for discarded bytes.
 const DISCARD_BYTES: usize = 16 * 1024;
 
-/// Knows when the server stops.
+/// The receiving end of the shutdown signal.
 #[derive(Clone)]
 pub(crate) struct Stop(watch::Receiver<bool>);
 
 impl Stop {
-    /// Hears of it from `told`.
+    /// `told` becomes true when the shutdown begins.
     pub(crate) fn new(told: watch::Receiver<bool>) -> Self {
         Self(told)
     }
 
-    /// Resolves once the stop has begun. A server that is gone has stopped.
+    /// Resolves once the shutdown has begun or the server has been dropped.
     pub(crate) async fn begun(&mut self) {
         let _ = self.0.wait_for(|begun| *begun).await;
     }
@@ -61,14 +61,14 @@ pub(crate) async fn say_farewell(reading: &mut OwnedReadHalf, writer: &mut JoinH
         () = &mut discarded => true,
     };
     if is_closed {
-        // Perhaps its own direction only: it may still read.
+        // The client may have only half-closed and still be reading.
         let _ = answered.await;
     } else {
         let _ = timeout(CLOSE_GRACE, discarded).await;
     }
 }
 
-/// Reads and forgets until the client closes.
+/// Reads and discards bytes until the client closes.
 async fn discard(reading: &mut OwnedReadHalf) {
     let mut bytes = vec![0; DISCARD_BYTES];
     while reading.read(&mut bytes).await.is_ok_and(|count| count > 0) {}

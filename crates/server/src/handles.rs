@@ -1,12 +1,12 @@
-//! The file handles of this process: how many the system grants, and the cache of open files that keeps the log
-//! directory below its share of them.
+//! The process's file handle limit, and the cache of open files that keeps the log directory within its
+//! share.
 //!
-//! A file of the log directory is a [`CachedFile`]. Its handle is opened when the file is used and closed when the
-//! cache is full and others were used since. A handle that was closed is opened again by the file's present name, so
-//! renames are told to the cache; a file whose name is removed keeps its handle.
+//! Each file in the log directory is a [`CachedFile`]. It is opened on use, and closed when the cache is full
+//! and the file has not been used recently. It is reopened by its current name, so renames go through the
+//! cache. A removed file keeps its handle.
 //!
-//! A file is closed only after what was written to it has been synced: a write that the system could not bring to the
-//! disk is reported to a handle that was open at the time, and to no other.
+//! A file is synced before it is closed, because the OS reports a writeback error only to handles that were
+//! open when it occurred.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, OpenOptions};
@@ -18,34 +18,34 @@ use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// The soft limit is raised to the hard one, but not beyond this: a system without a limit has one of about this size.
+/// The soft limit is raised to the hard limit, but at most to this value, the usual cap of an "unlimited"
+/// system.
 const HANDLES_MAX: u64 = 1 << 20;
-/// Files of the log directory that are open at once where the limit allows it. More would not make anything faster.
+/// Upper bound on the cache size. A larger cache would not be faster.
 const OPEN_FILES_MAX: u64 = 16_384;
-/// Files that may be open however low the limit is: below it nothing works.
+/// Lower bound on the cache size, however low the limit is. The broker cannot work with fewer files.
 const OPEN_FILES_MIN: u64 = 32;
 /// Handles that are neither files of the log directory nor connections: listeners, directories being listed or synced,
 /// checkpoints being written, the runtime's own.
 const HANDLES_RESERVED: u64 = 64;
-/// Files that are closed at once when the system has no handle left.
+/// Number of files closed in one step when the process runs out of handles.
 const RELEASED_AT_ONCE: usize = 8;
-/// A call that found no handle is tried again this often, each time after other files were closed.
+/// How often a call is retried for lack of handles. Files are closed before each retry.
 const OPEN_TRIES: usize = 8;
 
-/// What the system grants and how it is shared out.
+/// The file handle limit and its division between files and connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HandleLimits {
-    /// Handles that the process may have.
+    /// The process's file handle limit.
     pub(crate) handles_max: u64,
-    /// Files of the log directory that the cache keeps open.
+    /// Maximum number of files that the cache keeps open.
     pub(crate) open_files_max: usize,
-    /// Connections that there are handles for.
+    /// Maximum number of connections.
     pub(crate) connections_max: usize,
 }
 
 impl HandleLimits {
-    /// Raises the soft limit of this process to its hard limit; answers what it is now. Where that is refused the soft
-    /// limit stays.
+    /// Tries to raise the soft limit to the hard limit, and returns the resulting limits.
     pub(crate) fn raise() -> Self {
         let before = getrlimit(Resource::Nofile);
         let wanted = before.maximum.map_or(HANDLES_MAX, |hard| hard.min(HANDLES_MAX));
@@ -62,18 +62,19 @@ impl HandleLimits {
         }
     }
 
-    /// What the process may have as things are.
+    /// The limits under the current soft limit.
     pub(crate) fn current() -> Self {
         Self::of(getrlimit(Resource::Nofile).current.unwrap_or(HANDLES_MAX))
     }
 
-    /// Says in the log how many there are, and how they are shared out.
+    /// Logs the limits.
     pub(crate) fn tell(&self) {
         let Self { handles_max, open_files_max, connections_max } = self;
         tracing::info!(handles_max, open_files_max, connections_max, "file handles");
     }
 
-    /// Half of the handles are the log directory's, up to [`OPEN_FILES_MAX`]; the rest are the connections'.
+    /// Half of the handles, up to [`OPEN_FILES_MAX`], are for files. The rest, minus a reserve, are for
+    /// connections.
     fn of(handles_max: u64) -> Self {
         let open_files_max = (handles_max / 2).clamp(OPEN_FILES_MIN, OPEN_FILES_MAX);
         let connections_max = handles_max.saturating_sub(open_files_max + HANDLES_RESERVED).max(1);
@@ -96,16 +97,16 @@ pub(crate) fn is_out_of_handles(error: &io::Error) -> bool {
 pub(crate) struct Handles {
     root: Arc<Path>,
     open_max: usize,
-    /// Files that are open now.
+    /// The number of open files.
     open: AtomicUsize,
     names: Mutex<Names>,
 }
 
 #[derive(Debug, Default)]
 struct Names {
-    /// The files that somebody holds, by name. Those that nobody holds any more are dropped from time to time.
+    /// The referenced files, by name. Dead entries are pruned from time to time.
     files: BTreeMap<String, Weak<CachedFile>>,
-    /// The files that are open, in the order in which they are looked at when one has to be closed.
+    /// The open files, in the order in which eviction examines them.
     ring: VecDeque<Weak<CachedFile>>,
 }
 
@@ -115,19 +116,19 @@ pub(crate) struct CachedFile {
     handles: Arc<Handles>,
     name: Mutex<String>,
     file: RwLock<Option<Arc<File>>>,
-    /// Used since the cache last looked at it.
+    /// Used since eviction last examined it.
     is_used: AtomicBool,
     /// Written since the last sync began.
     is_dirty: AtomicBool,
-    /// Synced since it was opened by its name, and therefore since every write of an earlier process.
+    /// Synced since it was opened by name, so any writes of an earlier process are durable.
     is_synced: AtomicBool,
-    /// Its name is gone, so it could not be opened again.
+    /// The file was removed or replaced, so it cannot be reopened.
     is_nameless: AtomicBool,
-    /// A sync has failed: none may succeed from then on.
+    /// Set when a sync fails. All later syncs fail with the same error.
     failed: Mutex<Option<Failure>>,
 }
 
-/// What an error was, to be told again.
+/// A saved I/O error that can be returned repeatedly.
 #[derive(Clone, Debug)]
 struct Failure {
     kind: io::ErrorKind,
@@ -140,7 +141,7 @@ impl Handles {
         Arc::new(Self { root, open_max: open_max.max(1), open: AtomicUsize::new(0), names: Mutex::default() })
     }
 
-    /// Files that are open now.
+    /// The number of open files.
     #[cfg(test)]
     pub(crate) fn open_count(&self) -> usize {
         self.open.load(Ordering::SeqCst)
@@ -151,7 +152,7 @@ impl Handles {
         let opened = self.with_room(|| {
             let mut names = self.lock();
             let file = options.open(self.root.join(name))?;
-            // Two that hold the same file are one. It may just have been emptied.
+            // All users of a file share one entry. This open may have truncated the file.
             if let Some(known) = names.files.get(name).and_then(Weak::upgrade) {
                 if known.held().is_none() {
                     self.put(&mut names, &known, Arc::new(file));
@@ -203,12 +204,12 @@ impl Handles {
         if let Some(removed) = names.files.remove(name).as_ref().and_then(Weak::upgrade) {
             self.keep_open(&mut names, &removed);
         }
-        // Removing a large file takes its time, and needs no name of another.
+        // Removing a large file is slow and does not need the lock.
         drop(names);
         std::fs::remove_file(self.root.join(name))
     }
 
-    /// Makes a call that needs a handle for a moment, or for good. When there is none, files are closed for it.
+    /// Runs a call that needs a file handle. If none is left, closes cached files and retries.
     pub(crate) fn with_room<T>(&self, mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         for _ in 0..OPEN_TRIES {
             match call() {
@@ -226,7 +227,7 @@ impl Handles {
     /// Opens a file that was closed.
     fn reopen(&self, cached: &Arc<CachedFile>) -> io::Result<Arc<File>> {
         let opened = self.with_room(|| {
-            // Under the lock, so that it is not renamed between the look at its name and the opening.
+            // Hold the lock so that the file is not renamed between reading its name and opening it.
             let mut names = self.lock();
             if let Some(file) = cached.held() {
                 return Ok(file);
@@ -253,7 +254,8 @@ impl Handles {
         names.ring.push_back(Arc::downgrade(cached));
     }
 
-    /// A file is about to lose its name. Whoever reads it goes on; where it cannot be opened now, that read fails.
+    /// Pins the handle of a file that is about to be removed or replaced, so that its readers can continue.
+    /// If the file cannot be opened now, their reads fail.
     fn keep_open(&self, names: &mut Names, cached: &Arc<CachedFile>) {
         if cached.held().is_none() {
             let path = self.root.join(&*cached.name());
@@ -264,9 +266,9 @@ impl Handles {
         cached.is_nameless.store(true, Ordering::SeqCst);
     }
 
-    /// Closes files until no more are open than may be, but not the one that was just opened.
+    /// Closes files other than `newest` until the cache is within its limit.
     fn shrink(&self, newest: &CachedFile) {
-        // One call opens one file, so few have to go; those in use stay.
+        // Each call opens one file, so a few evictions are enough. Files in use stay open.
         for _ in 0..RELEASED_AT_ONCE {
             if self.open.load(Ordering::SeqCst) <= self.open_max || self.release(1, Some(newest)) == 0 {
                 return;
@@ -274,7 +276,7 @@ impl Handles {
         }
     }
 
-    /// Closes up to `count` files, but not `spared`; answers how many.
+    /// Closes up to `count` files other than `spared`, and returns how many it closed.
     fn release(&self, count: usize, spared: Option<&CachedFile>) -> usize {
         (0..count).take_while(|_| self.close_one(spared)).count()
     }
@@ -298,15 +300,15 @@ impl Handles {
 
 impl Names {
     fn insert(&mut self, name: String, cached: &Arc<CachedFile>) {
-        // Each time the number has doubled: what nobody holds any more is dropped.
+        // Prune dead entries each time the map has doubled in size.
         if self.files.len() > 64 && self.files.len().is_power_of_two() {
             self.files.retain(|_, entry| entry.strong_count() > 0);
         }
         self.files.insert(name, Arc::downgrade(cached));
     }
 
-    /// Takes the file out of the ring that is to be closed: the first that was not used since it was last looked at and
-    /// has nothing to sync; or else the first that was not used.
+    /// Removes the next file to evict from the ring (second-chance algorithm). Among the files not used
+    /// recently, a clean one is preferred to a dirty one.
     fn victim(&mut self, spared: Option<&CachedFile>) -> Option<Arc<CachedFile>> {
         let mut dirty = None;
         for _ in 0..2 * self.ring.len() {
@@ -347,17 +349,16 @@ impl CachedFile {
         }
     }
 
-    /// The open file, to be changed: until the next sync it is not closed without one.
+    /// The open file, for writing. Marks it dirty, so that it is synced before it is closed.
     pub(crate) fn get_to_write(self: &Arc<Self>) -> io::Result<Arc<File>> {
         let file = self.get()?;
         self.is_dirty.store(true, Ordering::SeqCst);
         Ok(file)
     }
 
-    /// Makes the content durable. A file that was closed after a sync needs no other.
+    /// Makes the content durable. Does nothing if the file was synced and then closed.
     ///
-    /// Errors: the system's, and every time after that, too; but where only a handle was missing the next call may
-    /// succeed.
+    /// Errors: a failed fsync, which every later call returns too. A lack of file handles is not permanent.
     pub(crate) fn sync(self: &Arc<Self>) -> io::Result<()> {
         match self.held() {
             Some(file) => self.sync_held(&file),
@@ -382,7 +383,7 @@ impl CachedFile {
         Ok(())
     }
 
-    /// Its present name, for what is said of it.
+    /// The file's current name.
     pub(crate) fn name(&self) -> MutexGuard<'_, String> {
         self.name.lock().expect("no holder of this lock panics")
     }
@@ -405,7 +406,8 @@ impl CachedFile {
         file.as_ref().is_some_and(|file| Arc::strong_count(file) > 1)
     }
 
-    /// Syncs if need be, and closes; answers whether it is closed. One that is in use, or written meanwhile, is not.
+    /// Syncs the file if it is dirty and closes it. Returns false if it stays open, for example because it is
+    /// in use or was written meanwhile.
     fn close(&self) -> bool {
         if self.is_dirty.load(Ordering::SeqCst) {
             let Some(file) = self.held() else { return false };

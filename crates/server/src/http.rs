@@ -1,5 +1,5 @@
-//! The HTTP side of the admin listener: few connections, each for a short time, so that a client that never finishes a
-//! request, or never reads its answer, keeps nothing for long.
+//! The admin listener's HTTP server. Connections are limited in number and lifetime, so a client that never
+//! finishes a request or never reads the response cannot hold resources for long.
 
 use std::time::Duration;
 
@@ -11,21 +11,21 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// What a client of the admin listener may take.
+/// Limits on clients of the admin listener.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HttpLimits {
-    /// Connections at once; the next one is closed.
+    /// Maximum number of connections; further ones are closed.
     pub(crate) connections_max: usize,
-    /// From the first moment of waiting for a request until its head has come.
+    /// Maximum wait for a complete request header.
     pub(crate) head_max: Duration,
-    /// From the accept to the end, whatever happens on the connection.
+    /// Maximum lifetime of a connection.
     pub(crate) connection_max: Duration,
-    /// After a failed accept (no file handles left) the listener rests this long.
+    /// Pause after a failed accept, for example when no file handles are left.
     pub(crate) accept_retry: Duration,
 }
 
 impl HttpLimits {
-    /// Scrapers ask every few seconds, a person now and then; both come again.
+    /// Sized for scrapers and occasional manual requests. Both simply reconnect.
     pub(crate) const DEFAULT: Self = Self {
         connections_max: 64,
         head_max: Duration::from_secs(10),
@@ -74,7 +74,7 @@ mod tests {
 
     use super::*;
 
-    /// Everything that a broken limit could hang on ends within this.
+    /// Timeout that keeps a broken limit from hanging a test.
     const PATIENCE: Duration = Duration::from_secs(20);
 
     fn served(limits: HttpLimits) -> (tokio::runtime::Runtime, SocketAddr, watch::Sender<bool>) {
@@ -83,7 +83,7 @@ mod tests {
         let socket = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let address = socket.local_addr().unwrap();
         let (stopping, stop) = watch::channel(false);
-        // An answer that no socket buffer takes whole.
+        // `/large` does not fit in the socket buffers.
         let router = Router::new()
             .route("/", get(|| async { "here" }))
             .route("/large", get(|| async { vec![b'x'; 64 << 20] }));
@@ -98,7 +98,7 @@ mod tests {
         stream
     }
 
-    /// Whether the server has closed it: an end, or a reset, and no silence.
+    /// Whether the server closes or resets the connection before the read times out.
     fn is_closed(mut stream: TcpStream) -> bool {
         let mut rest = Vec::new();
         match stream.read_to_end(&mut rest) {
@@ -107,7 +107,7 @@ mod tests {
         }
     }
 
-    /// Asks, again and again, until a whole answer comes.
+    /// Retries a request until it gets a complete response or times out.
     fn is_served_in_the_end(address: SocketAddr) -> bool {
         let begun = std::time::Instant::now();
         let ask = || {
@@ -121,8 +121,8 @@ mod tests {
         std::iter::from_fn(|| (begun.elapsed() < PATIENCE).then(ask)).any(|served| served.is_some())
     }
 
-    /// Issue 12, B12: half a request, none at all, and silence after an answer end after the time for a head. Others are
-    /// served meanwhile.
+    /// The header timeout closes connections that sent half a request, no request, or nothing after a
+    /// response. Other clients are served meanwhile.
     #[test]
     fn half_requests_are_closed() {
         let limits = HttpLimits { head_max: Duration::from_millis(300), ..HttpLimits::DEFAULT };
@@ -135,7 +135,7 @@ mod tests {
         }
     }
 
-    /// Issue 12, B12: a client that never reads its answer holds a connection, the only one here, for so long and no longer.
+    /// A client that never reads its response is disconnected after the maximum lifetime.
     #[test]
     fn a_reader_that_never_reads_is_cut_off() {
         let limits = HttpLimits {
@@ -149,7 +149,7 @@ mod tests {
         drop(deaf);
     }
 
-    /// Beyond the limit a connection is closed at once, and one is free again when another ends.
+    /// A connection above the limit is closed immediately. Closing a connection frees its slot.
     #[test]
     fn connections_are_counted() {
         let (_runtime, address, _stopping) = served(HttpLimits { connections_max: 1, ..HttpLimits::DEFAULT });

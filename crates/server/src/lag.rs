@@ -11,10 +11,10 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, Semaphore};
 
-/// Answers one question at a time: many who ask must not take the disk from clients.
+/// Serves one request at a time, so that lag queries cannot starve Kafka clients of disk I/O.
 #[derive(Clone)]
 pub(crate) struct LagPage {
-    /// A connection may outlive the broker, and must not hold its directory.
+    /// Weak, because a connection may outlive the broker and must not keep its directory locked.
     broker: Weak<Broker>,
     /// Closed when the broker stops.
     turn: Arc<Semaphore>,
@@ -28,14 +28,14 @@ impl LagPage {
         Self { broker: Arc::downgrade(broker), turn: Arc::new(Semaphore::new(1)), work: Arc::default() }
     }
 
-    /// Sends away who waits, and waits for the question that is being answered: it holds the broker.
+    /// Rejects waiting requests and waits for the running one, which holds a reference to the broker.
     pub(crate) async fn stop(self) {
         self.turn.close();
         drop(self.work.lock().await);
     }
 }
 
-/// Answers one question. Files are read by a thread that may wait; it keeps the turn if the client goes away.
+/// Handles one request. A blocking thread reads the logs and keeps the permit even if the client disconnects.
 pub(crate) async fn page(State(page): State<LagPage>, RawQuery(query): RawQuery) -> Response {
     let Ok(group) = group_of(query.as_deref().unwrap_or_default()) else {
         return (StatusCode::BAD_REQUEST, "ask /lag or /lag?group=NAME\n").into_response();
@@ -56,7 +56,7 @@ pub(crate) async fn page(State(page): State<LagPage>, RawQuery(query): RawQuery)
     }
 }
 
-/// What cannot be understood in a query.
+/// The query string is invalid.
 #[derive(Debug, PartialEq, Eq)]
 struct Misasked;
 
@@ -109,7 +109,7 @@ fn partition_json(row: &PartitionLag) -> Value {
 mod tests {
     use super::*;
 
-    /// A name is taken as a browser or curl sends it; anything else is refused.
+    /// The group name is URL-decoded. Any other query is rejected.
     #[test]
     fn the_query_names_one_group() {
         assert_eq!(group_of(""), Ok(None));

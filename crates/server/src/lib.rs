@@ -10,8 +10,8 @@
 //! Invariants
 //! - E1: memory for a frame grows with the bytes that arrive, never with the size that is announced.
 //! - E2: the ready line is printed when, and only when, the first request of every kind would succeed.
-//! - E3: answers leave a connection in the order of its requests.
-//! - E4: what one client can make us hold is bounded, however much it asks and however slowly it reads.
+//! - E3: a connection's responses are sent in request order.
+//! - E4: the memory held for one client is bounded, however much it requests and however slowly it reads.
 
 mod answers;
 mod clock;

@@ -1,8 +1,10 @@
-//! What connections make us hold: answers that are ready and not taken, and large requests that are not whole, or wait.
+//! Accounts for the memory that connections hold: unsent responses, and large requests that are incomplete or
+//! waiting.
 //!
-//! Each connection has limits of its own, beyond which nothing more is read from it. All of them together have one, too:
-//! beyond it, who makes us hold much and neither takes nor sends enough is closed, so that memory does not grow with the number of
-//! those who do not go on. Records that lie in files until they are sent ([`Frame`](fencepost_broker::Frame)) do not count.
+//! A connection above its own limits is no longer read. There is also a limit shared by all connections.
+//! Above it, stalled connections that hold much memory are closed, so that memory does not grow with the
+//! number of stalled clients. Records that stay in files until they are sent
+//! ([`Frame`](fencepost_broker::Frame)) do not count.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,18 +20,19 @@ use tokio::time::Instant;
 use crate::answers::Lost;
 use crate::clock::Clock;
 
-/// While more than this is ready and not yet taken by the client, nothing more is read from it.
+/// A connection is not read while its unsent responses exceed this size.
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
-/// All connections together may make us hold this much before those who do not go on are closed for it.
+/// The shared limit. Above it, stalled connections are closed.
 pub(crate) const HELD_BYTES_MAX: usize = 128 * 1024 * 1024;
-/// A connection that makes us hold no more than this is never closed for it: less than a buffer for small requests may take.
+/// A connection that holds at most this much is never closed to free memory. Buffers for small requests stay
+/// below it.
 const HELD_BYTES_FREE: usize = 256 * 1024;
-/// A client goes on when it takes, or sends, this much...
+/// A client counts as stalled unless it reads or sends this many bytes per [`PROGRESS_WITHIN`].
 const PROGRESS_BYTES: usize = 64 * 1024;
-/// ...in this time.
+/// The time in which a client must transfer [`PROGRESS_BYTES`].
 pub(crate) const PROGRESS_WITHIN: Duration = Duration::from_millis(1_000);
 
-/// What all connections make us hold.
+/// The memory held by all connections.
 pub(crate) struct Held {
     bytes: AtomicUsize,
     bytes_max: usize,
@@ -39,13 +42,13 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    /// Nothing yet; `bytes_max` is the limit of them all.
+    /// Starts at zero. `bytes_max` is the shared limit.
     pub(crate) fn new(bytes_max: usize, clock: Clock) -> Arc<Self> {
         let is_over = watch::Sender::new(false);
         Arc::new(Self { bytes: AtomicUsize::new(0), bytes_max, is_over, clock, lost: LogLimit::default() })
     }
 
-    /// What it takes of memory, bytes.
+    /// The memory held, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Acquire)
     }
@@ -64,25 +67,26 @@ impl Held {
         }
     }
 
-    /// The last to look sees what all have done.
+    /// Updates `is_over`. It rereads the total, so the last of several concurrent callers stores the right
+    /// value.
     fn look(&self) {
         self.is_over.send_modify(|is_over| *is_over = self.bytes() > self.bytes_max);
     }
 }
 
-/// Whether a client goes on, in one direction.
+/// Tracks a client's progress in one direction.
 pub(crate) struct Progress {
     since: Instant,
     bytes: usize,
 }
 
 impl Progress {
-    /// It begins something.
+    /// Starts a new measurement.
     pub(crate) fn begin() -> Self {
         Self { since: Instant::now(), bytes: 0 }
     }
 
-    /// It has taken, or sent, so much.
+    /// Records that the client read or sent `bytes`.
     pub(crate) fn made(&mut self, bytes: usize) {
         self.bytes += bytes;
         if self.bytes >= PROGRESS_BYTES {
@@ -90,7 +94,7 @@ impl Progress {
         }
     }
 
-    /// Resolves when all connections together make us hold too much, this one is a part of that, and does not go on.
+    /// Resolves when the shared limit is exceeded and this connection is stalled and holds much memory.
     pub(crate) async fn is_too_slow(&self, load: &Load) {
         loop {
             load.all_hold_too_much().await;
@@ -103,22 +107,22 @@ impl Progress {
     }
 }
 
-/// What one connection makes us hold.
+/// The memory held by one connection.
 pub(crate) struct Load {
     all: Arc<Held>,
     peer: SocketAddr,
-    /// Bytes of answers that are ready and not written, and of requests that are not handed in.
+    /// Bytes of unsent responses and of requests not yet passed to the broker.
     held_bytes: AtomicUsize,
-    /// Bytes of answers that are ready and not written.
+    /// Bytes of unsent responses.
     unsent_bytes: AtomicUsize,
-    /// Fetches that are not answered: each walks over as much as `fetch.max.bytes`.
+    /// Fetch requests in flight. Each may scan up to `fetch.max.bytes`.
     fetches: AtomicUsize,
-    /// Something became less.
+    /// Notified when `unsent_bytes` or `fetches` decreases.
     lighter: Notify,
 }
 
 impl Load {
-    /// Nothing yet, of a new connection.
+    /// The load of a new connection.
     pub(crate) fn new(all: &Arc<Held>, peer: SocketAddr) -> Self {
         Self {
             all: Arc::clone(all),
@@ -136,7 +140,7 @@ impl Load {
             && (!is_fetch(frame) || self.fetches.load(Ordering::Acquire) == 0)
     }
 
-    /// Resolves when `frame` may be handed in.
+    /// Resolves when `frame` may be passed to the broker.
     pub(crate) async fn is_light_enough(&self, frame: &Bytes) {
         while !self.is_light(frame) {
             let lighter = self.lighter.notified();
@@ -147,23 +151,24 @@ impl Load {
         }
     }
 
-    /// Resolves when all connections together hold too much.
+    /// Resolves when the shared limit is exceeded.
     async fn all_hold_too_much(&self) {
         let mut is_over = self.all.is_over.subscribe();
-        // The sender is here, so there is no end of it.
+        // Cannot fail: `self` keeps the sender alive.
         let _ = is_over.wait_for(|is_over| *is_over).await;
     }
 
-    /// Whether it is so, and this one holds more than anybody may.
+    /// Whether the shared limit is exceeded and this connection holds more than [`HELD_BYTES_FREE`].
     fn has_to_go(&self) -> bool {
         *self.all.is_over.borrow() && self.held_bytes.load(Ordering::Acquire) > HELD_BYTES_FREE
     }
 
-    /// Says why the connection ends in the middle of an answer, or of a request. What clients do by themselves is no news.
+    /// Logs why the connection ends in the middle of a request or response. Ordinary disconnects are logged
+    /// at debug level.
     pub(crate) fn tell(&self, lost: &Lost) {
         match lost {
             Lost::Client(_) | Lost::Idle | Lost::Stopped => {
-                tracing::debug!(peer = %self.peer, %lost, "an answer is lost")
+                tracing::debug!(peer = %self.peer, %lost, "a response was not delivered")
             }
             Lost::TooMuch | Lost::Disk(_) => {
                 if let Some(allowed) = self.all.lost.allow(self.all.clock.now().mono) {
@@ -174,12 +179,12 @@ impl Load {
         }
     }
 
-    /// A request is handed in.
+    /// Records that a request was passed to the broker.
     pub(crate) fn taken_in(&self, is_fetch: bool) {
         self.fetches.fetch_add(usize::from(is_fetch), Ordering::AcqRel);
     }
 
-    /// Its answer is ready.
+    /// Records that a response is ready.
     pub(crate) fn answered(&self, was_fetch: bool, outcome: &Outcome) {
         let bytes = held_bytes(outcome);
         self.unsent_bytes.fetch_add(bytes, Ordering::AcqRel);
@@ -190,7 +195,7 @@ impl Load {
         }
     }
 
-    /// Its answer is with the client's system.
+    /// Records that a response was written to the socket.
     pub(crate) fn written(&self, outcome: &Outcome) {
         let bytes = held_bytes(outcome);
         self.unsent_bytes.fetch_sub(bytes, Ordering::AcqRel);
@@ -215,19 +220,19 @@ impl Drop for Load {
     }
 }
 
-/// The memory of a request that is on its way in: nothing while it is small.
+/// Accounts for the memory of an incoming request. Small requests count as zero.
 pub(crate) struct Arriving {
     load: Arc<Load>,
     bytes: usize,
 }
 
 impl Arriving {
-    /// Nothing has come.
+    /// Starts at zero.
     pub(crate) fn new(load: &Arc<Load>) -> Self {
         Self { load: Arc::clone(load), bytes: 0 }
     }
 
-    /// It takes so much now.
+    /// Sets the request's current size in memory.
     pub(crate) fn takes(&mut self, bytes: usize) {
         let bytes = if bytes > HELD_BYTES_FREE { bytes } else { 0 };
         match bytes.checked_sub(self.bytes) {
@@ -238,12 +243,12 @@ impl Arriving {
         self.bytes = bytes;
     }
 
-    /// Whether it counts.
+    /// Whether the request is large enough to count.
     pub(crate) fn is_large(&self) -> bool {
         self.bytes > 0
     }
 
-    /// Resolves when the rest of it comes too slowly for what all connections make us hold.
+    /// Resolves when the request is stalled while the shared limit is exceeded.
     pub(crate) async fn is_too_slow(&self, progress: &Progress) {
         progress.is_too_slow(&self.load).await;
     }
@@ -281,7 +286,7 @@ mod tests {
         Outcome::Frame(Frame::from(Bytes::from(vec![7; bytes])))
     }
 
-    /// Whether all hold too much is what the sum of them says, as connections come and go.
+    /// `is_over` follows the total as connections take memory, release it and close.
     #[test]
     fn the_sum_decides() {
         let all = Held::new(1_000, Clock::start());
@@ -302,7 +307,8 @@ mod tests {
         assert_eq!(all.bytes(), 0);
     }
 
-    /// While all hold too much, a connection that holds little stays, and none that holds anything is read from.
+    /// Above the shared limit, a connection that holds little stays open, and no connection with unsent
+    /// responses is read.
     #[test]
     fn who_holds_little_stays() {
         let all = Held::new(1_000_000, Clock::start());

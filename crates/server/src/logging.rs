@@ -1,4 +1,4 @@
-//! Log lines on stderr, whatever becomes of stderr: nobody is served later, and nothing ends, because a line cannot be written.
+//! Non-blocking logging to stderr. A line that cannot be written never delays a client or ends the process.
 //!
 //! ```text
 //!   event ─► one line, control characters escaped ─► bounded queue ─► one thread ─► stderr
@@ -16,21 +16,21 @@ use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGua
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::fmt::format::{Writer, debug_fn};
 
-/// Lines that wait for stderr; the next one is dropped.
+/// Capacity of the queue; further lines are dropped.
 const LINES_MAX: usize = 4_096;
-/// How often it is said that lines were dropped.
+/// Interval between reports of dropped lines.
 const TELL_DROPPED: Duration = Duration::from_secs(10);
-/// The most characters of one field; a client chooses how long its names are.
+/// Maximum characters per field. Fields can contain client-supplied names of any length.
 const FIELD_CHARACTERS_MAX: usize = 2_048;
 
 static DROPPED: OnceLock<ErrorCounter> = OnceLock::new();
 
-/// The thread that writes. Dropped, it writes what waits, for a second at most.
+/// Guards the logging thread. Dropping it flushes the queue, for at most a second.
 pub struct Logging {
     _writing: WorkerGuard,
 }
 
-/// Sends everything that is logged to stderr, from `info` on, or as `FENCEPOST_LOG` asks. Once in a process.
+/// Starts logging to stderr at level `info`, or as set by `FENCEPOST_LOG`. Call it once per process.
 pub fn start_logging() -> Logging {
     let filter = tracing_subscriber::EnvFilter::try_from_env("FENCEPOST_LOG")
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info"));
@@ -40,7 +40,7 @@ pub fn start_logging() -> Logging {
     let _ = DROPPED.set(writer.error_counter());
     let fields = debug_fn(write_field).delimited(" ");
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
-    // What cannot be written must not be said on stderr either.
+    // Do not report write errors, because the report would go to stderr too.
     lines.fmt_fields(fields).with_ansi(colours).with_target(false).log_internal_errors(false).init();
     Logging { _writing: writing }
 }
@@ -50,7 +50,7 @@ pub fn log_lines_dropped() -> u64 {
     DROPPED.get().map_or(0, |counter| counter.dropped_lines() as u64)
 }
 
-/// Says from time to time how many lines were dropped, once they can be written again.
+/// Periodically logs how many lines were dropped.
 pub(crate) fn tell_dropped() -> JoinHandle<()> {
     tokio::spawn(async {
         let mut told = 0;
@@ -58,14 +58,14 @@ pub(crate) fn tell_dropped() -> JoinHandle<()> {
             tokio::time::sleep(TELL_DROPPED).await;
             let dropped = log_lines_dropped();
             if dropped > told {
-                tracing::warn!(lines = dropped - told, "log lines were dropped: stderr did not take them");
+                tracing::warn!(lines = dropped - told, "log lines were dropped because stderr was blocked");
                 told = dropped;
             }
         }
     })
 }
 
-/// One field as `name=value`, the message as it is.
+/// Writes a field as `name=value`, or only the value for the message.
 fn write_field(writer: &mut Writer<'_>, field: &Field, value: &dyn fmt::Debug) -> fmt::Result {
     if field.name() != "message" {
         write!(writer, "{}=", field.name())?;
@@ -73,8 +73,8 @@ fn write_field(writer: &mut Writer<'_>, field: &Field, value: &dyn fmt::Debug) -
     write!(Escaping { writer, left: FIELD_CHARACTERS_MAX }, "{value:?}")
 }
 
-/// Writes text of unknown origin: control characters come out as `\u{1b}`, so that it stays within its line and moves no
-/// cursor, and what is too long is cut.
+/// Writes untrusted text. Control characters are escaped, as in `\u{1b}`, so that the text cannot start a new
+/// line or move the cursor. Long text is truncated.
 struct Escaping<'a, 'w> {
     writer: &'a mut Writer<'w>,
     left: usize,
@@ -95,7 +95,7 @@ impl fmt::Write for Escaping<'_, '_> {
     }
 }
 
-/// Control characters, and those that turn the direction of writing.
+/// Control characters, bidirectional overrides and Unicode line separators.
 fn is_harmful(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{2028}' | '\u{2029}')
@@ -112,7 +112,7 @@ mod tests {
         line
     }
 
-    /// Issue 12, B13: a client's name neither begins a new line nor moves the cursor nor fills the log.
+    /// Client-supplied text cannot start a new line, move the cursor or fill the log.
     #[test]
     fn text_of_clients_is_escaped_and_cut() {
         assert_eq!(escaped("grüße 漢字"), "grüße 漢字");

@@ -1,6 +1,8 @@
-//! Metrics as Prometheus text over HTTP. They are read off the broker when somebody asks; nothing is counted twice.
+//! Serves metrics in Prometheus text format. Values are read from the broker on each scrape, not counted
+//! separately.
 //!
-//! Kafka's names are those that the usual rules of its JMX exporter make, so that dashboards find them.
+//! Metrics that Kafka also has are named as by the usual JMX exporter rules, so that existing dashboards
+//! work.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -31,7 +33,7 @@ use crate::logging::log_lines_dropped;
 
 const CONTENT: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The page, while the server runs.
+/// The running metrics endpoint.
 pub(crate) struct Metrics {
     pub(crate) address: SocketAddr,
     serving: JoinHandle<()>,
@@ -61,7 +63,7 @@ impl Metrics {
         Ok(Self { address, serving, lag })
     }
 
-    /// Waits for the end, after `stop` has changed.
+    /// Waits for the HTTP server to finish, after `stop` has changed.
     pub(crate) async fn stop(self) {
         // It may have ended already.
         let _ = self.serving.await;
@@ -77,7 +79,8 @@ async fn page(State(registry): State<Arc<Registry>>) -> Response {
     }
 }
 
-/// What is read off the broker. A scraper's connection may outlive it, and must not hold its directory.
+/// Collects the broker's metrics. The reference is weak, because a scraper's connection may outlive the
+/// broker and must not keep its directory locked.
 struct Readings(Weak<Broker>);
 
 impl fmt::Debug for Readings {
@@ -86,7 +89,7 @@ impl fmt::Debug for Readings {
     }
 }
 
-/// Name, meaning and reading of a gauge that each partition has.
+/// Name, help text and getter of a per-partition gauge.
 type PartitionGauge = (&'static str, &'static str, fn(&Standing) -> i64);
 
 const PARTITION_GAUGES: [PartitionGauge; 6] = [

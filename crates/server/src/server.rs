@@ -25,9 +25,9 @@ use crate::load::{HELD_BYTES_MAX, Held};
 use crate::logging::{log_lines_dropped, tell_dropped};
 use crate::metrics::Metrics;
 
-/// Connections that may be open at once; the next one is closed at once.
+/// Maximum number of connections; further ones are closed immediately.
 pub(crate) const CONNECTIONS_MAX: usize = 10_000;
-/// After a failed accept (no file handles left) the listener rests this long.
+/// Pause after a failed accept, for example when no file handles are left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
 /// Where the data is kept.
@@ -35,7 +35,7 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 pub enum Storage {
     /// In a directory.
     Directory(PathBuf),
-    /// In memory, gone with the process.
+    /// In memory, lost when the process exits.
     Ephemeral,
 }
 
@@ -46,9 +46,9 @@ pub struct ServerSettings {
     pub storage: Storage,
     /// Where to listen; port 0 picks a free one.
     pub listen: String,
-    /// The host that clients are told, where it differs from the one in `listen`.
+    /// The advertised host, if it differs from the one in `listen`.
     pub advertised_host: Option<String>,
-    /// The port that clients are told, where it differs from the one listened on.
+    /// The advertised port, if it differs from the bound one.
     pub advertised_port: Option<u16>,
     /// The engine's settings.
     pub broker: BrokerSettings,
@@ -62,10 +62,10 @@ pub enum ServerError {
     Listen {
         /// The address as it was given.
         address: String,
-        /// The system's reason.
+        /// The OS error.
         source: std::io::Error,
     },
-    /// The configuration does not hold together.
+    /// The configuration is invalid.
     #[error("{0}")]
     Configuration(String),
     /// The data directory cannot be used.
@@ -76,13 +76,13 @@ pub enum ServerError {
         /// The reason.
         text: String,
     },
-    /// The system refused something that every server needs.
+    /// An OS resource, such as a thread, is unavailable.
     #[error("cannot start")]
     System(#[from] std::io::Error),
     /// The engine did not start.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// The engine stopped by itself.
+    /// The engine stopped after a fatal error.
     #[error("stopped: {0}")]
     Failed(String),
 }
@@ -137,9 +137,9 @@ impl Server {
                 Some(serving.map_err(|source| ServerError::Listen { address: listen, source })?)
             }
         };
-        // Only now can anybody connect (E2).
+        // Clients can connect only from here on (E2).
         let options = broker.socket_options();
-        // Accepted connections take their buffers over from the listener.
+        // Accepted sockets inherit the listener's buffer sizes.
         if let Some(bytes) = options.send_buffer_bytes {
             socket.set_send_buffer_size(bytes)?;
         }
@@ -170,21 +170,21 @@ impl Server {
         self.address
     }
 
-    /// Where metrics are served, if they are.
+    /// The address of the metrics endpoint, if it is enabled.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.metrics.as_ref().map(|metrics| metrics.address)
     }
 
-    /// Resolves when the engine says that it cannot go on.
+    /// Resolves when the engine reports a fatal error.
     pub async fn failure(&self) -> ServerError {
         ServerError::Failed(self.edge.failure().await)
     }
 
-    /// Takes over settings that have been read again, as far as they can change while the broker runs.
+    /// Applies those reloaded settings that can change at run time.
     ///
     /// Errors: as [`Broker::reload`].
     pub fn reload(&self, settings: &ServerSettings) -> Result<Reloaded, ConfigError> {
-        // A port that the system has picked is no change.
+        // An OS-assigned port does not count as a change.
         let statics = settings.broker.statics.clone();
         let is_picked = settings.listen.ends_with(":0");
         let statics = if is_picked { listening_on(statics, &self.address.to_string()) } else { statics };
@@ -204,8 +204,8 @@ impl Server {
         [vec![process], self.broker.report(self.clock.now())].concat()
     }
 
-    /// Stops cleanly: nothing more is taken from clients, what was taken is answered, everything is synced, checkpoints and
-    /// the clean-shutdown mark are written. Clients hold it up for `FAREWELL_MAX` at most.
+    /// Shuts down cleanly: stops accepting requests, answers the accepted ones, syncs everything, and writes
+    /// the checkpoints and the clean-shutdown file. Clients can delay this by at most `FAREWELL_MAX`.
     pub async fn stop(self) -> Result<(), ServerError> {
         // The listener may have ended already.
         let _ = self.stopping.send(true);
@@ -220,20 +220,20 @@ impl Server {
     }
 }
 
-/// The memory of this process that is not paged out; `None` where the system does not tell.
+/// The process's resident memory; `None` if the OS does not report it.
 fn resident_bytes() -> Option<u64> {
     let text = std::fs::read_to_string("/proc/self/statm").ok()?;
     let pages: u64 = text.split_whitespace().nth(1)?.parse().ok()?;
     Some(pages * rustix::param::page_size() as u64)
 }
 
-/// Takes the address without listening on it yet: the port is known before the first record is written, and nobody can
-/// connect before the last one is read.
+/// Binds without listening yet. The port is then known before the first record is written, and no client can
+/// connect before recovery has finished.
 async fn bind(listen: &str) -> std::io::Result<TcpSocket> {
     let mut refused = std::io::Error::from(std::io::ErrorKind::AddrNotAvailable);
     for address in tokio::net::lookup_host(listen).await? {
         let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        // A restarted broker must not wait for connections of its last life.
+        // A restarted broker must not wait for its old connections to leave TIME_WAIT.
         socket.set_reuseaddr(true)?;
         match socket.bind(address) {
             Ok(()) => return Ok(socket),
@@ -243,7 +243,7 @@ async fn bind(listen: &str) -> std::io::Result<TcpSocket> {
     Err(refused)
 }
 
-/// Recovers the data. That may take long; who waits for it can give up.
+/// Recovers the data on a blocking thread. This may take long, and the caller may drop the future.
 async fn load(
     settings: ServerSettings,
     listener: Listener,
@@ -271,7 +271,7 @@ fn open_disk(storage: &Storage) -> Result<Arc<dyn Disk>, ServerError> {
     }
 }
 
-/// What clients are told: the address listened on, unless it is "any", which they could not reach.
+/// The advertised listener. It defaults to the bound address, or to `localhost` if that is a wildcard.
 fn advertised(settings: &ServerSettings, address: SocketAddr) -> Listener {
     let host = settings.advertised_host.clone().unwrap_or_else(|| {
         if address.ip().is_unspecified() { "localhost".to_owned() } else { address.ip().to_string() }
@@ -332,7 +332,8 @@ async fn accept(service: Service, socket: TcpListener, handles: usize, mut stop:
     connections.shutdown().await;
 }
 
-/// How many connections each address has. A task of a connection does not end but by itself, so that each is counted down.
+/// The number of connections per IP address. Connection tasks are aborted only at shutdown, so every close is
+/// counted.
 #[derive(Default)]
 struct ByAddress(BTreeMap<IpAddr, usize>);
 
@@ -345,7 +346,7 @@ impl ByAddress {
         *self.0.entry(address).or_default() += 1;
     }
 
-    /// `None`: the task was cut off by the end of the server.
+    /// `address` is `None` if the task was aborted at shutdown.
     fn ended(&mut self, address: Option<IpAddr>) {
         let Some(address) = address else { return };
         match self.0.get_mut(&address) {

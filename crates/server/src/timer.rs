@@ -1,5 +1,5 @@
-//! A thread that sleeps until the next deadline of a lane. One of its own: a task of the runtime would wait for a worker,
-//! which may be inside a write to the disk, and the runtime's clock goes in steps of a millisecond.
+//! A thread that sleeps until a lane's next deadline. A tokio task would be less punctual: its worker may be
+//! blocked in a disk write, and tokio's timers have a resolution of one millisecond.
 
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
@@ -10,9 +10,9 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 use crate::clock::Clock;
 
-/// The first bucket of lateness, in seconds, …
+/// Upper bound of the first lateness bucket, in seconds.
 const LATENESS_BUCKET_MIN_S: f64 = 0.000_05;
-/// … and how many there are, each twice the one before: up to 1.6 s.
+/// Number of lateness buckets. Each is twice the previous one, up to 1.6 s.
 const LATENESS_BUCKETS: u16 = 16;
 
 /// Later than every deadline.
@@ -26,7 +26,7 @@ pub(crate) struct Timer {
 }
 
 struct Signal {
-    /// It sleeps, and looks again by itself at this time. [`NEVER`] while it is awake, or sleeps without end.
+    /// The planned wake-up time. [`NEVER`] while the thread is awake or sleeps indefinitely.
     looks_at: Nanos,
     look_again: bool,
     stopping: bool,
@@ -41,8 +41,9 @@ impl Default for Timer {
 }
 
 impl Timer {
-    /// The earliest deadline is at `at` now. Whoever would look by then is left asleep: of a producer with one transaction
-    /// after the other each timeout is the first of all, and later than the one before.
+    /// Reports that the earliest deadline is now `at`. Wakes the thread only if that is before its planned
+    /// wake-up. This saves a wake-up per transaction when a producer runs them back to back, since each
+    /// timeout is later than the previous one.
     pub(crate) fn look_again(&self, at: Nanos) {
         let mut signal = self.signal.lock().expect("no holder of this lock panics");
         if signal.looks_at <= at || signal.look_again {
@@ -59,12 +60,12 @@ impl Timer {
         self.changed.notify_one();
     }
 
-    /// Seconds from a deadline until everything that was due then had been decided.
+    /// Seconds from a deadline until all work due at that time was processed.
     pub(crate) fn lateness(&self) -> &Histogram {
         &self.lateness
     }
 
-    /// Sleeps until the lane's next deadline. Answers with it, or with `None` to end.
+    /// Sleeps until the lane's next deadline and returns it. Returns `None` if the timer is stopped.
     fn sleep(&self, next: impl Fn() -> Option<Nanos>, clock: Clock) -> Option<Nanos> {
         let mut signal = self.signal.lock().expect("no holder of this lock panics");
         loop {
@@ -73,7 +74,7 @@ impl Timer {
             }
             (signal.looks_at, signal.look_again) = (NEVER, false);
             drop(signal);
-            // Without the lock: whoever changes the queue holds the queue's.
+            // Called without our lock: a thread that changes the deadline queue holds the queue's lock.
             let at = next();
             let left = at.map(|at| clock.until(at));
             if left.is_some_and(|left| left.is_zero()) {
@@ -94,7 +95,7 @@ impl Timer {
     }
 }
 
-/// Runs what is due in `lane`, whenever it is, until the timer is stopped.
+/// Runs the work of `lane` as it becomes due, until the timer is stopped.
 pub(crate) fn run_timer(broker: &Arc<Broker>, timer: &Timer, lane: Lane, clock: Clock) {
     while let Some(at) = timer.sleep(|| broker.next_deadline_of(lane), clock) {
         broker.tick_lane(lane, clock.now());

@@ -1,9 +1,9 @@
-//! Threads for requests that are too much for the threads that serve connections. Connections take turns: however much one asks
-//! for, another waits for no more than a piece of its work. One thread does short pieces alone, so that no
-//! short piece waits for the long ones of others.
+//! Worker threads for requests that are too expensive for the network threads. Connections are served
+//! round-robin, so one connection delays another by at most one job. One thread runs only short jobs, so that
+//! these never wait behind long ones.
 //!
-//! A connection hands in `WORKS_OF_A_CONNECTION_MAX` pieces at most and is not read while it has any, so the queue is bounded
-//! by the number of connections.
+//! A connection submits at most `WORKS_OF_A_CONNECTION_MAX` jobs and is not read while any is pending, so the
+//! number of connections bounds the queue.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -14,11 +14,11 @@ use fencepost_broker::{ConnectionId, Span, WORKS_OF_A_CONNECTION_MAX, Work};
 use crate::clock::Clock;
 use crate::server::CONNECTIONS_MAX;
 
-/// Threads there are at least: one for short pieces, one for any.
+/// Minimum number of threads: one for short jobs and one for all jobs.
 const WORKERS_MIN: usize = 2;
-/// Threads there are at most; each may hold what a batch inflates to.
+/// Maximum number of threads. Each may hold a decompressed batch.
 const WORKERS_MAX: usize = 16;
-/// Pieces that wait at most. No request is refused: a connection that has some is not read.
+/// Maximum number of queued jobs. It is never exceeded, because a connection with pending jobs is not read.
 const QUEUE_MAX: usize = CONNECTIONS_MAX * WORKS_OF_A_CONNECTION_MAX;
 
 /// The queues that the threads share.
@@ -32,16 +32,16 @@ pub(crate) struct Workers {
 struct Queues {
     short: Queue,
     long: Queue,
-    /// The next piece that a thread for any takes is a long one, if there is one.
+    /// Toggles, so that general threads alternate between long and short jobs.
     is_turn_of_long: bool,
     stopping: bool,
 }
 
-/// Pieces in the order of their turns.
+/// A round-robin queue of jobs.
 #[derive(Default)]
 struct Queue {
     by_connection: BTreeMap<ConnectionId, VecDeque<Work>>,
-    /// The connections that have some, in the order of their turns.
+    /// The connections with queued jobs, in round-robin order.
     turns: VecDeque<ConnectionId>,
     count: usize,
 }
@@ -57,7 +57,7 @@ impl Queue {
         of_connection.push_back(work);
     }
 
-    /// The next piece of whose turn it is; that connection goes to the end.
+    /// Takes a job of the first connection and moves that connection to the back.
     fn pop(&mut self) -> Option<Work> {
         let connection = self.turns.pop_front()?;
         let of_connection = self.by_connection.get_mut(&connection)?;
@@ -80,7 +80,7 @@ impl Queues {
         }
     }
 
-    /// The next piece for a thread that does short ones alone, or any: then short and long ones alternate.
+    /// The next job for a thread. General threads alternate between short and long jobs.
     fn pop(&mut self, does: Does) -> Option<Work> {
         match does {
             Does::Short => self.short.pop(),
@@ -97,36 +97,36 @@ impl Queues {
     }
 }
 
-/// What a thread does.
+/// Which jobs a thread runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Does {
-    /// Short pieces alone.
+    /// Only short jobs.
     Short,
-    /// Any.
+    /// Short and long jobs.
     Any,
 }
 
 impl Workers {
-    /// How many threads there are to be: one for each core.
+    /// The number of threads to start: one per core, within the limits.
     pub(crate) fn count() -> usize {
         std::thread::available_parallelism().map_or(WORKERS_MIN, usize::from).clamp(WORKERS_MIN, WORKERS_MAX)
     }
 
-    /// Adds a piece.
+    /// Queues a job.
     pub(crate) fn push(&self, work: Work) {
         let mut queue = self.lock();
         if queue.stopping {
             drop(queue);
-            // No thread would do it. Its request is not answered.
+            // No thread is left to run it, so its request gets no response.
             return drop(work);
         }
         queue.push(work);
         drop(queue);
-        // Not every thread may do it.
+        // Wake all threads, because one of them runs only short jobs.
         self.wanted.notify_all();
     }
 
-    /// The life of a thread: until the end, one piece after the other.
+    /// A worker's main loop.
     pub(crate) fn run(&self, does: Does, clock: Clock) {
         while let Some(work) = self.next(does) {
             work.run(clock.now());
@@ -146,11 +146,11 @@ impl Workers {
         }
     }
 
-    /// Ends the threads, each after the piece that it is at; what has not been begun never is.
+    /// Stops each thread after its current job. Queued jobs are dropped.
     pub(crate) fn stop(&self) {
         let mut queue = self.lock();
         queue.stopping = true;
-        // Pieces keep the broker alive; dropped without the lock.
+        // Jobs hold references to the broker. Drop them outside the lock.
         let undone = std::mem::take(&mut *queue);
         queue.stopping = true;
         drop(queue);
@@ -190,7 +190,7 @@ mod tests {
         std::iter::from_fn(|| queues.pop(does)).map(|work| (work.connection.0, work.span)).collect()
     }
 
-    /// B10: connections take turns, whatever one of them hands in.
+    /// Connections take turns, however many jobs one of them submits.
     #[test]
     fn connections_take_turns() {
         let short = Span::Short;
@@ -201,7 +201,7 @@ mod tests {
         assert_eq!((queues.short.count, queues.long.count), (0, 0));
     }
 
-    /// B10: a thread for short pieces takes no long one, and a thread for any lets neither wait for all of the other kind.
+    /// The short-job thread takes no long job, and a general thread starves neither kind.
     #[test]
     fn short_pieces_do_not_wait_for_long_ones() {
         let works = [(1, Span::Long), (2, Span::Long), (3, Span::Long), (4, Span::Short), (5, Span::Short)];

@@ -1,4 +1,4 @@
-//! Issue 12, B8: answers that are not read. The memory is that of the process, so this is alone in one.
+//! Unread responses. The test measures the process's memory, so it has its own binary.
 
 #[allow(dead_code, reason = "shared with the tests of sockets")]
 #[path = "sockets/support.rs"]
@@ -16,16 +16,16 @@ const VERSION: i16 = 12;
 const CLIENTS: usize = 40;
 const BATCHES: usize = 55;
 const VALUE_BYTES: usize = 1_000_000;
-/// What so many clients may cost: a socket's buffer is the system's.
+/// Memory allowed for all clients together. Socket buffers belong to the OS and do not count.
 const MEMORY_MAX_BYTES: u64 = 32 << 20;
-/// From here on the broker writes nothing into a batch.
+/// The broker does not modify a batch from this position on.
 const ATTRIBUTES_AT: usize = 21;
 
 fn value(number: usize) -> Vec<u8> {
     (0..VALUE_BYTES).map(|at| (at * 31 + at / 251 + number) as u8).collect()
 }
 
-/// Asks for everything, and takes the length of the answer: then the server has begun to send it.
+/// Fetches everything and reads the response's length, which shows that the server has started to send.
 fn ask(server: &TestServer) -> (SocketClient, usize) {
     let mut client = server.client();
     client.send(VERSION, &long_poll("t", 0, 0));
@@ -43,15 +43,15 @@ fn take(mut client: SocketClient, bytes: usize) -> Bytes {
     answer.responses[0].partitions[0].records.clone().unwrap().into_bytes()
 }
 
-/// Memory that is no file's.
+/// Resident anonymous memory, in bytes.
 fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() * 1024
 }
 
-/// 40 clients ask for 55 MB each and read nothing: that costs next to no memory, and a client that reads in the end gets everything,
-/// also when the topic has been deleted meanwhile.
+/// 40 clients fetch 55 MB each without reading, which costs almost no memory. When they finally read, they
+/// get all records, even though the topic was deleted meanwhile.
 #[test]
 fn unread_answers_take_no_memory() {
     let directory = tempfile::tempdir().unwrap();

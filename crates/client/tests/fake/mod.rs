@@ -1,4 +1,4 @@
-//! A listener in this process that answers as it is told.
+//! An in-process fake broker with scripted responses.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -12,13 +12,13 @@ use fencepost_types::wire::Reader;
 /// What the broker does with a request that is not ApiVersions.
 pub type Answer = Box<dyn FnMut(&RequestHeader, RequestBody) -> Reply + Send>;
 
-/// One answer.
+/// One scripted response.
 pub enum Reply {
-    /// As it should be.
+    /// A well-formed response.
     Body(ResponseBody),
-    /// Under another correlation id.
+    /// A response with the wrong correlation id.
     Misplaced(ResponseBody),
-    /// These bytes.
+    /// Raw bytes.
     Raw(Vec<u8>),
 }
 
@@ -28,7 +28,7 @@ pub struct Fake {
     pub seen: Receiver<(ApiKey, i16)>,
 }
 
-/// Starts a listener that serves one connection. `knows_v3` is false for a broker that knows ApiVersions 0 alone.
+/// Starts a listener that serves one connection. If `knows_v3` is false, it supports only ApiVersions 0.
 pub fn listen(transaction_version: i16, knows_v3: bool, mut answer: Answer) -> Fake {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("an address");

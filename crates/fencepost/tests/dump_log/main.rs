@@ -1,4 +1,4 @@
-//! `fencepost dump-log` as a process: what it prints where, and how it ends.
+//! Runs `fencepost dump-log` as a process and checks its output and exit status.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,8 @@ fn copied(folder: &str) -> (tempfile::TempDir, PathBuf) {
     (directory, partition)
 }
 
-/// Kafka's options on files with commas between them give Kafka's text, and an exception of that tool status 1.
+/// With kafka-dump-log's options the output matches that tool's. Where it throws an exception, the exit
+/// status is 1.
 #[test]
 fn kafkas_options_give_kafkas_text() {
     let folder = testdata().join("files/idempotent/codecs-0");
@@ -50,7 +51,8 @@ fn kafkas_options_give_kafkas_text() {
     assert_eq!(text(&output.stderr), "fencepost: NoSuchElementException: null\n");
 }
 
-/// The exit status of a look for problems says whether there are any; the decoder is found from within the directory.
+/// With `--problems` the exit status shows whether there are errors. The decoder is also detected when the
+/// working directory is the partition directory.
 #[test]
 fn problems_are_an_exit_status() {
     let (directory, partition) = copied("unclean/faults/as-killed-0");
@@ -72,7 +74,7 @@ fn problems_are_an_exit_status() {
     assert!(text(&decoded.stdout).contains("\"transactionalId\":\"expired-empty\""));
 }
 
-/// Nothing to dump is a usage error; a reader that goes away is none.
+/// A missing path is a usage error. A closed output pipe is not an error.
 #[test]
 fn nothing_to_say_and_nobody_to_hear() {
     let here = tempfile::tempdir().unwrap();

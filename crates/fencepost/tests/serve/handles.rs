@@ -1,5 +1,5 @@
-//! Issue 12, B12: file handles. A broker needs far fewer of them than it has partitions, and one that has none left
-//! serves whom it can.
+//! File handles: the broker needs far fewer than it has partitions, and keeps serving its existing clients
+//! when it runs out.
 
 use std::io::Read;
 use std::net::TcpStream;
@@ -12,7 +12,7 @@ use fencepost_client::{Connection, Options};
 
 use crate::process::{Process, Serve, create_topic};
 
-/// Many times the handles that the broker gets.
+/// Several times the broker's file handle limit.
 const PARTITIONS: i32 = 600;
 /// Partitions in one request.
 const AT_ONCE: usize = 500;
@@ -43,7 +43,7 @@ fn write(client: &mut Connection, topic: &str, partitions: &[i32]) {
     }
 }
 
-/// Reads the partitions from their beginning; answers how many of them gave something.
+/// Fetches the partitions from offset 0 and returns how many had records.
 fn read(client: &mut Connection, topic: &str, partitions: &[i32]) -> usize {
     let mut found = 0;
     for some in partitions.chunks(AT_ONCE) {
@@ -81,7 +81,7 @@ fn start(directory: &std::path::Path, handles: &str) -> Process {
     Serve::on(directory).with(&settings).with_handles(handles).start()
 }
 
-/// 600 partitions, each written twice and read, with 128 handles: nothing is refused, and a restart finds all.
+/// With 128 handles, 600 partitions can each be written twice and read, and are all readable after a restart.
 #[test]
 fn more_partitions_than_handles() {
     let directory = tempfile::tempdir().unwrap();
@@ -111,8 +111,8 @@ fn the_soft_limit_is_raised() {
     assert_eq!(numbers, ["500", "500"]);
 }
 
-/// Strangers take every connection there is a handle for: those beyond are closed, those that were there before are served,
-/// also where files have to be opened, and once the strangers have gone anybody is served again.
+/// When other clients use up the connection limit, further connections are closed. Existing clients are still
+/// served, even if files must be opened, and new ones are accepted once the others disconnect.
 #[test]
 fn strangers_take_all_connections() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Issue 12, B13: a log that cannot be written harms nobody.
+//! A blocked or broken log output does not affect the broker.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 
 use crate::process::{Serve, create_topic};
 
-/// More bytes of log lines than a pipe takes.
+/// Enough log lines to overflow a pipe buffer.
 const FLOOD_LINES: usize = 1_500;
-/// Room for a flood that comes faster than it is accepted.
+/// A backlog large enough for connections that arrive faster than they are accepted.
 const BACKLOG: [&str; 2] = ["-X", "socket.listen.backlog.size=4096"];
-/// A request takes milliseconds; a broker that waits for its log never answers.
+/// Generous: a request takes milliseconds, and a broker blocked on its log never responds.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Makes the broker log much: requests of an API that does not exist, under a log level that mentions each connection.
+/// Generates many log lines by sending requests with an unknown API key, each on a new connection.
 fn flood(address: std::net::SocketAddr) {
     for _ in 0..FLOOD_LINES {
         let mut stream = TcpStream::connect(address).unwrap();
@@ -24,8 +24,7 @@ fn flood(address: std::net::SocketAddr) {
     }
 }
 
-/// Requests are answered and a clean stop ends, whatever is behind stderr: a pipe that nobody reads, one that is closed,
-/// a device that is full.
+/// Requests and a clean shutdown complete when stderr is an unread pipe, a closed pipe or a full device.
 #[test]
 fn stderr_may_be_anything() {
     let unread = || {
@@ -51,7 +50,7 @@ fn stderr_may_be_anything() {
     }
 }
 
-/// Nobody need read stdout, or keep it open, for the broker to serve.
+/// The broker serves even if stdout is not writable.
 #[test]
 fn stdout_may_be_closed() {
     let full = File::options().write(true).open("/dev/full").unwrap();
@@ -60,29 +59,32 @@ fn stdout_may_be_closed() {
     let mut child = Serve::ephemeral().with_listen(&address).spawn_with_stdout(full.into());
     let begun = Instant::now();
     while TcpStream::connect(free).is_err() {
-        assert!(begun.elapsed() < PATIENCE && child.try_wait().unwrap().is_none(), "it does not serve");
+        assert!(
+            begun.elapsed() < PATIENCE && child.try_wait().unwrap().is_none(),
+            "the broker is not listening"
+        );
         std::thread::sleep(Duration::from_millis(5));
     }
     std::thread::sleep(Duration::from_millis(50));
-    assert!(child.try_wait().unwrap().is_none(), "it has ended");
+    assert!(child.try_wait().unwrap().is_none(), "the broker exited");
     child.kill().unwrap();
     child.wait().unwrap();
 }
 
-/// However many bad requests a stranger sends, the log grows by a bounded number of lines, which say how many were left out.
+/// Log lines about bad requests are rate-limited.
 #[test]
 fn a_stranger_does_not_fill_the_log() {
     let process = Serve::ephemeral().with(&BACKLOG).start();
     let begun = Instant::now();
     flood(process.address);
-    // Ten in ten seconds, from whenever the seconds are counted.
+    // The limit is ten lines per ten-second window, and the windows may start at any time.
     let lines_max = 10 * (begun.elapsed().as_secs() as usize / 10 + 2);
     let ended = process.signal("TERM");
     let lines = ended.stderr.lines().filter(|line| line.contains("closing a connection")).count();
     assert!((1..=lines_max).contains(&lines), "{lines} lines");
 }
 
-/// A failing start names the system's reason once.
+/// A startup failure prints the OS error only once.
 #[test]
 fn no_reason_is_said_twice() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

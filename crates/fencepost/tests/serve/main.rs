@@ -1,4 +1,5 @@
-//! `fencepost serve` from outside: the ready line, signals, settings, directories, what outlives a kill.
+//! Black-box tests of `fencepost serve`: the ready line, signals, settings, directories and recovery after a
+//! kill.
 
 mod handles;
 mod logging;
@@ -17,11 +18,11 @@ use fencepost_client::{Connection, TransactionalProducer, read_committed};
 
 use process::{Process, Serve, create_topic};
 
-/// A signal ends the process within this.
+/// Maximum time from a signal to the exit.
 const STOP_MAX: Duration = Duration::from_secs(1);
 
-/// Exactly one line on stdout, `fencepost ready HOST:PORT`, once the first request is served; everything else is stderr's.
-/// SIGTERM and SIGINT end the process with code 0 within a second, also while a client waits.
+/// The only line on stdout is `fencepost ready HOST:PORT`, printed once requests can be served. SIGTERM and
+/// SIGINT end the process with code 0 within a second, even during a long poll.
 #[test]
 fn one_line_and_a_quick_end() {
     for signal in ["TERM", "INT"] {
@@ -51,13 +52,12 @@ fn one_line_and_a_quick_end() {
         assert_eq!(ended.status.code(), Some(0), "{ended:?}");
         assert_eq!(ended.stdout, "");
         assert!(ended.took < STOP_MAX, "{ended:?}");
-        // It is answered with what there was if it came in before the stop; otherwise its connection is closed.
+        // The Fetch gets a response if it arrived before the shutdown; otherwise its connection is closed.
         let _ = waiting.join().unwrap();
     }
 }
 
-/// A value out of range stops the start with one sentence; so does a file that is not there, and an argument that is no
-/// setting.
+/// An out-of-range value, a missing file or a malformed `-X` argument fails startup with a one-line error.
 #[test]
 fn a_wrong_setting_is_one_sentence() {
     let one_sentence = |stderr: String, about: &str| {
@@ -74,7 +74,7 @@ fn a_wrong_setting_is_one_sentence() {
         "value maybe for configuration fencepost.durability:",
     );
     one_sentence(ephemeral("nonsense"), "nonsense");
-    // Issue 12, C16: what cannot be honoured is not served in its weaker form.
+    // An unsupported setting fails startup instead of falling back to something weaker.
     one_sentence(ephemeral("listeners=SASL_SSL://127.0.0.1:9092"), "asks for SASL_SSL");
     one_sentence(ephemeral("authorizer.class.name=A"), "value A for configuration authorizer.class.name:");
     one_sentence(ephemeral("log.dirs=a,b"), "log.dirs=a,b");
@@ -95,7 +95,7 @@ fn a_wrong_setting_is_one_sentence() {
     one_sentence(Serve::on(&file).refused(), "a-file");
 }
 
-/// Settings that do nothing are listed on stderr, with the name that was perhaps meant; the broker starts.
+/// Ignored settings are listed on stderr, with a suggestion for likely typos, and the broker starts.
 #[test]
 fn what_does_nothing_is_listed() {
     let directory = tempfile::tempdir().unwrap();
@@ -122,11 +122,10 @@ fn what_does_nothing_is_listed() {
             assert!(line.contains(&format!("did you mean {meant}?")), "{line}");
         }
     }
-    assert!(!stderr.contains("heap"), "that is Java's: {stderr}");
+    assert!(!stderr.contains("heap"), "JVM variables are not settings: {stderr}");
 }
 
-/// Of several values for a key the command line's counts, then the environment's, then the file's; and what each says is
-/// in force.
+/// The command line overrides the environment, which overrides the file.
 #[test]
 fn the_command_line_goes_before_the_environment_before_the_file() {
     let directory = tempfile::tempdir().unwrap();
@@ -137,7 +136,7 @@ fn the_command_line_goes_before_the_environment_before_the_file() {
     let count = |process: &Process, name: &str| create_topic(&mut process.connect(), name);
     let from_file = serve().start();
     assert_eq!(count(&from_file, "a"), 2);
-    assert!(data.join("meta.properties").exists(), "log.dirs says where the data lies");
+    assert!(data.join("meta.properties").exists(), "log.dirs selects the data directory");
     assert_eq!(from_file.signal("TERM").status.code(), Some(0));
     let from_environment = serve().variable("KAFKA_NUM_PARTITIONS", "3").start();
     assert_eq!(count(&from_environment, "b"), 3);
@@ -147,7 +146,8 @@ fn the_command_line_goes_before_the_environment_before_the_file() {
     assert_eq!(count(&from_command_line, "c"), 4);
 }
 
-/// A directory that another process holds is refused with one sentence, and that process goes on.
+/// A directory locked by another process fails startup with a one-line error and does not affect that
+/// process.
 #[test]
 fn a_directory_has_one_process() {
     let directory = tempfile::tempdir().unwrap();
@@ -160,7 +160,7 @@ fn a_directory_has_one_process() {
     Serve::on(directory.path()).start();
 }
 
-/// A port that is taken is refused with one sentence.
+/// A port in use fails startup with a one-line error.
 #[test]
 fn a_port_has_one_process() {
     let first = Serve::ephemeral().start();
@@ -170,8 +170,8 @@ fn a_port_has_one_process() {
     assert!(stderr.contains(&address), "{stderr}");
 }
 
-/// What was acknowledged outlives kill -9: records of committed transactions under either version and offsets; an open
-/// transaction stays open, and its records are not shown.
+/// Committed transactions of either version survive kill -9. The records of a transaction left open never
+/// become visible.
 #[test]
 fn what_was_acknowledged_outlives_a_kill() {
     let directory = tempfile::tempdir().unwrap();
@@ -213,7 +213,7 @@ fn what_was_acknowledged_outlives_a_kill() {
     assert_eq!(values, expected);
 }
 
-/// What DeleteRecords has answered outlives a kill -9 that comes at once, in both modes (KIP-107).
+/// An acknowledged DeleteRecords survives an immediate kill -9 in both durability modes (KIP-107).
 #[test]
 fn deleted_records_stay_deleted_after_a_kill() {
     const KILLS: i64 = 4;
@@ -240,7 +240,7 @@ fn deleted_records_stay_deleted_after_a_kill() {
     }
 }
 
-/// Low watermark and code.
+/// Returns the low watermark and the error code.
 fn delete_records(connection: &mut Connection, offset: i64) -> (i64, i16) {
     let partition = delete_records_request::Partitions { partition_index: 0, offset };
     let topic = delete_records_request::Topics { name: "t".to_owned(), partitions: vec![partition] };
@@ -265,8 +265,8 @@ fn log_start(connection: &mut Connection) -> i64 {
     row.offset
 }
 
-/// Issue 12, C21: DescribeConfigs shows the listener, the directory and the ids that are in force, wherever they come from: an
-/// argument, a property, the environment, the system that picks a port, or nobody.
+/// DescribeConfigs shows the effective listener, directory and ids, whether they come from an argument, a
+/// property, the environment, an OS-assigned port or a default.
 #[test]
 fn what_is_in_force_is_described() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Memory that comes back (issue 12, B15).
+//! Freed memory is returned to the operating system.
 
 use std::time::{Duration, Instant};
 
@@ -7,14 +7,15 @@ use fencepost_client::protocol::messages::{ProduceRequest, produce_request};
 
 use crate::process::{Process, Serve, create_topic};
 
-/// The first frame raises the bound from which on the allocator maps a buffer by itself; the others are below it.
+/// By default, the first frame would raise the allocator's mmap threshold above the size of the others.
 const FRAME_BYTES: [usize; 6] = [30_000_000, 15_000_000, 7_000_000, 3_000_000, 12_000_000, 5_000_000];
 const CLIENTS: usize = 8;
-/// What may stay of them. The pools of the threads kept 22 MB in debug builds, and 180 MB of fetched answers before those stayed in files.
+/// Allowed growth of resident memory. Without the allocator setting, per-thread arenas keep 22 MB in debug
+/// builds.
 const STAYS_MAX_BYTES: u64 = 4 << 20;
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Memory that is no file's.
+/// Resident anonymous memory, in bytes.
 fn resident_bytes(process: &Process) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
     let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
@@ -30,8 +31,8 @@ fn nonsense(bytes: usize) -> ProduceRequest {
     ProduceRequest { acks: -1, timeout_ms: 1_000, topic_data, ..Default::default() }
 }
 
-/// Large frames, from several clients at once, leave nothing behind when they are answered: whatever pools of threads they
-/// went through. The records are nonsense, and refused.
+/// Large requests from concurrent clients leave no memory behind, whichever threads handled them. The records
+/// are invalid, so nothing is stored.
 #[test]
 fn large_buffers_are_given_back() {
     let process = Serve::ephemeral().start();
@@ -54,7 +55,7 @@ fn large_buffers_are_given_back() {
         if stays < STAYS_MAX_BYTES {
             return;
         }
-        assert!(begun.elapsed() < PATIENCE, "{stays} bytes stay");
+        assert!(begun.elapsed() < PATIENCE, "{stays} bytes were not released");
         std::thread::sleep(Duration::from_millis(10));
     }
 }

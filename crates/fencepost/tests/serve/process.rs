@@ -1,4 +1,4 @@
-//! The binary as a process of its own.
+//! Runs the binary as a child process.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -11,17 +11,17 @@ use fencepost_client::protocol::messages::{
 };
 use fencepost_client::{Connection, Options};
 
-/// Nothing that a test waits for takes so long.
+/// Timeout for anything that a test waits for.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What `fencepost serve` is started with.
+/// Builds a `fencepost serve` command.
 pub struct Serve {
     command: Command,
     listen: String,
 }
 
 impl Serve {
-    /// On a free port of this machine, with nothing of the test's environment.
+    /// Listens on a free loopback port, with an empty environment.
     pub fn new() -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_fencepost"));
         command.env_clear().arg("serve");
@@ -35,34 +35,34 @@ impl Serve {
         Self { command, listen: "127.0.0.1:0".to_owned() }
     }
 
-    /// On a directory.
+    /// Keeps the data in `directory`.
     pub fn on(directory: &Path) -> Self {
         Self::new().with(&["--data", directory.to_str().unwrap()])
     }
 
-    /// In memory.
+    /// Keeps the data in memory.
     pub fn ephemeral() -> Self {
         Self::new().with(&["--ephemeral"])
     }
 
-    /// More arguments.
+    /// Adds arguments.
     pub fn with(mut self, arguments: &[&str]) -> Self {
         self.command.args(arguments);
         self
     }
 
-    /// A variable of its environment.
+    /// Sets an environment variable.
     pub fn variable(mut self, name: &str, value: &str) -> Self {
         self.command.env(name, value);
         self
     }
 
-    /// With so many file handles.
+    /// Sets both file handle limits to `count`.
     pub fn with_handles(self, count: &str) -> Self {
         self.with_soft_handles(count, count)
     }
 
-    /// With so many file handles at first, and so many that it may ask for.
+    /// Sets the soft and hard file handle limits.
     pub fn with_soft_handles(mut self, soft: &str, hard: &str) -> Self {
         let limited = format!("ulimit -Sn {soft} && ulimit -Hn {hard} && exec \"$0\" \"$@\"");
         let mut command = Command::new("/bin/sh");
@@ -73,7 +73,7 @@ impl Serve {
         self
     }
 
-    /// On an address of the test's choice.
+    /// Sets the listen address.
     pub fn with_listen(mut self, listen: &str) -> Self {
         self.listen = listen.to_owned();
         self
@@ -84,13 +84,13 @@ impl Serve {
         self.command
     }
 
-    /// With stderr going elsewhere than to the test.
+    /// Redirects stderr.
     pub fn with_stderr(mut self, stderr: Stdio) -> Self {
         self.command.stderr(stderr);
         self
     }
 
-    /// Starts it with stdout going elsewhere, and waits for nothing.
+    /// Starts the process with stdout redirected and does not wait for it.
     pub fn spawn_with_stdout(mut self, stdout: Stdio) -> Child {
         self.command.stdout(stdout).stderr(Stdio::null());
         self.command().spawn().unwrap()
@@ -106,13 +106,13 @@ impl Serve {
         let Some(address) = address else {
             let _ = child.kill();
             let output = child.wait_with_output().unwrap();
-            panic!("not ready but {line:?}; {}", String::from_utf8_lossy(&output.stderr));
+            panic!("expected the ready line, got {line:?}; {}", String::from_utf8_lossy(&output.stderr));
         };
         let log = child.stderr.take().map(BufReader::new);
         Process { address: address.parse().unwrap(), child, stdout, log }
     }
 
-    /// Starts it where it must not start; answers what it said on stderr. Nothing is said on stdout.
+    /// Expects startup to fail with nothing on stdout. Returns stderr.
     pub fn refused(self) -> String {
         let output = self.command().output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
@@ -128,7 +128,7 @@ pub struct Process {
     pub address: SocketAddr,
     child: Child,
     stdout: BufReader<ChildStdout>,
-    /// stderr, unless it goes elsewhere.
+    /// stderr, unless it was redirected.
     log: Option<BufReader<ChildStderr>>,
 }
 
@@ -136,11 +136,11 @@ pub struct Process {
 #[derive(Debug)]
 pub struct Ended {
     pub status: ExitStatus,
-    /// What came on stdout behind the ready line.
+    /// Output on stdout after the ready line.
     pub stdout: String,
-    /// Everything that came on stderr.
+    /// Output on stderr.
     pub stderr: String,
-    /// How long it took from the signal.
+    /// Time from the signal to the exit.
     pub took: Duration,
 }
 
@@ -162,9 +162,9 @@ impl Process {
         assert!(sent.success());
     }
 
-    /// Reads the log up to a line with this in it; answers what was read.
+    /// Reads the log up to a line that contains `expected`, and returns the text read.
     pub fn read_log_until(&mut self, expected: &str) -> String {
-        let (log, mut said) = (self.log.as_mut().expect("the log comes here"), String::new());
+        let (log, mut said) = (self.log.as_mut().expect("stderr is piped"), String::new());
         loop {
             let mut line = String::new();
             assert_ne!(log.read_line(&mut line).unwrap(), 0, "the log ends without {expected:?}: {said}");
@@ -196,7 +196,7 @@ impl Process {
             }
             std::thread::sleep(Duration::from_millis(2));
         }
-        panic!("it does not end");
+        panic!("the process did not exit");
     }
 }
 
@@ -208,12 +208,12 @@ impl Drop for Process {
     }
 }
 
-/// The value in force of a key of broker 1.
+/// The effective value of a key on broker 1.
 pub fn broker_config(connection: &mut Connection, key: &str) -> String {
     config_of_broker(connection, "1", key)
 }
 
-/// The value in force of a broker's key.
+/// The effective value of a key on broker `id`.
 pub fn config_of_broker(connection: &mut Connection, id: &str, key: &str) -> String {
     const BROKER: i8 = 4;
     let resource = describe_configs_request::Resources {
@@ -226,7 +226,7 @@ pub fn config_of_broker(connection: &mut Connection, id: &str, key: &str) -> Str
     answer.results[0].configs[0].value.clone().expect("it has a value")
 }
 
-/// Creates a topic with as many partitions as the broker thinks right; answers how many that are.
+/// Creates a topic with the default partition count, and returns that count.
 pub fn create_topic(connection: &mut Connection, name: &str) -> i32 {
     let topic = create_topics_request::Topics {
         name: name.to_owned(),

@@ -1,4 +1,4 @@
-//! Issue 12, B14: what each signal does to a running broker, and what of it is logged.
+//! How a running broker handles and logs each signal.
 
 use std::fs;
 
@@ -10,8 +10,8 @@ fn signal_and_see(process: &mut Process, name: &str, expected: &str) -> String {
     process.read_log_until(expected)
 }
 
-/// SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 end nothing; the state is logged with what stands open in it; ready and stop are
-/// lines of the log, with the signal that was the cause.
+/// SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 do not end the process. SIGQUIT and SIGUSR1 log the broker's state.
+/// Startup and shutdown are logged, the latter with the signal that caused it.
 #[test]
 fn no_signal_but_two_ends_the_process() {
     let mut process = Serve::ephemeral().start();
@@ -31,7 +31,7 @@ fn no_signal_but_two_ends_the_process() {
             "{said}"
         );
     }
-    signal_and_see(&mut process, "USR2", "no meaning here signal=\"SIGUSR2\"");
+    signal_and_see(&mut process, "USR2", "ignoring signal signal=\"SIGUSR2\"");
     create_topic(&mut client, "u");
     drop(client);
     let ended = process.signal("TERM");
@@ -42,8 +42,8 @@ fn no_signal_but_two_ends_the_process() {
     );
 }
 
-/// SIGHUP puts in force what can change while the broker runs and names what cannot; a fault in the file changes nothing and
-/// is said.
+/// SIGHUP applies dynamic settings and lists those that need a restart. An error in the file is logged and
+/// changes nothing.
 #[test]
 fn the_settings_are_read_again() {
     let directory = tempfile::tempdir().unwrap();

@@ -7,7 +7,7 @@ use fencepost_storage::{Disk, DiskErrorKind, DiskFile};
 use super::*;
 use crate::disk::RealDisk;
 
-/// A disk that keeps so many files open.
+/// A disk that keeps at most `open_files_max` files open.
 fn disk(open_files_max: usize) -> (tempfile::TempDir, RealDisk) {
     let directory = tempfile::tempdir().unwrap();
     let disk = RealDisk::open_within(directory.path(), open_files_max).unwrap();
@@ -19,7 +19,7 @@ fn create(disk: &RealDisk, count: usize) -> Vec<Arc<dyn DiskFile>> {
     files.collect()
 }
 
-/// Issue 12, B12: many more files than may be open are written, read and synced, and no more are open than may be.
+/// The cache stays within its limit while many more files are written, read and synced.
 #[test]
 fn no_more_are_open_than_may_be() {
     let (_directory, disk) = disk(10);
@@ -37,11 +37,11 @@ fn no_more_are_open_than_may_be() {
     }
     assert!(disk.handles().open_count() <= 10);
     drop(files);
-    assert_eq!(disk.handles().open_count(), 0, "what nobody holds is closed");
+    assert_eq!(disk.handles().open_count(), 0, "unreferenced files are closed");
 }
 
-/// A file that was closed is found under the name that it has now: renamed itself, or with its directory. One whose name
-/// was removed or given to another is read as it was.
+/// A closed file is reopened under its new name after it or its directory was renamed. A removed or replaced
+/// file keeps its content.
 #[test]
 fn names_change_while_a_file_is_closed() {
     let (_directory, disk) = disk(1);
@@ -69,8 +69,8 @@ fn names_change_while_a_file_is_closed() {
     assert_eq!(disk.open("A").unwrap().read(0, 99).unwrap(), &b"z"[..]);
 }
 
-/// What was written is synced before its file is closed, and of two files the one without anything to sync is closed. A
-/// file emptied by a second opening while it was closed is empty.
+/// A dirty file is synced before it is closed, and clean files are evicted first. Truncating a closed file
+/// through a second open is visible to its first user.
 #[test]
 fn a_written_file_is_synced_before_it_is_closed() {
     let (_directory, disk) = disk(2);
@@ -94,7 +94,7 @@ fn a_written_file_is_synced_before_it_is_closed() {
     assert_eq!(file.bytes().unwrap(), 0);
 }
 
-/// The shares of a limit: half for files, the rest for connections but for a reserve; never nothing.
+/// Files get half of the limit and connections the rest, minus a reserve. Neither share is ever zero.
 #[test]
 fn a_limit_is_shared_out() {
     let of = |handles| {
@@ -106,7 +106,7 @@ fn a_limit_is_shared_out() {
     assert_eq!(of(1 << 20), (16_384, (1 << 20) - 16_384 - 64));
 }
 
-/// EMFILE and ENFILE are a lack of handles and nothing else; the disk says so by a kind of its own.
+/// Only EMFILE and ENFILE count as a lack of handles, which has its own error kind.
 #[test]
 fn a_lack_of_handles_is_told_apart() {
     let error = |code: Errno| io::Error::from_raw_os_error(code.raw_os_error());

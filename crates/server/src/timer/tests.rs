@@ -5,7 +5,7 @@ use super::*;
 
 const HOUR_NS: u64 = 3_600_000_000_000;
 
-/// A timer and its thread, which sleeps until `next` (hours) and says how often it has looked.
+/// A timer whose thread sleeps until `next_ns`, hours away, and counts how often it reads the deadline.
 struct Asleep {
     timer: Arc<Timer>,
     next_ns: Arc<AtomicU64>,
@@ -29,13 +29,13 @@ impl Asleep {
         asleep
     }
 
-    /// Something is due at `at_ns` now, before everything else.
+    /// Sets the earliest deadline to `at_ns`.
     fn due(&self, at_ns: u64) {
         self.next_ns.store(at_ns, Ordering::SeqCst);
         self.timer.look_again(Nanos(at_ns));
     }
 
-    /// Returns once it has looked so often, and sleeps again if something is left to sleep for.
+    /// Waits until the thread has read the deadline `looks` times and is asleep again or finished.
     fn wait_for(&self, looks: u64) {
         let is_asleep = || {
             let signal = self.timer.signal.lock().unwrap();
@@ -48,8 +48,7 @@ impl Asleep {
     }
 }
 
-/// A deadline that is nearer wakes the thread; one that is not, leaves it asleep: it looks by itself before that. So the
-/// timeouts of one transaction after the other cost nobody a wakening.
+/// Only an earlier deadline wakes the thread, so the timeouts of back-to-back transactions cause no wake-ups.
 #[test]
 fn only_what_is_nearer_wakes_it() {
     let asleep = Asleep::until(2 * HOUR_NS);
@@ -64,7 +63,7 @@ fn only_what_is_nearer_wakes_it() {
     assert_eq!(asleep.thread.join().unwrap(), Some(Nanos(0)));
 }
 
-/// With nothing to wait for it sleeps until there is, or until it is stopped.
+/// Without a deadline the thread sleeps until one is set or the timer is stopped.
 #[test]
 fn whatever_comes_wakes_who_waits_for_nothing() {
     let asleep = Asleep::until(NEVER.0);
@@ -74,12 +73,12 @@ fn whatever_comes_wakes_who_waits_for_nothing() {
     assert_eq!(asleep.thread.join().unwrap(), None);
 }
 
-/// What comes nearer while it is awake is seen before it sleeps.
+/// An earlier deadline that is set while the thread is awake is not missed.
 #[test]
 fn what_comes_while_it_looks_is_not_missed() {
     let (timer, looks) = (Timer::default(), AtomicU64::new(0));
     let look = || {
-        // The first look is too early: what it sees is stale by the time it would sleep.
+        // The first read returns a deadline that is stale by the time the thread would sleep.
         if looks.fetch_add(1, Ordering::SeqCst) == 0 {
             timer.look_again(Nanos(0));
             return Some(Nanos(HOUR_NS));

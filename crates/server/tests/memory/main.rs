@@ -1,4 +1,5 @@
-//! What clients can make the server hold. One test, so that nothing else moves the process's memory meanwhile.
+//! The memory that clients can make the server hold. There is only one test, so that nothing else affects the
+//! process's memory.
 
 #[path = "../sockets/support.rs"]
 #[allow(dead_code)]
@@ -31,18 +32,17 @@ fn fill(client: &mut SocketClient, batches: usize, bytes: usize) {
     }
 }
 
-/// Waits until the server has taken as much as it takes: until a write would block.
+/// Sends until the server stops reading and a write blocks.
 fn send_until_full(client: &SocketClient, bytes: &[u8]) {
     let mut stream = client.stream.try_clone().unwrap();
     stream.set_write_timeout(Some(Duration::from_millis(300))).unwrap();
     let begun = Instant::now();
     while stream.write_all(bytes).is_ok() {
-        assert!(begun.elapsed() < PATIENCE, "the server reads without end");
+        assert!(begun.elapsed() < PATIENCE, "the server never stops reading");
     }
 }
 
-/// E1, E4: sizes that are announced and not sent, frames that are half sent, garbage, and clients that ask for far more than
-/// they ever read, cost next to nothing.
+/// E1, E4: announced but unsent frames, partial frames and responses that are never read cost little memory.
 /// Covers: manners/announced-size
 #[test]
 fn hostile_clients_cost_next_to_nothing() {
@@ -70,7 +70,7 @@ fn hostile_clients_cost_next_to_nothing() {
     assert!(grown < 16 * MIB, "announced sizes cost {grown} bytes");
     drop(announcing);
 
-    // Each answer would be 14 MiB, and nobody reads one.
+    // Each response is 14 MiB, and none is read.
     let mut deaf: Vec<_> = (0..4).map(|_| server.client()).collect();
     let grown = growth(|| {
         for client in &mut deaf {

@@ -1,4 +1,4 @@
-//! Many clients at once, each with work of its own: nothing is lost between them.
+//! Concurrent clients with independent workloads do not lose each other's updates.
 
 use std::net::SocketAddr;
 
@@ -13,11 +13,11 @@ use crate::support::{SocketClient, TestServer, batch};
 
 /// Clients of each kind.
 const CLIENTS: usize = 3;
-/// What each of them does, so many times.
+/// Iterations per client.
 const ROUNDS: usize = 25;
 
-/// Topics come and go, transactions begin and end, offsets are committed and records written, all at once: every answer
-/// finds what the same client was told before.
+/// Topic creation and deletion, transactions, offset commits and writes run concurrently. Every client sees
+/// its own acknowledged changes.
 #[test]
 fn everybody_finds_what_they_were_told() {
     for durability in ["fsync", "page-cache"] {
@@ -59,7 +59,8 @@ fn make_and_drop_topics(address: SocketAddr, number: usize) {
     }
 }
 
-/// Transactions of one id follow one another without a single refusal: who comes early waits.
+/// Back-to-back transactions of one id get no errors: a request that arrives before the previous transaction
+/// completes waits.
 fn run_transactions(address: SocketAddr, number: usize) {
     let mut client = SocketClient::connect(address);
     let transactional_id = format!("id-{number}");
@@ -97,7 +98,7 @@ fn run_transactions(address: SocketAddr, number: usize) {
     }
 }
 
-/// An offset is what was committed last.
+/// OffsetFetch returns the last committed offset.
 fn commit_offsets(address: SocketAddr, number: usize) {
     let mut client = SocketClient::connect(address);
     let group_id = format!("group-{number}");
@@ -126,7 +127,7 @@ fn commit_offsets(address: SocketAddr, number: usize) {
     }
 }
 
-/// Records of several writers get offsets of their own.
+/// Concurrent writes succeed.
 fn write_records(address: SocketAddr, number: usize) {
     let mut client = SocketClient::connect(address);
     for _ in 0..ROUNDS {

@@ -1,15 +1,15 @@
-//! Requests that are much work, beside others on the same thread (issue 12, B10).
+//! Expensive requests do not block other connections on the same thread.
 
 use fencepost_protocol::messages::{ApiVersionsRequest, ProduceRequest, produce_request};
 
 use crate::support::{TestServer, batch, bomb, produce};
 
-/// How often a bystander is answered at least while others have their bombs checked. One who waits for them is answered
-/// once or twice.
+/// Minimum number of responses that another client gets while the decompression bombs are validated. A
+/// blocked client would get one or two.
 const ANSWERS_MIN: usize = 20;
-/// Partitions, and bombs in a request.
+/// The number of partitions, each of which gets one bomb.
 const BOMBS: i32 = 8;
-/// What each inflates to.
+/// Decompressed size of each bomb.
 const BOMB_BYTES: usize = 100 * 1024 * 1024;
 
 fn bombs() -> ProduceRequest {
@@ -20,14 +20,14 @@ fn bombs() -> ProduceRequest {
     request
 }
 
-/// B10: with one thread that serves, and batches that inflate to gigabytes, another connection is answered all the while.
+/// With a single network thread, another connection is served while huge compressed batches are validated.
 #[test]
 fn bombs_hold_up_nobody() {
     let server = TestServer::on_one_thread();
     let (mut bystander, mut bomber) = (server.client(), server.client());
     assert_eq!(bystander.create_topic("t", BOMBS), 0);
     let asked = bomber.send(9, &bombs());
-    // It comes behind the bombs, and is not taken before they are checked.
+    // This request follows the bombs and is not read until they are validated.
     let next = bomber.send(9, &produce("t", 0, batch(b"behind")));
     let mut answers = 0;
     while !bomber.has_answer() {
@@ -42,7 +42,7 @@ fn bombs_hold_up_nobody() {
     assert_eq!(answer.responses[0].partition_responses[0].base_offset, 1);
 }
 
-/// A stop in the middle of heavy work comes to an end, and so does one before it has begun.
+/// A shutdown completes while heavy work is running or queued.
 #[test]
 fn a_stop_does_not_wait_for_ever() {
     let server = TestServer::on_one_thread();

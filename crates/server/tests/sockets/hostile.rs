@@ -1,4 +1,4 @@
-//! What ill-behaved clients can do: close their own connection, and nothing else.
+//! A misbehaving client affects only its own connection.
 
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use fencepost_protocol::messages::{ApiVersionsRequest, FetchRequest};
 
 use crate::support::{TestServer, long_poll};
 
-/// Bytes that follow from a seed.
+/// Pseudo-random bytes from a seed.
 fn noise(seed: u64, count: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let step = || {
@@ -20,7 +20,7 @@ fn noise(seed: u64, count: usize) -> Vec<u8> {
     std::iter::repeat_with(step).take(count).collect()
 }
 
-/// Garbage, and garbage in good frames, closes the connection that it comes on.
+/// Garbage, with or without valid framing, closes only its own connection.
 #[test]
 fn garbage_closes_its_connection_alone() {
     let server = TestServer::ephemeral();
@@ -41,7 +41,7 @@ fn garbage_closes_its_connection_alone() {
     bystander.ask(0, &ApiVersionsRequest::default());
 }
 
-/// A frame of an impossible size closes the connection; what was asked before it is answered.
+/// An invalid frame size closes the connection, but earlier requests are still answered.
 /// Covers: manners/answer-before-bad-frame
 #[test]
 fn what_came_before_a_bad_frame_is_answered() {
@@ -58,7 +58,7 @@ fn what_came_before_a_bad_frame_is_answered() {
     server.check_alive();
 }
 
-/// A client that has closed its own direction gets what it had asked for, then the end.
+/// A half-closed client gets its pending responses, then the end of the stream.
 /// Covers: manners/half-close
 #[test]
 fn a_half_closed_client_is_answered() {
@@ -73,7 +73,7 @@ fn a_half_closed_client_is_answered() {
     assert!(client.is_closed());
 }
 
-/// A half-closed client does not keep its connection for as long as it had asked to wait.
+/// A long poll does not keep a half-closed connection open.
 #[test]
 fn a_half_closed_client_does_not_linger() {
     let server = TestServer::ephemeral();
@@ -87,11 +87,11 @@ fn a_half_closed_client_does_not_linger() {
     server.check_alive();
 }
 
-/// Issue 12, B8: a request that waits behind its own client's parked Fetch is memory, too. When all connections together hold too much of
-/// it, it goes with its connection; a client that asks for little is served all the while.
+/// A request queued behind a parked Fetch counts toward the shared memory limit. Above the limit its
+/// connection is closed, while clients with small requests are still served.
 #[test]
 fn large_requests_do_not_wait_behind_a_parked_fetch() {
-    // Two of them are more than all connections may make the server hold.
+    // Two such requests exceed the shared limit.
     const LARGE: usize = 90_000_000;
     let server = TestServer::ephemeral();
     assert_eq!(server.client().create_topic("t", 1), 0);
@@ -106,7 +106,7 @@ fn large_requests_do_not_wait_behind_a_parked_fetch() {
     }
     server.check_alive();
     for client in &mut waiting {
-        // Whichever goes first makes room enough for the other.
+        // Closing either connection frees enough memory for the other.
         client.stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
     }
     let closed = waiting.iter_mut().filter_map(|client| {
@@ -117,7 +117,7 @@ fn large_requests_do_not_wait_behind_a_parked_fetch() {
     server.check_alive();
 }
 
-/// Clients that vanish in the middle of a frame, of an answer, or while they are parked, leave the server as it was.
+/// Clients that disconnect during a request, a response or a long poll do not harm the server.
 #[test]
 fn clients_that_vanish_do_no_harm() {
     let server = TestServer::ephemeral();
@@ -141,7 +141,7 @@ fn clients_that_vanish_do_no_harm() {
     server.check_alive();
 }
 
-/// A connection on which nothing is said is closed when its time is over.
+/// An idle connection is closed after `connections.max.idle.ms`.
 /// Covers: manners/idle-connection
 #[test]
 fn an_idle_connection_is_closed() {
@@ -154,7 +154,7 @@ fn an_idle_connection_is_closed() {
     assert!(half_a_frame.is_closed());
     let elapsed = begun.elapsed();
     assert!(elapsed >= Duration::from_millis(200) && elapsed < Duration::from_secs(10), "{elapsed:?}");
-    // Who says something every now and then stays.
+    // An active connection stays open.
     let mut busy = server.client();
     let begun = Instant::now();
     while begun.elapsed() < Duration::from_millis(700) {
@@ -162,7 +162,7 @@ fn an_idle_connection_is_closed() {
     }
 }
 
-/// A client that asks on and on and never reads is given up when it has taken nothing for the idle time.
+/// A client that keeps sending and never reads is disconnected after the idle timeout.
 /// Covers: manners/client-never-reads
 #[test]
 fn a_client_that_never_reads_is_given_up() {
@@ -173,7 +173,7 @@ fn a_client_that_never_reads_is_given_up() {
     let (frame, _) = encoder.encode(0, &ApiVersionsRequest::default());
     let frames = frame.repeat(1_000);
     let begun = Instant::now();
-    // Ends when the server closes: the socket's buffers fill up, and then nothing moves any more.
+    // The socket buffers fill up and the write blocks until the server closes the connection.
     while writing.write_all(&frames).is_ok() {
         assert!(begun.elapsed() < Duration::from_secs(25), "it is still served");
     }

@@ -1,4 +1,4 @@
-//! The server over real sockets on this machine: many clients, hostile ones, the end of connections and of the server.
+//! Tests the server over loopback sockets: concurrency, hostile clients, disconnects and shutdown.
 
 mod concurrent;
 mod heavy;

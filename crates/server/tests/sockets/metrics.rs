@@ -23,7 +23,7 @@ fn value<'a>(page: &'a str, series: &str) -> Option<&'a str> {
     page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))
 }
 
-/// What the page shows follows what clients do.
+/// The metrics reflect client activity.
 /// Covers: producer-budget/metrics
 #[test]
 fn the_page_shows_what_is_there() {
@@ -55,7 +55,7 @@ fn the_page_shows_what_is_there() {
     assert!(get(address, "/other").starts_with("HTTP/1.1 404"));
 }
 
-/// The lag of groups is JSON: of every group, or of the one that is named.
+/// `/lag` returns JSON for all groups or for the named one.
 /// Covers: groups/lag
 #[test]
 fn the_lag_of_groups_is_shown() {
@@ -100,7 +100,7 @@ fn the_lag_of_groups_is_shown() {
     assert!(get(address, "/lag?topic=read").starts_with("HTTP/1.1 400"));
 }
 
-/// Without a listener nobody listens; one that is taken is a sentence.
+/// Metrics are off unless a listener is configured. A port in use is a startup error.
 #[test]
 fn a_listener_is_asked_for_and_must_be_free() {
     assert_eq!(TestServer::ephemeral().metrics_address(), None);

@@ -23,7 +23,7 @@ fn two_hundred_clients_are_served() {
     }
 }
 
-/// Issue 12, C17: an address has as many connections as `max.connections.per.ip` says, or its override; the next is closed.
+/// Connections above `max.connections.per.ip`, or the address's override, are closed.
 #[test]
 fn connections_of_an_address_are_limited() {
     for limits in [
@@ -39,7 +39,7 @@ fn connections_of_an_address_are_limited() {
     }
 }
 
-/// Issue 12, C17: beyond `max.connections` a client waits until another goes.
+/// Above `max.connections`, a client waits until another disconnects.
 #[test]
 fn connections_beyond_the_limit_wait() {
     let server = TestServer::with(&[("max.connections", "1")]);
@@ -52,7 +52,7 @@ fn connections_beyond_the_limit_wait() {
     assert_eq!(second.receive::<ApiVersionsRequest>(0, sent).error_code, 0);
 }
 
-/// Issue 12, C17: a frame may have as many bytes as `socket.request.max.bytes` says; one that announces more closes its connection.
+/// A frame larger than `socket.request.max.bytes` closes its connection.
 #[test]
 fn requests_are_as_large_as_is_said() {
     const BYTES_MAX: usize = 300;
@@ -69,7 +69,7 @@ fn requests_are_as_large_as_is_said() {
     server.check_alive();
 }
 
-/// Issue 12, C17: `socket.listen.backlog.size` clients may wait to be accepted; those that come after them are not let in.
+/// `socket.listen.backlog.size` limits the number of clients waiting to be accepted.
 #[test]
 fn few_clients_wait_where_the_backlog_is_short() {
     const CLIENTS: usize = 12;
@@ -85,7 +85,7 @@ fn few_clients_wait_where_the_backlog_is_short() {
     assert!((1..=5).contains(&few), "{few} clients wait");
 }
 
-/// Issue 12, C17: `socket.receive.buffer.bytes` bounds what the system takes in for a connection that the server does not read.
+/// `socket.receive.buffer.bytes` limits what the OS buffers for a connection that the server does not read.
 #[test]
 fn little_is_taken_in_where_the_receive_buffer_is_small() {
     let taken_in = |buffer: &str| {
@@ -104,7 +104,7 @@ fn little_is_taken_in_where_the_receive_buffer_is_small() {
     assert!(little + 50_000 < much, "{little} and {much}");
 }
 
-/// Port 0 is a free one; clients are told the one that it became.
+/// Port 0 binds a free port, which is then advertised.
 #[test]
 fn port_0_is_a_free_port() {
     let server = TestServer::ephemeral();
@@ -114,7 +114,7 @@ fn port_0_is_a_free_port() {
     assert_eq!(told, [("127.0.0.1", i32::from(server.address().port()))]);
 }
 
-/// A port that is taken is a sentence, not a panic.
+/// A port in use is an error, not a panic.
 #[test]
 fn a_port_that_is_taken_is_refused() {
     let server = TestServer::ephemeral();
@@ -126,7 +126,7 @@ fn a_port_that_is_taken_is_refused() {
     server.check_alive();
 }
 
-/// Pipelined requests are answered in their order, the parked one first though the later ones are ready.
+/// Pipelined requests are answered in order, even if the first is parked and later ones are ready.
 /// Covers: manners/response-order
 #[test]
 fn answers_keep_the_order_of_requests() {
@@ -144,7 +144,7 @@ fn answers_keep_the_order_of_requests() {
     assert_eq!(client.receive::<FetchRequest>(12, second).error_code, 0);
 }
 
-/// A thousand requests at once, read at leisure: all answers are there, in order.
+/// A thousand pipelined requests are all answered, in order.
 /// Covers: manners/pipelining
 #[test]
 fn a_thousand_pipelined_requests_are_answered() {
@@ -171,7 +171,7 @@ fn a_thousand_pipelined_requests_are_answered() {
     writer.join().unwrap();
 }
 
-/// A frame that comes byte by byte is a frame.
+/// A frame that arrives byte by byte is reassembled.
 #[test]
 fn a_torn_frame_is_put_together() {
     let server = TestServer::ephemeral();
@@ -183,7 +183,7 @@ fn a_torn_frame_is_put_together() {
     client.receive::<ApiVersionsRequest>(0, correlation_id);
 }
 
-/// Records of every size arrive as they were sent, also those of several vectored writes.
+/// Records of any size are fetched unchanged, including those that need several vectored writes.
 #[test]
 fn records_come_back_as_they_were() {
     let server = TestServer::ephemeral();

@@ -1,4 +1,4 @@
-//! The end of a server, and the start on what it has left.
+//! Shutdown and restart.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -15,7 +15,7 @@ use crate::support::{SocketClient, TestServer, batch, long_poll, produce};
 
 /// Producers of the flood, each on a partition of its own.
 const PRODUCERS: usize = 4;
-/// The flood is stopped when so many answers have come in all.
+/// The server is stopped after this many responses in total.
 const ANSWERS_BEFORE_STOP: usize = 300;
 
 /// The end offset of a partition.
@@ -27,7 +27,7 @@ fn end_offset(client: &mut SocketClient, topic: &str, index: i32) -> i64 {
     client.ask(5, &request).topics[0].partitions[0].offset
 }
 
-/// Reads the answers to Produce requests until the server closes; checks that they are in order, and answers how many.
+/// Reads Produce responses until the server closes, checks their order and returns their number.
 fn read_answers(mut stream: TcpStream, answered: &AtomicUsize) -> usize {
     let mut count = 0;
     loop {
@@ -35,7 +35,7 @@ fn read_answers(mut stream: TcpStream, answered: &AtomicUsize) -> usize {
         match stream.read_exact(&mut length) {
             Ok(()) => {}
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return count,
-            Err(error) => panic!("no end of the stream, and no answer: {error}"),
+            Err(error) => panic!("expected a response or the end of the stream: {error}"),
         }
         let mut frame = vec![0; u32::from_be_bytes(length) as usize];
         stream.read_exact(&mut frame).unwrap();
@@ -55,8 +55,8 @@ fn flood(client: &mut SocketClient, request: &ProduceRequest) {
     }
 }
 
-/// A clean stop in the middle of pipelined Produce requests: what was appended was answered, in order, and the stream then
-/// ends without a reset (issue 12, A1).
+/// In a clean shutdown during pipelined Produce requests, every appended batch is acknowledged in order, and
+/// the stream ends without a reset.
 #[test]
 fn a_stop_answers_what_it_has_taken_in() {
     let directory = tempfile::tempdir().unwrap();
@@ -85,14 +85,15 @@ fn a_stop_answers_what_it_has_taken_in() {
     }
 }
 
-/// A Fetch of partition 1 of "t", to which nothing comes.
+/// A long poll on partition 1 of "t", which stays empty.
 fn idle_poll() -> FetchRequest {
     let mut poll = long_poll("t", 0, 60_000);
     poll.topics[0].partitions[0].partition = 1;
     poll
 }
 
-/// Writes to partition 0 of "t". When the batch is there, everything that the client sent before was taken in.
+/// Writes to partition 0 of "t" and waits for the append. The server has then accepted all of the client's
+/// earlier requests.
 fn produce_and_wait(server: &TestServer, client: &mut SocketClient) -> i32 {
     let produced = client.send(9, &produce("t", 0, batch(b"value")));
     while end_offset(&mut server.client(), "t", 0) == 0 {
@@ -101,9 +102,8 @@ fn produce_and_wait(server: &TestServer, client: &mut SocketClient) -> i32 {
     produced
 }
 
-/// What waits for something that may never come is answered at the stop, in its place among the requests of its connection:
-/// a Fetch with what there is, a member that waits for others with the code that sends it to look for its coordinator
-/// (issue 12, A1).
+/// At shutdown, parked requests are answered in request order: a Fetch with the available data, a JoinGroup
+/// with NOT_COORDINATOR.
 #[test]
 fn a_stop_answers_long_polls_in_their_place() {
     let server = TestServer::ephemeral();
@@ -135,13 +135,13 @@ fn a_stop_answers_long_polls_in_their_place() {
     assert!(client.is_closed());
 }
 
-/// Bytes that the server has not taken cost no answer: they are thrown away, and the stream ends instead of being reset.
+/// Unread request bytes are discarded, so the connection is not reset and no response is lost.
 #[test]
 fn unread_bytes_do_not_reset_the_connection() {
     let server = TestServer::ephemeral();
     let mut client = server.client();
     assert_eq!(client.create_topic("t", 2), 0);
-    // One Fetch at a time is taken in: the second keeps what is behind it in the system's buffers.
+    // Only one Fetch runs at a time, so the requests after the second one stay in the socket buffers.
     let fetched = client.send(12, &idle_poll());
     let produced = produce_and_wait(&server, &mut client);
     client.send(12, &idle_poll());
@@ -154,7 +154,7 @@ fn unread_bytes_do_not_reset_the_connection() {
     assert_eq!(read_answers(client.stream.try_clone().unwrap(), &answered), 0);
 }
 
-/// A client that takes nothing of its answer does not hold the stop for longer than a moment.
+/// A client that does not read its response delays the shutdown only briefly.
 #[test]
 fn a_client_that_never_reads_does_not_hold_the_stop() {
     let server = TestServer::ephemeral();
@@ -200,8 +200,8 @@ fn a_stop_does_not_wait_for_long_polls() {
     }
 }
 
-/// One directory, one server: the second is refused with a sentence; after a stop the directory is free, and everything is
-/// there.
+/// A second server on the same directory fails to start. After a shutdown the directory is unlocked and its
+/// data is intact.
 #[test]
 fn a_directory_has_one_server_at_a_time() {
     let directory = tempfile::tempdir().unwrap();
