@@ -1,5 +1,5 @@
-//! What a node that stands alone cannot be asked for: another node's part in a cluster, or data in a second place. To ignore it
-//! would begin a cluster of its own where one is, or leave data behind.
+//! Rejects settings that a standalone node cannot honour: joining a cluster, or using more than one
+//! directory. Ignoring them would start a separate cluster or abandon existing data.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -7,7 +7,7 @@ use alloc::string::{String, ToString};
 use crate::listeners::ListenerAddress;
 use crate::statics::{ConfigError, StaticConfig};
 
-/// Refuses a configuration of a node that does not stand alone.
+/// Rejects a configuration that is not for a standalone node.
 pub(crate) fn check(config: &StaticConfig) -> Result<(), ConfigError> {
     check_roles(config)?;
     check_voters(config)?;
@@ -15,17 +15,17 @@ pub(crate) fn check(config: &StaticConfig) -> Result<(), ConfigError> {
     check_directories(config)?;
     match config.get("zookeeper.connect") {
         Some(value) => {
-            Err(refused("zookeeper.connect", value, "this is a node of KRaft; migrate the cluster first"))
+            Err(refused("zookeeper.connect", value, "only KRaft is supported; migrate the cluster first"))
         }
         None => Ok(()),
     }
 }
 
 fn refused(key: &str, value: &str, because: &str) -> ConfigError {
-    ConfigError::new(key, format!("{key}={value} cannot be: {because}."))
+    ConfigError::new(key, format!("{key}={value} is not supported: {because}."))
 }
 
-/// This node is broker and controller at once.
+/// The node must be both broker and controller.
 fn check_roles(config: &StaticConfig) -> Result<(), ConfigError> {
     let Some(value) = config.get("process.roles") else { return Ok(()) };
     let roles = config.list("process.roles");
@@ -33,11 +33,11 @@ fn check_roles(config: &StaticConfig) -> Result<(), ConfigError> {
     if has("broker") && has("controller") {
         return Ok(());
     }
-    let because = "this node stands alone and is both; it cannot join the controllers of a cluster yet; use broker,controller";
+    let because = "this node is standalone and cannot join a cluster yet; use broker,controller";
     Err(refused("process.roles", value, because))
 }
 
-/// The one voter is this node: `ID@HOST:PORT`.
+/// The only voter must be this node: `ID@HOST:PORT`.
 fn check_voters(config: &StaticConfig) -> Result<(), ConfigError> {
     const KEY: &str = "controller.quorum.voters";
     let voters = config.list(KEY);
@@ -48,12 +48,12 @@ fn check_voters(config: &StaticConfig) -> Result<(), ConfigError> {
         return Ok(());
     }
     let because = format!(
-        "this node stands alone, and its id is {node_id}; name {node_id}@HOST:PORT alone, or leave the key out"
+        "this is a standalone node with id {node_id}; list only {node_id}@HOST:PORT, or remove the key"
     );
     Err(refused(KEY, config.get(KEY).unwrap_or_default(), &because))
 }
 
-/// The one server to ask for the controllers is this node's own listener for them.
+/// The only bootstrap server must be this node's controller listener.
 fn check_bootstrap_servers(config: &StaticConfig) -> Result<(), ConfigError> {
     const KEY: &str = "controller.quorum.bootstrap.servers";
     let servers = config.list(KEY);
@@ -61,11 +61,11 @@ fn check_bootstrap_servers(config: &StaticConfig) -> Result<(), ConfigError> {
     if servers.is_empty() || (servers.len() == 1 && servers.iter().all(|server| is_own(server, &own))) {
         return Ok(());
     }
-    let because = "this node stands alone; name its own listener for controllers alone, or leave the key out";
+    let because = "this node is standalone; list only its own controller listener, or remove the key";
     Err(refused(KEY, config.get(KEY).unwrap_or_default(), because))
 }
 
-/// Whether `server` may be one of the listeners. A listener on every interface has any of the machine's names.
+/// Whether `server` may refer to one of the listeners. A wildcard listener matches any host name.
 fn is_own(server: &str, own: &[ListenerAddress]) -> bool {
     let Some((host, port)) = server.rsplit_once(':') else { return false };
     let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -80,19 +80,19 @@ fn is_own(server: &str, own: &[ListenerAddress]) -> bool {
     })
 }
 
-/// All data lie in one directory, the metadata among them.
+/// All data, including the metadata log, must be in one directory.
 fn check_directories(config: &StaticConfig) -> Result<(), ConfigError> {
     let directories = config.list("log.dirs");
     if directories.len() > 1 {
-        let because =
-            "this broker keeps its data in one directory: the others would be left behind; name one";
+        let because = "this broker uses one directory and would ignore the data in the others; list only one";
         return Err(refused("log.dirs", config.get("log.dirs").unwrap_or_default(), because));
     }
     let data: Option<String> =
         directories.into_iter().next().or_else(|| config.get("log.dir").map(|text| text.trim().to_string()));
     match config.get("metadata.log.dir").map(str::trim) {
         Some(metadata) if data.as_deref() != Some(metadata) => {
-            let because = "this broker keeps its metadata with its data: those that are there would be left behind; name the directory of log.dirs, or leave the key out";
+            let because = "this broker stores metadata with its data and would ignore that directory; use the \
+             directory in log.dirs, or remove the key";
             Err(refused("metadata.log.dir", metadata, because))
         }
         Some(_) | None => Ok(()),

@@ -11,7 +11,7 @@ use crate::typed::typed_config;
 use fencepost_types::BrokerId;
 
 typed_config! {
-    /// The broker's settings in force. Times are milliseconds unless the name says otherwise.
+    /// The broker's effective settings. Times are in milliseconds unless the name says otherwise.
     BrokerConfig in Scope::Broker => {
         node_id: i32 = "node.id",
         rack: Option<String> = "broker.rack",
@@ -83,7 +83,7 @@ typed_config! {
 }
 
 impl BrokerConfig {
-    /// The settings in force: dynamic ones first, then what the node was started with, then the defaults.
+    /// The effective settings: dynamic values override static ones, which override the defaults.
     pub fn resolve(view: ConfigView<'_>) -> Self {
         Self::read(|key| view.broker_value(key))
     }

@@ -1,8 +1,8 @@
-//! Environment variables that stand for keys, as the Kafka container images read them.
+//! Maps environment variables to keys, as the Kafka container images do.
 
 use alloc::string::String;
 
-/// Variables that begin with `KAFKA_` and stand for no key: they steer Kafka's scripts and its virtual machine.
+/// `KAFKA_` variables that configure Kafka's scripts or the JVM and are not keys.
 const NOT_KEYS: [&str; 12] = [
     "KAFKA_CLUSTER_ID",
     "KAFKA_GC_LOG_OPTS",
@@ -19,8 +19,8 @@ const NOT_KEYS: [&str; 12] = [
 ];
 const PREFIX: &str = "KAFKA_";
 
-/// The key that a variable stands for: `KAFKA_LOG_RETENTION_MS` is `log.retention.ms`. One underscore is a dot, two are
-/// an underscore, three a dash. `None`: it stands for none.
+/// The key for a variable: `KAFKA_LOG_RETENTION_MS` is `log.retention.ms`. One underscore is a dot, two are
+/// an underscore, and three are a dash. `None` if the variable is not a key.
 pub fn key_of_variable(name: &str) -> Option<String> {
     if NOT_KEYS.contains(&name) {
         return None;

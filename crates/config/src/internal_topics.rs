@@ -20,11 +20,11 @@ pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 pub struct InternalTopic {
     /// Its name.
     pub name: &'static str,
-    /// Its partitions; never to be changed.
+    /// The partition count, which must never change.
     pub partitions: i32,
-    /// Its replicas.
+    /// The replication factor.
     pub replication_factor: i16,
-    /// Its own settings.
+    /// Topic-level overrides.
     pub configs: BTreeMap<String, String>,
 }
 

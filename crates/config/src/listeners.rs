@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use crate::keys::Scope;
 use crate::statics::{ConfigError, StaticConfig};
 
-/// What is spoken on a listener; the numbers are those of registrations.
+/// A listener's security protocol, numbered as in broker registrations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i16)]
 pub enum SecurityProtocol {
@@ -23,7 +23,7 @@ pub enum SecurityProtocol {
 }
 
 impl SecurityProtocol {
-    /// From Kafka's name, in any case.
+    /// Parses Kafka's name, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         [
             ("PLAINTEXT", Self::Plaintext),
@@ -47,11 +47,11 @@ impl SecurityProtocol {
 pub struct ListenerAddress {
     /// Its name, in capitals.
     pub name: String,
-    /// The host to bind, or to tell clients; empty is every interface.
+    /// The host to bind or advertise. Empty means all interfaces.
     pub host: String,
     /// The port; 0 picks a free one.
     pub port: u16,
-    /// What is spoken there.
+    /// The security protocol.
     pub security_protocol: SecurityProtocol,
 }
 
@@ -66,7 +66,7 @@ impl StaticConfig {
         self.listeners_of("listeners", |is_controller| is_controller)
     }
 
-    /// What clients are told to connect to, when that differs from the listeners.
+    /// The advertised listeners, if they are set.
     pub fn advertised_listeners(&self) -> Result<Option<Vec<ListenerAddress>>, ConfigError> {
         if self.get("advertised.listeners").is_none() {
             return Ok(None);
@@ -84,18 +84,18 @@ impl StaticConfig {
         let protocols = self.protocols()?;
         let mut listeners: Vec<ListenerAddress> = Vec::new();
         for text in self.list(key) {
-            let fault = |what: String| ConfigError::new(key, format!("{key}={text} cannot be: {what}."));
+            let fault = |what: String| ConfigError::new(key, format!("{key}={text} is invalid: {what}."));
             let (name, host, port) = split_address(&text)
                 .ok_or_else(|| fault("it is not of the form NAME://host:port".to_string()))?;
             let is_controller = controllers.contains(&name);
             let security_protocol = match protocols.get(&name) {
                 Some(protocol) => *protocol,
-                // Names of controllers need no entry, as in Kafka.
+                // As in Kafka, controller listeners need no entry in the protocol map.
                 None if is_controller => SecurityProtocol::Plaintext,
                 None => return Err(fault(format!("listener.security.protocol.map does not name {name}"))),
             };
             if listeners.iter().any(|known| known.name == name) {
-                return Err(fault(format!("the name {name} comes twice")));
+                return Err(fault(format!("the name {name} is used twice")));
             }
             listeners.push(ListenerAddress { name, host, port, security_protocol });
         }
@@ -113,7 +113,10 @@ impl StaticConfig {
                 Some((name.trim().to_ascii_uppercase(), SecurityProtocol::from_name(protocol)?))
             });
             let (name, protocol) = parsed.ok_or_else(|| {
-                ConfigError::new(KEY, format!("{KEY}={pair} cannot be: it is not of the form NAME:PROTOCOL."))
+                ConfigError::new(
+                    KEY,
+                    format!("{KEY}={pair} is invalid: it is not of the form NAME:PROTOCOL."),
+                )
             })?;
             protocols.insert(name, protocol);
         }
@@ -126,13 +129,12 @@ impl StaticConfig {
     }
 }
 
-/// Everything that can be wrong with listeners, at once: there is one for clients, it speaks what this broker speaks, and
-/// clients are told of that one alone. A listener that asks for more must not be served in plain text, and one that is not
-/// opened must not be promised.
+/// Checks that there is exactly one client listener, that it is PLAINTEXT, and that no other is advertised. A
+/// listener configured for TLS or SASL must never be served in plaintext.
 pub(crate) fn check(config: &StaticConfig) -> Result<(), ConfigError> {
     let listeners = config.broker_listeners()?;
     let Some((listener, others)) = listeners.split_first() else {
-        let message = "listeners cannot be without a listener for clients.".to_string();
+        let message = "listeners must include a listener for clients.".to_string();
         return Err(ConfigError::new("listeners", message));
     };
     for listener in &listeners {
@@ -140,7 +142,7 @@ pub(crate) fn check(config: &StaticConfig) -> Result<(), ConfigError> {
     }
     if let Some(other) = others.first() {
         let message = format!(
-            "listeners={} cannot be: this broker opens one listener for clients; leave out {}.",
+            "listeners={} is not supported: this broker opens only one client listener; remove {}.",
             config.get("listeners").unwrap_or_default(),
             other.name,
         );
@@ -149,7 +151,8 @@ pub(crate) fn check(config: &StaticConfig) -> Result<(), ConfigError> {
     for advertised in config.advertised_listeners()?.unwrap_or_default() {
         if advertised.name != listener.name {
             let message = format!(
-                "advertised.listeners={} cannot be: there is no listener named {}; {} is the one that clients can use.",
+                "advertised.listeners={} is invalid: there is no listener named {}; the client listener \
+                 is {}.",
                 config.get("advertised.listeners").unwrap_or_default(),
                 advertised.name,
                 listener.name,
@@ -160,7 +163,8 @@ pub(crate) fn check(config: &StaticConfig) -> Result<(), ConfigError> {
     match config.get("inter.broker.listener.name").map(str::trim) {
         Some(name) if !name.eq_ignore_ascii_case(&listener.name) => {
             let message = format!(
-                "inter.broker.listener.name={name} cannot be: there is no listener of that name; leave the key out."
+                "inter.broker.listener.name={name} is invalid: there is no listener of that name; \
+                 remove the key."
             );
             Err(ConfigError::new("inter.broker.listener.name", message))
         }
@@ -176,13 +180,14 @@ fn must_be_plain(listener: &ListenerAddress) -> Result<(), ConfigError> {
         SecurityProtocol::SaslSsl => "SASL_SSL",
     };
     let message = format!(
-        "listeners={}://{}:{} cannot be: it asks for {what}, and this broker speaks PLAINTEXT alone so far; it would serve everybody.",
+        "listeners={}://{}:{} is not supported: it asks for {what}, but this broker has only PLAINTEXT \
+         so far, which would leave it unprotected.",
         listener.name, listener.host, listener.port,
     );
     Err(ConfigError::new("listeners", message))
 }
 
-/// Name, host and port; an address of IPv6 stands in brackets.
+/// Splits an address into name, host and port. An IPv6 host is in brackets.
 fn split_address(text: &str) -> Option<(String, String, u16)> {
     let (name, address) = text.trim().split_once("://")?;
     let (host, port) = address.rsplit_once(':')?;

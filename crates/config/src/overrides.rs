@@ -18,7 +18,7 @@ impl ResourceType {
     pub const TOPIC: Self = Self(2);
     /// A broker by its id, or all of them when the name is empty.
     pub const BROKER: Self = Self(4);
-    /// The log levels of a broker. Nothing of it is kept.
+    /// A broker's log levels. They are not persisted.
     pub const BROKER_LOGGER: Self = Self(8);
     /// A client metrics subscription.
     pub const CLIENT_METRICS: Self = Self(16);
@@ -75,13 +75,13 @@ impl Configs {
         self.0.iter()
     }
 
-    /// Those of one kind, in order of their names.
+    /// The resources of one type, sorted by name.
     pub fn of_kind(&self, kind: ResourceType) -> impl Iterator<Item = (&ConfigResource, &Arc<ConfigValues>)> {
         let first = ConfigResource::new(kind, "");
         self.0.range(first..).take_while(move |(resource, _)| resource.kind == kind)
     }
 
-    /// The first resource after `last`, or of all, with a key set.
+    /// The next configured resource after `last`, or the first if `last` is `None`.
     pub fn after(&self, last: Option<&ConfigResource>) -> Option<(&ConfigResource, &Arc<ConfigValues>)> {
         let from = last.map_or(Bound::Unbounded, Bound::Excluded);
         self.0.range::<ConfigResource, _>((from, Bound::Unbounded)).next()

@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// A line that no properties file can have.
+/// A malformed line in a properties file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PropertiesError {
     /// The line, counted from 1.
@@ -18,7 +18,7 @@ impl core::fmt::Display for PropertiesError {
 
 impl core::error::Error for PropertiesError {}
 
-/// Reads key-value pairs, in order. A key may come twice; the later one counts.
+/// Parses key-value pairs, in order. If a key occurs twice, the later value wins.
 ///
 /// Source: java.util.Properties.load.
 pub fn parse_properties(text: &str) -> Result<Vec<(String, String)>, PropertiesError> {
@@ -46,7 +46,7 @@ fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\u{c}')
 }
 
-/// Whether the line goes on: an odd number of backslashes at its end.
+/// Whether the line is continued: it ends with an odd number of backslashes.
 fn ends_with_escape(line: &str) -> bool {
     line.bytes().rev().take_while(|b| *b == b'\\').count() % 2 == 1
 }

@@ -1,4 +1,4 @@
-//! Which value is in force, and where it comes from.
+//! Resolves a key's effective value and its source.
 //!
 //! Source: KIP-226, Kafka ConfigHelper, DynamicBrokerConfig.
 
@@ -19,13 +19,13 @@ use crate::statics::StaticConfig;
 pub enum ConfigSource {
     /// Set for the topic.
     Topic = 1,
-    /// Set for the broker while it ran.
+    /// Set dynamically for this broker.
     DynamicBroker = 2,
-    /// Set for all brokers while they ran.
+    /// Set dynamically for all brokers.
     DynamicDefaultBroker = 3,
-    /// Given at the start.
+    /// Set at startup.
     StaticBroker = 4,
-    /// Set by nobody.
+    /// The built-in default.
     Default = 5,
     /// Set for the client metrics subscription.
     ClientMetrics = 7,
@@ -47,26 +47,26 @@ pub struct SourcedValue {
     pub name: &'static str,
     /// The value in the supplying key's unit, as DescribeConfigs shows it.
     pub value: String,
-    /// What it is multiplied with to get the unit of the key that was asked for.
+    /// The multiplier that converts the value to the unit of the requested key.
     pub factor: i64,
     /// Where it comes from.
     pub source: ConfigSource,
 }
 
-/// Everything that decides about a value: what the node was started with, and what the metadata log says.
+/// The inputs for resolving a value: the static and the dynamic configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct ConfigView<'a> {
-    /// What the node was started with.
+    /// The static configuration.
     pub statics: &'a StaticConfig,
-    /// What the metadata log says.
+    /// The dynamic configuration from the metadata log.
     pub configs: &'a Configs,
     /// The node's id.
     pub node_id: BrokerId,
 }
 
 impl ConfigView<'_> {
-    /// The values of a broker's key that could be in force, the one that is first. Values that do not fit the key are
-    /// passed over: an older or newer controller may have let them in.
+    /// The candidate values of a broker key, in order of precedence. Invalid values, which an older or newer
+    /// controller may have accepted, are skipped.
     pub fn broker_chain(&self, key: &'static Key) -> Vec<SourcedValue> {
         self.chain(keys::broker_synonyms(key).as_slice())
     }
@@ -83,7 +83,7 @@ impl ConfigView<'_> {
             for synonym in synonyms {
                 let key = Scope::Broker
                     .find(synonym.name)
-                    .unwrap_or_else(|| panic!("the synonym {} is no key of brokers", synonym.name));
+                    .unwrap_or_else(|| panic!("the synonym {} is not a broker key", synonym.name));
                 if let Some(value) = self.at(source, key) {
                     chain.push(SourcedValue { name: key.name, value, factor: synonym.factor, source });
                 }
@@ -108,13 +108,13 @@ impl ConfigView<'_> {
         key.parse(text).ok().map(|value| value.to_text())
     }
 
-    /// The values of a topic's key that could be in force, the one that is first.
+    /// The candidate values of a topic key, in order of precedence.
     pub fn topic_chain(&self, topic: &str, key: &'static Key) -> Vec<SourcedValue> {
         let own = self.configs.value(&ConfigResource::topic(topic), key.name);
         self.topic_chain_with(own, key)
     }
 
-    /// The same with the topic's own value as given: for topics that are yet to be created.
+    /// Like `topic_chain`, with the topic's override passed in. For topics that do not exist yet.
     pub fn topic_chain_with(&self, own: Option<&str>, key: &'static Key) -> Vec<SourcedValue> {
         let synonyms = keys::topic_synonyms(key.name);
         let mut chain: Vec<SourcedValue> = own_value(own, key, ConfigSource::Topic).into_iter().collect();
@@ -125,12 +125,12 @@ impl ConfigView<'_> {
         chain
     }
 
-    /// The values of a group's key that could be in force, the one that is first.
+    /// The candidate values of a group key, in order of precedence.
     pub fn group_chain(&self, group: &str, key: &'static Key) -> Vec<SourcedValue> {
         let own = self.configs.value(&ConfigResource::new(ResourceType::GROUP, group), key.name);
         let mut chain: Vec<SourcedValue> = own_value(own, key, ConfigSource::Group).into_iter().collect();
         match keys::group_synonym(key) {
-            // The broker's list of assignors is a group's choice of one.
+            // The broker has a list of assignors, and a group defaults to the first.
             Some(broker_key) => chain.extend(self.broker_chain(broker_key).into_iter().map(|mut sourced| {
                 if broker_key.kind != key.kind {
                     sourced.value = sourced.value.split(',').next().unwrap_or_default().to_string();
@@ -142,17 +142,17 @@ impl ConfigView<'_> {
         chain
     }
 
-    /// The value of a broker's key in force.
+    /// The effective value of a broker key.
     pub fn broker_value(&self, key: &'static Key) -> Option<Value> {
         in_force(key, &self.broker_chain(key))
     }
 
-    /// The value of a topic's key in force.
+    /// The effective value of a topic key.
     pub fn topic_value(&self, topic: &str, key: &'static Key) -> Option<Value> {
         in_force(key, &self.topic_chain(topic, key))
     }
 
-    /// The value of a group's key in force.
+    /// The effective value of a group key.
     pub fn group_value(&self, group: &str, key: &'static Key) -> Option<Value> {
         in_force(key, &self.group_chain(group, key))
     }

@@ -1,4 +1,5 @@
-//! What a node is started with: pairs from the file, the environment and the command line, checked against the table.
+//! The static configuration: pairs from the file, the environment and the command line, validated against the
+//! key table.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -8,12 +9,12 @@ use alloc::vec::Vec;
 use crate::keys::{Key, Scope, Value};
 use crate::validate::check_new_value;
 
-/// A setting that cannot be; printed, it is one sentence.
+/// An invalid or unsupported setting.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConfigError {
     /// The key.
     pub key: String,
-    /// The sentence.
+    /// A one-line error message.
     pub message: String,
 }
 
@@ -36,7 +37,7 @@ impl ConfigError {
 pub struct IgnoredKey {
     /// The key as given.
     pub name: String,
-    /// Whether Kafka knows it; Fencepost has nothing that it could set.
+    /// Whether it is a Kafka key that has no effect in Fencepost, as opposed to an unknown key.
     pub is_known: bool,
     /// A known key of nearly the same name.
     pub suggestion: Option<&'static str>,
@@ -50,8 +51,8 @@ pub struct StaticConfig {
 }
 
 impl StaticConfig {
-    /// Checks pairs of key and value; of two pairs for one key the later counts. Keys that are not in the table are kept
-    /// and listed as ignored.
+    /// Validates key-value pairs. If a key occurs twice, the later value wins. Unknown keys are kept and
+    /// listed as ignored.
     pub fn new(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Self, ConfigError> {
         let mut values: BTreeMap<String, String> = pairs.into_iter().collect();
         check_node_id(&mut values)?;
@@ -85,8 +86,8 @@ impl StaticConfig {
         self.values.get(key).map(String::as_str)
     }
 
-    /// These settings with another value for a key: one that is in force for a reason outside them, such as an argument of the
-    /// command line or a port that the system picked. It is taken as it is.
+    /// Overrides a key, without validation, with a value determined elsewhere, such as a command-line
+    /// argument or an OS-assigned port.
     pub fn with_value_in_force(mut self, key: &str, value: String) -> Self {
         self.values.insert(key.to_string(), value);
         self
@@ -102,7 +103,7 @@ impl StaticConfig {
         &self.ignored
     }
 
-    /// The value in force before anything dynamic.
+    /// The static value or the default.
     pub(crate) fn value(&self, key: &Key) -> Option<Value> {
         let text = self.get(key.name).or(key.default)?;
         key.parse(text).ok()
@@ -114,8 +115,7 @@ impl StaticConfig {
         value.unwrap_or_else(|| panic!("{name} is a number with a default"))
     }
 
-    /// A node that stands alone cannot have more than one replica of anything: better said now than by clients that time
-    /// out.
+    /// A standalone node has only one replica. Failing at startup is clearer than client timeouts later.
     fn check_internal_topics(&self) -> Result<(), ConfigError> {
         for name in [
             "offsets.topic.replication.factor",
@@ -125,14 +125,15 @@ impl StaticConfig {
             let value = self.number(name);
             if value > 1 {
                 let message =
-                    format!("{name}={value} cannot be: this node stands alone and can hold one replica.");
+                    format!("{name}={value} is not supported: a standalone node has only one replica.");
                 return Err(ConfigError::new(name, message));
             }
         }
         Ok(())
     }
 
-    /// A refused login is answered late, and its connection must live until then.
+    /// The response to a failed authentication is delayed, and the idle timeout must not close the connection
+    /// first.
     ///
     /// Source: Kafka KafkaConfig.validateValues, connectionsMaxIdleMs.
     fn check_idle_time(&self) -> Result<(), ConfigError> {
@@ -143,7 +144,8 @@ impl StaticConfig {
             return Ok(());
         }
         let message = format!(
-            "{KEY}={idle_ms} cannot be: it must be above connection.failed.authentication.delay.ms ({delay_ms}), or below 0 for no limit."
+            "{KEY}={idle_ms} is invalid: it must be above connection.failed.authentication.delay.ms \
+             ({delay_ms}), or below 0 for no limit."
         );
         Err(ConfigError::new(KEY, message))
     }
@@ -158,7 +160,7 @@ impl StaticConfig {
             return Ok(());
         }
         let message =
-            format!("{KEY}={} cannot be: the classic protocol cannot be switched off.", protocols.join(","));
+            format!("{KEY}={} is invalid: the classic protocol cannot be disabled.", protocols.join(","));
         Err(ConfigError::new(KEY, message))
     }
 }
@@ -175,7 +177,7 @@ fn check_node_id(values: &mut BTreeMap<String, String>) -> Result<(), ConfigErro
             values.insert("broker.id".to_string(), id);
         }
         (Some(node), Some(broker)) if node.trim() != broker.trim() => {
-            let message = format!("broker.id={broker} cannot be: it is another than node.id={node}.");
+            let message = format!("broker.id={broker} is invalid: it differs from node.id={node}.");
             return Err(ConfigError::new("broker.id", message));
         }
         (_, _) => {}
@@ -188,7 +190,7 @@ fn is_per_listener(name: &str) -> bool {
     name.starts_with("listener.name.")
 }
 
-/// A key whose name differs in at most this many letters is worth suggesting.
+/// Maximum edit distance of a suggested key.
 const SUGGESTION_DISTANCE_MAX: usize = 3;
 /// Longer names are not compared.
 const SUGGESTION_NAME_BYTES_MAX: usize = 128;
@@ -201,7 +203,7 @@ fn nearest(name: &str) -> Option<&'static str> {
     (nearest.0 <= SUGGESTION_DISTANCE_MAX).then_some(nearest.1)
 }
 
-/// How many letters must be put in, taken out or exchanged to make one text of the other.
+/// The Levenshtein distance.
 fn distance(a: &str, b: &str) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, x) in a.bytes().enumerate() {

@@ -1,4 +1,4 @@
-//! Reading of settings, and which value is in force.
+//! Tests of parsing, validation and precedence of settings.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -59,7 +59,8 @@ fn environment_variables() {
     }
 }
 
-/// A node without settings works: one replica of the internal topics, data beside it, on the loopback interface.
+/// The defaults suit a standalone node: one replica for internal topics, a local data directory and a
+/// loopback listener.
 #[test]
 fn defaults_work_alone() {
     let config = BrokerConfig::default();
@@ -79,7 +80,7 @@ fn defaults_work_alone() {
     assert_eq!(offsets_topic(&config).configs["cleanup.policy"], "compact");
 }
 
-/// A value out of range is one sentence that names the key; secrets are not shown.
+/// An invalid value yields a one-line error that names the key and hides secrets.
 #[test]
 fn faults_are_one_sentence() {
     for (key, value) in [
@@ -95,7 +96,7 @@ fn faults_are_one_sentence() {
         ("listeners", "CONTROLLER://127.0.0.1:9093"),
         ("listener.security.protocol.map", "A:B"),
         ("process.roles", "voter"),
-        // Issue 12, C17: as Kafka.
+        // Kafka rejects these too.
         ("connections.max.idle.ms", "0"),
         ("connections.max.idle.ms", "100"),
         ("group.consumer.assignors", ""),
@@ -118,7 +119,7 @@ fn faults_are_one_sentence() {
     assert_eq!(error.key, "broker.id");
 }
 
-/// Issue 12, C16: what cannot be honoured, and would weaken safety or lose data if it were ignored, stops the start.
+/// An unsupported setting fails startup if ignoring it would weaken security or lose data.
 #[test]
 fn what_cannot_be_honoured_is_refused() {
     let combined = [
@@ -177,7 +178,8 @@ fn what_cannot_be_honoured_is_refused() {
     assert!(given(&other_port).is_err());
 }
 
-/// Issue 12, C16: what Apache Kafka ships for a combined node, and what says no more than that this node stands alone, is taken.
+/// Kafka's sample configuration for a combined node is accepted, as are other settings that describe a
+/// standalone node.
 #[test]
 fn a_combined_node_is_taken() {
     let shipped = [
@@ -220,7 +222,8 @@ fn a_combined_node_is_taken() {
         .expect("without a listener for controllers");
 }
 
-/// Issue 12, C16: the same holds for what is changed while the broker runs, and for what another broker has left in the metadata.
+/// Unsupported settings are also rejected as dynamic changes, and when another broker left them in the
+/// metadata log.
 #[test]
 fn what_cannot_be_honoured_is_refused_later_too() {
     for (name, value) in [
@@ -240,7 +243,7 @@ fn what_cannot_be_honoured_is_refused_later_too() {
     }
 }
 
-/// The later pair counts; `broker.id` stands for `node.id`.
+/// The later value wins, and `broker.id` is an alias of `node.id`.
 #[test]
 fn later_pairs_count() {
     let config =
@@ -273,7 +276,7 @@ fn ignored_keys_are_listed() {
     );
 }
 
-/// Listeners: names, IPv6, port 0, the controller's apart, protocols by name.
+/// Listener parsing: names, IPv6, port 0, controller listeners and the protocol map.
 #[test]
 fn listeners() {
     let config = given(&[
@@ -317,8 +320,8 @@ fn chain(view: ConfigView<'_>, key: &str) -> Vec<(&'static str, String, i8)> {
     view.topic_chain("t", key).into_iter().map(|s| (s.name, s.value, s.source.code())).collect()
 }
 
-/// The topic's own value, then the broker's, then that of all brokers, then the file's, then the default (M8); minutes and
-/// hours are multiplied, and the finest unit wins.
+/// The precedence is topic, dynamic broker, dynamic cluster-wide, static, default (M8). Minutes and hours are
+/// converted, and the finest unit wins.
 #[test]
 fn the_order_of_sources() {
     let statics = given(&[("log.retention.hours", "2"), ("log.retention.minutes", "3")]).expect("good");
@@ -346,11 +349,11 @@ fn the_order_of_sources() {
     );
     let config = TopicConfig::resolve(view, "t");
     assert_eq!(config.retention_ms, 7);
-    assert_eq!(config.segment_ms, 604_800_000, "a value that does not fit is passed over");
+    assert_eq!(config.segment_ms, 604_800_000, "an invalid value is skipped");
     assert_eq!(TopicConfig::resolve(view, "other").retention_ms, 5_000);
 }
 
-/// A value for a key that is read-only does not count, wherever it came from.
+/// Dynamic values of read-only keys are ignored.
 #[test]
 fn read_only_keys_are_not_dynamic() {
     let configs = values(&[
@@ -370,7 +373,7 @@ fn read_only_keys_are_not_dynamic() {
     assert_eq!(view.group_value("g", assignor).expect("it has one").to_text(), "sticky");
 }
 
-/// Every key that a typed setting reads is marked as used; that each used key is read is for `cargo xtask check keys`.
+/// Every key behind a typed setting is marked as used. `cargo xtask check keys` checks the converse.
 #[test]
 fn typed_settings_are_used_keys() {
     for name in BrokerConfig::KEYS {
@@ -394,7 +397,7 @@ fn the_page() {
     assert!(page.contains("`1` (Kafka: `3`)"));
 }
 
-/// Issue 12, C19: the consumer protocol can be switched off, the classic one cannot, as in Kafka.
+/// The consumer protocol can be switched off, the classic one cannot, as in Kafka.
 #[test]
 fn the_classic_protocol_stays() {
     const KEY: &str = "group.coordinator.rebalance.protocols";

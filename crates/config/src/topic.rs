@@ -10,7 +10,7 @@ use crate::typed::typed_config;
 use fencepost_types::BrokerId;
 
 typed_config! {
-    /// A topic's settings in force. Times are milliseconds.
+    /// A topic's effective settings. Times are in milliseconds.
     TopicConfig in Scope::Topic => {
         cleanup_policy: Vec<CleanupChoice> = "cleanup.policy",
         compression_type: CompressionChoice = "compression.type",
@@ -41,7 +41,7 @@ typed_config! {
 }
 
 impl TopicConfig {
-    /// The settings in force for that topic: its own, else the broker's.
+    /// The effective settings of `topic`: its overrides, falling back to the broker's values.
     pub fn resolve(view: ConfigView<'_>, topic: &str) -> Self {
         Self::read(|key| usable(key, view.topic_value(topic, key)))
     }
@@ -74,7 +74,7 @@ impl Default for TopicConfig {
     }
 }
 
-/// A retention below −1, which a broker's key may hold, is −1.
+/// Clamps a retention below −1, which broker keys allow, to −1.
 fn usable(key: &'static Key, value: Option<Value>) -> Option<Value> {
     let is_retention = key.name.starts_with("retention.");
     value.map(|value| {

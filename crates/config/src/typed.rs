@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use crate::keys::Value;
 
-/// Makes a field of a value that the table has already checked.
+/// Converts a validated value to a field's type.
 pub(crate) trait FromValue: Sized {
     fn from_value(value: Option<Value>) -> Option<Self>;
 }
@@ -74,8 +74,8 @@ macro_rules! typed_config {
             /// The keys it is made of.
             pub const KEYS: &'static [&'static str] = &[$($key),*];
 
-            /// Fills each field with what `value` says about its key. The table has a default for each that is not
-            /// optional, and has checked the type.
+            /// Fills each field by calling `value` with its key. The table guarantees the type, and a default
+            /// for every required field.
             fn read(value: impl Fn(&'static $crate::keys::Key) -> Option<$crate::keys::Value>) -> Self {
                 Self {
                     $($field: {

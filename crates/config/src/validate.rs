@@ -1,4 +1,4 @@
-//! Checks on changes of configurations: which keys and values each kind of resource takes.
+//! Validates configuration changes for each resource type.
 //!
 //! Source: Kafka LogConfig.validate, DynamicBrokerConfig.validate, GroupConfig.validate, ClientMetricsConfigs.validate.
 
@@ -19,7 +19,7 @@ use crate::statics::ConfigError;
 pub struct ConfigFault {
     /// The code on the wire.
     pub code: ErrorCode,
-    /// The sentence beside it.
+    /// The error message.
     pub message: String,
 }
 
@@ -38,7 +38,7 @@ impl ConfigFault {
     }
 }
 
-/// The keys of that scope, or the refusal of the first name that none has.
+/// Looks up each name in `scope`. Fails on the first unknown name.
 fn keys_of(
     scope: Scope,
     values: &BTreeMap<String, String>,
@@ -51,7 +51,7 @@ fn keys_of(
     found.collect()
 }
 
-/// Checks the keys set for a topic (`values`: all that it will have).
+/// Validates a topic's overrides. `values` is the complete set after the change.
 pub fn check_topic_config(values: &BTreeMap<String, String>) -> Result<(), ConfigFault> {
     let code = ErrorCode::InvalidConfig;
     let unknown = |name: &str| ConfigFault::unknown(code, "topic config name", name);
@@ -108,7 +108,7 @@ pub fn check_broker_changes(changes: &[(&str, &str)], for_all: bool) -> Result<(
     Ok(())
 }
 
-/// Checks a value that a broker is given at its start or later; what is wrong with it is one sentence.
+/// Validates a static or dynamic broker value. The error is a one-line message.
 ///
 /// Source: Kafka AbstractKafkaConfig, KafkaConfig.validateValues.
 pub(crate) fn check_new_value(key: &Key, text: &str) -> Result<(), String> {
@@ -132,10 +132,10 @@ pub(crate) fn check_new_value(key: &Key, text: &str) -> Result<(), String> {
     }
 }
 
-/// Keys that Kafka lets be changed while a broker runs and this one does not: its one listener stays as it is.
+/// Keys that are dynamic in Kafka but not here, because the listener cannot be reconfigured.
 pub const LISTENERS: [&str; 2] = ["listeners", "listener.security.protocol.map"];
 
-/// What was set while another broker ran on this directory and cannot be honoured here; one sentence.
+/// Rejects unsupported dynamic settings that another broker left in the metadata log.
 pub fn check_dynamic_broker_configs(configs: &Configs, node_id: BrokerId) -> Result<(), ConfigError> {
     for name in [String::new(), node_id.0.to_string()] {
         let resource = ConfigResource::new(ResourceType::BROKER, &name);
@@ -202,7 +202,7 @@ pub fn check_client_metrics(values: &BTreeMap<String, String>) -> Result<(), Con
     let code = ErrorCode::InvalidRequest;
     let unknown = |name: &str| ConfigFault::unknown(code, "client metrics configuration", name);
     for (key, text) in keys_of(Scope::ClientMetrics, values, unknown)? {
-        // Kafka says what is no value at all in its words for every configuration, and what is out of range in its own.
+        // Kafka reports a type error with its generic message, and a range error with a specific one.
         let wrong = |invalid: InvalidValue| ConfigFault::invalid(ErrorCode::InvalidConfig, key, &invalid);
         match key.parse(text).map_err(wrong)? {
             Value::Number(number) if !INTERVAL_MS.contains(&number) => {

@@ -1,4 +1,4 @@
-//! Keys and values of records, by decoder.
+//! Decodes record keys and values.
 
 use std::borrow::Cow;
 
@@ -11,21 +11,21 @@ use crate::layout::{Layout, Owner};
 use crate::options::Decoder;
 use crate::row::ControlRow;
 
-/// A key or a value on its way out.
+/// A key or value to print.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Content {
-    /// As it is.
+    /// Raw bytes.
     Bytes(Bytes),
     /// Decoded.
     Decoded(Json),
     /// A coordinator's tombstone.
     Deleted,
-    /// It cannot be decoded: why.
+    /// The reason why it cannot be decoded.
     Note(String),
 }
 
 impl Content {
-    /// The text of it; bytes that are no UTF-8 are replaced.
+    /// The content as text. Invalid UTF-8 is replaced.
     pub fn text(&self) -> Cow<'_, str> {
         match self {
             Self::Bytes(bytes) => String::from_utf8_lossy(bytes),
@@ -50,7 +50,7 @@ impl Content {
     }
 }
 
-/// Key and value of a data record as they are shown; `None` is not shown.
+/// The key and value of a data record, ready to print. `None` is omitted.
 pub(crate) fn contents(
     decoder: Decoder,
     offset: Offset,
@@ -90,7 +90,7 @@ enum CoordinatorFailure {
     Malformed(String),
 }
 
-/// A record of a coordinator: `{"type", "data"}` of the key, `{"version", "data"}` of the value.
+/// Decodes a coordinator record: the key as `{"type", "data"}`, the value as `{"version", "data"}`.
 fn coordinator(
     owner: Owner,
     key: Bytes,
@@ -102,7 +102,7 @@ fn coordinator(
     let (record_type, key) = version_and_rest(key).map_err(malformed("key"))?;
     let (key_layout, value_layout) =
         Layout::of_coordinator(owner, record_type).ok_or(CoordinatorFailure::UnknownType(record_type))?;
-    // Kafka reads no further than the last field: what follows is left alone.
+    // Like Kafka, ignore any bytes after the last field.
     let (key, _) = key_layout.decode(key, 0).map_err(|why| malformed("key")(why.to_string()))?;
     let key = Json::Object(vec![("type", Json::text(record_type.to_string())), ("data", key)]);
     let Some(value) = value else { return Ok((key, None)) };
@@ -120,13 +120,13 @@ fn coordinator(
 
 fn version_and_rest(mut bytes: Bytes) -> Result<(i16, Bytes), String> {
     if bytes.len() < 2 {
-        return Err(format!("{} bytes hold no version", bytes.len()));
+        return Err(format!("{} bytes are too few for a version", bytes.len()));
     }
     let version = bytes.split_to(2);
     Ok((i16::from_be_bytes([version[0], version[1]]), bytes))
 }
 
-/// In a classic group of consumers the members' subscriptions and assignments are messages themselves.
+/// Decodes the subscriptions and assignments embedded in the members of a classic consumer group.
 fn unfold_members(group: &mut Json) {
     if group.get("protocolType") != Some(&Json::text("consumer")) {
         return;
@@ -149,7 +149,7 @@ fn unfold_members(group: &mut Json) {
     }
 }
 
-/// States of transactions by name. Source: Kafka TransactionState.
+/// Replaces the numeric transaction state with its name. Source: Kafka TransactionState.
 fn name_status(transaction: &mut Json) {
     const NAMES: [&str; 8] = [
         "Empty",
@@ -209,7 +209,7 @@ fn upper_snake(name: &str) -> String {
     text
 }
 
-/// What a control record says.
+/// Decodes a control record.
 pub(crate) fn control(record: &Record) -> ControlRow {
     let (key, value) = (record.key.as_deref(), record.value.as_deref());
     let malformed = |why: &dyn ToString| ControlRow::Malformed(why.to_string());

@@ -1,4 +1,5 @@
-//! From paths to files: each by its kind, a partition's in the order of its segments.
+//! Resolves paths to files and dumps each according to its kind. A partition's files are dumped in segment
+//! order.
 
 use fencepost_storage::{DirEntry, Disk, DiskError, DiskErrorKind, PartitionDirKind};
 
@@ -32,7 +33,8 @@ impl Run<'_, '_> {
         }
     }
 
-    /// A partition's directory, or (`is_outer`) a log directory with partitions' directories in it.
+    /// Dumps a partition directory or, if `is_outer`, possibly a log directory with its partition
+    /// directories.
     fn directory(&mut self, path: &str, entries: &[DirEntry], is_outer: bool) -> Walked {
         let kind = FileKind::Directory;
         self.output.file(FileHead {
@@ -63,18 +65,20 @@ impl Run<'_, '_> {
         Ok(())
     }
 
-    /// What is wrong with a directory as a whole: files that lack, and files that should be gone.
+    /// Reports problems of the directory as a whole: missing files and leftover files.
     fn whole(&mut self, path: &str, files: &[&str]) -> Walked {
         let leftovers: Vec<&&str> = files.iter().filter(|name| leftover_of(name).is_some()).collect();
         if let [first, ..] = leftovers[..] {
-            let text =
-                format!("the next start removes or puts in place {} files, first {first}", leftovers.len());
+            let text = format!(
+                "the next startup will delete or rename {} leftover files, starting with {first}",
+                leftovers.len()
+            );
             self.output.problem(&Problem::notice("leftovers", text))?;
         }
         let known =
             |name: &str| leftover_of(name).is_some() || FileKind::of_name(name).is_some() || name == ".lock";
         for name in files.iter().filter(|name| !known(name)) {
-            let text = format!("{name} is nothing that can be dumped");
+            let text = format!("{name} has an unknown file type");
             self.output.problem(&Problem::notice("unknown-file", text))?;
         }
         let segments = files.iter().filter(|name| FileKind::of_name(name) == Some(FileKind::Log));
@@ -101,7 +105,7 @@ impl Run<'_, '_> {
             let partners: &[&str] = match kind {
                 FileKind::Log => &[".index", ".timeindex"],
                 FileKind::TxnIndex => &[".log"],
-                // These say so themselves when they are compared with the log.
+                // A missing log is reported when the index is compared with it.
                 FileKind::OffsetIndex | FileKind::TimeIndex => &[],
                 FileKind::ProducerWindows => &[".snapshot"],
                 FileKind::ProducerSnapshot
@@ -130,7 +134,7 @@ impl Run<'_, '_> {
             return Ok(PartitionCheck::new(None));
         }
         let opened = FileWindow::open(self.disk, &format!("{path}/{name}"));
-        // What is wrong with the file is said where it is dumped.
+        // Errors in this file are reported when it is dumped.
         let epochs = opened.map_err(Stop::Disk).and_then(|file| read_epochs(&file));
         match epochs {
             Ok(epochs) => Ok(PartitionCheck::new(epochs)),
@@ -139,7 +143,7 @@ impl Run<'_, '_> {
         }
     }
 
-    /// One file; `check` where its whole directory is dumped.
+    /// Dumps one file. `check` is given if its whole directory is being dumped.
     fn file(&mut self, path: &str, check: Option<&mut PartitionCheck>) -> Walked {
         let name = file_name(path);
         let live = leftover_of(name).filter(|_| !self.options.like_kafka).unwrap_or(name);
@@ -155,7 +159,7 @@ impl Run<'_, '_> {
         self.output.file(head.clone())?;
         if kind == FileKind::Unknown || (self.options.like_kafka && !kind.is_known_to_kafka()) {
             let says = KafkaSays::Aside(format!("Ignoring unknown file {path}"));
-            let problem = Problem::notice("unknown-file", "nothing that can be dumped");
+            let problem = Problem::notice("unknown-file", "unknown file type");
             return self.output.problem(&problem.kafka(says));
         }
         let walked = match opened {
@@ -205,8 +209,8 @@ impl Run<'_, '_> {
     }
 }
 
-/// Where a file of a directory stands: text files first, then each segment with its indexes and snapshots, then what has
-/// no offset. `None` where it is not dumped.
+/// The sort key of a file: text files first, then each segment with its indexes and snapshots, then files
+/// without an offset. `None` if the file is not dumped.
 fn order(name: &str) -> Option<(u8, i64, FileKind, &str)> {
     let kind = FileKind::of_name(name)?;
     let rank = match kind {

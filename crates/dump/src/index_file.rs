@@ -14,7 +14,7 @@ use crate::window::FileWindow;
 const OFFSET_ENTRY_BYTES: u64 = 8;
 const TIME_ENTRY_BYTES: u64 = 12;
 
-/// An entry of an offset index, its offset made whole.
+/// An offset index entry, with an absolute offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct OffsetEntry {
     offset: i64,
@@ -46,7 +46,7 @@ pub(crate) fn dump_offset_index(
     let mut before: Option<OffsetEntry> = None;
     for at in 0..count {
         let Some(entry) = offset_entry(&mut index, base, at)? else { break };
-        // The file may have been sized in advance: zeros are no entries. Kafka takes the first for one all the same.
+        // The file may be preallocated, so zeros are not entries. Kafka still prints a zero first entry.
         let is_unused = entry.offset == base && entry.position == 0 && !options.like_kafka;
         if is_unused || (entry.offset == base && at > 0) {
             break;
@@ -58,7 +58,7 @@ pub(crate) fn dump_offset_index(
         let rises = |before: OffsetEntry| before.offset < entry.offset && before.position < entry.position;
         if let Some(before) = before.filter(|before| !rises(*before)) {
             let text = format!(
-                "the entry of {} at {} follows the one of {} at {}",
+                "the entry for offset {} at position {} follows the one for offset {} at position {}",
                 entry.offset, entry.position, before.offset, before.position
             );
             output.problem(&Problem::error("entries-go-back", text))?;
@@ -68,7 +68,7 @@ pub(crate) fn dump_offset_index(
     Ok(())
 }
 
-/// The batch at the entry's position ends at the entry's offset.
+/// Checks that the batch at the entry's position ends at the entry's offset.
 fn compare_offset_entry(
     log: &mut FileWindow,
     head: &FileHead,
@@ -77,8 +77,10 @@ fn compare_offset_entry(
     output: &mut Output<'_>,
 ) -> Walked {
     let none = |exception: &str| {
-        let text =
-            format!("the batch that ends at {} should begin at {}: none does", entry.offset, entry.position);
+        let text = format!(
+            "the entry for offset {} points to position {}, where no batch starts",
+            entry.offset, entry.position
+        );
         Problem::error("no-batch-there", text).kills_kafka(exception)
     };
     let Ok(position) = u64::try_from(entry.position) else {
@@ -90,7 +92,8 @@ fn compare_offset_entry(
         Found::Batch(batch) => {
             let log_offset = batch.header.last_offset().0;
             let text = format!(
-                "the index says {} of the batch at {}, which ends at {log_offset}",
+                "the entry for offset {} points to the batch at position {}, which ends at offset \
+                 {log_offset}",
                 entry.offset, entry.position
             );
             let says = KafkaSays::IndexMismatch { index_offset: entry.offset, log_offset };
@@ -101,7 +104,7 @@ fn compare_offset_entry(
     }
 }
 
-/// What a start-up looks at: the last entry, and the size.
+/// The startup sanity check: the last entry and the file size.
 fn offset_sanity(index: &mut FileWindow, base: i64, head: &FileHead, output: &mut Output<'_>) -> Walked {
     let bytes = index.bytes();
     let last = offset_entry(index, base, bytes / OFFSET_ENTRY_BYTES - 1)?.map_or(base, |entry| entry.offset);
@@ -144,7 +147,7 @@ pub(crate) fn dump_time_index(
     let Some(mut log) = open_beside(disk, head, ".log")? else {
         return output.problem(&Problem::missing(&beside(head, ".log")));
     };
-    // Without one the search begins at the start of the log.
+    // Without an offset index the search starts at the beginning of the log.
     let mut offsets = open_beside(disk, head, ".index")?;
     if offsets.is_none() && options.like_kafka {
         let problem = Problem::missing(&beside(head, ".index"));
@@ -180,8 +183,8 @@ pub(crate) fn dump_time_index(
     Ok(())
 }
 
-/// A batch from `position` on ends at the entry's offset, its records reach the entry's timestamp, and that is above the
-/// one before.
+/// Checks that a batch at or after `position` ends at the entry's offset, that its largest timestamp is the
+/// entry's, and that the timestamps increase.
 fn compare_time_entry(
     log: &mut FileWindow,
     position: u64,
@@ -194,8 +197,8 @@ fn compare_time_entry(
         other => {
             let log_offset = other.map_or(-1, |batch| batch.header.last_offset().0);
             let text = match log_offset {
-                -1 => format!("the index says {offset}, which the log does not have"),
-                log_offset => format!("the index says {offset} where a batch ends at {log_offset}"),
+                -1 => format!("the index has offset {offset}, which is not in the log"),
+                log_offset => format!("the index has offset {offset}, but that batch ends at {log_offset}"),
             };
             let says = KafkaSays::OffsetNotFound { index_offset: offset, log_offset };
             return output.problem(&Problem::error("offset-not-found", text).kafka(says));
@@ -204,14 +207,15 @@ fn compare_time_entry(
     match largest_timestamp(log, &batch)? {
         Some(largest) if largest != timestamp => {
             let text = format!(
-                "the index says {timestamp} of the batch that ends at {offset}, which reaches {largest}"
+                "the index has timestamp {timestamp} for the batch that ends at {offset}, whose largest \
+                 is {largest}"
             );
             let says = KafkaSays::TimestampMismatch { index_timestamp: timestamp, log_timestamp: largest };
             output.problem(&Problem::error("timestamp-mismatch", text).kafka(says))?;
         }
         Some(_) => {}
         None => {
-            let text = format!("the batch that ends at {offset} cannot be looked into");
+            let text = format!("the records of the batch that ends at {offset} cannot be read");
             output.problem(&Problem::error("bad-records", text).kills_kafka("InvalidRecordException"))?;
         }
     }
@@ -233,7 +237,7 @@ fn batch_that_reaches(log: &mut FileWindow, mut position: u64, offset: i64) -> D
     Ok(None)
 }
 
-/// Kafka's tool reads the whole log from there on, and dies of what it finds at the end.
+/// Mimics Kafka's tool, which reads the rest of the log and throws if it finds an invalid length.
 fn kafka_reads_all(
     log: &mut FileWindow,
     mut position: u64,
@@ -244,7 +248,7 @@ fn kafka_reads_all(
         match batch_at(log, position, u64::MAX)? {
             Found::Batch(batch) => position = batch.end(),
             Found::Length(length) => {
-                let problem = Problem::error("trailing-bytes", "the log ends in something else");
+                let problem = Problem::error("trailing-bytes", "the log ends with invalid bytes");
                 return output.problem(&problem.kills_kafka(corrupt_record(length, &beside(head, ".log"))));
             }
             Found::End | Found::Torn | Found::Magic(_) => return Ok(()),
@@ -267,7 +271,7 @@ fn largest_timestamp(log: &FileWindow, batch: &BatchRow) -> DiskResult<Option<i6
     Ok(walked.is_ok().then_some(largest))
 }
 
-/// What a start-up looks at: the last entry against the first, and the size.
+/// The startup sanity check: the last entry against the first, and the file size.
 fn time_sanity(index: &mut FileWindow, base: i64, head: &FileHead, output: &mut Output<'_>) -> Walked {
     let (bytes, count) = (index.bytes(), index.bytes() / TIME_ENTRY_BYTES);
     let first = time_entry(index, base, 0)?.map_or(-1, |(timestamp, _)| timestamp);
@@ -312,7 +316,7 @@ fn floor(index: &mut FileWindow, base: i64, offset: i64) -> DiskResult<u64> {
     while low < high {
         let middle = low + (high - low) / 2;
         let Some(entry) = offset_entry(index, base, middle)? else { break };
-        // Zeros at the end of a file that was sized in advance count as above everything.
+        // Zeros at the end of a preallocated file sort after every entry.
         let is_unused = entry.offset == base && entry.position == 0;
         if is_unused || entry.offset > offset {
             high = middle;
@@ -339,7 +343,7 @@ fn beside(head: &FileHead, suffix: &str) -> String {
 }
 
 fn bad_size(bytes: u64, entry_bytes: u64) -> Problem {
-    Problem::error("bad-size", format!("{bytes} bytes are not a number of whole entries of {entry_bytes}"))
+    Problem::error("bad-size", format!("the size {bytes} is not a multiple of the entry size {entry_bytes}"))
 }
 
 pub(crate) fn bad_name(output: &mut Output<'_>) -> Walked {

@@ -5,14 +5,14 @@ use std::fmt::{self, Write};
 
 use bytes::Bytes;
 
-/// A JSON value on its way out.
+/// A JSON value to print.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Json {
     /// `null`.
     Null,
     /// `true` or `false`.
     Bool(bool),
-    /// A whole number.
+    /// An integer.
     Int(i64),
     /// Any number, written as Java writes a double.
     Float(f64),
@@ -37,7 +37,7 @@ impl Json {
         value.unwrap_or(Self::Null)
     }
 
-    /// The value of an object's field; `None` for a field or an object that is none.
+    /// The value of a field; `None` if the field is missing or this is not an object.
     pub fn get(&self, name: &str) -> Option<&Self> {
         match self {
             Self::Object(fields) => fields.iter().find(|(field, _)| *field == name).map(|(_, value)| value),
@@ -51,7 +51,7 @@ impl Json {
         }
     }
 
-    /// As [`Json::get`], to change it.
+    /// The mutable version of [`Json::get`].
     pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Self> {
         match self {
             Self::Object(fields) => {

@@ -1,4 +1,4 @@
-//! What a file is, by its name, and which decoder its records want, by the directory it lies in.
+//! Determines a file's kind from its name, and the record decoder from its directory.
 
 use crate::options::Decoder;
 
@@ -15,7 +15,7 @@ pub enum FileKind {
     TxnIndex,
     /// `.snapshot`: producers.
     ProducerSnapshot,
-    /// `.window`: the batches of producers' windows, ours.
+    /// `.window`: the last five batches of each producer. Specific to Fencepost.
     ProducerWindows,
     /// `.checkpoint`: a snapshot of the metadata log, batches too.
     MetadataSnapshot,
@@ -25,21 +25,21 @@ pub enum FileKind {
     OffsetCheckpoint,
     /// `partition.metadata`: a topic's id.
     PartitionMetadata,
-    /// `meta.properties`: whose the log directory is.
+    /// `meta.properties`: the cluster, node and directory ids.
     MetaProperties,
     /// One line of JSON: `quorum-state`, `.kafka_cleanshutdown`.
     JsonLine,
-    /// A directory, for what is wrong with it as a whole.
+    /// A directory, used to report problems that concern it as a whole.
     Directory,
-    /// Nothing that can be dumped.
+    /// An unknown file type.
     Unknown,
 }
 
-/// What a name ends with while the cleaner or a deletion has the file.
+/// Temporary suffixes of files that are being written, cleaned or deleted.
 const LEFTOVER_SUFFIXES: [&str; 4] = [".deleted", ".cleaned", ".swap", ".tmp"];
 
 impl FileKind {
-    /// Reads a file's name (without its directory); `None` if it is nothing that can be dumped.
+    /// The kind of a file name (without directory); `None` if it is unknown.
     pub fn of_name(name: &str) -> Option<Self> {
         let whole = match name {
             "leader-epoch-checkpoint" => Some(Self::LeaderEpochs),
@@ -105,13 +105,13 @@ impl FileKind {
     }
 }
 
-/// The name that a file has when neither the cleaner nor a deletion has it, if one of them has.
+/// The name without its temporary suffix, if it has one.
 pub(crate) fn leftover_of(name: &str) -> Option<&str> {
     LEFTOVER_SUFFIXES.into_iter().find_map(|suffix| name.strip_suffix(suffix))
 }
 
-/// The offset that a file's name begins with: the digits before its first point. Kafka wants twenty of them and does not
-/// insist.
+/// The offset in a file name: the digits before the first dot. Kafka writes twenty digits but accepts any
+/// number.
 pub(crate) fn base_offset(name: &str) -> Option<i64> {
     let digits = name.split('.').next()?;
     let offset: i64 = digits.parse().ok()?;
@@ -142,7 +142,7 @@ pub(crate) fn sibling(path: &str, name: &str) -> String {
     format!("{}{name}", &path[..path.len() - file_name(path).len()])
 }
 
-/// The decoder that records want which lie in this directory.
+/// The decoder for the records in this directory.
 pub(crate) fn decoder_of_directory(directory: &str) -> Decoder {
     let topic = file_name(directory).rsplit_once('-').map_or("", |(topic, _)| topic);
     match topic {
@@ -158,7 +158,7 @@ pub(crate) fn decoder_of_directory(directory: &str) -> Decoder {
 mod tests {
     use super::*;
 
-    /// Names of every kind of file, and of some that are none.
+    /// Known file names map to their kind, and others to none.
     #[test]
     fn names() {
         for (name, kind) in [

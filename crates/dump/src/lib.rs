@@ -1,4 +1,4 @@
-//! Reading a log directory's files for people: what DumpLogSegments does, and what only a whole directory tells.
+//! Prints the files of a log directory as DumpLogSegments does, and adds checks that need a whole directory.
 //!
 //! ```text
 //!  paths ─► directory.rs ─► log_file.rs   ─► batches, records ─► content.rs (decoders by layout/)
@@ -9,8 +9,9 @@
 //!                             Sink ─► render/: Kafka's text, JSON, a table
 //! ```
 //!
-//! - Nothing is written: of the [`Disk`] only `open`, `list`, and a file's `bytes` and `read_at` are called.
-//! - No content of a file makes it panic: what cannot be read is a [`Problem`], and the next file is read.
+//! - It never writes: it calls only `open` and `list` on the [`Disk`], and `bytes` and `read_at` on files.
+//! - It never panics on file content: unreadable data is reported as a [`Problem`], and the dump continues
+//!   with the next file.
 //! - Memory is bounded whatever a file announces: 64 KiB of each open file, one batch of at most 128 MiB and its records
 //!   where records are read, a record of at most a million values, a text file of at most 32 MiB.
 //!
@@ -48,9 +49,10 @@ pub use output::{Sink, Summary};
 pub use problem::{Problem, Severity};
 pub use row::{BatchRow, ControlRow, FileHead, ProducerRow, RecordRow, Row};
 
-/// Dumps files and directories, in the order given. A directory is a partition's or a whole log directory.
+/// Dumps files and directories in the given order. A directory may be a partition directory or a log
+/// directory.
 ///
-/// Errors: the sink's own; what is wrong with files goes to the sink.
+/// Errors: only those of the sink. Problems in files are reported to the sink.
 pub fn dump(
     disk: &dyn Disk,
     paths: &[String],
@@ -62,7 +64,8 @@ pub fn dump(
     let walked = paths.iter().try_for_each(|path| run.path(path)).and_then(|()| output.finish());
     match walked {
         Err(output::Stop::Output(error)) => Err(error),
-        // What the disk says of one file is a problem of that file; here it can only be a run that died as Kafka does.
+        // Disk errors are reported per file, so this can only be a run that stopped where Kafka's tool
+        // throws.
         Err(output::Stop::Disk(_) | output::Stop::Dead) | Ok(()) => Ok(output.summary),
     }
 }

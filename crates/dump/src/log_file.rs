@@ -1,4 +1,4 @@
-//! A `.log` or a metadata snapshot: batch by batch, and record by record where that is asked for.
+//! Dumps a `.log` file or a metadata snapshot: its batches and, on request, their records.
 
 use fencepost_records::{BatchHeader, Record};
 use fencepost_types::Sequence;
@@ -13,7 +13,7 @@ use crate::problem::{KafkaSays, Problem, corrupt_record};
 use crate::row::{BatchRow, FileHead, RecordRow, Row};
 use crate::window::FileWindow;
 
-/// Dumps the file. `check`, where a whole directory is dumped, sees every batch.
+/// Dumps the file. `check` is given if the whole directory is being dumped, and sees every batch.
 pub(crate) fn dump_log(
     file: FileWindow,
     head: &FileHead,
@@ -43,14 +43,14 @@ struct LogWalk<'a, 'o> {
     decoder: Decoder,
     output: &'a mut Output<'o>,
     check: Option<&'a mut PartitionCheck>,
-    /// The last offset of the batch before.
+    /// The last offset of the previous batch.
     last_offset: Option<i64>,
-    /// The offset of the record before, as Kafka counts: −1 before the first.
+    /// The offset of the previous record. As in Kafka, it starts at −1.
     last_record: i64,
     gaps: Option<Gaps>,
 }
 
-/// Offsets that are missing between batches: how often, and where first.
+/// The number of offset gaps between batches, and the first gap.
 struct Gaps {
     count: u64,
     after: i64,
@@ -71,9 +71,8 @@ impl LogWalk<'_, '_> {
             }
         };
         if let Some(Gaps { count, after, before }) = self.gaps.take() {
-            let text = format!(
-                "{count} times offsets are missing, first between {after} and {before}: compacted, or lost"
-            );
+            let text =
+                format!("{count} offset gaps, the first between {after} and {before}: compacted, or lost");
             self.output.problem(&Problem::notice("gaps", text))?;
         }
         self.tail(position, end, found)
@@ -87,9 +86,9 @@ impl LogWalk<'_, '_> {
         let (base, last) = (batch.header.base_offset.0, batch.header.last_offset().0);
         if !batch.is_whole() {
             let text =
-                format!("the batch at {base} has length {}, below the least", batch.header.batch_length);
+                format!("the batch at {base} has length {}, below the minimum", batch.header.batch_length);
             let problem = Problem::error("bad-length", text);
-            // Its tool looks for the records all the same.
+            // Kafka's tool still tries to read the records.
             let is_read = self.options.reads_records();
             let exception = "IndexOutOfBoundsException: null";
             self.output.problem(&if is_read { problem.kills_kafka(exception) } else { problem })?;
@@ -109,11 +108,11 @@ impl LogWalk<'_, '_> {
         if self.options.reads_records() { self.records(&batch) } else { Ok(()) }
     }
 
-    /// Offsets rise, and lie at or above the one in the file's name.
+    /// Checks that offsets increase and are not below the file's base offset.
     fn offsets(&mut self, base: i64, last: i64) -> Walked {
         let first = self.head.base_offset.unwrap_or(0);
         if base < first || last < base {
-            let text = format!("a batch from {base} to {last} cannot be in a file from {first} on");
+            let text = format!("offsets {base} to {last} are invalid in a file with base offset {first}");
             self.output.problem(&Problem::error("impossible-offsets", text))?;
         }
         match self.last_offset {
@@ -138,7 +137,8 @@ impl LogWalk<'_, '_> {
             let bytes = batch.header.total_bytes();
             if batch.is_whole() {
                 let text = format!(
-                    "the batch at {base} has {bytes} bytes; above {BATCH_BYTES_MAX} it is not looked into"
+                    "the batch at {base} has {bytes} bytes, more than {BATCH_BYTES_MAX}, so its records \
+                     are not read"
                 );
                 self.output.problem(&Problem::notice("batch-too-large", text))?;
             }
@@ -159,7 +159,7 @@ impl LogWalk<'_, '_> {
     }
 
     fn bad_records(&mut self, base: i64, error: &dyn std::fmt::Display) -> Walked {
-        let text = format!("the batch at {base} does not hold the records it should: {error}");
+        let text = format!("the batch at {base} has invalid records: {error}");
         let problem = Problem::error("bad-records", text);
         self.output.problem(&problem.kills_kafka(format!("InvalidRecordException: {error}")))
     }
@@ -198,7 +198,7 @@ impl LogWalk<'_, '_> {
         }
     }
 
-    /// What stands where no batch begins.
+    /// Reports the bytes after the last batch.
     fn tail(&mut self, position: u64, end: u64, found: Found) -> Walked {
         let bytes = self.file.bytes() - position;
         let is_limited = end < self.file.bytes();
@@ -206,13 +206,11 @@ impl LogWalk<'_, '_> {
             Found::Batch(_) | Found::End => return Ok(()),
             Found::Torn if is_limited => return Ok(()),
             Found::Torn => "the file ends before the batch does".to_owned(),
-            Found::Length(length) => format!("a batch of length {length} cannot be"),
-            Found::Magic(magic) => format!("format {magic} is not read"),
+            Found::Length(length) => format!("invalid batch length {length}"),
+            Found::Magic(magic) => format!("unsupported magic {magic}"),
         };
-        let problem = Problem::error(
-            "trailing-bytes",
-            format!("{bytes} bytes from {position} on are no batches: {why}"),
-        );
+        let problem =
+            Problem::error("trailing-bytes", format!("{bytes} invalid bytes at position {position}: {why}"));
         let problem = match found {
             Found::Length(length) => problem.kills_kafka(corrupt_record(length, &self.head.path)),
             Found::Batch(_) | Found::End | Found::Torn | Found::Magic(_) => {

@@ -1,4 +1,4 @@
-//! What a run is asked for. Names as in Kafka's DumpLogSegments where it has them.
+//! Dump options, named as in Kafka's DumpLogSegments where it has them.
 
 use crate::kind::{decoder_of_directory, parent};
 
@@ -18,32 +18,32 @@ pub enum Decoder {
     ShareGroupState,
 }
 
-/// What a run is asked for.
+/// The options of a dump.
 #[derive(Clone, Debug)]
 pub struct DumpOptions {
-    /// Show the records of each batch, not the batches alone.
+    /// Also show the records of each batch.
     pub deep_iteration: bool,
-    /// Show keys and values of records; implies the records.
+    /// Show record keys and values. Implies `deep_iteration`.
     pub print_data_log: bool,
     /// Compare indexes with the log without showing their entries.
     pub verify_index_only: bool,
-    /// Look at an index only as a start-up would.
+    /// Run only the index sanity checks that a broker runs at startup.
     pub index_sanity_check: bool,
-    /// Show contents without the records' offsets, times and sizes, and no control records' types.
+    /// Omit record offsets, timestamps and sizes, and the types of control records.
     pub skip_record_metadata: bool,
     /// The decoder; `None` chooses by the name of the directory.
     pub decoder: Option<Decoder>,
-    /// The directory that relative paths begin in: chooses the decoder where a path has no directory, and stands in some
-    /// of Kafka's messages.
+    /// The base of relative paths. It selects the decoder for a bare file name and appears in some of Kafka's
+    /// messages.
     pub working_directory: String,
-    /// Bytes of a log file that are read, in whole batches.
+    /// Maximum bytes to read from each log file, in whole batches.
     pub max_bytes: u64,
-    /// The largest batch that an index entry is believed to point at, bytes.
+    /// Maximum size of a batch that an index entry may point to, in bytes.
     pub max_message_size: u64,
     /// Read everything, show nothing but problems.
     pub problems_only: bool,
-    /// Behave as Kafka's tool where it differs: no decoder is chosen by itself, other kinds of file are passed over, and
-    /// the run ends where that tool dies.
+    /// Mimic Kafka's tool: do not detect the decoder, skip file types that it does not know, and stop where
+    /// it throws.
     pub like_kafka: bool,
 }
 
@@ -71,7 +71,7 @@ impl Default for DumpOptions {
 }
 
 impl DumpOptions {
-    /// Whether keys and values are shown: asked for, or implied by a decoder that was.
+    /// Whether keys and values are shown. Choosing a decoder implies this.
     pub(crate) fn shows_contents(&self) -> bool {
         self.print_data_log || self.decoder.is_some()
     }
@@ -86,7 +86,7 @@ impl DumpOptions {
         self.decoder.unwrap_or(by_name)
     }
 
-    /// Whether records are looked into.
+    /// Whether the records inside batches are read.
     pub(crate) fn reads_records(&self) -> bool {
         self.deep_iteration || self.shows_contents() || self.problems_only
     }

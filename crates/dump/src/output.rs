@@ -7,42 +7,42 @@ use fencepost_storage::DiskError;
 use crate::problem::{Problem, Severity};
 use crate::row::{FileHead, Row};
 
-/// Takes what a dump says, in order.
+/// Receives the output of a dump, in order.
 pub trait Sink {
     /// A file begins.
     fn file(&mut self, file: &FileHead) -> fmt::Result;
 
-    /// Something found in it.
+    /// A row of the current file.
     fn row(&mut self, row: &Row) -> fmt::Result;
 
-    /// Something wrong with it.
+    /// A problem in the current file.
     fn problem(&mut self, problem: &Problem) -> fmt::Result;
 
-    /// Nothing more comes. Not called where the run ends as Kafka's does, by an exception.
+    /// The dump is complete. Not called if it stopped at an exception of Kafka's tool.
     fn finish(&mut self) -> fmt::Result;
 }
 
-/// What a run came to.
+/// The result of a dump.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// Files that were looked at.
+    /// The number of files examined.
     pub files: u64,
-    /// Problems that no healthy directory has.
+    /// The number of problems that cannot occur in a healthy directory.
     pub errors: u64,
-    /// The others.
+    /// The number of other problems.
     pub notices: u64,
-    /// Where the run was like Kafka's and that one dies: of which exception.
+    /// With `like_kafka`, the exception that Kafka's tool would have thrown.
     pub died_of: Option<String>,
 }
 
-/// Why reading ends before its time.
+/// Why reading stops early.
 #[derive(Debug)]
 pub(crate) enum Stop {
-    /// The output takes nothing more.
+    /// Writing the output failed.
     Output(fmt::Error),
-    /// The disk speaks against this file; others may be fine.
+    /// This file cannot be read; others may be fine.
     Disk(DiskError),
-    /// Kafka's tool would be dead by now.
+    /// Kafka's tool would have thrown an exception.
     Dead,
 }
 
@@ -58,7 +58,7 @@ impl From<DiskError> for Stop {
     }
 }
 
-/// What reading a file, or a part of it, comes to.
+/// The result of reading all or part of a file.
 pub(crate) type Walked<T = ()> = Result<T, Stop>;
 
 /// The sink, with a count of what went wrong.
@@ -67,7 +67,7 @@ pub(crate) struct Output<'a> {
     pub(crate) summary: Summary,
     problems_only: bool,
     like_kafka: bool,
-    /// The file that is being read; in a run for problems, not said yet.
+    /// With `problems_only`, the current file's heading, held back until its first problem.
     unsaid: Option<FileHead>,
 }
 

@@ -1,5 +1,5 @@
-//! What only a whole partition directory tells: whether segments follow one another, whether every aborted transaction is
-//! in its segment's index, whether the leader epochs of the batches are those of the checkpoint.
+//! Checks that need a whole partition directory: segments are contiguous, every aborted transaction is in its
+//! segment's index, and the batches' leader epochs match the checkpoint.
 
 use std::collections::BTreeMap;
 
@@ -13,29 +13,29 @@ use crate::row::BatchRow;
 use crate::txn_index::{AbortedEntries, AbortedEntry};
 use crate::window::FileWindow;
 
-/// Open transactions that are kept count of; beyond it the transaction indexes are not compared.
+/// Maximum number of open transactions to track. Above it the transaction indexes are not checked.
 const OPEN_TRANSACTIONS_MAX: usize = 1024 * 1024;
-/// A transaction marker is 78 to 82 bytes; a control batch larger than this is none.
+/// A larger control batch cannot be a transaction marker, which has 78 to 82 bytes.
 const MARKER_BATCH_BYTES_MAX: usize = 4 * 1024;
 
-/// What is known of the partition so far: its segments come in order.
+/// The state accumulated while a partition's segments are read in order.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionCheck {
-    /// The last offset of the segments before.
+    /// The last offset seen so far.
     last_offset: Option<i64>,
     /// First offsets of the open transactions, by producer.
     open: BTreeMap<i64, i64>,
     gave_up: bool,
-    /// The transaction index of the segment that is being read, as far as it was not compared yet.
+    /// The entries of the current segment's transaction index that have not been checked yet.
     aborted: Option<AbortedEntries>,
-    /// The leader epochs of the checkpoint and where they begin; none where it cannot be read.
+    /// The checkpoint's leader epochs and start offsets; `None` if it is unreadable.
     epochs: Option<Vec<(i32, i64)>>,
-    /// The last epoch that was found not to be there: said once.
+    /// The last epoch reported as missing, so that it is reported only once.
     unknown_epoch: Option<i32>,
 }
 
 impl PartitionCheck {
-    /// With what `leader-epoch-checkpoint` says.
+    /// `epochs` is the content of `leader-epoch-checkpoint`.
     pub(crate) fn new(epochs: Option<Vec<(i32, i64)>>) -> Self {
         Self { epochs, ..Self::default() }
     }
@@ -86,7 +86,7 @@ impl PartitionCheck {
         Ok(())
     }
 
-    /// The segment ends: what is left of its transaction index has no marker.
+    /// Ends the segment. Any remaining transaction index entries have no marker and are reported.
     pub(crate) fn segment_end(&mut self, output: &mut Output<'_>) -> Walked {
         while let Some(entry) = self.next_aborted()? {
             without_marker(&entry, output)?;
@@ -108,7 +108,7 @@ impl PartitionCheck {
             return Ok(());
         }
         let whole = whole_batch(file, batch)?;
-        // What is malformed was or will be said where the records are read.
+        // Malformed records are reported by the code that dumps them.
         let marker = whole.and_then(|whole| EndTxnMarker::from_batch(&whole).ok().flatten());
         let Some(marker) = marker else { return Ok(()) };
         let producer_id = header.producer_id.0;
@@ -119,7 +119,8 @@ impl PartitionCheck {
         }
     }
 
-    /// The index has the abort whose marker is at `last` exactly if data of it was met, and begins it no later.
+    /// Checks the abort marker at `last`. If the transaction's data was seen, the index must have an entry
+    /// that starts at or before `first`.
     fn aborted_at(
         &mut self,
         producer_id: i64,
@@ -159,8 +160,9 @@ impl PartitionCheck {
         }
     }
 
-    /// The checkpoint has the batch's epoch, and it begins at or below the batch; but epochs before the first are gone with
-    /// their data, and the first begins where the log does, which may be within a segment.
+    /// Checks that the checkpoint has the batch's epoch, starting at or before the batch. The first entry and
+    /// older epochs are exempt, because the checkpoint is trimmed to the log start offset, which may be
+    /// inside a segment.
     fn epoch(&mut self, base: i64, epoch: i32, output: &mut Output<'_>) -> Walked {
         let Some(epochs) = &self.epochs else { return Ok(()) };
         let at = epochs.binary_search_by_key(&epoch, |(epoch, _)| *epoch);

@@ -5,33 +5,33 @@ use fencepost_storage::DiskError;
 /// How bad a problem is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// It can be so in a healthy directory: after compaction, after a crash, while a broker runs.
+    /// Possible in a healthy directory: after compaction, after a crash, or while a broker is running.
     Notice,
-    /// It cannot.
+    /// Never occurs in a healthy directory.
     Error,
 }
 
-/// Something that is not as it should be.
+/// A problem found in a file or directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// The same for all of its kind: `bad-crc`.
+    /// A stable name for this kind of problem, such as `bad-crc`.
     pub name: &'static str,
     /// How bad it is.
     pub severity: Severity,
     /// What is wrong, with offsets and positions.
     pub text: String,
-    /// What Kafka's tool says to it, if anything.
+    /// How Kafka's tool reports it, if it does.
     pub(crate) kafka: Option<KafkaSays>,
 }
 
-/// What Kafka's tool says to a problem, and when.
+/// How and when Kafka's tool reports a problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum KafkaSays {
-    /// At once, on the standard output.
+    /// Immediately, on stdout.
     Here(String),
-    /// At once, on the standard error.
+    /// Immediately, on stderr.
     Aside(String),
-    /// It dies of this exception.
+    /// It throws this exception.
     Dies(String),
     /// At the end: an index entry and the offset of the batch that it points at.
     IndexMismatch { index_offset: i64, log_offset: i64 },
@@ -46,28 +46,28 @@ pub(crate) enum KafkaSays {
 }
 
 impl Problem {
-    /// One that should never be.
+    /// A problem that never occurs in a healthy directory.
     pub(crate) fn error(name: &'static str, text: impl Into<String>) -> Self {
         Self { name, severity: Severity::Error, text: text.into(), kafka: None }
     }
 
-    /// One that can be in a healthy directory.
+    /// A problem that is possible in a healthy directory.
     pub(crate) fn notice(name: &'static str, text: impl Into<String>) -> Self {
         Self { name, severity: Severity::Notice, text: text.into(), kafka: None }
     }
 
-    /// The same, with what Kafka's tool says to it.
+    /// Adds how Kafka's tool reports this problem.
     pub(crate) fn kafka(mut self, says: KafkaSays) -> Self {
         self.kafka = Some(says);
         self
     }
 
-    /// The same; it kills Kafka's tool.
+    /// Adds the exception that Kafka's tool throws for this problem.
     pub(crate) fn kills_kafka(self, exception: impl Into<String>) -> Self {
         self.kafka(KafkaSays::Dies(exception.into()))
     }
 
-    /// What makes Kafka's tool die of it.
+    /// The exception that Kafka's tool throws for this problem, if any.
     pub(crate) fn kafka_dies_of(&self) -> Option<&str> {
         match &self.kafka {
             Some(KafkaSays::Dies(exception)) => Some(exception),
@@ -84,19 +84,19 @@ impl Problem {
         }
     }
 
-    /// The disk speaks against a file.
+    /// A file cannot be read.
     pub(crate) fn unreadable(error: &DiskError) -> Self {
         Self::error("unreadable", error.to_string()).kills_kafka(format!("IOException: {error}"))
     }
 
-    /// A file that belongs beside this one is not there.
+    /// A companion file is missing.
     pub(crate) fn missing(path: &str) -> Self {
         Self::error("missing-file", format!("{path} is missing"))
             .kills_kafka(format!("NoSuchFileException: {path}"))
     }
 }
 
-/// What Kafka's reader says to a length that no batch of any format has.
+/// Kafka's exception message for an invalid batch length.
 pub(crate) fn corrupt_record(length: i32, path: &str) -> String {
     format!(
         "CorruptRecordException: Found record size {length} smaller than minimum record overhead (14) in file {path}."

@@ -1,4 +1,5 @@
-//! A `.window`: the batches of producers' windows, beside the snapshot that has the newest of each. The file is our own.
+//! Dumps a `.window` file. This Fencepost-specific file holds each producer's last five batches; the snapshot
+//! beside it has only the newest.
 
 use crate::output::{Output, Walked};
 use crate::problem::Problem;
@@ -11,12 +12,11 @@ const CHECKSUMMED_FROM: u64 = 6;
 const ENTRY_HEAD_BYTES: usize = 11;
 const BATCH_BYTES: usize = 24;
 
-/// Dumps the file: a producer's row for each batch of its window, the oldest first. Shown only where version and checksum are
-/// right.
+/// Prints one producer row per batch, oldest first, if the version and checksum are valid.
 pub(crate) fn dump_producer_windows(mut file: FileWindow, output: &mut Output<'_>) -> Walked {
     let bytes = file.bytes();
     let Some(header) = file.at(0, HEADER_BYTES)? else {
-        let text = format!("{bytes} bytes are fewer than the header of producer windows");
+        let text = format!("{bytes} bytes are too few for the header of a window file");
         return output.problem(&Problem::error("window-size", text));
     };
     let version = i16::from_be_bytes(number(header, 0));
@@ -51,7 +51,7 @@ pub(crate) fn dump_producer_windows(mut file: FileWindow, output: &mut Output<'_
                 last_offset: i64::from_be_bytes(number(batch, 4)),
                 offset_delta: i32::from_be_bytes(number(batch, 12)),
                 timestamp: i64::from_be_bytes(number(batch, 16)),
-                // The snapshot has these.
+                // These fields are only in the snapshot.
                 coordinator_epoch: -1,
                 current_txn_first_offset: -1,
             }))?;

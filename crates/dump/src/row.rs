@@ -1,4 +1,4 @@
-//! What a dump says, as values: one row for each thing found, in the order of the file.
+//! The output of a dump as values: one row per item, in file order.
 
 use fencepost_records::{Attributes, BatchHeader, CompressionType, TimestampType};
 use fencepost_types::{Millis, Offset};
@@ -12,7 +12,7 @@ use crate::kind::FileKind;
 pub struct FileHead {
     /// As it was given, or as the directory has it.
     pub path: String,
-    /// What it is.
+    /// The file type.
     pub kind: FileKind,
     /// The offset in its name.
     pub base_offset: Option<i64>,
@@ -27,7 +27,7 @@ pub struct FileHead {
 pub enum Row {
     /// A batch, of a log or a metadata snapshot.
     Batch(BatchRow),
-    /// A record of the batch before.
+    /// A record of the preceding batch.
     Record(Box<RecordRow>),
     /// An entry of an offset index.
     OffsetEntry {
@@ -45,7 +45,7 @@ pub enum Row {
     },
     /// An index has no entries.
     IndexEmpty,
-    /// An index passed what a start-up checks.
+    /// An index passed the startup sanity check.
     IndexSane,
     /// An entry of a transaction index.
     AbortedTxn {
@@ -89,16 +89,16 @@ pub enum Row {
     Line(String),
 }
 
-/// A batch's header and place.
+/// A batch's header and position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchRow {
     /// Where it starts, bytes.
     pub position: u64,
     /// The header; its magic is read as 2.
     pub header: BatchHeader,
-    /// The magic that stands there.
+    /// The magic byte as stored.
     pub magic: i8,
-    /// Whether the checksum is that of the bytes.
+    /// Whether the checksum matches.
     pub is_valid: bool,
 }
 
@@ -119,7 +119,7 @@ pub struct RecordRow {
     pub sequence: i32,
     /// Keys and values of its headers.
     pub headers: Vec<(Content, Option<Content>)>,
-    /// What a control record says.
+    /// The content of a control record.
     pub control: Option<ControlRow>,
     /// The key, where contents are shown.
     pub key: Option<Content>,
@@ -127,7 +127,7 @@ pub struct RecordRow {
     pub value: Option<Content>,
 }
 
-/// What a control record says.
+/// The content of a control record.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ControlRow {
     /// A transaction ended.
@@ -139,9 +139,9 @@ pub enum ControlRow {
     },
     /// A record of KRaft: its name, and its content.
     KRaft(&'static str, Json),
-    /// A type without a meaning.
+    /// An unknown control record type.
     Unknown(i16),
-    /// It is not what its type says.
+    /// The content does not match the type.
     Malformed(String),
 }
 
@@ -167,13 +167,13 @@ pub struct ProducerRow {
 }
 
 impl BatchRow {
-    /// Whether the codec's number has a codec.
+    /// The compression codec, or its id if that is unknown.
     pub fn codec(&self) -> Result<CompressionType, i16> {
         let number = self.header.attributes.0 & Attributes::COMPRESSION_MASK;
         self.header.compression().ok_or(number)
     }
 
-    /// The codec's name, also where there is none.
+    /// The codec's name, or `unknown (ID)`.
     pub fn codec_name(&self) -> String {
         match self.codec() {
             Ok(codec) => codec.name().to_owned(),

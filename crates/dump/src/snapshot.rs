@@ -1,4 +1,4 @@
-//! A `.snapshot`: the producers as they stood below one offset.
+//! Dumps a `.snapshot` file: the producer state at one offset.
 
 use crate::output::{Output, Walked};
 use crate::problem::{KafkaSays, Problem};
@@ -18,7 +18,7 @@ pub(crate) fn dump_snapshot(mut file: FileWindow, output: &mut Output<'_>) -> Wa
             .kafka(KafkaSays::Aside("Snapshot failed schema validation: null".to_owned()))
     };
     let Some(header) = file.at(0, HEADER_BYTES)? else {
-        return output.problem(&bad_size(format!("{bytes} bytes are fewer than a snapshot's header")));
+        return output.problem(&bad_size(format!("{bytes} bytes are too few for a snapshot header")));
     };
     let version = i16::from_be_bytes([header[0], header[1]]);
     let stored = u32::from_be_bytes(*header[2..].first_chunk().expect("ten bytes hold a checksum"));
@@ -47,7 +47,7 @@ pub(crate) fn dump_snapshot(mut file: FileWindow, output: &mut Output<'_>) -> Wa
         let producer = producer(bytes.first_chunk().expect("as many bytes as asked for"));
         output.row(&Row::Producer(producer))?;
         if !is_possible(&producer) {
-            let text = format!("producer {} cannot be so", producer.producer_id);
+            let text = format!("the entry of producer {} is invalid", producer.producer_id);
             output.problem(&Problem::error("impossible-producer", text))?;
         }
     }

@@ -9,10 +9,10 @@ use crate::problem::Problem;
 use crate::row::Row;
 use crate::window::FileWindow;
 
-/// No such file is longer: a checkpoint of a hundred thousand partitions with the longest names.
+/// Maximum size of a text file: enough for a checkpoint of 100,000 partitions with the longest topic names.
 const TEXT_BYTES_MAX: u64 = 32 * 1024 * 1024;
 
-/// Dumps the file. Lines that say nothing are problems, the others are shown.
+/// Dumps the file. Malformed lines are reported as problems.
 pub(crate) fn dump_text(file: &FileWindow, kind: FileKind, output: &mut Output<'_>) -> Walked {
     let Some(text) = text_of(file, output)? else { return Ok(()) };
     match kind {
@@ -36,7 +36,7 @@ pub(crate) fn dump_text(file: &FileWindow, kind: FileKind, output: &mut Output<'
     }
 }
 
-/// The epochs of a `leader-epoch-checkpoint`; `None` where it says something else, or epochs do not rise.
+/// The entries of a `leader-epoch-checkpoint`; `None` if it is malformed or its epochs do not increase.
 pub(crate) fn read_epochs(file: &FileWindow) -> Walked<Option<Vec<(i32, i64)>>> {
     if file.bytes() > TEXT_BYTES_MAX {
         return Ok(None);
@@ -49,7 +49,7 @@ pub(crate) fn read_epochs(file: &FileWindow) -> Walked<Option<Vec<(i32, i64)>>> 
 
 fn text_of(file: &FileWindow, output: &mut Output<'_>) -> Walked<Option<String>> {
     if file.bytes() > TEXT_BYTES_MAX {
-        let text = format!("{} bytes, more than such a file ever has", file.bytes());
+        let text = format!("{} bytes is too large for this file type", file.bytes());
         output.problem(&Problem::error("too-long", text))?;
         return Ok(None);
     }
@@ -67,7 +67,7 @@ fn bad_line(number: usize, why: &str, output: &mut Output<'_>) -> Walked {
     output.problem(&Problem::error("bad-text", format!("line {number}: {why}")))
 }
 
-/// `0`, the number of lines, the lines. A file of no bytes is an empty one.
+/// Dumps a checkpoint: version `0`, the entry count, then the entries. An empty file has no entries.
 fn checkpoint(text: &str, output: &mut Output<'_>, row: impl Fn(&str) -> Option<Row>) -> Walked {
     if text.is_empty() {
         return Ok(());
@@ -81,14 +81,14 @@ fn checkpoint(text: &str, output: &mut Output<'_>, row: impl Fn(&str) -> Option<
     for (at, line) in lines.enumerate() {
         match row(line) {
             Some(row) => output.row(&row)?,
-            None => bad_line(at + 3, "it does not say what such a line says", output)?,
+            None => bad_line(at + 3, "malformed entry", output)?,
         }
         found += 1;
     }
     if count != Some(found) {
-        bad_line(2, &format!("{found} lines follow, which is not what it says"), output)?;
+        bad_line(2, &format!("the count does not match the {found} lines that follow"), output)?;
     }
-    if text.ends_with('\n') { Ok(()) } else { bad_line(found + 2, "the last line does not end", output) }
+    if text.ends_with('\n') { Ok(()) } else { bad_line(found + 2, "missing final newline", output) }
 }
 
 fn leader_epochs(text: &str, output: &mut Output<'_>) -> Walked {
@@ -100,7 +100,7 @@ fn leader_epochs(text: &str, output: &mut Output<'_>) -> Walked {
     for (at, line) in text.lines().enumerate().skip(2) {
         let Some((epoch, start)) = epoch_line(line) else { continue };
         if before.is_some_and(|(before, from)| epoch <= before || start < from) || epoch < 0 || start < 0 {
-            bad_line(at + 1, "epochs and offsets do not rise", output)?;
+            bad_line(at + 1, "epochs and offsets do not increase", output)?;
         }
         before = Some((epoch, start));
     }
@@ -122,7 +122,7 @@ fn partition_metadata(text: &str, output: &mut Output<'_>) -> Walked {
     for (at, line) in text.lines().enumerate() {
         match line.split_once(": ") {
             Some((key, value)) => property(key, value, output)?,
-            None => bad_line(at + 1, "it has no name and value", output)?,
+            None => bad_line(at + 1, "expected a name and a value", output)?,
         }
     }
     let mut lines = text.lines();
@@ -130,10 +130,10 @@ fn partition_metadata(text: &str, output: &mut Output<'_>) -> Walked {
         bad_line(1, "the version is not 0", output)?;
     }
     let id = lines.next().and_then(|line| line.strip_prefix("topic_id: ")).and_then(Uuid::parse);
-    if id.is_none_or(Uuid::is_zero) { bad_line(2, "it is no topic's id", output) } else { Ok(()) }
+    if id.is_none_or(Uuid::is_zero) { bad_line(2, "invalid topic id", output) } else { Ok(()) }
 }
 
-/// Lines of comments apart, as they stand; what the whole means is read as a start-up reads it.
+/// Prints every line except comments, then validates the file as the broker does at startup.
 fn meta_properties(text: &str, output: &mut Output<'_>) -> Walked {
     for line in
         text.lines().filter(|line| !line.trim_start().starts_with(['#', '!']) && !line.trim().is_empty())

@@ -20,7 +20,7 @@ pub(crate) struct AbortedEntry {
     pub(crate) last_stable_offset: i64,
 }
 
-/// The entries of a file, in order; none after one of an unknown version.
+/// Iterates over the entries of a file and stops at an unknown version.
 #[derive(Debug)]
 pub(crate) struct AbortedEntries {
     file: FileWindow,
@@ -33,7 +33,7 @@ impl AbortedEntries {
         Self { file, position: 0, waiting: None }
     }
 
-    /// The next one of a version that is known.
+    /// The next entry, if its version is known.
     pub(crate) fn next(&mut self) -> DiskResult<Option<AbortedEntry>> {
         if let Some(entry) = self.waiting.take() {
             return Ok(Some(entry));
@@ -94,7 +94,8 @@ pub(crate) fn dump_txn_index(file: FileWindow, head: &FileHead, output: &mut Out
     let rest = bytes % ENTRY_BYTES;
     if rest != 0 {
         let text = format!(
-            "the last {rest} bytes are no entry: the abort in it is lost, its data reads as committed"
+            "the last {rest} bytes are an incomplete entry: its abort is lost, so its data reads as \
+             committed"
         );
         output.problem(&Problem::error("bad-size", text))?;
     }

@@ -1,13 +1,13 @@
-//! Reading a file front to back, or here and there, through one buffer of fixed size.
+//! Sequential and random reads of a file through one fixed-size buffer.
 
 use std::sync::Arc;
 
 use fencepost_storage::{Disk, DiskFile, DiskResult};
 
-/// The most that is held of a file, and the most that can be asked for at once.
+/// The buffer size, which is also the maximum size of one read.
 const WINDOW_BYTES: usize = 64 * 1024;
 
-/// An open file and a piece of it.
+/// An open file and its read buffer.
 #[derive(Debug)]
 pub(crate) struct FileWindow {
     file: Arc<dyn DiskFile>,
@@ -30,14 +30,14 @@ impl FileWindow {
         self.bytes
     }
 
-    /// Exactly `count` bytes at a position; `None` where the file ends before.
+    /// Exactly `count` bytes at a position; `None` if the file is too short.
     pub(crate) fn at(&mut self, position: u64, count: usize) -> DiskResult<Option<&[u8]>> {
         assert!(count <= WINDOW_BYTES, "{count} bytes do not fit the window");
         let bytes = self.some_at(position, count)?;
         Ok((bytes.len() >= count).then(|| &bytes[..count]))
     }
 
-    /// The bytes at a position that are at hand, at least `count` unless the file ends before; none at its end.
+    /// The buffered bytes from a position on: at least `count`, unless the file is too short.
     pub(crate) fn some_at(&mut self, position: u64, count: usize) -> DiskResult<&[u8]> {
         let buffer_end = self.buffer_at + self.buffer.len() as u64;
         let wanted_end = position.saturating_add(count as u64).min(self.bytes);
@@ -52,7 +52,7 @@ impl FileWindow {
         Ok(&self.buffer[from as usize..])
     }
 
-    /// `count` bytes at a position, as a piece of their own. The caller has bounded `count`.
+    /// Copies `count` bytes into a new buffer. The caller must bound `count`.
     pub(crate) fn copy(&self, position: u64, count: usize) -> DiskResult<Vec<u8>> {
         let mut bytes = vec![0; count];
         let read = self.file.read_at(position, &mut bytes)?;

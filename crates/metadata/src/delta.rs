@@ -1,4 +1,4 @@
-//! What changed between two images, and what of it concerns one broker.
+//! The difference between two images, and its effect on one broker.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -10,12 +10,13 @@ use fencepost_types::{BrokerId, PartitionIndex};
 
 use crate::image::{Image, Partition, Topic, Touched};
 
-/// What changed from one image to a later one. Computed from the two, so that a snapshot is taken in like records.
+/// The difference between an image and a later one. It is computed from the images, so loading a snapshot
+/// works like replaying records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delta {
-    /// Topics that are new, in order of name. A name that came back with another id is among both.
+    /// New topics, sorted by name. A recreated topic appears both here and in `topics_deleted`.
     pub topics_created: Vec<Arc<Topic>>,
-    /// Topics that are gone, as they were.
+    /// Deleted topics, in their last state.
     pub topics_deleted: Vec<Arc<Topic>>,
     /// Partitions that are new or changed, those of new topics included.
     pub partitions: Vec<PartitionDelta>,
@@ -23,7 +24,7 @@ pub struct Delta {
     pub configs: BTreeSet<ConfigResource>,
     /// Whether a finalized level changed.
     pub features: bool,
-    /// Brokers that registered, went or changed.
+    /// Brokers that were registered, unregistered or changed.
     pub brokers: BTreeSet<BrokerId>,
     /// Whether client quotas changed.
     pub client_quotas: bool,
@@ -40,15 +41,15 @@ pub struct PartitionDelta {
     pub topic: Arc<Topic>,
     /// Its number.
     pub index: PartitionIndex,
-    /// What it was; `None` when it is new.
+    /// The old state; `None` for a new partition.
     pub old: Option<Partition>,
-    /// What it is.
+    /// The new state.
     pub new: Partition,
 }
 
 impl Delta {
-    /// What changed from `old` to `new`. Of two images of one log that are not far apart only what the records between them
-    /// name is compared; of others everything is.
+    /// Computes the delta from `old` to `new`. For nearby images of the same log, it compares only what the
+    /// records between them touched. Otherwise it compares everything.
     pub fn between(old: &Image, new: &Image) -> Self {
         let mut delta = Self {
             features: old.features != new.features || old.kraft_version != new.kraft_version,
@@ -148,13 +149,13 @@ impl Delta {
         }
     }
 
-    /// Whether nothing changed that anybody acts on.
+    /// Whether the delta has no changes.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// What the broker `id` has to do about it, in this order: all deletions, then leaders, then followers, as a name
-    /// may be deleted and created again in one delta.
+    /// The changes for broker `id`. Apply deletions first, then leaders, then followers, because one delta
+    /// may delete and recreate a topic.
     ///
     /// Source: Kafka TopicsDelta.localChanges, cluster §10.1.
     pub fn local_changes(&self, id: BrokerId) -> LocalChanges {

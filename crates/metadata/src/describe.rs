@@ -1,4 +1,4 @@
-//! What DescribeConfigs answers.
+//! Builds DescribeConfigs results.
 //!
 //! Source: KIP-133, KIP-226, KIP-569, Kafka ConfigHelper.describeConfigs.
 
@@ -19,7 +19,7 @@ use crate::topic_name::{self, TopicNameFault};
 pub struct ConfigEntry {
     /// The key.
     pub name: String,
-    /// Its value in force; `None` when it has none, or is a secret.
+    /// The effective value; `None` if it is unset or sensitive.
     pub value: Option<String>,
     /// Whether it cannot be changed while the broker runs.
     pub read_only: bool,
@@ -27,15 +27,15 @@ pub struct ConfigEntry {
     pub source: ConfigSource,
     /// Whether it is a secret.
     pub is_sensitive: bool,
-    /// Every value that could be in force, the one that is first.
+    /// All candidate values in order of precedence, starting with the effective one.
     pub synonyms: Vec<SynonymEntry>,
-    /// What its values are.
+    /// The value type.
     pub kind: Kind,
-    /// What it is for.
+    /// The key's description.
     pub documentation: &'static str,
 }
 
-/// A value that would be in force if those before it were not.
+/// One candidate value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SynonymEntry {
     /// The key that supplies it.
@@ -51,20 +51,20 @@ pub struct SynonymEntry {
 pub enum DescribeRefusal {
     /// No topic has that name.
     UnknownTopic,
-    /// No topic can have that name.
+    /// The topic name is invalid.
     TopicName(TopicNameFault),
-    /// A broker is named that is not this one; only it knows its own settings.
+    /// The request names another broker. A broker can describe only its own settings.
     OtherBroker {
-        /// Whether its loggers are meant.
+        /// Whether the resource type is `BROKER_LOGGER`.
         is_logger: bool,
-        /// This one.
+        /// This broker's id.
         expected: BrokerId,
-        /// What the request names.
+        /// The resource name in the request.
         found: String,
     },
     /// A resource of that kind needs a name.
     NoName(ResourceType),
-    /// There are no resources of that kind.
+    /// The resource type is unknown.
     UnknownKind,
 }
 
@@ -81,7 +81,7 @@ impl Refusal for DescribeRefusal {
 impl core::fmt::Display for DescribeRefusal {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self {
-            // Kafka leaves the sentence out.
+            // Kafka sends no error message here.
             Self::UnknownTopic => Ok(()),
             Self::TopicName(fault) => fault.fmt(f),
             Self::OtherBroker { is_logger, expected, found } => match (found.parse::<i32>(), is_logger) {
@@ -127,7 +127,7 @@ pub fn describe(
                 });
             }
             if resource.kind == ResourceType::BROKER_LOGGER {
-                // Log levels are not settings of ours.
+                // Fencepost has no configurable loggers.
                 return Ok(Vec::new());
             }
             Ok(broker_entries(view, is_wanted))
@@ -156,8 +156,8 @@ pub(crate) fn topic_entry(view: ConfigView<'_>, topic: &str, key: &'static Key) 
     topic_entry_of(key, view.topic_chain(topic, key))
 }
 
-/// A key of a topic by its chain. Broker keys in other units are no synonyms while the key in the topic's own unit has no
-/// value, and a key without a broker key has none but itself.
+/// Builds the entry of a topic key from its chain of values. Broker synonyms are listed only if the primary
+/// broker key, which has the topic key's unit, has a value.
 pub(crate) fn topic_entry_of(key: &'static Key, chain: Vec<SourcedValue>) -> ConfigEntry {
     let shown = match keys::topic_synonyms(key.name).first() {
         Some(first) => {
@@ -185,13 +185,13 @@ fn metrics_entry(view: ConfigView<'_>, resource: &ConfigResource, key: &'static 
 }
 
 fn broker_entries(view: ConfigView<'_>, is_wanted: impl Fn(&str) -> bool) -> Vec<ConfigEntry> {
-    // A key that Kafka keeps to itself shows where somebody has set it.
+    // An internal key is listed only if it is set.
     let shows = |key: &&'static Key| !key.internal || view.statics.get(key.name).is_some();
     let keys = Scope::Broker.keys().into_iter().filter(|key| shows(key) && is_wanted(key.name));
     let mut entries: Vec<ConfigEntry> = keys
         .map(|key| {
             let chain = view.broker_chain(key);
-            // As for topics: while nothing sets this key itself, the others do not show.
+            // As for topics, synonyms are listed only if the key itself has a value.
             let is_set = chain.iter().any(|sourced| sourced.name == key.name);
             entry(key, if is_set { chain } else { Vec::new() }, key.update == Update::ReadOnly, true)
         })
@@ -214,7 +214,7 @@ fn broker_entries(view: ConfigView<'_>, is_wanted: impl Fn(&str) -> bool) -> Vec
     entries
 }
 
-/// What is set for all brokers at once: only what is set.
+/// The cluster-wide dynamic defaults. Only keys that are set are listed.
 fn default_entries(view: ConfigView<'_>, is_wanted: impl Fn(&str) -> bool) -> Vec<ConfigEntry> {
     let source = ConfigSource::DynamicDefaultBroker;
     let values = view.configs.get(&ConfigResource::all_brokers());
@@ -256,7 +256,7 @@ fn entry(key: &'static Key, chain: Vec<SourcedValue>, read_only: bool, shows_syn
     }
 }
 
-/// Rates of replication that Kafka knows only while a broker runs: they are in no file and have no default that shows.
+/// Replication throttles. In Kafka they can only be set dynamically and have no visible default.
 ///
 /// Source: Kafka QuotaConfig.brokerQuotaConfigs.
 const DYNAMIC_RATES: [&str; 3] = [
@@ -265,7 +265,7 @@ const DYNAMIC_RATES: [&str; 3] = [
     "replica.alter.log.dirs.io.max.bytes.per.second",
 ];
 
-/// A key that is not in the table and was set while a broker ran.
+/// The entry of a dynamically set key that is not in the table.
 fn dynamic_entry(name: &str, value: &str, source: ConfigSource) -> ConfigEntry {
     let unknown = unknown_entry(name, source);
     let Some(name) = DYNAMIC_RATES.into_iter().find(|rate| *rate == name) else { return unknown };
@@ -280,7 +280,7 @@ fn dynamic_entry(name: &str, value: &str, source: ConfigSource) -> ConfigEntry {
     }
 }
 
-/// A key that the table does not have: kept, shown without its value, which might be a secret.
+/// The entry of an unknown key. Its value is hidden, because it might be sensitive.
 fn unknown_entry(name: &str, source: ConfigSource) -> ConfigEntry {
     ConfigEntry {
         name: name.to_string(),

@@ -9,9 +9,9 @@ use crate::level::MetadataVersion;
 /// Finalized levels by feature.
 pub type Features = BTreeMap<String, i16>;
 
-/// The feature that selects records.
+/// The feature that selects metadata record versions.
 pub const METADATA_VERSION: &str = "metadata.version";
-/// The feature of the quorum; its level stands in control records.
+/// The quorum's feature. Its level is stored in control records.
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// The feature that selects the transaction protocol (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
@@ -28,7 +28,7 @@ const fn range(min: i16, max: i16) -> LevelRange {
     LevelRange { min, max }
 }
 
-/// What we serve, in order of name: the supported features of ApiVersions. An operator can finalize these levels.
+/// The supported features that ApiVersions lists, sorted by name. An operator can finalize these levels.
 pub static SUPPORTED: [(&str, LevelRange); 5] = [
     (ELIGIBLE_LEADER_REPLICAS_VERSION, range(0, 1)),
     (GROUP_VERSION, range(0, 1)),
@@ -37,13 +37,13 @@ pub static SUPPORTED: [(&str, LevelRange); 5] = [
     (TRANSACTION_VERSION, range(0, 2)),
 ];
 
-/// What a registration claims beside [`SUPPORTED`]: without it, a log in which these are finalized would not be ours
-/// to serve. Groups of these kinds are refused; nothing else depends on them (cluster §2.2).
+/// Features that a registration claims in addition to [`SUPPORTED`], so that we can run on a log in which
+/// they are finalized. Groups of these types are refused, and nothing else depends on them (cluster §2.2).
 pub static CLAIMED_UNSERVED: [(&str, LevelRange); 2] =
     [(SHARE_VERSION, range(0, 2)), (STREAMS_VERSION, range(0, 1))];
 
-/// The levels that a new log is bootstrapped with, `metadata.version` first (cluster §23). `kraft.version` 1 is said
-/// by control records.
+/// The levels that a new log is bootstrapped with, `metadata.version` first (cluster §23). `kraft.version` 1
+/// is set by control records.
 pub static BOOTSTRAP: [(&str, i16); 3] =
     [(METADATA_VERSION, MetadataVersion::BOOTSTRAP.0), (GROUP_VERSION, 1), (TRANSACTION_VERSION, 2)];
 

@@ -15,7 +15,7 @@ impl MetadataVersion {
     const IV_3_7_2: Self = Self(17);
     /// 4.0-IV1: partitions name eligible leader replicas.
     pub const ELIGIBLE_LEADER_REPLICAS: Self = Self(23);
-    /// 4.1-IV1: what a new node of ours is bootstrapped with, so that any controller from 4.1 on can read its log.
+    /// 4.1-IV1: the level of a new Fencepost node, so that any Kafka controller from 4.1 on can read its log.
     pub const BOOTSTRAP: Self = Self(27);
     /// 4.3-IV0: registrations name cordoned directories.
     const IV_4_3_0: Self = Self(30);
@@ -65,7 +65,7 @@ impl MetadataVersion {
         at.and_then(|at| Self::NAMES.get(at)).copied().unwrap_or_default()
     }
 
-    /// Whether a level may be lowered to `lower` without losing what records say.
+    /// Whether a downgrade to `lower` loses no metadata.
     pub fn can_lower_to(self, lower: Self) -> bool {
         lower <= self && !Self::CHANGED.iter().any(|changed| lower < *changed && *changed <= self)
     }
@@ -110,7 +110,7 @@ mod tests {
         assert_eq!((name(6), name(34), name(-1)), ("", "", ""));
     }
 
-    /// A level may go down only as far as no record changed (cluster §2.1).
+    /// A downgrade cannot cross a level that changed the records (cluster §2.1).
     #[test]
     fn a_downgrade_stops_where_records_changed() {
         assert!(MetadataVersion(29).can_lower_to(MetadataVersion(23)));

@@ -11,15 +11,16 @@
 //! ```
 //!
 //! Invariants
-//! - M1: the image is a fold of the log: live equals replayed, and equals a snapshot of it read back.
+//! - M1: the image is a fold of the log: the live image equals both the replayed log and a snapshot read
+//!   back.
 //! - M2: every change of a partition raises its partition epoch by one; naming a leader raises its leader epoch by one,
 //!   even when it is the same leader. The records carry neither (cluster §7.2).
 //! - M3: a change of a registration applies only to the epoch it names.
-//! - M4: what lies between the records Begin and End of a metadata transaction becomes visible at once, or never.
-//! - M5: a record that cannot be read, or does not fit, is never skipped: the fold stops there (cluster §6.3).
+//! - M4: the records of a metadata transaction become visible atomically or not at all.
+//! - M5: an unreadable or inconsistent record is never skipped: replay stops there (cluster §6.3).
 //! - M6: the controller writes only what Apache Kafka's controller could have written: topic ids are unique, epochs
 //!   begin at 0, directories are filled in, the broker epoch is the offset at which its registration's write begins.
-//! - M7: producer ids are handed out only in blocks that a record has taken.
+//! - M7: producer ids are handed out only from blocks that a record has reserved.
 //! - M8: the effective value of a key is, in this order: the resource's own, the broker's dynamic, the cluster's dynamic,
 //!   the file's, the default.
 

@@ -1,4 +1,4 @@
-//! The metadata log's batches: taking them in, control records included, and writing those of the quorum and of snapshots.
+//! Replays batches of the metadata log, and builds control batches and snapshots.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -17,7 +17,7 @@ use crate::image::{Image, ImageFold, ReplayError, SnapshotRecords};
 use crate::quorum;
 use crate::record::{RecordError, VersionedRecord};
 
-/// Why a batch of the metadata log, or a snapshot, cannot be taken in. Whoever meets one stops (cluster §6.3).
+/// Why a metadata batch or snapshot cannot be replayed. The node must stop (cluster §6.3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MetadataLogError {
     /// The batch is damaged.
@@ -26,17 +26,17 @@ pub enum MetadataLogError {
     Record {
         /// Its offset.
         offset: Offset,
-        /// Why.
+        /// The cause.
         error: RecordError,
     },
     /// A control record cannot be read.
     Control {
         /// Its offset.
         offset: Offset,
-        /// Why.
+        /// The cause.
         error: DecodeError,
     },
-    /// A record does not fit.
+    /// A record is inconsistent with the image.
     Replay(ReplayError),
     /// A snapshot does not begin with its header, or does not end with its footer.
     IncompleteSnapshot,
@@ -99,7 +99,7 @@ impl QuorumRecord {
         }
     }
 
-    /// The record's value: the message in the version that it names itself.
+    /// Encodes the message at the version in its own `version` field.
     pub fn to_value(&self) -> Bytes {
         let mut writer = Writer::new();
         match self {
@@ -112,7 +112,7 @@ impl QuorumRecord {
         writer.into_bytes()
     }
 
-    /// Reads a control record; `None` for a type that says nothing here.
+    /// Decodes a control record; `None` if it is not a quorum record.
     fn read(record: &Record) -> Result<Option<Self>, DecodeError> {
         let key = ControlRecordType::from_key(record.key.as_deref()).map_err(|_| DecodeError::Truncated)?;
         let value = record.value.clone().unwrap_or_default();
@@ -141,7 +141,7 @@ impl QuorumRecord {
 }
 
 impl ImageFold {
-    /// Takes in a batch of the log whose checksum has been verified.
+    /// Replays a batch. The caller must have verified its checksum.
     pub fn replay_batch(&mut self, batch: &Batch) -> Result<(), MetadataLogError> {
         self.replay_records(batch, |_| {})
     }
@@ -183,8 +183,8 @@ impl ImageFold {
     }
 }
 
-/// The batch of control records with which a leader begins its epoch; the first epoch of a log also says the level of
-/// `kraft.version` and the voters.
+/// Builds a control batch, such as the one that starts a leader epoch. In a log's first epoch that batch also
+/// holds `kraft.version` and the voters.
 pub fn control_batch(
     base_offset: Offset,
     epoch: LeaderEpoch,
@@ -198,9 +198,9 @@ pub fn control_batch(
     builder.build().expect("a batch that is not compressed can be built")
 }
 
-/// Records in one batch of a snapshot.
+/// Maximum number of records in a snapshot batch.
 const SNAPSHOT_BATCH_RECORDS_MAX: usize = 1_000;
-/// Once a batch of a snapshot has so many bytes of records it ends. Kafka reads batches up to 8 MiB.
+/// A snapshot batch is closed once its records reach this size. Kafka reads batches of up to 8 MiB.
 const SNAPSHOT_BATCH_BYTES: usize = 1 << 20;
 
 /// The batches of a snapshot of an image, one by one. The file's name is [`quorum::checkpoint_file_name`] of the offset after
@@ -212,8 +212,8 @@ pub struct SnapshotWriter {
     last_contained_at: Millis,
     next_offset: Offset,
     records: SnapshotRecords,
-    /// Values of records that wait for a batch.
-    // allow(kept): they were made for the batch, and go with it
+    /// Encoded records that are not in a batch yet.
+    // allow(kept): encoded for the next batch and released with it
     waiting: VecDeque<Bytes>,
     is_complete: bool,
 }
@@ -230,7 +230,7 @@ impl SnapshotWriter {
         }
     }
 
-    /// The image that it is of.
+    /// The image being written.
     pub fn image(&self) -> &Image {
         self.records.image()
     }
@@ -291,7 +291,8 @@ impl Iterator for SnapshotWriter {
     }
 }
 
-/// When the last record in a snapshot was written, out of the beginning of its file; `None` where that is no snapshot.
+/// The timestamp of the last log record in a snapshot, read from the start of its file. `None` if there is no
+/// snapshot header.
 pub fn snapshot_time(beginning: Bytes) -> Option<Millis> {
     let batch = Batches::new(beginning).next()?.ok()?;
     let records = batch.records().ok()?;
@@ -305,9 +306,9 @@ pub fn snapshot_time(beginning: Bytes) -> Option<Millis> {
     })
 }
 
-/// Reads a snapshot's bytes: the image as of `end_offset` (exclusive) and `epoch`, which its file name says.
+/// Reads a snapshot. `end_offset` (exclusive) and `epoch` come from its file name.
 ///
-/// Errors: a batch or record that cannot be taken in; a file without header or footer is incomplete.
+/// Errors: a batch or record cannot be replayed, or the header or footer is missing.
 pub fn read_snapshot(
     bytes: Bytes,
     end_offset: Offset,

@@ -1,4 +1,4 @@
-//! What the quorum's files and control records say, for a quorum of one voter: ourselves.
+//! The files and control records of a quorum whose only voter is this node.
 //!
 //! Source: KIP-595, KIP-630, KIP-853, Kafka QuorumStateData, VotersRecord.
 
@@ -75,7 +75,7 @@ pub fn leader_change(leader: BrokerId, voters: &[BrokerId]) -> LeaderChangeMessa
     }
 }
 
-/// The control record that says the level of `kraft.version`.
+/// The control record that sets `kraft.version`.
 pub fn kraft_version(level: i16) -> KRaftVersionRecord {
     KRaftVersionRecord { version: 0, kraft_version: level }
 }
@@ -116,7 +116,7 @@ pub fn snapshot_footer() -> SnapshotFooterRecord {
     SnapshotFooterRecord { version: 0 }
 }
 
-/// What the file `quorum-state` says.
+/// The content of the `quorum-state` file.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct QuorumState {
     /// The leader, or none.
@@ -148,7 +148,7 @@ impl QuorumState {
         }
     }
 
-    /// Reads the file's text; `None` if it is anything else. Fields that do not matter here are skipped.
+    /// Parses the file; `None` if it is malformed. Unused fields are ignored.
     pub fn parse(text: &str) -> Option<Self> {
         let json: Value = serde_json::from_str(text).ok()?;
         let number = |json: &Value, name: &str| i32::try_from(json.get(name)?.as_i64()?).ok();

@@ -160,11 +160,11 @@ pub struct VersionedRecord {
     pub record: MetadataRecord,
 }
 
-/// Why a record's value could not be read. Whoever follows a log stops at it: a hole in the image may be a second
-/// leader in the making (cluster §6.3).
+/// Why a record could not be decoded. Replay must stop there, because a skipped record could leave a
+/// partition with two leaders (cluster §6.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RecordError {
-    /// The frame has another version than 1.
+    /// The frame version is not 1.
     UnknownFrame {
         /// The frame's version.
         version: u32,
@@ -181,12 +181,12 @@ pub enum RecordError {
         /// The version.
         version: u32,
     },
-    /// Bytes are left behind the message.
+    /// There are trailing bytes after the message.
     BytesLeft {
         /// How many.
         count: usize,
     },
-    /// The bytes are not the message they should be.
+    /// The message is malformed.
     Malformed(DecodeError),
 }
 
@@ -204,7 +204,7 @@ impl core::fmt::Display for RecordError {
             Self::UnknownVersion { code, version } => {
                 write!(f, "unknown version {version} of record type {code}")
             }
-            Self::BytesLeft { count } => write!(f, "{count} bytes are left behind the record"),
+            Self::BytesLeft { count } => write!(f, "{count} trailing bytes after the record"),
             Self::Malformed(error) => error.fmt(f),
         }
     }
@@ -233,7 +233,7 @@ impl VersionedRecord {
         let (code, version) = (reader.uvarint()?, reader.uvarint()?);
         let record = MetadataRecord::read(code, version, &mut reader)?;
         match reader.remaining() {
-            // The version fits: `read` knows it.
+            // The cast is safe: `read` has validated the version.
             0 => Ok(Self { version: version as i16, record }),
             count => Err(RecordError::BytesLeft { count }),
         }
@@ -261,7 +261,7 @@ impl Record for VersionedRecord {
     }
 }
 
-/// Versions all records of a write at the level in force.
+/// Assigns each record the version that `level` selects.
 pub(crate) fn at_level(records: Vec<MetadataRecord>, level: MetadataVersion) -> Vec<VersionedRecord> {
     records.into_iter().map(|record| record.at(level)).collect()
 }

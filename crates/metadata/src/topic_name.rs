@@ -1,10 +1,10 @@
-//! Names of topics: which there may be, and which collide.
+//! Topic name validation and collisions.
 
 use alloc::string::String;
 
 use fencepost_types::limits::TOPIC_NAME_CHARS_MAX;
 
-/// Why no topic can have a name.
+/// Why a topic name is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TopicNameFault {
     /// It is empty.
@@ -13,7 +13,7 @@ pub enum TopicNameFault {
     Dots(String),
     /// It is longer than a directory's name allows.
     TooLong(String),
-    /// It holds something else than letters and digits of ASCII, dots, underscores and dashes.
+    /// It has characters other than ASCII letters, digits, dots, underscores and dashes.
     Letters(String),
 }
 
@@ -57,12 +57,12 @@ pub fn is_valid_topic_name(name: &str) -> bool {
     check(name).is_ok()
 }
 
-/// Whether another name can have the same form.
+/// Whether another name can have the same normalized form.
 pub(crate) fn may_collide(name: &str) -> bool {
     name.contains(['.', '_'])
 }
 
-/// The form in which two names collide: dots and underscores are the same in the names of metrics.
+/// Normalizes a name for collision checks. Dots and underscores are equivalent in metric names.
 pub(crate) fn collision_form(name: &str) -> String {
     name.replace('.', "_")
 }

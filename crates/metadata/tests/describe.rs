@@ -125,7 +125,7 @@ fn topic_defaults_are_kafkas() {
     }
 }
 
-/// The same of some broker keys.
+/// The entries of selected broker keys match Kafka's.
 #[test]
 fn broker_defaults_are_kafkas() {
     let node = Node::with_topic(&[]);
@@ -163,7 +163,7 @@ fn created_configs_are_kafkas() {
     }
 }
 
-/// A list of keys: unknown ones are left out, a key twice comes once, an empty list is all.
+/// In a key filter, unknown keys are omitted, duplicates appear once, and an empty list means all keys.
 #[test]
 fn keys_can_be_named() {
     let node = Node::with_topic(&[]);
@@ -208,7 +208,8 @@ fn unknown_resources() {
     }
 }
 
-/// A default for all brokers is seen with its source, under that of one broker, and goes with its deletion.
+/// A cluster-wide default is shown with its source, is overridden by a per-broker value, and disappears when
+/// deleted.
 #[test]
 fn dynamic_broker_defaults() {
     let mut node = Node::with_topic(&[]);

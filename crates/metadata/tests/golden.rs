@@ -18,7 +18,7 @@ use fencepost_records::{Batch, Batches};
 use fencepost_types::{BrokerId, LeaderEpoch, Millis, Now, Offset, ProducerId, Uuid};
 use serde_json::Value;
 
-/// `handed-over` is a log that this controller began and that Kafka 4.4.0 went on with and stopped cleanly.
+/// `handed-over` is a log that this controller created and Kafka 4.4.0 continued until a clean shutdown.
 const SETS: [&str; 4] = ["static-voters", "dynamic-voters", "data-dir", "handed-over"];
 
 fn folder(set: &str) -> PathBuf {
@@ -87,7 +87,7 @@ fn records_are_written_to_the_same_bytes() {
     assert!(count > 600, "{count} records");
 }
 
-/// The records are what Kafka's own decoder says: type, version and every field it prints.
+/// The records match the output of Kafka's decoder: type, version and every printed field.
 /// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn records_are_what_kafka_decodes() {
@@ -123,7 +123,7 @@ fn records_are_what_kafka_decodes() {
     }
 }
 
-/// Whether a record's debug form holds a field with that value; structs inside arrays are looked for by their fields.
+/// Asserts that a record's debug output has this field value. Structs in arrays are checked field by field.
 fn assert_shows(shown: &str, field: &str, value: &Value) {
     let name: String = field.chars().fold(String::new(), |mut name, c| {
         if c.is_ascii_uppercase() {
@@ -177,7 +177,7 @@ fn folding_the_log_gives_kafkas_snapshots() {
     assert_eq!(compared, 7);
 }
 
-/// The last image of the static set: what was done to it is in it, what was undone is not.
+/// The final image of the static-voters log reflects every change, including removals.
 /// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn the_static_set_has_what_was_done() {
@@ -204,7 +204,7 @@ fn the_static_set_has_what_was_done() {
     assert!(!image.is_alive(BrokerId(1)), "it was stopped");
 }
 
-/// A clean stop leaves partitions without a leader, with the last one eligible (storage-formats §15).
+/// A clean shutdown leaves partitions leaderless, with the last leader in the ELR (storage-formats §15).
 /// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn a_stopped_node_has_no_leaders() {
@@ -219,7 +219,7 @@ fn a_stopped_node_has_no_leaders() {
     assert!(fold.image().topic_by_name("deleted").is_none());
 }
 
-/// Control records say the level of kraft.version and the voters (cluster §5.5).
+/// Control records set kraft.version and the voters (cluster §5.5).
 /// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn voters_come_from_control_records() {
@@ -245,7 +245,7 @@ fn quorum_state_is_kafkas_text() {
     }
 }
 
-/// A snapshot of ours, read back, is the image it was made of; its control batches are Kafka's.
+/// Our snapshots read back as the same image, and their control batches match Kafka's.
 /// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn snapshots_of_ours_read_back() {
@@ -266,7 +266,7 @@ fn snapshots_of_ours_read_back() {
     }
 }
 
-/// The record of a snapshot's features comes first, metadata.version before all others.
+/// A snapshot's first data record is the metadata.version level.
 /// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn a_snapshot_begins_with_the_level() {
@@ -301,9 +301,9 @@ fn registration(previous_epoch: i64) -> Request {
     })
 }
 
-/// A directory that Kafka stopped cleanly is taken over: every partition is led again, from the eligible leader replicas,
-/// two leader epochs after the last leadership (storage-formats §7.6). After a crash it is the last known leader who
-/// leads.
+/// After taking over a directory that Kafka shut down cleanly, this node is elected from the ELR for every
+/// partition, two leader epochs later (storage-formats §7.6). After a crash it is elected as the last known
+/// leader.
 /// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn a_node_of_kafkas_is_taken_over() {
@@ -322,7 +322,7 @@ fn a_node_of_kafkas_is_taken_over() {
         for change in &changes.leaders {
             let (old, new) = (change.partition.old.as_ref().unwrap(), &change.partition.new);
             assert!(change.elected);
-            assert_eq!(new.leader_epoch.0, old.leader_epoch.0 + 1, "the stop raised it by the other one");
+            assert_eq!(new.leader_epoch.0, old.leader_epoch.0 + 1, "the shutdown already raised it once");
             assert_eq!(new.isr, [BrokerId(1)]);
             assert!(new.eligible_leader_replicas.is_empty() && new.last_known_elr.is_empty());
         }
@@ -331,8 +331,8 @@ fn a_node_of_kafkas_is_taken_over() {
     }
 }
 
-/// A node is given to Kafka and taken back: each stop and each start counted one leader epoch, the level and what we
-/// wrote stayed (cluster §23).
+/// A directory is handed to Kafka and taken back. Each shutdown and startup adds one leader epoch, and our
+/// metadata version and records are preserved (cluster §23).
 /// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn a_node_is_handed_over_and_taken_back() {

@@ -1,5 +1,5 @@
-//! Values of keys that are one of a few names. The table of keys, the parser and the typed settings share one list, so that a
-//! name that one of them knows is known to all, and code that reads such a key has to consider each.
+//! Enumerated configuration values. The key table, the parser and the typed settings share one list of names,
+//! so they cannot disagree, and code that reads such a key must handle every variant.
 
 use alloc::vec::Vec;
 
@@ -18,7 +18,7 @@ macro_rules! choice {
             /// The names, as the table of keys has them.
             pub const NAMES: &'static [&'static str] = &[$($text),*];
 
-            /// The choice of that name, letter case aside; `None`: no choice has it.
+            /// Parses a name, ignoring case. `None` if it is unknown.
             pub fn from_name(name: &str) -> Option<Self> {
                 [$((Self::$variant, $text)),*]
                     .into_iter()
@@ -42,7 +42,7 @@ macro_rules! choice {
 }
 
 choice! {
-    /// What an acknowledged record survives.
+    /// The broker's durability mode.
     Durability {
         /// A crash of the machine: it is on the disk.
         Fsync = "fsync",
@@ -70,7 +70,7 @@ choice! {
 }
 
 choice! {
-    /// Whose clock a topic's records are stamped by.
+    /// Which clock sets a topic's record timestamps.
     TimestampChoice {
         /// The producer's.
         CreateTime = "CreateTime",
@@ -80,7 +80,7 @@ choice! {
 }
 
 choice! {
-    /// What becomes of a topic's old records.
+    /// A topic's cleanup policy.
     CleanupChoice {
         /// Older values of a key are removed.
         Compact = "compact",
@@ -104,7 +104,7 @@ choice! {
 }
 
 choice! {
-    /// A protocol of groups.
+    /// A group rebalance protocol.
     GroupProtocol {
         /// KIP-848.
         Consumer = "consumer",
@@ -135,7 +135,7 @@ choice! {
 mod tests {
     use super::*;
 
-    /// Issue 12, C17: a name that no choice has is none, neither alone nor in a list; there is no default for it.
+    /// An unknown name is rejected, alone or in a list. It never falls back to a default.
     #[test]
     fn unknown_names_are_no_choice() {
         let text = |name: &str| Some(Value::Text(name.into()));

@@ -1,4 +1,4 @@
-//! Keys that are ours.
+//! Fencepost-specific keys.
 
 use super::Kind::{List, Long, Short, String};
 use super::Rule::{Any, AtLeast, Between, OneOf};

@@ -34,35 +34,35 @@ pub use value::{InvalidValue, Value};
 /// One configuration key.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Key {
-    /// Kafka's name of it.
+    /// The key's name.
     pub name: &'static str,
-    /// What its values are.
+    /// The value type.
     pub kind: Kind,
-    /// The value when nothing sets it; `None` is no value.
+    /// The default value, if any.
     pub default: Option<&'static str>,
     /// Kafka's default where ours differs: a node started without settings must work at once.
     pub kafka_default: Option<Option<&'static str>>,
-    /// Which values are taken.
+    /// Which values are valid.
     pub rule: Rule,
     /// How it can be changed while the broker runs.
     pub update: Update,
-    /// Whether Fencepost acts on it. Others are accepted, told and ignored.
+    /// Whether Fencepost acts on the key. Other keys are accepted, logged and ignored.
     pub used: bool,
-    /// Values that Fencepost would have to ignore at the cost of safety or data; they are refused. `None`: every value that
-    /// the rule takes is honoured, or ignored without harm.
+    /// Restricts the values when ignoring an unsupported one would weaken security or lose data. `None` if
+    /// every valid value is honoured or harmless to ignore.
     pub only: Option<Only>,
     /// Internal keys are accepted and left out of DescribeConfigs.
     pub internal: bool,
-    /// What it is for, as one sentence.
+    /// A one-sentence description.
     pub documentation: &'static str,
 }
 
-/// The values of a key that can be honoured, where others would weaken safety or lose data if they were ignored.
+/// The supported values of a key whose other values cannot safely be ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Only {
-    /// What is taken, letter case aside.
+    /// The accepted values, compared ignoring case.
     pub accepted: &'static [&'static str],
-    /// Why nothing else is: continues the words "it …" and says what to do.
+    /// Why other values are rejected, and what to do. It follows the word "it" in the error message.
     pub because: &'static str,
 }
 
@@ -73,7 +73,7 @@ impl Only {
     }
 }
 
-/// What the values of a key are; the numbers are those of DescribeConfigs.
+/// A key's value type, numbered as in DescribeConfigs.
 ///
 /// Source: KIP-569, Kafka DescribeConfigsResponse.ConfigType.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -89,13 +89,13 @@ pub enum Kind {
     Short = 4,
     /// 64 bits, signed.
     Long = 5,
-    /// A fraction.
+    /// A floating-point number.
     Double = 6,
-    /// Texts, separated by commas.
+    /// A comma-separated list.
     List = 7,
     /// The name of a Java class.
     Class = 8,
-    /// A secret: never told to anybody.
+    /// A secret, which is never shown.
     Password = 9,
 }
 
@@ -105,7 +105,7 @@ impl Kind {
         self as i8
     }
 
-    /// Kafka's name of a type of numbers.
+    /// Kafka's name for a numeric type.
     fn java_name(self) -> String {
         self.name().to_ascii_uppercase()
     }
@@ -153,7 +153,7 @@ impl Update {
     }
 }
 
-/// What a table of keys is about.
+/// The resource type that a key belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
     /// Brokers.
@@ -247,7 +247,7 @@ impl Key {
         self
     }
 
-    /// Reads a value, checks its type and range. Blanks around it do not count.
+    /// Parses a value and checks its type and range. Surrounding whitespace is ignored.
     ///
     /// Source: Kafka ConfigDef.parseType, ConfigDef.Validator.
     pub fn parse(&self, text: &str) -> Result<Value, InvalidValue> {
@@ -256,7 +256,7 @@ impl Key {
         Ok(value)
     }
 
-    /// [`Self::parse`] of a value that somebody sets now: it must be one that can be honoured.
+    /// Like [`Self::parse`], for a value that is being set: also rejects unsupported values.
     pub fn parse_new(&self, text: &str) -> Result<Value, InvalidValue> {
         let value = self.parse(text)?;
         match &self.only {

@@ -7,7 +7,7 @@ use core::net::IpAddr;
 
 use super::{InvalidValue, Value};
 
-/// Which values a key takes, beside being of its type.
+/// A constraint on a key's values, in addition to its type.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Rule {
     /// Any.
@@ -18,15 +18,15 @@ pub enum Rule {
     Between(i64, i64),
     /// A number in this range, both ends included, or −1.
     BetweenOrMinusOne(i64, i64),
-    /// A fraction in this range, both ends included.
+    /// A floating-point number in this range, both ends included.
     RealBetween(f64, f64),
-    /// One of these texts.
+    /// One of these strings.
     OneOf(&'static [&'static str]),
-    /// One of these texts, in any case.
+    /// One of these strings, ignoring case.
     OneOfIgnoringCase(&'static [&'static str]),
-    /// A list of nothing but these texts.
+    /// A list whose items are all among these strings.
     EachOf(&'static [&'static str]),
-    /// A text that is not empty.
+    /// A non-empty string.
     NonEmpty,
     /// Pairs of partition and broker as `0:1`, or a lone `*`.
     ThrottledReplicas,
@@ -37,12 +37,12 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// Checks a value of the right type, of the key `name`.
+    /// Checks a correctly typed value of the key `name`.
     pub fn check(self, name: &str, value: &Value) -> Result<(), InvalidValue> {
         if self.accepts(value) { Ok(()) } else { Err(self.fault(name, value)) }
     }
 
-    /// What a value that is not taken should have been.
+    /// The error for a rejected value.
     ///
     /// Source: Kafka ConfigDef.Range, ValidString, ValidList, NonEmptyString, ThrottledReplicaListValidator,
     /// ShareGroupAutoOffsetResetStrategy.Validator, CompressionType.levelValidator.
@@ -149,9 +149,10 @@ impl Rule {
     }
 }
 
-/// The pairs of [`Rule::ConnectionLimits`]; an address of IPv6 may stand in brackets. `None`: some part is no such pair.
+/// Parses the pairs of [`Rule::ConnectionLimits`]. An IPv6 address may be in brackets. `None` if any pair is
+/// malformed.
 ///
-/// Differs from Kafka: names of hosts are not looked up.
+/// Differs from Kafka: host names are not resolved.
 pub fn connection_limits(text: &str) -> Option<Vec<(IpAddr, usize)>> {
     let pairs = text.split(',').map(str::trim).filter(|pair| !pair.is_empty());
     let limits = pairs.map(|pair| {
@@ -169,7 +170,7 @@ fn is_replica(item: &str) -> bool {
     })
 }
 
-/// Whether the text is one of the three forms; the duration's value is judged by its letters and digits alone.
+/// Whether the text has one of the three forms. A duration is only checked for valid characters, not parsed.
 fn is_offset_reset(text: &str) -> bool {
     let Some(duration) = text.strip_prefix("by_duration:") else {
         return text == "latest" || text == "earliest";

@@ -16,7 +16,7 @@ const HOUR_MS: i64 = 60 * MINUTE_MS;
 pub struct Synonym {
     /// The broker key.
     pub name: &'static str,
-    /// What a number is multiplied with to get the unit of the key it stands for.
+    /// The multiplier that converts this key's unit to the target key's.
     pub factor: i64,
 }
 
@@ -71,12 +71,13 @@ const RETENTION: &[Synonym] = &[
 const ROLL: &[Synonym] = &[same("log.roll.ms"), times("log.roll.hours", HOUR_MS)];
 const JITTER: &[Synonym] = &[same("log.roll.jitter.ms"), times("log.roll.jitter.hours", HOUR_MS)];
 
-/// The broker keys that a topic's key falls back to, the first that has a value winning. Empty: it has its own default.
+/// The broker keys that a topic key falls back to, in order of precedence. Empty if the key has its own
+/// default.
 pub fn topic_synonyms(name: &str) -> &'static [Synonym] {
     TOPIC.binary_search_by(|(topic, _)| (*topic).cmp(name)).map_or(&[], |at| TOPIC[at].1)
 }
 
-/// The broker keys that say the same as this one in another unit, itself first.
+/// This broker key, followed by its synonyms in other units.
 pub(crate) fn broker_synonyms(key: &'static Key) -> BrokerSynonyms {
     let chain = match key.name {
         "log.retention.ms" => RETENTION,

@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 
 use super::*;
 
-/// Every table is in order of name, so that a key is found; no name comes twice; every default fits its own rule.
+/// Every table is sorted for binary search, names are unique, and every default is valid.
 #[test]
 fn the_tables_are_sound() {
     for scope in Scope::ALL {

@@ -21,7 +21,7 @@ pub enum Value {
     Text(String),
 }
 
-/// Why a text is no value of a key, in Kafka's words: tools look for them.
+/// Why a value is invalid. The messages match Kafka's, because tools search for them.
 ///
 /// Source: Kafka ConfigException.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -33,7 +33,7 @@ pub enum InvalidValue {
         /// What it should be.
         problem: String,
     },
-    /// A list has an item without letters.
+    /// A list has an empty item.
     EmptyItem,
 }
 
@@ -42,7 +42,7 @@ impl InvalidValue {
         Self::Value { value: value.into(), problem: problem.into() }
     }
 
-    /// The sentence for the administrator who set it.
+    /// The error message.
     pub fn sentence(&self, key: &Key) -> String {
         let name = key.name;
         match self {
@@ -58,7 +58,7 @@ impl InvalidValue {
 }
 
 impl Value {
-    /// Reads `text` as a value of that kind. Blanks around it do not count, except in secrets.
+    /// Parses `text` as a value of type `kind`. Surrounding whitespace is ignored, except in secrets.
     ///
     /// Source: Kafka ConfigDef.parseType.
     pub fn parse(kind: Kind, text: &str) -> Result<Self, InvalidValue> {
@@ -86,7 +86,7 @@ impl Value {
         }
     }
 
-    /// The truth value, if it is one.
+    /// The boolean, if it is one.
     pub fn as_bool(&self) -> Option<bool> {
         match self {
             Self::Boolean(value) => Some(*value),
@@ -94,7 +94,7 @@ impl Value {
         }
     }
 
-    /// The whole number, if it is one.
+    /// The integer, if it is one.
     pub fn as_number(&self) -> Option<i64> {
         match self {
             Self::Number(value) => Some(*value),
@@ -102,7 +102,7 @@ impl Value {
         }
     }
 
-    /// The fraction, if it is one.
+    /// The floating-point number, if it is one.
     pub fn as_real(&self) -> Option<f64> {
         match self {
             Self::Real(value) => Some(*value),
@@ -148,7 +148,8 @@ pub(crate) fn split_list(text: &str) -> Vec<String> {
     text.split(',').map(|item| item.trim().to_string()).collect()
 }
 
-/// A fraction as Java writes it: always with a point, with an exponent from ten million on and below a thousandth.
+/// Formats a double as Java does: always with a decimal point, and with an exponent from 1e7 up and below
+/// 1e-3.
 fn real_text(value: f64) -> String {
     let size = if value < 0.0 { -value } else { value };
     if size != 0.0 && !(1e-3..1e7).contains(&size) && value.is_finite() {

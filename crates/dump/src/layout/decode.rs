@@ -5,16 +5,16 @@ use fencepost_types::wire::{DecodeError, Decoded, Reader};
 
 use super::{Field, Json, Kind, Layout};
 
-/// The most values that one record may unfold to: a value in memory is far larger than on the disk.
+/// Maximum number of values in one decoded record. A value is far larger in memory than on disk.
 const DECODED_VALUES_MAX: usize = 1024 * 1024;
 
 /// Why a record was not decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DecodeFailure {
     /// The record has no such version.
-    #[error("there is no version {0} of it")]
+    #[error("unknown version {0}")]
     Version(i16),
-    /// The bytes are not what the version says.
+    /// The bytes do not match the layout of that version.
     #[error("{0}")]
     Bytes(DecodeError),
     /// Bytes are left after the last field.
@@ -29,7 +29,7 @@ impl From<DecodeError> for DecodeFailure {
 }
 
 impl Layout {
-    /// The record as `version` has it, and the bytes after it.
+    /// Decodes the record at `version`. Also returns the remaining bytes.
     pub(crate) fn decode(&self, bytes: Bytes, version: i16) -> Result<(Json, Bytes), DecodeFailure> {
         if !self.versions.contains(version) {
             return Err(DecodeFailure::Version(version));
@@ -41,7 +41,7 @@ impl Layout {
         Ok((json, reader.into_rest()))
     }
 
-    /// The record as `version` has it; nothing may follow.
+    /// Decodes the record at `version`. Trailing bytes are an error.
     pub(crate) fn decode_whole(&self, bytes: Bytes, version: i16) -> Result<Json, DecodeFailure> {
         let (json, rest) = self.decode(bytes, version)?;
         if rest.is_empty() { Ok(json) } else { Err(DecodeFailure::Rest(rest.len())) }
@@ -55,8 +55,8 @@ struct Walk {
 }
 
 impl Walk {
-    /// A struct: untagged fields in their order, then the tagged section; shown in the order of the layout. A tagged
-    /// field that is as if it were not there is not shown.
+    /// Decodes a struct: the untagged fields, then the tagged section. The output is in layout order and
+    /// omits tagged fields that have their default value.
     fn fields(&mut self, fields: &[Field], reader: &mut Reader) -> Decoded<Json> {
         let mut values: Vec<Option<Json>> = Vec::new();
         for field in fields {
@@ -95,7 +95,7 @@ impl Walk {
         }
     }
 
-    /// A field that is no array, or one element of an array.
+    /// Decodes a non-array field or one array element.
     fn value(&mut self, field: &Field, reader: &mut Reader) -> Decoded<Json> {
         self.values_left = self.values_left.checked_sub(1).ok_or(DecodeError::TooManyElements)?;
         let may_be_null = !field.is_array && field.is_nullable(self.version);
@@ -117,7 +117,8 @@ impl Walk {
     }
 }
 
-/// Whether the mark before a struct that may be null says that it is. Source: Kafka's message generator.
+/// Reads the marker before a nullable struct and returns whether the struct is null. Source: Kafka's message
+/// generator.
 fn is_null_struct(field: &Field, reader: &mut Reader) -> Decoded<bool> {
     if field.tag.is_some() { Ok(reader.uvarint()? == 0) } else { Ok(reader.i8()? < 0) }
 }
@@ -127,7 +128,7 @@ impl Field {
         self.nullable.is_some_and(|versions| versions.contains(version))
     }
 
-    /// What the field is where nothing is said.
+    /// The field's default value.
     fn default_value(&self, version: i16) -> Json {
         let default = self.default;
         if default == Some("null") {

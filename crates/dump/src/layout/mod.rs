@@ -1,6 +1,6 @@
-//! What the persisted records look like, as data (`layouts.txt`), and a decoder that walks over it: any version of any
-//! record becomes [`Json`] as Kafka's converters write it. The codecs of `records` know no names; and the records of
-//! share groups, which this broker never reads otherwise, are here as well.
+//! The layouts of persisted records as data (`layouts.txt`), and a decoder driven by them. It turns any
+//! version of any record into the same [`Json`] as Kafka's converters. The codecs in `records` cannot do
+//! this: they have no field names and do not cover share group records.
 
 use std::sync::OnceLock;
 
@@ -11,7 +11,7 @@ mod parse;
 #[cfg(test)]
 mod tests;
 
-/// Whose record it is.
+/// Where a record is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owner {
     /// `__consumer_offsets`.
@@ -62,7 +62,7 @@ struct Field {
     nullable: Option<Versions>,
     tag: Option<u32>,
     default: Option<&'static str>,
-    /// Those of a struct.
+    /// The nested fields, if this is a struct.
     fields: Vec<Field>,
 }
 
@@ -82,7 +82,7 @@ enum Kind {
 }
 
 impl Layout {
-    /// All of them.
+    /// All layouts.
     fn all() -> &'static [Self] {
         static ALL: OnceLock<Vec<Layout>> = OnceLock::new();
         ALL.get_or_init(|| parse::parse(include_str!("layouts.txt")))
@@ -103,7 +103,7 @@ impl Layout {
         Self::all().iter().find(|layout| layout.owner == owner && layout.record_type == record_type)
     }
 
-    /// The record of a name.
+    /// The layout with this name.
     pub(super) fn named(name: &str) -> Option<&'static Self> {
         Self::all().iter().find(|layout| layout.name == name)
     }

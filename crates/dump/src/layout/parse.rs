@@ -1,18 +1,18 @@
-//! `layouts.txt` as values. The file is part of the program, so a mistake in it is ours.
+//! Parses `layouts.txt`. The file is compiled in, so an error in it is a bug.
 
 use super::{Field, Kind, Layout, Owner, Versions};
 
 /// Reads the whole text.
 ///
 /// # Panics
-/// On a line that says nothing: the tests read every line.
+/// On a malformed line. The tests parse every line.
 pub(super) fn parse(text: &'static str) -> Vec<Layout> {
     let mut layouts: Vec<Layout> = Vec::new();
     for line in text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')) {
         let depth = (line.len() - line.trim_start().len()) / 2;
         let read = if depth == 0 { head(line).map(|layout| layouts.push(layout)) } else { None };
         let read = read.or_else(|| add_field(layouts.last_mut()?, depth, line));
-        assert!(read.is_some(), "a line of layouts.txt that says nothing: {line}");
+        assert!(read.is_some(), "malformed line in layouts.txt: {line}");
     }
     layouts
 }

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::{Field, Kind, Layout, Versions};
 
-/// What Kafka 4.4.0's own converters make of each record in each version: name, version, bytes, JSON.
+/// The output of Kafka 4.4.0's converters for every record version. Columns: name, version, bytes, JSON.
 const CONVERTERS: &str = include_str!("../../testdata/converters.txt");
 /// The schema that the codecs are generated from.
 const SCHEMA: &str = include_str!("../../../protocol/schema/schema.txt");
@@ -15,8 +15,8 @@ fn bytes_of(hex: &str) -> Bytes {
     digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect::<Vec<u8>>().into()
 }
 
-/// Default values, every field set, every null that may be: each is shown as Kafka shows it, and every layout is met in
-/// every version.
+/// Every version of every layout prints as in Kafka: with default values, with all fields set, and with all
+/// nullable fields null.
 #[test]
 fn records_are_shown_as_kafka_shows_them() {
     let mut met = BTreeSet::new();
@@ -77,7 +77,7 @@ fn lines(path: &str, fields: &[Field], found: &mut BTreeSet<String>) {
     }
 }
 
-/// Field by field the layouts say what the schema says of the records that it has; of each it lacks none.
+/// Every record in the schema has a layout with the same fields.
 #[test]
 fn the_layouts_agree_with_the_schema() {
     let mut compared = 0;
@@ -87,7 +87,7 @@ fn the_layouts_agree_with_the_schema() {
             continue;
         }
         let layout = Layout::named(head[2]).unwrap_or_else(|| panic!("no layout of {}", head[2]));
-        // The parser takes tags without versions; those of the schema are the field's own.
+        // The parser expects tags without versions. In the schema they equal the field's versions.
         let text: Vec<String> = message
             .lines()
             .map(|line| {
@@ -110,7 +110,7 @@ fn the_layouts_agree_with_the_schema() {
 }
 
 proptest! {
-    /// No bytes make the decoder panic, whatever record they are taken for; nor do damaged good ones.
+    /// The decoder does not panic on random bytes or on corrupted records.
     #[test]
     fn any_bytes_are_survived(
         layout in 0..Layout::all().len(),
@@ -131,7 +131,7 @@ proptest! {
     }
 }
 
-/// A few bytes that announce millions of empty strings are refused before they fill the memory.
+/// An array of millions of empty strings is rejected before it exhausts memory.
 #[test]
 fn an_array_of_nothing_is_bounded() {
     let layout = Layout::named("ConsumerGroupRegularExpressionValue").unwrap();

@@ -1,4 +1,4 @@
-//! Rows and problems as JSON: one document, or one object to a line.
+//! Renders rows and problems as one JSON document or as one JSON object per line.
 
 use std::fmt::{self, Write};
 
@@ -7,7 +7,7 @@ use crate::output::Sink;
 use crate::problem::{Problem, Severity};
 use crate::row::{FileHead, Row};
 
-/// One object to a line: files, rows and problems, each with its `type`, rows and problems with their `file`.
+/// Writes one object per line for each file, row and problem, with `type` and `file` fields.
 pub struct NdjsonText<'a> {
     out: &'a mut dyn Write,
     path: String,
@@ -45,7 +45,7 @@ impl Sink for NdjsonText<'_> {
     }
 }
 
-/// One document: a list of files, each with its rows and problems in the order in which they were met, one to a line.
+/// Writes one document: a list of files, each with its rows and problems in order, one per line.
 pub struct JsonText<'a> {
     out: &'a mut dyn Write,
     has_file: bool,

@@ -1,4 +1,4 @@
-//! The text of Kafka's own tool, to the letter.
+//! Reproduces the output of kafka-dump-log exactly.
 //!
 //! Source: Kafka DumpLogSegments.
 
@@ -11,22 +11,22 @@ use crate::problem::{KafkaSays, Problem};
 use crate::row::{BatchRow, ControlRow, FileHead, ProducerRow, RecordRow, Row, timestamp_name};
 use crate::{DumpOptions, FileKind};
 
-/// What is said at the end is kept until then, up to so many lines for a whole run.
+/// Maximum number of lines buffered for the final report.
 const KEPT_MAX: usize = 1024 * 1024;
 
-/// Writes as Kafka's tool does; what that one says on its standard error goes to a second text.
+/// Writes the output of Kafka's tool, with separate writers for its stdout and stderr.
 pub struct KafkaText<'a> {
     out: &'a mut dyn Write,
     aside: &'a mut dyn Write,
     skip_record_metadata: bool,
     working_directory: String,
     path: String,
-    /// For each file that has something to be said at the end, in order.
+    /// The files that appear in the final report, in order.
     kept: Vec<Kept>,
     kept_count: usize,
 }
 
-/// What is to be said of a file at the end.
+/// One file's part of the final report.
 #[derive(Default)]
 struct Kept {
     path: String,
@@ -38,7 +38,7 @@ struct Kept {
 }
 
 impl<'a> KafkaText<'a> {
-    /// Writes to `out`, and to `aside` what Kafka's tool says on its standard error.
+    /// `out` receives the tool's stdout and `aside` its stderr.
     pub fn new(out: &'a mut dyn Write, aside: &'a mut dyn Write, options: &DumpOptions) -> Self {
         Self {
             out,
@@ -232,7 +232,7 @@ impl Sink for KafkaText<'_> {
             Some(KafkaSays::NotConsecutive { offset, next_offset }) => {
                 self.keep(|kept| kept.not_consecutive.extend([(offset, next_offset)]));
             }
-            // The last words are those of whoever started the run.
+            // The caller prints the exception.
             Some(KafkaSays::Dies(_)) | None => {}
         }
         Ok(())
@@ -282,7 +282,7 @@ fn optional(number: Option<i64>) -> String {
     number.map_or_else(|| "OptionalLong.empty".to_owned(), |number| format!("OptionalLong[{number}]"))
 }
 
-/// A path as Java's `File` has it: no doubled slashes, none at the end.
+/// Normalizes a path as Java's `File` does: no double or trailing slashes.
 fn java_path(path: &str) -> String {
     let mut whole = String::with_capacity(path.len());
     for c in path.chars() {

@@ -1,4 +1,4 @@
-//! Rows and problems for people: columns under headings, a file at a time.
+//! Renders rows and problems as one table per file.
 
 use std::fmt::{self, Write};
 
@@ -6,19 +6,19 @@ use crate::output::Sink;
 use crate::problem::{Problem, Severity};
 use crate::row::{BatchRow, ControlRow, FileHead, ProducerRow, RecordRow, Row};
 
-/// Rows that are looked at together for the widths of their columns.
+/// Number of rows buffered to compute the column widths.
 const ROWS_TOGETHER: usize = 256;
-/// A cell that is wider pushes the others of its row aside.
+/// Maximum column width. A wider cell shifts the rest of its row.
 const WIDTH_MAX: usize = 40;
 
 /// Writes a table for each file.
 pub struct TableText<'a> {
     out: &'a mut dyn Write,
     has_file: bool,
-    /// The kind of the rows that wait.
+    /// The kind of the buffered rows.
     kind: &'static str,
     waiting: Vec<Vec<String>>,
-    /// Kinds that have their headings in this file, with the widths so far.
+    /// The row kinds whose headings have been printed for this file, with their column widths.
     shapes: Vec<(&'static str, Vec<usize>)>,
     errors: u64,
     notices: u64,
@@ -38,7 +38,7 @@ impl<'a> TableText<'a> {
         }
     }
 
-    /// Writes the rows that wait.
+    /// Writes the buffered rows.
     fn flush(&mut self) -> fmt::Result {
         if self.waiting.is_empty() {
             return Ok(());
@@ -91,7 +91,7 @@ impl Sink for TableText<'_> {
     fn row(&mut self, row: &Row) -> fmt::Result {
         let single = match row {
             Row::IndexEmpty => Some("no entries"),
-            Row::IndexSane => Some("passes what a start looks at"),
+            Row::IndexSane => Some("passed the startup sanity check"),
             Row::Line(text) => Some(text.as_str()),
             Row::Batch(_)
             | Row::Record(_)
@@ -286,7 +286,7 @@ fn range(first: i64, last: i64) -> String {
     }
 }
 
-/// What would break the line, or move the cursor, is escaped.
+/// Escapes control characters.
 fn one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for c in text.chars() {
@@ -295,7 +295,8 @@ fn one_line(text: &str) -> String {
     line
 }
 
-/// Milliseconds since the epoch as a date and a time of day in UTC; the number where no year of four digits has it.
+/// Formats milliseconds since the epoch as a UTC date and time. Values outside the years 1970 to 9999 are
+/// printed as numbers.
 fn time(millis: i64) -> String {
     const DAY_MS: i64 = 86_400_000;
     const YEAR_10000_MS: i64 = 253_402_300_800_000;
@@ -311,8 +312,8 @@ fn time(millis: i64) -> String {
     format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{milli:03}")
 }
 
-/// Year, month and day of the day with this number since 1970-01-01. Years begin in March, so that the day that comes and
-/// goes is their last.
+/// Converts days since 1970-01-01 to year, month and day. The calculation starts years in March, so that the
+/// leap day comes last.
 fn date(days: i64) -> (i64, i64, i64) {
     let days = days + 719_468;
     let (era, of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
@@ -349,7 +350,7 @@ mod tests {
         }
     }
 
-    /// Nothing of a record's content moves the cursor.
+    /// Record content cannot move the cursor.
     #[test]
     fn content_stays_on_its_line() {
         assert_eq!(one_line("a\nb\u{1b}[2J\r\u{9b}é"), "a\\nb\\u{1b}[2J\\r\\u{9b}é");

@@ -1,4 +1,4 @@
-//! What is said to damage: each fault done to a directory as Kafka left it after a kill.
+//! How damage is reported. Each fault is injected into a directory that Kafka left after being killed.
 
 use fencepost_dump::{DumpOptions, Summary};
 
@@ -6,7 +6,7 @@ use crate::files::{Format, disk_with, files_of, problems, run};
 
 type Files = Vec<(String, Vec<u8>)>;
 
-/// The problems that a change to the directory brings, file by file.
+/// Applies `change` to the directory and returns the problems found, by file.
 fn found(change: impl FnOnce(&mut Files)) -> Vec<(String, String)> {
     let mut files = files_of("unclean/faults/as-killed-0");
     change(&mut files);
@@ -30,7 +30,8 @@ fn one(file: &str, problem: &str) -> Vec<(String, String)> {
 const FIRST: &str = "00000000000000000000.log";
 const LAST: &str = "00000000000000000054.log";
 
-/// A torn last batch, a flipped bit, zeros and garbage at the end, a batch twice, a length and a format that cannot be.
+/// A torn last batch, a flipped bit, trailing zeros or garbage, a duplicate batch, an invalid length and an
+/// invalid magic.
 #[test]
 fn damaged_logs() {
     assert_eq!(found(|files| bytes(files, LAST).truncate(439)), one(LAST, "trailing-bytes"));
@@ -89,8 +90,8 @@ fn damaged_indexes() {
     assert!(alone.contains(&one("00000000000000000054.index", "missing-file")[0]), "{alone:?}");
 }
 
-/// The aborted transactions of the log are in the index, and begin there no later (storage-formats §10: without them
-/// aborted data reads as committed).
+/// Every aborted transaction must be in the index with an early enough first offset, or its data reads as
+/// committed (storage-formats §10).
 #[test]
 fn damaged_transaction_indexes() {
     let index = "00000000000000000020.txnindex";
@@ -112,7 +113,7 @@ fn damaged_transaction_indexes() {
     assert_eq!(twice, [one(log, "abort-without-marker"), one(index, "misplaced-marker")].concat());
 }
 
-/// Snapshots: cut, of another version, with a flipped bit, with one entry less.
+/// Snapshots that are truncated, have an unknown version, have a flipped bit or lack an entry.
 #[test]
 fn damaged_snapshots() {
     let name = "00000000000000000054.snapshot";
@@ -122,7 +123,7 @@ fn damaged_snapshots() {
     assert_eq!(found(|files| bytes(files, name)[40] ^= 1), one(name, "snapshot-crc"));
 }
 
-/// The text files: missing ones, and lines that say something else.
+/// Missing and malformed text files.
 #[test]
 fn damaged_text_files() {
     let epochs = "leader-epoch-checkpoint";
@@ -132,7 +133,7 @@ fn damaged_text_files() {
     assert_eq!(unknown, one("00000000000000000020.log", "unknown-epoch"));
     let late = found(|files| *bytes(files, epochs) = b"0\n2\n0 0\n2 25\n".to_vec());
     assert_eq!(late, one("00000000000000000020.log", "unknown-epoch"));
-    // Epochs before the first are gone with their data.
+    // Epochs before the first entry were trimmed with their data, which is not an error.
     assert_eq!(found(|files| *bytes(files, epochs) = b"0\n1\n2 24\n".to_vec()), []);
     for text in [
         "1\n2\n0 0\n2 24\n",
@@ -168,7 +169,7 @@ fn damaged_text_files() {
     assert_eq!(problems(&disk, &["log-start-offset-checkpoint"]), []);
 }
 
-/// Files that are no files of a log, that are not there, and those of the cleaner; the run goes on with the next.
+/// Unknown, missing and leftover files are reported, and the dump continues.
 #[test]
 fn files_that_are_none() {
     let leftovers = found(|files| {

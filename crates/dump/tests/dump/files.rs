@@ -23,7 +23,7 @@ pub fn files_of(folder: &str) -> Vec<(String, Vec<u8>)> {
     files
 }
 
-/// A disk with these files in a directory; the empty one is the root.
+/// A disk with these files in `directory`. The empty string means the root.
 pub fn disk_with(directory: &str, files: &[(String, Vec<u8>)]) -> ReadDisk {
     let disk = MemoryDisk::new();
     let mut made = String::new();
@@ -57,7 +57,7 @@ pub fn run(disk: &ReadDisk, paths: &[&str], options: &DumpOptions, format: Forma
     (text, summary.unwrap())
 }
 
-/// What Kafka's tool would write, to its standard output and its standard error; and what it would die of.
+/// The stdout, stderr and exception of a dump that mimics Kafka's tool.
 pub fn run_like_kafka(
     disk: &ReadDisk,
     paths: &[&str],
@@ -85,7 +85,7 @@ pub fn problems(disk: &ReadDisk, paths: &[&str]) -> Vec<(String, String)> {
         .collect()
 }
 
-/// A disk on which every call that would change something ends the test.
+/// A disk that panics on any modification.
 #[derive(Debug)]
 pub struct ReadDisk(MemoryDisk);
 
@@ -127,7 +127,7 @@ impl Disk for ReadDisk {
     }
 }
 
-/// A file of such a disk. A single read is never larger than a batch may be.
+/// A read-only file that also panics on an oversized read.
 #[derive(Debug)]
 struct ReadFile(Arc<dyn DiskFile>);
 

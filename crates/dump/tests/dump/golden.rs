@@ -4,7 +4,7 @@ use fencepost_dump::{Decoder, DumpOptions};
 
 use crate::files::{disk_with, files_of, run_like_kafka, testdata};
 
-/// Options as they stand on a command line.
+/// Parses command-line options.
 fn options(words: &[String]) -> DumpOptions {
     let mut options = DumpOptions { working_directory: "/golden".to_owned(), ..DumpOptions::default() };
     for word in words {
@@ -50,8 +50,8 @@ fn the_text_is_that_of_kafkas_tool() {
     }
 }
 
-/// What Kafka's tool says at the end, on its standard error: offsets of records that are not consecutive (it counts from −1
-/// in each file), and index entries that do not fit the log.
+/// The final report on stderr matches Kafka's: non-consecutive offsets (counted from −1 in each file) and
+/// index entries that do not match the log.
 /// Covers: golden/dump
 #[test]
 fn the_last_words_are_those_of_kafkas_tool() {
@@ -72,9 +72,10 @@ Non-consecutive offsets in /golden/00000000000000000049.log
     let mut files = files_of("idempotent/codecs-0");
     for (name, bytes) in &mut files {
         match name.as_str() {
-            // The second entry moves one offset down, to 18 where 19 is.
+            // Change the second entry's offset from 19 to 18.
             "00000000000000000000.index" => bytes[8 + 3] -= 1,
-            // The first entry's timestamp is one too high, the second's offset is 18, the third's time not above.
+            // The first entry's timestamp is one too high, the second's offset is 18, and the third's
+            // timestamp does not increase.
             "00000000000000000000.timeindex" => {
                 bytes[7] += 1;
                 bytes[12 + 11] -= 1;

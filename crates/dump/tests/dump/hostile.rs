@@ -1,4 +1,4 @@
-//! Whatever is in a file, a dump of it ends, and says something.
+//! A dump terminates and produces output for any file content.
 
 use fencepost_dump::{Decoder, DumpOptions};
 use fencepost_records::{BatchBuilder, Compression, CompressionType};
@@ -51,7 +51,7 @@ fn dump_all_ways(directory: &str, files: &Files) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Files of Kafka's with bytes changed, cut off, or put in.
+    /// Kafka's files with bytes changed, truncated or inserted.
     #[test]
     fn damaged_files_are_survived(
         folder in 0..FOLDERS.len(),
@@ -73,7 +73,7 @@ proptest! {
         dump_all_ways(name, &files);
     }
 
-    /// Files of nothing but noise, of every kind.
+    /// Files of every kind with random content.
     #[test]
     fn noise_is_survived(noise in proptest::collection::vec(any::<u8>(), 0..400)) {
         let names = [
@@ -97,7 +97,7 @@ proptest! {
     ) {
         let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch(0)).control(is_control);
         for (at, (key, value)) in records.into_iter().enumerate() {
-            // Half of the keys begin as a coordinator's, half of the values as a metadata record.
+            // Half of the keys start like a coordinator key, and half of the values like a metadata record.
             let key = key.map(|key| if at % 2 == 0 { [&first.to_be_bytes()[..], &key].concat() } else { key });
             let value = value.map(|value| if at % 2 == 0 { [&[1, first as u8, 0][..], &value].concat() } else { value });
             builder.append(Millis(at as i64), key.as_deref(), value.as_deref(), &[]);
@@ -124,7 +124,7 @@ fn cut_files_are_survived() {
     }
 }
 
-/// A length of two gigabytes in a small file is not believed, and a few bytes that inflate to gigabytes are not inflated.
+/// A 2 GB length in a small file and a decompression bomb are both reported without a large allocation.
 #[test]
 fn announcements_are_not_believed() {
     let mut log = vec![0; 61];

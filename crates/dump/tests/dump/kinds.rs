@@ -6,7 +6,7 @@ use fencepost_types::{Millis, Offset, ProducerEpoch, ProducerId, Sequence};
 
 use crate::files::{Format, disk_with, files_of, problems, run};
 
-/// The rows of one file as JSON values, the file's own first.
+/// The rows of one file as JSON values, starting with the file's heading.
 fn rows(directory: &str, folder: &str, name: &str, options: &DumpOptions) -> Vec<serde_json::Value> {
     let disk = disk_with(directory, &files_of(folder));
     let path = if directory.is_empty() { name.to_owned() } else { format!("{directory}/{name}") };
@@ -51,7 +51,7 @@ fn logs() {
     assert_eq!(controls, ["COMMIT", "COMMIT", "ABORT", "ABORT", "ABORT"]);
 }
 
-/// Kafka's own topics are decoded by the name of their directory, wherever it lies.
+/// The decoder for an internal topic is chosen by the directory name, whatever its parent is.
 #[test]
 fn internal_topics_are_known_by_their_directory() {
     for (directory, folder, name, key, value) in [
@@ -126,7 +126,7 @@ fn indexes_and_snapshots() {
     assert_eq!(rows("", "idempotent/codecs-0", "00000000000000000035.index", &quiet).len(), 1);
 }
 
-/// The text files: each line a row, in its own terms.
+/// Each entry of a text file becomes a typed row.
 #[test]
 fn text_files() {
     let plain = DumpOptions::default();
@@ -154,7 +154,7 @@ fn text_files() {
     }
 }
 
-/// One JSON document holds what the lines hold; a table says the same in columns.
+/// The JSON, NDJSON and table formats have the same content.
 #[test]
 fn formats_agree() {
     let disk = disk_with("txns-0", &files_of("transactions/txns-0"));
@@ -208,7 +208,7 @@ fn a_directory_is_dumped_in_order() {
     assert!(slash.contains("\"file\":\"d/txns-0/00000000000000000018.log\""));
 }
 
-/// Directories that Kafka left in order have no errors; compaction leaves gaps and files to be removed.
+/// Healthy Kafka directories have no errors. Compaction causes notices about gaps and leftover files.
 #[test]
 fn sound_directories_have_no_errors() {
     for folder in ["transactions/txns-0", "unclean/faults/as-killed-0"] {
@@ -223,7 +223,7 @@ fn sound_directories_have_no_errors() {
     assert_eq!(run(&disk, &["t-0"], &options, Format::Table).1.errors, 0);
 }
 
-/// The windows of producers beside a snapshot: a row for each batch; whatever is wrong with the bytes is said.
+/// A `.window` file yields one row per batch, and corruption in it is reported.
 #[test]
 fn producer_windows() {
     let mut states = ProducerStates::new(Offset(0));

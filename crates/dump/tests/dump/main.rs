@@ -1,5 +1,4 @@
-//! The dump of a log directory's files: the same text as Kafka's tool, every kind of file in every format, and what it
-//! says to damage.
+//! Tests of the dump: agreement with Kafka's tool, every file kind in every format, and damage reports.
 
 mod damage;
 mod files;

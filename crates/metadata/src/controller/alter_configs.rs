@@ -25,22 +25,22 @@ use crate::topic_name::{self, TopicNameFault};
 pub struct AlterConfigs {
     /// The resources.
     pub resources: Vec<ConfigChanges>,
-    /// Whether what is not named stays.
+    /// Whether keys missing from the request are kept.
     pub mode: AlterMode,
-    /// Whether nothing is written.
+    /// Validate the request without writing anything.
     pub validate_only: bool,
 }
 
 /// What happens to keys that a request does not name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AlterMode {
-    /// They stay: IncrementalAlterConfigs.
+    /// They are kept: IncrementalAlterConfigs.
     Incremental,
-    /// They go: AlterConfigs.
+    /// They are removed: AlterConfigs.
     ReplaceAll,
 }
 
-/// The changes of one resource: all or none.
+/// The changes to one resource, applied atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConfigChanges {
     /// The resource.
@@ -63,15 +63,15 @@ pub struct ConfigChange {
 impl ConfigChange {
     /// Sets the key.
     pub const SET: i8 = 0;
-    /// Goes back to what is in force without it.
+    /// Removes the override.
     pub const DELETE: i8 = 1;
     /// Adds items to a list.
     pub const APPEND: i8 = 2;
-    /// Takes items from a list.
+    /// Removes items from a list.
     pub const SUBTRACT: i8 = 3;
 }
 
-/// The name of the logger above all others.
+/// The name of the root logger.
 const ROOT_LOGGER: &str = "root";
 
 /// Why a resource is not changed.
@@ -81,52 +81,53 @@ pub enum AlterConfigsRefusal {
     DuplicateResource,
     /// The request names a key twice.
     DuplicateKey,
-    /// Keys have no value; their names.
+    /// These keys have a null value.
     NoValue(Vec<String>),
     /// There is no such operation.
     UnknownOperation(i8),
-    /// There are no resources of that kind.
+    /// The resource type is unknown.
     UnknownKind(i8),
     /// A resource of that kind needs a name.
     NoName(ResourceType),
-    /// No topic can have that name.
+    /// The topic name is invalid.
     TopicName(TopicNameFault),
     /// No topic has that name.
     UnknownTopic(String),
-    /// A node is named that is not this one.
+    /// The request names another node.
     OtherNode {
-        /// Whether its loggers are meant.
+        /// Whether the resource type is `BROKER_LOGGER`.
         is_logger: bool,
-        /// This one.
+        /// This node's id.
         expected: BrokerId,
-        /// What the request names.
+        /// The resource name in the request.
         found: String,
     },
-    /// Items are added to or taken from what is no list.
+    /// APPEND or SUBTRACT on a key that is not a list.
     NotAList {
         /// Whether the key is a broker's.
         is_broker: bool,
-        /// What is to be done.
+        /// The operation.
         operation: i8,
         /// The key.
         key: String,
     },
-    /// Levels of loggers are no lists.
+    /// APPEND or SUBTRACT on a log level.
     LoggerOperation(i8),
     /// There is no such logger.
     UnknownLogger(String),
-    /// The root of all loggers has a level always.
+    /// The root logger's level cannot be removed.
     RootLogger,
-    /// The key has to stand for all brokers at once while eligible leader replicas are on.
+    /// With eligible leader replicas enabled, `min.insync.replicas` must be set cluster-wide and not per
+    /// broker.
     MinInsyncReplicas {
-        /// Whether the value for all brokers was to go, or one broker's was to change.
+        /// True if the request removes the cluster-wide value, false if it sets a per-broker value.
         for_all: bool,
     },
-    /// A key or value cannot be.
+    /// A key or value is invalid.
     Value {
         /// The code, which depends on the kind of resource.
         code: ErrorCode,
-        /// The sentence.
+        /// The error message.
         message: String,
     },
 }
@@ -253,7 +254,7 @@ impl Controller {
             if let Some(change) = changes.changes.iter().find(is_list_operation) {
                 return Err(AlterConfigsRefusal::LoggerOperation(change.operation));
             }
-            // There are no loggers to set; deleting what is not set is fine.
+            // There are no loggers, so setting a level fails and deleting one does nothing.
             let set = changes.changes.iter().find(|change| change.operation != ConfigChange::DELETE);
             return set.map_or(Ok(Vec::new()), |change| {
                 Err(AlterConfigsRefusal::UnknownLogger(change.key.clone()))
@@ -272,7 +273,7 @@ impl Controller {
         Ok(self.records_of(resource, &old, &new))
     }
 
-    /// The older request does not know loggers.
+    /// Validates the resource. The legacy AlterConfigs API does not support loggers.
     fn check_resource(&self, resource: &ConfigResource, mode: AlterMode) -> Result<(), AlterConfigsRefusal> {
         let name = &resource.name;
         match resource.kind {
@@ -336,7 +337,7 @@ impl Controller {
         Ok(())
     }
 
-    /// A list as it is now, whoever set it: that is what is added to and taken from.
+    /// The effective value of a list key, from any source. APPEND and SUBTRACT start from it.
     fn current_items(&self, resource: &ConfigResource, key: &'static Key, values: &Values) -> Vec<String> {
         let own = values.get(key.name).map(String::as_str);
         let in_force = match (own, resource.kind) {
@@ -361,7 +362,7 @@ impl Controller {
             ResourceType::GROUP => Ok(check_group_config(new, self.view())?),
             ResourceType::CLIENT_METRICS => Ok(check_client_metrics(new)?),
             _ => {
-                // In order of the request, in which Kafka names them.
+                // Keep the request order, which Kafka uses in its error messages.
                 let named: BTreeSet<&str> = changes.iter().map(|change| change.key.as_str()).collect();
                 let in_order = changes.iter().filter_map(|change| new.get_key_value(&change.key));
                 let is_other = |(key, value): &(&String, &String)| {
@@ -375,7 +376,8 @@ impl Controller {
         }
     }
 
-    /// With eligible leader replicas every broker must use the value that the controller uses (cluster §12.2, DANGER).
+    /// With eligible leader replicas every broker must use the value that the controller uses
+    /// (cluster §12.2).
     fn check_min_insync_replicas(
         &self,
         resource: &ConfigResource,
@@ -391,7 +393,8 @@ impl Controller {
         Ok(())
     }
 
-    /// What changed becomes records; of a broker also what was set to the same value, as that may mean a new file behind it.
+    /// The records for the changed keys. For a broker, unchanged values are written too, because a value may
+    /// name a file whose content has changed.
     fn records_of(&self, resource: &ConfigResource, old: &Values, new: &Values) -> Vec<MetadataRecord> {
         let record = |name: &String, value: Option<&String>| {
             MetadataRecord::from(ConfigRecord {
@@ -428,9 +431,9 @@ fn find_key(kind: ResourceType, name: &str) -> Option<&'static Key> {
     }
 }
 
-/// What can be wrong with changes whatever they are for.
+/// Checks that apply to every resource type.
 ///
-/// Differs from Kafka: an operation that does not exist is the request's fault, not ours.
+/// Differs from Kafka: an unknown operation is an invalid request, not a server error.
 fn check_changes(changes: &[ConfigChange]) -> Result<(), AlterConfigsRefusal> {
     let mut keys = BTreeSet::new();
     for change in changes {

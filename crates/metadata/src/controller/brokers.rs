@@ -1,4 +1,4 @@
-//! The life of this node in the log: bootstrap, registration, unfencing, clean stop.
+//! This node's lifecycle in the metadata log: bootstrap, registration, unfencing and clean shutdown.
 //!
 //! Source: cluster §8, §9, §23, Kafka ClusterControlManager, ReplicationControlManager, BootstrapMetadata.
 
@@ -36,8 +36,8 @@ pub struct RegisterBroker {
     pub rack: Option<String>,
     /// Ids of all online log directories.
     pub directories: Vec<Uuid>,
-    /// The epoch that every directory's clean-shutdown mark holds; [`BrokerEpoch::NONE`] unless the last stop was clean.
-    /// Anything else after a crash says that records exist that may not (cluster §9.5, DANGER).
+    /// The epoch in every directory's clean-shutdown file, or [`BrokerEpoch::NONE`] after an unclean
+    /// shutdown. Passing an epoch after a crash would vouch for records that may be lost (cluster §9.5).
     pub previous_epoch: BrokerEpoch,
 }
 
@@ -52,13 +52,13 @@ pub struct RegisterController {
 
 /// The first hundred ids are reserved.
 const RESERVED_DIRECTORIES: u128 = 100;
-/// Values of a change of a registration.
+/// Field values of `BrokerRegistrationChangeRecord`.
 const FENCE: i8 = 1;
 const UNFENCE: i8 = -1;
 const IN_CONTROLLED_SHUTDOWN: i8 = 1;
 
 impl Controller {
-    /// Begin, levels, End, so that nobody ever sees a part of it.
+    /// Writes the initial feature levels in one metadata transaction.
     pub(super) fn bootstrap(&self, token: Token) -> Result<Decided, ControllerRefusal> {
         let levels = features::BOOTSTRAP.into_iter();
         let record = |(name, level): (&str, i16)| {
@@ -67,8 +67,8 @@ impl Controller {
         self.bootstrap_with(token, levels.map(record).collect(), MetadataVersion::BOOTSTRAP)
     }
 
-    /// Begin, the records of a bootstrap checkpoint, End. With eligible leader replicas also the one value of
-    /// min.insync.replicas that they need.
+    /// Writes the records of a bootstrap checkpoint in one metadata transaction. If eligible leader replicas
+    /// are enabled, adds the cluster-wide `min.insync.replicas` that they need.
     ///
     /// Source: KIP-1170, Kafka ActivationRecordsGenerator.
     pub(super) fn bootstrap_from(&self, token: Token, image: &Image) -> Result<Decided, ControllerRefusal> {
@@ -99,7 +99,8 @@ impl Controller {
         Ok(Decision::write(at_level(records, level), token, Reply::Done))
     }
 
-    /// A transaction that its writer left open is aborted by the next one to write (cluster §5.6).
+    /// The record that aborts a metadata transaction left open by the previous controller, if any
+    /// (cluster §5.6).
     fn abort_of_open_transaction(&self) -> Option<MetadataRecord> {
         let reason = Some("the controller was restarted".to_string());
         self.fold.in_transaction().then(|| AbortTransactionRecord { reason }.into())
@@ -118,8 +119,8 @@ impl Controller {
         self.write(records, token, Reply::Done)
     }
 
-    /// Takes the old incarnation out of what it led, then registers the new one, fenced. The epoch is the offset at which
-    /// this write begins, not the record's own (cluster §8.4).
+    /// Removes the old incarnation's leaderships, then registers the new one as fenced. The broker epoch is
+    /// the first offset of this write, not the offset of the registration record (cluster §8.4).
     pub(super) fn register_broker(
         &self,
         token: Token,
@@ -151,7 +152,7 @@ impl Controller {
         Ok(self.write(records, token, Reply::Registered { epoch }))
     }
 
-    /// Unfences, and elects this node wherever there is no leader and it may lead.
+    /// Unfences this broker and elects it for every leaderless partition that it may lead.
     pub(super) fn unfence_broker(&self, token: Token) -> Result<Decided, ControllerRefusal> {
         let broker = self.own_broker()?;
         let mut records: Vec<MetadataRecord> = Vec::new();
@@ -164,7 +165,8 @@ impl Controller {
         Ok(self.write(records, token, Reply::Done))
     }
 
-    /// Says that the broker is going, gives up its leaderships, fences it: what Kafka does in two writes.
+    /// Enters controlled shutdown, gives up all leaderships and fences the broker. Kafka uses two writes for
+    /// this.
     pub(super) fn shut_down_broker(&self, token: Token) -> Result<Decided, ControllerRefusal> {
         let broker = self.own_broker()?;
         let mut records: Vec<MetadataRecord> = Vec::new();
@@ -218,7 +220,8 @@ fn check_directories(directories: &[Uuid]) -> Result<(), ControllerRefusal> {
     Ok(())
 }
 
-/// Every finalized level must lie inside the claim; a feature that is not claimed counts as 0 to 0.
+/// Checks that every finalized level is in the range that the broker claims. An unclaimed feature has the
+/// range 0 to 0.
 fn check_features(image: &Image, claimed: &BTreeMap<String, LevelRange>) -> Result<(), ControllerRefusal> {
     for (name, level) in image.finalized_features() {
         let range = claimed.get(&name).copied().unwrap_or(LevelRange { min: 0, max: 0 });

@@ -16,51 +16,51 @@ use super::{Controller, Decided, Reply, placement, times};
 use crate::image::Topic;
 use crate::record::MetadataRecord;
 
-/// A topic that is to have more partitions.
+/// A request to add partitions to one topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MorePartitions {
     /// The topic.
     pub name: String,
-    /// How many it is to have in all.
+    /// The new total partition count.
     pub count: i32,
-    /// The replicas of each new partition, given by hand.
+    /// A manual replica assignment for each new partition.
     pub assignments: Option<Vec<Vec<BrokerId>>>,
 }
 
-/// Why a topic gets no more partitions.
+/// Why partitions cannot be added to a topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum CreatePartitionsRefusal {
     /// The request names it twice.
     DuplicateName,
     /// No topic has that name.
     UnknownTopic,
-    /// Records are found in this topic by its number of partitions.
+    /// The topic is internal. Its partition count determines where each key is stored.
     Internal,
-    /// The topic has that many, or more.
+    /// The requested count is not an increase.
     NotMore {
         /// The topic.
         name: String,
-        /// How many it has.
+        /// The current count.
         has: usize,
-        /// How many it was to have.
+        /// The requested count.
         wanted: i32,
     },
     /// More partitions than one request may create.
     TooMany,
-    /// Replicas that are given by hand cannot be.
+    /// The manual assignment is invalid.
     Assignment(AssignmentFault),
-    /// There are more or fewer lists of replicas than new partitions.
+    /// The number of assignments differs from the number of new partitions.
     AssignmentCount {
-        /// New partitions.
+        /// The number of new partitions.
         wanted: usize,
-        /// Lists.
+        /// The number of assignments.
         found: usize,
     },
     /// There are fewer brokers than replicas.
     TooFewBrokers {
         /// How many replicas a partition of this topic has.
         replication_factor: usize,
-        /// How many brokers could hold one.
+        /// The number of usable brokers.
         brokers: usize,
     },
 }

@@ -20,11 +20,11 @@ use crate::describe::{ConfigEntry, topic_entry_of};
 use crate::record::MetadataRecord;
 use crate::topic_name::{self, TopicNameFault};
 
-/// The metadata log's own topic: nobody creates it.
+/// The metadata log's topic, which clients cannot create.
 pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Partitions that one request may create.
 pub(crate) const NEW_PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
-/// In place of a count: the broker's default.
+/// Selects the broker's default partition count or replication factor.
 const DEFAULT_COUNT: i32 = -1;
 
 /// A topic to create.
@@ -38,9 +38,9 @@ pub struct NewTopic {
     pub num_partitions: i32,
     /// How many replicas of each; −1 is the default.
     pub replication_factor: i16,
-    /// Partitions with their replicas, given by hand; then both counts are −1.
+    /// A manual replica assignment. If it is given, both counts must be −1.
     pub assignments: Vec<(PartitionIndex, Vec<BrokerId>)>,
-    /// Its settings; the last value of a key counts.
+    /// Topic-level overrides. The last value of a key wins.
     pub configs: Vec<(String, Option<String>)>,
 }
 
@@ -53,7 +53,7 @@ pub struct CreatedTopic {
     pub num_partitions: i32,
     /// How many replicas each has.
     pub replication_factor: i16,
-    /// All its settings in force, in order of key.
+    /// All effective settings, sorted by key.
     pub configs: Vec<ConfigEntry>,
 }
 
@@ -62,11 +62,11 @@ pub struct CreatedTopic {
 pub enum CreateTopicRefusal {
     /// The request names it twice.
     DuplicateName,
-    /// It is the metadata log's own.
+    /// The name is reserved for the metadata log.
     MetadataTopic,
     /// There is a topic of that name.
     Exists(String),
-    /// No topic can have that name.
+    /// The topic name is invalid.
     Name(TopicNameFault),
     /// Another topic's name differs by dots and underscores only.
     Collides {
@@ -75,9 +75,9 @@ pub enum CreateTopicRefusal {
         /// The other topic.
         with: String,
     },
-    /// A setting cannot be.
+    /// A setting is invalid.
     Config {
-        /// The sentence.
+        /// The error message.
         message: String,
     },
     /// The partition count is neither positive nor −1.
@@ -88,18 +88,18 @@ pub enum CreateTopicRefusal {
     TooFewBrokers {
         /// How many replicas are asked for.
         replication_factor: i16,
-        /// How many brokers could hold one.
+        /// The number of usable brokers.
         brokers: usize,
     },
-    /// A count of partitions stands beside an assignment.
+    /// Both a partition count and a manual assignment are given.
     PartitionCountBesideAssignment,
-    /// A count of replicas stands beside an assignment.
+    /// Both a replication factor and a manual assignment are given.
     ReplicationFactorBesideAssignment,
-    /// Replicas that are given by hand cannot be.
+    /// The manual assignment is invalid.
     Assignment(AssignmentFault),
-    /// A partition is given replicas twice.
+    /// A partition is assigned twice.
     AssignedTwice(PartitionIndex),
-    /// The partitions that are given replicas are not numbered from 0 on.
+    /// The assigned partitions are not consecutive from 0.
     AssignmentGap,
     /// More partitions than one request may create.
     TooManyPartitions,
@@ -174,7 +174,7 @@ impl From<ConfigFault> for CreateTopicRefusal {
     }
 }
 
-/// What a topic would be, once all its settings are known to be right.
+/// A validated topic, ready to be written.
 struct Plan {
     configs: BTreeMap<String, String>,
     partitions: Vec<Vec<BrokerId>>,
@@ -210,7 +210,7 @@ impl Controller {
         self.write(records, token, Reply::CreateTopics(results))
     }
 
-    /// A name that exists wins over every other error (wire-apis §7).
+    /// Validates a topic. TOPIC_ALREADY_EXISTS takes precedence over the other errors (wire-apis §7).
     fn plan_topic(&self, topic: &NewTopic, budget: usize) -> Result<Plan, CreateTopicRefusal> {
         if topic.name == METADATA_TOPIC {
             return Err(CreateTopicRefusal::MetadataTopic);
@@ -304,7 +304,7 @@ impl Controller {
         let configs = Scope::Topic
             .keys()
             .into_iter()
-            // A key that Kafka keeps to itself shows where somebody has set it.
+            // An internal key is listed only if it is set.
             .filter(|key| !key.internal || plan.configs.contains_key(key.name))
             .map(|key| {
                 let own = plan.configs.get(key.name).map(String::as_str);

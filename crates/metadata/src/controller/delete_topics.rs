@@ -25,7 +25,7 @@ pub struct TopicRef {
     pub id: Uuid,
 }
 
-/// What became of one topic.
+/// The result of deleting one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedTopic {
     /// Its name, as far as known.
@@ -41,14 +41,14 @@ pub struct DeletedTopic {
 pub enum DeleteTopicRefusal {
     /// `delete.topic.enable` is false.
     Disabled,
-    /// Named by both name and id.
+    /// Both a name and an id are given.
     NameAndId,
-    /// Named by neither.
+    /// Neither a name nor an id is given.
     Nameless,
     /// The request names it twice.
     Duplicate,
-    /// It holds a coordinator's log. Made anew it would begin at leader epoch 0, below what every partition remembers of
-    /// its coordinator epochs (`coordinator trap 33`).
+    /// The topic holds a coordinator's log. If it were recreated, its leader epoch would restart at 0, below
+    /// the coordinator epochs that data partitions have recorded (`coordinator trap 33`).
     Internal,
     /// No topic has that name.
     UnknownName,
@@ -82,7 +82,7 @@ impl core::fmt::Display for DeleteTopicRefusal {
 }
 
 impl Controller {
-    /// Differs from Kafka: it deletes the topics of coordinators (docs/decisions/0033).
+    /// Differs from Kafka: the coordinators' topics cannot be deleted (docs/decisions/0033).
     pub(super) fn delete_topics(&self, token: Token, topics: &[TopicRef]) -> Decided {
         let found: Vec<Result<Arc<Topic>, DeleteTopicRefusal>> =
             topics.iter().map(|topic| self.find_topic(topic)).collect();

@@ -24,17 +24,17 @@ impl ElectionType {
     pub const UNCLEAN: Self = Self(1);
 }
 
-/// What elections led to.
+/// The result of an ElectLeaders request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElectionOutcome {
-    /// Whether there is such a kind of election.
+    /// An error if the election type is unknown.
     pub result: Result<(), ElectionRefusal>,
-    /// By topic, in order of the request: what became of each partition. When all are asked for, only those that needed
-    /// an election.
+    /// The result for each partition, by topic in request order. A request for all partitions lists only
+    /// those that needed an election.
     pub topics: Vec<(String, Vec<(PartitionIndex, Result<(), ElectionRefusal>)>)>,
 }
 
-/// Why nobody was elected.
+/// Why no leader was elected.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ElectionRefusal {
     /// There is no such kind of election.
@@ -43,7 +43,7 @@ pub enum ElectionRefusal {
     UnknownTopic(TopicName),
     /// The topic has no such partition.
     UnknownPartition(TopicName, PartitionIndex),
-    /// The leader is who it should be.
+    /// The partition already has the right leader.
     NotNeeded,
     /// The preferred replica is not in sync or not alive.
     PreferredNotAvailable,

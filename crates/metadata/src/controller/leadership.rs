@@ -1,4 +1,4 @@
-//! Changes of partitions when a broker comes or goes: leaders, in-sync sets and eligible leader replicas.
+//! Updates leaders, ISRs and eligible leader replicas when a broker joins or leaves.
 //!
 //! Source: KIP-966, Kafka PartitionChangeBuilder, ReplicationControlManager.generateLeaderAndIsrUpdates.
 
@@ -12,7 +12,7 @@ use super::Controller;
 use crate::image::{Broker, Image, Partition, Topic, numbers};
 use crate::record::MetadataRecord;
 
-/// How a broker went.
+/// How a broker shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Departure {
     /// Everything it acknowledged is on its disk.
@@ -21,8 +21,7 @@ pub(super) enum Departure {
     Unclean,
 }
 
-/// Takes a broker out of all it leads and is in sync with, in order of topic name. What has been done already is not done
-/// again.
+/// Removes a broker from all its leaderships and ISRs, in topic name order. Idempotent.
 pub(super) fn depart(controller: &Controller, broker: BrokerId, departure: Departure) -> Vec<MetadataRecord> {
     each_partition(controller.image(), broker)
         .filter_map(|(topic, index, partition)| {
@@ -31,7 +30,7 @@ pub(super) fn depart(controller: &Controller, broker: BrokerId, departure: Depar
         .collect()
 }
 
-/// Elects a broker that has just been unfenced wherever nobody leads and it may.
+/// Elects a newly unfenced broker for every leaderless partition that it may lead.
 pub(super) fn arrive(controller: &Controller, broker: &Broker) -> Vec<MetadataRecord> {
     each_partition(controller.image(), broker.id)
         .filter(|(_, _, partition)| !partition.has_leader())
@@ -58,13 +57,14 @@ pub(super) fn is_eligible(image: &Image, id: BrokerId) -> bool {
     image.broker(id).is_some_and(|broker| broker.is_eligible())
 }
 
-/// A change that changes nothing yet.
+/// An empty change record for a partition.
 pub(super) fn unchanged(topic_id: Uuid, index: PartitionIndex) -> PartitionChangeRecord {
     PartitionChangeRecord { partition_id: index.0, topic_id, ..PartitionChangeRecord::default() }
 }
 
-/// Takes a broker out of one partition. Without eligible leader replicas the last member stays in the in-sync set: it is
-/// the one that has the records. With them it moves to that list, and stays there unless it went uncleanly.
+/// Removes a broker from one partition. Without eligible leader replicas (ELR), the last ISR member stays in
+/// the ISR, because it has the records. With ELR it moves to that list, and stays there unless its shutdown
+/// was unclean.
 fn leave(
     controller: &Controller,
     topic: &Topic,
@@ -118,11 +118,12 @@ fn leave_eligible(
     }
 }
 
-/// Elects a leader for a partition that has none: a member of the in-sync set; else an eligible leader replica; else, when
-/// none of those is left, the last known leader; else any replica, where the topic allows that.
+/// Elects a leader for a leaderless partition. In order of preference: an ISR member, an eligible leader
+/// replica, the last known leader if both lists are empty, or any replica if the topic allows unclean
+/// elections.
 ///
-/// Differs from Kafka: a last known leader is not marked as recovering. Its log has been recovered before it was
-/// unfenced, and nobody else holds a copy that could be compared.
+/// Differs from Kafka: a last known leader is not marked as recovering. Its log was recovered before it was
+/// unfenced, and there is no other replica to compare it with.
 pub(super) fn elect(
     controller: &Controller,
     topic: &Topic,

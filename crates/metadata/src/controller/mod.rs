@@ -1,7 +1,7 @@
-//! The embedded controller of a node that stands alone: decides about the cluster's metadata and folds its own log.
+//! The embedded controller of a standalone node. It decides metadata changes and replays its own log.
 //!
-//! Whoever writes its records gives each batch the offset [`Controller::next_offset`]; control records of the quorum are
-//! written beside it and told by [`Controller::replay_batch`].
+//! The caller must append each batch at [`Controller::next_offset`]. It writes the quorum's control records
+//! itself and passes them to [`Controller::replay_batch`].
 
 mod alter_configs;
 mod brokers;
@@ -48,7 +48,7 @@ use crate::level::MetadataVersion;
 use crate::log::MetadataLogError;
 use crate::record::{MetadataRecord, VersionedRecord, at_level};
 
-/// How often a request names each thing.
+/// Counts the occurrences of each key.
 fn times<K: Ord>(keys: impl Iterator<Item = K>) -> BTreeMap<K, usize> {
     let mut times = BTreeMap::new();
     for key in keys {
@@ -59,7 +59,7 @@ fn times<K: Ord>(keys: impl Iterator<Item = K>) -> BTreeMap<K, usize> {
 
 type Decided = Decision<VersionedRecord, Infallible, Reply>;
 
-/// The controller's state: what its log says, and what the node was started with.
+/// The controller's state: the replayed log and the static configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Controller {
     node_id: BrokerId,
@@ -74,7 +74,7 @@ impl Controller {
         Self { node_id, statics, fold: ImageFold::default(), failure: None }
     }
 
-    /// Takes over settings that have been read again.
+    /// Replaces the static configuration after a reload.
     pub fn set_statics(&mut self, statics: Arc<StaticConfig>) {
         self.statics = statics;
     }
@@ -85,23 +85,23 @@ impl Controller {
         self.failure = None;
     }
 
-    /// Takes in a batch that is already in the log: at load, and live for the quorum's control records. A batch that
-    /// cannot be taken in is an error, and the node has to stop.
+    /// Replays a batch from the log: any batch during loading, and the quorum's control batches afterwards.
+    /// An error is fatal to the node.
     pub fn replay_batch(&mut self, batch: &Batch) -> Result<(), MetadataLogError> {
         self.fold.replay_batch(batch)
     }
 
-    /// Everything that the log says.
+    /// The current image.
     pub fn image(&self) -> &Image {
         self.fold.image()
     }
 
-    /// The offset after the last record taken in.
+    /// The offset after the last replayed record.
     pub fn next_offset(&self) -> Offset {
         self.fold.next_offset()
     }
 
-    /// The record that did not fit, if one ever came. From then on every request is refused; the node has to stop.
+    /// The replay error, if one occurred. After it every request is refused and the node must stop.
     pub fn failure(&self) -> Option<&ReplayError> {
         self.failure.as_ref()
     }
@@ -123,7 +123,7 @@ impl Controller {
         Decision::write(at_level(records, self.level()), token, reply)
     }
 
-    /// The registration of this node, for requests that its broker makes.
+    /// The epoch of this node's broker registration.
     fn own_epoch(&self) -> Result<BrokerEpoch, ControllerRefusal> {
         self.image().broker(self.node_id).map(|broker| broker.epoch).ok_or(ControllerRefusal::NotRegistered)
     }
@@ -210,7 +210,7 @@ impl Shard for Controller {
         match soft {}
     }
 
-    /// Never: nothing here becomes due by itself.
+    /// The controller has no timers.
     fn next_deadline(&self) -> Option<Deadline> {
         None
     }

@@ -1,6 +1,6 @@
 //! Where replicas of new partitions go.
 //!
-//! Source: Kafka StripedReplicaPlacer; simpler, as a node that stands alone has one place.
+//! Source: Kafka StripedReplicaPlacer, simplified for a standalone node.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -11,7 +11,8 @@ use fencepost_types::{BrokerId, LeaderEpoch, PartitionIndex, Uuid};
 use super::leadership::is_eligible;
 use crate::image::{Image, LeaderRecoveryState, Partition, PartitionEpoch, UNASSIGNED};
 
-/// Brokers that take new replicas, in order of id: alive, staying, with a directory that is not cordoned.
+/// The brokers that can take new replicas, sorted by id: unfenced, not shutting down, and with an uncordoned
+/// directory.
 pub(super) fn usable_brokers(image: &Image) -> Vec<BrokerId> {
     let takes_replicas = |broker: &crate::image::Broker| {
         broker.is_eligible()
@@ -21,8 +22,8 @@ pub(super) fn usable_brokers(image: &Image) -> Vec<BrokerId> {
     image.brokers.values().filter(|broker| takes_replicas(broker)).map(|broker| broker.id).collect()
 }
 
-/// The replicas of partition number `index` of a topic: neighbours in the ring of `brokers`, each partition one further
-/// on; the topic's id says where the first begins. At most as many as there are brokers.
+/// Places the replicas of partition `index` on consecutive brokers, round-robin, from a start derived from
+/// the topic id. Each broker gets at most one replica.
 pub(super) fn place(
     brokers: &[BrokerId],
     topic_id: Uuid,
@@ -33,7 +34,7 @@ pub(super) fn place(
     (0..count.min(brokers.len())).map(|step| brokers[(start + step) % brokers.len()]).collect()
 }
 
-/// What a list of replicas given by hand can get wrong.
+/// Why a manual replica assignment is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AssignmentFault {
     /// It is empty.
@@ -42,7 +43,7 @@ pub enum AssignmentFault {
     Twice(BrokerId),
     /// It names a broker that is not registered.
     Unknown(BrokerId),
-    /// It is longer than that of the partitions before.
+    /// Its length differs from that of the previous partitions.
     OtherLength {
         /// How many brokers it names.
         found: usize,
@@ -78,7 +79,7 @@ impl core::fmt::Display for AssignmentFault {
     }
 }
 
-/// Checks a list of replicas that was given by hand for partition number `index`.
+/// Validates the manual assignment of partition `index`.
 ///
 /// Source: Kafka ReplicationControlManager.validateManualPartitionAssignment.
 pub(super) fn check_assignment(
@@ -105,7 +106,8 @@ pub(super) fn check_assignment(
     }
 }
 
-/// A new partition: epochs begin at 0, the in-sync set holds who is alive, the first of them leads.
+/// The record of a new partition. Epochs start at 0, the ISR holds the active replicas, and the first of them
+/// is the leader.
 pub(super) fn new_partition(
     image: &Image,
     topic_id: Uuid,

@@ -14,10 +14,10 @@ use super::{Controller, Decided, Reply};
 use crate::image::QuotaEntity;
 use crate::record::MetadataRecord;
 
-/// The changes of one entity's quotas: all or none.
+/// The changes to one entity's quotas, applied atomically.
 #[derive(Clone, Debug, PartialEq)]
 pub struct QuotaChanges {
-    /// Whom they are for: entity types with names; no name is the default.
+    /// Pairs of entity type and name. `None` means the default entity.
     pub entity: Vec<(String, Option<String>)>,
     /// The changes.
     pub changes: Vec<QuotaChange>,
@@ -35,23 +35,23 @@ pub struct QuotaChange {
 /// Why an entity's quotas are not changed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum QuotaRefusal {
-    /// It has no parts.
+    /// The entity has no components.
     EmptyEntity,
     /// A part is neither user, client-id nor ip.
     UnknownType(String),
     /// A part of that type has an empty name.
     EmptyName(String),
-    /// An address stands beside a user or a client id.
+    /// An ip component is combined with a user or client id.
     MixedEntity,
-    /// The name of an ip entity is no address.
+    /// The name of an ip entity is not an IP address.
     InvalidIp(String),
     /// The entity has no such quota.
     UnknownKey(String),
     /// The value is not positive.
     NotPositive(String),
-    /// The value is infinite, or no number.
+    /// The value is infinite or NaN.
     NotFinite(String),
-    /// The value has a fraction, and must be whole.
+    /// The value must be an integer.
     Fraction(String),
     /// The value does not fit that type.
     TooLarge(String, &'static str),
@@ -69,7 +69,7 @@ impl core::fmt::Display for QuotaRefusal {
             Self::EmptyEntity => f.write_str("Invalid empty client quota entity"),
             Self::UnknownType(kind) => write!(f, "Unhandled client quota entity type: {kind}"),
             Self::EmptyName(kind) => write!(f, "Empty {kind} not supported"),
-            // The missing blank is Kafka's.
+            // Kafka's message lacks the space too.
             Self::MixedEntity => f.write_str(
                 "Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId",
             ),
@@ -86,14 +86,14 @@ impl core::fmt::Display for QuotaRefusal {
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
-/// What the values of a quota are.
+/// The type of a quota's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Measure {
-    /// Whole, of 32 bits.
+    /// A 32-bit integer.
     Int,
-    /// Whole, of 64 bits.
+    /// A 64-bit integer.
     Long,
-    /// With a fraction.
+    /// A floating-point number.
     Double,
 }
 
@@ -148,9 +148,9 @@ impl Controller {
     }
 }
 
-/// Checks an entity; the quotas that it may have.
+/// Validates an entity and returns the quota keys that it supports.
 ///
-/// Differs from Kafka: names of hosts are not looked up, and an address is written in full.
+/// Differs from Kafka: host names are not resolved, and an address must be written in full.
 fn check_entity(entity: &QuotaEntity) -> Result<&'static [(&'static str, Measure)], QuotaRefusal> {
     if entity.is_empty() {
         return Err(QuotaRefusal::EmptyEntity);
@@ -175,7 +175,7 @@ fn check_entity(entity: &QuotaEntity) -> Result<&'static [(&'static str, Measure
 
 /// Source: Kafka ClientQuotaControlManager.validateQuotaKeyValue.
 fn check_value(key: &str, measure: Measure, value: f64) -> Result<(), QuotaRefusal> {
-    /// How far from a whole number a value may be to count as one.
+    /// Tolerance for treating a value as an integer.
     const WHOLE_WITHIN: f64 = 1e-6;
     let key = || key.to_string();
     if !value.is_finite() {

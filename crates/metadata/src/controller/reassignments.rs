@@ -1,5 +1,5 @@
-//! AlterPartitionReassignments, as far as a node that stands alone can: it puts replicas in another order, and takes away
-//! replicas of brokers that are gone. A replica that would have to be filled first has nowhere to be.
+//! AlterPartitionReassignments for a standalone node. It can reorder replicas and remove those of departed
+//! brokers. It cannot add a replica, because that needs replication.
 //!
 //! Source: KIP-455, wire-apis §7, Kafka ReplicationControlManager.alterPartitionReassignments.
 
@@ -14,20 +14,20 @@ use super::placement::{AssignmentFault, check_assignment};
 use super::{Controller, Decided, Reply};
 use crate::image::numbers;
 
-/// Where one partition is to go.
+/// The target assignment of one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Reassignment {
     /// The topic.
     pub topic: TopicName,
     /// The partition.
     pub partition: PartitionIndex,
-    /// Its new replicas; none cancels what is going on.
+    /// The new replicas. `None` cancels a reassignment in progress.
     pub replicas: Option<Vec<BrokerId>>,
-    /// Whether there may be more or fewer replicas than now (KIP-860).
+    /// Whether the replication factor may change (KIP-860).
     pub may_change_replication_factor: bool,
 }
 
-/// Why a partition stays where it is.
+/// Why a partition is not reassigned.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ReassignmentRefusal {
     /// No topic has that name.
@@ -36,17 +36,17 @@ pub enum ReassignmentRefusal {
     UnknownPartition(TopicName, PartitionIndex),
     /// There is nothing to cancel.
     NothingToCancel,
-    /// The replicas cannot be.
+    /// The replica list is invalid.
     Replicas(AssignmentFault),
-    /// A replica would have to be filled first.
+    /// The target adds a replica, which would need replication.
     NewReplica(BrokerId),
-    /// No replica that stays is in sync.
+    /// None of the remaining replicas is in sync.
     NobodyInSync,
-    /// There would be more or fewer replicas, which the request rules out.
+    /// The replication factor would change, which the request forbids.
     ReplicationFactorChanges {
-        /// How many there are.
+        /// The current replication factor.
         from: usize,
-        /// How many there would be.
+        /// The new replication factor.
         to: usize,
     },
 }

@@ -1,4 +1,4 @@
-//! What can be asked of the controller, and what it answers.
+//! The controller's requests and replies.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -19,55 +19,55 @@ use crate::image::{BrokerEpoch, Image, LevelRange, ReplayError};
 /// A request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
-    /// Writes the first records of a new log. Refused when there are any.
+    /// Writes the first records of a new log. Refused if the log is already bootstrapped.
     Bootstrap,
-    /// The same, with what a format tool has left in a bootstrap checkpoint in place of our own levels.
+    /// Like `Bootstrap`, with the records that a format tool wrote to a bootstrap checkpoint.
     BootstrapFrom(Box<Image>),
     /// Registers this node's controller, in case another process takes the log over.
     RegisterController(RegisterController),
-    /// Registers this node's broker, fenced. Comes before the logs are served.
+    /// Registers this node's broker as fenced. Sent before any log is served.
     RegisterBroker(RegisterBroker),
-    /// Unfences this node's broker and gives it its leaderships. Comes after the logs have been recovered.
+    /// Unfences this node's broker and elects it as leader. Sent after log recovery.
     UnfenceBroker,
-    /// Takes this node's leaderships and fences it: a clean stop.
+    /// Removes this node's leaderships and fences it, for a clean shutdown.
     ShutDownBroker,
-    /// Forgets a broker that will not come back.
+    /// Removes the registration of a broker that will not return.
     UnregisterBroker(BrokerId),
-    /// Takes the next block of producer ids for this node.
+    /// Allocates the next block of producer ids to this node.
     AllocateProducerIds,
-    /// Creates topics, each by itself.
+    /// Creates topics. Each succeeds or fails independently.
     CreateTopics {
         /// The topics.
         topics: Vec<NewTopic>,
-        /// Whether nothing is written.
+        /// Validate the request without writing anything.
         validate_only: bool,
     },
-    /// Deletes topics, each by itself.
+    /// Deletes topics. Each succeeds or fails independently.
     DeleteTopics(Vec<TopicRef>),
-    /// Adds partitions to topics, each by itself.
+    /// Adds partitions to topics. Each topic succeeds or fails independently.
     CreatePartitions {
         /// The topics.
         topics: Vec<MorePartitions>,
-        /// Whether nothing is written.
+        /// Validate the request without writing anything.
         validate_only: bool,
     },
-    /// Changes configurations, each resource by itself.
+    /// Changes configurations. Each resource succeeds or fails independently.
     AlterConfigs(AlterConfigs),
-    /// Finalizes levels of features, all or none.
+    /// Finalizes feature levels atomically.
     UpdateFeatures {
         /// The features.
         updates: Vec<FeatureUpdate>,
-        /// Whether nothing is written.
+        /// Validate the request without writing anything.
         validate_only: bool,
     },
-    /// Changes client quotas, each entity by itself.
+    /// Changes client quotas. Each entity succeeds or fails independently.
     AlterClientQuotas {
         /// The entities.
         entries: Vec<QuotaChanges>,
-        /// Whether nothing is written.
+        /// Validate the request without writing anything.
         validate_only: bool,
     },
-    /// Changes SCRAM credentials, each user by itself.
+    /// Changes SCRAM credentials. Each user succeeds or fails independently.
     AlterScramCredentials(ScramChanges),
     /// Elects leaders.
     ElectLeaders {
@@ -84,17 +84,17 @@ pub enum Request {
     Tick,
 }
 
-/// What one item of a request got.
+/// The result for one item of a request.
 pub type ItemResult<K, T, E> = (K, Result<T, E>);
 
-/// An answer.
+/// A reply.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
     /// Done.
     Done,
     /// The broker is registered with this epoch.
     Registered {
-        /// The epoch: for the clean-shutdown mark, and for every request that names one.
+        /// The broker epoch, used in the clean-shutdown file and in later requests.
         epoch: BrokerEpoch,
     },
     /// A block of producer ids.
@@ -104,13 +104,13 @@ pub enum Reply {
         /// How many.
         count: i32,
     },
-    /// By topic name, in order of the request; a name that came twice is there once.
+    /// Results by topic name, in request order. A duplicate name appears once.
     CreateTopics(Vec<ItemResult<String, CreatedTopic, CreateTopicRefusal>>),
-    /// In order of the request; a topic that came twice is there once.
+    /// Results in request order. A duplicate topic appears once.
     DeleteTopics(Vec<DeletedTopic>),
-    /// By topic name, in order of the request; a name that came twice is there once.
+    /// Results by topic name, in request order. A duplicate name appears once.
     CreatePartitions(Vec<ItemResult<String, (), CreatePartitionsRefusal>>),
-    /// By resource, in order of the request; a resource that came twice is there once.
+    /// Results by resource, in request order. A duplicate resource appears once.
     AlterConfigs(Vec<ItemResult<ConfigResource, (), AlterConfigsRefusal>>),
     /// For the request as a whole.
     UpdateFeatures(Result<(), UpdateFeaturesRefusal>),
@@ -127,7 +127,7 @@ pub enum Reply {
 /// Why a request as a whole is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ControllerRefusal {
-    /// A record of the log did not fit: the node has to stop.
+    /// A record could not be replayed, so the node must stop.
     Broken(ReplayError),
     /// The log has no records yet.
     NotBootstrapped,
@@ -137,7 +137,7 @@ pub enum ControllerRefusal {
     NotRegistered,
     /// No such broker is registered.
     UnknownBroker(BrokerId),
-    /// The broker is alive: it cannot be forgotten.
+    /// A running broker cannot be unregistered.
     BrokerIsAlive(BrokerId),
     /// The registration names no log directory, or one twice, or a reserved one.
     InvalidDirectories,

@@ -40,17 +40,17 @@ pub struct ScramUpsertion {
     pub user: String,
     /// The mechanism.
     pub mechanism: ScramMechanism,
-    /// How often the password is hashed.
+    /// The hash iteration count.
     pub iterations: i32,
     /// The salt.
     pub salt: KeptBytes,
     /// Derived from the salted password: checks the client's proof.
     pub stored_key: KeptBytes,
-    /// Derived from the salted password: proves the server.
+    /// Derived from the salted password: authenticates the server.
     pub server_key: KeptBytes,
 }
 
-/// How often a password is hashed.
+/// The minimum hash iteration count.
 const ITERATIONS_MIN: i32 = 4_096;
 const ITERATIONS_MAX: i32 = 16_384;
 
@@ -98,8 +98,8 @@ impl core::fmt::Display for ScramRefusal {
 }
 
 impl Controller {
-    /// Deletions are judged before insertions, and a user's first fault counts: a credential that is to be deleted must
-    /// exist before the request.
+    /// Deletions are validated before upsertions, and a user's first error is reported. A credential can be
+    /// deleted only if it existed before the request.
     pub(super) fn alter_scram_credentials(&self, token: Token, request: &ScramChanges) -> Decided {
         let mut records: BTreeMap<String, Vec<MetadataRecord>> = BTreeMap::new();
         let mut results: BTreeMap<String, Result<(), ScramRefusal>> = BTreeMap::new();

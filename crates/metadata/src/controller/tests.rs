@@ -1,4 +1,4 @@
-//! Rules of the controller, asked one request at a time.
+//! Tests of the controller, one request at a time.
 
 mod brokers;
 mod configs;
@@ -19,11 +19,11 @@ use crate::image::Endpoint;
 use crate::log::{QuorumRecord, control_batch};
 use crate::quorum;
 
-/// A node with its log: what the engine does between a request and its answer.
+/// A controller with an in-memory log. It stands in for the engine.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
     pub(crate) controller: Controller,
-    /// Every record, as it lies in the log.
+    /// Every record, as stored in the log.
     pub(crate) log: Vec<(Offset, Option<bytes::Bytes>)>,
     seed: u128,
 }
@@ -38,7 +38,7 @@ impl Node {
         Self { controller: Controller::new(ME, Arc::new(statics)), log: Vec::new(), seed: 0 }
     }
 
-    /// A node that serves.
+    /// A bootstrapped, registered and unfenced node.
     pub(crate) fn running() -> Self {
         let mut node = Self::new(&[]);
         node.begin_epoch(1);
@@ -47,7 +47,7 @@ impl Node {
         node
     }
 
-    /// What the engine writes when it takes the log over.
+    /// Replays the control batch that starts a leader epoch.
     pub(crate) fn begin_epoch(&mut self, epoch: i32) {
         let records = [
             QuorumRecord::LeaderChange(quorum::leader_change(ME, &[ME])),
@@ -85,7 +85,7 @@ impl Node {
         Uuid::from_random(self.seed << 64 | self.seed)
     }
 
-    /// Decides, appends, replays; the reply.
+    /// Decides, appends and replays a request, and returns the reply.
     pub(crate) fn ask(&mut self, request: &Request) -> Result<Reply, ControllerRefusal> {
         let mut decision = self.controller.decide(Now::default(), Token(7), request)?;
         for record in &decision.records {
@@ -116,7 +116,7 @@ impl Node {
         }
     }
 
-    /// Creates topics; the code of each.
+    /// Creates topics and returns their error codes.
     pub(crate) fn create(&mut self, topics: Vec<NewTopic>, validate_only: bool) -> Vec<(String, ErrorCode)> {
         match self.must(&Request::CreateTopics { topics, validate_only }) {
             Reply::CreateTopics(results) => {
@@ -126,7 +126,7 @@ impl Node {
         }
     }
 
-    /// The code of one topic that is not really created.
+    /// The error code of a validate-only creation.
     pub(crate) fn try_topic(&mut self, change: impl FnOnce(&mut NewTopic)) -> ErrorCode {
         let mut topic = self.topic("tried");
         change(&mut topic);
@@ -139,7 +139,7 @@ impl Node {
         self
     }
 
-    /// Changes one resource; the code.
+    /// Alters one resource and returns the error code.
     pub(crate) fn alter(
         &mut self,
         resource: ConfigResource,
@@ -165,7 +165,7 @@ impl Node {
         }
     }
 
-    /// The same node after its log has been read back.
+    /// The image obtained by replaying the log.
     pub(crate) fn replayed(&self) -> Image {
         let mut fold = ImageFold::default();
         for (offset, value) in &self.log {

@@ -24,17 +24,17 @@ pub struct FeatureUpdate {
     pub feature: String,
     /// The level.
     pub level: i16,
-    /// 1 up, 2 down where nothing is lost, 3 down also where something is.
+    /// 1 is an upgrade, 2 a safe downgrade, 3 an unsafe downgrade.
     pub upgrade_type: i8,
 }
 
-/// The key that has one value for all brokers once there are eligible leader replicas.
+/// This key must be set cluster-wide once eligible leader replicas are enabled.
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-/// Why no level is finalized: the update at fault, and what is wrong with it.
+/// The update that failed the request, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct UpdateFeaturesRefusal {
     /// The feature.
@@ -53,7 +53,7 @@ pub enum FeatureFault {
         /// This node.
         node_id: BrokerId,
     },
-    /// There is no such kind of update.
+    /// The upgrade type is unknown.
     UnknownUpgradeType,
     /// Levels begin at 0.
     Negative,
@@ -64,13 +64,13 @@ pub enum FeatureFault {
         /// What we support.
         supported: LevelRange,
     },
-    /// The level goes down, and the kind of update says up.
+    /// The level is lower, but the type is an upgrade.
     Downgrade,
-    /// The level goes up, and the kind of update says down.
+    /// The level is higher, but the type is a downgrade.
     Upgrade,
-    /// Going down would lose what records say.
+    /// The downgrade would lose metadata.
     LossyDowngrade {
-        /// The level in force.
+        /// The current level.
         from: i16,
     },
     /// The feature needs a higher metadata.version.
@@ -78,9 +78,9 @@ pub enum FeatureFault {
         /// The level it needs.
         needs: i16,
     },
-    /// The level of the quorum goes up with its control records, not here.
+    /// `kraft.version` is raised by control records, not by this request.
     KraftUpgrade,
-    /// The level of the quorum never goes down.
+    /// `kraft.version` cannot be downgraded.
     KraftDowngrade,
 }
 
@@ -213,7 +213,8 @@ impl Controller {
         Ok(records)
     }
 
-    /// What a feature can be set to: what we serve; a level that we found finalized may also stay or go down.
+    /// The levels that a feature can be set to. A feature that we do not implement may only keep or lower its
+    /// finalized level.
     fn range_of(&self, feature: &str, current: i16) -> Result<LevelRange, FeatureFault> {
         let unserved = features::CLAIMED_UNSERVED.iter().any(|(name, _)| *name == feature);
         match features::supported(feature) {
@@ -223,8 +224,8 @@ impl Controller {
         }
     }
 
-    /// With eligible leader replicas, min.insync.replicas has one value for all brokers, written in the log: the one in
-    /// force moves there, and values of single brokers go.
+    /// The records that make the effective `min.insync.replicas` cluster-wide and remove per-broker values,
+    /// as eligible leader replicas require.
     pub(super) fn one_min_insync_replicas(&self) -> Vec<MetadataRecord> {
         let configs = self.image().configs();
         let record = |resource_name: &str, value: Option<String>| {

@@ -1,4 +1,4 @@
-//! What a delta tells one broker (cluster §10.1).
+//! Tests of deltas and local changes (cluster §10.1).
 
 use alloc::format;
 use alloc::string::ToString;
@@ -26,8 +26,8 @@ use fencepost_records::persisted::topic_record::TopicRecord;
 use fencepost_records::persisted::user_scram_credential_record::UserScramCredentialRecord;
 use fencepost_types::Uuid;
 
-/// Of two images of one log only what the records between them name is compared; the outcome is that of a comparison of
-/// everything, near or far, across transactions and snapshots.
+/// Comparing only the touched entries gives the same delta as a full comparison, at any distance and across
+/// transactions and snapshots.
 #[test]
 fn what_is_touched_is_all_that_changed() {
     let step = (0..12_u8, 0..6_u8, 0..3_u8);
@@ -36,7 +36,7 @@ fn what_is_touched_is_all_that_changed() {
         let mut images = Vec::from([fold.image().clone()]);
         let names_all = steps.iter().any(|(kind, _, how)| (*kind, *how) == (5, 0));
         for (kind, who, how) in steps {
-            // What does not fit is taken for nothing, as a controller never writes it.
+            // Skip records that fail to replay; a controller never writes them.
             let mut tried = fold.clone();
             if tried.replay(fold.next_offset(), &any_record(kind, who, how)).is_ok() {
                 fold = tried;
@@ -53,12 +53,12 @@ fn what_is_touched_is_all_that_changed() {
     });
 }
 
-/// The same image, of another log.
+/// An equal image that shares no history with `image`.
 fn image_of(image: &Image) -> Image {
     image.clone().as_of(image.offset().next(), image.epoch())
 }
 
-/// Records about six topics (two ids to a name), brokers, users, quotas and entries.
+/// A record about one of six topics (two ids per name), or about a broker, user, quota or ACL.
 fn any_record(kind: u8, who: u8, how: u8) -> MetadataRecord {
     let id = Uuid::from_u128(100 + u128::from(who));
     let name = format!("t{}", who / 2);
@@ -107,7 +107,7 @@ fn any_record(kind: u8, who: u8, how: u8) -> MetadataRecord {
     }
 }
 
-/// Images that are further apart than what is kept are compared whole.
+/// Images further apart than the retained history are compared in full.
 #[test]
 fn far_apart_everything_is_compared() {
     let mut fold = ImageFold::default();
@@ -166,7 +166,7 @@ fn new_partitions() {
     assert_eq!(summary(&delta.local_changes(BrokerId(9))), (0, Vec::new(), Vec::new()));
 }
 
-/// A change of the in-sync set alone is no election; a change of leader is.
+/// A leader change counts as an election; an ISR change does not.
 #[test]
 fn elections_are_told_from_other_changes() {
     let records = [topic(OLD), partition(OLD, 0, 1)];
@@ -192,7 +192,7 @@ fn elections_are_told_from_other_changes() {
     assert_eq!(summary(&gone), (1, Vec::new(), Vec::new()));
 }
 
-/// A name that was deleted and made again within one delta is deleted first, then led.
+/// A topic recreated within one delta is both deleted and led.
 #[test]
 fn a_name_deleted_and_made_again() {
     let records = [topic(OLD), partition(OLD, 0, 1)];

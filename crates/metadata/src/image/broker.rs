@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use fencepost_records::persisted::{register_broker_record, register_controller_record};
 use fencepost_types::{BrokerId, Uuid};
 
-/// Counts the registrations of a broker; it is the offset at which the write of its registration began. −1 is none.
+/// Identifies a broker registration: the first offset of the write that registered it. −1 means none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BrokerEpoch(pub i64);
 
@@ -22,14 +22,14 @@ impl core::fmt::Display for BrokerEpoch {
     }
 }
 
-/// Where a node listens, and what it speaks there.
+/// A node's listener address and security protocol.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Endpoint {
     /// The listener's name.
     pub listener: String,
-    /// Host as told to others.
+    /// The advertised host.
     pub host: String,
-    /// Port as told to others.
+    /// The advertised port.
     pub port: u16,
     /// 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
     pub security_protocol: i16,
@@ -51,7 +51,7 @@ pub struct Broker {
     pub id: BrokerId,
     /// The epoch of this registration.
     pub epoch: BrokerEpoch,
-    /// Fresh for each process: tells a restart from a retry.
+    /// Unique per process, which distinguishes a restart from a retry.
     pub incarnation_id: Uuid,
     /// Its listeners, in the order it registered them.
     pub endpoints: Vec<Endpoint>,
@@ -59,13 +59,13 @@ pub struct Broker {
     pub rack: Option<String>,
     /// The features it claims.
     pub features: BTreeMap<String, LevelRange>,
-    /// Whether it may not lead or be in sync.
+    /// A fenced broker cannot be a leader or join an ISR.
     pub fenced: bool,
     /// Whether it is giving up its leaderships.
     pub in_controlled_shutdown: bool,
     /// Ids of its online log directories.
     pub directories: Vec<Uuid>,
-    /// Those of them that take no new replicas.
+    /// The directories that accept no new replicas.
     pub cordoned_directories: Vec<Uuid>,
 }
 
@@ -128,7 +128,7 @@ impl Broker {
         }
     }
 
-    /// The record that registers it so.
+    /// The record for this registration.
     pub fn to_record(&self) -> register_broker_record::RegisterBrokerRecord {
         register_broker_record::RegisterBrokerRecord {
             broker_id: self.id.0,
@@ -164,9 +164,9 @@ impl Broker {
     }
 }
 
-/// The directory of a replica whose broker has yet to say.
+/// The directory id of a replica that its broker has not assigned yet.
 pub const UNASSIGNED: Uuid = Uuid::from_u128(1);
-/// The directory of a replica that was written down before directories were.
+/// The directory id of a replica whose record predates directory ids.
 pub const MIGRATING: Uuid = Uuid::from_u128(0);
 
 /// A registered controller.
@@ -210,7 +210,7 @@ impl ControllerRegistration {
         }
     }
 
-    /// The record that registers it so.
+    /// The record for this registration.
     pub fn to_record(&self) -> register_controller_record::RegisterControllerRecord {
         register_controller_record::RegisterControllerRecord {
             controller_id: self.id.0,

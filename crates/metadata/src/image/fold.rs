@@ -1,4 +1,4 @@
-//! Folding the log into images, with metadata transactions: what lies between Begin and End becomes visible at once.
+//! Replays the log into images. The records of a metadata transaction become visible atomically.
 
 use fencepost_records::persisted::voters_record::VotersRecord;
 use fencepost_types::{LeaderEpoch, Offset};
@@ -9,7 +9,7 @@ use super::{Image, ReplayError, ReplayFault};
 use crate::quorum::Voter;
 use crate::record::MetadataRecord;
 
-/// An image that grows by records, and beside it the one that an open metadata transaction works on.
+/// The committed image, and the working image of an open metadata transaction.
 ///
 /// Source: KIP-868, Kafka MetadataBatchLoader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -26,13 +26,13 @@ impl Default for ImageFold {
 }
 
 impl ImageFold {
-    /// Starts at a snapshot: the image is `image`, whatever was before is gone.
+    /// Starts from a snapshot's image.
     pub fn new(image: Image) -> Self {
         let next_offset = image.offset.next();
         Self { image, transaction: None, next_offset }
     }
 
-    /// The image without what an open transaction has done.
+    /// The committed image, without the changes of an open transaction.
     pub fn image(&self) -> &Image {
         &self.image
     }
@@ -42,12 +42,12 @@ impl ImageFold {
         self.transaction.is_some()
     }
 
-    /// The offset after the last record taken in, control records included.
+    /// The offset after the last replayed record, including control records.
     pub fn next_offset(&self) -> Offset {
         self.next_offset
     }
 
-    /// Takes in one record.
+    /// Replays one record.
     pub fn replay(&mut self, offset: Offset, record: &MetadataRecord) -> Result<(), ReplayError> {
         self.next_offset = offset.next();
         let fault = |fault| ReplayError { offset, record: record.type_name(), fault };
@@ -72,23 +72,23 @@ impl ImageFold {
         }
     }
 
-    /// Takes in a change of the quorum's leader: a control record, effective at once.
+    /// Replays a leader change control record. It takes effect immediately.
     pub fn replay_leader_change(&mut self, offset: Offset, epoch: LeaderEpoch) {
         self.each(offset, |image| image.epoch = epoch);
     }
 
-    /// Takes in a level of `kraft.version`: a control record, effective at once.
+    /// Replays a `kraft.version` control record. It takes effect immediately.
     pub fn replay_kraft_version(&mut self, offset: Offset, level: i16) {
         self.each(offset, |image| image.kraft_version = level);
     }
 
-    /// Takes in a set of voters: a control record, effective at once.
+    /// Replays a voters control record. It takes effect immediately.
     pub fn replay_voters(&mut self, offset: Offset, record: &VotersRecord) {
         let voters = Arc::new(Voter::all_from_record(record));
         self.each(offset, |image| image.voters = voters.clone());
     }
 
-    /// Passes over a control record that says nothing about the image.
+    /// Skips a control record that does not affect the image.
     pub fn skip(&mut self, offset: Offset) {
         self.each(offset, |_| {});
     }

@@ -1,5 +1,5 @@
-//! The image: everything the metadata log says, as of one offset. Immutable for whoever reads it; a clone shares
-//! everything that did not change, and a change costs as much as it changes.
+//! The image: the cluster metadata at one offset. It is immutable for readers. Clones share unchanged data,
+//! so the cost of a change is proportional to its size.
 
 mod broker;
 mod fold;
@@ -93,7 +93,7 @@ impl Image {
         self.epoch
     }
 
-    /// Level of `kraft.version`: said by control records, never by feature records.
+    /// The level of `kraft.version`, which is set only by control records.
     pub fn kraft_version(&self) -> i16 {
         self.kraft_version
     }
@@ -116,7 +116,7 @@ impl Image {
         self.features.get(name).copied().unwrap_or(0)
     }
 
-    /// Finalized levels for ApiVersions: those of the log and that of the quorum, without zeros, in order of name.
+    /// The nonzero finalized levels, including `kraft.version`, sorted by name. Used by ApiVersions.
     pub fn finalized_features(&self) -> Features {
         let mut all: Features = (*self.features).clone();
         all.insert(features::KRAFT_VERSION.to_string(), self.kraft_version);
@@ -124,7 +124,7 @@ impl Image {
         all
     }
 
-    /// The transaction protocol in force.
+    /// The finalized transaction version.
     pub fn transaction_version(&self) -> TransactionVersion {
         TransactionVersion::from_level(self.feature_level(features::TRANSACTION_VERSION))
     }
@@ -204,12 +204,12 @@ impl Image {
         &self.delegation_tokens
     }
 
-    /// The first producer id that no block holds yet.
+    /// The first producer id that has not been allocated.
     pub fn next_producer_id(&self) -> ProducerId {
         self.next_producer_id
     }
 
-    /// Panics if the image contradicts itself.
+    /// Panics if the image is inconsistent.
     pub fn check(&self) {
         self.topics.check();
         for topic in self.topics.iter() {
@@ -219,7 +219,7 @@ impl Image {
                 assert!(partition.leader_epoch.0 >= 0, "{}: leader epoch", place());
                 assert!(
                     !partition.has_leader() || partition.replicas.contains(&partition.leader),
-                    "{}: the leader is no replica",
+                    "{}: the leader is not a replica",
                     place()
                 );
                 assert!(

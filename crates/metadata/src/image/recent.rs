@@ -1,4 +1,4 @@
-//! What the newest records have changed: two images of one log are compared without a look at what both have.
+//! Tracks what recent records changed, so that two images of one log can be compared without a full scan.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -11,8 +11,8 @@ use fencepost_types::{Offset, SharedMap, Uuid};
 use super::{Image, QuotaEntity, ScramMechanism};
 use crate::record::MetadataRecord;
 
-/// Records whose changes are known. Images are published one record or one batch apart; two that are further apart are
-/// compared whole.
+/// The number of records tracked. Images are normally published one record or batch apart; images further
+/// apart than this are compared in full.
 pub(crate) const RECENT_RECORDS_MAX: usize = 1_024;
 
 /// What one record may have changed.
@@ -20,7 +20,7 @@ pub(crate) const RECENT_RECORDS_MAX: usize = 1_024;
 pub(crate) enum Touched {
     /// A topic or partitions of it.
     Topic(Uuid),
-    /// A topic that is gone, and its configuration.
+    /// A deleted topic and its configuration.
     RemovedTopic(Uuid, ConfigResource),
     /// The configuration of a resource.
     Config(ConfigResource),
@@ -35,9 +35,9 @@ pub(crate) enum Touched {
 /// The changes of the newest records, by their offsets.
 #[derive(Clone, Debug)]
 pub(super) struct Recent {
-    /// The same allocation in every image that grew from one: offsets of other logs say nothing here.
+    /// Shared by all images with the same history. Offsets are comparable only between such images.
     origin: Arc<()>,
-    /// The changes of every later record are known.
+    /// All changes after this offset are tracked.
     after: Offset,
     touched: SharedMap<Offset, Touched>,
 }
@@ -48,7 +48,7 @@ impl Default for Recent {
     }
 }
 
-/// Images that say the same are the same, however they came to be.
+/// The history does not affect the equality of images.
 impl PartialEq for Recent {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -62,14 +62,14 @@ impl Hash for Recent {
 }
 
 impl Recent {
-    /// Nothing is known of the records up to `offset`.
+    /// An empty history that starts after `offset`.
     pub(super) fn after(offset: Offset) -> Self {
         Self { origin: Arc::default(), after: offset, touched: SharedMap::default() }
     }
 
     fn note(&mut self, offset: Offset, touched: Touched) {
         if offset <= self.after || self.touched.range(offset..).next().is_some() {
-            // Not the offsets of a log: a snapshot is being read.
+            // The offsets are not increasing, so a snapshot is being read.
             *self = Self::after(offset);
             return;
         }
@@ -122,7 +122,7 @@ impl Image {
             }
             MetadataRecord::AccessControlEntry(r) => Touched::Acl(r.id),
             MetadataRecord::RemoveAccessControlEntry(r) => Touched::Acl(r.id),
-            // What these change is small and compared whole, or concerns no broker.
+            // These change state that is small and always compared in full, or that deltas do not cover.
             MetadataRecord::RegisterBroker(_)
             | MetadataRecord::UnregisterBroker(_)
             | MetadataRecord::FenceBroker(_)

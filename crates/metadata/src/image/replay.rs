@@ -1,4 +1,4 @@
-//! Taking records into the image. The rules of cluster §7.2.
+//! Applies records to the image, following cluster §7.2.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -27,14 +27,14 @@ use crate::features;
 use crate::level::MetadataVersion;
 use crate::record::MetadataRecord;
 
-/// A record that does not fit the image before it. Whoever meets one stops serving (cluster §6.3).
+/// A record that is inconsistent with the image. The node must stop serving (cluster §6.3).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ReplayError {
     /// The record's offset.
     pub offset: Offset,
     /// The record's type, as Kafka names it.
     pub record: &'static str,
-    /// What does not fit.
+    /// Why the record cannot be applied.
     pub fault: ReplayFault,
 }
 
@@ -46,7 +46,7 @@ impl core::fmt::Display for ReplayError {
 
 impl core::error::Error for ReplayError {}
 
-/// What does not fit.
+/// Why the record cannot be applied.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ReplayFault {
     /// No topic has that id.
@@ -57,7 +57,7 @@ pub enum ReplayFault {
     TopicExists(String),
     /// The topic has no such partition.
     UnknownPartition(Uuid, PartitionIndex),
-    /// A field of a partition holds what no partition can have.
+    /// A partition field has an invalid value.
     InvalidPartition(PartitionIndex),
     /// No such broker is registered.
     UnknownBroker(BrokerId),
@@ -72,7 +72,7 @@ pub enum ReplayFault {
     UnsupportedMetadataVersion(i16),
     /// A transaction begins inside another.
     TransactionOpen,
-    /// A transaction ends that has not begun.
+    /// A transaction ends without having begun.
     NoTransaction,
 }
 
@@ -101,7 +101,7 @@ impl core::fmt::Display for ReplayFault {
     }
 }
 
-/// Whom a quota is for.
+/// The entity of a quota record.
 pub(super) fn quota_entity(record: &ClientQuotaRecord) -> QuotaEntity {
     record.entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect()
 }
@@ -109,7 +109,8 @@ pub(super) fn quota_entity(record: &ClientQuotaRecord) -> QuotaEntity {
 type Fits = Result<(), ReplayFault>;
 
 impl Image {
-    /// Takes in one record. Transaction brackets are [`super::ImageFold`]'s business and change nothing here.
+    /// Applies one record. Begin, End and Abort records are handled by [`super::ImageFold`] and do nothing
+    /// here.
     pub fn replay(&mut self, offset: Offset, record: &MetadataRecord) -> Result<(), ReplayError> {
         self.note(offset, record);
         let fits = self.apply(record);
@@ -207,7 +208,7 @@ impl Image {
         self.acls.insert(r.id, entry);
     }
 
-    /// The registration of that broker, if its epoch is the record's: a change is for one incarnation.
+    /// The broker's registration, if it has this epoch. A change applies to only one incarnation.
     fn registered(&mut self, id: BrokerId, epoch: BrokerEpoch) -> Result<&mut Broker, ReplayFault> {
         let broker = Arc::make_mut(&mut self.brokers).get_mut(&id).ok_or(ReplayFault::UnknownBroker(id))?;
         if broker.epoch != epoch {
@@ -258,8 +259,8 @@ impl Image {
         Ok(())
     }
 
-    /// Every change raises the partition epoch; naming a leader raises the leader epoch too, even when it is the same
-    /// leader. The record carries neither (cluster §7.2, DANGER).
+    /// Every change raises the partition epoch; naming a leader raises the leader epoch too, even when it is
+    /// the same leader. The record carries neither (cluster §7.2).
     fn change_partition(&mut self, record: &PartitionChangeRecord) -> Fits {
         const LEADER_UNCHANGED: i32 = -2;
         const RECOVERY_UNCHANGED: i8 = -1;
@@ -294,7 +295,8 @@ impl Image {
         if is_possible(partition) { Ok(()) } else { Err(ReplayFault::InvalidPartition(index)) }
     }
 
-    /// Empties both lists of the topic's (or every topic's) partitions; a partition that had any gets a new epoch.
+    /// Clears the ELR and last known ELR of one topic, or of all if the name is empty. Partitions that change
+    /// get a new partition epoch.
     fn clear_elr(&mut self, topic_name: &str) -> Fits {
         let topics = &mut self.topics;
         let ids: Vec<Uuid> = if topic_name.is_empty() {
@@ -325,7 +327,7 @@ impl Image {
 
     fn set_feature(&mut self, record: &FeatureLevelRecord) -> Fits {
         match (record.name.as_str(), record.feature_level) {
-            // Said by control records alone.
+            // Only control records set `kraft.version`.
             (features::KRAFT_VERSION, _) => {}
             (features::METADATA_VERSION, level) if level > MetadataVersion::MAX.0 => {
                 return Err(ReplayFault::UnsupportedMetadataVersion(level));
@@ -374,7 +376,8 @@ fn has_elr(partition: &Partition) -> bool {
     !partition.eligible_leader_replicas.is_empty() || !partition.last_known_elr.is_empty()
 }
 
-/// What [`Image::check`] asserts, as a question: the record may come from a file.
+/// The conditions that [`Image::check`] asserts, as a predicate, because a record from disk must not cause a
+/// panic.
 fn is_possible(partition: &Partition) -> bool {
     partition.directories.len() == partition.replicas.len()
         && partition.leader_epoch.0 >= 0

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use fencepost_types::{KeptBytes, SharedMap};
 
-/// Whom a client quota is for: entity types (`user`, `client-id`, `ip`) with names; no name is the default.
+/// A quota entity: names by entity type (`user`, `client-id`, `ip`). `None` means the default.
 pub type QuotaEntity = BTreeMap<String, Option<String>>;
 
 /// A quota's value; kept as bits so that images can be compared.
@@ -25,7 +25,7 @@ impl QuotaValue {
     }
 }
 
-/// All client quotas: entity, then key, then value. No entity is without a key.
+/// All client quotas, by entity and key. Every entity has at least one key.
 pub type ClientQuotas = SharedMap<QuotaEntity, BTreeMap<String, QuotaValue>>;
 
 /// How a SCRAM credential is hashed; the numbers are Kafka's.
@@ -38,22 +38,22 @@ impl ScramMechanism {
     /// SCRAM-SHA-512.
     pub const SHA_512: Self = Self(2);
 
-    /// Whether it is one of the two.
+    /// Whether this is SHA-256 or SHA-512.
     pub fn is_known(self) -> bool {
         self == Self::SHA_256 || self == Self::SHA_512
     }
 }
 
-/// What is kept of a user's password.
+/// A user's stored SCRAM credential.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ScramCredential {
     /// The salt.
     pub salt: KeptBytes,
     /// Checks the client's proof.
     pub stored_key: KeptBytes,
-    /// Proves the server.
+    /// Authenticates the server.
     pub server_key: KeptBytes,
-    /// How often the password is hashed.
+    /// The hash iteration count.
     pub iterations: i32,
 }
 
@@ -69,9 +69,9 @@ pub struct AccessControlEntry {
     pub resource_name: String,
     /// Kafka's number of the pattern type.
     pub pattern_type: i8,
-    /// Whom it is for.
+    /// The principal that the entry applies to.
     pub principal: String,
-    /// From where.
+    /// The client host that the entry applies to.
     pub host: String,
     /// Kafka's number of the operation.
     pub operation: i8,
@@ -82,16 +82,16 @@ pub struct AccessControlEntry {
 /// A delegation token, as its record has it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DelegationToken {
-    /// Whose it is.
+    /// The principal that owns the token.
     pub owner: String,
-    /// Who asked for it.
+    /// The principal that requested it.
     pub requester: String,
-    /// Who may renew it.
+    /// The principals that may renew it.
     pub renewers: Vec<String>,
-    /// When it was made, milliseconds.
+    /// The issue time, in milliseconds.
     pub issue_timestamp: i64,
-    /// When it ends whatever happens, milliseconds.
+    /// The latest possible expiry time, in milliseconds.
     pub max_timestamp: i64,
-    /// When it ends unless renewed, milliseconds.
+    /// The expiry time unless it is renewed, in milliseconds.
     pub expiration_timestamp: i64,
 }

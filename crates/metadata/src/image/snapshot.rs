@@ -1,4 +1,4 @@
-//! Snapshots: the records that make the image again, and the image that a snapshot's records make.
+//! Converts between images and snapshot records.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,8 +20,8 @@ use crate::features;
 use crate::level::MetadataVersion;
 use crate::record::{MetadataRecord, VersionedRecord, at_level};
 
-/// The data records of a snapshot, one part after the other: an image of a million topics is not turned into records all
-/// at once. The image that it works on stays what it is, whatever happens meanwhile.
+/// Produces a snapshot's data records in parts, so that an image with a million topics is not converted all
+/// at once. Later metadata changes do not affect its image.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotRecords {
     image: Image,
@@ -209,8 +209,8 @@ impl Image {
         entries.chain(credentials).chain(tokens).collect()
     }
 
-    /// Says that this image, made of a snapshot's records, is as of the snapshot's end: offset exclusive, as in its
-    /// file name. Offsets inside a snapshot mean nothing.
+    /// Sets the position of an image that was read from a snapshot. `end_offset` is exclusive, as in the file
+    /// name. Offsets inside a snapshot are not log offsets.
     pub fn as_of(mut self, end_offset: Offset, epoch: LeaderEpoch) -> Self {
         self.offset = end_offset.plus(-1);
         self.recent = Recent::after(self.offset);

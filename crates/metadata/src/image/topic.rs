@@ -46,7 +46,7 @@ impl LeaderRecoveryState {
 /// A partition as the metadata log has it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Partition {
-    /// Who should hold it; the first is the preferred leader.
+    /// The assigned replicas. The first is the preferred leader.
     pub replicas: Vec<BrokerId>,
     /// The log directory of each replica, in the same order.
     pub directories: Vec<Uuid>,
@@ -58,15 +58,15 @@ pub struct Partition {
     pub adding_replicas: Vec<BrokerId>,
     /// The leader, or none.
     pub leader: BrokerId,
-    /// Counts leaderships.
+    /// Incremented on each leader change.
     pub leader_epoch: LeaderEpoch,
-    /// Counts changes.
+    /// Incremented on each change.
     pub partition_epoch: PartitionEpoch,
     /// How the leader was elected.
     pub leader_recovery_state: LeaderRecoveryState,
     /// Replicas outside the in-sync set that hold every committed record.
     pub eligible_leader_replicas: Vec<BrokerId>,
-    /// Who led last, once nobody eligible was left.
+    /// The last known leader, recorded when the ISR becomes empty.
     pub last_known_elr: Vec<BrokerId>,
 }
 
@@ -116,7 +116,7 @@ impl Partition {
         })
     }
 
-    /// The record that says it whole. Empty lists of eligible leaders are left out, as Kafka does.
+    /// The record with the partition's full state. As in Kafka, empty ELR lists are omitted.
     pub fn to_record(&self, topic_id: Uuid, index: PartitionIndex) -> PartitionRecord {
         let unless_empty = |brokers: &[BrokerId]| (!brokers.is_empty()).then(|| numbers(brokers));
         PartitionRecord {
@@ -137,12 +137,12 @@ impl Partition {
     }
 }
 
-/// Ids out of a record.
+/// Converts a record's integers to broker ids.
 pub(crate) fn brokers(numbers: &[i32]) -> Vec<BrokerId> {
     numbers.iter().copied().map(BrokerId).collect()
 }
 
-/// Ids for a record.
+/// Converts broker ids to a record's integers.
 pub(crate) fn numbers(brokers: &[BrokerId]) -> Vec<i32> {
     brokers.iter().map(|broker| broker.0).collect()
 }
@@ -158,7 +158,7 @@ pub struct Topic {
     pub partitions: BTreeMap<PartitionIndex, Partition>,
 }
 
-/// A name behind the form in which it collides with others.
+/// The key in `forms`: the normalized name, then the name.
 fn collision(name: &TopicName) -> (String, TopicName) {
     (topic_name::collision_form(name), name.clone())
 }
@@ -168,7 +168,7 @@ fn collision(name: &TopicName) -> (String, TopicName) {
 pub struct Topics {
     by_id: SharedMap<Uuid, Arc<Topic>>,
     ids: SharedMap<TopicName, Uuid>,
-    /// The names that another one may collide with, after the form in which they do.
+    /// The names that can collide with others, sorted by normalized name.
     forms: SharedSet<(String, TopicName)>,
 }
 
@@ -197,7 +197,7 @@ impl Topics {
         (*form == from.0).then_some(other)
     }
 
-    /// The first topic after that name, or of all, in order of name.
+    /// The next topic by name after `last`, or the first if `last` is `None`.
     pub(super) fn after(&self, last: Option<&TopicName>) -> Option<&Arc<Topic>> {
         let from = last.map_or(Bound::Unbounded, Bound::Excluded);
         let (_, id) = self.ids.range::<TopicName, _>((from, Bound::Unbounded)).next()?;

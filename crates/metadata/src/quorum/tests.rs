@@ -15,7 +15,7 @@ fn checkpoint_names() {
     }
 }
 
-/// Text that is no quorum state is none.
+/// A malformed quorum state is rejected, and whitespace is ignored.
 #[test]
 fn quorum_state_is_read_or_not() {
     for wrong in ["", "{}", "{\"leaderId\":1,\"leaderEpoch\":1,\"data_version\":7}", "{\"leaderId\":\"x\"}"] {

@@ -23,7 +23,7 @@ fn the_frame() {
     assert_eq!(read(&[1, 20]), Err(RecordError::Malformed(DecodeError::Truncated)));
 }
 
-/// Types and versions that Kafka 4.4 does not have are errors, never skipped (cluster §6.3, DANGER).
+/// Types and versions that Kafka 4.4 does not have are errors, never skipped (cluster §6.3).
 #[test]
 fn unknown_types_and_versions_are_errors() {
     for code in [6, 13, 16, 30, 127] {
@@ -53,7 +53,7 @@ fn registration_changes_have_the_lowest_version() {
     );
 }
 
-/// Any bytes are a record or an error, never a panic.
+/// Arbitrary bytes never cause a panic.
 #[test]
 fn hostile_bytes_are_errors() {
     let good = MetadataRecord::from(TopicRecord { name: "t".into(), topic_id: Uuid::from_random(5) });

@@ -7,7 +7,8 @@ use crate::features;
 use crate::image::{LeaderRecoveryState, PartitionEpoch};
 use fencepost_types::{ProducerId, TransactionVersion};
 
-/// A new log begins with Begin, levels, End at level 27; nobody sees a part of it (cluster §23).
+/// A new log starts with the feature levels in one metadata transaction, at metadata version 27
+/// (cluster §23).
 #[test]
 fn bootstrap_finalizes_the_levels() {
     let mut node = Node::new(&[]);
@@ -62,8 +63,8 @@ fn registration_needs_directories() {
     }
 }
 
-/// A clean stop and a start raise the leader epoch by two; without eligible leader replicas the last member stays in the
-/// in-sync set (storage-formats §7.6).
+/// A clean restart raises the leader epoch by two. Without eligible leader replicas the last member stays in
+/// the ISR (storage-formats §7.6).
 #[test]
 fn a_clean_restart_raises_the_leader_epoch_by_two() {
     let mut node = Node::running().with_topic("t");
@@ -80,7 +81,7 @@ fn a_clean_restart_raises_the_leader_epoch_by_two() {
     assert_eq!(started.partition_epoch, PartitionEpoch(2));
 }
 
-/// After a crash the new incarnation first takes leadership from the old one: two epochs as well.
+/// After a crash the new incarnation first removes the old one's leadership, so the epoch also rises by two.
 #[test]
 fn a_restart_after_a_crash_raises_the_leader_epoch_by_two() {
     let mut node = Node::running().with_topic("t");
@@ -90,7 +91,7 @@ fn a_restart_after_a_crash_raises_the_leader_epoch_by_two() {
     assert_eq!(started.isr, [ME]);
 }
 
-/// A start that was interrupted after the registration is started over: what has been taken is not taken twice.
+/// Registering again after an interrupted startup does not bump any leader epoch again.
 #[test]
 fn a_second_start_changes_no_epoch_without_need() {
     let mut node = Node::running().with_topic("t");
@@ -102,8 +103,9 @@ fn a_second_start_changes_no_epoch_without_need() {
     assert_eq!(node.controller.image().partition("t", 0).unwrap(), &taken);
 }
 
-/// With eligible leader replicas a clean stop makes the last member eligible, and a start with the epoch of that stop
-/// elects it from there; after a crash its entry goes, and it is elected as the last known leader (cluster §9.5, DANGER).
+/// With eligible leader replicas (ELR), a clean shutdown moves the last ISR member to the ELR, and a restart
+/// with that broker epoch elects it from there. After a crash it is removed from the ELR and elected as the
+/// last known leader (cluster §9.5).
 #[test]
 fn eligible_leader_replicas_follow_the_stop() {
     let mut node = Node::running().with_topic("t");
@@ -140,7 +142,7 @@ fn eligible_leader_replicas_follow_the_stop() {
     assert_eq!(started.leader_recovery_state, LeaderRecoveryState::Recovered);
 }
 
-/// Producer ids are handed out in blocks of 1000, each taken by a record first (M7).
+/// Producer ids are allocated in blocks of 1000, each reserved by a record first (M7).
 #[test]
 fn producer_ids_come_in_blocks() {
     let mut node = Node::running();
@@ -151,7 +153,7 @@ fn producer_ids_come_in_blocks() {
     assert_eq!(node.replayed().next_producer_id(), ProducerId(3_000));
 }
 
-/// A broker that is alive, or not there, is not forgotten.
+/// A running or unknown broker cannot be unregistered.
 #[test]
 fn only_a_stopped_broker_is_unregistered() {
     let mut node = Node::running().with_topic("t");
@@ -163,7 +165,7 @@ fn only_a_stopped_broker_is_unregistered() {
     assert!(node.controller.image().brokers().is_empty());
 }
 
-/// A record that does not fit stops the controller: nothing is decided any more (M5).
+/// After a replay error the controller refuses every request (M5).
 #[test]
 fn a_record_that_does_not_fit_stops_everything() {
     use fencepost_records::persisted::remove_topic_record::RemoveTopicRecord;

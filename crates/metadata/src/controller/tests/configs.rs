@@ -18,7 +18,7 @@ fn value(node: &Node, key: &str) -> String {
     node.controller.view().topic_value("t", key).unwrap().to_text()
 }
 
-/// What cannot be changed, and how it is refused.
+/// Invalid changes and their error codes.
 #[test]
 fn changes_that_cannot_be() {
     let mut node = Node::running().with_topic("t");
@@ -71,7 +71,7 @@ fn changes_that_cannot_be() {
             &[("message.max.bytes", SET, Some("x"))],
             ErrorCode::InvalidRequest,
         ),
-        // Issue 12, C21: the root logger has a level always; what other loggers have is nobody's here.
+        // Deleting the root logger's level is an error. Deleting any other does nothing.
         ("root logger", resource(8, "1"), &[("root", DELETE, None)], ErrorCode::InvalidRequest),
         ("a logger", resource(8, "1"), &[("kafka", DELETE, None)], ErrorCode::None),
         ("kind 0", resource(0, "x"), &[("a", SET, Some("1"))], ErrorCode::InvalidRequest),
@@ -96,7 +96,7 @@ fn groups_and_client_metrics() {
     let nameless = ConfigResource::new(ResourceType::GROUP, "");
     assert_eq!(node.alter(nameless, &[(timeout, SET, Some("50000"))]), ErrorCode::InvalidRequest);
     assert_eq!(node.alter(metrics(), &[("interval.ms", SET, Some("5"))]), ErrorCode::InvalidRequest);
-    // Issue 12, C21: what is no number is INVALID_CONFIG, as in Kafka.
+    // A non-numeric value is INVALID_CONFIG, as in Kafka.
     assert_eq!(node.alter(metrics(), &[("interval.ms", SET, Some("bbb"))]), ErrorCode::InvalidConfig);
     assert_eq!(node.alter(metrics(), &[("interval.ms", SET, Some("50000"))]), ErrorCode::None);
     assert_eq!(node.alter(metrics(), &[("nonsense", SET, Some("1"))]), ErrorCode::InvalidRequest);
@@ -123,7 +123,7 @@ fn set_and_delete() {
     }
 }
 
-/// What is set to the value it has is written for brokers alone.
+/// Setting a topic key to its current value writes no record.
 #[test]
 fn the_same_value_again_is_no_record() {
     let mut node = Node::running().with_topic("t");
@@ -133,7 +133,7 @@ fn the_same_value_again_is_no_record() {
     assert_eq!(node.log.len(), before);
 }
 
-/// APPEND and SUBTRACT work on lists, and begin with what is in force.
+/// APPEND and SUBTRACT start from a list's effective value.
 #[test]
 fn append_and_subtract() {
     let mut node = Node::running().with_topic("t");
@@ -152,7 +152,7 @@ fn append_and_subtract() {
     assert_eq!(code, ErrorCode::InvalidConfig);
 }
 
-/// One bad change of a resource spoils the others of that resource, not other resources; a resource twice fails once.
+/// One invalid change fails its whole resource but no other. A duplicate resource gets one error.
 #[test]
 fn all_or_nothing_by_resource() {
     let mut node = Node::running().with_topic("t").with_topic("u");
@@ -199,8 +199,8 @@ fn the_older_request_replaces_all() {
     }
 }
 
-/// With eligible leader replicas, min.insync.replicas has one value for all brokers, and a change of it empties the lists
-/// of eligible leaders (cluster §7.2, §12.2, DANGER).
+/// With eligible leader replicas, min.insync.replicas has one value for all brokers, and a change of it
+/// empties the lists of eligible leaders (cluster §7.2, §12.2).
 #[test]
 fn min_insync_replicas_is_one_value() {
     let mut node = Node::running().with_topic("t");

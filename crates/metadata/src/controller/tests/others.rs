@@ -22,7 +22,8 @@ fn feature(node: &mut Node, updates: &[(&str, i16, i8)], validate_only: bool) ->
     }
 }
 
-/// Kind 1 only goes up, 2 and 3 only down; every fault is INVALID_UPDATE_VERSION for the whole request.
+/// Upgrade type 1 only upgrades; 2 and 3 only downgrade. Any error fails the whole request with
+/// INVALID_UPDATE_VERSION.
 #[test]
 fn features() {
     let mut node = Node::running();
@@ -60,7 +61,8 @@ fn features() {
     }
 }
 
-/// metadata.version goes up to what we read, and down only as far as no record loses a field (cluster §2.1).
+/// metadata.version can be raised to the highest supported level, and lowered only if no record loses a field
+/// (cluster §2.1).
 #[test]
 fn the_metadata_version() {
     let mut node = Node::running();
@@ -93,7 +95,7 @@ fn quota(node: &mut Node, entity: &[(&str, Option<&str>)], changes: &[(&str, Opt
     }
 }
 
-/// Which quotas there can be.
+/// Validation of quota entities, keys and values.
 #[test]
 fn quotas() {
     let mut node = Node::running();
@@ -174,7 +176,7 @@ fn scram(
     }
 }
 
-/// Credentials that cannot be, and one change of a user per request.
+/// Invalid credentials are rejected, and a request may change a user only once.
 #[test]
 fn scram_credentials() {
     let mut node = Node::running();
@@ -219,7 +221,8 @@ fn elect(node: &mut Node, kind: i8, partitions: Option<&[(&str, &[i32])]>) -> (E
     (code_of(&outcome.result), topics)
 }
 
-/// Nobody needs an election on one node; unknown kinds fail at the top and for each partition.
+/// No election is needed on a single node. An unknown election type fails both the request and each
+/// partition.
 #[test]
 fn elections() {
     let mut node = Node::running().with_topic("t");
@@ -255,7 +258,8 @@ fn an_unclean_election_elects_whom_there_is() {
     assert_eq!(elect(&mut node, 0, Some(&[("t", &[0])])), only(ErrorCode::PreferredLeaderNotAvailable));
 }
 
-/// Reassignments: nothing to cancel, targets that cannot be, and the target that is.
+/// Reassignments: cancelling with none in progress, invalid targets, and a target equal to the current
+/// assignment.
 #[test]
 fn reassignments() {
     let mut node = Node::running().with_topic("t");

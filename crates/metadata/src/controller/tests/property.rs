@@ -1,5 +1,4 @@
-//! Whatever is asked in whatever order: the live image equals the image replayed from the log, and equals a snapshot of it
-//! read back (M1).
+//! After any sequence of requests, the live image equals both the replayed log and a snapshot read back (M1).
 
 use alloc::string::ToString;
 use alloc::vec;
@@ -105,8 +104,8 @@ fn run(node: &mut Node, step: &Step) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Live equals replayed equals snapshot; every partition of a running node is led; epochs never go back; the delta of
-    /// all steps is the sum of what changed.
+    /// The live, replayed and snapshot images are equal, every partition has a leader, epochs never decrease,
+    /// and deltas match the changes.
     #[test]
     fn live_equals_replayed(steps in proptest::collection::vec(step(), 1..30)) {
         let mut node = Node::running();

@@ -25,7 +25,7 @@ fn names() {
     assert_eq!(node.try_topic(|t| t.name = "__cluster_metadata".to_string()), ErrorCode::InvalidRequest);
 }
 
-/// A name that exists wins over every other error.
+/// TOPIC_ALREADY_EXISTS takes precedence over the other errors.
 #[test]
 fn a_name_that_exists_wins() {
     let mut node = Node::running().with_topic("t");
@@ -76,7 +76,7 @@ fn counts() {
     }
 }
 
-/// Assignments by hand: counts must be −1, partitions 0..n−1, brokers known and different.
+/// A manual assignment needs both counts at −1, partitions 0..n−1, and distinct registered brokers.
 #[test]
 fn assignments() {
     let mut node = Node::running();
@@ -110,7 +110,7 @@ fn assignments() {
     }
 }
 
-/// A name twice in one request fails, once in the answer, and does not spoil the others.
+/// A duplicate name gets one error and does not affect the other topics.
 #[test]
 fn a_name_twice_fails_alone() {
     let mut node = Node::running();
@@ -121,7 +121,8 @@ fn a_name_twice_fails_alone() {
     assert!(node.controller.image().topic_by_name("b").is_some());
 }
 
-/// A created topic tells its id, counts and settings; epochs begin at 0, the directory is filled in (cluster §23).
+/// The reply has the topic's id, counts and settings. Epochs start at 0 and the directory is assigned
+/// (cluster §23).
 #[test]
 fn a_created_topic() {
     let mut node = Node::running();
@@ -150,7 +151,7 @@ fn a_created_topic() {
     }
 }
 
-/// Validate only answers like a creation and writes nothing.
+/// A validate-only request gets the normal reply and writes nothing.
 #[test]
 fn validate_only_writes_nothing() {
     let mut node = Node::running();
@@ -188,7 +189,7 @@ fn deletions() {
     assert!(node.controller.image().topic_by_name("u").is_some());
 }
 
-/// Deletion takes the topic's settings along; made again, the name has another id and leader epoch 0.
+/// Deleting a topic deletes its settings. A recreated topic has a new id and leader epoch 0.
 #[test]
 fn a_name_comes_back_as_another_topic() {
     let mut node = Node::running().with_topic("t");
@@ -232,7 +233,8 @@ fn grow(
     }
 }
 
-/// CreatePartitions only adds, and by hand needs one list of known brokers for each new partition.
+/// CreatePartitions can only increase the count. A manual assignment needs one list of registered brokers per
+/// new partition.
 #[test]
 fn more_partitions() {
     let mut node = Node::running().with_topic("t").with_topic("__consumer_offsets");

@@ -73,8 +73,8 @@ fn change() -> PartitionChangeRecord {
     PartitionChangeRecord { partition_id: 0, topic_id: ID, ..PartitionChangeRecord::default() }
 }
 
-/// Every change raises the partition epoch; naming a leader raises the leader epoch, even when it is the same leader
-/// (cluster §7.2, DANGER).
+/// Every change raises the partition epoch; naming a leader raises the leader epoch, even when it is the same
+/// leader (cluster §7.2).
 #[test]
 fn epochs_are_counted_not_carried() {
     let mut log = Log::with_topic();
@@ -102,7 +102,8 @@ fn the_recovery_state_stays_unless_named() {
     assert!(matches!(fault, Err(ReplayFault::InvalidPartition(_))));
 }
 
-/// A PartitionRecord replaces; missing directories mean that every replica is migrating, missing lists are empty.
+/// A PartitionRecord replaces the whole partition. Missing directories mean MIGRATING, and missing lists are
+/// empty.
 #[test]
 fn a_partition_replaces() {
     let mut log = Log::with_topic();
@@ -125,7 +126,7 @@ fn replicas_without_directories_are_migrating() {
     assert_eq!(log.partition().directories, [MIGRATING, Uuid::from_u128(11)]);
 }
 
-/// What no partition can be is refused, not believed: the log may be damaged.
+/// An inconsistent partition record is rejected, since the log may be damaged.
 #[test]
 fn impossible_partitions_are_refused() {
     let mut log = Log::with_topic();
@@ -147,7 +148,8 @@ fn register(epoch: i64) -> RegisterBrokerRecord {
     RegisterBrokerRecord { broker_id: 1, broker_epoch: epoch, ..RegisterBrokerRecord::default() }
 }
 
-/// A registration replaces, fenced unless it says otherwise; changes apply to the epoch that they name alone (M3).
+/// A registration replaces the previous one and is fenced by default. A change applies only to the broker
+/// epoch that it names (M3).
 #[test]
 fn registrations_are_changed_by_epoch() {
     let mut log = Log::default();
@@ -167,7 +169,7 @@ fn registrations_are_changed_by_epoch() {
     assert!(broker(&log).is_alive() && !broker(&log).is_eligible());
     log.put(change(5, 1, 0));
     assert!(broker(&log).fenced && broker(&log).in_controlled_shutdown);
-    // A second, redundant fencing is taken (cluster §9.3).
+    // Fencing a fenced broker is accepted (cluster §9.3).
     log.put(FenceBrokerRecord { id: 1, epoch: 5 });
     log.put(change(5, -1, 0));
     assert!(!broker(&log).fenced);
@@ -182,7 +184,8 @@ fn registrations_are_changed_by_epoch() {
     assert!(broker(&log).fenced && !broker(&log).in_controlled_shutdown);
 }
 
-/// Directories of a registration change only when named; cordoned ones also when named as none.
+/// An empty directory list leaves the directories unchanged, but an empty cordoned list clears the cordoned
+/// ones.
 #[test]
 fn directories_of_a_registration() {
     let mut log = Log::default();
@@ -210,7 +213,8 @@ fn level(name: &str, level: i16) -> FeatureLevelRecord {
     FeatureLevelRecord { name: name.to_string(), feature_level: level }
 }
 
-/// Level 0 removes a feature; kraft.version in a record is ignored; a level above ours stops (cluster §6.3, §7.2).
+/// Level 0 removes a feature, a kraft.version feature record is ignored, and an unsupported metadata.version
+/// is an error (cluster §6.3, §7.2).
 #[test]
 fn feature_levels() {
     let mut log = Log::default();
@@ -225,7 +229,8 @@ fn feature_levels() {
     assert_eq!(log.try_put(level("metadata.version", 34)), Err(ReplayFault::UnsupportedMetadataVersion(34)));
 }
 
-/// ClearElr empties both lists of a topic, or of all; a partition that had any gets a new partition epoch.
+/// ClearElr clears the ELR and last known ELR of one or all topics. Only partitions that change get a new
+/// partition epoch.
 #[test]
 fn clear_elr() {
     let mut log = Log::with_topic();
@@ -252,7 +257,8 @@ fn config(name: &str, value: Option<&str>) -> ConfigRecord {
     }
 }
 
-/// A null value removes a key; RemoveTopic takes the topic's settings along; a name may come back with another id.
+/// A null value removes a key, RemoveTopic removes the topic's settings, and the name can be reused with
+/// another id.
 #[test]
 fn configs_go_with_their_topic() {
     let mut log = Log::with_topic();
@@ -270,7 +276,7 @@ fn configs_go_with_their_topic() {
     assert!(log.fold.image().topic(ID).is_none());
 }
 
-/// Between Begin and End nothing shows; End shows all at once, Abort nothing but the offset (M4).
+/// A transaction's records are invisible until End. Abort discards them and only advances the offset (M4).
 #[test]
 fn transactions_show_at_once_or_never() {
     let mut log = Log::with_topic();
