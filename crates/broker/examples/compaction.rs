@@ -1,12 +1,12 @@
-//! What a million offset commits and a million transactions leave behind, with the cleaner and without: bytes, records, and
-//! how long the next start takes.
+//! Measures the bytes, records and startup time after a million offset commits and a million transactions,
+//! with and without the log cleaner.
 //!
 //! ```text
 //! cargo run --release -p fencepost-broker --example compaction [COUNT] [LIVE KEYS]
 //! ```
 //!
-//! A line of JSON each: `cargo xtask bench compaction` makes a page of them. The whole engine runs on a disk in memory, its clock a millisecond further with every request; only the durations that
-//! are printed are real.
+//! Prints one line of JSON per run, which `cargo xtask bench compaction` turns into a page. The engine runs
+//! on an in-memory disk, and its clock advances 1 ms per request. Only the printed durations are real time.
 #![allow(clippy::disallowed_methods, reason = "this program measures how long things take")]
 
 mod host;
@@ -34,7 +34,7 @@ fn main() {
         let mut host = Host::start(cleaner);
         let commits = timed(|| commit_offsets(&host, count, live_keys));
         let transactions = timed(|| run_transactions(&host, count, live_keys));
-        // Two rests of the cleaner, for what has become due meanwhile.
+        // Give the cleaner time to finish the remaining work.
         host.wait_ms(60_000);
         let sizes: Vec<String> = TOPICS.iter().map(|topic| host.size(topic)).collect();
         let started = host.restart();
@@ -57,7 +57,7 @@ fn timed(act: impl FnOnce()) -> Duration {
     from.elapsed()
 }
 
-/// Commits of one offset each, for groups that take turns.
+/// Commits one offset at a time, round-robin over the groups.
 fn commit_offsets(host: &Host, count: usize, live_keys: usize) {
     for number in 0..count {
         let partition = offset_commit_request::Partitions {
@@ -81,7 +81,7 @@ fn commit_offsets(host: &Host, count: usize, live_keys: usize) {
     }
 }
 
-/// Transactions under version 2 of one offset commit each, of ids that take turns; every third one is aborted.
+/// Runs version 2 transactions with one offset commit each, round-robin over the ids. Every third one aborts.
 fn run_transactions(host: &Host, count: usize, live_keys: usize) {
     let id = |number: usize| format!("id {number}");
     let mut producers: Vec<(i64, i16)> = Vec::new();
@@ -135,7 +135,8 @@ impl Host {
     fn start(cleaner: &str) -> Self {
         let pairs = [
             ("log.cleaner.enable", cleaner),
-            // A minute for markers, not a day: a run is less than an hour of the clock.
+            // Keep markers for a minute instead of a day, because a run covers less than an hour of simulated
+            // time.
             ("log.cleaner.delete.retention.ms", "60000"),
             ("offsets.topic.num.partitions", "1"),
             ("offsets.topic.segment.bytes", "10485760"),
@@ -147,7 +148,7 @@ impl Host {
         host
     }
 
-    /// What a partition consists of.
+    /// The segment, byte and record counts of a topic's partition 0, as JSON.
     fn size(&self, topic: &str) -> String {
         let directory = format!("{topic}-0");
         let (mut segments, mut bytes, mut batches, mut records, mut end) = (0, 0, 0, 0, 0);
@@ -170,7 +171,7 @@ impl Host {
         )
     }
 
-    /// The newest commit of each group is what the broker has after its start.
+    /// Checks that the broker has each group's latest commit after the restart.
     fn check_offsets(&self, count: usize, live_keys: usize) {
         for who in 0..live_keys {
             let newest = (count - 1 - who) / live_keys * live_keys + who;

@@ -1,11 +1,11 @@
-//! What a million changes of the metadata leave behind: the directory of the metadata log, and how long the next start takes.
+//! Measures the size of the metadata log directory and the startup time after a million metadata changes.
 //!
 //! ```text
 //! cargo run --release -p fencepost-broker --example metadata_log [COUNT] [TOPICS]
 //! ```
 //!
-//! A line of JSON. The whole engine runs with Kafka's defaults on a disk in memory, its clock a millisecond further with every
-//! request; only the durations that are printed are real.
+//! Prints one line of JSON. The engine runs with Kafka's defaults on an in-memory disk, and its clock
+//! advances 1 ms per request. Only the printed durations are real time.
 #![allow(clippy::disallowed_methods, reason = "this program measures how long things take")]
 
 mod host;
@@ -22,7 +22,7 @@ use host::Host;
 
 const COUNT: usize = 1_000_000;
 const TOPICS: usize = 1_000;
-/// One change in so many is that a topic comes, and later goes.
+/// One topic is created, and later deleted, per this many changes.
 const TOPIC_EVERY: usize = 20;
 const DIRECTORY: &str = "__cluster_metadata-0";
 const TOPIC_RESOURCE: i8 = 2;
@@ -44,7 +44,7 @@ fn main() {
         }
     }
     let changes = from.elapsed();
-    // What is to be unlinked goes after a minute.
+    // Deleted files are unlinked after a minute.
     host.wait_ms(70_000);
     let (bytes, segments, snapshots) = host.size();
     let started = host.restart();
@@ -57,7 +57,7 @@ fn main() {
     host.check(count, topics);
 }
 
-/// A setting of a topic, or a topic that comes and goes.
+/// Makes one change: alters a topic setting, or creates or deletes a topic.
 fn change(host: &Host, number: usize, topics: usize) {
     let passing = |number: usize| format!("passing-{number}");
     if number % TOPIC_EVERY == 1 {
@@ -98,7 +98,7 @@ impl Host {
         (entries.iter().map(|entry| entry.bytes).sum(), count(".log"), count(".checkpoint"))
     }
 
-    /// The newest setting of each topic is what the broker has after its start.
+    /// Checks that the broker has each topic's latest setting after the restart.
     fn check(&self, count: usize, topics: usize) {
         for who in 0..topics {
             let is_setting =

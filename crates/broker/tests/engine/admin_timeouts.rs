@@ -1,5 +1,5 @@
-//! Requests for the controller that leave it no time (`timeout_ms` of 0 and below): all of them is refused with
-//! REQUEST_TIMED_OUT, and nothing is done. Any time at all is enough.
+//! Controller requests with a `timeout_ms` of 0 or less fail entirely with REQUEST_TIMED_OUT and have no
+//! effect. Any positive timeout is enough.
 
 use std::rc::Rc;
 
@@ -51,7 +51,7 @@ fn delete(world: &Rc<World>, topics: &[(Option<&str>, Uuid)], timeout_ms: i32) -
     answer.responses.iter().map(|row| row.error_code).collect()
 }
 
-/// The code of the whole, and those of the partitions.
+/// Returns the top-level error code and those of the partitions.
 fn elect(world: &Rc<World>, topics: Option<&[&str]>, timeout_ms: i32) -> (i16, Vec<i16>) {
     let topic = |name: &&str| elect_leaders_request::TopicPartitions {
         topic: (*name).to_owned(),
@@ -83,7 +83,7 @@ fn topics(world: &World) -> Vec<String> {
     names.filter(|name| !name.starts_with("__")).collect()
 }
 
-/// Without time nothing is done, whatever is asked; every row says so.
+/// Without a positive timeout, every item gets REQUEST_TIMED_OUT and nothing changes.
 /// Covers: manners/zero-timeout
 #[test]
 fn without_time_nothing_is_done() {
@@ -106,7 +106,7 @@ fn without_time_nothing_is_done() {
     assert_eq!(topics(&world), ["t-0"]);
 }
 
-/// A millisecond is enough, however long the sync takes: a request has its turn when it comes.
+/// A timeout of 1 ms is enough however long the sync takes, because it is checked on arrival.
 /// Covers: manners/short-timeout
 #[test]
 fn any_time_is_enough() {
@@ -126,7 +126,8 @@ fn any_time_is_enough() {
     assert_eq!(topics(&world), Vec::<String>::new());
 }
 
-/// What is refused for its form needs no time, as long as there is nothing else in the request: then all of it is late.
+/// A request with only malformed items gets validation errors even with a zero timeout. If it also has a
+/// valid item, the whole request times out.
 /// Covers: manners/validation-before-timeout
 #[test]
 fn a_malformed_request_needs_no_time() {
@@ -149,7 +150,8 @@ fn a_malformed_request_needs_no_time() {
     assert_eq!(topics(&world), ["t-0"]);
 }
 
-/// DeleteRecords asks no controller: what has moved is answered when it is remembered, however long the client would wait.
+/// DeleteRecords does not involve the controller. It responds once the log start offset is persisted,
+/// regardless of its timeout.
 #[test]
 fn delete_records_has_no_timeout_of_its_own() {
     let world = World::new();

@@ -1,5 +1,5 @@
-//! What a request allocates, under an allocator that counts.
-// The allocator below is the only way to see that; it adds nothing but a counter.
+//! Counts the allocations of requests.
+// A custom allocator is the only way to count allocations. It only adds counters.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -11,18 +11,18 @@ use crate::harness::{Producer, World};
 
 thread_local! {
     static ALLOCATIONS: Cell<usize> = const { Cell::new(0) };
-    /// Bytes that this thread holds, and the most that it has held since it was asked to look.
+    /// The bytes that this thread has allocated, and their peak since `start_peak`.
     static HELD: Cell<isize> = const { Cell::new(0) };
     static PEAK: Cell<isize> = const { Cell::new(0) };
 }
 
-/// From now on the most bytes are noted that this thread holds at once; answers how many it holds.
+/// Resets this thread's peak and returns its currently allocated bytes.
 pub fn start_peak() -> isize {
     PEAK.set(HELD.get());
     HELD.get()
 }
 
-/// How many bytes more than `before` were held at once.
+/// How far the peak exceeded `before`, in bytes.
 pub fn peak_since(before: isize) -> usize {
     usize::try_from(PEAK.get() - before).unwrap_or(0)
 }
@@ -35,7 +35,7 @@ pub fn allocations_in(act: impl FnOnce()) -> usize {
 }
 
 fn hold(bytes: isize) {
-    // A thread that ends allocates, too.
+    // `try_with`, because a thread also allocates while it exits.
     let _ = HELD.try_with(|held| {
         held.set(held.get() + bytes);
         let _ = PEAK.try_with(|peak| peak.set(peak.get().max(held.get())));
@@ -47,16 +47,16 @@ struct Counting;
 // SAFETY: every call goes to the system's allocator unchanged.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // A thread that ends allocates, too.
+        // `try_with`, because a thread also allocates while it exits.
         let _ = ALLOCATIONS.try_with(|count| count.set(count.get() + 1));
         hold(layout.size() as isize);
-        // SAFETY: the caller's promises are those of this call.
+        // SAFETY: the caller upholds the same contract for this call.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
         hold(-(layout.size() as isize));
-        // SAFETY: the caller's promises are those of this call.
+        // SAFETY: the caller upholds the same contract for this call.
         unsafe { System.dealloc(at, layout) }
     }
 }
@@ -64,9 +64,9 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// How many allocations the broker makes for a batch in the middle of a transaction of an older client, at least.
+/// The minimum number of allocations for a batch in the middle of an older client's transaction.
 fn allocations_of_a_batch(settings: &[(&str, &str)]) -> usize {
-    /// Now and then a table grows.
+    /// Several batches are measured, because a table occasionally grows.
     const BATCHES: usize = 10;
     const PRODUCE: i16 = 11;
     let world = World::with(settings);
@@ -86,7 +86,7 @@ fn allocations_of_a_batch(settings: &[(&str, &str)]) -> usize {
     counts.min().unwrap()
 }
 
-/// To see whether a batch of an older client is one that was delayed (KAFKA-17754) takes no allocation.
+/// Checking an older client's batch for a delayed request (KAFKA-17754) does not allocate.
 #[test]
 fn an_older_clients_batch_is_judged_without_allocation() {
     let without = allocations_of_a_batch(&[("transaction.partition.verification.enable", "false")]);

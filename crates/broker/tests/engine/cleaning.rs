@@ -1,4 +1,4 @@
-//! Compaction of topics and of the two internal topics, with everything else going on.
+//! Compaction of user topics and of the two internal topics in a running broker.
 
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ use crate::harness::{Client, Producer, World, values_of};
 const BACKOFF_MS: i64 = 1_000;
 const FIRST_LOG: &str = "t-0/00000000000000000000.log";
 
-/// A topic whose every batch is a segment of its own.
+/// Settings that put every batch in its own segment.
 const COMPACTED: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("internal.segment.bytes", "120"),
@@ -48,7 +48,7 @@ fn values(client: &Client, topic: &str) -> Vec<String> {
     while at < end {
         let records = read(client, topic, 0, at, READ_COMMITTED).records.unwrap();
         let batches = Batches::new(records.clone().into_bytes()).map(Result::unwrap);
-        at = batches.map(|batch| batch.last_offset().0 + 1).last().expect("a fetch gets on");
+        at = batches.map(|batch| batch.last_offset().0 + 1).last().expect("the fetch makes progress");
         values.extend(values_of(&records));
     }
     values
@@ -63,8 +63,8 @@ fn checkpoint(world: &World) -> String {
     String::from_utf8(file.read(0, file.bytes().unwrap() as usize).unwrap().to_vec()).unwrap()
 }
 
-/// After the backoff the dirty log is cleaned, all at one time; what was replaced is unlinked after the topic's delay, and the
-/// checkpoint is written at once. A restart goes on from there.
+/// After the backoff the dirty log is cleaned and the checkpoint is written. Replaced segments are unlinked
+/// after the topic's delay. A restart resumes from the checkpoint.
 #[test]
 fn a_compacted_topic_is_cleaned() {
     let world = world(&[]);
@@ -76,7 +76,7 @@ fn a_compacted_topic_is_cleaned() {
     assert_eq!(values(&client, "t").len(), 6);
     world.advance_ms(BACKOFF_MS);
     world.settle();
-    // The active segment's records are not known to the table of keys.
+    // The active segment's records are not in the offset map.
     assert_eq!(values(&client, "t"), ["3", "4", "5"]);
     assert!(checkpoint(&world).contains("t 0 5\n"), "{}", checkpoint(&world));
     let deleted = |world: &World| names(world, "t-0").iter().any(|name| name.ends_with(".deleted"));
@@ -98,8 +98,7 @@ fn a_compacted_topic_is_cleaned() {
     assert_eq!(values(&world.client(), "t"), ["4", "5", "6"]);
 }
 
-/// Issue 12, C17: `log.cleaner.min.compaction.lag.ms` and `log.segment.delete.delay.ms` are those of topics without their own:
-/// young records stay, and what was replaced is unlinked after the broker's delay.
+/// `log.cleaner.min.compaction.lag.ms` and `log.segment.delete.delay.ms` apply to topics without overrides.
 #[test]
 fn the_brokers_lag_and_delay_count() {
     let world =
@@ -122,7 +121,7 @@ fn the_brokers_lag_and_delay_count() {
     assert!(!deleted(&world));
 }
 
-/// The dirtiest log comes first, then all others that are due; one that is clean enough, or not compacted, never does.
+/// All dirty logs are cleaned. A log below its dirty ratio or without compaction is not.
 #[test]
 fn every_log_that_is_due_is_cleaned() {
     let world = world(&[]);
@@ -155,7 +154,7 @@ fn the_cleaner_can_be_switched_off() {
     assert_eq!(values(&client, "t").len(), 3);
 }
 
-/// `log.cleaner.io.max.bytes.per.second`: a step is paid for with time, and the log serves meanwhile.
+/// `log.cleaner.io.max.bytes.per.second` throttles the cleaner, and the log stays readable meanwhile.
 #[test]
 fn a_throttled_cleaning_takes_its_time() {
     let world = world(&[("log.cleaner.io.max.bytes.per.second", "100")]);
@@ -165,14 +164,14 @@ fn a_throttled_cleaning_takes_its_time() {
         put(&client, "t", "a", value);
     }
     world.advance_ms(BACKOFF_MS);
-    // Three batches of about 70 bytes were read, for the table of keys.
+    // Three batches of about 70 bytes were read to build the offset map.
     world.advance_ms(1_500);
     assert_eq!(values(&client, "t").len(), 4);
     world.advance_ms(20_000);
     assert_eq!(values(&client, "t").len(), 2);
 }
 
-/// A topic that is deleted while its log is being cleaned is gone; the next one of its name begins dirty.
+/// A topic can be deleted while it is being cleaned. A new topic with the same name starts fully dirty.
 #[test]
 fn deletion_in_the_middle_of_a_cleaning() {
     for wait_ms in [0, 1_000, 3_000, 5_000] {
@@ -202,7 +201,7 @@ fn deletion_in_the_middle_of_a_cleaning() {
     }
 }
 
-/// A clean stop in the middle of a cleaning leaves neither half a replacement nor its beginnings.
+/// A clean shutdown during cleaning leaves no `.cleaned` or `.swap` files.
 #[test]
 fn a_clean_stop_in_the_middle_of_a_cleaning() {
     for wait_ms in [0, 1_000, 3_000, 5_000] {
@@ -223,7 +222,7 @@ fn a_clean_stop_in_the_middle_of_a_cleaning() {
     }
 }
 
-/// A log with a damaged batch is left as it is, and the others are cleaned; the broker goes on.
+/// A log with a damaged batch is left unchanged. The other logs are cleaned and the broker keeps running.
 #[test]
 fn a_damaged_log_is_left_alone() {
     let world = world(&[]);
@@ -243,7 +242,7 @@ fn a_damaged_log_is_left_alone() {
     assert_eq!(world.stops(), Vec::<String>::new());
 }
 
-/// A full disk stops no broker for the sake of compaction: there is less to be done with the next try.
+/// A full disk postpones cleaning and does not stop the broker.
 #[test]
 fn a_full_disk_puts_a_cleaning_off() {
     let world = world(&[]);
@@ -263,7 +262,7 @@ fn a_full_disk_puts_a_cleaning_off() {
     assert_eq!(world.stops(), Vec::<String>::new());
 }
 
-/// Nor for the sake of remembering up to where a log is clean.
+/// A full disk postpones the cleaner checkpoint and does not stop the broker.
 #[test]
 fn a_full_disk_puts_the_cleaners_checkpoint_off() {
     let world = world(&[]);
@@ -280,7 +279,8 @@ fn a_full_disk_puts_the_cleaners_checkpoint_off() {
 }
 
 const MIB: u64 = 1 << 20;
-/// What an internal topic of a few live keys may have left: a cleaned segment, the active one, and one between them.
+/// Maximum size of an internal topic with few live keys: a cleaned segment, the active segment, and one in
+/// between.
 const INTERNAL_BYTES_MAX: u64 = 3 * MIB;
 
 /// Bytes and records in the logs of a partition.
@@ -296,7 +296,7 @@ fn size(world: &World, directory: &str) -> (u64, usize) {
     (bytes, records)
 }
 
-/// Lets everything happen that does not wait for a client.
+/// Runs all syncs and all work that is due.
 fn drain(world: &World) {
     loop {
         while world.sync_one() {}
@@ -307,7 +307,8 @@ fn drain(world: &World) {
     }
 }
 
-/// Twenty thousand commits of a hundred offsets leave a log, and so a start, that is bounded by the hundred.
+/// After 20,000 commits of 100 offsets, the log size (and so the startup time) depends only on the 100 live
+/// offsets.
 #[test]
 fn offset_commits_leave_what_is_live() {
     const COMMITS: usize = 20_000;
@@ -344,7 +345,7 @@ fn offset_commits_leave_what_is_live() {
     }
 }
 
-/// Five thousand transactions of five ids, with their states and their offsets: the same.
+/// After 5,000 transactions of five ids, both internal topics stay small.
 #[test]
 fn transactions_leave_what_is_live() {
     const TRANSACTIONS: usize = 5_000;

@@ -1,4 +1,4 @@
-//! Requests that meet a transaction which is completing: parked, answered when it has completed, within a limit.
+//! Requests that arrive while a transaction is completing are parked until it completes, for a limited time.
 
 use fencepost_protocol::messages::{AddOffsetsToTxnRequest, EndTxnResponse};
 use fencepost_types::ErrorCode;
@@ -36,8 +36,8 @@ fn end_txn_is_answered_at_the_commit_point() {
     assert_eq!(transaction_state(&world.client(), "x"), "CompleteCommit");
 }
 
-/// Whatever meets a completing transaction waits and is answered as soon as it has completed, on the same tick: the next
-/// batch (adding its partition by itself), a partition that is added, a new instance, a repeated EndTxn.
+/// Requests parked on a completing transaction are answered as soon as it completes: a Produce with an
+/// implicit add, AddPartitionsToTxn, InitProducerId and a retried EndTxn.
 #[test]
 fn who_meets_a_completing_transaction_is_answered_when_it_has_completed() {
     let (world, producer) = completing_world();
@@ -51,7 +51,7 @@ fn who_meets_a_completing_transaction_is_answered_when_it_has_completed() {
     assert!(!repeated.is_done() && !next.is_done() && !added.is_done() && !started.is_done());
     let now = world.now();
     world.settle();
-    assert_eq!(world.now(), now, "nobody waited for a clock");
+    assert_eq!(world.now(), now, "no request waited for a timer");
     assert_eq!(repeated.answer(), ended.answer());
     assert_eq!(next.answer().responses[0].partition_responses[0].error_code, 0);
     let row = &added.answer().results_by_topic_v3_and_below[0].results_by_partition[0];
@@ -60,13 +60,12 @@ fn who_meets_a_completing_transaction_is_answered_when_it_has_completed() {
     assert_eq!(started.answer().error_code, ErrorCode::ConcurrentTransactions.code());
     let again = world.client().ask(5, &init("x", 60_000));
     assert_eq!(again.error_code, 0);
-    // The last look whether a completion is durable.
+    // Let the deferred sync of the Complete record run.
     world.advance_ms(5);
     assert_eq!(world.broker().next_deadline(), housekeeping_only(&world), "no deadline is left behind");
 }
 
-/// Offsets in the next transaction wait like everything else, with their partition added by the commit itself (version 5)
-/// or by the producer before.
+/// Offset commits of the next transaction wait too, with an implicit add (version 5) or with AddOffsetsToTxn.
 #[test]
 fn offsets_of_the_next_transaction_wait() {
     let (world, producer) = completing_world();
@@ -90,14 +89,14 @@ fn offsets_of_the_next_transaction_wait() {
     assert_eq!(committed_offset(&world.client(), "g", "t", true), (7, 0));
 }
 
-/// The next deadline of a broker to which nothing happens.
+/// The next deadline of an idle broker.
 fn housekeeping_only(world: &World) -> Option<fencepost_types::Nanos> {
     let idle = World::new();
     idle.advance_ms((world.now().wall.0 - idle.now().wall.0).max(0));
     idle.broker().next_deadline()
 }
 
-/// A request is parked for a second, to the tick; then it gets CONCURRENT_TRANSACTIONS, and is answered that once.
+/// A request is parked for exactly one second. It then gets CONCURRENT_TRANSACTIONS and no second response.
 #[test]
 fn parking_is_bounded() {
     let (world, producer) = completing_world();
@@ -113,7 +112,8 @@ fn parking_is_bounded() {
     assert_eq!(read(&world.client(), "t", 0, 0, READ_COMMITTED).last_stable_offset, 2);
 }
 
-/// The second begins when the request comes, also if it meets one completing transaction after another.
+/// The one-second limit counts from the request's arrival, even if it waits for several transactions in a
+/// row.
 #[test]
 fn parking_is_bounded_over_several_transactions() {
     let world = World::new();
@@ -123,7 +123,7 @@ fn parking_is_bounded_over_several_transactions() {
     producer.produce(11, "t", 0, &["a"]);
     let ended = producer.send_end(4, true);
     world.sync_until(|| ended.is_done());
-    // Parked in this order; the first two make the third meet the next transaction's end.
+    // Parked in this order. The first two start and end another transaction, which the third then waits for.
     let added = world.client().send(3, &producer.add_request("t", 0));
     let ended_again = world.client().send(4, &producer.end_request(true));
     let unlucky = world.client().send(3, &producer.add_request("t", 0));
@@ -144,7 +144,7 @@ fn parking_is_bounded_over_several_transactions() {
     assert_eq!(ended_again.answer().error_code, 0);
 }
 
-/// Only so many wait for one transactional id; the next is answered at once.
+/// The number of parked requests per transactional id is limited. Further ones are answered immediately.
 #[test]
 fn only_so_many_are_parked() {
     const PARKED_PER_ID_MAX: usize = 64;
@@ -155,16 +155,16 @@ fn only_so_many_are_parked() {
     assert!(parked.iter().all(|call| !call.is_done()));
     let one_more = world.client().send(5, &init("x", 60_000));
     assert_eq!(one_more.answer().error_code, ErrorCode::ConcurrentTransactions.code());
-    // Other transactional ids are none of this.
+    // Other transactional ids are not affected.
     let other = Producer::start(world.client(), "other");
     assert!(other.id.get().0 >= 0);
     world.settle();
     assert!(parked.iter().all(|call| call.answer().error_code == 0));
 }
 
-/// Coordinator trap 18: a marker that is refused for good leaves the transaction completing until the next load. Who
-/// waits for it is told so at once, and so is who comes later; a restart sends the marker again, to no better effect, and
-/// the decision stays.
+/// Coordinator trap 18: a marker that fails permanently leaves the transaction completing until the next
+/// load. Parked and later requests fail immediately. A restart resends the marker, which fails again, and the
+/// decision stands.
 /// Covers: coordinator trap 18
 #[test]
 fn nobody_waits_for_a_marker_that_was_given_up() {
@@ -189,7 +189,7 @@ fn nobody_waits_for_a_marker_that_was_given_up() {
     assert_eq!(transaction_state(&world.client(), "x"), "PrepareCommit");
 }
 
-/// A broker that stops while requests are parked answers none of them, and the next one finishes what was decided.
+/// Parked requests are lost in a restart, but the decided transaction is completed.
 #[test]
 fn a_restart_forgets_who_was_parked_and_not_what_was_decided() {
     let (world, producer) = completing_world();

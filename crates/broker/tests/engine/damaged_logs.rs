@@ -1,4 +1,4 @@
-//! A damaged log takes its partition offline, and everything else is served (issue 12, A3).
+//! A damaged log takes its partition offline, and everything else is served.
 
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
@@ -48,9 +48,10 @@ fn flip(world: &Rc<World>, path: &str, at: usize) {
     world.disk.put(path, &content);
 }
 
-/// After a clean stop and a broken newest batch: the partition has no leader, each request gets KAFKA_STORAGE_ERROR, its log is not
-/// touched, its neighbour is served; the same after one more stop and start, which leaves no mark of a clean stop. Put back, it is
-/// served whole.
+/// The last batch is corrupted after a clean shutdown. The partition has no leader, returns
+/// KAFKA_STORAGE_ERROR and keeps its log unchanged, while other partitions are served. This persists across a
+/// restart, and no clean-shutdown file is written. Once the file is restored, the partition is served in
+/// full.
 /// Covers: damage/isolation
 #[test]
 fn a_damaged_partition_is_offline_and_the_others_are_served() {
@@ -85,7 +86,7 @@ fn a_damaged_partition_is_offline_and_the_others_are_served() {
     assert_eq!(put(&world, "t"), 0);
 }
 
-/// A directory that has gone with its records is not begun anew at offset 0.
+/// A partition whose directory is missing does not restart at offset 0.
 /// Covers: damage/missing-directory
 #[test]
 fn a_missing_directory_is_damage() {
@@ -102,8 +103,8 @@ fn a_missing_directory_is_damage() {
     assert_eq!(put(&world, "u"), 0);
 }
 
-/// One broken batch in a coordinator's log: that shard is not there, COORDINATOR_NOT_AVAILABLE, and has not a part of its state;
-/// the broker serves everything else.
+/// A corrupt batch in a coordinator's log makes that shard return COORDINATOR_NOT_AVAILABLE instead of
+/// loading partial state. Everything else is served.
 /// Covers: damage/coordinator-log
 #[test]
 fn a_damaged_coordinator_log_takes_one_shard() {
@@ -135,7 +136,7 @@ fn a_damaged_coordinator_log_takes_one_shard() {
     assert_eq!(put(&world, "t"), 0);
 }
 
-/// Lines that are written while it is the thread's subscriber: level and fields, in the order in which they stand.
+/// A tracing subscriber that records the level and fields of each event.
 #[derive(Clone, Default)]
 struct Lines(Arc<Mutex<Vec<String>>>);
 
@@ -169,7 +170,7 @@ impl tracing::Subscriber for Lines {
     fn exit(&self, _: &tracing::span::Id) {}
 }
 
-/// What a start writes into the log about one partition, or one file.
+/// The startup log lines that mention `about`.
 fn lines_of_start(world: &Rc<World>, about: &str) -> Vec<String> {
     let lines = Lines::default();
     tracing::subscriber::with_default(lines.clone(), || world.try_start().unwrap());
@@ -177,8 +178,8 @@ fn lines_of_start(world: &Rc<World>, about: &str) -> Vec<String> {
     lines.into_iter().filter(|line| line.contains(about)).collect()
 }
 
-/// A torn tail is cut off with one line that says what went: bytes, batches and offsets. One of damage names the file and what to do;
-/// one of a checkpoint what is lost with it.
+/// Truncating a torn tail logs one line with the bytes, batches and offsets removed. The line for damage
+/// names the file and the remedy. The line for a bad checkpoint says what is lost.
 /// Covers: damage/unreadable-log-start, damage/messages
 #[test]
 fn what_was_cut_is_said() {
@@ -216,7 +217,7 @@ fn what_was_cut_is_said() {
         "put back the damaged file",
         "cut the file at that byte",
     ] {
-        assert!(line.contains(word), "{line:?} says nothing of {word:?}");
+        assert!(line.contains(word), "{line:?} does not contain {word:?}");
     }
     world.disk.restore(&whole);
     world.disk.put("log-start-offset-checkpoint", b"0\n1\nt 0");
@@ -224,7 +225,7 @@ fn what_was_cut_is_said() {
     assert!(lines[0].starts_with("WARN") && lines[0].contains("records that were deleted"), "{lines:?}");
 }
 
-/// `bootstrap.checkpoint` is for the first start alone: a directory in use is served whatever it says.
+/// `bootstrap.checkpoint` matters only for the first startup. Later its content is ignored.
 /// Covers: metadata-log/bootstrap-checkpoint
 #[test]
 fn a_damaged_bootstrap_file_in_a_used_directory() {

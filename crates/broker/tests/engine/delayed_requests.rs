@@ -1,5 +1,5 @@
-//! KAFKA-17754: requests of older clients that were under way when their sender gave up, and arrive in the middle of the
-//! next transaction. A client is one connection until it gives up on that, then another one.
+//! KAFKA-17754: requests of older clients that time out in flight and arrive during the next transaction. A
+//! client uses one connection until it times out, and then opens another.
 
 use std::rc::Rc;
 
@@ -18,7 +18,7 @@ const TRANSACTION_ABORTABLE: i16 = 120;
 const PRODUCE: [i16; 2] = [9, 11];
 const END: [i16; 2] = [3, 4];
 
-/// A producer on its first connection, with an open transaction, and the connection that it goes on with.
+/// A producer with an open transaction on its first connection, and the connection that it will switch to.
 struct Reconnecting {
     world: Rc<World>,
     producer: Producer,
@@ -48,7 +48,7 @@ impl Reconnecting {
         answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
     }
 
-    /// Produces what the producer's next batch is.
+    /// Sends the producer's next batch on the new connection.
     fn produce(&self, at: usize, partition: i32, value: &str) -> i16 {
         let request = self.producer.produce_request("t", partition, &[value]);
         code(&self.next, PRODUCE[at], &request)
@@ -69,8 +69,7 @@ fn code(client: &Client, version: i16, request: &ProduceRequest) -> i16 {
     client.ask(version, request).responses[0].partition_responses[0].error_code
 }
 
-/// A commit whose retry has committed arrives in the next transaction, which its producer means to abort; and an abort in
-/// one that is to be committed. Neither ends it.
+/// A delayed commit or abort, whose retry already succeeded, does not end the next transaction.
 #[test]
 fn a_delayed_end_does_not_end_the_next_transaction() {
     for at in [0, 1] {
@@ -92,7 +91,7 @@ fn a_delayed_end_does_not_end_the_next_transaction() {
     }
 }
 
-/// The same between two transactions: it does no harm there, and is not believed either.
+/// A delayed EndTxn between two transactions would be harmless, but is rejected too.
 #[test]
 fn a_delayed_end_between_two_transactions_changes_nothing() {
     let run = Reconnecting::new();
@@ -104,8 +103,8 @@ fn a_delayed_end_between_two_transactions_changes_nothing() {
     assert_eq!(run.committed(0), ["first", "second"]);
 }
 
-/// An add that names no partition has an answer without a place for a code, so that its sender would take a doubt for success:
-/// it is believed, and there is a transaction that its sender can end, as in Kafka.
+/// The response to an AddPartitionsToTxn without partitions has no place for an error code, so a rejection
+/// would look like success. The request is therefore accepted and starts a transaction, as in Kafka.
 #[test]
 fn an_add_of_no_partition_cannot_be_told_to_come_again() {
     let run = Reconnecting::new();
@@ -118,8 +117,9 @@ fn an_add_of_no_partition_cannot_be_told_to_come_again() {
     assert_eq!(run.end(1, true), 0);
 }
 
-/// A batch of an aborted transaction fits the sequence of the next one: before that has added the partition the verification
-/// refuses it, after that its connection does, and once the partition has records of the transaction, too.
+/// A delayed batch of an aborted transaction may have a valid sequence for the next one. Verification rejects
+/// it until the partition is added. After that the connection check rejects it, even once the partition has
+/// records of the new transaction.
 #[test]
 fn a_delayed_batch_does_not_join_the_next_transaction() {
     for at in [0, 1] {
@@ -131,20 +131,20 @@ fn a_delayed_batch_does_not_join_the_next_transaction() {
             crate::harness::requests::produce(Some("x"), -1, vec![("t", 0, records)])
         };
         assert_eq!(run.end(at, false), 0);
-        // Nothing is added yet: the verification knows.
+        // The partition has not been added yet, so verification fails.
         let unknown = [INVALID_TXN_STATE, TRANSACTION_ABORTABLE][at];
         assert_eq!(code(&run.producer.client, PRODUCE[at], &at_sequence(0, "late")), unknown);
         assert_eq!(run.add(0), 0);
         assert_eq!(code(&run.producer.client, PRODUCE[at], &at_sequence(1, "late")), NOT_ENOUGH_REPLICAS);
         assert_eq!(code(&run.next, PRODUCE[at], &at_sequence(0, "right")), 0);
-        // The next in sequence, of a transaction that is open here: nobody would be asked.
+        // The transaction is open on this partition now, so verification would not ask the coordinator.
         assert_eq!(code(&run.producer.client, PRODUCE[at], &at_sequence(2, "late")), NOT_ENOUGH_REPLICAS);
         assert_eq!(run.end(at, true), 0);
         assert_eq!(run.committed(0), ["right"]);
     }
 }
 
-/// What adds a partition, or a group, of the previous transaction does not begin one that nobody would end.
+/// A delayed AddPartitionsToTxn or AddOffsetsToTxn does not start a transaction that no client would end.
 #[test]
 fn a_delayed_add_begins_no_transaction() {
     let run = Reconnecting::new();
@@ -170,7 +170,7 @@ fn a_delayed_add_begins_no_transaction() {
     assert_eq!(transaction_state(&run.next, "x"), "CompleteCommit");
 }
 
-/// Offsets of the previous transaction do not go over those of the next one.
+/// Delayed offsets of the previous transaction do not overwrite those of the next one.
 #[test]
 fn delayed_offsets_do_not_replace_newer_ones() {
     for version in [3, 4] {
@@ -195,8 +195,8 @@ fn delayed_offsets_do_not_replace_newer_ones() {
     }
 }
 
-/// A client that uses several connections at once is told to come again, once, in words that every client understands; then
-/// it goes on as it likes.
+/// A client that uses several connections at once gets one retriable error, and after that may use any of
+/// them.
 #[test]
 fn a_client_with_several_connections_comes_again_once() {
     let run = Reconnecting::new();
@@ -224,7 +224,7 @@ fn a_client_with_several_connections_comes_again_once() {
     assert_eq!(committed_values(&run.next, "t", 0).len(), 6);
 }
 
-/// Clients of version 2 have an epoch for each transaction: their connections are nobody's concern.
+/// Version 2 clients have a new epoch for each transaction, so their connections are not checked.
 #[test]
 fn version_2_needs_no_order() {
     let run = Reconnecting::new();
@@ -243,7 +243,7 @@ fn version_2_needs_no_order() {
     assert_eq!(run.committed(0), ["first", "second", "third"]);
 }
 
-/// Without verification older clients are not looked after: as with Kafka, a delayed end is taken for the next one's.
+/// With verification disabled, a delayed EndTxn ends the next transaction, as in Kafka.
 #[test]
 fn without_verification_nobody_looks() {
     let run = Reconnecting::with(&[("transaction.partition.verification.enable", "false")]);

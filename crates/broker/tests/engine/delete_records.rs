@@ -1,7 +1,7 @@
-//! DeleteRecords through an open transaction: the log start moves into its data, up to its end, and over it.
+//! DeleteRecords with an open transaction: the log start offset moves into, to the end of, and past its data.
 //!
-//! The transaction stays open where its data is gone: its marker must still come (producer-state trap 32). Restarts change
-//! nothing of it, clean or not.
+//! The transaction stays open even if its data is deleted, and still needs its marker
+//! (producer-state trap 32). Clean and unclean restarts do not change this.
 
 use std::rc::Rc;
 
@@ -11,7 +11,7 @@ use fencepost_types::ErrorCode;
 use crate::harness::requests::{READ_COMMITTED, READ_UNCOMMITTED, list_offsets, produce, read};
 use crate::harness::{Producer, World, plain_batch, values_of};
 
-/// Longer than any test that does not wait for it.
+/// Long enough that a transaction times out only if a test waits for it.
 const TIMEOUT_MS: i32 = 900_000;
 
 /// What happens to the process between any two requests.
@@ -54,7 +54,7 @@ fn open() -> (Rc<World>, Producer) {
     (world, producer)
 }
 
-/// Answers the low watermark and the code.
+/// Returns the low watermark and the error code.
 fn delete_records(world: &Rc<World>, offset: i64) -> (i64, i16) {
     let partition = delete_records_request::Partitions { partition_index: 0, offset };
     let topic = delete_records_request::Topics { name: "t".to_owned(), partitions: vec![partition] };
@@ -76,9 +76,9 @@ fn latest(world: &Rc<World>, isolation_level: i8) -> (i16, i64) {
     (row.error_code, row.offset)
 }
 
-/// Producer-state trap 32: the last stable offset follows a log start that moves into the open transaction or over it, and is
-/// never below it, not even in the middle of a batch. A commit makes the rest readable, an abort hides it; what lies beyond
-/// the log start is told by the aborted list as it was.
+/// Producer-state trap 32: the last stable offset is never below the log start offset, even if that moves
+/// into a batch of the open transaction or past it. A commit makes the remaining records readable. An abort
+/// hides them, and its entry in the aborted list is unchanged.
 #[test]
 fn the_log_start_moves_through_an_open_transaction() {
     for between in Between::ALL {
@@ -113,7 +113,7 @@ fn through(between: Between, committed: bool, to: i64) {
         assert_eq!(world.standing("t", 0).open_transactions, 1, "{what}");
         between.happen(&world, &mut producer);
     }
-    // The producer goes on in the same transaction.
+    // The producer continues the same transaction.
     producer.produce(12, "t", 0, &["d"]);
     between.happen(&world, &mut producer);
     assert_eq!(bounds(&world), (to, to, 6), "{what}");
@@ -129,7 +129,7 @@ fn through(between: Between, committed: bool, to: i64) {
     let from = |first: usize| ["a", "b", "c", "after", "d"][first..].to_vec();
     let sent = if to == 2 { from(0) } else { from(to as usize - 1) };
     assert_eq!(values_of(&row.records.unwrap()), sent, "{what}");
-    // And the next transaction of the producer has nothing of the last one.
+    // The producer's next transaction is not affected.
     producer.produce(12, "t", 0, &["e"]);
     assert_eq!(bounds(&world), (to, 7, 8), "{what}");
     producer.end(5, true);
@@ -137,8 +137,8 @@ fn through(between: Between, committed: bool, to: i64) {
     assert_eq!(bounds(&world), (to, 9, 9), "{what}");
 }
 
-/// The log start moves to the high watermark and no further, whatever is open; what is asked again changes nothing, and a lower
-/// offset neither.
+/// The log start offset can move up to the high watermark despite an open transaction. Repeating the request
+/// or using a lower offset changes nothing.
 #[test]
 fn an_open_transaction_does_not_hold_the_log_start() {
     let (world, mut producer) = open();
@@ -154,12 +154,12 @@ fn an_open_transaction_does_not_hold_the_log_start() {
     assert_eq!(read(&world.client(), "t", 0, 4, READ_COMMITTED).error_code, OUT_OF_RANGE);
     world.advance_ms(i64::from(TIMEOUT_MS) + 1_000);
     world.settle();
-    assert_eq!(bounds(&world), (5, 6, 6), "the timeout ends it as ever");
+    assert_eq!(bounds(&world), (5, 6, 6), "the transaction still times out");
     assert_eq!(world.standing("t", 0).open_transactions, 0);
 }
 
-/// The log start moves past the data of a transaction and its marker in one go: nothing of it is left in the list of
-/// aborted transactions, and the open one behind it stands.
+/// When the log start offset passes an aborted transaction and its marker, it leaves the aborted list. A
+/// later open transaction is not affected.
 #[test]
 fn the_log_start_moves_over_a_whole_transaction() {
     for between in Between::ALL {

@@ -1,5 +1,6 @@
-//! A disk that is full, fails, forgets, tears and flips bits: clients are told, nothing that was acknowledged is missing,
-//! and after a restart the last stable offset and the aborted transactions are what the log says.
+//! Disk faults: no space, I/O errors, lost and torn writes, and bit flips. Clients get errors, no
+//! acknowledged data is lost, and after a restart the last stable offset and the aborted transactions match
+//! the log.
 
 mod files;
 
@@ -12,14 +13,14 @@ use fencepost_types::ErrorCode;
 use crate::harness::requests::{READ_COMMITTED, READ_UNCOMMITTED, fetch, produce, read, transaction_state};
 use crate::harness::{Producer, TestDisk, World, plain_batch, values_of};
 
-/// More than a life takes of either.
+/// More disk calls than one run makes.
 const CALLS_MAX: u64 = 4_000;
-/// Not every one of them in every run of the tests; a prime number, so that none is passed over by kind.
+/// Only every third call is tested. A prime step avoids always skipping the same kind of call.
 const CALLS_STEP: usize = 3;
-/// Every life has so many rounds of two transactions and a plain record.
+/// Rounds per run. Each has two transactions and one plain record.
 const ROUNDS: usize = 3;
 
-/// What clients were told. Values are used once.
+/// The responses that clients received. Record values are unique.
 #[derive(Clone, Debug, Default)]
 struct Told {
     /// Acknowledged records: offset and value.
@@ -28,7 +29,7 @@ struct Told {
     committed: Vec<String>,
     /// The values of transactions whose abort was acknowledged.
     aborted: Vec<String>,
-    /// Codes that are not 0.
+    /// The error codes received.
     refused: Vec<i16>,
 }
 
@@ -38,20 +39,20 @@ struct View {
     last_stable_offset: i64,
     /// Producer and first offset, for a reader that begins at each offset.
     aborted: Vec<Vec<(i64, i64)>>,
-    /// Everything that is there, by offset.
+    /// All record values, by offset.
     values: BTreeMap<i64, String>,
     /// What a read_committed consumer is given.
     committed: Vec<String>,
 }
 
-/// A world with a topic of tiny segments: each round of a life begins a new one.
+/// A world whose topic rolls a new segment in every round.
 fn world() -> Rc<World> {
     let world = World::with(&[("log.flush.offset.checkpoint.interval.ms", "1000")]);
     world.create_topic_with("t", 1, &[("segment.ms", "1000"), ("index.interval.bytes", "1")]);
     world
 }
 
-/// Two producers and somebody without an id write to "t"; whatever fails, they go on with the next thing.
+/// One round: two transactional producers and a plain one write to "t", continuing after any error.
 fn live(world: &Rc<World>, round: usize, producers: &[Producer], told: &mut Told) {
     world.advance_ms(2_000);
     for (number, producer) in producers.iter().enumerate() {
@@ -99,7 +100,8 @@ fn note_write(
     }
 }
 
-/// Runs syncs and what is due, on a broker that may have gone offline, until a request is answered: it always is.
+/// Runs syncs and timers until `done`. Every request must get a response, even if the log directory is
+/// offline.
 fn settle_until(world: &World, done: impl Fn() -> bool) {
     const PATIENCE_MS: i64 = 30_000;
     let began = world.now().wall;
@@ -115,7 +117,8 @@ fn producers(world: &Rc<World>) -> Vec<Producer> {
     ["x", "y"].map(|id| Producer::start(world.client(), id)).into()
 }
 
-/// Reads all of the partition, and compares what the broker says of aborts and stability with a plain walk of the log.
+/// Reads the whole partition and checks the broker's aborted transactions and last stable offset against a
+/// scan of the log.
 fn view(world: &Rc<World>) -> View {
     let client = world.client();
     let (mut values, mut stable, mut high) = (BTreeMap::new(), -1, -1);
@@ -166,7 +169,7 @@ fn view(world: &Rc<World>) -> View {
         assert_eq!((row.error_code, row.last_stable_offset), (0, stable));
         let list = row.aborted_transactions.unwrap();
         let list: Vec<_> = list.iter().map(|txn| (txn.producer_id, txn.first_offset)).collect();
-        // One segment is read at a time: what ends below its reach is told, and nothing that the log does not say.
+        // A fetch reads one segment. The list must cover the returned range and contain only real aborts.
         let end = row.records.unwrap();
         let end = Batches::new(end.into_bytes())
             .last()
@@ -187,7 +190,8 @@ fn view(world: &Rc<World>) -> View {
     View { last_stable_offset: stable, aborted: lists, values, committed }
 }
 
-/// Everything that was acknowledged is there, where it was said to be, and decided as it was said to be.
+/// Checks that every acknowledged record is at its acknowledged offset, and every acknowledged commit and
+/// abort holds.
 fn check_promises(told: &Told, view: &View, context: &str) {
     for (offset, value) in &told.written {
         assert_eq!(view.values.get(offset), Some(value), "{context}: offset {offset}");
@@ -201,10 +205,10 @@ fn check_promises(told: &Told, view: &View, context: &str) {
     let mut once: Vec<_> = view.committed.iter().collect();
     once.sort();
     once.dedup();
-    assert_eq!(once.len(), view.committed.len(), "{context}: something is there twice");
+    assert_eq!(once.len(), view.committed.len(), "{context}: duplicate values");
 }
 
-/// What a client may be told while a disk is in trouble: something that it retries, or that its transaction is lost.
+/// Checks that clients got only retriable errors or errors that fail the transaction.
 fn check_codes(told: &Told, context: &str) {
     const ALLOWED: [ErrorCode; 8] = [
         ErrorCode::KafkaStorageError,
@@ -222,7 +226,8 @@ fn check_codes(told: &Told, context: &str) {
     }
 }
 
-/// After a restart on a disk that is well: everything that was promised, and no transaction left open in the end.
+/// Checks that, after a restart on a healthy disk, all acknowledged data is present and no transaction stays
+/// open.
 fn check_after_restart(world: &Rc<World>, told: &Told, context: &str) {
     world.settle();
     check_promises(told, &view(world), context);
@@ -240,7 +245,7 @@ fn check_after_restart(world: &Rc<World>, told: &Told, context: &str) {
     assert!(view(world).committed.contains(&"after".to_owned()), "{context}");
 }
 
-/// A life in which `trouble` begins after the first round. Answers what clients were told.
+/// Runs all rounds, calling `trouble` after the first. Returns the responses that clients received.
 fn troubled(world: &Rc<World>, trouble: impl FnOnce(&World)) -> Told {
     let (producers, mut told) = (producers(world), Told::default());
     live(world, 0, &producers, &mut told);
@@ -252,8 +257,8 @@ fn troubled(world: &Rc<World>, trouble: impl FnOnce(&World)) -> Told {
     told
 }
 
-/// EIO at calls all through a life: on write, on sync, on creation, renaming, truncation. The broker stops with one sentence and
-/// acknowledges nothing more; what was acknowledged survives, whether the process dies or the machine.
+/// EIO is injected at calls throughout a run: write, sync, create, rename and truncate. The broker reports
+/// one fatal error and acknowledges nothing more. Acknowledged data survives a process or machine crash.
 /// Covers: disk/io-error
 #[test]
 fn an_input_output_error_at_any_call() {
@@ -282,8 +287,8 @@ fn an_input_output_error_at_any_call() {
     assert!((20..CALLS_MAX).contains(&failures), "{failures} calls could fail");
 }
 
-/// A disk that fills up, at bytes all through a life: the write that does not fit is written in part and refused. The
-/// broker goes on and serves what it has; once there is room everything works again, without a restart.
+/// The disk fills up at points throughout a run, so one write is partial and fails. The broker keeps serving
+/// its data, and recovers without a restart once there is space.
 /// Covers: disk/full
 #[test]
 fn a_disk_that_fills_up() {
@@ -299,7 +304,7 @@ fn a_disk_that_fills_up() {
         if free < 500 {
             assert!(told.refused.contains(&ErrorCode::KafkaStorageError.code()), "{context}");
         }
-        // Checkpoints and retention are put off; then there is room again.
+        // Checkpoints and retention are postponed until there is space again.
         world.advance_ms(10_000);
         world.disk.set_free_bytes(None);
         world.advance_ms(120_000);
@@ -324,8 +329,8 @@ fn a_disk_that_fills_up() {
     }
 }
 
-/// Issue 12, B12: a process without a file handle left refuses what needs one, at any call of a life; the log directory is
-/// not given up, a sync is run again, and once handles are there again everything works, without a restart.
+/// When file handles run out, operations that need one fail, but the log directory stays online and syncs are
+/// retried. The broker recovers without a restart once handles are available.
 #[test]
 fn handles_that_run_out() {
     let mut refusals = 0;
@@ -334,11 +339,11 @@ fn handles_that_run_out() {
         let mut told = troubled(&world, |world| world.disk.faults.lack_handles(every));
         let context = format!("call {every} finds no handle");
         refusals += told.refused.len();
-        // A sync that is put off again and again outlasts what its client waits.
+        // A repeatedly postponed sync can exceed the request timeout.
         told.refused.retain(|code| *code != ErrorCode::RequestTimedOut.code());
         check_codes(&told, &context);
         assert_eq!(world.stops(), [""; 0], "{context}");
-        // Checkpoints, retention and the opening of a new topic are put off; then there are handles again.
+        // Checkpoints, retention and opening a new topic are postponed until handles are available.
         world.advance_ms(10_000);
         let create = World::create_topic_request("later", 3);
         let created = world.client().send(7, &create);
@@ -368,7 +373,7 @@ fn handles_that_run_out() {
     assert!(refusals > 20, "{refusals} requests lacked a handle");
 }
 
-/// A machine that loses power at any moment tears and reorders what was not synced: what was acknowledged is there.
+/// A power loss tears and reorders unsynced writes, but acknowledged data survives.
 /// Covers: disk/power-loss
 #[test]
 fn power_is_lost_at_any_moment() {
@@ -378,7 +383,7 @@ fn power_is_lost_at_any_moment() {
         for round in 0..ROUNDS {
             live(&world, round, &producers, &mut told);
         }
-        // Some more that is not acknowledged.
+        // Add some unacknowledged writes.
         let calls: Vec<_> = producers
             .iter()
             .map(|producer| producer.client.send(12, &producer.produce_request("t", 0, &["lost"])))
@@ -395,7 +400,7 @@ fn power_is_lost_at_any_moment() {
     }
 }
 
-/// A start on a disk that fails or is full is refused with a sentence, and leaves what is there.
+/// Startup on a failing or full disk fails with an error message and loses no data.
 /// Covers: disk/failing-at-start
 #[test]
 fn a_start_on_a_failing_disk() {

@@ -52,7 +52,7 @@ fn nothing_is_acknowledged_before_the_sync() {
     assert_eq!(ended.answer().error_code, 0);
 }
 
-/// One round serves everyone who came before it, and the edge is asked for one sync, not for one per batch.
+/// One sync round covers all earlier appends, and the edge is asked for one sync, not one per batch.
 #[test]
 fn a_round_is_shared() {
     let world = World::new();
@@ -69,8 +69,9 @@ fn a_round_is_shared() {
     assert!(!world.sync_one());
 }
 
-/// Nobody waits for the record that says that a transaction is complete: it shares the first sync of the next transaction, or has its
-/// own soon after. So a transaction takes four rounds: the partition added, the batch, the decision, the marker.
+/// No client waits for the Complete record, so it shares the next transaction's first sync or is synced
+/// shortly afterwards. A transaction therefore needs four sync rounds: the added partition, the batch, the
+/// decision and the marker.
 #[test]
 fn the_completion_shares_the_next_sync() {
     let world = World::new();
@@ -95,7 +96,7 @@ fn the_completion_shares_the_next_sync() {
     assert!(!world.sync_one());
 }
 
-/// Who asks how a completed transaction stands waits for the completion's sync, and asks for it.
+/// A request that depends on the Complete record triggers its sync and waits for it.
 #[test]
 fn a_question_hastens_the_completions_sync() {
     let world = World::new();
@@ -111,7 +112,7 @@ fn a_question_hastens_the_completions_sync() {
     assert_eq!(asked.answer().error_code, 0);
 }
 
-/// In the other mode acknowledged means in the page cache: nothing waits for a sync, and none is asked for.
+/// In page-cache mode, responses neither wait for a sync nor trigger one.
 #[test]
 fn the_page_cache_acknowledges_at_once() {
     let world = World::page_cache();
@@ -126,7 +127,8 @@ fn the_page_cache_acknowledges_at_once() {
     assert_eq!(committed_values(&world.client(), "t", 0), ["a"]);
 }
 
-/// Issue 12, C17: `flush.messages` holds in the page cache, too: a record that fills the measure is answered after the sync.
+/// `flush.messages` applies in page-cache mode: the record that reaches the count is acknowledged after the
+/// sync.
 #[test]
 fn the_page_cache_is_flushed_by_count() {
     let world = World::page_cache_with(&[("log.flush.interval.messages", "2")]);
@@ -142,7 +144,7 @@ fn the_page_cache_is_flushed_by_count() {
     assert_eq!(second.answer().responses[0].partition_responses[0].error_code, 0);
 }
 
-/// Issue 12, C17: `flush.ms` is the longest a record stays out of a sync.
+/// `flush.ms` limits how long a record stays unsynced.
 #[test]
 fn the_page_cache_is_flushed_by_time() {
     let world = World::page_cache_with(&[("log.flush.interval.ms", "700")]);
@@ -156,8 +158,8 @@ fn the_page_cache_is_flushed_by_time() {
     assert!(world.broker().has_dirty());
 }
 
-/// A failed sync takes the log directory offline: what depended on it is never acknowledged, nor is anything later, in
-/// any partition; who waits is told; the edge gets one sentence.
+/// A failed sync takes the log directory offline. No pending or later write is acknowledged in any partition,
+/// waiting requests get errors, and the edge gets one fatal error.
 #[test]
 fn a_failed_sync_acknowledges_nothing_ever() {
     let world = World::new();
@@ -177,7 +179,7 @@ fn a_failed_sync_acknowledges_nothing_ever() {
     let told_once = world.stops();
     assert_eq!(told_once.len(), 1);
     assert!(told_once[0].contains("sync"), "{told_once:?}");
-    // The disk seems to work again. It is too late.
+    // The disk works again, but the directory must stay offline.
     world.disk.faults.fail_syncs(false);
     while world.sync_one() {}
     world.advance_ms(120_000);
@@ -196,7 +198,7 @@ fn a_failed_sync_acknowledges_nothing_ever() {
     assert_eq!(world.stops(), told_once);
 }
 
-/// The same when it is the metadata log that cannot be synced: nobody waits for ever.
+/// A failed sync of the metadata log also fails the waiting requests.
 #[test]
 fn a_failed_sync_of_the_metadata_log_answers_who_waits() {
     let world = World::new();
@@ -208,8 +210,8 @@ fn a_failed_sync_of_the_metadata_log_answers_who_waits() {
     assert!(world.log_ends("u").is_empty(), "the image was not published");
 }
 
-/// Wire-apis trap 18, coordinator trap 29: an EndTxn that cannot be written is answered with something that clients
-/// retry, never UNKNOWN_SERVER_ERROR; nothing has changed, no marker leaves, and the retry decides.
+/// Wire-apis trap 18, coordinator trap 29: an EndTxn whose append fails gets a retriable error, never
+/// UNKNOWN_SERVER_ERROR. The state is unchanged, no marker is sent, and the retry decides the transaction.
 /// Covers: wire-apis trap 18, coordinator trap 29
 #[test]
 fn an_end_that_cannot_be_written_is_undecided() {
@@ -233,8 +235,8 @@ fn an_end_that_cannot_be_written_is_undecided() {
     }
 }
 
-/// Wire-apis trap 28, coordinator trap 7: a fence whose append failed has fenced nobody; the epoch goes up once, when
-/// one succeeds, under the older versions as under version 2.
+/// Wire-apis trap 28, coordinator trap 7: a fence whose append fails has no effect. The epoch is bumped only
+/// when an append succeeds, under every transaction version.
 /// Covers: wire-apis trap 28, coordinator trap 7
 #[test]
 fn a_fence_that_cannot_be_written_raises_no_epoch() {
@@ -265,7 +267,7 @@ fn a_fence_that_cannot_be_written_raises_no_epoch() {
     }
 }
 
-/// Coordinator trap 28: a new id whose first record cannot be written is not there; the next try makes it.
+/// Coordinator trap 28: a new id does not exist if its first append fails. A retry creates it.
 #[test]
 fn a_new_id_that_cannot_be_written_is_not_there() {
     let world = World::new();
@@ -276,8 +278,8 @@ fn a_new_id_that_cannot_be_written_is_not_there() {
     assert_eq!((started.error_code, started.producer_epoch), (0, 0));
 }
 
-/// Coordinator trap 17: a marker that cannot be written is tried again, less and less often, until it can; the broker
-/// goes on.
+/// Coordinator trap 17: a failed marker write is retried with backoff until it succeeds, and the broker keeps
+/// running.
 /// Covers: coordinator trap 17
 #[test]
 fn a_marker_that_cannot_be_written_is_tried_again() {
@@ -299,7 +301,7 @@ fn a_marker_that_cannot_be_written_is_tried_again() {
     assert_eq!(transaction_state(&world.client(), "x"), "CompleteCommit");
 }
 
-/// A completion that cannot be written is owed until it is, however often that fails.
+/// A failed append of the Complete record is retried until it succeeds.
 #[test]
 fn a_completion_that_cannot_be_written_is_tried_again() {
     let world = World::new();
@@ -320,7 +322,7 @@ fn a_completion_that_cannot_be_written_is_tried_again() {
     assert_eq!(transaction_state(&world.client(), "x"), "CompleteCommit");
 }
 
-/// A timeout whose abort cannot be written is tried again, without keeping a processor busy.
+/// A failed append of a timeout abort is retried without busy-looping.
 #[test]
 fn an_abort_that_cannot_be_written_is_tried_again() {
     let world = World::new();

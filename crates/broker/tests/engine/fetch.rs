@@ -1,4 +1,4 @@
-//! Fetch: what wakes a parked one, what it gives, sessions; ListOffsets beside it.
+//! Fetch (wake-ups, response contents and sessions) and ListOffsets.
 
 use fencepost_broker::Outcome;
 use fencepost_protocol::messages::{
@@ -59,8 +59,7 @@ fn a_commit_marker_wakes_a_fetch() {
     }
 }
 
-/// Wire-apis trap 12: when the wait is over, the answer is a success with what there is: nothing. Exactly then, and not
-/// a tick before.
+/// Wire-apis trap 12: a Fetch without data returns an empty success exactly when its wait expires.
 /// Covers: wire-apis trap 12
 #[test]
 fn a_wait_ends_with_an_empty_success() {
@@ -79,8 +78,8 @@ fn a_wait_ends_with_an_empty_success() {
     );
 }
 
-/// Wire-apis traps 10 and 11: an offset above the high watermark and not above the log end is not out of range; high
-/// watermark, last stable offset and log start are there on the empty path, and −1 with an error.
+/// Wire-apis traps 10 and 11: an offset between the high watermark and the log end is in range. An empty
+/// response still has the high watermark, last stable offset and log start offset; an error has −1 for them.
 /// Covers: wire-apis trap 10, wire-apis trap 11
 #[test]
 fn an_offset_up_to_the_log_end_is_in_range() {
@@ -109,9 +108,9 @@ fn an_offset_up_to_the_log_end_is_in_range() {
     assert!(produced.is_done());
 }
 
-/// Where no records were looked for in a log there is no list of aborted transactions either, whatever the isolation: what the
-/// log itself refuses, and a diverging epoch, have null. A partition that is not there has an empty list.
-/// Source: Kafka ReplicaManager.readFromLog, FetchResponse.partitionResponse.
+/// The aborted transaction list is null for errors from the log and for a diverging epoch, at either
+/// isolation level. It is empty for an unknown partition. Source: Kafka ReplicaManager.readFromLog,
+/// FetchResponse.partitionResponse.
 #[test]
 fn a_refusal_of_the_log_has_no_list_of_aborted_transactions() {
     let world = World::new();
@@ -139,8 +138,8 @@ fn a_refusal_of_the_log_has_no_list_of_aborted_transactions() {
     }
 }
 
-/// Wire-apis trap 30: the first partition that has data gives a whole batch, however small the limits; the next gives
-/// none beyond them.
+/// Wire-apis trap 30: the first partition with data returns a whole batch even if it exceeds the size limits.
+/// Later partitions do not.
 /// Covers: wire-apis trap 30
 #[test]
 fn the_first_batch_comes_whatever_its_size() {
@@ -164,7 +163,7 @@ fn the_first_batch_comes_whatever_its_size() {
     assert_eq!(sizes, [1, 0]);
 }
 
-/// Issue 12, B8: an answer holds little of what it shows, however many partitions it has; the rest stays in the files.
+/// A response keeps few of its records in memory, however many partitions it has. The rest stay in files.
 #[test]
 fn an_answer_holds_little() {
     const PARTITIONS: i32 = 100;
@@ -239,8 +238,8 @@ fn the_fields_of_version_11_are_in_their_places() {
     assert_eq!(reader.remaining(), size as usize, "records");
 }
 
-/// Producer-state trap 28: the upper bound of the look-up comes from the bytes that are returned: an abort beyond them is
-/// not listed, and one that overlaps them is, though the first segment is left behind by a fetch that begins in a later one.
+/// Producer-state trap 28: the lookup of aborted transactions is bounded by the bytes returned. Aborts beyond
+/// them are not listed, and overlapping ones are, even across segments.
 /// Covers: producer-state trap 28
 #[test]
 fn aborted_transactions_are_those_of_the_bytes_returned() {
@@ -272,8 +271,8 @@ fn aborted_transactions_are_those_of_the_bytes_returned() {
     assert_eq!(aborted(late_start, 1 << 20), [(late_id, late_start)]);
 }
 
-/// Producer-state trap 31: ListOffsets looks at the isolation level for latest and for timestamps, of clients alone:
-/// another replica id sees the log end.
+/// Producer-state trap 31: ListOffsets applies the isolation level to latest and timestamp lookups, but only
+/// for consumers. Other replica ids see the log end.
 /// Covers: producer-state trap 31
 #[test]
 fn list_offsets_looks_at_the_isolation_of_clients() {
@@ -338,7 +337,8 @@ fn in_session(id: i32, epoch: i32, topics: Vec<fetch_request::Topics>) -> FetchR
     }
 }
 
-/// Wire-apis trap 8: an incremental Fetch with nothing new waits like any other, and then names nothing.
+/// Wire-apis trap 8: an incremental Fetch without new data waits like any other, and then returns no
+/// partitions.
 /// Covers: wire-apis trap 8
 #[test]
 fn an_empty_incremental_fetch_waits() {
@@ -357,7 +357,7 @@ fn an_empty_incremental_fetch_waits() {
     world.advance_ms(1);
     let answer = parked.answer();
     assert_eq!((answer.error_code, answer.session_id, answer.responses.len()), (0, session, 0));
-    // With news it wakes up at once.
+    // New data wakes it immediately.
     let parked = client.send(12, &in_session(session, 2, Vec::new()));
     write(&world.client(), "t", 0, &["a"]);
     assert_eq!(fetched(&parked), ["a"]);
@@ -381,7 +381,7 @@ fn an_unknown_id_comes_back_as_it_was() {
     assert_eq!(rows, [(unknown, ErrorCode::UnknownTopicId.code()), (id, 0)]);
 }
 
-/// A topic that is deleted ends the wait of those who read it, and of those who wait for what they wrote to it.
+/// Deleting a topic completes the Fetch and Produce requests that wait on it.
 /// Covers: manners/deleted-topic
 #[test]
 fn a_deleted_topic_ends_every_wait() {
@@ -410,9 +410,9 @@ fn a_deleted_topic_ends_every_wait() {
     assert_eq!(row.records.as_ref().map(|records| records.len()), Some(0));
 }
 
-/// Issue 12, C20: whose session has a topic that is deleted, or made again under its name, hears of it at once, although
-/// the session's other topic has nothing and could be waited for. A Fetch that is parked hears that it is gone; the next
-/// one, which still names the old id, that the name has another id now; with that id it reads on.
+/// A fetch session learns immediately that one of its topics was deleted or recreated, even if it could wait
+/// on another. The parked Fetch reports the deletion, the next one with the old id reports the id change, and
+/// a Fetch with the new id succeeds.
 #[test]
 fn a_session_hears_at_once_that_a_topic_was_made_again() {
     let world = World::new();

@@ -1,4 +1,4 @@
-//! What a fetch that waits costs, and what ends its wait.
+//! The cost of a parked Fetch, and what completes it.
 
 use fencepost_protocol::messages::{FetchRequest, fetch_request};
 
@@ -22,8 +22,8 @@ fn record_bytes(call: &Call<FetchRequest>) -> Vec<usize> {
     rows.map(|row| row.records.unwrap().len()).collect()
 }
 
-/// Issue 12, B6: fetches that wait for more bytes than there are cost their partition's appends nothing that grows with the
-/// data, at either isolation, and other partitions' nothing at all.
+/// Parked fetches do not reread the log on each append, at either isolation level, and do not affect appends
+/// to other partitions.
 #[test]
 fn waiting_fetches_do_not_read() {
     let world = World::new();
@@ -41,13 +41,13 @@ fn waiting_fetches_do_not_read() {
         .map(|isolation| world.client().send(12, &waiting_for(1 << 30, isolation)))
         .collect();
     let parking = world.disk.faults.read_bytes() - begun;
-    assert!(parking < 50 * 2 * 8_192 + 65_536, "the places of their offsets: {parking} bytes were read");
+    assert!(parking < 50 * 2 * 8_192 + 65_536, "{parking} bytes were read to locate the fetch offsets");
     let parked_at = world.disk.faults.read_bytes();
     for _ in 0..20 {
         for topic in ["other", "t"] {
             let records = plain_batch(world.now().wall, &["x"]);
             let produced = client.send(9, &produce(None, -1, vec![(topic, 0, records)]));
-            // No check by the harness, which reads whole logs.
+            // Avoid the harness's checks, which read whole logs.
             world.sync_until(|| produced.is_done());
         }
     }
@@ -58,8 +58,8 @@ fn waiting_fetches_do_not_read() {
     assert!(parked.iter().all(|call| record_bytes(call)[0] > 10 * VALUE_BYTES));
 }
 
-/// Issue 12, B6: the bytes of all partitions count together, each up to its own limit, and the fetch is answered with the
-/// append that makes them enough: not with the one before.
+/// `min_bytes` counts all partitions together, each capped at its own limit. The append that reaches it
+/// completes the fetch.
 #[test]
 fn the_bytes_of_all_partitions_count() {
     let world = World::new();
@@ -74,7 +74,7 @@ fn the_bytes_of_all_partitions_count() {
         })
         .collect();
     let parked = world.client().send(12, &request);
-    // Far more than enough, but for its limit.
+    // This would be enough without the partition's limit.
     write(&client, "t", 0, 50_000);
     write(&client, "t", 1, 400);
     write(&client, "t", 2, 500);
@@ -83,7 +83,7 @@ fn the_bytes_of_all_partitions_count() {
     assert!(parked.is_done(), "1000, 1000 and some 570 bytes");
 }
 
-/// Issue 12, B6: what has been counted for a read_committed fetch ends with the last stable offset.
+/// A read_committed fetch counts only bytes below the last stable offset.
 #[test]
 fn open_transactions_do_not_count() {
     let world = World::new();
@@ -99,8 +99,8 @@ fn open_transactions_do_not_count() {
     assert!(record_bytes(&committed)[0] > 2_000);
 }
 
-/// Issue 12, B6: a fetch that begins in an older segment is answered at once, and one that waits when the log rolls is then:
-/// no answer reaches beyond a segment's end. Source: Kafka DelayedFetch.tryComplete, case F.
+/// A fetch in an older segment returns immediately, and a parked fetch returns when the log rolls, because a
+/// response never spans segments. Source: Kafka DelayedFetch.tryComplete, case F.
 #[test]
 fn a_fetch_of_an_older_segment_does_not_wait() {
     let world = World::new();
@@ -114,7 +114,7 @@ fn a_fetch_of_an_older_segment_does_not_wait() {
     assert!(world.client().send(12, &waiting_for(1 << 30, READ_UNCOMMITTED)).is_done());
 }
 
-/// Wire-apis: nobody waits for more bytes than the answer may have. Source: Kafka KafkaApis.handleFetchRequest.
+/// `min_bytes` is capped at `max_bytes`. Source: Kafka KafkaApis.handleFetchRequest.
 #[test]
 fn the_least_is_no_more_than_the_most() {
     let world = World::new();

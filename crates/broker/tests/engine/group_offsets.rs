@@ -1,4 +1,4 @@
-//! Committed offsets over the wire: every version, and the moment in which those of a transaction count.
+//! Committed offsets over the wire: every API version, and when transactional offsets become visible.
 
 use fencepost_protocol::messages::{
     DeleteTopicsRequest, OffsetCommitRequest, OffsetFetchRequest, offset_fetch_request,
@@ -14,7 +14,7 @@ fn commit(id: Uuid, offset: i64) -> OffsetCommitRequest {
     request
 }
 
-/// The offset of partition 0 of `t`, as this version tells it.
+/// Fetches the offset of partition 0 of `t` with this OffsetFetch version.
 fn fetched(client: &Client, version: i16, id: Uuid) -> i64 {
     let (group_id, name) = ("g".to_owned(), "t".to_owned());
     if version < 8 {
@@ -37,8 +37,8 @@ fn fetched(client: &Client, version: i16, id: Uuid) -> i64 {
     topic.partitions[0].committed_offset
 }
 
-/// Wire-apis §1: OffsetCommit 2 to 10 and TxnOffsetCommit 0 to 6 write what OffsetFetch 1 to 10 reads, the last of each by the
-/// topic's id alone.
+/// Wire-apis §1: OffsetFetch 1 to 10 reads what OffsetCommit 2 to 10 and TxnOffsetCommit 0 to 6 write. The
+/// newest version of each uses topic ids.
 /// Covers: groups/offset-api-versions, manners/offset-api-versions
 #[test]
 fn every_version_commits_and_fetches() {
@@ -73,8 +73,8 @@ fn every_version_commits_and_fetches() {
     }
 }
 
-/// KAFKA-17507, `coordinator §11.4`: a marker is answered when the offsets of its transaction are there for everyone, and not
-/// before it is durable; until then they are unstable, and a reader of the last stable ones is told so.
+/// KAFKA-17507, `coordinator §11.4`: a marker is acknowledged only once it is durable and its transaction's
+/// offsets are visible. Until then a fetch with `require_stable` gets UNSTABLE_OFFSET_COMMIT.
 /// Covers: groups/marker-response
 #[test]
 fn a_marker_is_answered_when_its_offsets_are_there() {
@@ -92,7 +92,7 @@ fn a_marker_is_answered_when_its_offsets_are_there() {
     let answered = sender.send(2, &write_markers(vec![marker(producer.id.get(), true, 0, &both)]));
     assert!(!answered.is_done(), "a marker that is not durable is not answered");
     world.sync_until(|| answered.is_done());
-    // On the tick of the answer, without another sync.
+    // Read immediately after the response, without another sync.
     let reader = world.client();
     let groups = offset_fetch_request::Groups {
         group_id: "g".to_owned(),
@@ -112,8 +112,8 @@ fn a_marker_is_answered_when_its_offsets_are_there() {
     world.settle();
 }
 
-/// Issue 12, A4: a crash comes between a deletion and the tombstones of its offsets. The next start writes them, for offsets that
-/// are committed and for those of an open transaction, and leaves the others.
+/// The broker crashes between a topic deletion and the tombstones for its offsets. The next startup writes
+/// them, for committed and pending offsets, and keeps the offsets of other topics.
 #[test]
 fn the_tombstones_that_a_crash_prevented_are_written_at_the_start() {
     let world = World::new();
@@ -130,7 +130,7 @@ fn the_tombstones_that_a_crash_prevented_are_written_at_the_start() {
     let deletion =
         DeleteTopicsRequest { topic_names: vec!["t".to_owned()], timeout_ms: 1_000, ..Default::default() };
     let asked = world.client().send(5, &deletion);
-    // The record of the deletion is written and the process dies before anything follows from it.
+    // The deletion record is written, and the process dies before it is applied.
     assert!(!asked.is_done());
     drop((asked, client));
     world.restart();

@@ -25,7 +25,7 @@ fn join(group_id: &str, member_id: &str) -> JoinGroupRequest {
     }
 }
 
-/// Joins a group of one, and settles it.
+/// Joins and syncs a single-member group.
 fn join_alone(client: &Client, group_id: &str) -> JoinGroupResponse {
     let named = client.ask(5, &join(group_id, ""));
     assert_eq!(named.error_code, ErrorCode::MemberIdRequired.code());
@@ -41,8 +41,8 @@ fn join_alone(client: &Client, group_id: &str) -> JoinGroupResponse {
     joined
 }
 
-/// Wire-apis trap 25: a first JoinGroup without a member id is sent back with one from version 4 on; older versions are
-/// let in directly.
+/// Wire-apis trap 25: from version 4 on, a JoinGroup without a member id gets MEMBER_ID_REQUIRED and a new
+/// id. Older versions join directly.
 /// Covers: wire-apis trap 25, groups/member-id-required
 #[test]
 fn old_clients_join_without_a_member_id() {
@@ -80,7 +80,8 @@ fn offsets_of_a_zombie_are_refused() {
     assert_eq!(committed_offset(&world.client(), "g", "t", true), (5, 0));
 }
 
-/// Wire-apis trap 26: for a group of the new protocol, too, a commit in a transaction may name no member.
+/// Wire-apis trap 26: a transactional commit without a member id is also accepted for a consumer-protocol
+/// group.
 /// Covers: wire-apis trap 26, groups/commit-without-member
 #[test]
 fn a_commit_without_a_member_is_let_into_a_new_group() {
@@ -105,8 +106,8 @@ fn a_commit_without_a_member_is_let_into_a_new_group() {
     assert_eq!(committed_offset(&world.client(), "g", "t", true), (5, 0));
 }
 
-/// What does not exist is told as it is, beside what is committed, in the order of the request: by name, and in the
-/// versions that have ids alone by id (`coordinator §11.1`, wire-apis §3).
+/// Unknown topics and partitions get their own errors next to the committed ones, in request order, by name
+/// or by topic id (`coordinator §11.1`, wire-apis §3).
 /// Covers: groups/unknown-topic-ids
 #[test]
 fn what_does_not_exist_is_told_beside_what_is_committed() {
@@ -157,13 +158,14 @@ fn what_does_not_exist_is_told_beside_what_is_committed() {
             .iter()
             .map(|topic| topic.partitions.iter().map(|row| (row.partition_index, row.error_code)).collect())
             .collect();
-        // Version 3 does not add the partition of the offsets: what exists is refused, in the words of old clients.
+        // Version 3 does not add the offsets partition, so valid entries fail with the error code for old
+        // clients.
         let committed = if version < 5 { ErrorCode::InvalidTxnState.code() } else { 0 };
         assert_eq!(rows, [vec![(0, unknown_topic)], vec![(9, unknown), (0, committed)]], "version {version}");
     }
 }
 
-/// A second member waits in the rebalance until the first has joined again, or has had its time.
+/// A second member's JoinGroup waits until the first member rejoins or times out.
 /// Covers: groups/waiting-join
 #[test]
 fn a_join_waits_for_the_others() {
@@ -195,8 +197,9 @@ fn a_join_waits_for_the_others() {
 /// Covers: storage-formats trap 25, coordinator trap 1, groups/placement
 #[test]
 fn a_group_lives_where_java_would_look_for_it() {
-    // What Java says: `Math.abs("my-app-1".hashCode()) % 50`, of a negative hash, for which a mask would give 44; of UTF-8
-    // bytes the second has another hash; the hash of the last is `Integer.MIN_VALUE`, which counts as 0.
+    // The expected values come from Java's `Math.abs(id.hashCode()) % 50`. The first hash is negative, and
+    // masking would give 44. The second would differ if UTF-8 bytes were hashed. The last is
+    // `Integer.MIN_VALUE`, which maps to 0.
     let java = [("my-app-1", 4), ("grüße-\u{10400}", 5), ("plain", 12), ("", 0), ("polygenelubricants", 0)];
     let world = World::with(&[("offsets.topic.num.partitions", "50")]);
     world.create_topic("t", 1);
@@ -210,7 +213,7 @@ fn a_group_lives_where_java_would_look_for_it() {
     }
 }
 
-/// What a member that joins by the consumer protocol hears, and what who describes its group does, each group for itself.
+/// The error code of a ConsumerGroupHeartbeat join, and the per-group codes of ConsumerGroupDescribe.
 fn consumer_protocol(world: &std::rc::Rc<World>) -> (i16, Vec<(String, i16)>) {
     let join = ConsumerGroupHeartbeatRequest {
         group_id: "g".to_owned(),
@@ -227,9 +230,8 @@ fn consumer_protocol(world: &std::rc::Rc<World>) -> (i16, Vec<(String, i16)>) {
     (joined, groups.map(|group| (group.group_id, group.error_code)).collect())
 }
 
-/// Issue 12, C19: where the consumer protocol is not among `group.coordinator.rebalance.protocols`, or `group.version` is
-/// 0, nobody speaks it: UNSUPPORTED_VERSION, for each group described. Classic members are served, and a group that is
-/// there is not lost.
+/// If `group.coordinator.rebalance.protocols` omits the consumer protocol, or `group.version` is 0, its APIs
+/// return UNSUPPORTED_VERSION. Classic members are still served, and existing groups are kept.
 /// Covers: groups/consumer-protocol-disabled
 #[test]
 fn the_consumer_protocol_can_be_switched_off() {

@@ -1,4 +1,4 @@
-//! Requests that are too much for the thread that reads them (issue 12, B10). The works of the edge are done when a test says so.
+//! Heavy requests, which run on worker threads. Here the test decides when each job runs.
 
 use bytes::Bytes;
 use fencepost_broker::{Outcome, Span};
@@ -10,7 +10,7 @@ use fencepost_types::{LeaderEpoch, Offset};
 use crate::harness::requests::{READ_UNCOMMITTED, list_offsets, produce};
 use crate::harness::{Client, Producer, World, batch, plain_batch};
 
-/// Zeros that a bomb inflates to: more than is checked where a request is read.
+/// The decompressed size of a bomb: too large to validate on the network thread.
 const BOMB_PLAIN_BYTES: usize = 8 * 1024 * 1024;
 const LATEST: i64 = -1;
 
@@ -24,7 +24,7 @@ fn bomb(world: &World) -> Bytes {
     packed(world, CompressionType::Gzip, &vec![0; BOMB_PLAIN_BYTES])
 }
 
-/// The codes of an answer to a Produce, and the offsets.
+/// The error codes and base offsets of a Produce response.
 fn rows(answer: &ProduceResponse) -> Vec<(i16, i64)> {
     let rows = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
     rows.map(|row| (row.error_code, row.base_offset)).collect()
@@ -39,8 +39,8 @@ fn works_of<R: Request>(world: &World, client: &Client, version: i16, request: &
     works
 }
 
-/// B10: a batch that inflates to much is handed on before anything is done for it; who is served by the same thread is answered at
-/// once, and nothing more is read from the bomber.
+/// A highly compressed batch goes to a worker before any processing. Other clients are answered immediately,
+/// and the sender's connection is not read meanwhile.
 #[test]
 fn a_bomb_holds_up_nobody() {
     let world = World::new();
@@ -56,13 +56,13 @@ fn a_bomb_holds_up_nobody() {
     assert_eq!((world.works(), call.is_done(), neighbour.is_read()), (1, false, true));
 
     assert_eq!(world.work_one(), Some(bomber.connection()));
-    assert!(bomber.is_read(), "what is waited for now is the disk");
+    assert!(bomber.is_read(), "only the sync is still pending");
     world.settle();
     assert_eq!(rows(&call.answer()), [(0, 0)]);
     assert_eq!(world.works(), 0);
 }
 
-/// A connection's requests keep their order around a heavy one: Produces are appended, and others are answered, behind it.
+/// A connection's later requests are processed after its heavy one.
 #[test]
 fn what_comes_after_heavy_work_waits_for_it() {
     for acks in [-1, 0] {
@@ -72,7 +72,7 @@ fn what_comes_after_heavy_work_waits_for_it() {
         world.hold_works();
         let client = &producer.client;
         let first = client.send(9, &produce(None, acks, vec![("t", 0, bomb(&world))]));
-        // Read before the connection was seen to be at work.
+        // These were read before the edge noticed the pending job.
         let second =
             client.send(9, &produce(None, -1, vec![("t", 0, plain_batch(world.now().wall, &["v"]))]));
         let end = client.send(1, &list_offsets("t", LATEST, -1, READ_UNCOMMITTED));
@@ -88,8 +88,8 @@ fn what_comes_after_heavy_work_waits_for_it() {
     }
 }
 
-/// B10: what may take seconds is told from what takes a moment, so that the edge does not let one wait for the other: by the
-/// bytes that a batch can inflate to, and by the size of a list of names.
+/// Jobs are classified as long or short, by decompressed batch size or by the size of a name list, so that
+/// short ones need not wait for long ones.
 #[test]
 fn long_work_is_told_from_short() {
     let world = World::new();
@@ -107,7 +107,7 @@ fn long_work_is_told_from_short() {
     assert_eq!(span_of(bomb(&world)), Some(Span::Short));
     let large = packed(&world, CompressionType::Gzip, &vec![0; 10 * BOMB_PLAIN_BYTES]);
     assert_eq!(span_of(large), Some(Span::Long));
-    // Plain records are what they are.
+    // Uncompressed records count at their own size.
     let plain = packed(&world, CompressionType::None, &vec![0; BOMB_PLAIN_BYTES / 10]);
     assert_eq!(span_of(plain), None);
     let names = |count: usize| FindCoordinatorRequest {
@@ -152,7 +152,7 @@ fn sequences_keep_their_order() {
     let value = "0".repeat(5 * 1024 * 1024);
     let plain = |sequence: i32, value: &str| batch((id, epoch), sequence, false, world.now().wall, &[value]);
     let client = world.client();
-    // Such a frame is not even read where it came in.
+    // Frames this large are not even decoded on the network thread.
     let calls = [
         client.send(9, &produce(None, -1, vec![("t", 0, plain(0, "v"))])),
         client.send(9, &produce(None, -1, vec![("t", 0, plain(1, &value))])),
@@ -162,12 +162,12 @@ fn sequences_keep_their_order() {
     while world.work_one().is_some() {}
     world.settle();
     let codes: Vec<_> = calls.iter().map(|call| rows(&call.answer())[0].0).collect();
-    // They are larger than a topic takes; what is between them is not held up by that, nor takes their place.
+    // The large batches exceed the topic's limit, so the small one between them is out of sequence.
     assert_eq!(codes, [0, 10, 45, 10]);
 }
 
-/// A large frame is read by the work, too. One that cannot be read closes its connection, and a Produce of that kind gives its turn
-/// away.
+/// A large frame is decoded by a worker. If it is malformed, the connection is closed and a Produce releases
+/// its turn.
 #[test]
 fn a_large_frame_is_not_read_here() {
     let world = World::new();
@@ -200,7 +200,8 @@ fn a_large_frame_is_not_read_here() {
     assert_eq!(rows(&next.answer()), [(0, 0)], "it had its turn");
 }
 
-/// What ordinary clients send is handled where it is read: small batches in every codec, and what groups and transactions say.
+/// Ordinary requests stay on the network thread: small batches in every codec, and group and transaction
+/// requests.
 #[test]
 fn ordinary_requests_make_no_hop() {
     let world = World::new();
@@ -225,7 +226,7 @@ fn ordinary_requests_make_no_hop() {
     }
 }
 
-/// Plain records that the topic wants compressed are heavy long before they are many.
+/// Batches that the broker must compress count as heavy at a much smaller size.
 #[test]
 fn compressing_is_heavy() {
     let world = World::new();
@@ -241,7 +242,7 @@ fn compressing_is_heavy() {
     assert_eq!(works_of(&world, &client, 9, &produce(None, -1, vec![("z", 0, packed)])), 0);
 }
 
-/// Requests that are small and ask for everything there is are handed on.
+/// Small requests that list everything go to a worker.
 #[test]
 fn questions_about_everything_are_heavy() {
     let world = World::new();

@@ -1,4 +1,5 @@
-//! Lag of groups: as Kafka's tool counts, to the last stable offset, and in records that a read_committed consumer gets.
+//! Group lag in three measures: as Kafka's tool counts it, up to the last stable offset, and in records
+//! visible to a read_committed consumer.
 
 use std::rc::Rc;
 
@@ -32,8 +33,8 @@ fn counted(records: u64) -> RecordsLeft {
     RecordsLeft::Counted(records)
 }
 
-/// Operator-experience §3: a group that has read everything of a transactional topic shows 1 by Kafka's count, for the marker,
-/// and has nothing left to read. Also from within a batch, and from beyond the end.
+/// A group that has read all of a transactional topic has a Kafka lag of 1, for the marker, and no records
+/// left. Also covers offsets inside a batch and past the end.
 /// Covers: groups/lag
 #[test]
 fn a_marker_is_lag_and_no_record() {
@@ -49,7 +50,8 @@ fn a_marker_is_lag_and_no_record() {
     assert_eq!(lag_at(&world, 9), (0, 0, counted(0)));
 }
 
-/// What was aborted nobody gets: only records of the same producer between its first batch and its marker are left out.
+/// Aborted records are not counted. Only that producer's records between its first batch and its marker are
+/// excluded.
 /// Covers: groups/lag
 #[test]
 fn aborted_records_are_not_left_to_read() {
@@ -72,8 +74,8 @@ fn aborted_records_are_not_left_to_read() {
     assert_eq!(lag_at(&world, 9), (1, 1, counted(0)));
 }
 
-/// An open transaction holds the last stable offset: what is behind that cannot be read yet. An offset that waits for the end
-/// of its transaction does not count, and shows.
+/// Records beyond the last stable offset are not readable yet. A pending transactional offset is reported but
+/// not used for the lag.
 /// Covers: groups/lag
 #[test]
 fn an_open_transaction_is_lag_beyond_the_stable_one() {
@@ -94,13 +96,13 @@ fn an_open_transaction_is_lag_beyond_the_stable_one() {
     assert_eq!(row(&world, LagLimits::default()).pending_transactions, 1);
     let standing = row(&world, LagLimits::default()).standing.unwrap();
     assert_eq!((standing.last_stable_offset, standing.high_watermark), (Offset(2), Offset(4)));
-    // Later in the log of the coordinator than the pending one: this one counts on.
+    // The plain commit is later in the coordinator's log than the pending one, so it stays in effect.
     producer.end(5, true);
     assert_eq!(lag_at(&world, 0), (5, 5, counted(3)));
     assert_eq!(row(&world, LagLimits::default()).pending_transactions, 0);
 }
 
-/// Offsets that compaction has emptied are lag by Kafka's count, and nothing to read.
+/// Offsets removed by compaction count as Kafka lag but not as records.
 /// Covers: groups/lag
 #[test]
 fn a_compacted_gap_is_no_record() {
@@ -126,7 +128,8 @@ fn a_compacted_gap_is_no_record() {
     assert_eq!(lag_at(&world, 4), (2, 2, counted(2)));
 }
 
-/// What one question may cost is bounded: where the limit is met nothing wrong is said. The rest is answered all the same.
+/// The work per query is limited. Beyond the limit the record count is reported as unknown, and the other
+/// figures are still returned.
 /// Covers: groups/lag
 #[test]
 fn the_work_is_bounded() {
@@ -145,7 +148,7 @@ fn the_work_is_bounded() {
     assert_eq!(at(7, 100).records, RecordsLeft::BeyondLimit);
     assert_eq!(at(100, 7).records, RecordsLeft::BeyondLimit);
     assert_eq!(at(0, 0).lag(), Some(8));
-    // The limit of a question is that of all its groups together.
+    // The per-query limit is shared by all groups.
     commit(&world, "h", 0);
     let limits = LagLimits { batches: 12, ..LagLimits::default() };
     let report = world.broker().lag(None, limits);
@@ -170,7 +173,7 @@ fn a_long_lag_is_counted_in_pieces() {
     }
     assert_eq!(lag_at(&world, 0), (420, 420, counted(280)));
     assert_eq!(lag_at(&world, 1), (419, 419, counted(279)));
-    // The log start comes to lie within a transaction: Kafka's count goes on as it was.
+    // The log start offset moves into a transaction. The Kafka lag is unchanged.
     let topic = delete_records_request::Topics {
         name: "t".to_owned(),
         partitions: vec![delete_records_request::Partitions { partition_index: 0, offset: 301 }],
@@ -180,7 +183,7 @@ fn a_long_lag_is_counted_in_pieces() {
     assert_eq!(lag_at(&world, 0), (420, 420, counted(79)));
 }
 
-/// A group without offsets is not there, and one that has read nothing of nothing is not behind.
+/// A group without offsets is not listed, and a group on an empty topic has no lag.
 /// Covers: groups/lag
 #[test]
 fn what_is_not_there() {

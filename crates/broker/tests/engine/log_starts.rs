@@ -1,5 +1,5 @@
-//! What DeleteRecords has answered holds: the new log start outlives the process in every mode, and the machine where
-//! acknowledged means on the disk.
+//! An acknowledged DeleteRecords is durable. The new log start offset survives a process crash in every mode,
+//! and a machine crash in fsync mode.
 
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -15,7 +15,7 @@ const STORAGE_ERROR: i16 = ErrorCode::KafkaStorageError as i16;
 /// How many records there are in each partition.
 const RECORDS: i64 = 10;
 
-/// What is lost.
+/// What crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Loss {
     Process,
@@ -23,7 +23,7 @@ enum Loss {
 }
 
 impl Loss {
-    /// The broker is gone, and starts again on what is left.
+    /// Crashes and restarts the broker.
     fn happen(self, world: &Rc<World>, seed: u64) {
         world.kill();
         match self {
@@ -82,7 +82,7 @@ fn checkpoint(world: &World) -> String {
     String::from_utf8(world.disk.content(LOG_STARTS)).unwrap()
 }
 
-/// The answer waits for the file, time alone brings none, and the file is Kafka's.
+/// The response waits for the checkpoint file, which has Kafka's format.
 #[test]
 fn the_answer_waits_for_the_checkpoint() {
     for world in [World::new(), World::page_cache()] {
@@ -100,7 +100,8 @@ fn the_answer_waits_for_the_checkpoint() {
     }
 }
 
-/// Where nothing moves nothing is written: a refusal, the offset where the log starts, and one from before a restart.
+/// No checkpoint is written if the log start offset does not move: for an error, the current offset, or an
+/// offset persisted before a restart.
 #[test]
 fn what_is_remembered_is_not_written_again() {
     let world = with_records(World::new(), 1);
@@ -125,8 +126,8 @@ fn what_is_remembered_is_not_written_again() {
     assert_eq!(answers_at_once(5), (5, 0));
 }
 
-/// All partitions of a request, and all requests that have come, share one write. Whoever asks for what has moved already, and
-/// is not remembered yet, waits as well.
+/// All partitions of all pending requests share one checkpoint write. A request for an offset that has moved
+/// but is not persisted yet waits too.
 #[test]
 fn a_write_is_shared() {
     let world = with_records(World::new(), 3);
@@ -149,8 +150,8 @@ fn a_write_is_shared() {
     assert_eq!(checkpoint(&world), "0\n3\nt 0 7\nt 1 7\nt 2 7\n");
 }
 
-/// A crash before and after each call to the disk, of the process in both modes and of the machine with fsync: an answer that
-/// has left holds; without one the log starts where it did or where it was to.
+/// Crashes before and after each disk call: the process in both modes, the machine in fsync mode. An
+/// acknowledged deletion holds. Otherwise the log starts at the old or the new offset.
 /// Covers: disk/crash-in-delete-records
 #[test]
 fn a_crash_at_every_call() {
@@ -189,8 +190,8 @@ fn a_crash_at_every_call() {
     assert!(answered > 0 && kept.iter().all(|count| *count > 0), "{answered} {kept:?}");
 }
 
-/// A segment that went with its records may come back when the machine loses power; what was deleted does not come back with
-/// it. Once the names are durable the checkpoint need not say it any more (storage-formats §8.3).
+/// A deleted segment may reappear after a power loss, but its records stay deleted. Once the directory is
+/// synced, the checkpoint no longer needs the entry (storage-formats §8.3).
 /// Covers: disk/deleted-segments-return
 #[test]
 fn segments_that_come_back_stay_deleted() {
@@ -204,12 +205,12 @@ fn segments_that_come_back_stay_deleted() {
             world.advance_ms(11);
         }
         assert_eq!(delete(&world, &[(0, 2)]), [(2, 0)]);
-        // The chores at their time, and no sync.
+        // Run the chores, but no sync.
         world.advance_ms(100);
         let deleted =
             |world: &World| world.disk.files().iter().filter(|path| path.ends_with(".log.deleted")).count();
         assert_eq!(deleted(&world), 2);
-        // Somebody else has the checkpoint written.
+        // A request for another partition rewrites the checkpoint.
         assert_eq!(delete_without_sync(&world, 1, 1), (1, 0));
         let log_is_back =
             |world: &World| world.disk.files().iter().any(|path| path == "t-0/00000000000000000000.log");
@@ -242,14 +243,14 @@ fn delete_without_sync(world: &Rc<World>, partition: i32, offset: i64) -> (i64, 
     rows(&call.answer())[0]
 }
 
-/// A full disk refuses, and the broker goes on; the log start has moved meanwhile, and whoever asks again is answered when it is
-/// written, and not before.
+/// On a full disk the request fails and the broker keeps running. The log start offset has moved in memory,
+/// but a retry succeeds only once it is persisted.
 #[test]
 fn a_full_disk() {
     let world = with_records(World::new(), 1);
     world.disk.faults.fail_writes(Some(LOG_STARTS));
     assert_eq!(delete(&world, &[(0, 5)]), [(-1, STORAGE_ERROR)]);
-    assert_eq!(delete(&world, &[(0, 5)]), [(-1, STORAGE_ERROR)], "nor is it remembered now");
+    assert_eq!(delete(&world, &[(0, 5)]), [(-1, STORAGE_ERROR)], "it is still not persisted");
     assert_eq!(world.stops(), Vec::<String>::new());
     write(&world, "t", 0, 1);
     world.disk.faults.fail_writes(None);
@@ -258,8 +259,8 @@ fn a_full_disk() {
     assert_eq!(log_start(&world, "t", 0), 5);
 }
 
-/// A disk that fails takes the log directory offline: DeleteRecords is refused, and what was remembered stays remembered, though
-/// no partition is there any more whose offsets could be written.
+/// A disk failure takes the log directory offline and fails DeleteRecords. The persisted offsets are not
+/// overwritten, although no partition is online any more.
 #[test]
 fn a_failed_disk_forgets_nothing() {
     let world = with_records(World::new(), 1);
@@ -272,21 +273,22 @@ fn a_failed_disk_forgets_nothing() {
     assert_eq!(rows(&call.answer()), [(-1, STORAGE_ERROR)]);
     assert_eq!(world.stops().len(), 1);
     world.disk.faults.fail_syncs(false);
-    // The process takes a moment to end: its chores come once more.
+    // The chores run once more before the process exits.
     world.advance_ms(120_000);
     Loss::Process.happen(&world, 0);
     let start = log_start(&world, "t", 0);
     assert!(start == 5 || start == 6, "{start}");
 }
 
-/// The next topic of a name begins at 0, however the last one ended: its log start would hide records, or cut the log away.
+/// A recreated topic starts at offset 0, however the old one ended. A stale log start offset would hide or
+/// truncate its records.
 #[test]
 fn the_next_topic_of_the_name_begins_anew() {
     for crash in [None, Some(false), Some(true)] {
         let world = with_records(World::new(), 1);
         assert_eq!(delete(&world, &[(0, 8)]), [(8, 0)]);
         if let Some(is_made) = crash {
-            // While the deletion is being published: its record is durable, the checkpoints are not rewritten.
+            // Crash after the deletion record is durable but before the checkpoints are rewritten.
             let mut at = 0;
             while checkpoint_names_t_after_deletion(&world, at, is_made) == Some(false) {
                 at += 1;
@@ -305,7 +307,8 @@ fn the_next_topic_of_the_name_begins_anew() {
     }
 }
 
-/// Deletes the topic with a power failure at a call; starts again. `Some(true)` if it is gone by then, though nobody was told.
+/// Deletes the topic with a power failure at call `at`, then restarts. `Some(true)` if the topic is gone
+/// although the deletion was not acknowledged.
 fn checkpoint_names_t_after_deletion(world: &Rc<World>, at: u64, is_made: bool) -> Option<bool> {
     assert!(at < 100, "the deletion never fails in the right moment");
     let whole = world.disk.copy();
@@ -329,7 +332,7 @@ fn checkpoint_names_t_after_deletion(world: &Rc<World>, at: u64, is_made: bool) 
     Some(is_the_moment)
 }
 
-/// A produce request waits for no checkpoint, and a checkpoint for no sync of records.
+/// A Produce does not wait for the checkpoint, and the checkpoint does not wait for a log sync.
 #[test]
 fn produce_does_not_wait_for_it() {
     let world = with_records(World::new(), 1);

@@ -1,5 +1,5 @@
-//! InitProducerId whose answer was lost with the broker: a producer that names its pair gets the next one, and asks again with
-//! the same pair until it hears of it (issue 12, A2; coordinator traps 9 and 10; KIP-360, KAFKA-20357).
+//! InitProducerId responses lost in a restart. A producer that bumps its epoch retries with the old producer
+//! id and epoch until it gets a response (coordinator traps 9 and 10; KIP-360, KAFKA-20357).
 
 use std::rc::Rc;
 
@@ -9,7 +9,7 @@ use fencepost_types::ErrorCode;
 use crate::harness::requests::init;
 use crate::harness::{Producer, World};
 
-/// The last epoch of clients.
+/// The highest epoch that a client can hold.
 const LAST: i16 = 32_766;
 /// The levels of `transaction.version`.
 const LEVELS: [i16; 3] = [0, 1, 2];
@@ -22,11 +22,11 @@ enum Before {
     Nothing,
     Commit,
     Abort,
-    /// It has asked for the next pair once, and heard of it.
+    /// One successful epoch bump.
     Bump,
 }
 
-/// How the broker goes after the answer was lost.
+/// How the broker stops after the response was lost.
 #[derive(Clone, Copy, Debug)]
 enum Goes {
     Not,
@@ -39,7 +39,7 @@ fn expecting((producer_id, producer_epoch): (i64, i16)) -> InitProducerIdRequest
     InitProducerIdRequest { producer_id, producer_epoch, ..init("x", 60_000) }
 }
 
-/// A producer that holds a pair at a level, and nothing is open.
+/// An initialized producer without an open transaction, at this feature level.
 fn producer(level: i16, epoch: i16, before: Before) -> (Rc<World>, Producer) {
     let world = World::with(&[("fencepost.test.initial.producer.epoch", &epoch.to_string())]);
     world.create_topic("t", 1);
@@ -78,9 +78,8 @@ fn go(world: &World, goes: Goes) {
     world.settle();
 }
 
-/// At every level, at an ordinary epoch and at the last one, whatever the producer has done before and however often the answer
-/// is lost: the pair of the first answer. With it the producer goes on; a new instance ends that
-/// (coordinator traps 9 and 10).
+/// Every retry returns the producer id and epoch of the first response, at every level and epoch and after
+/// any history. The producer can use them until a new instance fences it (coordinator traps 9 and 10).
 /// Covers: coordinator trap 9
 #[test]
 fn a_lost_pair_is_told_again_after_any_stop() {

@@ -1,4 +1,5 @@
-//! The engine from outside: frames in, answers out, over a memory disk, with a clock and syncs in the test's hands.
+//! Black-box tests of the engine: request frames in, responses out, on an in-memory disk. The tests control
+//! the clock and the syncs.
 
 mod admin_timeouts;
 mod allocations;

@@ -1,5 +1,5 @@
-//! How clients are treated beside the answer itself: sessions, versions that an operator takes back, throttling, topics made on the
-//! way, SASL where there is none.
+//! Protocol behaviour around requests: fetch sessions, capped API versions, throttling, topic auto-creation
+//! and unexpected SASL.
 
 use fencepost_broker::Outcome;
 use fencepost_protocol::messages::{
@@ -30,7 +30,7 @@ fn range(client: &Client, key: ApiKey) -> (i16, i16) {
     (row.min_version, row.max_version)
 }
 
-/// A Fetch in a session, of whatever the session remembers and `topics`.
+/// Puts `request` into a fetch session.
 fn in_session(id: i32, epoch: i32, request: FetchRequest) -> FetchRequest {
     FetchRequest { session_id: id, session_epoch: epoch, rack_id: "r".to_owned(), ..request }
 }
@@ -39,8 +39,8 @@ fn nothing_more() -> FetchRequest {
     FetchRequest { topics: Vec::new(), ..fetch("t", 0, 0, READ_UNCOMMITTED) }
 }
 
-/// Wire-apis trap 7: nobody is preferred over the leader here, and every answer says so, the first of a session and the
-/// incremental ones, also to a client that names its rack.
+/// Wire-apis trap 7: full and incremental responses name no preferred read replica, even if the client sends
+/// its rack.
 /// Covers: wire-apis trap 7
 #[test]
 fn no_answer_sends_a_consumer_elsewhere() {
@@ -56,8 +56,8 @@ fn no_answer_sends_a_consumer_elsewhere() {
     assert_eq!((row.preferred_read_replica, row.high_watermark), (-1, 1));
 }
 
-/// Wire-apis trap 16 (KAFKA-19367): a new instance over an open transaction of version 2 raises the epoch once for the abort and
-/// once for itself, however often it has to ask.
+/// Wire-apis trap 16 (KAFKA-19367): a new instance that fences an open version 2 transaction bumps the epoch
+/// once for the abort and once for itself, however often it retries.
 /// Covers: wire-apis trap 16
 #[test]
 fn a_fence_and_its_retries_raise_the_epoch_once_each() {
@@ -102,8 +102,8 @@ fn an_end_needs_the_very_epoch() {
     }
 }
 
-/// Wire-apis trap 19: under version 1 a late batch of an ended transaction is not taken into the next one: its partition is not in
-/// that, and the leader asks the coordinator. Under version 2 it has the epoch of before.
+/// Wire-apis trap 19: a late batch of an ended transaction does not join the next one. Under version 1,
+/// verification finds that its partition was not added. Under version 2 its epoch is stale.
 /// Covers: wire-apis trap 19
 #[test]
 fn a_late_batch_does_not_join_the_next_transaction() {
@@ -130,8 +130,8 @@ fn a_late_batch_does_not_join_the_next_transaction() {
     assert_eq!(late(&producer, 12), ErrorCode::InvalidProducerEpoch.code());
 }
 
-/// Wire-apis trap 22: for tools that a new version breaks an operator takes it back: it is neither shown nor served. What is no
-/// version of an API stops the start with a sentence.
+/// Wire-apis trap 22: an operator can cap an API's version for tools that a newer one breaks. Higher versions
+/// are neither advertised nor served. An invalid cap fails startup.
 /// Covers: wire-apis trap 22
 #[test]
 fn an_operator_can_take_versions_back() {
@@ -150,7 +150,7 @@ fn an_operator_can_take_versions_back() {
     };
     assert_eq!(client.send_frame(frame(10).into_bytes()).get(), Some(Outcome::Close));
     assert!(matches!(client.send_frame(frame(9).into_bytes()).get(), Some(Outcome::Frame(_))));
-    // A client that asks for the version that was taken back is told the range, as with one that never was.
+    // A request above the cap gets the supported range, as for an unknown version.
     let mut reader = fencepost_types::wire::Reader::new(client.send(5, &api_versions()).outcome.frame());
     assert_eq!(reader.i32().unwrap(), 4, "the correlation id");
     let body = <ApiVersionsRequest as Request>::Response::decode(&mut reader, 0).unwrap();
@@ -161,8 +161,9 @@ fn an_operator_can_take_versions_back() {
     }
 }
 
-/// Wire-apis §6: a session that was dropped, by its client or for another, is FETCH_SESSION_ID_NOT_FOUND; one that is asked out of turn
-/// is INVALID_FETCH_SESSION_EPOCH and lives on; without a slot a client is served all the same, with session id 0.
+/// Wire-apis §6: a closed or evicted session gets FETCH_SESSION_ID_NOT_FOUND. A wrong epoch gets
+/// INVALID_FETCH_SESSION_EPOCH and the session survives. If the cache is full, the client is served with
+/// session id 0.
 /// Covers: manners/fetch-session-errors
 #[test]
 fn a_client_without_a_session_is_served() {
@@ -184,14 +185,14 @@ fn a_client_without_a_session_is_served() {
     assert_eq!(code(&first, session, 5), ErrorCode::InvalidFetchSessionEpoch.code());
     assert_eq!(code(&first, session, 1), 0);
     assert_eq!(open(&second).session_id, 0);
-    // What is unused for two minutes makes room, and what was used since stays.
+    // A session idle for two minutes can be evicted; a more recent one cannot.
     world.advance_ms(119_999);
     let taken = open(&second).session_id;
     assert!(taken != 0 && taken != session);
     let gone = of_crowd.iter().filter(|id| code(&crowd, **id, 1) == ErrorCode::FetchSessionIdNotFound.code());
     assert_eq!(gone.count(), 1);
     assert_eq!(code(&first, session, 2), 0);
-    // Closed by its client, and never made.
+    // A closed session, and one that never existed.
     client_closes(&second, taken);
     assert_eq!(code(&second, taken, 1), ErrorCode::FetchSessionIdNotFound.code());
     assert_eq!(code(&second, 0, 3), ErrorCode::FetchSessionIdNotFound.code());
@@ -202,7 +203,7 @@ fn client_closes(client: &Client, session: i32) {
     assert_eq!((answer.error_code, answer.session_id), (0, 0));
 }
 
-/// Wire-apis §10: nobody is throttled, and every answer that has room for it says 0.
+/// Wire-apis §10: clients are not throttled, so `throttle_time_ms` is always 0.
 /// Covers: manners/throttle-time
 #[test]
 fn nobody_is_told_to_wait() {
@@ -220,8 +221,8 @@ fn nobody_is_told_to_wait() {
     assert_eq!(client.ask(4, &alone).throttle_time_ms, 0);
 }
 
-/// Wire-apis §7: a topic that is asked for is made where client and broker both allow it, and is there for the next
-/// request; where one of them does not, it is unknown and stays so. Listing all topics makes none.
+/// Wire-apis §7: a Metadata request creates a topic only if both client and broker allow it, and the next
+/// request sees the topic. Listing all topics creates none.
 /// Covers: manners/auto-create
 #[test]
 fn topics_are_made_where_both_sides_allow_it() {

@@ -1,5 +1,5 @@
-//! However a transaction ends, its markers come by one way: through the entry that counts them, in the words of the version
-//! of WriteTxnMarkers that the leader speaks.
+//! However a transaction ends, its markers take the same code path, which counts them and uses the leader's
+//! WriteTxnMarkers version.
 
 use std::rc::Rc;
 
@@ -32,9 +32,9 @@ const ORIGINS: [Origin; 6] = [
     Origin::ForcedTermination,
     Origin::OverTheWire,
 ];
-/// The partition of the group's offsets.
+/// The topic that holds the group's offsets.
 const OFFSETS: &str = "__consumer_offsets";
-/// The highest version of WriteTxnMarkers that a leader shows.
+/// The highest WriteTxnMarkers version that the leader advertises.
 const LEADERS: [&str; 2] = ["WriteTxnMarkers:1", "WriteTxnMarkers:2"];
 
 /// A transaction with records in two partitions and with offsets.
@@ -92,9 +92,9 @@ fn markers(world: &Rc<World>) -> Vec<(i16, TransactionResult)> {
     found
 }
 
-/// Every origin, both kinds of clients, leaders of both versions: each marker has come through the one entry, with the
-/// epoch that the end has, and nothing stays open. A leader of version 1 is not told the transaction's version, and
-/// takes the raised epoch by the older rule.
+/// For every origin, client version and leader version, each marker is counted, has the right epoch and
+/// closes the transaction. A version 1 leader does not get the transaction version and accepts the bumped
+/// epoch under the old rule.
 #[test]
 fn every_end_comes_by_one_way() {
     for leaders in LEADERS {
@@ -123,7 +123,7 @@ fn every_end_comes_by_one_way() {
 
 /// A new producer of the same id commits.
 fn goes_on(world: &Rc<World>, what: &str) {
-    // Where the coordinator knows nothing of the markers, this aborts what it takes for open.
+    // If the markers bypassed the coordinator, this aborts the transaction that it still considers open.
     world.client().ask(5, &init("x", 60_000));
     let next = Producer::start(world.client(), "x");
     next.produce(12, "t", 0, &["b"]);

@@ -1,5 +1,5 @@
-//! Issue 12, A3: a damaged metadata log stops the start with one sentence and everything is left as it was; only what a
-//! loss of power leaves of the last write is cut. Nothing is ever bootstrapped over a directory that was in use.
+//! A damaged metadata log fails startup with a one-line error and no file is changed. Only a torn last write
+//! is truncated. A directory that was in use is never bootstrapped again.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -42,19 +42,19 @@ fn contents(disk: &TestDisk) -> BTreeMap<String, Vec<u8>> {
     disk.files().into_iter().map(|path| (path.clone(), disk.content(&path))).collect()
 }
 
-/// The start is refused with one sentence that holds `words`, and no file is touched.
+/// Asserts that startup fails with a one-line error containing `words` and changes no file.
 fn assert_refused(world: &Rc<World>, words: &[&str], context: &str) {
     let before = contents(&world.disk);
     let Err(error) = world.try_start() else { panic!("{context}: the broker started") };
     let sentence = error.to_string();
     assert!(!sentence.contains('\n'), "{context}: {sentence:?}");
     for word in words {
-        assert!(sentence.contains(word), "{context}: {sentence:?} says nothing of {word:?}");
+        assert!(sentence.contains(word), "{context}: {sentence:?} does not contain {word:?}");
     }
     assert!(contents(&world.disk) == before, "{context}: a file was touched: {sentence}");
 }
 
-/// The start succeeds, and what clients were told is there.
+/// Asserts that startup succeeds and the acknowledged data is present.
 fn assert_starts(world: &Rc<World>, context: &str) {
     world.try_start().unwrap_or_else(|error| panic!("{context}: {error}"));
     world.settle();
@@ -63,7 +63,7 @@ fn assert_starts(world: &Rc<World>, context: &str) {
     assert!(world.disk.files().iter().all(|file| !file.contains("-stray")), "{context}");
 }
 
-/// Offset and position of each batch of a log, and its end.
+/// The base offset and position of each batch in a log.
 fn batches(content: &[u8]) -> Vec<(i64, usize)> {
     let mut at = 0;
     let mut found = Vec::new();
@@ -74,8 +74,8 @@ fn batches(content: &[u8]) -> Vec<(i64, usize)> {
     found
 }
 
-/// Any byte of the log that is not what it was, also of those that no checksum covers, after a clean stop and after a kill:
-/// a process that is killed tears nothing.
+/// Any changed byte fails startup, even outside the checksums. This also holds after a kill, which cannot
+/// tear a write.
 /// Covers: metadata-log/changed-byte
 #[test]
 fn a_flipped_byte_stops_the_start() {
@@ -94,7 +94,7 @@ fn a_flipped_byte_stops_the_start() {
     }
 }
 
-/// The sentence names the file, the byte, the offset, and what an operator can do.
+/// The error message names the file, the position, the offset and the remedy.
 #[test]
 fn the_sentence_says_where_and_what_to_do() {
     let (world, whole) = stopped(true);
@@ -106,8 +106,8 @@ fn the_sentence_says_where_and_what_to_do() {
     assert_refused(&world, &[LOG, &byte, &offset, "no file was changed", "backup"], "a flipped byte");
 }
 
-/// After a clean stop the log ends where it did: one that is shorter, by whole batches too, or longer by anything that is
-/// no batch, is damaged.
+/// After a clean shutdown, a log that is shorter, even by whole batches, or that has trailing garbage is
+/// damaged.
 /// Covers: metadata-log/wrong-length
 #[test]
 fn a_shorter_log_after_a_clean_stop() {
@@ -126,8 +126,8 @@ fn a_shorter_log_after_a_clean_stop() {
     }
 }
 
-/// A torn tail after a crash goes: a batch that is there in part, zeros where it should be, zeros after it. What stands before
-/// stays, and the directories of partitions are left alone.
+/// After a crash a torn tail is truncated: a partial batch, zeros in its place, or trailing zeros. Earlier
+/// batches and the partition directories are kept.
 /// Covers: metadata-log/torn-tail
 #[test]
 fn a_torn_tail_after_a_crash_is_cut() {
@@ -158,7 +158,7 @@ fn a_torn_tail_after_a_crash_is_cut() {
         assert!(before.keys().all(|path| world.disk.files().contains(path)), "torn {number}");
         world.kill();
     }
-    // The same where a whole batch follows, or where all bytes are there and are not what was written.
+    // It is damage if a valid batch follows, or if the batch is complete but corrupt.
     let mut flipped = next.clone();
     flipped[200] ^= 1;
     let last = batches(&content).pop().unwrap().1;
@@ -173,8 +173,8 @@ fn a_torn_tail_after_a_crash_is_cut() {
     }
 }
 
-/// A log that is missing, or empty, or cut below what was noted as durable, with what else there is to tell that the
-/// directory was in use: nothing is bootstrapped.
+/// If the log is missing, empty or truncated below its durable offset, and anything shows that the directory
+/// was in use, startup fails instead of bootstrapping.
 /// Covers: metadata-log/missing
 #[test]
 fn nothing_is_bootstrapped_over_a_used_directory() {
@@ -216,7 +216,8 @@ fn nothing_is_bootstrapped_over_a_used_directory() {
     }
 }
 
-/// `meta.properties` is missing, or another node's, from a directory that was in use (Kafka does not start without it at all).
+/// Startup fails if a used directory's `meta.properties` is missing or belongs to another node. Kafka never
+/// starts without it.
 /// Covers: metadata-log/meta-properties, damage/meta-properties
 #[test]
 fn the_owner_of_a_used_directory() {
@@ -234,8 +235,8 @@ fn the_owner_of_a_used_directory() {
     assert_refused(&world, &["meta.properties"], "an empty one");
 }
 
-/// `quorum-state` that is no JSON of its kind stops the start, as Kafka's does; without the file the log says the epoch. None is
-/// led twice, and none below what the log has.
+/// A malformed `quorum-state` fails startup, as in Kafka. If the file is missing, the epoch comes from the
+/// log. An epoch is never reused or lower than the log's.
 /// Covers: metadata-log/damaged-quorum-state, metadata-log/missing-quorum-state
 #[test]
 fn a_damaged_quorum_state() {
@@ -260,7 +261,8 @@ fn a_damaged_quorum_state() {
     assert!(state.contains("\"leaderEpoch\":2,"), "{state}");
 }
 
-/// What else lies in the directory of the metadata log is made anew: missing, empty, cut, of noise, with any bit flipped.
+/// The other files in the metadata log directory are rebuilt if they are missing, empty, truncated or
+/// corrupt.
 /// Covers: metadata-log/side-files
 #[test]
 fn side_files_of_the_metadata_log() {
@@ -296,8 +298,8 @@ fn side_files_of_the_metadata_log() {
     }
 }
 
-/// A whole batch with a right checksum whose record nobody knows: an unknown type, an unknown version, a record that does
-/// not fit. It is not passed over, and what was there stays (cluster §6.3).
+/// A valid batch with an unknown record type, an unknown version or an inconsistent record fails startup and
+/// changes nothing (cluster §6.3).
 /// Covers: metadata-log/unknown-record
 #[test]
 fn a_record_that_nobody_knows() {
@@ -313,7 +315,7 @@ fn a_record_that_nobody_knows() {
     }
 }
 
-/// A wrong setting stops the start before anything is touched: the mark of a clean stop is still there for the next one.
+/// An invalid setting fails startup before any file changes, so the clean-shutdown file is kept.
 #[test]
 fn a_wrong_setting_touches_nothing() {
     let (world, whole) = stopped(true);
@@ -327,7 +329,8 @@ fn a_wrong_setting_touches_nothing() {
     drop(world);
 }
 
-/// A first start that is interrupted at any call is begun anew by the next one: nothing was promised to anybody yet.
+/// If the first startup is interrupted at any disk call, the next one starts over. Nothing has been
+/// acknowledged yet.
 /// Covers: metadata-log/interrupted-first-start
 #[test]
 fn an_interrupted_first_start() {
@@ -352,8 +355,8 @@ fn an_interrupted_first_start() {
     panic!("a start takes more than 2,000 calls");
 }
 
-/// Requests of the controller take turns: what the second one writes is not written before the first is durable. So a crash
-/// tears one write at most, and whatever is not whole before a whole batch is known to be damaged.
+/// A controller write starts only after the previous one is durable. A crash can therefore tear only the last
+/// write, and an invalid batch before a valid one must be damage.
 #[test]
 fn one_write_of_the_metadata_log_at_a_time() {
     for world in [World::new(), World::page_cache()] {
@@ -374,14 +377,14 @@ fn one_write_of_the_metadata_log_at_a_time() {
             .collect();
         for written in 1..=5 {
             assert_eq!(end(), before + written, "one more");
-            assert!(!calls[written - 1].is_done(), "it is told when it is on the disk, whatever records are");
+            assert!(!calls[written - 1].is_done(), "the response waits for the sync in both modes");
             assert!(world.sync_one());
             assert!(calls[written - 1].is_done());
         }
         for call in calls {
             assert_eq!(call.answer().topics[0].error_code, 0);
         }
-        // A disk that has failed answers those who wait, too.
+        // After a disk failure the queued requests get errors too.
         let delete = |name: &str| DeleteTopicsRequest {
             topic_names: vec![name.to_owned()],
             timeout_ms: 1_000,

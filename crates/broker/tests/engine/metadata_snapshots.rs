@@ -1,5 +1,5 @@
-//! Issue 12, A5: the metadata log is snapshotted by bytes and by time, as Kafka does it; what is below goes; and the directory and
-//! the next start stay small, whatever the past was.
+//! As in Kafka, the metadata log is snapshotted by size and by time, and older segments are deleted. The
+//! directory size and the startup time do not grow with history.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -34,7 +34,7 @@ fn alter(world: &Rc<World>, topic: &str, retention_ms: i64) {
     assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
 }
 
-/// What `retention.ms` of a topic is.
+/// A topic's `retention.ms`.
 fn retention_ms(world: &Rc<World>, topic: &str) -> String {
     let resource = describe_configs_request::Resources {
         resource_type: TOPIC,
@@ -45,7 +45,7 @@ fn retention_ms(world: &Rc<World>, topic: &str) -> String {
     world.client().ask(4, &request).results[0].configs[0].value.clone().unwrap()
 }
 
-/// The snapshots on a disk by the offset at which they end; each of them whole.
+/// The snapshots on a disk, by end offset. Each must be complete.
 fn snapshots(disk: &TestDisk) -> BTreeMap<i64, Image> {
     let names = disk.files().into_iter().filter_map(|path| path.strip_prefix(DIRECTORY).map(str::to_owned));
     let ids = names.filter_map(|name| Some((parse_checkpoint_file_name(&name)?, name)));
@@ -56,7 +56,7 @@ fn snapshots(disk: &TestDisk) -> BTreeMap<i64, Image> {
     .collect()
 }
 
-/// The bases of the segments on a disk.
+/// The base offsets of the segments on a disk.
 fn segments(disk: &TestDisk) -> Vec<i64> {
     let names = disk.files().into_iter().filter_map(|path| path.strip_prefix(DIRECTORY).map(str::to_owned));
     names.filter_map(|name| name.strip_suffix(".log").and_then(|base| base.parse().ok())).collect()
@@ -68,7 +68,7 @@ fn bytes(disk: &TestDisk) -> usize {
     files.map(|path| disk.content(&path).len()).sum()
 }
 
-/// So many changes of a topic's settings, with everything that becomes due meanwhile.
+/// Alters a topic setting once per number, running all due work in between.
 fn live(world: &Rc<World>, changes: std::ops::Range<i64>) {
     for number in changes {
         alter(world, "a", number);
@@ -88,9 +88,8 @@ fn cost_of<R: Request>(world: &Rc<World>, version: i16, request: &R) -> (usize, 
     (count, answer.expect("the request was answered"))
 }
 
-/// A change of the metadata costs what it changes, however many topics there are: a new setting, a new topic, one that goes.
-/// What grows are the paths in persistent maps, with the logarithm of what is in them; a copy of one of the maps, or a text
-/// for each topic, would be some hundred allocations.
+/// The cost of altering, creating or deleting a topic grows only logarithmically with the number of topics.
+/// Copying a map, or one string per topic, would add hundreds of allocations.
 #[test]
 fn a_change_costs_what_it_changes() {
     let costs = |topics: i32| {
@@ -116,15 +115,15 @@ fn a_change_costs_what_it_changes() {
     assert!(!grows, "allocations: {few:?} among 50 topics, {many:?} among 800");
 }
 
-/// A snapshot when so many bytes have come since the last one: named after the offset that it ends at, and the image as of
-/// there. The next start reads it and what follows it, whether the stop was clean or not.
+/// A snapshot is taken after the configured number of bytes. It is named after its end offset and holds the
+/// image at that offset. The next startup, clean or not, reads it and the log after it.
 /// Covers: metadata-snapshot/by-size
 #[test]
 fn a_snapshot_after_so_many_bytes() {
     let world = World::with(&[BYTES_BETWEEN, (INTERVAL_MS, "0")]);
     world.create_topic("a", 1);
     live(&world, 0..20);
-    assert_eq!(snapshots(&world.disk).len(), 0, "not so many yet");
+    assert_eq!(snapshots(&world.disk).len(), 0, "below the threshold");
     live(&world, 20..60);
     assert_eq!(snapshots(&world.disk).len(), 1, "the first 4,000 bytes");
     live(&world, 60..150);
@@ -143,7 +142,7 @@ fn a_snapshot_after_so_many_bytes() {
     assert_eq!(
         segments(&world.disk).len(),
         found.len() + 1,
-        "each begins a segment, and none is too much yet"
+        "each snapshot rolls a segment, and none is deleted yet"
     );
     for is_clean in [false, true] {
         if is_clean {
@@ -156,7 +155,7 @@ fn a_snapshot_after_so_many_bytes() {
     }
 }
 
-/// A snapshot when so much time has gone by since the last one and something was written, and none where nothing was.
+/// A snapshot is taken after the configured interval, but only if something was written.
 /// Covers: metadata-snapshot/by-time
 #[test]
 fn a_snapshot_after_so_much_time() {
@@ -181,15 +180,15 @@ fn a_snapshot_after_so_much_time() {
     world.advance_ms(1);
     world.settle();
     assert_eq!(snapshots(&world.disk).len(), 3);
-    // Never by time where the interval is 0.
+    // An interval of 0 disables time-based snapshots.
     let world = World::with(&[(INTERVAL_MS, "0")]);
     world.create_topic("a", 1);
     world.advance_ms(86_400_000);
     assert_eq!(snapshots(&world.disk).len(), 0);
 }
 
-/// Log and snapshots stay within what may be kept and what comes between two snapshots: old snapshots go, the log begins where
-/// the oldest one left ends, and segments below are unlinked. Nothing that was decided is lost.
+/// The directory stays within the retention size plus the data between snapshots. Old snapshots are deleted,
+/// along with the segments below the oldest remaining one. No change is lost.
 /// Covers: metadata-snapshot/retention-by-size
 #[test]
 fn the_directory_stays_bounded() {
@@ -216,7 +215,7 @@ fn the_directory_stays_bounded() {
     }
 }
 
-/// A snapshot that is older than may be kept goes, with what is below the next one.
+/// A snapshot past the retention time is deleted, along with the segments below the next one.
 /// Covers: metadata-snapshot/retention-by-time
 #[test]
 fn old_snapshots_go() {
@@ -234,8 +233,8 @@ fn old_snapshots_go() {
     assert_eq!(retention_ms(&world, "a"), "199");
 }
 
-/// A crash at any call while snapshots are written, renamed, and old segments and snapshots go: every change that was
-/// acknowledged is there, and nothing unfinished stays.
+/// After a crash at any disk call during snapshotting or deletion, every acknowledged change is present and
+/// no partial file remains.
 /// Covers: metadata-snapshot/crash
 #[test]
 fn a_crash_at_every_call() {
@@ -244,7 +243,7 @@ fn a_crash_at_every_call() {
     live(&lived, 0..300);
     lived.kill();
     let (mut crashes, mut kinds) = (0, [0; 2]);
-    // Not every one of them in every run of the tests; a prime number, so that none is passed over by kind.
+    // Only every third call is tested. A prime step avoids always skipping the same kind of call.
     for calls in (0..4_000).step_by(3) {
         let world = World::with(&[BYTES_BETWEEN, RETENTION_BYTES]);
         world.kill();
@@ -306,7 +305,7 @@ fn alter_request(topic: &str, retention_ms: i64) -> IncrementalAlterConfigsReque
     IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }
 }
 
-/// Issue 12, C17: `metadata.log.segment.ms` closes a segment of the metadata log by its age.
+/// `metadata.log.segment.ms` closes a segment of the metadata log by its age.
 #[test]
 fn an_old_metadata_segment_is_closed() {
     let world = World::with(&[("metadata.log.segment.ms", "5000")]);
@@ -319,8 +318,8 @@ fn an_old_metadata_segment_is_closed() {
     assert_eq!(segments(&world.disk).len(), 2);
 }
 
-/// A damaged newest snapshot: an older one stands in for it where the log reaches back to that, and otherwise the start is
-/// refused and everything stays as it was (A3). Every byte counts.
+/// If any byte of the newest snapshot is damaged, an older snapshot is used, provided that the log reaches
+/// back to it. Otherwise startup fails and changes nothing.
 /// Covers: metadata-snapshot/changed-byte
 #[test]
 fn a_damaged_snapshot() {
@@ -336,7 +335,7 @@ fn a_damaged_snapshot() {
         assert_eq!(is_alone, retention.1 == "1");
         let newest = whole.files().into_iter().rfind(|path| path.ends_with(".checkpoint")).unwrap();
         let content = whole.content(&newest);
-        // A start that succeeds takes longer than one that is refused: not every byte then.
+        // A successful startup is slower than a failed one, so test only some bytes in that case.
         for at in (0..content.len()).step_by(if is_alone { 1 } else { 11 }) {
             let mut damaged = content.clone();
             damaged[at] ^= 1 << (at % 8);
@@ -363,7 +362,8 @@ fn a_damaged_snapshot() {
     }
 }
 
-/// What a snapshot's batches say of offsets and epochs means nothing, and no checksum covers it.
+/// Whether `at` is in a batch's base offset or leader epoch. No checksum covers them, and a snapshot does not
+/// use them.
 fn is_outside_checksums(at: usize, content: &[u8]) -> bool {
     let mut position = 0;
     for batch in fencepost_records::Batches::new(content.to_vec().into()).map(Result::unwrap) {
@@ -376,7 +376,7 @@ fn is_outside_checksums(at: usize, content: &[u8]) -> bool {
     false
 }
 
-/// A full disk puts the snapshot off and nobody is refused for it; once there is room it is made.
+/// A full disk postpones the snapshot without failing any request. It is written once there is space.
 /// Covers: metadata-snapshot/full-disk
 #[test]
 fn a_full_disk_puts_it_off() {
@@ -404,7 +404,7 @@ fn a_full_disk_puts_it_off() {
     assert_eq!(retention_ms(&world, "a"), "69");
 }
 
-/// A large image is written in pieces, with a turn for the other chores between two of them.
+/// A large image is written in pieces, and other chores run between them.
 /// Covers: metadata-snapshot/in-pieces
 #[test]
 fn a_large_image_is_written_in_pieces() {

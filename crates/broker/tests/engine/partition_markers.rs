@@ -1,5 +1,5 @@
-//! KIP-1228 at the partition leader, through WriteTxnMarkers on the wire: which marker ends what, by which rule, and what is
-//! left of it when the broker starts again.
+//! KIP-1228 at the partition leader, tested through WriteTxnMarkers: which markers are accepted under which
+//! rule, and what survives a restart.
 
 use std::rc::Rc;
 
@@ -18,14 +18,14 @@ const NONE: i16 = 0;
 const FENCED: i16 = 47;
 /// TRANSACTION_COORDINATOR_FENCED.
 const COORDINATOR_FENCED: i16 = 52;
-/// What a client speaks that lets Produce add its partitions.
+/// A Produce version that adds partitions implicitly.
 const PRODUCE_V2: i16 = 12;
-/// What a client speaks that adds them itself.
+/// A Produce version that needs AddPartitionsToTxn.
 const PRODUCE_V1: i16 = 11;
 const END_V2: i16 = 5;
 const END_V1: i16 = 4;
 
-/// Sends one marker; answers the code of its only partition.
+/// Sends one marker and returns the error code of its only partition.
 fn send(world: &Rc<World>, version: i16, marker: Markers) -> i16 {
     let answer = world.client().ask(version, &write_markers(vec![marker]));
     answer.markers[0].topics[0].partitions[0].error_code
@@ -36,7 +36,7 @@ fn abort(id: (i64, i16), transaction_version: i8, partition: i32) -> Markers {
     marker(id, false, transaction_version, &[("t", partition)])
 }
 
-/// The same of another coordinator.
+/// The same marker with another coordinator epoch.
 fn by_coordinator(marker: Markers, coordinator_epoch: i32) -> Markers {
     Markers { coordinator_epoch, ..marker }
 }
@@ -51,7 +51,7 @@ fn producers(world: &Rc<World>, partition: i32) -> Vec<ActiveProducers> {
     row.active_producers
 }
 
-/// A producer at `epoch`: each new instance has one more.
+/// A producer at `epoch`, reached by initializing it repeatedly.
 fn producer_at(world: &Rc<World>, transactional_id: &str, epoch: i16) -> Producer {
     for _ in 0..epoch {
         Producer::start(world.client(), transactional_id);
@@ -61,27 +61,28 @@ fn producer_at(world: &Rc<World>, transactional_id: &str, epoch: i16) -> Produce
     producer
 }
 
-/// Writes one plain (not transactional) record of a producer; answers the code.
+/// Writes one non-transactional record and returns the error code.
 fn produce_plain(world: &Rc<World>, id: (i64, i16), sequence: i32, partition: i32) -> i16 {
     let records = batch(id, sequence, false, world.now().wall, &["plain"]);
     let answer = world.client().ask(PRODUCE_V2, &produce(None, -1, vec![("t", partition, records)]));
     answer.responses[0].partition_responses[0].error_code
 }
 
-/// Produces in the producer's transaction; answers the code.
+/// Produces in the producer's transaction and returns the error code.
 fn try_produce(world: &Rc<World>, producer: &Producer, version: i16, partition: i32) -> i16 {
     let request = producer.produce_request("t", partition, &["late"]);
     world.client().ask(version, &request).responses[0].partition_responses[0].error_code
 }
 
-/// The rule by which WriteTxnMarkers has this marker judged.
+/// Whether the strict epoch rule applies to this marker.
 fn is_strict(version: i16, transaction_version: i8) -> bool {
     version >= 2 && transaction_version >= 2
 }
 
-/// The table of producer-state §7.2, each cell over the wire (producer-state traps 4, 5, 7). Version 1 of the request has no
-/// transaction version and goes by the old rule, whatever its sender thinks; 3 to 127 go by the strict one. "Greater" is not
-/// "one more". What is refused has written nothing and leaves the transaction as it was, also over a restart.
+/// Tests every cell of the table in producer-state §7.2 (producer-state traps 4, 5, 7). Request version 1 has
+/// no transaction version and always uses the old rule. Transaction versions 2 to 127 use the strict rule,
+/// which accepts any greater epoch, not only the next. A rejected marker writes nothing and leaves the
+/// transaction unchanged, also after a restart.
 /// Covers: producer-state trap 4, producer-state trap 5, producer-state trap 7
 #[test]
 fn a_marker_is_judged_by_its_version() {
@@ -120,9 +121,9 @@ fn a_marker_is_judged_by_its_version() {
     }
 }
 
-/// KAFKA-19999 (producer-state traps 4, 6): the answer of a marker was lost, or its coordinator moved; it is sent again with the
-/// same epoch, finds nothing open, and is written again. So it is under every rule, after a restart too. A reader of
-/// committed records sees what it saw.
+/// KAFKA-19999 (producer-state traps 4, 6): a marker is resent with the same epoch after a lost response or a
+/// coordinator move. No transaction is open, and it is written again, under every rule and after a restart. A
+/// read_committed consumer sees no difference.
 /// Covers: producer-state trap 4, producer-state trap 6
 #[test]
 fn a_repeated_marker_is_written_again() {
@@ -157,8 +158,9 @@ fn a_repeated_marker_is_written_again() {
     }
 }
 
-/// The late marker of a transaction whose successor has written here already. Version 2: it is refused, and the next
-/// transaction commits. Versions 0 and 1: it ends the next one, and no leader can tell (producer-state trap 39, §7.5).
+/// A late marker arrives after the next transaction has written to the partition. Under version 2 it is
+/// rejected. Under versions 0 and 1 the leader cannot detect it, and it ends the next transaction
+/// (producer-state trap 39, §7.5).
 /// Covers: producer-state trap 39
 #[test]
 fn a_late_marker_and_the_next_transaction() {
@@ -186,9 +188,9 @@ fn a_late_marker_and_the_next_transaction() {
     assert_eq!(world.standing("t", 1).open_transactions, 0, "the known gap of the older versions");
 }
 
-/// An operator aborts the transaction of a partition with what DescribeProducers says of it: the transaction's own epoch and no
-/// transaction version, by the old rule, though the transaction is one of version 2 (KIP-664, producer-state trap 7). Under
-/// the strict rule the same marker would be refused.
+/// An operator aborts a transaction with the epoch from DescribeProducers and no transaction version. The old
+/// rule applies, even to a version 2 transaction (KIP-664, producer-state trap 7). The strict rule would
+/// reject this marker.
 /// Covers: producer-state trap 7
 #[test]
 fn an_admin_abort_goes_by_the_old_rule() {
@@ -200,21 +202,22 @@ fn an_admin_abort_goes_by_the_old_rule() {
     assert_eq!((hanging.coordinator_epoch, hanging.current_txn_start_offset), (-1, 0));
     let id = (hanging.producer_id, hanging.producer_epoch as i16);
     let by_admin = |version| by_coordinator(abort(id, version, 0), hanging.coordinator_epoch.max(0));
-    assert_eq!(send(&world, 2, by_admin(2)), FENCED, "no operator may send it so");
+    assert_eq!(send(&world, 2, by_admin(2)), FENCED, "the strict rule rejects it");
     assert_eq!(send(&world, 1, by_admin(0)), NONE);
     assert_eq!(producers(&world, 0)[0].current_txn_start_offset, -1);
     let row = read(&world.client(), "t", 0, 0, READ_COMMITTED);
     assert_eq!(row.last_stable_offset, 2);
     let aborted = row.aborted_transactions.unwrap();
     assert_eq!((aborted[0].producer_id, aborted[0].first_offset), (id.0, 0));
-    // Version 2 of the request without a transaction version says the same.
+    // Request version 2 with transaction version 0 behaves the same.
     producer.produce(PRODUCE_V2, "t", 0, &["b"]);
     assert_eq!(send(&world, 2, by_admin(0)), NONE);
     assert_eq!(world.standing("t", 0).open_transactions, 0);
 }
 
-/// Coordinator epochs: the same one passes, a lower one is fenced and leaves the transaction open; kept per producer, not per
-/// partition, and over a restart and a clean stop (producer-state trap 10). The producer's epoch is looked at before.
+/// An equal coordinator epoch is accepted. A lower one is fenced and leaves the transaction open. The epoch
+/// is stored per producer and survives restarts (producer-state trap 10). The producer epoch is checked
+/// first.
 /// Covers: producer-state trap 10
 #[test]
 fn an_older_coordinator_is_fenced() {
@@ -240,14 +243,14 @@ fn an_older_coordinator_is_fenced() {
     assert_eq!(write((id, epoch + 2), 8), COORDINATOR_FENCED);
     other.produce(PRODUCE_V2, "t", 0, &["b"]);
     let (other_id, other_epoch) = other.id.get();
-    assert_eq!(write((other_id, other_epoch + 1), 0), NONE, "another producer has coordinators of its own");
+    assert_eq!(write((other_id, other_epoch + 1), 0), NONE, "the coordinator epoch is per producer");
     let kept = producers(&world, 0);
     let of = |id: i64| kept.iter().find(|row| row.producer_id == id).unwrap().coordinator_epoch;
     assert_eq!((of(id), of(other_id)), (9, 0));
 }
 
-/// A marker of a producer that never wrote here is written and makes it known: whoever comes with an older epoch is fenced,
-/// also after a restart (producer-state trap 11), by every rule.
+/// Under every rule, a marker for an unknown producer is written and creates its state. Older epochs are then
+/// fenced, also after a restart (producer-state trap 11).
 /// Covers: producer-state trap 11
 #[test]
 fn a_marker_fences_where_the_producer_never_was() {
@@ -268,8 +271,8 @@ fn a_marker_fences_where_the_producer_never_was() {
     }
 }
 
-/// A transaction that timed out: the late batch of its producer is told that it is fenced, with which clients abort and go on, and
-/// not that its transaction is unknown, which is fatal to them (KAFKA-19690, producer-state trap 3).
+/// After a transaction timeout, a late batch gets INVALID_PRODUCER_EPOCH, from which clients recover by
+/// aborting, and not the fatal INVALID_TXN_STATE (KAFKA-19690, producer-state trap 3).
 /// Covers: producer-state trap 3
 #[test]
 fn a_late_batch_is_fenced_and_can_go_on() {
@@ -288,12 +291,12 @@ fn a_late_batch_is_fenced_and_can_go_on() {
     }
 }
 
-/// A producer at epoch 32767 ends its own transaction at that epoch, strict rule or not (KAFKA-20090), and no epoch is above it
-/// (producer-state trap 40).
+/// At epoch 32767 a marker with the same epoch ends the transaction even under the strict rule (KAFKA-20090),
+/// because there is no higher epoch (producer-state trap 40).
 /// Covers: producer-state trap 40
 #[test]
 fn the_last_epoch_ends_its_own_transaction() {
-    // No coordinator hands this epoch out, so none can be asked about it.
+    // The coordinator never assigns this epoch, so verification must be off.
     let world = World::with(&[("transaction.partition.verification.enable", "false")]);
     world.create_topic("t", 2);
     let exhausted = Producer::holding(world.client(), "x", (5_000, i16::MAX));
@@ -310,8 +313,8 @@ fn the_last_epoch_ends_its_own_transaction() {
     assert_eq!(world.log_ends("t"), [2, 2]);
 }
 
-/// Numbers that no coordinator has are refused for their marker and partition alone, and write nothing. Differs from Kafka, which
-/// answers UNKNOWN_SERVER_ERROR or takes some of them for the old rule.
+/// A negative producer id, epoch or transaction version fails only its own marker and writes nothing.
+/// Differs from Kafka: it returns UNKNOWN_SERVER_ERROR or applies the old rule.
 #[test]
 fn impossible_markers_are_refused_alone() {
     let world = World::new();
@@ -334,9 +337,8 @@ fn impossible_markers_are_refused_alone() {
     assert_eq!(producers(&world, 0).len(), 1);
 }
 
-/// With `transaction.partition.verification.enable=false` nobody is asked whether a partition is in an older client's
-/// transaction; a version 2 client's batch adds its partition all the same, so that its end is marked there
-/// (producer-state trap 22).
+/// `transaction.partition.verification.enable=false` skips verification for older clients. A version 2 batch
+/// still adds its partition, so that the partition gets a marker (producer-state trap 22).
 /// Covers: producer-state trap 22
 #[test]
 fn the_verification_switch_does_not_touch_the_implicit_add() {
@@ -348,7 +350,7 @@ fn the_verification_switch_does_not_touch_the_implicit_add() {
     assert_eq!(world.standing("t", 0).open_transactions, 0, "it was added, so it was marked");
     assert_eq!(world.log_ends("t")[0], 2);
 
-    // An older client that never added the partition is let in without being asked, and its transaction hangs there.
+    // An older client that never added the partition is accepted, which leaves a hanging transaction.
     let old = Producer::start(world.client(), "y");
     old.produce(PRODUCE_V1, "t", 1, &["a"]);
     assert_eq!(world.standing("t", 1).open_transactions, 1);
@@ -356,7 +358,7 @@ fn the_verification_switch_does_not_touch_the_implicit_add() {
     asked.create_topic("t", 1);
     let old = Producer::start(asked.client(), "y");
     let code = try_produce(&asked, &old, PRODUCE_V1, 0);
-    assert_eq!(code, ErrorCode::TransactionAbortable.code(), "with the switch on it is asked");
+    assert_eq!(code, ErrorCode::TransactionAbortable.code(), "with verification enabled it is rejected");
     let nobody = InitProducerIdRequest { transactional_id: None, ..init("", 0) };
     assert_eq!(asked.client().ask(4, &nobody).error_code, NONE);
 }

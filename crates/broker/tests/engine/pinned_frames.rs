@@ -1,4 +1,4 @@
-//! What is kept beyond a request does not hold its frame (issue 12, B9): one field of ten bytes would keep twenty megabytes.
+//! State that outlives a request must not reference its frame. A ten-byte slice could pin twenty megabytes.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,15 +23,15 @@ impl AsRef<[u8]> for Frame {
     }
 }
 
-/// Sends a frame, and looks whether it is still held: when the request has been taken in, though it may wait, and when
-/// everything has settled.
+/// Sends a frame and asserts that it is released, both right after the request is accepted and after
+/// settling.
 fn send(client: &Client, what: &str, bytes: Vec<u8>) -> OutcomeSlot {
     let alive = Arc::new(());
     let frame = Bytes::from_owner(Frame { bytes, _alive: Arc::clone(&alive) });
     let outcome = client.send_frame(frame);
-    assert_eq!(Arc::strong_count(&alive), 1, "{what}: what waits holds the frame");
+    assert_eq!(Arc::strong_count(&alive), 1, "{what}: a parked request holds the frame");
     client.world().settle();
-    assert_eq!(Arc::strong_count(&alive), 1, "{what}: what is kept holds the frame");
+    assert_eq!(Arc::strong_count(&alive), 1, "{what}: stored state holds the frame");
     outcome
 }
 
@@ -66,7 +66,7 @@ fn join(group: &str, member_id: &str, metadata: &[u8]) -> JoinGroupRequest {
 /// A classic consumer's subscription to "t".
 const SUBSCRIPTION: &[u8] = b"\0\x01\0\0\0\x01\0\x01t\xff\xff\xff\xff\0\0\0\0";
 
-/// No API holds the frame of a request that it has taken in, whether it is answered, refused or made to wait.
+/// No API keeps a request's frame, whether the request succeeds, fails or is parked.
 #[test]
 fn no_api_holds_a_frame() {
     let world = World::new();
@@ -77,8 +77,7 @@ fn no_api_holds_a_frame() {
     }
 }
 
-/// Members of classic groups: what they say of themselves, and what their leader says of them, in a group that is at rest and in one
-/// that waits.
+/// Classic groups copy member metadata and assignments, both when stable and during a rebalance.
 #[test]
 fn groups_hold_no_frame() {
     let world = World::with(&[("group.initial.rebalance.delay.ms", "0")]);
@@ -119,7 +118,7 @@ fn a_classic_member_of_a_new_group_holds_no_frame() {
     assert_eq!(ask(&world.client(), 3, &join("c", "", SUBSCRIPTION)).error_code, 0);
 }
 
-/// Records, offsets with words of the client, transactions and the users' passwords.
+/// Records, offset metadata, transactions and SCRAM credentials do not pin their frames.
 #[test]
 fn logs_and_tables_hold_no_frame() {
     let world = World::new();
@@ -133,7 +132,7 @@ fn logs_and_tables_hold_no_frame() {
     }
     assert_eq!(ask(&client, 8, &commit_offset("o", 1)).topics[0].partitions[0].error_code, 0);
     let producer = Producer::start(world.client(), "x");
-    // The first one has to wait with its records, until its partition is in the transaction.
+    // The first batch has to keep its records while its partition is added, so test the second.
     producer.produce(12, "t", 0, &["first"]);
     let frame = encode_request(1, Some("test"), 12, &producer.produce_request("t", 0, &["v"])).into_bytes();
     send(&producer.client, "Produce of a transaction", frame.to_vec());
@@ -148,7 +147,7 @@ fn logs_and_tables_hold_no_frame() {
     assert_eq!(ask(&client, 0, &request).results[0].error_code, 0);
 }
 
-/// What a broker reads at its start is cut out of a batch, too: members and users that were loaded answer what they did before.
+/// State loaded at startup is also copied out of its batch, and gives the same responses as before.
 #[test]
 fn what_was_kept_is_loaded() {
     let world = World::with(&[("group.initial.rebalance.delay.ms", "0")]);

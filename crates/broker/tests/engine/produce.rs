@@ -23,8 +23,8 @@ fn acks_0_is_not_answered() {
     assert_eq!(failed.outcome.get(), Some(Outcome::Close));
 }
 
-/// What a connection asks after a Produce of acks 0 finds its records, though nobody waited for them (as with Kafka,
-/// whose high watermark has moved by then); the requests keep their order.
+/// A request after an acks=0 Produce on the same connection sees its records, as in Kafka. Request order is
+/// kept.
 /// Covers: manners/after-acks-0
 #[test]
 fn what_comes_after_acks_0_finds_its_records() {
@@ -42,8 +42,8 @@ fn what_comes_after_acks_0_finds_its_records() {
     assert_eq!(second.answer().topics[0].partitions[0].offset, 1);
 }
 
-/// Several batches of one producer on one connection, while the first waits for its partition to be added to the
-/// transaction: none overtakes it, and no sequence is refused.
+/// While a producer's first batch waits for its partition to be added, later batches on the connection do not
+/// overtake it.
 /// Covers: manners/produce-order
 #[test]
 fn batches_keep_their_order_while_the_first_is_added() {
@@ -72,7 +72,7 @@ fn batches_keep_their_order_while_the_first_is_added() {
     assert_eq!(committed_values(&world.client(), "t", 0), values);
 }
 
-/// The gate of a connection opens again when what it waited for is refused, fails or goes away.
+/// A connection's next Produce proceeds when the previous one is rejected, fails or loses its topic.
 #[test]
 fn the_gate_opens_on_every_path() {
     let world = World::new();
@@ -113,8 +113,8 @@ fn the_gate_opens_on_every_path() {
     assert_eq!(code(&last), 0);
 }
 
-/// Acks and internal topics are looked at by the append, when the coordinator has been asked (`producer-state §2`): an
-/// older client that has not added the partition is told so first, and a version 2 client's partition stays added.
+/// Acks and internal topics are validated after the coordinator call (`producer-state §2`). An older client
+/// gets the verification error first, and a version 2 client's partition stays added.
 #[test]
 fn the_coordinator_is_asked_before_acks_and_internal_topics() {
     let world = World::new();
@@ -134,7 +134,7 @@ fn the_coordinator_is_asked_before_acks_and_internal_topics() {
             if acks == 2 { ErrorCode::InvalidRequiredAcks } else { ErrorCode::InvalidTopicException };
         assert_eq!(code(12, &producer, acks, topic), refused.code());
         assert_eq!(transaction_state(&producer.client, "x"), "Ongoing");
-        // Its marker is written, there as anywhere.
+        // The partition still gets its marker.
         producer.end(5, false);
         assert_eq!(world.standing(topic, 0).open_transactions, 0);
         assert_eq!(transaction_state(&producer.client, "x"), "CompleteAbort");
@@ -211,7 +211,7 @@ fn a_transactional_batch_needs_a_transactional_id() {
     assert_eq!(world.log_ends("t"), [0, 0]);
 }
 
-/// Wire-apis trap 23: the answer carries the ids that the request did, also unknown ones, and in its order.
+/// Wire-apis trap 23: the response has the request's topic ids in request order, including unknown ones.
 /// Covers: wire-apis trap 23
 #[test]
 fn the_answer_has_the_ids_of_the_request() {
@@ -242,8 +242,8 @@ fn the_answer_has_the_ids_of_the_request() {
     assert_eq!(rows, [(unknown, none), (id, 0), (Uuid::ZERO, none)]);
 }
 
-/// Producer-state traps 14 and 25: a retry of an acknowledged batch is answered with the original's place, also as the
-/// first batch of a transaction; while the original is not durable, the retry waits for it.
+/// Producer-state traps 14 and 25: a retried batch gets the original's offset, even as the first batch of a
+/// transaction. The retry waits until the original is durable.
 /// Covers: producer-state trap 14, producer-state trap 25
 #[test]
 fn a_duplicate_waits_for_the_original() {
@@ -267,7 +267,7 @@ fn a_duplicate_waits_for_the_original() {
     assert_eq!(world.log_ends("t"), [2]);
 }
 
-/// Internal topics are written to by their coordinators, and by the one client that Kafka lets through.
+/// An ordinary client cannot produce to an internal topic.
 #[test]
 fn internal_topics_are_not_written_to() {
     let world = World::new();
@@ -279,7 +279,7 @@ fn internal_topics_are_not_written_to() {
     );
 }
 
-/// A partition without records is refused for itself.
+/// Null records fail only their own partition.
 #[test]
 fn null_records_are_refused() {
     let world = World::new();

@@ -1,4 +1,4 @@
-//! The budget of producer entries: what makes room, what is refused, and what is counted.
+//! The producer entry budget: eviction, rejection and accounting.
 
 use std::rc::Rc;
 
@@ -11,15 +11,15 @@ const REFUSED: i16 = ErrorCode::NotEnoughReplicas as i16;
 /// `PRODUCER_EVICTION_IDLE_MIN_MS`.
 const IDLE_MS: i64 = 300_000;
 
-/// One batch of an idempotent producer; answers the code.
+/// Writes one idempotent batch and returns the error code.
 fn write(world: &Rc<World>, topic: &str, producer_id: i64, sequence: i32) -> i16 {
     let batch = batch((producer_id, 0), sequence, false, world.now().wall, &["v"]);
     let answer = world.client().ask(9, &produce(None, -1, vec![(topic, 0, batch)]));
     answer.responses[0].partition_responses[0].error_code
 }
 
-/// A partition that is full refuses who is new, in a way that clients retry, and nobody else; once somebody has been silent
-/// long enough, the longest silent makes room. A transaction's producer never does.
+/// A full partition rejects only new producers, with a retriable error. The producer idle the longest is
+/// evicted once it has been idle long enough, but never during its transaction.
 /// Covers: producer-budget/partition
 #[test]
 fn a_full_partition() {
@@ -38,7 +38,7 @@ fn a_full_partition() {
     assert_eq!(write(&world, "t", 103, 0), REFUSED);
     world.advance_ms(1);
     assert_eq!(write(&world, "t", 103, 0), 0);
-    // 101 went: it is unknown. 102 is known: its retry is recognised, and writes nothing.
+    // 101 was evicted. 102 is still known, so its retry is deduplicated.
     let end = world.log_ends("t");
     assert_eq!(write(&world, "t", 102, 2), 0);
     assert_eq!(world.log_ends("t"), end);
@@ -47,7 +47,7 @@ fn a_full_partition() {
     assert!(committed_values(&world.client(), "t", 0).contains(&"a".to_owned()));
 }
 
-/// A broker that is full makes room in other partitions, for the retry of who was refused.
+/// A full broker evicts from other partitions, so that a rejected producer's retry succeeds.
 /// Covers: producer-budget/broker
 #[test]
 fn a_full_broker() {
@@ -61,17 +61,17 @@ fn a_full_broker() {
     assert_eq!(write(&world, "u", 105, 0), REFUSED);
     world.advance_ms(IDLE_MS + 10_000);
     assert_eq!(write(&world, "u", 105, 0), REFUSED);
-    assert!(world.broker().producers_evicted() > 0, "u has nobody, but t has");
+    assert!(world.broker().producers_evicted() > 0, "u has no producer to evict, but t has");
     assert_eq!(write(&world, "u", 105, 0), 0);
     assert!(world.broker().producer_entries() <= 3);
-    // What a topic held is given back with it, and a restart counts anew.
+    // Deleting a topic frees its entries, and a restart recounts them.
     assert_eq!(world.delete_topic("t"), 0);
     assert_eq!(world.broker().producer_entries(), 1);
     world.restart();
     assert_eq!(world.broker().producer_entries(), 1);
 }
 
-/// A marker is never refused: a transaction ends, whatever the table holds.
+/// A marker is never rejected, so a transaction can end even if the budget is full.
 /// Covers: producer-budget/transactions-end
 #[test]
 fn a_marker_is_never_refused() {

@@ -1,4 +1,4 @@
-//! What a restart on the same disk finds and finishes.
+//! Recovery after a restart on the same disk.
 
 use fencepost_protocol::messages::{
     DeleteTopicsRequest, MetadataRequest, OffsetFetchRequest, delete_topics_request, metadata_request,
@@ -25,8 +25,8 @@ fn open_transaction(end_version: i16) -> (std::rc::Rc<World>, Producer) {
     (world, producer)
 }
 
-/// Coordinator traps 27 and 35: a decision that is in the log gets all its markers after a restart (a kill, or a clean
-/// stop), whatever had been done about it before: nothing, one partition, or everything but the completion.
+/// Coordinator traps 27 and 35: a logged decision gets all its markers after a clean or unclean restart,
+/// whether none, some or all had been written before.
 /// Covers: coordinator trap 27, coordinator trap 35
 #[test]
 fn a_decided_transaction_gets_its_markers_after_a_restart() {
@@ -63,7 +63,7 @@ fn restart_when_decided(end_version: i16, committed: bool, is_clean: bool, syncs
     assert!(ended.is_done() || syncs == 0);
 }
 
-/// The retry of an EndTxn whose answer was lost with the process gets the answer of the first.
+/// An EndTxn retried after a restart gets the response that the original would have got.
 #[test]
 fn a_repeated_end_finds_its_outcome_after_a_restart() {
     let (world, producer) = open_transaction(5);
@@ -77,7 +77,7 @@ fn a_repeated_end_finds_its_outcome_after_a_restart() {
     assert_eq!((answer.error_code, answer.producer_id, answer.producer_epoch), (0, id, epoch + 1));
 }
 
-/// The clock of an open transaction goes on over a restart: it times out when it would have.
+/// A restart does not reset a transaction's timeout.
 #[test]
 fn a_timeout_is_not_begun_anew() {
     let world = World::new();
@@ -91,7 +91,7 @@ fn a_timeout_is_not_begun_anew() {
     world.advance_ms(1);
     world.settle();
     assert_eq!(transaction_state(&world.client(), "x"), "CompleteAbort");
-    // And one whose time is over while nobody runs is aborted at once.
+    // A transaction whose time is up at the restart is aborted immediately.
     let producer = Producer::start_with(world.client(), "x", 10_000);
     producer.produce(12, "t", 0, &["b"]);
     world.advance_ms(10_000);
@@ -101,7 +101,7 @@ fn a_timeout_is_not_begun_anew() {
     assert_eq!(transaction_state(&world.client(), "x"), "CompleteAbort");
 }
 
-/// A clean stop and a kill come to the same: records, producers, offsets, topics are as they were.
+/// Records, producers, offsets and topics survive both a clean shutdown and a kill.
 #[test]
 fn a_stop_and_a_kill_lose_nothing() {
     for is_clean in [true, false] {
@@ -120,7 +120,7 @@ fn a_stop_and_a_kill_lose_nothing() {
         assert_eq!(committed_values(&client, "t", 0), ["a"]);
         assert_eq!(committed_offset(&client, "g", "t", true), (9, 0));
         assert_eq!(transaction_state(&client, "x"), "Ongoing");
-        // The same producer goes on where it was.
+        // The producer continues its transaction.
         producer.client = world.client();
         producer.produce(12, "t", 0, &["c"]);
         producer.end(5, true);
@@ -153,7 +153,7 @@ fn an_unstable_offset_clears_after_a_restart() {
     }
 }
 
-/// Coordinator trap 34: a partition whose topic has been deleted is owed nothing; the transaction completes.
+/// Coordinator trap 34: a deleted partition needs no marker, so the transaction completes.
 /// Covers: coordinator trap 34
 #[test]
 fn a_deleted_topic_does_not_hold_a_transaction() {
@@ -173,14 +173,14 @@ fn a_deleted_topic_does_not_hold_a_transaction() {
     }
 }
 
-/// Coordinator trap 33: the coordinators' topics are not deleted, by name or by id: what every partition remembers of
-/// coordinator epochs would be above those of a new one. What they hold goes on.
+/// Coordinator trap 33: the coordinators' topics cannot be deleted, by name or by id. A recreated topic's
+/// coordinator epochs would be lower than those that partitions have recorded.
 /// Covers: coordinator trap 33
 #[test]
 fn internal_topics_are_not_deleted() {
     let world = World::new();
     world.create_topic("t", 1);
-    // They are made when somebody asks for them first.
+    // Put some state into both topics.
     let producer = Producer::start(world.client(), "x");
     producer.produce(12, "t", 0, &["a"]);
     producer.client.ask(5, &producer.offset_request("g", "t", 1));
@@ -200,8 +200,8 @@ fn internal_topics_are_not_deleted() {
     assert_eq!(committed_values(&world.client(), "t", 0), ["a"]);
 }
 
-/// A clean stop is the last word of every log: what is asked afterwards is refused with codes that clients take elsewhere, and
-/// the next start finds what the stop has left (issue 12, A1).
+/// Nothing is appended after a clean shutdown. Later requests get errors that make clients look for another
+/// broker, and the next startup finds the logs unchanged.
 #[test]
 fn nothing_is_appended_after_a_clean_stop() {
     let (world, producer) = open_transaction(5);

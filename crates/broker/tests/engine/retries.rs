@@ -1,6 +1,6 @@
-//! Batches that are sent again after any stop (issue 12, A1): producers keep up to five batches in flight, the broker stops or
-//! dies between append, sync and answer, and what was not answered is sent again. Each batch is in the log once, and each
-//! answer says the offset at which it is.
+//! Retries across restarts. Producers keep up to five batches in flight, the broker stops or crashes between
+//! append, sync and response, and unacknowledged batches are resent. Each batch must be in the log once, at
+//! the offset in its response.
 
 use std::rc::Rc;
 
@@ -12,19 +12,19 @@ use proptest::prelude::*;
 use crate::harness::requests::{READ_UNCOMMITTED, init, produce, read};
 use crate::harness::{Call, Client, World, batch, values_of};
 
-/// A producer may have so many batches in flight.
+/// Maximum number of in-flight batches per producer.
 const IN_FLIGHT_MAX: usize = 5;
 /// Checkpoints are written every minute.
 const CHECKPOINT_MS: i64 = 60_001;
-/// No transaction of this file times out, and no request.
+/// No transaction or request in this file times out.
 const TIMEOUT_MS: i32 = i32::MAX;
-/// Produce of transaction version 1, whose partitions are added by hand, and of version 2.
+/// The Produce versions for transaction versions 1 and 2.
 const VERSIONS: [i16; 2] = [11, 12];
 
 /// What happens next.
 #[derive(Clone, Debug)]
 enum Step {
-    /// A producer sends a batch of so many records, if it may.
+    /// A producer sends a batch, unless it is at its in-flight limit.
     Send { producer: usize, records: usize },
     /// One partition becomes durable.
     Sync,
@@ -34,7 +34,7 @@ enum Step {
     Checkpoint,
     /// A producer ends its transaction, if everything that it sent was answered.
     End { producer: usize, committed: bool },
-    /// The broker is gone and comes back; everybody sends again what was not answered.
+    /// The broker restarts, and the producers resend their unacknowledged batches.
     Stop(Stop),
 }
 
@@ -43,7 +43,7 @@ enum Stop {
     Clean,
     /// The process is killed.
     Kill,
-    /// The machine loses power, and of what was not synced any part.
+    /// The machine loses power, and with it any part of the unsynced data.
     Crash(u64),
 }
 
@@ -76,7 +76,7 @@ struct Sender {
     next_value: usize,
     in_flight: Vec<Sent>,
     in_transaction: bool,
-    /// Values that were acknowledged, and where.
+    /// The acknowledged values and their offsets.
     acknowledged: Vec<(String, i64)>,
 }
 
@@ -124,7 +124,7 @@ impl Sender {
         self.in_transaction |= is_transactional;
     }
 
-    /// Takes the answers that have come, in their order.
+    /// Processes the responses received so far, in order.
     fn take_answers(&mut self) {
         while self.in_flight.first().is_some_and(|sent| sent.call.is_done()) {
             let sent = self.in_flight.remove(0);
@@ -136,7 +136,7 @@ impl Sender {
         }
     }
 
-    /// After a restart, on a connection of its own.
+    /// Resends the in-flight batches on a new connection.
     fn send_again(&mut self, world: &Rc<World>) {
         self.client = world.client();
         let calls: Vec<_> = self.in_flight.iter().map(|sent| self.call(&sent.records)).collect();
@@ -208,15 +208,15 @@ impl Life {
                 self.world.start();
             }
         }
-        // A transaction that was decided gets its markers first: who meets it is told to come again.
+        // Let decided transactions complete first, or the resent batches would get retriable errors.
         self.world.settle();
         for sender in &mut self.senders {
-            // Answers that left in the stop are lost, as with a connection that breaks.
+            // Responses sent during the shutdown are lost, as on a broken connection.
             sender.send_again(&self.world);
         }
     }
 
-    /// The values in the log, and where they are.
+    /// The values in the log and their offsets.
     fn log(&self) -> Vec<(String, i64)> {
         let client = self.world.client();
         let (mut found, mut at) = (Vec::new(), 0);
@@ -234,7 +234,7 @@ impl Life {
         found
     }
 
-    /// Everything that was sent is in the log once, where its answer says.
+    /// Checks that every value is in the log once, at its acknowledged offset.
     fn check(mut self) {
         self.world.settle();
         self.senders.iter_mut().for_each(Sender::take_answers);
@@ -256,7 +256,7 @@ fn add(sender: &Sender) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// See the page of this file (producer-state trap 16).
+    /// The property in the module documentation (producer-state trap 16).
     /// Covers: producer-state trap 16
     #[test]
     fn what_is_sent_again_is_in_the_log_once(steps in prop::collection::vec(step(), 1..60)) {
@@ -266,8 +266,8 @@ proptest! {
     }
 }
 
-/// The case of the property that a client meets at every stop: five batches were appended, none was answered, all come again.
-/// With and without a snapshot between them, from which the next start goes on.
+/// The common case: five batches are appended but not acknowledged, and all are resent after a restart, with
+/// and without a producer snapshot between them.
 #[test]
 fn five_batches_are_known_after_a_stop() {
     for producer in 0..3 {
@@ -280,7 +280,7 @@ fn five_batches_are_known_after_a_stop() {
                     }
                     life.send(producer, 2);
                 }
-                // Durable, and their answers are lost.
+                // The batches become durable, but their responses are lost.
                 life.world.settle();
                 life.world.advance_ms(CHECKPOINT_MS);
                 life.step(&Step::Stop(stop));

@@ -1,4 +1,4 @@
-//! Issue 12, C17: keys of the broker that no other test names, each with the effect that a client sees.
+//! The client-visible effect of broker keys that no other test covers.
 
 use std::rc::Rc;
 
@@ -13,7 +13,7 @@ use fencepost_types::ErrorCode;
 use crate::harness::requests::{commit_offset, committed_offset, marker, write_markers};
 use crate::harness::{Producer, World};
 
-/// A first JoinGroup, of a version that lets a member in without an id; answers the code.
+/// Joins with a version that needs no member id, and returns the error code.
 fn join(world: &Rc<World>, session_timeout_ms: i32) -> i16 {
     let protocol =
         join_group_request::Protocols { name: "range".to_owned(), metadata: Bytes::from_static(b"m") };
@@ -28,7 +28,7 @@ fn join(world: &Rc<World>, session_timeout_ms: i32) -> i16 {
     world.client().ask(3, &request).error_code
 }
 
-/// A member of the new protocol comes in, or is refused.
+/// Joins with the consumer protocol.
 fn enter(world: &Rc<World>, member_id: &str) -> ConsumerGroupHeartbeatResponse {
     let request = ConsumerGroupHeartbeatRequest {
         group_id: "g".to_owned(),
@@ -42,7 +42,7 @@ fn enter(world: &Rc<World>, member_id: &str) -> ConsumerGroupHeartbeatResponse {
     world.client().ask(1, &request)
 }
 
-/// Sets a key of the group `g`; answers the code.
+/// Sets a key of group `g` and returns the error code.
 fn set_of_group(world: &Rc<World>, key: &str, value: i32) -> i16 {
     const GROUP: i8 = 32;
     let config = incremental_alter_configs_request::Configs {
@@ -59,7 +59,7 @@ fn set_of_group(world: &Rc<World>, key: &str, value: i32) -> i16 {
     world.client().ask(1, &request).responses[0].error_code
 }
 
-/// `group.min.session.timeout.ms` and `group.max.session.timeout.ms` are the first and the last that are let in.
+/// `group.min.session.timeout.ms` and `group.max.session.timeout.ms` are inclusive bounds.
 #[test]
 fn session_timeouts_of_classic_groups_have_limits() {
     let settings = [("group.min.session.timeout.ms", "8000"), ("group.max.session.timeout.ms", "12000")];
@@ -77,8 +77,8 @@ fn a_classic_group_has_a_size() {
     assert_eq!(join(&world, 10_000), ErrorCode::GroupMaxSizeReached.code());
 }
 
-/// `group.consumer.max.size`, and `group.consumer.session.timeout.ms`: the one place is free when its member was silent so long,
-/// and not a millisecond sooner. The heartbeat interval is told to members.
+/// `group.consumer.max.size` limits the group. A silent member's slot is freed exactly after
+/// `group.consumer.session.timeout.ms`. Members receive the configured heartbeat interval.
 #[test]
 fn a_consumer_group_has_a_size_and_times() {
     let world = World::with(&[
@@ -96,7 +96,7 @@ fn a_consumer_group_has_a_size_and_times() {
     assert_eq!(enter(&world, "b").error_code, 0);
 }
 
-/// `group.consumer.min.*` and `group.consumer.max.*`: what a group may be given of its own.
+/// `group.consumer.min.*` and `group.consumer.max.*` bound a group's overrides.
 #[test]
 fn own_times_of_consumer_groups_have_limits() {
     let world = World::with(&[
@@ -122,7 +122,7 @@ fn own_times_of_consumer_groups_have_limits() {
     }
 }
 
-/// `offset.metadata.max.bytes`: the longest text is taken, a longer one refused.
+/// `offset.metadata.max.bytes` is an inclusive limit.
 #[test]
 fn text_beside_an_offset_has_a_length() {
     let world = World::with(&[("offset.metadata.max.bytes", "10")]);
@@ -135,8 +135,8 @@ fn text_beside_an_offset_has_a_length() {
     }
 }
 
-/// `offsets.retention.minutes` and `offsets.retention.check.interval.ms`: offsets that are two minutes old go at the first check
-/// after that, which is the third.
+/// With `offsets.retention.minutes` at 2 and `offsets.retention.check.interval.ms` at 50 s, offsets expire at
+/// the third check.
 #[test]
 fn offsets_expire_at_a_check() {
     let world =
@@ -152,7 +152,7 @@ fn offsets_expire_at_a_check() {
     assert_eq!(committed_offset(&world.client(), "g", "t", false), (-1, 0));
 }
 
-/// `request.timeout.ms`: markers of another coordinator are waited for so long.
+/// `request.timeout.ms` limits how long WriteTxnMarkers waits for its markers to become durable.
 #[test]
 fn markers_are_waited_for_so_long() {
     let world = World::with(&[("request.timeout.ms", "5000")]);
@@ -168,7 +168,7 @@ fn markers_are_waited_for_so_long() {
     world.settle();
 }
 
-/// `max.request.partition.size.limit`: a page has no more partitions, however many are asked for.
+/// `max.request.partition.size.limit` caps the page size of DescribeTopicPartitions.
 #[test]
 fn a_page_of_partitions_has_a_size() {
     let world = World::with(&[("max.request.partition.size.limit", "3")]);

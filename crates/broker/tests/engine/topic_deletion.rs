@@ -1,4 +1,4 @@
-//! A topic is deleted while a transaction is open in it, and perhaps made again under its name before the transaction ends.
+//! A topic is deleted, and possibly recreated, while a transaction is open on it.
 
 use std::rc::Rc;
 
@@ -19,16 +19,16 @@ enum End {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Crash {
     Never,
-    /// When the topic has been deleted, and made again.
+    /// After the topic is deleted and possibly recreated.
     Deleted,
-    /// When the end was asked for, after so many syncs.
+    /// This many syncs after the transaction starts to end.
     Ending(usize),
 }
 
 const CRASHES: [Crash; 6] =
     [Crash::Never, Crash::Deleted, Crash::Ending(0), Crash::Ending(1), Crash::Ending(2), Crash::Ending(3)];
 
-/// A transaction with a record in `gone-0` and one in `kept-0`; then `gone` is deleted and, if asked for, made again.
+/// Opens a transaction on `gone-0` and `kept-0`, then deletes `gone` and optionally recreates it.
 fn deleted(is_made_again: bool) -> (Rc<World>, Producer) {
     let world = World::new();
     world.create_topic("gone", 1);
@@ -65,7 +65,7 @@ fn end(world: &Rc<World>, producer: &mut Producer, end: End, crash: Crash) {
         producer.client = world.client();
     }
     world.settle();
-    // Who got no answer asks again.
+    // Retry if the response was lost.
     let answer = match asked {
         None => return,
         Some(asked) if asked.is_done() => asked.answer(),
@@ -75,9 +75,8 @@ fn end(world: &Rc<World>, producer: &mut Producer, end: End, crash: Crash) {
     world.settle();
 }
 
-/// Coordinator trap 34: the transaction completes, whichever way it ends, and the other partition gets its marker. Of the
-/// deleted topic there is nothing left, and in the one that was made again nothing of it appears: no record, no open
-/// transaction, no aborted one.
+/// Coordinator trap 34: the transaction completes however it ends, and the other partition gets its marker. A
+/// recreated topic has no record, open transaction or aborted transaction from the deleted one.
 #[test]
 fn a_transaction_ends_without_its_topic() {
     for is_made_again in [false, true] {
@@ -117,8 +116,8 @@ fn check_gone(world: &Rc<World>, is_made_again: bool, what: &str) {
     assert_eq!(standing.open_transactions, 0, "{what}");
 }
 
-/// The topic that was made again can be written to in the next transaction and by others at once, while the old transaction
-/// is still open, and what is written there is that transaction's own.
+/// Other producers can use the recreated topic while the old transaction is still open, and its producer can
+/// in its next transaction. The old transaction does not affect these writes.
 #[test]
 fn a_topic_made_again_begins_anew() {
     for crash in [Crash::Never, Crash::Deleted] {
@@ -141,7 +140,7 @@ fn a_topic_made_again_begins_anew() {
     }
 }
 
-/// A transaction whose only topic is gone ends too, with nobody to tell.
+/// A transaction whose only topic was deleted completes without markers.
 #[test]
 fn a_transaction_may_lose_all_its_partitions() {
     for how in [End::Commit, End::Abort, End::Timeout] {

@@ -1,5 +1,6 @@
-//! KAFKA-20785: a commit that comes after the coordinator has aborted. Whoever aborted, whatever has been written by then,
-//! the producer is told PRODUCER_FENCED, which an application survives with a new producer; INVALID_TXN_STATE is fatal.
+//! KAFKA-20785: a commit that arrives after the coordinator has aborted. At every stage of any abort the
+//! producer gets PRODUCER_FENCED, from which an application recovers with a new producer, and not the fatal
+//! INVALID_TXN_STATE.
 
 use std::rc::Rc;
 
@@ -9,17 +10,17 @@ use fencepost_types::ErrorCode;
 use crate::harness::requests::{READ_COMMITTED, committed_values, init, read, transaction_state};
 use crate::harness::{Producer, World};
 
-/// More syncs than an abort of two partitions needs to its end.
+/// More syncs than an abort of two partitions needs to complete.
 const STAGES: usize = 6;
 
-/// Who aborts.
+/// The cause of the abort.
 #[derive(Clone, Copy, Debug)]
 enum Abort {
     Timeout,
     NewInstance,
 }
 
-/// An open transaction, and its abort decided: nothing of it is durable yet.
+/// A transaction whose abort is decided but not durable yet.
 fn aborted(abort: Abort, initial_epoch: &str, is_version_2: bool) -> (Rc<World>, Producer) {
     let world = World::with(&[("fencepost.test.initial.producer.epoch", initial_epoch)]);
     world.create_topic("t", 2);
@@ -77,7 +78,7 @@ fn assert_fenced_and_aborted(world: &Rc<World>, producer: &Producer, is_version_
         assert_eq!(row.last_stable_offset, row.high_watermark, "{what}");
         assert_eq!(row.aborted_transactions.unwrap().len(), 1, "{what}");
     }
-    // It is the same once a successor has its pair, in its transaction, and after that; and over a crash.
+    // The result is the same before, during and after a new instance's transaction, and after a crash.
     let ask_again = || {
         assert_told(&world.client().ask(version, &producer.end_request(true)), is_version_2, what);
     };
@@ -93,13 +94,14 @@ fn assert_fenced_and_aborted(world: &Rc<World>, producer: &Producer, is_version_
     assert_eq!(transaction_state(&world.client(), "x"), "CompleteCommit", "{what}");
 }
 
-/// Fenced. Below version 2 the holder of a producer id that has been replaced is a stranger (`coordinator §9.2`).
+/// Expects PRODUCER_FENCED. Below version 2, a rotated producer id gets INVALID_PRODUCER_ID_MAPPING instead
+/// (`coordinator §9.2`).
 fn assert_told(answer: &EndTxnResponse, is_version_2: bool, what: &str) {
     let is_replaced = !is_version_2 && answer.error_code == ErrorCode::InvalidProducerIdMapping.code();
     assert!(is_replaced || answer.error_code == ErrorCode::ProducerFenced.code(), "{what}: {answer:?}");
 }
 
-/// The other order: a commit that is decided before the timeout stands, though everything else comes after it.
+/// A commit decided before the timeout stands, even if it becomes durable only afterwards.
 #[test]
 fn a_commit_before_the_timeout_stands() {
     let world = World::new();

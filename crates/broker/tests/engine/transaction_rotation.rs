@@ -1,4 +1,5 @@
-//! Exhausted epochs: the producer id that follows, on every way a transaction ends, with a crash anywhere on it.
+//! Producer id rotation when the epochs are exhausted, for every way to end a transaction and with a crash at
+//! any step.
 //!
 //! `fencepost.test.initial.producer.epoch` makes new transactional ids begin at the last epoch a client can hold.
 
@@ -11,9 +12,9 @@ use fencepost_types::ErrorCode;
 use crate::harness::requests::{READ_COMMITTED, READ_UNCOMMITTED, init, read};
 use crate::harness::{Producer, World};
 
-/// The last epoch of clients; the one above it is for markers.
+/// The highest epoch that a client can hold. The next one is reserved for markers.
 const LAST: i16 = 32_766;
-/// More syncs than a transaction of two partitions needs to its end.
+/// More syncs than a transaction of two partitions needs to complete.
 const CRASHES_MAX: usize = 6;
 
 /// How the transaction at the last epoch ends.
@@ -58,8 +59,8 @@ fn expecting((producer_id, producer_epoch): (i64, i16)) -> InitProducerIdRequest
     InitProducerIdRequest { producer_id, producer_epoch, ..init("x", 60_000) }
 }
 
-/// A transaction of two partitions at the last epoch, ended by `end`; the process dies after `syncs` syncs, if it does.
-/// Answers the world, the pair that was exhausted, and the pair that the client was told if it asked for the end.
+/// Ends a two-partition transaction at the last epoch, optionally crashing after `crash_after` syncs. Returns
+/// the world, the exhausted producer id and epoch, and those in the EndTxn response, if any.
 fn ended(end: End, crash_after: Option<usize>) -> (Rc<World>, (i64, i16), Option<(i64, i16)>) {
     let world = world_at_the_last_epoch();
     let producer = Producer::start(world.client(), "x");
@@ -89,8 +90,9 @@ fn ended(end: End, crash_after: Option<usize>) -> (Rc<World>, (i64, i16), Option
     (world, old, told)
 }
 
-/// §8, coordinator traps 5 and 8, KAFKA-20090: whoever ends the transaction, its markers carry the old producer id at
-/// 32767, afterwards the next producer id stands at epoch 0, and a crash anywhere on the way changes none of it.
+/// Coordinator §8, coordinator traps 5 and 8, KAFKA-20090: however the transaction ends, its markers carry
+/// the old producer id at epoch 32767, and the new producer id starts at epoch 0. A crash at any step does
+/// not change this.
 /// Covers: coordinator trap 5, coordinator trap 8
 #[test]
 fn every_end_at_the_last_epoch_rotates() {
@@ -118,7 +120,7 @@ fn every_end_at_the_last_epoch_rotates() {
     }
 }
 
-/// Who still holds the old pair is told of the new one where it may be, and the new one works.
+/// Checks that valid retries with the old producer id and epoch return the new ones, and that those work.
 fn assert_goes_on(world: &Rc<World>, old: (i64, i16), new: (i64, i16), end: End, what: &str) {
     let mut producer = Producer::holding(world.client(), "x", old);
     let commit = world.client().ask(5, &producer.end_request(true));
@@ -136,11 +138,11 @@ fn assert_goes_on(world: &Rc<World>, old: (i64, i16), new: (i64, i16), end: End,
         assert_eq!(commit.error_code, ErrorCode::ProducerFenced.code(), "{what}");
         assert_eq!((abort.error_code, pair_of(abort.producer_id, abort.producer_epoch)), (0, new), "{what}");
     }
-    // KIP-360, over a rotation: the old pair is answered the new one. Once: the answer's record names no other producer id
-    // before the new one, as in Kafka.
+    // KIP-360 across a rotation: InitProducerId with the old id and epoch returns the new ones. As in Kafka
+    // this works only once, because its record drops the previous producer id.
     let again = world.client().ask(5, &expecting(old));
     assert_eq!((again.error_code, pair_of(again.producer_id, again.producer_epoch)), (0, new), "{what}");
-    // The old pair writes nothing any more; the new one does.
+    // Only the new producer id can write.
     let late = world.client().ask(12, &producer.produce_request("t", 0, &["late"]));
     assert_ne!(late.responses[0].partition_responses[0].error_code, 0, "{what}");
     producer = Producer::holding(world.client(), "x", new);
@@ -152,8 +154,8 @@ fn assert_goes_on(world: &Rc<World>, old: (i64, i16), new: (i64, i16), end: End,
     assert!(other.0 != old.0 && other.0 != new.0, "{what}");
 }
 
-/// §6: InitProducerId of an idle id at the last epoch rotates at once, over a crash as well; the instance that was named
-/// may ask again, one that was not is fenced.
+/// Coordinator §6: InitProducerId on an idle id at the last epoch rotates immediately, also across a crash.
+/// The old instance may retry if it requested the bump; otherwise it is fenced.
 #[test]
 fn an_idle_id_at_the_last_epoch_rotates() {
     for crashes in [false, true] {
@@ -182,8 +184,8 @@ fn an_idle_id_at_the_last_epoch_rotates() {
     }
 }
 
-/// §8, versions 0 and 1: a commit leaves the last epoch as it is, a fence takes it to 32767, and the next InitProducerId
-/// rotates.
+/// Coordinator §8, versions 0 and 1: a commit keeps the last epoch, a fence raises it to 32767, and the next
+/// InitProducerId rotates.
 #[test]
 fn the_last_epoch_under_the_older_versions() {
     let world = world_at_the_last_epoch();
@@ -206,7 +208,7 @@ fn the_last_epoch_under_the_older_versions() {
     assert_ne!(next.producer_id, old.0);
 }
 
-/// The epochs before the last one: transactions walk up to it and over it, with nothing lost between.
+/// Consecutive transactions reach the last epoch and rotate without losing records.
 #[test]
 fn transactions_walk_over_the_last_epoch() {
     let world = World::with(&[("fencepost.test.initial.producer.epoch", "32763")]);

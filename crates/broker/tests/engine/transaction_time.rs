@@ -1,5 +1,5 @@
-//! Time and transactions: timeouts run on the monotonic clock, whatever happens to the wall clock; ids expire by the wall
-//! clock, and a step of it leaves none for ever.
+//! Transaction timeouts use the monotonic clock and ignore wall-clock jumps. Transactional ids expire by the
+//! wall clock, and a jump never keeps one forever.
 
 use std::rc::Rc;
 
@@ -8,7 +8,7 @@ use crate::harness::{Producer, World};
 
 /// An hour.
 const HOUR_MS: i64 = 3_600_000;
-/// A timeout of a minute is over after this long: it must have been exceeded.
+/// A one-minute timeout fires only once it is exceeded.
 const OVER_MS: i64 = 60_001;
 
 fn open_transaction() -> (Rc<World>, Producer) {
@@ -35,8 +35,7 @@ fn assert_aborted(world: &Rc<World>, what: &str) {
     );
 }
 
-/// Somebody sets the wall clock by an hour, or by years, while a transaction is open: it is aborted on the tick after its
-/// timeout as if nothing had happened, and so is the next one.
+/// A wall-clock jump of an hour or of years neither aborts a transaction early nor keeps it open longer.
 #[test]
 fn a_step_of_the_wall_clock_aborts_nothing_early_and_nothing_late() {
     for step_ms in [-HOUR_MS, HOUR_MS, -20_000 * HOUR_MS, 20_000 * HOUR_MS] {
@@ -59,7 +58,7 @@ fn a_step_of_the_wall_clock_aborts_nothing_early_and_nothing_late() {
     }
 }
 
-/// Nobody needs to come by: no request, only the clock, and the step does not put the deadline off.
+/// After a backward jump the timeout still fires on time, without any request to trigger it.
 #[test]
 fn a_step_back_keeps_no_transaction() {
     let (world, _producer) = open_transaction();
@@ -68,8 +67,8 @@ fn a_step_back_keeps_no_transaction() {
     assert_aborted(&world, "after a step back");
 }
 
-/// At a restart the wall clock is all there is. One that was set back has the start in the future: the transaction is kept
-/// for its timeout, from the restart, and no longer. One that is right has it aborted when it would have been.
+/// After a restart only the wall clock is available. If it was set back, so that the transaction's start is
+/// in the future, the timeout counts from the restart. If it is correct, the original deadline applies.
 #[test]
 fn a_restart_after_a_step_keeps_no_transaction_for_ever() {
     let (world, _producer) = open_transaction();
@@ -92,8 +91,8 @@ fn a_restart_after_a_step_keeps_no_transaction_for_ever() {
     assert_aborted(&world, "set right again, then restarted");
 }
 
-/// `coordinator §14`: an unused id is forgotten by the wall clock. A clock that ran years behind and is set right is
-/// noticed within minutes, though no request comes and no deadline was near; one that is set back is waited for.
+/// `coordinator §14`: an unused id expires by the wall clock. A forward jump is noticed within minutes, even
+/// on an idle broker. A backward jump delays the expiry.
 #[test]
 fn ids_expire_by_the_wall_clock_wherever_it_goes() {
     const EXPIRATION_MS: i64 = 2 * HOUR_MS;
@@ -118,7 +117,7 @@ fn ids_expire_by_the_wall_clock_wherever_it_goes() {
     assert_eq!(transaction_state(&world.client(), "x"), "");
 }
 
-/// The deadline is the transaction's own: two hundred with timeouts of all lengths end each on its own tick.
+/// Two hundred transactions with different timeouts each abort exactly on time.
 #[test]
 fn two_hundred_timeouts_are_exact() {
     let world = World::new();

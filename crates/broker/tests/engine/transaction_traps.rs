@@ -1,4 +1,4 @@
-//! Traps of the transaction coordinator's specification that show in the engine alone: loads, and what lies in the log.
+//! Transaction coordinator traps that only the engine can test: loading, and the contents of the log.
 
 use std::rc::Rc;
 
@@ -21,8 +21,9 @@ fn coordinator_epochs(world: &Rc<World>) -> Vec<i32> {
         .collect()
 }
 
-/// Coordinator trap 25: a load is made once, under a new epoch, and nothing that the metadata says later takes it back:
-/// transactions go on while topics, settings and levels change, and every start has an epoch above the one before.
+/// Coordinator trap 25: a shard is loaded once per epoch, and later metadata changes do not unload it.
+/// Transactions continue while topics, settings and levels change, and every startup has a higher coordinator
+/// epoch.
 /// Covers: coordinator trap 25
 #[test]
 fn every_load_has_a_newer_epoch_and_is_never_undone() {
@@ -54,8 +55,8 @@ fn every_load_has_a_newer_epoch_and_is_never_undone() {
     }
 }
 
-/// Coordinator trap 26: a load gets past batches that hold no record of a transactional id: a control batch, and one that
-/// compaction has emptied, in the middle of the log and at its end.
+/// Coordinator trap 26: loading skips control batches and batches emptied by compaction, in the middle and at
+/// the end of the log.
 /// Covers: coordinator trap 26
 #[test]
 fn a_load_gets_past_control_and_empty_batches() {
@@ -86,7 +87,7 @@ fn a_load_gets_past_control_and_empty_batches() {
     assert_eq!(committed_values(&world.client(), "t", 0), ["a", "b", "c", "b", "c"]);
 }
 
-/// What compaction leaves of a batch whose records have all been replaced, with its offset, at the end of a log.
+/// Appends an empty batch, as compaction leaves when it removes all of a batch's records.
 fn append_empty_batch(world: &World, directory: &str, base_offset: i64) {
     let file = world.disk.open(&format!("{directory}/00000000000000000000.log")).unwrap();
     let end = file.bytes().unwrap();

@@ -29,8 +29,8 @@ fn end_version(is_version_2: bool) -> i16 {
     if is_version_2 { 5 } else { 4 }
 }
 
-/// Every change of the level, under an open transaction of either kind, with a restart before or after it or none: the
-/// client's own version decides how its transaction ends, and nothing is lost.
+/// For every level change during an open transaction, with or without a restart, the client's version
+/// determines how the transaction ends, and nothing is lost.
 #[test]
 fn a_level_changes_under_an_open_transaction() {
     for from in 0..=2 {
@@ -77,8 +77,8 @@ fn assert_ended(world: &Rc<World>, committed: bool, what: &str) {
     }
 }
 
-/// The level changes between the decision and its markers, with a crash or without: the decision stands, every partition
-/// gets its marker, the same pair comes back to who asks again.
+/// The level changes between the decision and its markers, with or without a crash. The decision stands,
+/// every partition gets its marker, and a retry returns the same producer id and epoch.
 #[test]
 fn a_level_changes_under_a_completing_transaction() {
     for (from, to) in [(2, 0), (2, 1), (1, 2), (0, 2)] {
@@ -114,8 +114,8 @@ fn a_level_changes_under_a_completing_transaction() {
     }
 }
 
-/// §9.4: an abort of the coordinator's own goes by the level at its time, whatever opened the transaction and whatever
-/// the level was then: at 2 the old instance may ask what became of it, below it is fenced.
+/// Coordinator §9.4: an abort by the coordinator follows the current level, regardless of how the transaction
+/// was opened. At level 2 the old instance can still learn the outcome; below 2 it is fenced.
 #[test]
 fn the_coordinators_own_aborts_go_by_the_level_in_force() {
     for (from, to) in [(2, 1), (2, 0), (1, 2), (0, 2)] {
@@ -148,8 +148,8 @@ fn the_coordinators_own_aborts_go_by_the_level_in_force() {
     }
 }
 
-/// Coordinator trap 21: at level 0 a value has no room for what version 2 needs. It is written without it, never refused:
-/// a transaction of a version 2 client commits, over a crash, at its raised epoch.
+/// Coordinator trap 21: level 0 records lack the fields for version 2. They are omitted instead of failing
+/// the request, so a version 2 transaction still commits with a bumped epoch, even across a crash.
 /// Covers: coordinator trap 21
 #[test]
 fn level_0_serves_clients_of_version_2() {
@@ -174,8 +174,8 @@ fn level_0_serves_clients_of_version_2() {
     }
 }
 
-/// KAFKA-18227: a client that upgrades takes its new epoch first, and a late request of its older self is fenced. One
-/// that goes back does the same. Two instances of both kinds fence one another as two of one kind do.
+/// KAFKA-18227: a client that upgrades or downgrades bumps its epoch first, which fences its own late
+/// requests. Instances of different versions fence each other as usual.
 #[test]
 fn clients_of_both_kinds_share_an_id() {
     let world = world_at(1);
@@ -189,7 +189,7 @@ fn clients_of_both_kinds_share_an_id() {
     assert_eq!((upgraded.error_code, upgraded.producer_id, upgraded.producer_epoch), (0, id, epoch + 1));
     let new = Producer::holding(world.client(), "x", (id, epoch + 1));
     open(&new, true, "b");
-    // The older self, late: its end, its next partition, its batch.
+    // Late EndTxn, AddPartitionsToTxn and Produce requests from before the upgrade.
     let fenced = ErrorCode::ProducerFenced.code();
     assert_eq!(world.client().ask(4, &old.end_request(true)).error_code, fenced);
     let added = world.client().ask(3, &old.add_request("t", 0));
@@ -198,7 +198,7 @@ fn clients_of_both_kinds_share_an_id() {
     let code = late.responses[0].partition_responses[0].error_code;
     assert_eq!(code, ErrorCode::InvalidProducerEpoch.code());
     new.end(5, true);
-    // Back to the older kind, as a new instance: the other one is fenced.
+    // A new instance with the older version fences the version 2 instance.
     let back = Producer::start(world.client(), "x");
     open(&back, false, "c");
     let end = world.client().ask(5, &new.end_request(true));

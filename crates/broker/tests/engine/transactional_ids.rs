@@ -1,4 +1,4 @@
-//! Many transactional ids: the budget of them, and many that expire at once.
+//! The transactional id budget, and mass expiry.
 
 use std::rc::Rc;
 
@@ -41,8 +41,8 @@ fn alter(world: &Rc<World>, name: &str, value: &str) {
     assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
 }
 
-/// At the limit a new id is refused for good, without a producer id being spent on it, and known ones go on: a new
-/// instance, a transaction. Raising the limit gives room, and so does an id that expires.
+/// At the limit a new id gets a non-retriable error and consumes no producer id. Known ids keep working.
+/// Raising the limit or expiring an id makes room.
 #[test]
 fn the_budget_of_ids() {
     let world = World::with(&[(IDS_MAX, "2"), (EXPIRATION, &EXPIRATION_MS.to_string())]);
@@ -66,19 +66,19 @@ fn the_budget_of_ids() {
     assert_eq!((admitted.error_code, admitted.producer_id), (0, known.id.get().0 + 1));
     assert_eq!(ask(&world, "newer").error_code, REFUSED);
 
-    // What is known is kept when the limit is lowered, and counted anew by a restart.
+    // Known ids are kept when the limit is lowered, and a restart recounts them.
     alter(&world, IDS_MAX, "1");
     world.restart();
     assert_eq!((world.broker().transactional_ids(), world.broker().transactional_ids_max()), (3, 1));
     assert_eq!((ask(&world, "new").error_code, ask(&world, "newer").error_code), (0, REFUSED));
-    // Ids of two partitions, one turn each.
+    // The ids are in two partitions, and each needs one expiry round.
     world.advance_ms(EXPIRATION_MS + 100);
     world.settle();
     assert_eq!(world.broker().transactional_ids(), 0);
     assert_eq!((ask(&world, "newer").error_code, ask(&world, "known").error_code), (0, REFUSED));
 }
 
-/// An id at its last epoch needs a producer id, but no room.
+/// A rotation needs a new producer id but does not count against the budget.
 #[test]
 fn a_rotation_needs_no_room() {
     let world = World::with(&[(IDS_MAX, "1"), ("fencepost.test.initial.producer.epoch", "32766")]);
@@ -89,7 +89,7 @@ fn a_rotation_needs_no_room() {
     assert_eq!(ask(&world, "y").error_code, REFUSED);
 }
 
-/// Requests for new ids that wait together for a block of producer ids do not go over the limit together.
+/// Requests that wait for the same producer id block cannot together exceed the limit.
 #[test]
 fn waiting_for_a_producer_id_takes_no_room() {
     let world = World::with(&[(IDS_MAX, "2")]);
@@ -101,12 +101,12 @@ fn waiting_for_a_producer_id_takes_no_room() {
     assert_eq!(world.broker().transactional_ids(), 2);
 }
 
-/// `coordinator §14`: more ids expire at once than fit in one batch, by their number and by their bytes. They go batch by
-/// batch, turn by turn, each with its tombstone in the log; requests are answered in between, and an id that was used
-/// stays. A restart finds the same.
+/// `coordinator §14`: more ids expire at once than fit in one batch, by count and by size. Their tombstones
+/// are written one batch per round, and requests are served in between. An id that was used is kept, and a
+/// restart finds the same state.
 #[test]
 fn more_ids_expire_at_once_than_fit_in_a_batch() {
-    /// Tombstones and bytes of ids of one batch, at most.
+    /// The maximum number of tombstones per batch.
     const BATCH_IDS_MAX: usize = 1_000;
     const BATCH_BYTES_MAX: usize = 65_536;
     const TURN_MS: i64 = 20;

@@ -10,8 +10,8 @@ use crate::harness::requests::{
 };
 use crate::harness::{Producer, World, batch};
 
-/// Invariant 7 of the design, coordinator trap 15: a transaction is aborted once it is more than its timeout old, to the
-/// tick, and its partitions' last stable offset moves.
+/// Coordinator trap 15: a transaction is aborted as soon as its age exceeds its timeout, and the last stable
+/// offset advances.
 /// Covers: coordinator trap 15
 #[test]
 fn a_timeout_is_exact_to_the_tick() {
@@ -27,13 +27,13 @@ fn a_timeout_is_exact_to_the_tick() {
     assert_eq!(transaction_state(&world.client(), "x"), "CompleteAbort");
     let row = read(&world.client(), "t", 0, 0, READ_COMMITTED);
     assert_eq!((row.last_stable_offset, row.aborted_transactions.unwrap().len()), (2, 1));
-    // Producer-state trap 3: the late batch is told of its epoch, and the producer can go on.
+    // Producer-state trap 3: the late batch gets INVALID_PRODUCER_EPOCH, from which the producer can recover.
     let answer = producer.client.ask(12, &producer.produce_request("t", 0, &["late"]));
     let code = answer.responses[0].partition_responses[0].error_code;
     assert_eq!(code, ErrorCode::InvalidProducerEpoch.code());
 }
 
-/// Many transactions with one timeout end on one tick, each by itself.
+/// Many transactions with the same deadline are all aborted on the same tick.
 #[test]
 fn timeouts_of_many_come_together() {
     let world = World::new();
@@ -72,9 +72,9 @@ fn half_a_producer_is_refused() {
     assert_eq!(client.ask(4, &init("", 1_000)).error_code, ErrorCode::InvalidRequest.code());
 }
 
-/// Coordinator trap 22: in a batch between brokers one bad partition fails its transaction (the others of it are not
-/// attempted) and not the batch; the answer waits for every transaction. `coordinator §7.1`: an empty batch is answered,
-/// and two entries of one id are treated one by one.
+/// Coordinator trap 22: in a batched AddPartitionsToTxn, a bad partition fails only its own transaction,
+/// whose other partitions are not attempted. The response waits for every transaction. `coordinator §7.1`: an
+/// empty batch gets a response, and two entries for one id are processed separately.
 /// Covers: coordinator trap 22
 #[test]
 fn a_batch_of_transactions_fails_one_by_one() {
@@ -121,8 +121,9 @@ fn a_batch_of_transactions_fails_one_by_one() {
     assert!(client.ask(4, &add_batch(Vec::new())).results_by_transaction.is_empty());
 }
 
-/// A partition that is named twice is verified, and refused, once; a topic without partitions is not in these answers. What is
-/// added is answered as it was asked. Source: Kafka AddPartitionsToTxnResponse.resultForTransaction, errorResponseForTransaction.
+/// Verification and error results list a duplicate partition once and omit topics without partitions. A
+/// successful add mirrors the request. Source: Kafka AddPartitionsToTxnResponse.resultForTransaction,
+/// errorResponseForTransaction.
 #[test]
 fn a_partition_named_twice_is_verified_once() {
     let world = World::new();
@@ -152,8 +153,8 @@ fn a_partition_named_twice_is_verified_once() {
     assert_eq!(told(true, &twice), [[(0, Good), (1, Good)]]);
 }
 
-/// Coordinator trap 23: what a producer is told of a partition that is not in its transaction goes by the version of its
-/// own request, though several of different versions wait at once.
+/// Coordinator trap 23: the error code of a failed verification depends on each request's own version, even
+/// if several versions wait together.
 /// Covers: coordinator trap 23
 #[test]
 fn every_waiting_request_is_told_in_its_own_version() {
@@ -166,7 +167,7 @@ fn every_waiting_request_is_told_in_its_own_version() {
         let records = batch(producer.id.get(), 0, true, now, &["a"]);
         world.client().send(version, &produce(Some("x"), -1, vec![("t", 0, records)]))
     };
-    // Something outstanding in the coordinator's log makes all of them wait.
+    // An unsynced record in the coordinator's log makes all of them wait.
     let outstanding = world.client().send(5, &init("x2", 60_000));
     let calls = [10, 11, 10, 9].map(|version| (version, send(version)));
     world.settle();
@@ -199,9 +200,9 @@ fn a_stale_instance_does_not_ride_along() {
     assert_eq!(committed_values(&world.client(), "t", 1), ["a"]);
 }
 
-/// Producer-state traps 7 and 38, coordinator trap 20: WriteTxnMarkers 1 has no transaction version and goes by the old
-/// rule, version 2 by the one it names. The answer comes once, after every partition of every marker is durable, the one
-/// of the group coordinator among them; what does not exist is refused for itself.
+/// Producer-state traps 7 and 38, coordinator trap 20: WriteTxnMarkers 1 uses the old rule, and version 2 the
+/// rule of its transaction version. There is one response, after all markers are durable, including the one
+/// for the offsets partition. An unknown partition fails on its own.
 /// Covers: producer-state trap 7, producer-state trap 38, coordinator trap 20
 #[test]
 fn markers_are_counted_one_by_one() {
@@ -247,15 +248,15 @@ fn markers_are_counted_one_by_one() {
             row("t", 1, 0),
         ]
     );
-    // The old rule ends the transaction of the same epoch: what an operator uses.
+    // Under the old rule a marker with the same epoch ends the transaction. Operators rely on this.
     let old = client.ask(1, &write_markers(vec![marker((id, epoch), false, 2, &[("t", 0)])]));
     assert_eq!(old.markers[0].topics[0].partitions[0].error_code, 0);
     assert_eq!(world.standing("t", 0).open_transactions, 0);
     assert!(client.ask(2, &write_markers(Vec::new())).markers.is_empty());
 }
 
-/// Two markers of one producer in a request are both written, in order, and answered as one row, the later result
-/// standing (`producer-state §7.4`).
+/// Two markers for one producer in a request are processed in order and share one response entry, in which
+/// the later result wins (`producer-state §7.4`).
 #[test]
 fn two_markers_of_one_producer_are_merged() {
     let world = World::new();
@@ -274,7 +275,7 @@ fn two_markers_of_one_producer_are_merged() {
     assert_eq!(world.log_ends("t"), [2]);
 }
 
-/// A producer id is handed out once, also over the end of a block of 1000 and over a restart, to however many ask at once.
+/// Producer ids are unique across concurrent requests, block boundaries and restarts.
 #[test]
 fn producer_ids_are_handed_out_once() {
     let world = World::new();

@@ -1,4 +1,4 @@
-//! Headers, versions, what is advertised, and what clients are told about places.
+//! Headers, API versions, features and advertised addresses.
 
 use fencepost_broker::{Listener, Outcome};
 use fencepost_protocol::messages::{
@@ -23,7 +23,7 @@ fn api_versions() -> ApiVersionsRequest {
     }
 }
 
-/// Wire-apis trap 1: the answer to a flexible ApiVersions has the old header, without tags, and a flexible body.
+/// Wire-apis trap 1: a flexible ApiVersions response has a flexible body but header version 0, without tags.
 /// Covers: wire-apis trap 1
 #[test]
 fn the_answer_to_api_versions_has_header_version_0() {
@@ -37,8 +37,8 @@ fn the_answer_to_api_versions_has_header_version_0() {
     }
 }
 
-/// Wire-apis trap 2: a version that is not known is answered in version 0 with error 35 and the range of this one API,
-/// whatever the body holds; also version −1. Its header must be good.
+/// Wire-apis trap 2: an unknown version, including −1, gets a version 0 response with error 35 and the range
+/// of ApiVersions. The request body is ignored, but its header must be valid.
 /// Covers: wire-apis trap 2
 #[test]
 fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
@@ -61,8 +61,8 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     }
 }
 
-/// Wire-apis §2: an unknown API, a version that is not served, a body or a header that cannot be read: the connection
-/// is closed, as no answer could be decoded.
+/// Wire-apis §2: an unknown API, an unsupported version, or a malformed header or body closes the connection,
+/// because the client could not decode any response.
 /// Covers: manners/unknown-request
 #[test]
 fn what_cannot_be_answered_closes_the_connection() {
@@ -111,8 +111,8 @@ fn what_is_advertised_is_what_old_clients_probe_for() {
     assert!(answer.api_keys.iter().all(|row| row.api_key != silent));
 }
 
-/// Issue 12, C22: what is advertised is what a combined node of Kafka 4.4.0 advertises, API by API and version by version, but for
-/// AddPartitionsToTxn, whose later versions are for brokers. Tools guess a broker's version from this list.
+/// The advertised APIs and versions equal those of a combined Kafka 4.4.0 node, except for the broker-only
+/// versions of AddPartitionsToTxn. Tools infer a broker's version from this list.
 #[test]
 fn what_is_advertised_is_what_kafka_advertises() {
     let recorded = include_str!("../../../../testing/conformance/api-versions.json");
@@ -151,7 +151,8 @@ fn unstable_versions_are_served_where_they_are_enabled() {
     assert_eq!(World::new().client().send_frame(frame).get(), Some(Outcome::Close));
 }
 
-/// Wire-apis trap 4: features whose lowest level is 0 are kept from request version 3, which cannot bear them.
+/// Wire-apis trap 4: features with minimum level 0 are omitted for request version 3, whose clients cannot
+/// handle them.
 /// Covers: wire-apis trap 4
 #[test]
 fn features_from_level_0_are_kept_from_version_3() {
@@ -171,8 +172,8 @@ fn features_from_level_0_are_kept_from_version_3() {
     }
 }
 
-/// A feature that is said to be supported can be finalized at every level that is said: a tool that raises what it sees
-/// is not refused. What this broker only tolerates in a log of others is no such feature.
+/// Every advertised feature can be finalized at its advertised levels. Features that this broker only
+/// tolerates in an existing log are not advertised.
 #[test]
 fn what_is_said_to_be_supported_can_be_finalized() {
     let client = World::new().client();
@@ -230,7 +231,7 @@ fn api_versions_checks_whom_the_client_expects() {
     assert_eq!(code(cluster_id, node), 0);
 }
 
-/// Wire-apis trap 33: who comes by a listener is told that listener's address, by Metadata and by FindCoordinator.
+/// Wire-apis trap 33: Metadata and FindCoordinator return the address of the listener that the client used.
 /// Covers: wire-apis trap 33
 #[test]
 fn clients_are_told_the_address_of_their_own_listener() {
@@ -260,7 +261,7 @@ fn a_leader_hint_comes_with_its_endpoint() {
     let client = world.client();
     let mut request = fetch("t", 0, 0, 0);
     request.topics[0].topic_id = id;
-    // The leader epoch went up with the restart, or is 0: one below the current one is fenced.
+    // The restart raised the leader epoch, so the previous epoch is fenced.
     let metadata = client.ask(12, &MetadataRequest { topics: None, ..Default::default() });
     let topic = metadata.topics.iter().find(|topic| topic.name.as_deref() == Some("t")).unwrap();
     let epoch = topic.partitions[0].leader_epoch;
@@ -279,7 +280,7 @@ fn a_leader_hint_comes_with_its_endpoint() {
         (endpoint.node_id, endpoint.host.as_str(), endpoint.port),
         (broker.node_id, broker.host.as_str(), broker.port)
     );
-    // UNKNOWN_LEADER_EPOCH never carries one.
+    // UNKNOWN_LEADER_EPOCH never carries a leader hint.
     request.topics[0].partitions[0].current_leader_epoch = epoch + 1;
     let answer = client.ask(16, &request);
     assert_eq!(answer.responses[0].partitions[0].error_code, ErrorCode::UnknownLeaderEpoch.code());
@@ -310,8 +311,8 @@ fn topics_have_ids() {
     assert_eq!(answer.topics[0].error_code, 0);
 }
 
-/// Decision 26; issue 12, C22: the running broker does not unregister itself and goes on to serve. Kafka's would answer NONE and be a stranger
-/// to its own controller from then on.
+/// Decision 26: the running broker refuses to unregister itself and keeps serving. Kafka returns NONE, after
+/// which the controller no longer knows the broker.
 #[test]
 fn a_running_broker_is_not_unregistered() {
     let world = World::new();
@@ -325,7 +326,7 @@ fn a_running_broker_is_not_unregistered() {
     world.create_topic("t", 1);
 }
 
-/// Issue 12, C21: tools look into the texts of refusals, so these are Kafka 4.4.0's, which was asked the same.
+/// Tools parse error messages, so these match Kafka 4.4.0's for the same requests.
 #[test]
 fn refusals_are_in_the_words_that_tools_look_for() {
     let world = World::new();

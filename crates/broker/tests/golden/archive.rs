@@ -15,18 +15,18 @@ fn testdata(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/golden").join(name)
 }
 
-/// A file as it is.
+/// The content of a test data file.
 pub fn bytes(name: &str) -> bytes::Bytes {
     std::fs::read(testdata(name)).unwrap().into()
 }
 
-/// What a reader must find in a set.
+/// The expected values of a set.
 pub fn expected(set: &str) -> Value {
     let text = std::fs::read_to_string(testdata(&format!("{set}.json"))).unwrap();
     serde_json::from_str(&text).unwrap()
 }
 
-/// The directory `folder` of a set's archive (the empty one is all of it), as the root of a disk.
+/// A disk whose root is `folder` of a set's archive. An empty `folder` means the whole archive.
 pub fn disk(set: &str, folder: &str) -> MemoryDisk {
     let disk = MemoryDisk::new();
     let files = copy_in(&disk, set, folder, "");
@@ -34,7 +34,7 @@ pub fn disk(set: &str, folder: &str) -> MemoryDisk {
     disk
 }
 
-/// Copies the directory `folder` of a set's archive to `target` on a disk; answers the number of files.
+/// Copies `folder` of a set's archive to `target` on a disk. Returns the number of files.
 pub fn copy_in(disk: &dyn Disk, set: &str, folder: &str, target: &str) -> usize {
     let packed = std::fs::read(testdata(&format!("{set}.tar.gz"))).unwrap();
     let tar = decompress(CompressionType::Gzip, &packed).unwrap();

@@ -1,5 +1,5 @@
-//! Metadata logs of Kafka's, with its snapshots: nodes that were stopped, one that was only formatted, and what must not
-//! be led by a node alone.
+//! Metadata logs and snapshots written by Kafka: stopped nodes, a freshly formatted node, and quorums that a
+//! standalone node must not lead.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ fn batches(disk: &dyn Disk) -> Vec<Batch> {
     .collect()
 }
 
-/// What the log says, from its first record on.
+/// The image from replaying the whole log.
 fn folded(disk: &dyn Disk) -> Image {
     let mut fold = ImageFold::default();
     batches(disk).iter().for_each(|batch| fold.replay_batch(batch).unwrap());
@@ -62,7 +62,7 @@ fn topics(node: &Node) -> BTreeMap<String, (Uuid, usize)> {
     topics.map(|topic| (topic.name.unwrap(), (topic.topic_id, topic.partitions.len()))).collect()
 }
 
-/// The finalized levels as ApiVersions tells them.
+/// The finalized levels from ApiVersions.
 fn levels(node: &Node) -> BTreeMap<String, i16> {
     let request = ApiVersionsRequest {
         client_software_name: "golden".to_owned(),
@@ -73,7 +73,7 @@ fn levels(node: &Node) -> BTreeMap<String, i16> {
     features.map(|feature| (feature.name, feature.max_version_level)).collect()
 }
 
-/// Leader epoch and voters with their directories, as DescribeQuorum tells them.
+/// The leader epoch and the voters with their directory ids, from DescribeQuorum.
 fn quorum(node: &Node) -> (i32, Vec<(i32, Uuid)>) {
     let partitions = vec![describe_quorum_request::Partitions { partition_index: 0 }];
     let topic = describe_quorum_request::Topics { topic_name: "__cluster_metadata".to_owned(), partitions };
@@ -93,8 +93,8 @@ fn next_producer_id(node: &Node) -> i64 {
     node.ask(5, &request).producer_id
 }
 
-/// A node with static voters is gone on with: its topics, settings and levels, the next epoch, the next producer ids; and
-/// `quorum-state` keeps the form that Kafka reads there (storage-formats §15).
+/// Taking over a node with static voters keeps its topics, settings and levels, and continues its epochs and
+/// producer ids. `quorum-state` keeps the format that Kafka expects (storage-formats §15).
 /// Covers: golden/cluster-metadata/static-voters
 #[test]
 fn static_voters() {
@@ -123,11 +123,11 @@ fn static_voters() {
         before.configs().value(&ConfigResource::topic("orders"), "retention.ms")
     );
     assert_eq!(after.client_quotas(), before.client_quotas());
-    // From its snapshots the next start reads what the whole log says.
+    // The next startup gets the same state from the snapshots.
     assert_eq!(topics(&Node::start(disk, AS_OF_MS)), found);
 }
 
-/// A node whose voters stand in the log, with the id of its directory (KIP-853).
+/// A node whose voters, with their directory ids, are stored in the log (KIP-853).
 /// Covers: golden/cluster-metadata/dynamic-voters
 #[test]
 fn dynamic_voters() {
@@ -145,8 +145,8 @@ fn dynamic_voters() {
     assert_eq!((after.kraft_version(), after.voters()), (1, before.voters()));
 }
 
-/// A directory that was only formatted: the log begins as Kafka's own began, with the levels, the version of the quorum
-/// and the voters that the checkpoint holds (KIP-1170, storage-formats §3, §15).
+/// A freshly formatted directory is bootstrapped as Kafka would do it, with the levels, `kraft.version` and
+/// voters from the checkpoint (KIP-1170, storage-formats §3, §15).
 /// Covers: golden/cluster-metadata/just-formatted-dynamic
 #[test]
 fn a_formatted_directory() {
@@ -188,16 +188,16 @@ fn a_directory_formatted_by_an_older_tool() {
     write(&disk, "bootstrap.checkpoint", &read(&formatted, &checkpoint(0, 0)));
     let node = Node::start(disk, AS_OF_MS);
     assert_eq!(levels(&node)["metadata.version"], 33);
-    assert_eq!(levels(&node).get("kraft.version"), None, "nothing said it, so it is 0");
+    assert_eq!(levels(&node).get("kraft.version"), None, "it was never set, so it is 0");
     let disk = node.stop();
     let first = &batches(&disk)[0];
-    assert_eq!(first.header().record_count, 1, "only the leader's beginning");
+    assert_eq!(first.header().record_count, 1, "only the leader change");
     let configs = folded(&disk);
     let min_insync = ConfigResource::new(ResourceType::BROKER, "");
     assert_eq!(configs.configs().value(&min_insync, "min.insync.replicas"), Some("1"));
 }
 
-/// Cuts the log so that it begins at `base`, as Kafka does once snapshots reach beyond.
+/// Removes the log below `base`, as Kafka does once a snapshot covers it.
 fn cut_below(disk: &MemoryDisk, base: i64) {
     let path = |base: i64, kind: &str| format!("{LOG}/{base:020}.{kind}");
     let content = read(disk, &path(0, "log"));
@@ -214,8 +214,8 @@ fn cut_below(disk: &MemoryDisk, base: i64) {
     write(disk, &path(base, "log"), &rest);
 }
 
-/// A log that begins above 0 goes on from its snapshot, and gives what the whole log gave (cluster §5.4). Without a snapshot
-/// that reaches to its beginning it cannot be read, and nothing is made up.
+/// A log that starts above 0 is loaded from its snapshot and yields the same state as the whole log
+/// (cluster §5.4). Without a snapshot that reaches its start, startup fails.
 /// Covers: metadata-log/starts-above-snapshots
 #[test]
 fn a_log_that_begins_at_a_snapshot() {
@@ -243,7 +243,7 @@ fn a_log_that_begins_at_a_snapshot() {
     assert!(refused.contains("begins at offset 299"), "{refused}");
 }
 
-/// A snapshot that cannot be read is passed over: the one before it and the log say the same.
+/// An unreadable snapshot is skipped. The previous snapshot and the log yield the same state.
 /// Covers: metadata-log/unreadable-snapshot
 #[test]
 fn an_unreadable_snapshot() {
@@ -259,8 +259,8 @@ fn an_unreadable_snapshot() {
     }
 }
 
-/// A log that ends before the newest snapshot has lost records: a node that leads alone takes snapshots of its own log. The
-/// start is refused, and nothing is touched (issue 12, A3).
+/// A standalone node snapshots only its own log, so a log that ends before the newest snapshot has lost
+/// records. Startup fails and changes nothing.
 /// Covers: metadata-log/ends-below-snapshot
 #[test]
 fn a_snapshot_beyond_the_log() {
@@ -276,8 +276,8 @@ fn a_snapshot_beyond_the_log() {
     assert!(disk.open(&checkpoint(NEWEST.0, NEWEST.1)).is_ok());
 }
 
-/// The epoch that `quorum-state` has is never led again, though nothing was written in it; without the file the log counts.
-/// One that cannot be read stops the start, as Kafka's FileQuorumStateStore does (issue 12, A3).
+/// The epoch in `quorum-state` is never reused, even if it has no records. Without the file, the epoch comes
+/// from the log. An unreadable file fails startup, as in Kafka's FileQuorumStateStore.
 #[test]
 fn the_next_epoch() {
     let path = format!("{LOG}/quorum-state");
@@ -295,7 +295,7 @@ fn the_next_epoch() {
     assert_eq!(&read(&disk, &path)[..], b"{");
 }
 
-/// What several nodes vote on is not led by one of them alone: static voters, voters in the log, another directory.
+/// Startup fails if the quorum has other voters, or if its voter has another directory id.
 #[test]
 fn the_quorum_of_others_is_left_alone() {
     let disk = archive::disk(SET, "static-voters");
@@ -309,7 +309,7 @@ fn the_quorum_of_others_is_left_alone() {
     assert!(refused.contains("the voters are 1, 2, 3"), "{refused}");
     assert_eq!(read(&disk, &format!("{LOG}/{:020}.log", 0)), before, "nothing was written");
 
-    // Its voter is this node, but in the directory that it was formatted for.
+    // The voter has this node's id but another directory id.
     let disk = archive::disk(SET, "just-formatted-dynamic");
     let refused = Node::try_start(disk, AS_OF_MS, &[]).err().unwrap().to_string();
     assert!(refused.contains("1 in directory g4pOInyTRUWRjbARiNYuTg"), "{refused}");

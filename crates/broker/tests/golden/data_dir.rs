@@ -28,7 +28,7 @@ fn served(expected: &Value) -> Node {
     Node::start(archive::disk(SET, ""), as_of(expected))
 }
 
-/// Everything that Kafka said of its own directory, asked of this broker.
+/// Checks that this broker gives the responses that Kafka gave for this directory.
 fn check_all(node: &Node, expected: &Value) {
     for (name, wanted) in expected["partitions"].as_object().unwrap() {
         let (topic, partition) = name.rsplit_once('-').unwrap();
@@ -52,9 +52,9 @@ fn check_all(node: &Node, expected: &Value) {
     }
 }
 
-/// A directory that Kafka stopped cleanly is served: offsets, stable offsets, producers, what each kind of reader reads,
-/// groups, transactions. So it is after a kill, after a clean stop, and without the mark of the clean stop (storage-formats
-/// §8, §10, §15).
+/// A directory that Kafka shut down cleanly is served with the same offsets, producers, records, groups and
+/// transactions. This also holds after a kill, after a clean shutdown and without the clean-shutdown file
+/// (storage-formats §8, §10, §15).
 /// Covers: golden/data-dir
 #[test]
 fn kafkas_directory_is_served() {
@@ -72,8 +72,8 @@ fn kafkas_directory_is_served() {
     check_all(&Node::start(disk, as_of(&expected)), &expected);
 }
 
-/// Topics with their ids, and settings; every partition is led by this node, two leader epochs after Kafka's last
-/// (storage-formats §7.6). Deleted topics are gone, and nothing is taken for a stray.
+/// Topic ids and settings are kept, and this node leads every partition, two leader epochs after Kafka
+/// (storage-formats §7.6). Deleted topics are gone, and no directory is treated as a stray.
 /// Covers: golden/data-dir
 #[test]
 fn topics_and_configs_are_kafkas() {
@@ -132,7 +132,7 @@ fn batch(producer: (i64, i16), base_sequence: i32, time: i64, values: &[&str]) -
     builder.build().unwrap().into_bytes()
 }
 
-/// Produces within a transaction; answers code and base offset.
+/// Produces in a transaction and returns the error code and base offset.
 fn produce(
     node: &Node,
     version: i16,
@@ -157,7 +157,7 @@ fn produce(
     (row.error_code, row.base_offset)
 }
 
-/// Ends a transaction; answers the producer's id and epoch from here on.
+/// Ends a transaction and returns the next producer id and epoch.
 fn end(
     node: &Node,
     version: i16,
@@ -176,8 +176,8 @@ fn end(
     (answer.producer_id, answer.producer_epoch)
 }
 
-/// The transactions that were open under Kafka are gone on with here and end: one commits, one aborts, and the last stable
-/// offset follows. A batch that Kafka has acknowledged is known to be a repetition.
+/// Transactions opened under Kafka continue here. One commits, one aborts, and the last stable offset
+/// follows. A batch that Kafka acknowledged is recognized as a duplicate.
 /// Covers: golden/data-dir
 #[test]
 fn open_transactions_go_on() {
@@ -186,10 +186,10 @@ fn open_transactions_go_on() {
     let node = served(&expected);
     let (tv1, tv2) = ((3, 0), (4, 0));
 
-    // What Kafka has in its log is not written again (producer-state §5).
+    // A batch already in Kafka's log is not written again (producer-state §5).
     assert_eq!(produce(&node, PRODUCE_TV2, "open-tv2", tv2, 0, &["open", "still"]), (0, 22));
     assert_eq!(node.view("txns", 0)["high_watermark"], 24);
-    // Neither is a gap taken.
+    // A sequence gap is rejected.
     assert_eq!(produce(&node, PRODUCE_TV2, "open-tv2", tv2, 9, &["gap"]).0, 45);
 
     assert_eq!(produce(&node, PRODUCE_TV2, "open-tv2", tv2, 2, &["and on"]), (0, 24));
@@ -208,7 +208,7 @@ fn open_transactions_go_on() {
     wanted.extend([(22, "open"), (23, "still"), (24, "and on")].map(|(at, value)| (at, value.to_owned())));
     assert_eq!(node.consume("txns", 0, READ_COMMITTED), wanted);
 
-    // Both go on with their next transactions; version 2 has raised the epoch.
+    // The version 2 commit bumped the epoch, which the next transaction must use.
     assert_eq!(produce(&node, PRODUCE_TV2, "open-tv2", tv2, 3, &["fenced"]).0, 47);
     assert_eq!(produce(&node, PRODUCE_TV2, "open-tv2", (4, 1), 0, &["next"]).0, 0);
     end(&node, END_TV2, "open-tv2", (4, 1), true);
@@ -257,7 +257,7 @@ fn producer_ids_are_new() {
     assert_eq!((answer.error_code, answer.producer_id, answer.producer_epoch), (0, 1_000, 0));
 }
 
-/// What nobody does anything to ends by its own timeout, counted from when it began under Kafka.
+/// Abandoned transactions time out, counted from their start under Kafka.
 #[test]
 fn open_transactions_time_out() {
     const TIMEOUT_MS: i64 = 900_000;

@@ -1,5 +1,5 @@
-//! Every file of a partition, field by field: what this reads in Kafka's is what Kafka's tool and an independent reader found
-//! there, what recovery makes of Kafka's logs are Kafka's files, and what it makes of damaged ones is what Kafka made of them.
+//! Compares partition files field by field. We read Kafka's files as its own tool and an independent reader
+//! do, and our recovery of healthy and damaged logs produces the same files as Kafka's.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::node::Node;
 use crate::unclean::OFFLINE;
 
 const SET: &str = "partitions";
-/// When the unclean directories were looked at.
+/// The time at which the unclean directories were recorded.
 const UNCLEAN_AS_OF_MS: i64 = 1_795_995_960_000;
 /// Just after the last record of the coordinators' logs.
 const COORDINATORS_AS_OF_MS: i64 = 1_795_994_730_000;
@@ -37,7 +37,7 @@ fn number(bytes: &[u8]) -> i64 {
     bytes.iter().fold(0, |number, byte| number << 8 | i64::from(*byte))
 }
 
-/// Entries of an index, up to the zeros that Kafka leaves behind them.
+/// The entries of an index, without the preallocated zeros.
 fn entries(content: &[u8], first_bytes: usize, entry_bytes: usize) -> Value {
     let entries = content.chunks_exact(entry_bytes).enumerate();
     let used = entries
@@ -120,7 +120,7 @@ fn aborted(content: &[u8]) -> Value {
     entries.collect()
 }
 
-/// What this reads in one file.
+/// The parsed content of one file.
 fn content(disk: &dyn Disk, directory: &str, name: &str) -> Value {
     let content = read(disk, &format!("{directory}/{name}"));
     match name.rsplit_once('.').map(|(_, kind)| kind) {
@@ -147,12 +147,12 @@ fn epochs(content: &[u8]) -> Value {
 /// The files of a directory by name.
 fn files(disk: &dyn Disk, directory: &str) -> Map<String, Value> {
     let names = disk.list(directory).unwrap().into_iter().map(|entry| entry.name);
-    // Ours alone: Kafka has no such file, and leaves it alone.
+    // `.window` files are specific to Fencepost, and Kafka ignores them.
     let names = names.filter(|name| !name.ends_with(".window"));
     names.map(|name| (name.clone(), content(disk, directory, &name))).collect()
 }
 
-/// Entries of snapshots in an order of their own: Kafka's means nothing.
+/// Sorts snapshot entries by producer id, because Kafka's order is arbitrary.
 fn sorted(mut files: Map<String, Value>) -> Map<String, Value> {
     for (name, content) in &mut files {
         if name.ends_with(".snapshot") {
@@ -170,7 +170,7 @@ fn assert_same(found: Map<String, Value>, wanted: &Map<String, Value>, what: &st
     assert_eq!(found.len(), wanted.len(), "{what}: {:?}", found.keys());
 }
 
-/// Every file of every directory, read by this.
+/// Every file in every directory parses to the expected content.
 /// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/recompressed-0
 /// Covers: golden/idempotent/bytime-0, golden/idempotent/plain-0, golden/idempotent/expired-0
 /// Covers: golden/transactions/txns-0, golden/transactions/txns-1, golden/transactions/compacted-0
@@ -205,7 +205,7 @@ fn open(disk: &MemoryDisk, directory: &str, id: Uuid, recovery: Recovery, wall_m
     log
 }
 
-/// What a live broker says of a log.
+/// The offsets and producers that a running broker would report for a log.
 fn view(log: &Log) -> Value {
     let producers = log.producer_states().describe_producers().map(|row| {
         json!({
@@ -224,8 +224,8 @@ fn view(log: &Log) -> Value {
     })
 }
 
-/// Every partition of user data, opened after a clean stop and after a crash: offsets, producers, and every look-up by time, are
-/// what a live Kafka said. (What it said to fetches is compared in `crates/storage/tests/golden.rs`.)
+/// For every user partition, opened cleanly and after a crash, the offsets, producers and timestamp lookups
+/// match a running Kafka's. Fetches are compared in `crates/storage/tests/golden.rs`.
 /// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/recompressed-0
 /// Covers: golden/idempotent/bytime-0, golden/idempotent/plain-0, golden/idempotent/expired-0
 /// Covers: golden/transactions/txns-0, golden/transactions/txns-1, golden/transactions/compacted-0
@@ -260,8 +260,8 @@ fn logs_open_to_what_kafka_said() {
     assert_eq!(count, 12, "six directories, twice");
 }
 
-/// The log of a partition of `__consumer_offsets`, with all its side files gone: offsets and producers are what a live Kafka
-/// said, transaction indexes and the last snapshot are Kafka's.
+/// A `__consumer_offsets` partition is recovered without its side files. Its offsets, producers, transaction
+/// indexes and last snapshot match Kafka's.
 /// Covers: golden/offsets
 #[test]
 fn the_coordinators_log_recovers() {
@@ -288,7 +288,8 @@ fn the_coordinators_log_recovers() {
     }
 }
 
-/// Sizes of indexes are those of a stopped broker: Kafka was looked at while it ran, with indexes of their full size.
+/// Removes the index sizes. Kafka's files were recorded while it was running, so its indexes were still
+/// preallocated.
 fn without_sizes(mut files: Map<String, Value>) -> Map<String, Value> {
     for (name, content) in &mut files {
         if name.ends_with("index") && content.is_object() {
@@ -298,11 +299,12 @@ fn without_sizes(mut files: Map<String, Value>) -> Map<String, Value> {
     sorted(files)
 }
 
-/// Files in which a recovered directory is another one here: what Kafka lost, kept damaged, or has yet to remove.
+/// The files that differ from Kafka's after recovery, because Kafka loses their content, keeps them damaged
+/// or has not removed them yet.
 const DIFFERENT: [(&str, &str); 9] = [
-    // Repaired; Kafka keeps a format number that nobody can read.
+    // We repair the magic byte; Kafka keeps the invalid one.
     ("bad-magic", "00000000000000000054.log"),
-    // Indexes below the recovery point are made anew; Kafka believes them, or begins them empty.
+    // We rebuild indexes below the recovery point; Kafka trusts them or recreates them empty.
     ("garbage-index", "00000000000000000000.index"),
     ("garbage-index", "00000000000000000000.timeindex"),
     ("no-txnindex", "00000000000000000000.txnindex"),
@@ -310,12 +312,12 @@ const DIFFERENT: [(&str, &str); 9] = [
     ("odd-txnindex", "00000000000000000000.txnindex"),
     ("shifted-index", "00000000000000000000.index"),
     ("swap", "00000000000000000000.txnindex"),
-    // All epochs of the log; Kafka has those of the recovered part.
+    // We restore all epochs; Kafka restores only those of the recovered segments.
     ("no-epochs", "leader-epoch-checkpoint"),
 ];
 
-/// Each fault but damage, recovered and stopped: its files are those that Kafka made of it, but for the list above; there they are those
-/// of the undamaged directory.
+/// After recovery from each recoverable fault, the files equal Kafka's. The files in `DIFFERENT` equal those
+/// of the undamaged directory instead.
 /// Covers: unclean/as-killed, unclean/torn-batch, unclean/torn-header, unclean/bad-crc-old, unclean/bad-magic
 /// Covers: unclean/zero-tail, unclean/garbage-tail, unclean/duplicate-tail, unclean/no-indexes
 /// Covers: unclean/no-old-index, unclean/odd-index, unclean/garbage-index, unclean/shifted-index

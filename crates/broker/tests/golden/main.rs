@@ -1,5 +1,5 @@
-//! Directories that Apache Kafka 4.4.0 wrote, served by this broker: what a client is told of them, what recovery makes of
-//! damage, and that they can be gone on with.
+//! Serves directories written by Apache Kafka 4.4.0, and checks the responses, recovery from damage, and
+//! further writes.
 //!
 //! `testdata/golden/*.tar.gz` are the directories, `*.json` what Kafka itself served from them.
 

@@ -1,7 +1,7 @@
 //! Log directories after a kill, damaged in many ways, served as whole nodes.
 //!
-//! Each topic of `faults` has one fault. What Kafka recovered it to is wanted here too, except where Kafka then serves wrong
-//! data or does not start: there it is what the log says, which is what the undamaged topic says.
+//! Each topic in `faults` has one fault. The expected result is Kafka's, unless Kafka serves wrong data or
+//! fails to start. Then it is that of the undamaged topic.
 
 use fencepost_storage::{Disk, MemoryDisk};
 use serde_json::{Value, json};
@@ -17,18 +17,19 @@ const AS_OF_MS: i64 = 1_795_995_960_000;
 /// The topic with no fault but the kill.
 const UNDAMAGED: &str = "as-killed";
 
-/// Kafka starts and serves wrong data, or forgets: aborted transactions that read as committed, offsets that are skipped,
-/// epochs that begin too late. Here they are as in the undamaged topic.
+/// Faults after which Kafka serves wrong data: aborted records read as committed, offsets are skipped, or
+/// epochs start too late. Here the result equals the undamaged topic.
 const BETTER: [&str; 4] = ["no-txnindex", "odd-txnindex", "shifted-index", "no-epochs"];
 
-/// Kafka cuts a log at a batch that was changed after it was written whole, or begins anew. Here the partition is offline.
+/// Faults after which Kafka truncates fully written data or recreates the log. Here the partition goes
+/// offline.
 pub const OFFLINE: [&str; 4] = ["bad-crc", "bad-crc-mid", "bad-length", "no-metadata"];
 
 fn producers(view: &Value) -> &Value {
     &view["producers"]
 }
 
-/// What the topic is compared with: Kafka's answers of this topic, or of the undamaged one.
+/// The expected values: Kafka's responses for this topic or for the undamaged one.
 fn wanted<'a>(answers: &'a Value, topic: &str) -> &'a Value {
     if BETTER.contains(&topic) || answers[topic].get("live").is_none() {
         &answers[UNDAMAGED]
@@ -37,7 +38,7 @@ fn wanted<'a>(answers: &'a Value, topic: &str) -> &'a Value {
     }
 }
 
-/// Offsets, producers, and the fetch at offset 8 whose answer three faults spoil under Kafka.
+/// Checks offsets, producers, and a fetch at offset 8, which Kafka gets wrong after three of the faults.
 fn check(node: &Node, answers: &Value, topic: &str, what: &str) {
     let wanted = wanted(answers, topic);
     let view = node.view(topic, 0);
@@ -51,7 +52,7 @@ fn check(node: &Node, answers: &Value, topic: &str, what: &str) {
     assert_eq!(code, fetch["error"], "{what}: {topic}");
     let batches = fetched.batches();
     let ranges: Vec<_> = batches.iter().map(|batch| [batch.base_offset().0, batch.last_offset().0]).collect();
-    // Kafka reads to the end of a segment; more is right too.
+    // Kafka stops at the end of a segment; returning more is also correct.
     let first = fetch["batches"].as_array().unwrap();
     assert!(json!(ranges).as_array().unwrap().starts_with(first), "{what}: {topic} gave {ranges:?}");
     let aborted: Vec<_> = fetched.aborted();
@@ -60,7 +61,7 @@ fn check(node: &Node, answers: &Value, topic: &str, what: &str) {
     }
 }
 
-/// No offset is skipped, and a consumer gets what one of the undamaged topic gets, cut at the end of this log.
+/// Checks that a consumer reads the same records as from the undamaged topic, up to the end of this log.
 fn check_reads(node: &Node, topic: &str, what: &str) {
     let end = node.view(topic, 0)["high_watermark"].as_i64().unwrap();
     for isolation_level in [READ_UNCOMMITTED, READ_COMMITTED] {
@@ -86,8 +87,8 @@ fn topics_of(disk: &MemoryDisk) -> Vec<String> {
     topics.filter(|topic| !topic.starts_with("__")).collect()
 }
 
-/// Every fault of a partition but damage, the one that Kafka does not survive among them. Afterwards and after a second start all is
-/// the same, and the epochs are Kafka's (storage-formats traps 13, 32, 34; §10).
+/// Every recoverable fault, including the one that keeps Kafka from starting. The state is the same after a
+/// second startup, and the epochs match Kafka's (storage-formats traps 13, 32, 34; §10).
 /// Covers: storage-formats trap 13, storage-formats trap 32, storage-formats trap 34, unclean/as-killed
 /// Covers: unclean/torn-batch, unclean/torn-header, unclean/bad-crc-old, unclean/bad-magic, unclean/zero-tail
 /// Covers: unclean/garbage-tail, unclean/duplicate-tail, unclean/no-indexes, unclean/no-old-index
@@ -120,9 +121,9 @@ fn every_fault_recovers() {
     }
 }
 
-/// Without `partition.metadata` nobody knows whose the records are, and that there were records is known: the partition is
-/// offline, its files stay, and no client is told that the topic is empty (storage-formats §7.7; issue 12, A3). After the next
-/// start, too. Kafka puts the directory aside and begins anew at offset 0.
+/// Without `partition.metadata`, a partition that is known to have had records goes offline and keeps its
+/// files, also after another restart. It never appears empty (storage-formats §7.7). Kafka sets the directory
+/// aside and restarts at offset 0.
 /// Covers: unclean/no-metadata
 #[test]
 fn a_directory_of_nobody_is_offline() {
@@ -136,8 +137,8 @@ fn a_directory_of_nobody_is_offline() {
     }
 }
 
-/// A batch with a wrong checksum, in the newest segment or before it, and one with a wrong length, all above the recovery point: the
-/// partition is offline, and nothing of its log is cut; after the next start, too (issue 12, A3; decision 30).
+/// A bad checksum in any segment above the recovery point, or a bad length, takes the partition offline
+/// without truncating its log, also after another restart (decision 30).
 /// Covers: unclean/bad-crc, unclean/bad-crc-mid, unclean/bad-length
 #[test]
 fn what_was_changed_is_offline() {
@@ -172,8 +173,9 @@ fn missing_checkpoints() {
     }
 }
 
-/// A recovery point far beyond the end is not believed where all else agrees with the end. A log start beyond it would empty the
-/// log: that partition is offline (storage-formats §8.3; issue 12, A3). With Kafka that log begins anew there.
+/// A recovery point far past the log end is ignored if everything else agrees with the end. A log start
+/// offset past the end would empty the log, so that partition goes offline (storage-formats §8.3). Kafka
+/// restarts the log at that offset.
 /// Covers: unclean/odd-checkpoints
 #[test]
 fn odd_checkpoints() {
@@ -198,8 +200,8 @@ fn an_unreadable_checkpoint() {
     }
 }
 
-/// The mark of a clean stop over a tail of zeros keeps Kafka from starting. Here the mark is not believed over it
-/// (storage-formats §10).
+/// A clean-shutdown file with a log that ends in zeros keeps Kafka from starting. Here the log is recovered
+/// anyway (storage-formats §10).
 /// Covers: unclean/clean-marker-zero-tail
 #[test]
 fn a_clean_mark_over_a_tail_of_zeros() {
@@ -212,8 +214,8 @@ fn a_clean_mark_over_a_tail_of_zeros() {
     }
 }
 
-/// The mark of a clean stop where no snapshots are: Kafka forgets all producers and lets readers of committed records see
-/// an open transaction. Here they are folded out of the log (storage-formats trap 31).
+/// With a clean-shutdown file but no snapshots, Kafka loses all producer state and exposes an open
+/// transaction to read_committed consumers. Here the state is rebuilt from the log (storage-formats trap 31).
 /// Covers: storage-formats trap 31, unclean/false-clean-marker
 #[test]
 fn a_false_clean_mark() {

@@ -1,4 +1,4 @@
-//! For each API a request that names one thing as often as fits. A new API needs a row.
+//! For each API, a request that repeats one item as often as fits. A new API needs an entry here.
 
 use std::cell::Cell;
 
@@ -11,15 +11,15 @@ const REQUEST_BYTES: usize = 100_000;
 /// About the longest name that a request can carry.
 const LONG_NAME_CHARS: usize = 30_000;
 
-/// What one hostile request is.
+/// One hostile request.
 pub struct Hostile {
     pub api_key: ApiKey,
-    /// What it names.
+    /// The item that it repeats.
     pub names: &'static str,
     pub frame: Vec<u8>,
 }
 
-/// As many names as fit. Where a request has no list it is sent as it is.
+/// Builds a request with as many items as fit. A request without a list is used as it is.
 fn hostile<R: Request>(names: &'static str, build: impl Fn(usize) -> R) -> Hostile {
     let version = match R::API_KEY {
         // The later ones are for brokers.
@@ -44,7 +44,7 @@ fn s(name: &str) -> String {
     if ARE_NAMES_LONG.get() { name.chars().cycle().take(LONG_NAME_CHARS).collect() } else { name.to_owned() }
 }
 
-/// Names with the default for everything else.
+/// A struct literal with defaults for all other fields.
 macro_rules! some {
     ($kind:path { $($field:ident : $value:expr),* $(,)? }) => {{
         #[allow(clippy::needless_update)]
@@ -53,7 +53,7 @@ macro_rules! some {
     }};
 }
 
-/// The same requests with long names: of nothing that there is.
+/// The same requests with very long names that refer to nothing.
 pub fn with_long_names() -> Vec<Hostile> {
     ARE_NAMES_LONG.set(true);
     let all = all();
@@ -339,7 +339,7 @@ fn of_cluster() -> Vec<Hostile> {
     ]
 }
 
-/// Requests that are served and used by nobody.
+/// Requests for APIs that are advertised but not used here.
 fn of_the_unused() -> Vec<Hostile> {
     macro_rules! alone {
         ($($kind:ident),*) => { [$(hostile("", |_| $kind::default())),*] };

@@ -1,5 +1,5 @@
-//! Issue 12, B7: what a small request can cost. Each API gets a request that names one thing as often as fits into 100 kB;
-//! the answer's bytes, and the memory that is held at once while it is made, stay within so many times the request's.
+//! Amplification limits. Each API gets a 100 kB request that repeats one item. The response size and the peak
+//! memory must stay within a fixed multiple of the request size.
 
 pub mod hostile;
 
@@ -22,20 +22,20 @@ use crate::harness::{Producer, World};
 
 /// The page that shows the table.
 const PAGE: &str = include_str!("../../../../../docs/limits.md");
-/// An answer may always be this long: what there is, told once, and a few times more.
+/// A response of this size is always allowed: it is a few times the broker's whole state.
 const ANSWER_BYTES_FREE: usize = 2_000_000;
 /// Memory that any request may hold.
 const MEMORY_BYTES_FREE: usize = 8_000_000;
 
-/// Memory for the most names that a request can have, those of the dearest API.
+/// The memory allowed for a request with the maximum number of items, in the most expensive API.
 const NAMES_MEMORY_BYTES_MAX: usize = 300_000_000;
 
 /// Producers of partition 0 of "t", partitions of "many".
 const PRODUCERS: usize = 300;
 const PARTITIONS: i32 = 100;
 
-/// A world in which there is much to tell of little: a partition with many producers, a transaction with many partitions,
-/// groups with much to say, offsets with long words.
+/// A world in which short names have large descriptions: a partition with many producers, a transaction with
+/// many partitions, large groups, and offsets with long metadata.
 fn world() -> Rc<World> {
     let world = World::with(&[("group.initial.rebalance.delay.ms", "0")]);
     world.create_topic("t", 1);
@@ -102,13 +102,13 @@ fn world() -> Rc<World> {
     world
 }
 
-/// Bytes of the answer (none where the connection was closed), and of the memory held at once.
+/// Returns the response size (0 if the connection was closed) and the peak memory, in bytes.
 fn measure(world: &Rc<World>, frame: &[u8]) -> (usize, usize) {
     let frame = Bytes::copy_from_slice(frame);
     let client = world.client();
     let before = allocations::start_peak();
     let outcome = client.send_frame(frame);
-    // What comes later is the world's own: its checks copy much.
+    // Measure before settling, because the harness's own checks allocate a lot.
     let memory = allocations::peak_since(before);
     world.settle();
     if outcome.get().is_none() {
@@ -122,7 +122,7 @@ fn measure(world: &Rc<World>, frame: &[u8]) -> (usize, usize) {
     (answer, memory)
 }
 
-/// A long name is held once, not for each of the partitions that a request names with it: a request of 100 MB would not end.
+/// A long name is stored once, not once per partition. Otherwise a 100 MB request would exhaust memory.
 #[test]
 fn a_long_name_costs_little() {
     let world = World::new();
@@ -137,14 +137,14 @@ fn a_long_name_costs_little() {
     assert!(dear.is_empty(), "{}", dear.join("\n"));
 }
 
-/// However large a frame is, what it names is counted: just so many names cost what they cost, one more closes the connection, before
-/// memory is taken for them.
+/// The number of items in a request is limited. One item too many closes the connection before memory is
+/// allocated for them.
 #[test]
 fn names_are_counted() {
     let world = World::new();
     world.create_topic("t", 1);
     for count in [DECODED_ELEMENTS_MAX - 1, DECODED_ELEMENTS_MAX] {
-        // With the topic that is one more.
+        // The topic counts as one more item.
         let is_read = count < DECODED_ELEMENTS_MAX;
         let partitions = vec![offset_delete_request::Partitions::default(); count];
         let topic = offset_delete_request::Topics { name: "t".to_owned(), partitions };
@@ -159,12 +159,12 @@ fn names_are_counted() {
     }
 }
 
-/// The power of two at or above a ratio, so that a small change of a row leaves the table as it is.
+/// Rounds a ratio up to a power of two, so that small changes do not alter the documented table.
 fn rounded(bytes: usize, request_bytes: usize) -> usize {
     bytes.div_ceil(request_bytes).next_power_of_two()
 }
 
-/// Every API that is advertised is in the table of docs/limits.md with what was measured here, and stays within the bound.
+/// Every advertised API stays within the bounds and matches its row in docs/limits.md.
 #[test]
 fn a_small_request_costs_little() {
     let mut table = Vec::new();

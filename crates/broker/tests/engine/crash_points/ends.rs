@@ -5,10 +5,10 @@ use super::outcome::Outcome;
 use crate::harness::Producer;
 use crate::harness::requests::transaction_state;
 
-/// The first epochs of new ids, so that the next one is the last that a client can hold.
+/// New ids start at the last epoch that a client can hold.
 const LAST_EPOCH: [(&str, &str); 1] = [("fencepost.test.initial.producer.epoch", "32766")];
 
-/// The shortest: one partition, added by Produce 12 itself, committed.
+/// The simplest case: a commit of one partition, added implicitly by Produce 12.
 #[test]
 fn commit_of_one_partition() {
     every_point(&[], |run| {
@@ -19,7 +19,7 @@ fn commit_of_one_partition() {
     });
 }
 
-/// Several partitions of two topics, and a second transaction behind the first.
+/// Two consecutive transactions over several partitions of two topics.
 #[test]
 fn commit_of_many_partitions() {
     every_point(&[], |run| {
@@ -106,7 +106,7 @@ fn an_empty_transaction() {
     });
 }
 
-/// The answer to EndTxn is lost, and the client asks again, before and after the completion: it gets the same pair.
+/// The EndTxn response is lost. Retries before and after completion return the same producer id and epoch.
 #[test]
 fn an_end_whose_answer_is_lost() {
     for committed in [true, false] {
@@ -118,7 +118,7 @@ fn an_end_whose_answer_is_lost() {
             let answer = run.ask_until(5, &request, |answer| answer.error_code);
             run.settle();
             let again = run.ask_until(5, &request, |answer| answer.error_code);
-            assert_eq!(again, answer, "told two different things");
+            assert_eq!(again, answer, "the retry got a different response");
             producer.ended(&again);
             run.produce(&producer, true, ("t", 0), "b");
             run.end(&producer, 5, true);
@@ -153,7 +153,7 @@ fn two_ids_on_the_same_partitions() {
     });
 }
 
-/// A commit at the last epoch: the producer id rotates, the answer names the next one, and so does every repetition.
+/// A commit at the last epoch rotates the producer id. The response and every retry return the new id.
 #[test]
 fn commit_at_the_last_epoch() {
     rotation(true);
@@ -168,7 +168,7 @@ fn abort_at_the_last_epoch() {
 fn rotation(committed: bool) {
     every_point(&LAST_EPOCH, |run| {
         let producer = run.start("x");
-        // A start that was asked for twice, since its answer was lost, has rotated already.
+        // If InitProducerId was retried after a lost response, the id has already rotated.
         let has_rotated = producer.id.get().1 != 32_766;
         assert!(!has_rotated || run.deaths > 0);
         let before = producer.id.get();
@@ -193,7 +193,7 @@ fn transactions_back_to_back() {
             run.produce(&producer, true, ("t", 0), value);
             let request = producer.end_request(value != "b");
             let answer = run.ask_until(5, &request, |answer| answer.error_code);
-            // Nothing is waited for between the answer and the next record.
+            // Send the next record right after the response.
             let next =
                 Producer::holding(run.world.client(), "x", (answer.producer_id, answer.producer_epoch));
             assert_eq!(answer.error_code, 0, "{answer:?}");

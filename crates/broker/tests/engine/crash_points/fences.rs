@@ -1,4 +1,4 @@
-//! Transactions that somebody else ends: a timeout, a new instance, an operator.
+//! Transactions that are ended by a timeout, a new producer instance or an operator.
 
 use fencepost_protocol::messages::{InitProducerIdRequest, WriteTxnMarkersResponse};
 use fencepost_types::ErrorCode;
@@ -20,7 +20,7 @@ fn open(run: &mut Run, is_version_2: bool) -> Producer {
     producer
 }
 
-/// Whoever holds the old epoch is fenced for good, in every request, and a new instance goes on.
+/// Checks that the old epoch is fenced in every request and that a new instance works.
 fn assert_fenced(run: &mut Run, old: &Producer) -> Outcome {
     let commit = run.try_end(old, 5, true);
     assert_eq!(commit.error_code, ErrorCode::ProducerFenced.code());
@@ -91,7 +91,8 @@ fn a_new_instance_of_an_older_client_fences() {
     });
 }
 
-/// An instance that names itself gets the next epoch, and asks again without harm; another one is fenced by it.
+/// InitProducerId with the current producer id and epoch bumps the epoch, can be retried, and fences the old
+/// epoch.
 #[test]
 fn an_idle_instance_asks_for_the_next_epoch() {
     every_point(&[], |run| {
@@ -107,7 +108,7 @@ fn an_idle_instance_asks_for_the_next_epoch() {
         );
         run.settle();
         let again = run.ask_until(5, &request, |answer| answer.error_code);
-        assert_eq!(again, first, "told two different things");
+        assert_eq!(again, first, "the retry got a different response");
         let next = Producer::holding(run.world.client(), "x", (producer_id, producer_epoch + 1));
         run.produce(&next, true, ("t", 0), "b");
         run.end(&next, 5, true);
@@ -115,7 +116,7 @@ fn an_idle_instance_asks_for_the_next_epoch() {
     });
 }
 
-/// Idle at the last epoch: the producer id rotates at once, and a question whose answer was lost is answered the same.
+/// An epoch bump of an idle id at the last epoch rotates the producer id. A retry gets the same response.
 #[test]
 fn an_idle_instance_at_the_last_epoch() {
     every_point(&LAST_EPOCH, |run| {
@@ -128,7 +129,7 @@ fn an_idle_instance_at_the_last_epoch() {
         run.settle();
         for _ in 0..2 {
             let again = run.ask_until(5, &request, |answer| answer.error_code);
-            assert_eq!(again, first, "told two different things");
+            assert_eq!(again, first, "the retry got a different response");
         }
         let next = Producer::holding(run.world.client(), "x", (first.producer_id, first.producer_epoch));
         run.produce(&next, true, ("t", 0), "b");
@@ -137,8 +138,8 @@ fn an_idle_instance_at_the_last_epoch() {
     });
 }
 
-/// An older client, at level 1 and at level 0, whose records have no room for the last epoch; at an ordinary epoch and at the
-/// last one (issue 12, A2).
+/// An older client bumps its epoch, at an ordinary epoch and at the last one. Tested at level 1, and at level
+/// 0, whose records cannot store the previous epoch.
 #[test]
 fn an_idle_older_instance_asks_for_the_next_epoch() {
     for (level, settings) in [(1, &[][..]), (0, &[]), (1, &LAST_EPOCH), (0, &LAST_EPOCH)] {
@@ -152,7 +153,7 @@ fn an_idle_older_instance_asks_for_the_next_epoch() {
             run.settle();
             for _ in 0..2 {
                 let again = run.ask_until(4, &request, |answer| answer.error_code);
-                assert_eq!(again, first, "told two different things at level {level}");
+                assert_eq!(again, first, "the retry got a different response at level {level}");
             }
             let next = Producer::holding(run.world.client(), "x", (first.producer_id, first.producer_epoch));
             run.produce(&next, false, ("t", 0), "b");
@@ -173,7 +174,7 @@ fn forced_termination() {
     });
 }
 
-/// An operator aborts a transaction that no coordinator knows of, by a marker for each partition.
+/// An operator aborts a transaction with WriteTxnMarkers, bypassing the coordinator.
 #[test]
 fn an_operator_writes_markers() {
     every_point(&[], |run| {

@@ -1,9 +1,10 @@
-//! A crash before and after every call that changes the disk, in scenarios of every kind: the decision stands, every
-//! partition has its marker, nobody is stuck, and no client is told two different things.
+//! Crashes the broker before and after every disk modification in many scenarios. The decision must stand,
+//! every partition must get its marker, nothing may hang, and retries must get consistent responses.
 //!
-//! A scenario is run once to count its calls. Then twice for each of them, with the power failing before the call and right
-//! after it, taking in turn the process alone and the whole machine (of what was not synced any part is there, torn perhaps).
-//! The scenario's clients ask again for what was not answered, and go on; all must end as if nothing had happened.
+//! Each scenario first runs once to count its disk calls. It then runs twice per call, crashing just before
+//! and just after it. The crashes alternate between the process and the machine; a machine crash may lose or
+//! tear any unsynced data. Clients retry unanswered requests, and the outcome must be the same as without a
+//! crash.
 
 mod ends;
 mod fences;
@@ -17,20 +18,20 @@ use run::{Loss, Point, Run};
 
 use crate::harness::{Producer, TestDisk, World};
 
-/// A life has at least so many calls: fewer, and the scenario's point is not met.
+/// A scenario with fewer disk calls cannot be testing what it should.
 const CALLS_MIN: u64 = 8;
-/// Beyond the scenario's own calls nothing is left to crash in.
+/// Upper bound on the disk calls of a scenario.
 const CALLS_MAX: u64 = 400;
 
-/// Runs a scenario with the power failing at every point. Topics "t" of two partitions and "u" of one are there, and the
-/// coordinators' own.
+/// Runs a scenario with a crash at every point. It starts with topic "t" (two partitions), topic "u" (one)
+/// and the internal topics.
 fn every_point(settings: &[(&str, &str)], scenario: impl Fn(&mut Run) -> Outcome) {
     let disk = beginning(settings);
     let calls = one_run(&disk, settings, None, &scenario);
     assert!((CALLS_MIN..CALLS_MAX).contains(&calls), "{calls} calls");
     let mut points = 0;
     for call in 0..calls {
-        // What lies between two calls is met twice, after the one and before the other: with either loss.
+        // Each gap between two calls is tested twice, once with each kind of crash.
         let loss = if call.is_multiple_of(2) { Loss::Process } else { Loss::Machine };
         for is_made in [false, true] {
             one_run(&disk, settings, Some(Point { call, is_made, loss }), &scenario);
@@ -60,7 +61,7 @@ fn beginning(settings: &[(&str, &str)]) -> TestDisk {
     let world = World::with(settings);
     world.create_topic("t", 2);
     world.create_topic("u", 1);
-    // The coordinators' topics are made when somebody asks for them first.
+    // Use both coordinators once, so that their setup is not part of the scenario.
     let first = Producer::start(world.client(), "somebody");
     let answer = first.client.ask(5, &first.offset_request("somebodys", "u", 1));
     assert_eq!(answer.topics[0].partitions[0].error_code, 0);

@@ -1,4 +1,4 @@
-//! What a scenario must come to, wherever the power failed.
+//! The expected outcome of a scenario, regardless of the crash point.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use fencepost_types::TransactionResult;
 use super::run::Run;
 use crate::harness::requests::{READ_COMMITTED, committed_offset, read};
 
-/// Partitions with what is visible in them, groups with their offsets, and ids with their states.
+/// The visible values per partition, the offsets per group and the state per transactional id.
 #[derive(Default)]
 pub struct Outcome {
     values: Vec<(&'static str, i32, Vec<&'static str>)>,
@@ -35,7 +35,7 @@ impl Outcome {
         self
     }
 
-    /// Compares it with what there is.
+    /// Asserts that the broker's state matches.
     pub fn assert(&self, run: &Run) {
         let world = &run.world;
         for (id, state) in &self.states {
@@ -54,11 +54,12 @@ impl Outcome {
     }
 }
 
-/// What a read_committed consumer gets, by the list of aborted transactions; the markers in the log must say the same.
+/// The values that a read_committed consumer sees. Also checks that the aborted transaction list agrees with
+/// the markers.
 fn visible(run: &Run, topic: &str, partition: i32) -> Vec<String> {
     let row = read(&run.world.client(), topic, partition, 0, READ_COMMITTED);
     assert_eq!(row.error_code, 0);
-    assert_eq!(row.last_stable_offset, row.high_watermark, "{topic}-{partition}: somebody is stuck");
+    assert_eq!(row.last_stable_offset, row.high_watermark, "{topic}-{partition}: a transaction hangs");
     let mut aborted: Vec<_> = row.aborted_transactions.unwrap();
     aborted.sort_by_key(|one| one.first_offset);
     let (mut aborting, mut by_list) = (BTreeSet::new(), Vec::new());

@@ -9,21 +9,21 @@ use fencepost_types::ErrorCode;
 use crate::harness::requests::{init, transaction_state};
 use crate::harness::{Producer, World};
 
-/// A client asks so many times before somebody is stuck.
+/// A request that needs more attempts counts as stuck.
 const ATTEMPTS_MAX: usize = 200;
-/// A request is answered within so many steps of the engine, or in a step that something waits for.
+/// Maximum number of engine steps to wait for a response.
 const STEPS_MAX: usize = 2_000;
-/// With nothing to do, time goes by.
+/// How far the clock advances when the engine is idle.
 const IDLE_MS: i64 = 5;
-/// What may take time after the last request has taken it by then.
+/// Time allowed for background work after the last request.
 const AFTERWARDS_MS: i64 = 5_000;
 
-/// What the failing power takes with it.
+/// What crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// The process: everything that was written is there.
+    /// The process. All written data survives.
     Process,
-    /// The machine: of what was not synced any part is there, torn perhaps.
+    /// The machine. Unsynced data may be lost or torn.
     Machine,
 }
 
@@ -32,7 +32,7 @@ pub enum Loss {
 pub struct Point {
     /// The call, counted from the scenario's beginning.
     pub call: u64,
-    /// Whether this call is still made.
+    /// Whether this call takes effect before the crash.
     pub is_made: bool,
     pub loss: Loss,
 }
@@ -62,7 +62,7 @@ impl Run {
         self.world.disk.faults.calls() - self.began_at
     }
 
-    /// If the power has failed: it is back, and the broker starts on what is left.
+    /// If the power has failed, restores it, restarts the broker and returns true.
     fn revive(&mut self) -> bool {
         let disk = &self.world.disk;
         if !disk.faults.is_off() {
@@ -71,24 +71,24 @@ impl Run {
         }
         self.deaths += 1;
         self.world.kill();
-        let point = self.point.expect("the power fails where it is to");
+        let point = self.point.expect("the power fails only at a crash point");
         match point.loss {
             Loss::Process => disk.repair(),
             Loss::Machine => disk.crash(point.call * 2 + u64::from(point.is_made)),
         }
         disk.faults.power_on();
-        // What the dying process said about its disk says nothing about the next one.
+        // Discard the fatal errors that the crashed broker reported.
         self.world.edge.stops.lock().unwrap().clear();
         self.world.start();
         true
     }
 
-    /// Asks as a client that lost its connection does: the same again until there is an answer.
+    /// Resends a request until it gets a response, like a client that lost its connection.
     pub fn ask<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         for _ in 0..ATTEMPTS_MAX {
             let call = self.world.client().send(version, request);
             for _ in 0..STEPS_MAX {
-                // An answer that left before the power failed has come.
+                // A response sent before the crash counts as received.
                 if call.is_done() {
                     let answer = call.answer();
                     self.revive();
@@ -103,7 +103,7 @@ impl Run {
         panic!("a request is never answered");
     }
 
-    /// [`Self::ask`], again for as long as the answer asks for that.
+    /// Like [`Self::ask`], but also retries on retriable errors.
     pub fn ask_until<R: Request>(
         &mut self,
         version: i16,
@@ -124,7 +124,7 @@ impl Run {
             }
             self.step();
         }
-        panic!("a request is told to come again, for ever");
+        panic!("a request keeps getting retriable errors");
     }
 
     fn step(&self) {
@@ -133,7 +133,7 @@ impl Run {
         }
     }
 
-    /// Everything that can be done now is done.
+    /// Runs the engine until it is idle.
     pub fn settle(&mut self) {
         let mut has_waited = false;
         for _ in 0..STEPS_MAX {
@@ -142,15 +142,15 @@ impl Run {
                 if has_waited {
                     return;
                 }
-                // The sync of a completion is not due at once.
+                // The sync of a Complete record is deferred.
                 self.world.advance_ms(5);
                 has_waited = true;
             }
         }
-        panic!("there is always something left to do");
+        panic!("the engine never becomes idle");
     }
 
-    /// Time goes by.
+    /// Advances the clock.
     pub fn advance_ms(&mut self, span_ms: i64) {
         self.world.advance_ms(span_ms);
         self.revive();
@@ -158,7 +158,7 @@ impl Run {
         self.settle();
     }
 
-    /// After the last request: whatever is still to come has come, and the invariants hold.
+    /// Lets background work finish and checks the invariants.
     pub fn finish(&mut self) {
         self.settle();
         self.advance_ms(AFTERWARDS_MS);
@@ -177,7 +177,7 @@ impl Run {
         Producer::holding(self.world.client(), id, (answer.producer_id, answer.producer_epoch))
     }
 
-    /// Produces one record, in the way of version 2 or of the older ones, and sees it acknowledged.
+    /// Produces one record and expects success. Below version 2 it adds the partition first.
     pub fn produce(&mut self, producer: &Producer, is_version_2: bool, place: (&str, i32), value: &str) {
         if !is_version_2 {
             let request = producer.add_request(place.0, place.1);
@@ -192,7 +192,7 @@ impl Run {
         assert_eq!(code, 0, "{place:?} {value}");
     }
 
-    /// Produces one record; answers what became of it.
+    /// Produces one record and returns the error code.
     pub fn try_produce(&mut self, producer: &Producer, version: i16, place: (&str, i32), value: &str) -> i16 {
         let request = producer.produce_request(place.0, place.1, &[value]);
         let code = |answer: &fencepost_protocol::messages::ProduceResponse| {
@@ -211,13 +211,13 @@ impl Run {
         assert_eq!(code(&answer), 0, "{answer:?}");
     }
 
-    /// Ends the transaction and sees that confirmed. Who asks again after a crash is told the same.
+    /// Ends the transaction and expects success. After a crash, a retry must get the same response.
     pub fn end(&mut self, producer: &Producer, version: i16, committed: bool) {
         let answer = self.try_end(producer, version, committed);
         producer.ended(&answer);
     }
 
-    /// [`Self::end`] with whatever answer.
+    /// Like [`Self::end`], but returns the response, which may be an error.
     pub fn try_end(&mut self, producer: &Producer, version: i16, committed: bool) -> EndTxnResponse {
         let request = producer.end_request(committed);
         let answer = self.ask_until(version, &request, |answer| answer.error_code);
@@ -225,7 +225,7 @@ impl Run {
         self.settle();
         if self.deaths > deaths {
             let again = self.ask_until(version, &request, |answer| answer.error_code);
-            assert_eq!(again, answer, "told two different things");
+            assert_eq!(again, answer, "the retry got a different response");
         }
         answer
     }

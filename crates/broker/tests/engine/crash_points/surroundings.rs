@@ -1,4 +1,4 @@
-//! What changes around transactions: topics, levels, ids that nobody uses.
+//! Changes around transactions: topic deletion, feature levels and id expiry.
 
 use super::every_point;
 use super::outcome::Outcome;
@@ -12,14 +12,14 @@ use fencepost_protocol::messages::{
 use fencepost_types::ErrorCode;
 
 impl Run {
-    /// Finalizes a level of `transaction.version`; told twice, it is no change.
+    /// Finalizes a level of `transaction.version`. A retry after a crash may find it already set.
     pub fn set_transaction_version(&mut self, level: i16) {
         let code = |answer: &UpdateFeaturesResponse| answer.error_code;
         let answer = self.ask_until(1, &World::transaction_version_request(level), code);
         assert!(answer.error_code == 0 || self.deaths > 0, "{answer:?}");
     }
 
-    /// Deletes a topic; told twice, it is gone already.
+    /// Deletes a topic. A retry after a crash may find it already deleted.
     fn delete_topic(&mut self, name: &str) {
         let topic_names = vec![name.to_owned()];
         let request = DeleteTopicsRequest { topic_names, timeout_ms: 1_000, ..Default::default() };
@@ -29,7 +29,7 @@ impl Run {
         assert!(code == 0 || is_gone, "{answer:?}");
     }
 
-    /// Makes a topic of one partition; told twice, it is there already.
+    /// Creates a topic with one partition. A retry after a crash may find that it exists.
     fn create_topic(&mut self, name: &str) {
         let code = |answer: &CreateTopicsResponse| answer.topics[0].error_code;
         let answer = self.ask_until(7, &World::create_topic_request(name, 1), code);
@@ -46,7 +46,7 @@ impl Run {
         assert_eq!(code(&answer), 0, "{answer:?}");
     }
 
-    /// No group has an offset of partition 0 of the topic, nor one that is pending, however it is asked for.
+    /// Asserts that no form of OffsetFetch shows a committed or pending offset for partition 0 of the topic.
     fn has_no_offsets(&self, groups: &[&str], topic: &str) {
         for group in groups {
             for require_stable in [false, true] {
@@ -59,8 +59,8 @@ impl Run {
     }
 }
 
-/// Issue 12, A4: a topic is deleted while groups have offsets in it, committed and pending, and made again. No offset of the old
-/// one is seen in the new one, before the transaction ends or after it.
+/// A topic with committed and pending offsets is deleted and recreated. The old offsets never appear for the
+/// new topic, before or after the transaction ends.
 #[test]
 fn offsets_go_with_their_topic() {
     every_point(&[], |run| {
@@ -107,7 +107,7 @@ fn the_level_is_raised() {
     });
 }
 
-/// It is lowered.
+/// `transaction.version` is lowered while transactions are open.
 #[test]
 fn the_level_is_lowered() {
     every_point(&[], |run| level_changes(run, 0));
@@ -131,7 +131,7 @@ fn level_changes(run: &mut Run, level: i16) -> Outcome {
         .state("y", "CompleteCommit")
 }
 
-/// An unused id expires, with a tombstone; one that comes back is a new one, and an id in use stays.
+/// An unused id expires with a tombstone and is treated as new if it returns. An id in use does not expire.
 #[test]
 fn ids_expire() {
     const EXPIRATION_MS: i64 = 3_600_000;

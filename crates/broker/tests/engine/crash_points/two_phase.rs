@@ -1,5 +1,5 @@
-//! Two-phase commit (KIP-939, as far as Kafka 4.4 has it): a prepared transaction is an open one that nobody times out. Whoever
-//! knows its producer id and epoch decides it, whatever has crashed in between.
+//! Two-phase commit (KIP-939, as far as Kafka 4.4 implements it). A prepared transaction is an open one that
+//! never times out. Any client with its producer id and epoch can end it, even after a crash.
 
 use fencepost_protocol::messages::InitProducerIdRequest;
 use fencepost_types::ErrorCode;
@@ -24,7 +24,7 @@ fn two_phase(keep_prepared_txn: bool) -> InitProducerIdRequest {
     InitProducerIdRequest { enable2_pc: true, keep_prepared_txn, ..init("x", 60_000) }
 }
 
-/// A transaction in two partitions, prepared: all is written, and the decision is up to somebody else. Ten minutes go by.
+/// Prepares a transaction on two partitions and lets ten minutes pass without a decision.
 fn prepared(run: &mut Run) -> Producer {
     let answer = run.ask_until(6, &two_phase(false), |answer| answer.error_code);
     assert_eq!(answer.error_code, 0, "{answer:?}");
@@ -36,7 +36,7 @@ fn prepared(run: &mut Run) -> Producer {
     producer
 }
 
-/// To keep a prepared transaction through InitProducerId is refused, and has no effect.
+/// InitProducerId with `keep_prepared_txn` is rejected and has no effect.
 fn keep_is_refused(run: &mut Run) {
     let answer = run.ask_until(6, &two_phase(true), |answer| answer.error_code);
     assert_eq!(answer.error_code, ErrorCode::UnsupportedVersion.code());
@@ -44,7 +44,7 @@ fn keep_is_refused(run: &mut Run) {
     assert_eq!(run.state("x"), "Ongoing");
 }
 
-/// A prepared transaction is committed by the pair that wrote it.
+/// A prepared transaction is committed with its original producer id and epoch.
 #[test]
 fn a_prepared_transaction_is_committed() {
     every_point(&SETTINGS, |run| {
@@ -57,7 +57,7 @@ fn a_prepared_transaction_is_committed() {
     });
 }
 
-/// It is aborted.
+/// A prepared transaction is aborted.
 #[test]
 fn a_prepared_transaction_is_aborted() {
     every_point(&SETTINGS, |run| {
@@ -68,7 +68,7 @@ fn a_prepared_transaction_is_aborted() {
     });
 }
 
-/// A new instance that does not ask to keep it aborts it; whoever would still decide it is fenced.
+/// A new instance without `keep_prepared_txn` aborts the prepared transaction and fences the old instance.
 #[test]
 fn a_new_instance_aborts_a_prepared_transaction() {
     every_point(&SETTINGS, |run| {

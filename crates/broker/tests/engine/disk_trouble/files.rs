@@ -9,7 +9,8 @@ fn kind(path: &str) -> &str {
     name.rfind('.').filter(|at| *at > 0).map_or(name, |at| &name[at..])
 }
 
-/// After a clean stop or a kill, a disk on which every file of "t" and of the root stands, and what readers saw.
+/// Runs a workload, then stops or kills the broker. Returns the world, a copy of its disk and what readers
+/// saw.
 fn stopped(is_clean: bool) -> (Rc<World>, TestDisk, View) {
     let world = world();
     troubled(&world, |_| ());
@@ -23,7 +24,7 @@ fn stopped(is_clean: bool) -> (Rc<World>, TestDisk, View) {
     (world, whole, before)
 }
 
-/// The files that hold nothing but what the log says anyway.
+/// The files whose content can be rebuilt from the log.
 const SIDE_FILES: [&str; 11] = [
     ".index",
     ".timeindex",
@@ -38,8 +39,8 @@ const SIDE_FILES: [&str; 11] = [
     ".kafka_cleanshutdown",
 ];
 
-/// Whether a damaged `partition.metadata` has taken its partition offline: known to have had records, it is neither served nor
-/// begun anew, and its data stays where it is (issue 12, A3).
+/// Whether a damaged `partition.metadata` took its partition offline and left its data in place. A partition
+/// known to have had records must not be recreated empty.
 fn is_offline_and_whole(world: &Rc<World>, whole: &TestDisk, metadata: &str) -> bool {
     let directory = metadata.strip_suffix("/partition.metadata").unwrap();
     let (topic, partition) = directory.rsplit_once('-').unwrap();
@@ -67,8 +68,8 @@ fn is_offline_and_whole(world: &Rc<World>, whole: &TestDisk, metadata: &str) -> 
     is_offline
 }
 
-/// Each side file missing, empty, cut in half, overwritten with zeros or with noise, in every directory: everything is as it
-/// was, after a clean stop and after a kill.
+/// Each side file in each directory is removed, emptied, halved, zeroed or filled with noise. Readers see the
+/// same data as before, after both a clean shutdown and a kill.
 /// Covers: disk/damaged-side-file, damage/txnindex, damage/other-checkpoints, damage/missing-clean-marker
 /// Covers: damage/damaged-clean-marker
 #[test]
@@ -84,7 +85,7 @@ fn each_side_file_missing_or_corrupt() {
             let noise: Vec<u8> =
                 (0..content.len().max(40)).map(|at| (at as u8).wrapping_mul(151) ^ 0xa5).collect();
             let zeros = vec![0; content.len()];
-            // An empty index of transactions is what a log without aborts has.
+            // An empty transaction index is valid, so keep one byte.
             let empty = if kind(&path) == ".txnindex" { &content[..1] } else { &content[..0] };
             for damage in [None, Some(empty), Some(&content[..content.len() / 2]), Some(&zeros), Some(&noise)]
             {
@@ -100,7 +101,7 @@ fn each_side_file_missing_or_corrupt() {
                 if kind(&path) == ".metadata"
                     && world.disk.files().iter().any(|file| file.contains("-stray/"))
                 {
-                    // A directory that does not say whose it is: put aside, whole, as Kafka does it.
+                    // As in Kafka, a directory without a topic id is set aside intact as a stray.
                     let log = path.replace("partition.metadata", "00000000000000000000.log");
                     let content = whole.content(&log);
                     let is_kept =
@@ -126,7 +127,8 @@ fn each_side_file_missing_or_corrupt() {
     }
 }
 
-/// What is served of a damaged log is what was written, or an error; what a batch's checksum does not cover is not looked at.
+/// Checks that a damaged log serves only what was written, or an error. Fields outside the batch checksum are
+/// not checked.
 fn check_served(world: &Rc<World>, before: &View, context: &str) {
     let client = world.client();
     for from in 0..before.last_stable_offset {
@@ -147,7 +149,7 @@ fn check_served(world: &Rc<World>, before: &View, context: &str) {
             if header.is_control() || header.compute_crc(&batch.payload()) != header.crc {
                 continue;
             }
-            // Where it stands is not covered either.
+            // The checksum does not cover the offset, so compare only values.
             for value in values_of(&batch.bytes().clone().into()) {
                 assert!(before.values.values().any(|was| *was == value), "{context}: {value}");
             }
@@ -155,8 +157,8 @@ fn check_served(world: &Rc<World>, before: &View, context: &str) {
     }
 }
 
-/// A flipped bit in each kind of file. In a side file it changes nothing. In the log itself it is never served: either the
-/// start is refused with a sentence, or the log ends before it, or it is in what the reader's checksum covers.
+/// A flipped bit in a side file has no effect. In a log file it never passes as valid data: startup fails,
+/// the log ends before it, or the reader's checksum detects it.
 /// Covers: disk/flipped-bit
 #[test]
 fn a_flipped_bit_in_each_kind_of_file() {
@@ -185,7 +187,7 @@ fn a_flipped_bit_in_each_kind_of_file() {
                     check_served(&world, &before, &context);
                 } else {
                     world.settle();
-                    // Another topic's id: the directory is put aside whole.
+                    // A changed topic id makes the directory a stray.
                     let aside = world.disk.files().iter().any(|file| file.contains("stray"));
                     let is_offline =
                         kind(&path) == ".metadata" && is_offline_and_whole(&world, &whole, &path);
