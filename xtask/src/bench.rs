@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: figures beside Apache Kafka on the same machine.
+//! `cargo xtask bench`: benchmarks against Apache Kafka on the same machine.
 
 mod compaction;
 mod machine;
@@ -26,13 +26,14 @@ pub struct Bench {
     /// How often each figure is measured; the page has the medians.
     #[arg(long, default_value_t = 5)]
     runs: usize,
-    /// Transactions of the run after which memory is read.
+    /// Number of transactions to run before measuring memory.
     #[arg(long, default_value_t = 10_000)]
     transactions: u32,
-    /// Offset commits, and transactions, of the larger run of `compaction`; changes of each run of `metadata`.
+    /// Number of offset commits and of transactions in the larger `compaction` run, or of changes in each
+    /// `metadata` run.
     #[arg(long, default_value_t = 1_000_000)]
     count: u32,
-    /// Use this executable of Fencepost, which knows `serve`, instead of building one; for `txn`.
+    /// For `txn`: use this Fencepost executable instead of building one.
     #[arg(long)]
     executable: Option<PathBuf>,
 }
@@ -44,9 +45,9 @@ pub enum Name {
     Start,
     /// Back-to-back transactions of three clients; writes its section of docs/performance.md.
     Txn,
-    /// What a million offset commits and a million transactions leave behind; writes its section of docs/performance.md.
+    /// Log sizes after a million offset commits and transactions; writes its section of docs/performance.md.
     Compaction,
-    /// What a million changes of the metadata cost and leave behind; writes its section of docs/performance.md.
+    /// Time and log size for a million metadata changes; writes its section of docs/performance.md.
     Metadata,
 }
 
@@ -72,7 +73,7 @@ fn median(mut values: Vec<f64>) -> f64 {
 mod tests {
     use super::median;
 
-    // The median does not care for the order or for one outlier.
+    // The median ignores the order and a single outlier.
     #[test]
     fn the_middle_value() {
         assert_eq!(median(vec![900.0, 1.0, 2.0]), 2.0);

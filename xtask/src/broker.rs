@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{dist, workspace};
 
-/// How long a broker may take until it says that it is ready.
+/// Timeout for the broker's ready line.
 const READY_MAX: Duration = Duration::from_secs(180);
 /// How long a broker may take to stop after SIGTERM. Fencepost promises a second; Kafka takes a few.
 const STOP_MAX: Duration = Duration::from_secs(30);
@@ -23,15 +23,15 @@ const STOP_MAX: Duration = Duration::from_secs(30);
 /// Which broker a task drives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Program {
-    /// This project's, as it is given to people.
+    /// Fencepost's release build.
     #[default]
     Fencepost,
-    /// Apache Kafka 4.4 from its Maven jars: the oracle and the peer.
+    /// Apache Kafka 4.4 from its Maven jars, as the reference.
     Kafka,
 }
 
 impl Program {
-    /// Builds or fetches what the program needs, and returns its executable, which knows `serve`.
+    /// Builds or downloads the program. Returns an executable with a `serve` command.
     pub fn prepare(self) -> Result<PathBuf> {
         match self {
             Program::Fencepost => dist::build(),
@@ -132,12 +132,12 @@ impl Broker {
         self.start_again()
     }
 
-    /// Whether the process is still there.
+    /// Whether the process is running.
     pub fn alive(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Whether it takes connections.
+    /// Whether it accepts connections.
     pub fn answers(&self) -> bool {
         TcpStream::connect_timeout(&self.address, Duration::from_secs(2)).is_ok()
     }
@@ -187,7 +187,7 @@ fn ready_line(stdout: ChildStdout) -> Result<SocketAddr> {
         let mut first = String::new();
         let read = lines.read_line(&mut first).map(|_| first);
         if told.send(read).is_ok() {
-            // Nothing more is expected; what comes all the same must not block the broker.
+            // No more output is expected, but a full pipe must not block the broker.
             let _ = std::io::copy(&mut lines, &mut std::io::sink());
         }
     });

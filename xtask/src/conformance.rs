@@ -1,9 +1,9 @@
-//! `cargo xtask conformance`: every scripted conversation with a broker of this tree, and the page that tells how it went.
+//! `cargo xtask conformance`: runs every scripted conversation against a broker built from this tree, and
+//! writes the results page.
 //!
-//! The scenarios run one after another in a Python process (`testing/conformance/run.py`). This task owns the broker: it
-//! answers the scenarios' wishes for a restart, notices a scenario that hangs or kills the broker, names it, and goes on
-//! with the rest on a new broker. Most of a scenario's time is spent waiting; so several lanes run at once, each with a process and a
-//! broker of its own.
+//! A Python process (`testing/conformance/run.py`) runs scenarios sequentially. This task owns the broker: it
+//! restarts it on request, reports a scenario that hangs or kills it, and continues on a new broker.
+//! Scenarios mostly wait, so several lanes run in parallel, each with its own process and broker.
 
 mod outcome;
 mod report;
@@ -31,33 +31,33 @@ const SUITE: &str = "testing/conformance";
 const PAGE: &str = "docs/conformance.md";
 /// The slowest scenarios wait 20 s on purpose; a restart may take a while on a busy machine.
 const SCENARIO_MAX: Duration = Duration::from_secs(60);
-/// The whole run; what has not run by then counts as failed.
+/// Time limit for the whole run. Scenarios not run by then count as failed.
 const RUN_MAX: Duration = Duration::from_secs(30 * 60);
-/// Lanes against a broker that needs little of the machine.
+/// The number of parallel lanes against Fencepost.
 const LANES: usize = 4;
-/// Above this the broker is said to grow without bound.
+/// The run fails if the broker's resident memory exceeds this.
 const RESIDENT_BYTES_MAX: u64 = 1 << 30;
 
 /// What to run.
 #[derive(Args, Debug, Default)]
 pub struct Conformance {
-    /// Scenarios by name; a trailing * is a prefix. All where none is given, and then the page is written.
+    /// Scenario names; a trailing * matches a prefix. By default all run, and the results page is written.
     names: Vec<String>,
     /// The broker to talk to.
     #[arg(long, value_enum, default_value = "fencepost")]
     against: Program,
-    /// Use this executable, which knows `serve`, instead of building one.
+    /// Use this broker executable instead of building one.
     #[arg(long)]
     executable: Option<PathBuf>,
     /// Keep the data directories of the brokers.
     #[arg(long)]
     keep: bool,
-    /// Write the list of known failures anew from this run.
+    /// Rewrite the list of known failures from this run.
     #[arg(long)]
     accept: bool,
 }
 
-/// Runs the scenarios and says how it went.
+/// Runs the scenarios and returns the summary.
 pub fn run(options: &Conformance) -> Result<Summary> {
     let began = Instant::now();
     let suite = workspace::root().join(SUITE);
@@ -123,7 +123,7 @@ fn run_lane(
 ) -> Result<outcome::Seen> {
     let scratch = place.scratch.clone();
     let mut runner = runner::Runner::new(place);
-    // The transactional ids of these expire within seconds, which would disturb the others.
+    // These scenarios need transactional ids to expire within seconds, which would disturb the others.
     let (ids, others): (Vec<&Scenario>, Vec<&Scenario>) =
         scenarios.iter().partition(|s| s.name.starts_with("timeout-id-"));
     for (pass, chosen) in [("main", others), ("ids", ids)] {
@@ -143,7 +143,7 @@ fn run_lane(
     Ok(runner.finish())
 }
 
-/// Holds what was seen against the threshold and the list of known failures.
+/// Compares the results with the threshold and the list of known failures.
 fn judge(
     options: &Conformance,
     suite: &Path,
@@ -178,7 +178,7 @@ fn settings(suite: &Path) -> Result<Vec<String>> {
     Ok(text.lines().filter(|l| !l.starts_with('#') && !l.trim().is_empty()).map(str::to_string).collect())
 }
 
-/// What the scenarios call to have the broker restarted: this program, by its hidden task.
+/// The command that scenarios run to restart the broker: a hidden task of this program.
 fn restart_command(scratch: &Path) -> Result<restart::Command> {
     let program = env::current_exe()?;
     Ok(restart::Command { program, socket: restart::socket_path(scratch) })

@@ -1,4 +1,4 @@
-//! `cargo xtask dist`: the one file that is given to people, which needs nothing on their machine but Linux.
+//! `cargo xtask dist`: builds the release binary, a single static file that needs only Linux.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,11 +13,11 @@ use crate::broker::{Broker, End, Setup};
 use crate::summary::Summary;
 use crate::workspace;
 
-/// Links the C library into the binary. It cannot be asked for in `.cargo/config.toml`: without `--target`, which moves the build
-/// directory, it would reach procedural macros, which must be shared objects.
+/// Links the C library statically. This cannot go in `.cargo/config.toml`: without `--target`, which moves
+/// the build directory, it would also apply to procedural macros, which must be shared objects.
 const STATIC: &str = "-Ctarget-feature=+crt-static";
 
-/// Builds the binary, makes sure that it is whole, and starts it once.
+/// Builds the binary, checks that it is static, and starts it once.
 pub fn run() -> Result<Summary> {
     let binary = build()?;
     let scratch = workspace::scratch("dist")?;
@@ -32,13 +32,13 @@ pub fn run() -> Result<Summary> {
     broker.end(End::Stop)?;
     let mib = fs::metadata(&binary)?.len() as f64 / f64::from(1 << 20);
     let line = format!(
-        "dist: {} is whole: {mib:.1} MiB, no other file is loaded; it starts and answers",
+        "dist: {} is statically linked: {mib:.1} MiB; it starts and accepts connections",
         binary.display()
     );
     Ok(Summary { line, passed: 1, failed: 0 })
 }
 
-/// Builds the broker as one static file, and returns where it is. Where the platform has no static C library, an ordinary build.
+/// Builds the broker and returns its path. On Linux it is statically linked.
 pub fn build() -> Result<PathBuf> {
     release("fencepost")
 }
@@ -76,13 +76,13 @@ fn host() -> Result<String> {
     Ok(host.context("rustc does not say its host")?.to_owned())
 }
 
-/// Whether an executable names neither a loader nor a shared object.
+/// Fails if the executable needs a dynamic loader or a shared object.
 fn is_whole(content: &[u8]) -> Result<()> {
     let header = FileHeader64::<Endianness>::parse(content)?;
     let endian = header.endian()?;
     for part in header.program_headers(endian, content)? {
         if part.p_type(endian) == PT_INTERP {
-            bail!("it asks for a loader");
+            bail!("it needs a dynamic loader");
         }
         let entries = match part.p_type(endian) == PT_DYNAMIC {
             true => part.dynamic(endian, content)?.unwrap_or_default(),
@@ -90,7 +90,7 @@ fn is_whole(content: &[u8]) -> Result<()> {
         };
         ensure!(
             entries.iter().all(|entry| entry.tag32(endian) != Some(elf::DT_NEEDED)),
-            "it asks for shared objects"
+            "it needs shared objects"
         );
     }
     Ok(())
@@ -100,7 +100,7 @@ fn is_whole(content: &[u8]) -> Result<()> {
 mod tests {
     use super::*;
 
-    // The program of this test itself is linked the ordinary way.
+    // This test's own executable is dynamically linked.
     #[test]
     #[cfg(target_os = "linux")]
     fn an_ordinary_executable_is_not_whole() {

@@ -1,5 +1,5 @@
-//! `cargo xtask mutate`: every mistake of `testing/mutations`, made for a moment in a copy of the tree. The tests named
-//! with it must fail, and pass without it: a test that cannot fail says nothing.
+//! `cargo xtask mutate`: applies each mutation in `testing/mutations` to a copy of the tree. Its tests must
+//! fail with the mutation and pass without it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,15 +18,15 @@ pub mod list;
 
 use list::{Mutation, Test};
 
-/// Where the mistakes are listed.
+/// The directory of the mutation lists.
 const DIRECTORY: &str = "testing/mutations";
-/// Longer than any test takes, and what depends on a core crate takes to build.
+/// Time limit for one test, including the rebuild after a change to a core crate.
 const LIMIT: Duration = Duration::from_secs(600);
 
 /// What to try.
 #[derive(Args, Debug)]
 pub struct Mutate {
-    /// Only mistakes whose title or file contains this.
+    /// Only mutations whose title or file contains this.
     filter: Option<String>,
     /// Try only this percentage of the mutations, spread evenly over the lists.
     #[arg(long, default_value_t = 100)]
@@ -42,7 +42,7 @@ enum Ended {
     NotRun(String),
 }
 
-/// Makes the mistakes one by one.
+/// Applies and tests the mutations one by one.
 pub fn run(options: &Mutate) -> Result<Summary> {
     let mut mutations = read_lists()?;
     if let Some(filter) = &options.filter {
@@ -57,7 +57,7 @@ pub fn run(options: &Mutate) -> Result<Summary> {
     for test in &tests {
         match run_test(&tree, test)? {
             Ended::Passed => {}
-            other => wrong.push(format!("{test}: {other:?} without any mistake")),
+            other => wrong.push(format!("{test}: {other:?} without any mutation")),
         }
     }
     for mutation in &mutations {
@@ -72,11 +72,11 @@ pub fn run(options: &Mutate) -> Result<Summary> {
     }
     wrong.iter().for_each(|line| println!("{line}"));
     let (all, failed) = (mutations.len(), wrong.len());
-    let line = format!("mutate: {all} mistakes, {} tests, {failed} not noticed", tests.len());
+    let line = format!("mutate: {all} mutations, {} tests, {failed} not caught", tests.len());
     Ok(Summary { line, passed: all.saturating_sub(failed), failed })
 }
 
-/// The tests that do not fail though the mistake is made.
+/// The tests that do not fail although the mutation is applied.
 fn survivors(tree: &Path, mutation: &Mutation) -> Result<Vec<String>> {
     let mut survived = Vec::new();
     for test in &mutation.tests {
@@ -101,8 +101,8 @@ fn read_lists() -> Result<Vec<Mutation>> {
     Ok(mutations)
 }
 
-/// The tree as it stands, in the build directory, with one of its own. What has not changed since the last time keeps its
-/// time, so that it is not built again.
+/// Copies the working tree into the build directory. Unchanged files keep their modification time, so they
+/// are not rebuilt.
 fn copy_of_the_tree() -> Result<PathBuf> {
     let tree = workspace::target_dir().join("xtask/mutate");
     for file in workspace::files()? {
@@ -121,22 +121,22 @@ fn run_test(tree: &Path, test: &Test) -> Result<Ended> {
     let mut command: Command = workspace::cargo();
     command.current_dir(tree).args(["test", "--locked", "--package", &test.package()]);
     command.args(test.target()).args(["--", "--exact", &test.path()]);
-    // Two streams into one file: neither can fill up while the other is read.
+    // Redirect both streams to one file, so that no pipe can fill up.
     let output = tree.join("target-output.txt");
     let file = fs::File::create(&output)?;
-    // Cargo tells a copy from the original by neither name nor path: what is built of a mistake must not be found by others.
+    // Use a separate target directory, or cargo could reuse mutated artifacts for the real tree.
     command.env("CARGO_TARGET_DIR", tree.join("target"));
     command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
     let mut child = Guarded(command.spawn()?);
     let Ok(status) = wait(&mut child, LIMIT) else {
-        // A test that never ends has noticed something.
+        // A test that hangs has caught the mutation.
         return Ok(Ended::Failed);
     };
     let said = fs::read_to_string(&output)?;
     Ok(judge(status.success(), &said, test.title()))
 }
 
-/// A transcript has failed if it is among those that differ.
+/// Interprets cargo's output. A transcript counts as failed only if its own title is reported.
 fn judge(success: bool, said: &str, title: Option<&str>) -> Ended {
     let is_other = title.is_some_and(|title| !success && !said.contains(&format!("== {title}\n")));
     if is_other {
@@ -151,7 +151,7 @@ fn judge(success: bool, said: &str, title: Option<&str>) -> Ended {
 }
 
 impl Mutation {
-    /// Makes the mistake, and answers the files as they were.
+    /// Applies the mutation and returns the original files.
     fn make(&self, tree: &Path) -> Result<Vec<(String, String)>> {
         let mut undo: Vec<(String, String)> = Vec::new();
         for change in &self.changes {

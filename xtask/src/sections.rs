@@ -28,7 +28,7 @@ fn replaced(page: &str, name: &str, text: &str) -> Result<String> {
 mod tests {
     use super::replaced;
 
-    // A section is replaced where it stands, and what is around it stays.
+    // A section is replaced in place, and the surrounding text is kept.
     #[test]
     fn a_section_is_replaced_alone() {
         let page = replaced("# Page\n\nby hand\n", "a", "old").unwrap();

@@ -1,4 +1,4 @@
-//! What a task says at its end.
+//! The summary that a task prints when it ends.
 
 use std::process::ExitCode;
 
@@ -7,14 +7,14 @@ use std::process::ExitCode;
 pub struct Summary {
     /// What the task did, in one line.
     pub line: String,
-    /// How many of its parts were as wanted.
+    /// The number of parts that passed.
     pub passed: usize,
-    /// How many were not.
+    /// The number of parts that failed.
     pub failed: usize,
 }
 
 impl Summary {
-    /// Prints the line; failure where a part has failed.
+    /// Prints the line. The exit code is a failure if any part failed.
     pub fn finish(self) -> ExitCode {
         println!("{}", self.line);
         if self.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

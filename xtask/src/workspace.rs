@@ -7,7 +7,7 @@ use std::{env, fs};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-/// Directories whose content is made, not written.
+/// Directories with generated content.
 const NOT_OURS: [&str; 6] = ["target", ".git", "node_modules", "fencepost-data", "__pycache__", ".venv"];
 
 /// The directory that holds the workspace.

@@ -1,4 +1,4 @@
-//! Actors: futures that wait for answers and for time to pass. They run one at a time, on the world's thread.
+//! Actors are futures that wait for responses or timers. They run one at a time on the world's thread.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -13,10 +13,10 @@ use crate::network::{Arrival, SimConnection};
 use crate::rng::Rng;
 use crate::world::{Event, MS, World};
 
-/// A run that has not ended after so much time hangs.
+/// A run that takes more simulated time than this counts as hung.
 const RUN_MS_MAX: u64 = 3_600_000;
 
-/// An actor on its way.
+/// A running actor.
 pub type Actor = Pin<Box<dyn Future<Output = ()>>>;
 
 /// A handle on the world that actors share.
@@ -29,12 +29,14 @@ impl Handle {
         Self(Rc::clone(world))
     }
 
-    /// Connects to the broker as it runs now. `bears_late`: requests may arrive a second time when everything has gone on.
+    /// Connects to the current broker process. With `bears_late`, the network may deliver a duplicate of a
+    /// request much later.
     pub fn connect(&self, bears_late: bool) -> SimConnection {
         self.0.borrow_mut().connect(bears_late)
     }
 
-    /// Sends a frame and waits for the answer, at most `patience_ms`. `None`: nothing came, and the connection may be dead.
+    /// Sends a frame and waits up to `patience_ms` for the response. `None` if there is none; the connection
+    /// may then be dead.
     pub async fn exchange(
         &self,
         connection: &SimConnection,
@@ -76,7 +78,7 @@ impl Handle {
         self.0.borrow().now / MS
     }
 
-    /// A generator of one's own.
+    /// Forks an independent random generator.
     pub fn fork_rng(&self) -> Rng {
         self.0.borrow_mut().rng.fork()
     }
@@ -86,13 +88,13 @@ impl Handle {
         self.0.borrow_mut().note(line);
     }
 
-    /// Looks at the world, or does something to it.
+    /// Runs `act` with mutable access to the world.
     pub fn with_world<T>(&self, act: impl FnOnce(&mut World) -> T) -> T {
         act(&mut self.0.borrow_mut())
     }
 }
 
-/// Runs the world until every actor has ended. Panics when that takes too long: then something hangs.
+/// Runs the world until every actor has finished. Panics if the run hangs.
 pub fn run(world: &Rc<RefCell<World>>, mut actors: Vec<Actor>) {
     let mut context = Context::from_waker(Waker::noop());
     let end = world.borrow().now + RUN_MS_MAX * MS;
@@ -101,7 +103,7 @@ pub fn run(world: &Rc<RefCell<World>>, mut actors: Vec<Actor>) {
         if actors.is_empty() {
             return;
         }
-        assert!(world.borrow_mut().step(), "actors wait, and nothing will ever happen");
+        assert!(world.borrow_mut().step(), "deadlock: actors are waiting, but no event is scheduled");
         assert!(world.borrow().now < end, "hangs: {} actors have not ended", actors.len());
     }
 }

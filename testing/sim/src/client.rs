@@ -1,4 +1,4 @@
-//! A client in the world: frames, correlation ids, patience, reconnects.
+//! A simulated client: framing, correlation ids, timeouts and reconnects.
 
 use std::rc::Rc;
 
@@ -11,9 +11,9 @@ use crate::actors::Handle;
 use crate::network::SimConnection;
 use crate::rng::Rng;
 
-/// Pause before a request is sent again: from, and up to.
+/// The range of the retry backoff.
 const BACKOFF_MS: (u64, u64) = (5, 40);
-/// A request that gets no good answer in so many tries hangs.
+/// A request that needs more attempts counts as hung.
 const TRIES_MAX: u32 = 5_000;
 
 /// One client, with one request in flight.
@@ -27,13 +27,14 @@ pub struct SimClient {
     next_correlation_id: i32,
 }
 
-/// An answer, and what it took.
+/// The final response to a request, after any retries.
 pub struct Answer<R> {
-    /// The answer.
+    /// The response.
     pub response: R,
-    /// The code in it, none or not retriable.
+    /// Its error code: `NONE` or a non-retriable error.
     pub code: ErrorCode,
-    /// Whether this answer tells what the request did: nothing of it was lost, repeated or left open before.
+    /// Whether the response shows the request's whole effect, because no earlier attempt or duplicate can
+    /// have been applied.
     pub is_certain: bool,
 }
 
@@ -53,7 +54,7 @@ impl SimClient {
         }
     }
 
-    /// Asks once. `None`: no answer came, and what was asked may have happened.
+    /// Sends a request once. `None` if there is no response; the request may still have been executed.
     pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response> {
         let connection = match self.connection.take() {
             Some(connection) => connection,
@@ -69,8 +70,8 @@ impl SimClient {
         Some(read_answer::<R>(version, correlation_id, answer, &label))
     }
 
-    /// Asks until there is an answer that does not say "later", at most `tries` times. `None`: no such answer came, and
-    /// what was asked may have happened.
+    /// Retries until the response is not a retriable error, up to `tries` attempts. `None` if they run out;
+    /// the request may still have been executed.
     pub async fn try_ask<R: Request>(
         &mut self,
         version: i16,
@@ -87,7 +88,7 @@ impl SimClient {
                     if !code.is_retriable() {
                         return Some(Answer { response, code, is_certain });
                     }
-                    // Any other "later" may have come after the fact.
+                    // After any other retriable error the request may have taken effect.
                     is_certain &= code == ErrorCode::ConcurrentTransactions;
                 }
                 None => is_certain = false,
@@ -98,7 +99,7 @@ impl SimClient {
         None
     }
 
-    /// Asks until there is such an answer. Panics when it takes too long.
+    /// Retries until the response is not a retriable error. Panics if that takes too many attempts.
     pub async fn ask<R: Request>(
         &mut self,
         version: i16,
@@ -110,14 +111,14 @@ impl SimClient {
     }
 }
 
-/// Invariant 6: an answer is the one to the request asked, and can be read.
+/// Invariant 6: every response matches its request and can be decoded.
 fn read_answer<R: Request>(version: i16, correlation_id: i32, frame: Bytes, label: &str) -> R::Response {
     let mut reader = Reader::new(frame);
     let header = ResponseHeader::decode(&mut reader, R::API_KEY, version);
-    let header = header.unwrap_or_else(|error| panic!("{label}: the answer's header: {error}"));
-    assert_eq!(header.correlation_id, correlation_id, "{label}: an answer to another request");
+    let header = header.unwrap_or_else(|error| panic!("{label}: malformed response header: {error}"));
+    assert_eq!(header.correlation_id, correlation_id, "{label}: wrong correlation id");
     let response = R::Response::decode(&mut reader, version);
-    let response = response.unwrap_or_else(|error| panic!("{label}: the answer: {error}"));
-    assert_eq!(reader.remaining(), 0, "{label}: bytes behind the answer");
+    let response = response.unwrap_or_else(|error| panic!("{label}: malformed response: {error}"));
+    assert_eq!(reader.remaining(), 0, "{label}: trailing bytes after the response");
     response
 }

@@ -1,17 +1,17 @@
-//! How hostile a world is.
+//! The faults that a simulation injects.
 
 use fencepost_broker::Durability;
 
 use crate::rng::Rng;
 
-/// What can happen to the machine or the process.
+/// A way in which the broker process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Accident {
-    /// The machine goes down between two steps of the engine: what was not synced is lost in part.
+    /// The machine crashes between two engine steps and loses part of the unsynced data.
     MachineCrash,
     /// The machine goes down between two calls to the disk.
     MachineCrashMidStep,
-    /// The process dies between two steps of the engine; the machine stays, and so does what was written.
+    /// The process dies between two engine steps. All written data survives.
     ProcessKill,
     /// The process dies between two calls to the disk.
     ProcessKillMidStep,
@@ -20,7 +20,7 @@ pub enum Accident {
 }
 
 impl Accident {
-    /// What an acknowledged record survives under `durability`.
+    /// The accidents that an acknowledged record must survive under `durability`.
     pub fn covered_by(durability: Durability) -> &'static [Self] {
         match durability {
             Durability::Fsync => &[
@@ -46,30 +46,30 @@ impl Accident {
     }
 }
 
-/// What goes wrong. Chances are "once in so many times"; 0 is never.
+/// Fault rates. Unless stated otherwise, a value N means one in N, and 0 means never.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Faults {
     /// A request is lost on its way.
     pub lose_request: u64,
-    /// An answer is lost on its way back.
+    /// A response is lost.
     pub lose_answer: u64,
     /// A request arrives twice.
     pub repeat_request: u64,
-    /// How much later the second one may arrive, where the client's protocol can bear it.
+    /// Maximum delay of a duplicate, for clients whose protocol tolerates late duplicates.
     pub late_ms_max: u64,
-    /// Steps of the engine between two accidents, at most; 0 is no accident. Only steps count that leave something to be
-    /// synced: then there is something to lose.
+    /// Maximum number of engine steps between accidents; 0 disables them. Only steps that leave unsynced data
+    /// count.
     pub accident_every_steps: u64,
-    /// An accident comes right after an answer went out while something was still to be synced.
+    /// An accident happens right after a response is sent while data is still unsynced.
     pub accident_after_answer: u64,
     /// How long a sync takes, at most.
     pub sync_us_max: u64,
-    /// A sync of the disk fails, which stops the broker. Only with [`Durability::Fsync`].
+    /// How many of 1000 syncs fail, which stops the broker. Only with [`Durability::Fsync`].
     pub fail_sync_permille: u32,
 }
 
 impl Faults {
-    /// A friendly world.
+    /// No faults.
     pub const NONE: Self = Self {
         lose_request: 0,
         lose_answer: 0,
@@ -81,7 +81,7 @@ impl Faults {
         fail_sync_permille: 0,
     };
 
-    /// Some mixture: every kind of fault is missing from some worlds and frequent in others.
+    /// A random mix. Each kind of fault is absent in some runs and frequent in others.
     pub fn any(rng: &mut Rng, durability: Durability) -> Self {
         let fail_sync_permille = match durability {
             Durability::Fsync => rng.pick(&[0, 0, 0, 0, 2]),

@@ -1,4 +1,5 @@
-//! The simulator: rings 1 and 2 as they are, on a simulated disk, network and clock, single-threaded, all from one seed.
+//! The simulator: the unmodified core and engine on a simulated disk, network and clock. It is
+//! single-threaded, and one seed determines the whole run.
 //!
 //! ```text
 //!  scenario: actors (async, one at a time) and checkers
@@ -14,11 +15,11 @@
 //! ```
 //!
 //! Invariants
-//! - S1: the same seed gives the same trace, down to the bytes of every answer and of the disk at the end.
+//! - S1: the same seed gives the same trace, including the bytes of every response and of the final disk.
 //! - S2: nothing above [`disk`], clock and transport is mocked.
-//! - S3: what the engine does not ask its edge for (a sync, a look at the next deadline) does not happen.
-//! - S4: a world is as hostile as the promise allows, and no more: see [`network`] for what may come late, and
-//!   [`faults::Accident::covered_by`] for what an acknowledged record survives.
+//! - S3: a sync or a timer update happens only if the engine requests it from its edge.
+//! - S4: the simulator injects only faults that the guarantees cover: see [`network`] for late requests, and
+//!   [`faults::Accident::covered_by`] for crashes.
 
 pub mod actors;
 pub mod client;

@@ -1,4 +1,4 @@
-//! `fencepost-sim`: plays fresh seeds and all saved ones, or one seed line by line.
+//! `fencepost-sim`: runs fresh seeds and all saved ones, or traces a single seed.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -14,13 +14,13 @@ struct Options {
     /// How many fresh seeds of each scenario.
     #[arg(long, default_value_t = 200)]
     seeds: u64,
-    /// The first of them.
+    /// The first fresh seed.
     #[arg(long, default_value_t = 0)]
     base: u64,
-    /// One seed alone.
+    /// Run only this seed.
     #[arg(long)]
     seed: Option<u64>,
-    /// One scenario alone.
+    /// Run only this scenario.
     #[arg(long)]
     scenario: Option<String>,
     /// With --seed: print what happens, line by line, and what the engine logs.
@@ -28,7 +28,7 @@ struct Options {
     trace: bool,
 }
 
-/// Where the seeds are that once found something.
+/// The directory of seeds that once found a bug.
 const SAVED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds");
 
 /// How many runs there are, and how many have passed.
@@ -82,7 +82,7 @@ fn play_one(run: Run, trace: bool) {
     }
 }
 
-/// Each run is single-threaded; several are played at a time.
+/// Executes the runs in parallel. Each one is single-threaded.
 fn play_all(runs: &[Run]) {
     let next = AtomicUsize::new(0);
     let work = || {
@@ -100,7 +100,7 @@ fn play_all(runs: &[Run]) {
     });
 }
 
-/// Lets a panic say how to see it again. Where a panic ends the process, the last line is printed here.
+/// Installs a panic hook that prints the replay command. With `panic = "abort"` it also prints the summary.
 fn report_failures() {
     let say = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -118,10 +118,11 @@ fn summarise() -> ExitCode {
     ExitCode::from(print_summary())
 }
 
-/// Prints the last line; answers the process's exit code.
+/// Prints the summary line and returns the exit code.
 fn print_summary() -> u8 {
     let (runs, passed) = (RUNS.load(Ordering::Relaxed), PASSED.load(Ordering::Relaxed));
-    // With the first failure the process may end: what was not played counts as neither.
+    // With `panic = "abort"` the first failure ends the process. The remaining runs count as neither passed
+    // nor failed.
     let failed = if cfg!(panic = "abort") { usize::from(passed < runs) } else { runs - passed };
     println!("{runs} seeds: {passed} passed, {failed} failed");
     u8::from(failed > 0)

@@ -1,8 +1,8 @@
-//! Frames on their way to the broker and answers on their way back.
+//! The simulated network.
 //!
-//! A connection keeps the order of its requests, and its frames die with it, as with TCP when both ends close. A request
-//! that is lost, or whose answer is lost, is a connection that breaks: the client's patience ends and it connects anew.
-//! Beyond that, a request may arrive a second time: at once, or (where the client's protocol can bear it) much later.
+//! As with TCP, a connection delivers requests in order and drops its in-flight frames when it closes. A lost
+//! request or response acts as a broken connection: the client times out and reconnects. A request may also
+//! be duplicated, either immediately or, if the client's protocol tolerates it, much later.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -13,11 +13,11 @@ use fencepost_broker::{Connection, ConnectionId, Listener, Outcome};
 
 use crate::world::{Event, MS, World};
 
-/// The broker answers every request within this long (the longest wait that a request of ours asks for is far below);
-/// one that it does not answer hangs.
+/// A request without a response after this long counts as hung. The actors' requests ask for much shorter
+/// waits.
 const ANSWER_NS_MAX: u64 = 10_000 * MS;
 
-/// A connection to one life of the broker. Dropped, it is closed.
+/// A connection to one broker process. Dropping it closes it.
 pub struct SimConnection {
     generation: u64,
     connection: Arc<Connection>,
@@ -35,11 +35,11 @@ impl Drop for SimConnection {
 pub(crate) enum Arrival {
     /// Nothing has come yet.
     Waiting,
-    /// An answer, or the end of the connection (or of the actor's patience).
+    /// The response, or `None` after a disconnect or a timeout.
     Came(Option<Bytes>),
 }
 
-/// Where an actor looks for it.
+/// The cell that an actor polls for its response.
 pub(crate) type ArrivalCell = Rc<RefCell<Arrival>>;
 
 /// A frame on its way to the broker.
@@ -54,7 +54,7 @@ pub(crate) struct Delivery {
     arrival: Option<ArrivalCell>,
 }
 
-/// A request that the broker has.
+/// A request that the broker is handling.
 pub(crate) struct Asked {
     slot: Arc<Mutex<Slot>>,
     at: u64,
@@ -69,7 +69,7 @@ enum Slot {
     Dropped,
 }
 
-/// The engine's end of a [`Slot`]: notices when it is thrown away.
+/// The engine's end of a [`Slot`]. It detects being dropped without a response.
 struct Responder(Arc<Mutex<Slot>>);
 
 impl Responder {
@@ -87,13 +87,14 @@ impl Drop for Responder {
     }
 }
 
-/// The address that the broker tells its clients.
+/// The broker's advertised address.
 pub(crate) fn listener() -> Listener {
     Listener { name: "PLAINTEXT".to_owned(), host: "127.0.0.1".to_owned(), port: 9092 }
 }
 
 impl World {
-    /// Connects to the broker as it runs now. `bears_late`: requests may arrive a second time when everything has gone on.
+    /// Connects to the current broker process. With `bears_late`, the network may deliver a duplicate of a
+    /// request much later.
     pub(crate) fn connect(&mut self, bears_late: bool) -> SimConnection {
         self.next_connection += 1;
         let id = ConnectionId(self.next_connection);
@@ -105,7 +106,7 @@ impl World {
         }
     }
 
-    /// Sends a frame; what comes back, if anything does, is put into `arrival`.
+    /// Sends a frame. The response, if any, is stored in `arrival`.
     pub(crate) fn send(
         &mut self,
         connection: &SimConnection,
@@ -140,7 +141,7 @@ impl World {
         }
     }
 
-    /// A frame reaches the broker, if that is still there.
+    /// Delivers a frame if its broker process is still running.
     pub(crate) fn deliver(&mut self, delivery: Delivery) {
         let now = self.clock();
         if delivery.generation != self.generation || self.node.is_none() {
@@ -160,8 +161,8 @@ impl World {
         node.broker.handle(now, &delivery.connection, delivery.frame, respond);
     }
 
-    /// Sends on what the engine has answered. Panics when it has dropped a request, closed a connection on a good one, or
-    /// sits on one for ever. Answers how many there were.
+    /// Forwards the engine's responses and returns their number. Panics if the engine dropped a request,
+    /// closed the connection on a valid one, or left one hanging.
     pub(crate) fn collect_answers(&mut self) -> usize {
         let Some(node) = &mut self.node else { return 0 };
         let asked = std::mem::take(&mut node.asked);

@@ -1,4 +1,4 @@
-//! The life of the broker's process and of its machine.
+//! Startup, shutdown and crashes of the broker's process and machine.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,27 +13,27 @@ use crate::faults::Accident;
 use crate::network::{Asked, listener};
 use crate::world::{Event, MS, World};
 
-/// Every life of the process sees its monotonic clock begin here.
+/// The monotonic clock of each new process starts here.
 const MONO_START_NS: u64 = 1_000 * MS;
-/// A mid-step accident comes after so many further changes to the disk, at most.
+/// Maximum number of disk changes before an armed mid-step accident happens.
 const CALLS_BEFORE_ACCIDENT_MAX: u64 = 60;
-/// The process is back after so long, at most.
+/// Maximum downtime before a restart.
 const DOWN_MS_MAX: u64 = 50;
-/// One start in so many meets an accident, where there are accidents.
+/// If accidents are enabled, one in this many startups has one armed.
 const ACCIDENT_AT_START_ONE_IN: u64 = 4;
 
-/// The running broker, and what it was asked.
+/// The running broker and its pending requests.
 pub(crate) struct Node {
     pub(crate) broker: Arc<Broker>,
     pub(crate) edge: Arc<SimEdge>,
     pub(crate) asked: Vec<Asked>,
-    /// When the deadline that the edge knows of is due, in the world's nanoseconds.
+    /// The next deadline known to the edge, in the world's nanoseconds.
     pub(crate) wake_at: Option<u64>,
-    /// Threads that sync and are awake.
+    /// The number of active sync threads.
     pub(crate) syncers_at_work: u64,
-    /// Pieces of heavy work whose threads have been woken.
+    /// The number of heavy jobs with a scheduled worker.
     pub(crate) works_planned: usize,
-    /// What they are at, and what has become of it.
+    /// The sync rounds in progress and their results.
     pub(crate) rounds: BTreeMap<u64, (SyncRound, Result<(), StorageError>)>,
     started_at: u64,
 }
@@ -44,7 +44,7 @@ impl Node {
         Nanos(MONO_START_NS + now - self.started_at)
     }
 
-    /// Asks for the next deadline, as an edge does that has been told of a change.
+    /// Rereads the next deadline, as the real edge does when it is notified.
     pub(crate) fn look_at_deadline(&mut self) {
         let due = self.broker.next_deadline();
         self.wake_at = due.map(|mono| (mono.0 + self.started_at).saturating_sub(MONO_START_NS));
@@ -52,7 +52,7 @@ impl Node {
 }
 
 impl World {
-    /// The process begins. Panics when the broker does not start on whatever the last life has left.
+    /// Starts the process. Panics if the broker cannot recover from what the previous process left.
     pub(crate) fn start(&mut self) {
         self.generation += 1;
         if self.armed.is_none()
@@ -68,7 +68,7 @@ impl World {
         let started = Broker::start(disk, as_edge, self.settings.clone(), listener(), &|| clock);
         if self.disk.is_off() {
             self.note("the accident comes during the start");
-            let accident = self.armed.take().expect("only an accident takes the disk");
+            let accident = self.armed.take().expect("the disk is off only during an accident");
             return self.lose(accident);
         }
         let broker = match started {
@@ -77,7 +77,7 @@ impl World {
                 self.note(&format!("the start fails: {error}"));
                 return self.lose(Accident::MachineCrash);
             }
-            Err(error) => panic!("the broker must start on whatever is there: {error}"),
+            Err(error) => panic!("the broker failed to recover: {error}"),
         };
         let started_at = self.now;
         self.node = Some(Node {
@@ -94,10 +94,10 @@ impl World {
         self.verify();
     }
 
-    /// The engine has made a step, and answered so many requests: perhaps it was the last one before an accident.
+    /// Possibly triggers an accident after an engine step that sent `answered` responses.
     pub(crate) fn count_down_to_accident(&mut self, answered: usize) {
         let Some(node) = &self.node else { return };
-        // In the page cache nothing waits for a sync.
+        // In page-cache mode the broker never reports dirty data.
         let can_lose = node.broker.has_dirty() || self.durability == Durability::PageCache;
         if !can_lose || self.armed.is_some() {
             return;
@@ -116,7 +116,7 @@ impl World {
         }
     }
 
-    /// `accident` happens: now, or within the next steps if it is one of those.
+    /// Triggers `accident` now, or arms it if it is a mid-step accident.
     pub(crate) fn accident(&mut self, accident: Accident) {
         match accident {
             Accident::MachineCrash | Accident::ProcessKill => self.lose(accident),
@@ -143,19 +143,19 @@ impl World {
         self.armed = Some(accident);
     }
 
-    /// The disk has gone off in the middle of a step.
+    /// Handles an armed accident that cut the disk's power during a step.
     pub(crate) fn accident_came(&mut self) {
-        let accident = self.armed.take().expect("only an accident takes the disk");
+        let accident = self.armed.take().expect("the disk is off only during an accident");
         self.lose(accident);
     }
 
-    /// The process is gone, and what else the accident takes.
+    /// Ends the process, crashes the machine if the accident requires it, and schedules the restart.
     pub(crate) fn lose(&mut self, accident: Accident) {
         self.note(&format!("{accident:?}"));
         self.accidents += 1;
         self.armed = None;
         if let Some(node) = self.node.take() {
-            // It would keep the broker, which keeps the edge.
+            // Break the reference cycle: a queued job holds the broker, which holds the edge.
             while node.edge.take_work().is_some() {}
         }
         if accident.takes_the_machine() {
@@ -185,13 +185,14 @@ impl World {
         }
     }
 
-    /// The engine asked to be stopped. A failed sync is a reason, and takes the machine with it; there is no other.
+    /// Handles a fatal engine error. The only valid cause is an injected sync failure, which is treated as a
+    /// machine crash.
     pub(crate) fn stopped_by_itself(&mut self, sentence: &str) {
         assert!(self.faults.fail_sync_permille > 0, "the broker stopped by itself: {sentence}");
         self.lose(Accident::MachineCrash);
     }
 
-    /// Tells the disk what is to go wrong.
+    /// Passes the fault rates to the disk.
     pub(crate) fn set_disk_faults(&mut self) {
         let sync_error_permille = self.faults.fail_sync_permille;
         self.disk.set_faults(DiskFaults { sync_error_permille, ..DiskFaults::default() });

@@ -1,4 +1,4 @@
-//! Plays seeds and says which one found something.
+//! Runs seeds and identifies the one that fails.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,9 +10,9 @@ use crate::trace::Trace;
 /// One run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Run {
-    /// What is played.
+    /// The scenario.
     pub scenario: Scenario,
-    /// From which seed.
+    /// The seed.
     pub seed: u64,
 }
 
@@ -21,12 +21,12 @@ thread_local! {
 }
 
 impl Run {
-    /// The command that plays it again, line by line.
+    /// The command that replays this run with a trace.
     pub fn command(self) -> String {
         format!("cargo xtask sim --seed {} --scenario {} --trace", self.seed, self.scenario.name())
     }
 
-    /// Plays it. Panics when something is found.
+    /// Runs once. Panics if a check fails.
     pub fn play(self, prints: bool) -> Summary {
         PLAYING.set(Some(self));
         let summary = self.scenario.run(self.seed, Trace::new(prints));
@@ -34,29 +34,29 @@ impl Run {
         summary
     }
 
-    /// Plays it twice: S1. Panics when something is found, or when the runs differ.
+    /// Runs twice. Panics if a check fails or the two runs differ (S1).
     pub fn play_twice(self) -> Summary {
         let first = self.play(false);
         let second = self.play(false);
         PLAYING.set(Some(self));
-        assert_eq!(first, second, "S1: the same seed gives another trace");
+        assert_eq!(first, second, "S1: the same seed gave a different trace");
         PLAYING.set(None);
         first
     }
 
-    /// Whether it passes; what is found is printed. Where a panic ends the process, this does not return.
+    /// Whether the run passes. With `panic = "abort"` a failure ends the process instead.
     pub fn passes(self) -> bool {
         catch_unwind(AssertUnwindSafe(|| self.play_twice())).is_ok()
     }
 }
 
-/// The run that this thread is playing.
+/// This thread's current run.
 pub fn playing() -> Option<Run> {
     PLAYING.get()
 }
 
-/// The runs that once found something: lines of scenario and seed in the files of `directory`; what follows a `#` is a
-/// remark. Errors: a sentence.
+/// Reads the saved regression runs from the files in `directory`. Each line has a scenario and a seed, and
+/// `#` starts a comment. Errors: an unreadable file or a malformed line.
 pub fn saved(directory: &Path) -> Result<Vec<Run>, String> {
     let unreadable = |error: std::io::Error| format!("{}: {error}", directory.display());
     let mut files = Vec::new();
@@ -73,7 +73,8 @@ pub fn saved(directory: &Path) -> Result<Vec<Run>, String> {
         for line in text.lines() {
             let words = line.split('#').next().unwrap_or_default();
             if !words.trim().is_empty() {
-                let run = parse(words).ok_or_else(|| format!("{}: no run: {line}", path.display()))?;
+                let run = parse(words)
+                    .ok_or_else(|| format!("{}: expected a scenario and a seed: {line}", path.display()))?;
                 runs.push(run);
             }
         }

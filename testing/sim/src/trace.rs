@@ -1,4 +1,4 @@
-//! What happened, line by line; and a fingerprint of it, by which two runs of one seed are compared.
+//! The trace of a run, and its fingerprint for comparing two runs of one seed.
 
 /// Collects lines.
 #[derive(Clone, Debug)]
@@ -16,7 +16,7 @@ const HASH_START: u64 = 0xcbf2_9ce4_8422_2325;
 pub struct Fingerprint {
     /// How many lines.
     pub lines: u64,
-    /// Over lines, their times, and bytes that were traced without a line.
+    /// The hash of the lines, their times and the extra traced bytes.
     pub hash: u64,
 }
 
@@ -36,14 +36,14 @@ impl Trace {
         self.bytes(text.as_bytes());
     }
 
-    /// Adds bytes to the fingerprint alone.
+    /// Adds bytes to the fingerprint without printing them.
     pub fn bytes(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.hash = (self.hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
         }
     }
 
-    /// What stands for the whole trace.
+    /// The fingerprint of the trace so far.
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint { lines: self.lines, hash: self.hash }
     }

@@ -1,7 +1,7 @@
 //! The world around one broker: time, network, disk and power, all from one seed, on one thread.
 //!
-//! Everything that happens is an event with a time. The world takes the next one, lets the broker or an actor act, and
-//! goes on. After every step of the engine its invariants are checked.
+//! This is a discrete-event simulation: the world takes the earliest event and lets the broker or an actor
+//! handle it. The engine's invariants are checked after every step.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
@@ -24,28 +24,28 @@ use crate::trace::{Fingerprint, Trace};
 pub const MS: u64 = 1_000_000;
 /// Wall time at which every run begins.
 const WALL_START_MS: i64 = 1_700_000_000_000;
-/// So many events in a row without time going on are a loop.
+/// This many events at one instant count as a livelock.
 const EVENTS_AT_ONCE_MAX: u64 = 100_000;
-/// The process has so many threads that sync, at most.
+/// Maximum number of sync threads.
 const SYNCERS_MAX: u64 = 3;
-/// Heavy work is begun after so long, at most.
+/// Maximum delay before a heavy job starts.
 const WORK_US_MAX: u64 = 20_000;
-/// Live state is compared with replayed state once in so many steps of the engine, and after every start.
+/// Engine steps between comparisons of live and replayed state. They are also compared after every startup.
 const STEPS_BETWEEN_VERIFICATIONS: u64 = 100;
 
-/// What is planned to happen.
+/// A scheduled event.
 pub(crate) enum Event {
     /// A frame reaches the broker.
     Deliver(Delivery),
-    /// An answer reaches an actor, or its patience ends.
+    /// A response reaches an actor, or its request times out.
     Arrive { arrival: ArrivalCell, with: Option<Bytes> },
-    /// A thread that syncs wakes up, or is done with a partition.
+    /// A sync thread wakes up or finishes a round.
     Sync { generation: u64, round: Option<u64> },
     /// A thread for heavy work wakes up.
     Work { generation: u64 },
-    /// The process comes back.
+    /// The process restarts.
     Restart,
-    /// Somebody has slept long enough.
+    /// An actor's sleep ends.
     Wake,
 }
 
@@ -75,7 +75,7 @@ impl Ord for Planned {
     }
 }
 
-/// The world. See the page of this module.
+/// The state of a simulation. See the module documentation.
 pub struct World {
     /// Nanoseconds since the start.
     pub(crate) now: u64,
@@ -86,13 +86,13 @@ pub struct World {
     pub(crate) settings: BrokerSettings,
     pub(crate) disk: SimDisk,
     pub(crate) node: Option<Node>,
-    /// Counts the lives of the process.
+    /// Incremented on each process start.
     pub(crate) generation: u64,
     pub(crate) next_connection: u64,
-    /// Threads that sync.
+    /// The number of sync threads.
     syncers: u64,
     next_round: u64,
-    /// The accident that the disk's calls are counted down to.
+    /// The accident that happens when the disk's call countdown ends.
     pub(crate) armed: Option<Accident>,
     pub(crate) accidents: u64,
     pub(crate) steps_to_accident: u64,
@@ -135,7 +135,7 @@ impl World {
         Rc::new(RefCell::new(world))
     }
 
-    /// The present, as the broker is told.
+    /// The current time on the broker's clocks.
     pub(crate) fn clock(&self) -> Now {
         let mono = self.node.as_ref().map(|node| node.mono(self.now)).unwrap_or_default();
         Now { wall: self.wall(), mono }
@@ -151,22 +151,22 @@ impl World {
         self.node.as_ref().map(|node| Arc::clone(&node.broker))
     }
 
-    /// How often the process came to an end, in one way or another.
+    /// The number of crashes and shutdowns so far.
     pub fn accidents(&self) -> u64 {
         self.accidents
     }
 
-    /// What goes wrong at the moment.
+    /// The current fault rates.
     pub fn faults(&self) -> Faults {
         self.faults
     }
 
-    /// What an acknowledged record survives.
+    /// The broker's durability mode.
     pub fn durability(&self) -> Durability {
         self.durability
     }
 
-    /// From now on nothing goes wrong any more.
+    /// Stops injecting faults.
     pub fn make_peace(&mut self) {
         self.faults = Faults::NONE;
         self.set_disk_faults();
@@ -182,7 +182,7 @@ impl World {
         self.trace.line(now, line);
     }
 
-    /// Ends the trace with what lies on the disk.
+    /// Adds the disk's contents to the trace and returns the fingerprint.
     pub fn fingerprint(&mut self) -> Fingerprint {
         for (path, content) in self.disk.files() {
             self.trace.bytes(path.as_bytes());
@@ -197,7 +197,7 @@ impl World {
         self.events.push(Reverse(planned));
     }
 
-    /// Panics unless live state is what the logs say (invariant 3).
+    /// Panics unless the live state equals the replayed logs (invariant 3).
     pub(crate) fn verify(&self) {
         if let Some(node) = &self.node {
             node.broker.check();
@@ -230,7 +230,7 @@ impl World {
             self.count_down_to_accident(answered);
         }
         self.events_at_once = if self.now == before { self.events_at_once + 1 } else { 0 };
-        assert!(self.events_at_once < EVENTS_AT_ONCE_MAX, "something goes on for ever at {} ns", self.now);
+        assert!(self.events_at_once < EVENTS_AT_ONCE_MAX, "livelock at {} ns", self.now);
         true
     }
 
@@ -258,8 +258,8 @@ impl World {
         }
     }
 
-    /// A thread that syncs goes on until nothing is dirty, then waits to be told. What a round finds dirty at its beginning
-    /// is on the disk at its end; what comes meanwhile may be or not.
+    /// Runs one step of a sync thread, which continues until nothing is dirty. A round covers the data that
+    /// was dirty when it began; later writes may or may not be included.
     fn sync(&mut self, generation: u64, round: Option<u64>) {
         if generation != self.generation {
             return;
@@ -278,7 +278,7 @@ impl World {
         self.plan_sync(Some(self.next_round));
     }
 
-    /// The engine learns what has become of a round.
+    /// Reports a round's result to the engine.
     pub(crate) fn end_sync(&mut self, round: u64) {
         let now = self.clock();
         let Some(node) = &mut self.node else { return };
@@ -292,7 +292,7 @@ impl World {
         self.plan(after, Event::Sync { generation, round });
     }
 
-    /// A thread for heavy work takes the oldest piece.
+    /// A worker runs the oldest heavy job.
     fn work(&mut self, generation: u64) {
         if generation != self.generation {
             return;
@@ -305,7 +305,7 @@ impl World {
         }
     }
 
-    /// Each piece of heavy work wakes a thread, which comes to it later than whatever happens meanwhile.
+    /// Schedules a worker for each new job, after a random delay so that other events can come first.
     fn wake_workers(&mut self) {
         while let Some(node) = &mut self.node
             && node.works_planned < node.edge.works()
@@ -316,7 +316,7 @@ impl World {
         }
     }
 
-    /// The engine has something to sync: one more thread wakes up, if one sleeps.
+    /// Wakes one more sync thread, if any is idle.
     fn wake_syncer(&mut self) {
         let Some(node) = &mut self.node else { return };
         if node.syncers_at_work < self.syncers {
@@ -325,7 +325,7 @@ impl World {
         }
     }
 
-    /// What the edge does when the engine has returned, and the checks. Answers how many requests were answered.
+    /// Does the edge's work and the checks after an engine step. Returns the number of responses sent.
     fn after_engine(&mut self) -> usize {
         if self.node.is_none() {
             return 0;

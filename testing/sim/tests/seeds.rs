@@ -1,4 +1,4 @@
-//! A handful of seeds in the ordinary tests; `cargo xtask sim` plays many.
+//! Runs a few seeds as ordinary tests. `cargo xtask sim` runs many more.
 
 use std::path::Path;
 
@@ -6,10 +6,10 @@ use fencepost_sim::runner::{self, Run};
 use fencepost_sim::scenarios::Scenario;
 use fencepost_sim::trace::Trace;
 
-/// Fresh seeds that are played here.
+/// The number of seeds to run.
 const SEEDS: u64 = 5;
 
-/// A few seeds find nothing, and the same seed gives the same trace (S1).
+/// A few seeds pass, and each gives the same trace twice (S1).
 #[test]
 fn a_few_seeds_find_nothing_and_repeat_themselves() {
     for seed in 0..SEEDS {
@@ -19,8 +19,8 @@ fn a_few_seeds_find_nothing_and_repeat_themselves() {
     }
 }
 
-/// Different seeds give different worlds, and across a few of them everything happens that the scenario is about:
-/// commits, aborts, outcomes that stay unknown, accidents.
+/// Different seeds give different runs, and a few of them cover commits, aborts, unknown outcomes and
+/// accidents.
 #[test]
 fn seeds_differ_and_everything_happens() {
     let play = |seed| Scenario::Bank.run(seed, Trace::new(false));

@@ -1,4 +1,4 @@
-//! What many offset commits and transactions leave in the two internal topics, with the cleaner and without.
+//! Measures the two internal topics after many offset commits and transactions, with and without the cleaner.
 
 use std::fmt::Write;
 use std::process::Command;
@@ -15,10 +15,10 @@ use crate::{process, sections, workspace};
 const RUN_MAX: Duration = Duration::from_secs(1_800);
 const TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 const LIVE_KEYS: u32 = 1_000;
-/// The smaller of the two runs has this part of the commits and transactions of the larger one.
+/// The ratio of the larger run's work to the smaller run's.
 const SMALLER: u32 = 10;
-/// A log that is bounded by its live keys grows by less than this from the smaller run to the larger one. The last segment
-/// is never cleaned, so a log may be anywhere within its dirty part.
+/// Maximum growth of a compacted log from the smaller run to the larger. It leaves room for the uncleaned
+/// tail, whose size varies.
 const GROWTH_MAX: f64 = 4.0;
 
 /// Runs the example with a tenth of `count` and with `count`, and writes the section.
@@ -47,7 +47,7 @@ pub fn run(count: u32) -> Result<Summary> {
     Ok(Summary { line, passed: bounded, failed: TOPICS.len() - bounded })
 }
 
-/// What one line of the example says.
+/// One output line of the example.
 #[derive(Clone, Copy)]
 struct Row {
     is_cleaned: bool,
@@ -76,7 +76,7 @@ impl Row {
     }
 }
 
-/// How many times as large the cleaned log of a topic is in the last run as in the first.
+/// The ratio of a topic's cleaned size in the last run to that in the first.
 fn growth(rows: &[Row], topic: usize) -> f64 {
     let mut bytes = rows.iter().filter(|row| row.is_cleaned).map(|row| row.logs[topic].0 as f64);
     let first = bytes.next().unwrap_or(1.0);
@@ -117,7 +117,7 @@ fn section(rows: &[Row], machine: &str) -> String {
 mod tests {
     use super::*;
 
-    // A log that grows with the work is said to.
+    // A log that grows with the workload is reported as unbounded.
     #[test]
     fn growth_is_seen() {
         let line = |cleaner: bool, bytes: u64| {

@@ -1,4 +1,4 @@
-//! The machine that the figures come from, without its name.
+//! Describes the benchmark machine, without its host name.
 
 use std::path::Path;
 use std::process::Command;
@@ -22,7 +22,7 @@ pub fn describe(data: &Path) -> String {
     )
 }
 
-/// How many threads wanted to run in the last minute, by the system's count: what else the machine has to do.
+/// The one-minute load average.
 pub fn load() -> String {
     let average = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     average.split(' ').next().filter(|first| !first.is_empty()).unwrap_or("unknown").to_owned()
@@ -37,7 +37,7 @@ fn field(path: &str, name: &str) -> Option<String> {
 fn file_system(path: &Path) -> String {
     let out = Command::new("stat").args(["--file-system", "--format=%T"]).arg(path).output();
     let name = out.ok().and_then(|out| String::from_utf8(out.stdout).ok()).unwrap_or_default();
-    // The kernel has one number for the three.
+    // ext2, ext3 and ext4 share one magic number.
     name.trim().replace("ext2/ext3", "ext4")
 }
 

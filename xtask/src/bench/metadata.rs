@@ -1,4 +1,4 @@
-//! What many changes of the metadata cost and leave behind, among few topics and among many.
+//! Measures the time and log size of many metadata changes, with few topics and with many.
 
 use std::fmt::Write;
 use std::process::Command;
@@ -13,14 +13,15 @@ use crate::summary::Summary;
 use crate::{process, sections, workspace};
 
 const RUN_MAX: Duration = Duration::from_secs(3_600);
-/// Topics of the two runs.
+/// The topic counts of the two runs.
 const TOPICS: [usize; 2] = [100, 1_000];
-/// Ten times the topics may make a change cost as many times as much: paths in maps grow with the logarithm, and checkpoint
-/// files, which a deletion writes, have a line for each partition.
+/// Maximum growth in the cost of a change with ten times the topics. Map operations are logarithmic, and a
+/// deletion rewrites checkpoints with one line per partition.
 const COST_GROWTH_MAX: f64 = 2.0;
-/// The metadata log and its snapshots: Kafka's `metadata.max.retention.bytes`, and a segment and two snapshots beyond.
+/// Maximum size of the metadata directory: Kafka's `metadata.max.retention.bytes`, plus a segment and two
+/// snapshots.
 const BYTES_MAX: f64 = 200e6;
-/// The next start, whatever the past was.
+/// Maximum startup time, regardless of history.
 const START_MS_MAX: f64 = 1_000.0;
 
 /// Runs the example with `count` changes among few topics and among many, and writes the section.
@@ -49,7 +50,7 @@ pub fn run(count: u32) -> Result<Summary> {
     Ok(Summary { line, passed, failed })
 }
 
-/// What one line of the example says.
+/// One output line of the example.
 #[derive(Clone, Copy)]
 struct Row {
     count: f64,
@@ -79,7 +80,7 @@ impl Row {
     }
 }
 
-/// What is wanted, and whether it is so.
+/// Each target and whether it is met.
 fn targets(rows: &[Row]) -> Vec<(String, bool)> {
     let most = |figure: fn(&Row) -> f64| rows.iter().map(figure).fold(0.0, f64::max);
     let bytes = most(|row| row.bytes_max.max(row.bytes));
@@ -136,7 +137,7 @@ fn section(rows: &[Row], machine: &str) -> String {
 mod tests {
     use super::*;
 
-    // Each target that is missed is said to be.
+    // Each missed target is reported.
     #[test]
     fn missed_targets_are_seen() {
         let row = |topics: usize, changes_s: f64, bytes: u64, start_ms: f64| {

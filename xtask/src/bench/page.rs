@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::start::Figures;
 
-/// A figure that is wanted.
+/// A performance target.
 pub struct Target {
     what: String,
     wanted: String,
@@ -12,10 +12,10 @@ pub struct Target {
     pub met: bool,
 }
 
-/// Columns: Apache Kafka, Fencepost with the same promise, Fencepost with the stronger one.
+/// The columns: Apache Kafka, Fencepost in page-cache mode, and Fencepost in fsync mode.
 pub type Columns = [(&'static str, Figures)];
 
-/// What is wanted of Fencepost, held against what was measured.
+/// Compares the measurements with the targets.
 pub fn targets(columns: &Columns) -> Vec<Target> {
     let [(_, kafka), (_, ours), (_, durable)] = columns else { return Vec::new() };
     let first = durable.commit_ms.max(ours.commit_ms);
@@ -106,7 +106,7 @@ mod tests {
         }
     }
 
-    // Each target is missed by its own figure alone.
+    // Each target depends only on its own figure.
     #[test]
     fn each_target_can_be_missed() {
         let met = |ours: Figures| -> Vec<bool> {

@@ -1,4 +1,4 @@
-//! Start to first committed transaction, memory, and back-to-back transactions of one record, beside Apache Kafka.
+//! Compares startup time, memory and back-to-back single-record transactions with Apache Kafka.
 
 use std::fs;
 use std::net::TcpListener;
@@ -29,7 +29,7 @@ pub struct Contender {
     settings: &'static [&'static str],
 }
 
-/// The same promise first: both leave the sync to the page cache, as Kafka does by default.
+/// The first two have the same durability: the page cache, which is Kafka's default.
 const CONTENDERS: [Contender; 3] = [
     Contender { name: "Apache Kafka 4.4", program: Program::Kafka, settings: &[] },
     Contender {

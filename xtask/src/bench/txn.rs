@@ -1,4 +1,4 @@
-//! Back-to-back transactions of one record, by the clients that people use and by one that costs nothing, beside Apache Kafka.
+//! Compares back-to-back single-record transactions with Apache Kafka, using real clients and a minimal one.
 
 use std::fmt::Write;
 use std::io::{BufRead, BufReader};
@@ -20,27 +20,27 @@ use crate::{interop, process, sections, workspace};
 const STEP_MAX: Duration = Duration::from_secs(120);
 /// Length of one measurement.
 const SECONDS: u32 = 10;
-/// A client may fail by its own mistake: the Java client now and then sends the end of a transaction before its record.
+/// Attempts per measurement. The Java client occasionally fails by sending EndTxn before its record.
 const ATTEMPTS: usize = 3;
-/// Kafka's own promise: written to the page cache.
+/// Matches Kafka's default durability.
 const PAGE_CACHE: &str = "fencepost.durability=page-cache";
-/// Makes Kafka promise what `fsync` does: each batch is on the disk when it is acknowledged.
+/// Gives Kafka the durability of `fsync`: each batch is on disk when it is acknowledged.
 const KAFKA_FSYNC: &str = "log.flush.interval.messages=1";
 const CONTENDERS: [Contender; 5] =
     [Contender::Kafka, Contender::PageCache, Contender::KafkaFsync, Contender::Fsync, Contender::Memory];
 /// Each durability: its name, and the columns of Kafka and of Fencepost.
 const DURABILITIES: [(&str, usize, usize); 2] = [("page-cache", 0, 1), ("fsync", 2, 3)];
-/// The column of the client alone.
+/// The column that measures only the client.
 const ALONE: usize = 4;
 
-/// Who answers.
+/// The broker being measured.
 #[derive(Clone, Copy)]
 enum Contender {
     Kafka,
     PageCache,
     KafkaFsync,
     Fsync,
-    /// Nobody: answers are repeated from memory, so what remains is the client.
+    /// A proxy that replays responses from memory, so that only the client is measured.
     Memory,
 }
 
@@ -63,7 +63,7 @@ impl Contender {
     }
 }
 
-/// What the figures do not say.
+/// The notes below the table.
 const NOTES: &str = "\
 - *The client alone*: `crates/client/examples/from_memory.rs` proxies a broker for 20 transactions, then replays the last responses
   from memory. This is the client's rate when the broker does no work, and so an upper bound for any broker with this
@@ -81,7 +81,7 @@ const NOTES: &str = "\
   that is waiting for its own timer.
 ";
 
-/// Who asks.
+/// The client being measured.
 #[derive(Clone, Copy)]
 enum Client {
     Java,
@@ -102,7 +102,7 @@ impl Client {
         }
     }
 
-    /// How many times Kafka's rate is wanted.
+    /// The target, as a multiple of Kafka's rate.
     fn wanted(self) -> f64 {
         match self {
             Client::Java => 20.0,
@@ -112,7 +112,7 @@ impl Client {
     }
 }
 
-/// Of one client at one broker.
+/// The results for one client and one broker.
 #[derive(Clone, Copy)]
 struct Figures {
     per_second: f64,
@@ -120,8 +120,8 @@ struct Figures {
     p99_ms: f64,
 }
 
-/// Measures all clients at all brokers, and writes the section. The contenders take turns, so that a busy moment of the machine
-/// does not hit one alone.
+/// Measures every client against every broker and writes the section. The brokers' runs are interleaved, so
+/// that background load affects them equally.
 pub fn run(runs: usize, fencepost: Option<&Path>) -> Result<Summary> {
     let began = Instant::now();
     let scratch = workspace::scratch("bench-txn")?;
@@ -156,7 +156,7 @@ pub fn run(runs: usize, fencepost: Option<&Path>) -> Result<Summary> {
     Ok(Summary { line, passed: met, failed: targets - met })
 }
 
-/// A broker, and what may stand before it.
+/// A broker, optionally behind the replaying proxy.
 struct Answering {
     broker: Broker,
     address: SocketAddr,
@@ -207,12 +207,12 @@ fn middle(runs: &[Figures]) -> Figures {
     Figures { per_second: of(|f| f.per_second), median_ms: of(|f| f.median_ms), p99_ms: of(|f| f.p99_ms) }
 }
 
-/// The rate of one column in rates of another.
+/// The ratio of two columns' rates.
 fn ratio(row: &[Figures], column: usize, to: usize) -> f64 {
     row[column].per_second / row[to].per_second
 }
 
-/// How many clients reach what is wanted, in each durability for itself.
+/// The number of client and durability combinations that meet their target.
 fn targets_met(table: &[Vec<Figures>]) -> usize {
     let all = Client::ALL.iter().zip(table);
     let each = all.flat_map(|pair| DURABILITIES.map(|durability| (pair, durability)));
@@ -307,8 +307,8 @@ fn section(table: &[Vec<Figures>], machine: &str, runs: usize) -> String {
     text
 }
 
-/// How many times Kafka's rate it is in one durability, whether that is what is wanted, and where it is not, whether any broker could
-/// reach it.
+/// Formats the ratio to Kafka's rate and whether it meets the target. Notes when the client itself is too
+/// slow to meet it.
 fn verdict(client: Client, row: &[Figures], (_, kafka, ours): (&str, usize, usize)) -> String {
     let (reached, most) = (ratio(row, ours, kafka), ratio(row, ALONE, kafka));
     match (reached >= client.wanted(), most >= client.wanted()) {
@@ -322,7 +322,7 @@ fn verdict(client: Client, row: &[Figures], (_, kafka, ours): (&str, usize, usiz
 mod tests {
     use super::*;
 
-    // Each row says for itself whether it is met, in each durability.
+    // Each client's target is evaluated separately for each durability.
     #[test]
     fn each_client_can_miss() {
         let row = |rates: [f64; 5]| {

@@ -1,4 +1,4 @@
-//! Reading: the function that reads one struct.
+//! Generates the function that decodes a struct.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -127,7 +127,7 @@ fn tagged_section(cx: &Context<'_>, tagged: &[&Member]) -> Result<String> {
     })
 }
 
-/// The least bytes that an element of an array takes on the wire.
+/// The minimum wire size of an array element.
 fn element_bytes_min(cx: &Context<'_>, member: &Member, version: i16) -> usize {
     let compact = version >= cx.message.flexible_from;
     match member.field.base {

@@ -10,7 +10,7 @@ use super::schema::{Base, Field, Kind, Message};
 use super::shape::{Member, Shape};
 use super::versions;
 
-/// What the functions that emit code for one struct need to know of its message.
+/// The context for generating one struct of a message.
 pub struct Context<'a> {
     pub message: &'a Message,
     pub shapes: &'a [Shape],
@@ -55,7 +55,7 @@ pub fn module(message: &Message, shapes: &[Shape]) -> Result<String> {
     Ok(format!("//! {}.\n\n{}{body}", title(message), imports(message.kind, &body)))
 }
 
-/// Brokers read requests and write responses; the other way round is for clients. Records go both ways.
+/// The `cfg` attributes of the decoder and the encoder. Only clients write requests and read responses.
 fn gates(kind: Kind) -> (&'static str, &'static str) {
     const CLIENT: &str = "#[cfg(feature = \"client\")]\n";
     match kind {
@@ -196,7 +196,7 @@ pub fn ident(name: &str) -> String {
     if matches!(name, "match" | "type") { format!("r#{name}") } else { name.to_string() }
 }
 
-/// The element's type, or the field's where it is no array; without `Option`.
+/// The field's type, or its element type for an array, without `Option`.
 pub fn base_type(member: &Member, kind: Kind) -> String {
     match member.field.base {
         Base::Plain("uuid") => "Uuid".to_string(),

@@ -1,4 +1,4 @@
-//! Writing: the function that writes one struct.
+//! Generates the function that encodes a struct.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -37,12 +37,12 @@ fn write_value(cx: &Context<'_>, member: &Member, w: &str) -> Result<String> {
     let compact = cx.compact();
     let present: BTreeSet<i16> = field.versions.intersection(&cx.shape.versions).copied().collect();
     let never_null = field.nullable.is_empty();
-    // Where this version knows no null, an empty value stands in.
+    // In versions where the field is not nullable, write an empty value instead of null.
     let or = |empty: &str| match otherwise(&field.nullable, &present) {
         None => String::new(),
         Some(refused) => format!(".or(({refused}).then_some({empty}))"),
     };
-    // The writer of a tagged field is a value, the other one is borrowed already.
+    // A tagged field's writer is a local value, whereas `w` is already a reference.
     let borrowed = if w == "w" { "w" } else { "&mut inside" };
     if field.array {
         let item = match field.base {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// Which way a message goes, or that it is persisted.
+/// Whether a message is a request, a response or a persisted record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Request,
@@ -21,15 +21,16 @@ pub struct Message {
     pub controller_listener: bool,
     pub latest_unstable: bool,
     pub versions: BTreeSet<i16>,
-    /// First flexible version; beyond every version where there is none.
+    /// The first flexible version, or `i16::MAX` if there is none.
     pub flexible_from: i16,
     pub fields: Vec<Field>,
 }
 
-/// What a field holds, arrays apart.
+/// A field's type, or its element type for an array.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Base {
-    /// A number, boolean or uuid: the name of its reader and writer, which is its Rust type but for `Uuid`.
+    /// A number, boolean or UUID. The string names its reader and writer methods and, except for `Uuid`, its
+    /// Rust type.
     Plain(&'static str),
     String,
     Bytes,
@@ -37,7 +38,7 @@ pub enum Base {
     Struct,
 }
 
-/// One field; those of a struct stand in `fields`.
+/// One field. A struct's members are in `fields`.
 #[derive(Clone, Debug)]
 pub struct Field {
     pub name: String,
@@ -177,7 +178,7 @@ fn parse_versions(text: &str, all: &BTreeSet<i16>) -> Result<BTreeSet<i16>> {
 mod tests {
     use super::*;
 
-    /// Version words are clipped by the message, and a struct with a null default may be null.
+    /// Version ranges must be within the message's, and a struct with a null default is nullable.
     #[test]
     fn a_message_is_parsed() {
         let text = "request 7 ThingRequest listeners=[broker] versions 1-4 flexible 3+\n  a []struct 2-3,4 null:4\n    b int16 2+ default:-1\n  c struct 1+ default:null\n";

@@ -1,7 +1,7 @@
-//! From the tree of a message to the Rust structs of its module: which structs there are and how they are called.
+//! Derives the Rust structs of a message and their names.
 //!
-//! A struct is named after its field. The same name at two places is one struct where the fields agree; where they do
-//! not, each below another struct takes its parent's name as prefix.
+//! A struct is named after its field. Two structs with the same name are merged if their fields agree.
+//! Otherwise each nested one is prefixed with its parent's name.
 
 use std::collections::BTreeSet;
 
@@ -78,7 +78,7 @@ fn name_places(places: &mut [Place<'_>]) {
             .filter(|other| camel(other.field_name) == plain)
             .all(|other| agree(&places[at], other));
         if let (false, Some(parent)) = (alone, places[at].parent) {
-            // Parents come first, so theirs is final.
+            // Parents come first, so the parent's name is final.
             places[at].name = format!("{}{plain}", places[parent].name);
         }
     }
@@ -134,8 +134,8 @@ pub fn camel(name: &str) -> String {
         .collect()
 }
 
-/// `KRaftVersionRecord` → `kraft_version_record`: a new word at each capital behind a small letter or digit. A
-/// leading single capital stays with its word.
+/// `KRaftVersionRecord` → `kraft_version_record`. A word starts at each capital that follows a lowercase
+/// letter or digit.
 pub fn snake(name: &str) -> String {
     let mut out = String::new();
     let letters: Vec<char> = name.chars().collect();
@@ -165,7 +165,7 @@ mod tests {
         assert_eq!(names(text), ["R", "Groups", "GroupsTopics", "Partitions", "Topics"]);
     }
 
-    /// Names of messages and fields in the two cases.
+    /// Conversion between camel case and snake case.
     #[test]
     fn cases() {
         assert_eq!(camel("v3_and_below_topics"), "V3AndBelowTopics");

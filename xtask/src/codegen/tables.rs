@@ -1,4 +1,4 @@
-//! What is generated over all messages: API keys, the enums of bodies, module lists, the page of versions.
+//! Generates the files that cover all messages: API keys, body enums, module lists and the versions page.
 
 use std::fmt::Write as _;
 
@@ -209,7 +209,7 @@ pub fn persisted_modules(messages: &[Message]) -> Result<String> {
     Ok(out)
 }
 
-/// The list of every message's name, for the tests: `entry!` is theirs.
+/// A list of all messages for the tests, which define `entry!`.
 pub fn test_table(messages: &[Message], records: bool) -> Result<String> {
     let mut out = String::new();
     for message in messages.iter().filter(|m| (m.kind == Kind::Record) == records) {

@@ -43,7 +43,7 @@ pub fn by_version(value: impl Fn(i16) -> usize, all: &Versions) -> String {
     while let Some(version) = versions.next() {
         let this = value(*version);
         match versions.peek() {
-            // The next version goes on with the same number.
+            // The next version has the same value.
             Some(next) if value(**next) == this => low = low.or((!arms.is_empty()).then_some(*version)),
             Some(_) => {
                 let from = low.or((!arms.is_empty()).then_some(*version));
@@ -60,7 +60,7 @@ pub fn by_version(value: impl Fn(i16) -> usize, all: &Versions) -> String {
     format!("match version {{ {arms} }}")
 }
 
-/// Runs of neighbours within `all`: first and last of each.
+/// The ranges of `set` that are consecutive within `all`, as first and last version.
 fn runs(set: &Versions, all: &Versions) -> Vec<(i16, i16)> {
     let mut runs: Vec<(i16, i16)> = Vec::new();
     let mut joined = false;
@@ -93,7 +93,7 @@ pub fn text(set: &Versions, newest: i16) -> String {
 mod tests {
     use super::*;
 
-    /// Conditions are as short as the versions around them allow.
+    /// Conditions omit bounds that the enclosing versions imply.
     #[test]
     fn conditions() {
         let all: Versions = (3..=9).collect();

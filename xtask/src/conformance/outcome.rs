@@ -1,4 +1,4 @@
-//! What became of each scenario, and whether that is good enough.
+//! The outcome of each scenario and the verdict on the run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,17 +31,17 @@ pub fn area(name: &str) -> &str {
 /// How one scenario ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Every answer was as wanted.
+    /// Every response was as expected.
     Passed,
-    /// An answer differed, or the conversation broke.
+    /// A response differed, or the conversation broke.
     Failed,
-    /// No end within the limit.
+    /// The scenario timed out.
     Hung,
     /// The broker was dead afterwards.
     KilledBroker,
-    /// The scenario says why it did not run.
+    /// The scenario was skipped for this reason.
     Skipped(String),
-    /// The time of the whole run was over.
+    /// The whole run timed out before this scenario.
     NotRun,
 }
 
@@ -55,17 +55,17 @@ impl Outcome {
     }
 }
 
-/// What a run has seen.
+/// The results of a run.
 #[derive(Debug, Default)]
 pub struct Seen {
     /// By name of the scenario.
     pub outcomes: Outcomes,
-    /// The most resident memory of a broker, and the scenario after which it was seen.
+    /// The peak resident memory of a broker, and the scenario after which it was measured.
     pub resident_bytes_max: (u64, String),
 }
 
 impl Seen {
-    /// Adds what another lane has seen.
+    /// Merges the results of another lane.
     pub fn add(&mut self, other: Seen) {
         self.outcomes.extend(other.outcomes);
         if other.resident_bytes_max > self.resident_bytes_max {
@@ -74,10 +74,10 @@ impl Seen {
     }
 }
 
-/// Passed and all of an area.
+/// The passed and total counts, by area.
 pub type Areas = BTreeMap<String, (usize, usize)>;
 
-/// Passed and all, by area.
+/// The passed and total counts, by area.
 pub fn areas(outcomes: &Outcomes) -> Areas {
     let mut areas = Areas::new();
     for (name, outcome) in outcomes {
@@ -88,16 +88,16 @@ pub fn areas(outcomes: &Outcomes) -> Areas {
     areas
 }
 
-/// The judgement over a run.
+/// The verdict on a run.
 #[derive(Debug)]
 pub struct Verdict {
-    /// Passed and all, by area.
+    /// The passed and total counts, by area.
     pub areas: Areas,
     /// Share of the scenarios that passed.
     pub percent: f64,
-    /// Failures that the list of known ones does not name.
+    /// Failures that are not on the list of known failures.
     pub new_failures: Vec<String>,
-    /// How many failures the list names.
+    /// The number of failures that are on the list.
     pub known_failures: usize,
     /// Names on the list that passed.
     pub no_longer_failing: Vec<String>,
@@ -132,7 +132,7 @@ impl Verdict {
             match outcome {
                 Outcome::Hung => complaints.push(format!("{name} hung")),
                 Outcome::KilledBroker => complaints.push(format!("{name} killed the broker")),
-                Outcome::NotRun => complaints.push(format!("{name} did not run: the time was over")),
+                Outcome::NotRun => complaints.push(format!("{name} did not run: the time limit was reached")),
                 Outcome::Passed | Outcome::Failed | Outcome::Skipped(_) => {}
             }
         }
@@ -153,7 +153,7 @@ impl Verdict {
         }
     }
 
-    /// The closing line. Known failures are counted apart.
+    /// The summary line. Known failures are counted separately.
     pub fn summary(&self, seen: &Seen, took: Duration) -> Summary {
         for name in &self.new_failures {
             println!("conformance: FAILED {name}");

@@ -47,7 +47,7 @@ fn section(
     *text += &if lines.is_empty() { "None.\n".to_string() } else { lines.join("\n") + "\n" };
 }
 
-/// The names that failed, one a line.
+/// The names of the failed scenarios, one per line.
 pub fn known_failures(outcomes: &Outcomes) -> String {
     let mut text = String::from(
         "# Scenarios that do not pass yet. `cargo xtask conformance --accept` writes this list.\n",

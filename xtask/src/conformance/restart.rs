@@ -1,4 +1,5 @@
-//! How a scenario has its broker restarted: it calls this program, which asks the task that owns the broker.
+//! Broker restarts for scenarios. A scenario runs this program, which forwards the request to the task that
+//! owns the broker.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -23,7 +24,7 @@ pub struct Command {
 }
 
 impl Command {
-    /// As one shell command that is given `kill` or `stop`.
+    /// The shell command. The scenario appends `kill` or `stop`.
     pub fn shell(&self) -> String {
         format!("'{}' restart-broker '{}'", self.program.display(), self.socket.display())
     }
@@ -68,7 +69,7 @@ fn serve(mut stream: UnixStream, broker: &SharedBroker) -> Result<()> {
     done
 }
 
-/// The other side: asks and waits for the broker to be back.
+/// The client side: requests a restart and waits for it to finish.
 pub fn ask(socket: &Path, how: &str) -> Result<ExitCode> {
     let mut stream = UnixStream::connect(socket)?;
     writeln!(stream, "{how}")?;

@@ -19,7 +19,7 @@ use crate::broker::{Broker, Setup};
 /// A broker that dies closes its sockets a moment before its process is gone.
 const DYING_MAX: Duration = Duration::from_millis(300);
 
-/// Where a run takes place.
+/// The paths and limits of a run.
 pub struct Place {
     /// The interpreter with the suite's packages.
     pub python: PathBuf,
@@ -31,7 +31,7 @@ pub struct Place {
     pub restart_command: restart::Command,
     /// How long one scenario may take.
     pub scenario_max: Duration,
-    /// When what is left counts as not run.
+    /// The deadline after which the remaining scenarios count as not run.
     pub ends_at: Instant,
 }
 
@@ -86,7 +86,7 @@ impl Runner {
         Ok(())
     }
 
-    /// What all passes have seen.
+    /// The results of all passes.
     pub fn finish(self) -> Seen {
         self.seen
     }
@@ -103,7 +103,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Starts the suite on what is left and takes its results, until it ends or must be ended.
+    /// Runs the remaining scenarios and collects their results, until the suite exits or must be killed.
     fn run_until_trouble(&mut self, left: &mut VecDeque<String>) -> Result<Halt> {
         let mut log =
             OpenOptions::new().create(true).append(true).open(self.place.scratch.join("run.log"))?;
@@ -172,14 +172,14 @@ impl Runner {
                 return Ok(Halt::BrokerDied);
             }
         }
-        // What the last one differed in follows its result.
+        // The last scenario's diff follows its result line.
         while let Ok(line) = lines.recv_timeout(DYING_MAX) {
             writeln!(log, "{line}")?;
         }
         Ok(Halt::Done)
     }
 
-    /// Looks at the broker after a scenario: its memory, and whether it is still there.
+    /// Records the broker's memory after a scenario and returns whether it has died.
     fn broker_died(&mut self, after: &str, failed: bool) -> bool {
         let mut shared = self.broker.lock().expect("no holder panics");
         let Some(broker) = shared.as_mut() else { return true };

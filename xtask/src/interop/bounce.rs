@@ -1,4 +1,5 @@
-//! `cargo xtask interop bounce`: a producer with five requests in flight, and the broker stopped or killed under it, again and again.
+//! `cargo xtask interop bounce`: repeatedly stops or kills the broker while a producer has five requests in
+//! flight.
 
 use std::time::Duration;
 
@@ -8,12 +9,12 @@ use super::{Checks, Interop, PART_MAX, java};
 use crate::broker::{Broker, End, Program, Setup};
 use crate::process;
 
-/// Restarts of each run where no number is given.
+/// The default number of restarts per run.
 const ROUNDS: u32 = 20;
-/// One restart, with the time until the next.
+/// Time limit for one restart and the pause after it.
 const ROUND_MAX: Duration = Duration::from_secs(30);
 
-/// The kinds of producers, and how the broker goes.
+/// The producer kinds and the ways to stop the broker.
 const RUNS: [(&str, &str, &str, End); 4] = [
     ("plain-stopped", "plain", "stopped", End::Stop),
     ("plain-killed", "plain", "killed", End::Kill),
@@ -46,10 +47,11 @@ fn bounce(mut broker: Broker, kind: &str, end: End, rounds: u32, seed: u64) -> R
     process::output_granting(&mut command, limit, "restart", || broker.restart(end))
 }
 
-/// What is there twice or lost has failed already. Of Fencepost the client hears of no error either.
+/// The client program has already checked for duplicates and losses. Against Fencepost it must also report no
+/// errors.
 fn judge(program: Program, said: &str) -> Result<()> {
     match program {
-        Program::Fencepost => ensure!(said.contains("errors {}"), "the client was told of errors: {said}"),
+        Program::Fencepost => ensure!(said.contains("errors {}"), "the client reported errors: {said}"),
         Program::Kafka => {}
     }
     Ok(())

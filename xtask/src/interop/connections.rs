@@ -20,7 +20,7 @@ fn request(correlation_id: i32) -> Vec<u8> {
     frame
 }
 
-/// Opens them all, asks on all before reading from any, and repeats.
+/// Opens all connections. Each round sends a request on every one before reading any response.
 pub fn check(broker: &mut Broker) -> Result<()> {
     let mut streams = Vec::new();
     for n in 0..CONNECTIONS {

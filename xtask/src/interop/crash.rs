@@ -1,8 +1,10 @@
-//! `cargo xtask interop crash`: workers and the broker are killed in the middle of transactions, and nothing is lost or comes twice.
+//! `cargo xtask interop crash`: kills workers and the broker during transactions, and checks that no record
+//! is lost or duplicated.
 //!
-//! For each client: a directory, a topic to copy from and one to copy to. A round adds records, starts a worker, kills it (SIGKILL) after
-//! a few commits, starts the next, kills the broker after a few more, starts the broker again on the same directory, lets the
-//! worker finish (or the next one, when it gave up), and compares the two topics. In every third round both are killed at once.
+//! Each client gets a data directory, an input topic and an output topic. A round adds records, starts a
+//! worker and kills it (SIGKILL) after a few commits. It starts another worker, then kills and restarts the
+//! broker after a few more commits. Once a worker reaches the end, the topics are compared. Every third round
+//! kills the worker and the broker together.
 
 use std::fmt;
 use std::io::{BufRead, BufReader};
@@ -22,7 +24,7 @@ const CLIENTS: [&str; 3] = ["confluent", "aiokafka", "java"];
 const ROUND_RECORDS: u32 = 300;
 const ROUND_MAX: Duration = Duration::from_secs(120);
 const STEP_MAX: Duration = Duration::from_secs(60);
-/// Workers that give up in one round; more means that none makes progress.
+/// How many workers may give up per round before the test assumes that none makes progress.
 const WORKERS_MAX: u32 = 12;
 
 /// Runs every client on a broker and directory of its own.
@@ -84,7 +86,8 @@ impl Crash<'_> {
             self.command("fill")?.args(["--first", &first, "--count", &ROUND_RECORDS.to_string()]),
             STEP_MAX,
         )?;
-        // Static members take over at once, dynamic ones when the session of the killed one is over.
+        // A static member takes over immediately; a dynamic one waits for the killed member's session to
+        // expire.
         let is_static = round % 2 == 1;
 
         let mut worker = self.worker(is_static)?;
@@ -214,7 +217,7 @@ impl Random {
         Random(seed)
     }
 
-    /// A number from 0 to below the end.
+    /// A number in `0..end`.
     pub fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;

@@ -1,4 +1,5 @@
-//! `cargo xtask interop hostile`: strangers and heavy users against a broker, with a well-behaved neighbour beside each.
+//! `cargo xtask interop hostile`: runs abusive clients against a broker and measures a well-behaved
+//! bystander.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use anyhow::Result;
 use super::{Checks, Interop, check_within, interpreter, python_program};
 use crate::broker::{Program, Setup};
 
-/// All cases, each with a broker of its own.
+/// Time limit for all cases together.
 const ALL_MAX: Duration = Duration::from_secs(300);
 
 /// Every case, or those of the scenario that is named (B6 to B15).

@@ -1,4 +1,5 @@
-//! `cargo xtask interop kafka-tests`: Apache Kafka's own compiled integration tests, with a process in the place of its brokers.
+//! `cargo xtask interop kafka-tests`: runs Apache Kafka's compiled integration tests with an external process
+//! in place of their brokers.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use super::{Checks, Interop, check_within, interpreter, python_program};
 use crate::broker::Setup;
 use crate::workspace;
 
-/// All classes, one after the other; half of that on an idle machine.
+/// Time limit for all classes. They take half of this on an idle machine.
 const ALL_MAX: Duration = Duration::from_secs(4 * 3600);
 
 /// Runs the classes that are named, or the quick set, or all.

@@ -1,4 +1,4 @@
-//! Transactions against time and order: commits that race an abort, and requests that come too late.
+//! Commits that race an abort, and requests that arrive late.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,31 +9,33 @@ use super::{Checks, PART_MAX, check, interpreter, java, python_program};
 use crate::broker::{Broker, End, Program, Setup};
 use crate::process;
 
-/// Commits of each race.
+/// The number of commits per race.
 const ROUNDS: u32 = 100;
-/// Commits at each point of an abort, by each cause of it.
+/// The number of commits for each stage and cause of an abort.
 const HELD_ROUNDS: u32 = 5;
-/// Points of an abort that named ids come to, and causes of it.
+/// The number of combinations of abort stage and cause.
 const POINTS: usize = 5 * 2;
-/// What a producer does next whose producer id has been replaced.
+/// The number of operations that are tried with a replaced producer id.
 const DEEDS: usize = 4;
 /// New transactional ids begin with the last epoch that a client can hold.
 const LAST_EPOCH: &str = "fencepost.test.initial.producer.epoch=32766";
-/// Where there is no such setting: so many ids for each race are brought to it by as many new instances.
+/// Kafka lacks that setting, so this many ids per race are brought to the last epoch by repeated
+/// initialization.
 const EXHAUSTED: usize = 3;
-/// The schedules of `delayed_requests.py` in which Kafka lets a request of the previous transaction in; each is run with two
-/// versions of Produce.
+/// The schedules of `delayed_requests.py` in which Kafka accepts a request of the previous transaction. Each
+/// runs with two Produce versions.
 const HARMED: [&str; 7] = ["commit", "abort", "torn", "batch-after-add", "batch-in-open", "offsets", "add"];
 
-/// What an application that was fenced says.
+/// The output of an application that recovered from fencing.
 const FENCED: &str = "goes on after ProducerFencedException";
 
-/// Whether the commit comes before or after the abort, by so many milliseconds: from, to.
+/// The range of the commit's delay after the abort, in milliseconds. Negative means before it.
 type Span = (i32, i32);
 
-/// KAFKA-20785: Fencepost fences, which an application survives; Kafka 4.4.0 says something that ends it.
+/// KAFKA-20785: Fencepost fences the producer, from which an application recovers. Kafka 4.4.0 returns a
+/// fatal error.
 pub fn late_commit(mut setup: Setup, program: Program) -> Result<Checks> {
-    // Kafka looks for timeouts so often; Fencepost knows them.
+    // Kafka polls for timeouts at this interval; Fencepost uses exact deadlines.
     setup.settings.push("transaction.abort.timed.out.transaction.cleanup.interval.ms=200".into());
     let after_timeout: Span = match program {
         Program::Fencepost => (-20, 60),
@@ -83,7 +85,7 @@ enum Ids {
     Fresh,
     /// New ones, at the last epoch.
     BornAtTheEnd,
-    /// These, which were brought there.
+    /// Existing ids that were brought to the last epoch.
     Exhausted(Vec<String>),
 }
 
@@ -127,7 +129,7 @@ fn race(
     Ok((what.clone(), said.and_then(|said| judge(program, &what, &said, FENCED))))
 }
 
-/// Commits that are kept back until the abort has come to a certain point. In the midst of it the broker starts again.
+/// Holds commits back until the abort reaches a given stage. The broker is restarted along the way.
 fn held(program: Program, broker: &mut Broker, ids: &Ids) -> Result<(String, Result<()>)> {
     let what = format!("held commits{}", ids.words());
     let mut command = java::command("held-commit")?;
@@ -146,7 +148,7 @@ fn held(program: Program, broker: &mut Broker, ids: &Ids) -> Result<(String, Res
     Ok((what.clone(), said.and_then(|said| judge(program, &what, &said, FENCED))))
 }
 
-/// Each thing that a producer can do next once a new instance has replaced its producer id.
+/// Tries each producer operation after a new instance has replaced the producer id.
 fn replaced(program: Program, broker: &Broker, ids: &Ids) -> Result<(String, Result<()>)> {
     let what = format!("a producer that was replaced{}", ids.words());
     let mut command = java::command("replaced")?;
@@ -166,16 +168,16 @@ fn late_task(program: Program, broker: &Broker, state: &Path) -> Result<(String,
     ))
 }
 
-/// Whether the program said what is wanted of the broker: with Fencepost that its application goes on and nothing else
-/// that is not a commit, with Kafka that it ends.
+/// Checks the program's output. The application must always survive against Fencepost, and must hit a fatal
+/// error against Kafka.
 fn judge(program: Program, what: &str, said: &str, goes_on: &str) -> Result<()> {
     println!("{}, {what}: {}", program.name(), said.trim_end());
     match program {
         Program::Fencepost => {
             ensure!(said.contains(goes_on), "wanted: {goes_on}");
-            ensure!(!said.contains("ended by"), "an application was ended");
+            ensure!(!said.contains("ended by"), "an application hit a fatal error");
         }
-        Program::Kafka => ensure!(said.contains("ended by Invalid"), "Kafka ends nobody"),
+        Program::Kafka => ensure!(said.contains("ended by Invalid"), "expected a fatal error against Kafka"),
     }
     Ok(())
 }

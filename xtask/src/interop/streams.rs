@@ -1,8 +1,8 @@
 //! `cargo xtask interop streams`: Kafka Streams under `exactly_once_v2`, with its instances and the broker killed, and exact counts.
 //!
-//! The application counts words (a repartition topic, a changelog) and joins two topics over a window (two repartition topics, two
-//! changelogs), whose pairs are counted by window (one more of each). Every update is written out, so that an output which is not
-//! 1, 2, 3, … for each word and window, or a pair that is missing or comes twice, shows what went wrong. Both brokers run the same.
+//! The application counts words (one repartition topic and changelog), joins two topics over a window (two of
+//! each), and counts the pairs per window (one more of each). Every update is emitted, so each count must run
+//! 1, 2, 3, … and each pair must appear exactly once. The same test runs against both brokers.
 
 mod report;
 mod stage;
@@ -17,7 +17,7 @@ use crate::broker::{End, Program, Setup};
 use report::{Outcome, Report};
 use stage::{Manner, Stage};
 
-/// How long the plain run feeds.
+/// The duration of the scenario without kills.
 const PLAIN: Duration = Duration::from_secs(10);
 
 const CLASSIC: Manner = Manner { standbys: 0, protocol: "classic" };
@@ -28,7 +28,7 @@ const PROTOCOL: &str = "group.protocol=streams";
 
 type Scenario = fn(&mut Stage, u32) -> Result<()>;
 
-/// Name, manner, and what happens while records are fed.
+/// Each scenario's name, application settings and actions.
 const SCENARIOS: [(&str, Manner, Scenario); 5] = [
     ("plain", CLASSIC, plain),
     ("application killed", CLASSIC, application_killed),
@@ -41,7 +41,7 @@ const SCENARIOS: [(&str, Manner, Scenario); 5] = [
 pub fn run(setup: &Setup, options: &Interop) -> Result<Checks> {
     let (rounds, seed) = (options.rounds(), options.seed);
     let wanted = |name: &str| options.scenario.as_ref().is_none_or(|only| name == only);
-    // Built now: the time of the first scenario is its own.
+    // Build first, so that the build does not count toward the first scenario's time.
     stage::program("run")?;
     let mut report = Report::new(options.against);
     for (name, manner, play) in SCENARIOS.into_iter().filter(|(name, ..)| wanted(name)) {
@@ -86,8 +86,8 @@ fn plain(stage: &mut Stage, _rounds: u32) -> Result<()> {
     stage.run_for(PLAIN)
 }
 
-/// Every other time the killed instance has lost its disk too: its stores come from the changelogs, and it has another transactional id,
-/// so that the transaction it left open is ended by its timeout only.
+/// In every second round the killed instance also loses its disk. It then restores its stores from the
+/// changelogs and gets a new transactional id, so only the timeout ends its old transaction.
 fn application_killed(stage: &mut Stage, rounds: u32) -> Result<()> {
     for round in 0..rounds {
         stage.run_a_while()?;
@@ -114,7 +114,8 @@ fn broker_killed(stage: &mut Stage, rounds: u32) -> Result<()> {
     Ok(())
 }
 
-/// Both at once, and the broker again while the application joins its group, ends what it left open and restores from changelogs.
+/// Kills the application and the broker together, then kills the broker again while the application is
+/// recovering.
 fn both_killed(stage: &mut Stage, rounds: u32) -> Result<()> {
     for _ in 0..rounds {
         stage.run_a_while()?;
@@ -132,7 +133,7 @@ fn both_killed(stage: &mut Stage, rounds: u32) -> Result<()> {
     Ok(())
 }
 
-/// Two instances with standbys for each other: the second joins, and then they are killed and come back in turn.
+/// Two instances are standbys for each other. After the second joins, they are killed and restarted in turn.
 fn standby(stage: &mut Stage, rounds: u32) -> Result<()> {
     let joined = Instant::now();
     stage.start("b")?;
@@ -152,7 +153,7 @@ fn standby(stage: &mut Stage, rounds: u32) -> Result<()> {
     Ok(())
 }
 
-/// What the application is told by a broker without the protocol of KIP-1071: an error that says so, and no endless loop.
+/// A broker without the KIP-1071 protocol must give the application a clear error, not an endless retry loop.
 fn refused(setup: &Setup) -> Result<Outcome> {
     println!("streams group.protocol=streams:");
     let began = Instant::now();
@@ -164,7 +165,7 @@ fn refused(setup: &Setup) -> Result<Outcome> {
         Ok(()) => anyhow::bail!("the application works, though the broker does not announce the protocol"),
         Err(error) => error.to_string(),
     };
-    anyhow::ensure!(error.contains("UnsupportedVersionException"), "the application was told: {error}");
+    anyhow::ensure!(error.contains("UnsupportedVersionException"), "unexpected application error: {error}");
     Ok(Outcome {
         said: format!("refused: {error}"),
         first: began.elapsed(),

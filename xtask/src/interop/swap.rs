@@ -1,4 +1,5 @@
-//! `cargo xtask interop swap`: Fencepost and Apache Kafka take turns on one directory under load, and nobody notices.
+//! `cargo xtask interop swap`: Fencepost and Apache Kafka take turns on one directory under load, without any
+//! visible effect on clients.
 
 use std::time::Duration;
 
@@ -7,9 +8,9 @@ use anyhow::{Result, ensure};
 use super::{Checks, check_within, interpreter, python_program};
 use crate::broker::{Program, Setup};
 
-/// Swaps where the part is asked for by name.
+/// The number of swaps when this part is run by name.
 pub const LONG: u32 = 20;
-/// Swaps in the run of all parts.
+/// The number of swaps in the default run.
 pub const SHORT: u32 = 4;
 /// A swap with its load takes five seconds on an idle machine, and reading everything at the end as long as a few swaps.
 const SWAP_MAX: Duration = Duration::from_secs(30);

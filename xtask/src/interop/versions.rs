@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use super::{Checks, check, check_within, interpreter, java, python_program};
 use crate::broker::{Broker, Program, Setup};
 
-/// Three clients, each some times over the last epoch.
+/// Time limit for three clients to exhaust their epochs several times each.
 const EPOCHS_MAX: Duration = Duration::from_secs(900);
 
 /// Kafka's features tool, each sub-command; then the level raised and lowered under clients of both kinds.
@@ -20,13 +20,13 @@ pub fn features(setup: Setup, program: Program) -> Result<Checks> {
     let mut levels = python_program(&python, "testing/interop/levels.py");
     levels.args(&bootstrap).args(java::both_classpaths()?);
     if program == Program::Kafka {
-        // It cannot write transactions of version 2 at level 0.
+        // Kafka cannot write version 2 transactions at level 0.
         levels.arg("--without-raw");
     }
     Ok(vec![check("features tool", tool.args(&bootstrap)), check("levels", &mut levels)])
 }
 
-/// Real clients over the last producer epoch; only Fencepost can begin shortly before it.
+/// Real clients exhaust the producer epoch. Only Fencepost can start them near the last epoch.
 pub fn epochs(setup: &Setup, program: Program) -> Result<Checks> {
     ensure!(program == Program::Fencepost, "epochs needs fencepost.test.initial.producer.epoch");
     let mut command = python_program(&interpreter()?, "testing/interop/epochs.py");
@@ -34,13 +34,13 @@ pub fn epochs(setup: &Setup, program: Program) -> Result<Checks> {
     Ok(vec![check_within("epochs", &mut command, EPOCHS_MAX)])
 }
 
-/// Two-phase commit as far as Kafka 4.4.0 has it, where it is allowed and where it is not.
+/// Two-phase commit as far as Kafka 4.4.0 implements it, both enabled and disabled.
 pub fn two_phase(setup: &Setup) -> Result<Checks> {
     let python = interpreter()?;
     let mut checks = Checks::new();
     for (enabled, value) in [("yes", "true"), ("no", "false")] {
         let mut setup = Setup { data: setup.data.join(enabled), ..setup.clone() };
-        // Without it InitProducerId 6 is not there to be asked.
+        // InitProducerId 6 is served only with this setting.
         setup.settings.push("unstable.api.versions.enable=true".into());
         setup.settings.push(format!("transaction.two.phase.commit.enable={value}"));
         let broker = Broker::start(setup)?;

@@ -1,4 +1,4 @@
-//! The form in which mistakes are listed: a title, the lines that are changed, the tests that must fail.
+//! The format of mutation lists: a title, the changed lines, and the tests that must fail.
 //!
 //! ```text
 //! == coordinator trap 2: the producer is looked at first
@@ -13,30 +13,30 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// How a file of transcripts ends.
+/// The file extension of transcripts.
 const TRANSCRIPT: &str = ".script";
 /// The test that reads them.
 const TRANSCRIPTS: &str = "transcripts::transcripts_read_the_same";
 
-/// One mistake.
+/// One deliberate bug.
 #[derive(Debug, Default)]
 pub struct Mutation {
-    /// What is wrong with it.
+    /// A description of the bug.
     pub title: String,
     /// What is changed.
     pub changes: Vec<Change>,
-    /// What must fail then, each by itself.
+    /// The tests that must each fail.
     pub tests: Vec<Test>,
 }
 
-/// Whole lines that stand once in a file, and what stands there instead.
+/// Whole lines that occur exactly once in a file, and their replacement.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Change {
-    /// Below the root.
+    /// The path relative to the repository root.
     pub path: String,
-    /// With the line break at its end.
+    /// The original lines, including the final newline.
     pub from: String,
-    /// Likewise, or empty.
+    /// The replacement lines, possibly none.
     pub to: String,
 }
 
@@ -49,7 +49,7 @@ pub struct Test {
     pub name: String,
 }
 
-/// The mistakes of one list.
+/// Parses one mutation list.
 pub fn parse(text: &str) -> Result<Vec<Mutation>> {
     let mut mutations: Vec<Mutation> = Vec::new();
     let mut path = None;
@@ -74,12 +74,15 @@ pub fn parse(text: &str) -> Result<Vec<Mutation>> {
         let title = &mutation.title;
         ensure!(!mutation.tests.is_empty(), "{title}: no test is named");
         ensure!(mutation.changes.iter().all(|change| !change.from.is_empty()), "{title}: no line is named");
-        ensure!(mutation.changes.iter().all(|change| change.from != change.to), "{title}: the same again");
+        ensure!(
+            mutation.changes.iter().all(|change| change.from != change.to),
+            "{title}: the replacement equals the original"
+        );
     }
     Ok(mutations)
 }
 
-/// A line that goes, or one that comes in its place. What goes after something came is another change.
+/// Adds a `-` or `+` line. A `-` line after a `+` line starts a new change.
 fn add_line(mutation: &mut Mutation, path: String, line: &str) -> Result<()> {
     let (sign, text) = line.split_at(1);
     let is_next = mutation.changes.last().is_none_or(|change| sign == "-" && !change.to.is_empty());
@@ -107,7 +110,7 @@ impl Test {
         format!("fencepost-{}", self.parts()[1])
     }
 
-    /// The title of the transcript that it is, if it is one. One test reads them all, and says which differ.
+    /// The title, if this is a transcript. A single test runs all transcripts and reports those that differ.
     pub fn title(&self) -> Option<&str> {
         self.file.ends_with(TRANSCRIPT).then_some(&*self.name)
     }
@@ -175,7 +178,7 @@ mod tests {
         }
     }
 
-    // Where a test is, as cargo wants to be told.
+    // A test's file determines its cargo target and module path.
     #[test]
     fn tests_are_found_by_their_file() {
         for (file, target, path) in [

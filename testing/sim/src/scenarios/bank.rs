@@ -1,14 +1,16 @@
 //! Transfers between two accounts, each account a partition.
 //!
-//! A transfer is one transaction: −amount in one partition, +amount in the other, and sometimes an offset of a group.
-//! Tellers make them, under either transaction version; they commit, abort, or leave them to their timeout, retry what
-//! was not answered, and begin anew when they are fenced. An auditor reads along as a read_committed consumer does.
+//! A transfer is one transaction: −amount in one partition, +amount in the other, and sometimes a group
+//! offset. Tellers make transfers under either transaction version. They commit, abort or abandon them, retry
+//! unanswered requests, and reinitialize when fenced. An auditor reads concurrently as a read_committed
+//! consumer.
 //!
-//! What must hold, whatever happens to requests, answers, the process and the machine:
-//! - a committed transfer is seen once, in both partitions; any other never (invariant 1);
-//! - what was seen once is seen again, and stays where it was (invariants 2, 5);
-//! - a transaction that nobody ends ends by its timeout, and then everything can be read (invariant 7);
-//! - live state is what the logs say, at every look (invariant 3).
+//! These properties must hold under all network faults and crashes:
+//! - a committed transfer is visible exactly once in both partitions, and any other is never visible
+//!   (invariant 1);
+//! - a visible record stays visible at the same offset (invariants 2, 5);
+//! - an abandoned transaction times out, after which everything is readable (invariant 7);
+//! - the live state always equals the replayed logs (invariant 3).
 
 mod auditor;
 mod ending;
@@ -55,7 +57,7 @@ fn account(number: i32) -> TopicPartition {
 /// The ledger as all actors share it.
 type SharedLedger = Rc<RefCell<Ledger>>;
 
-/// Plays it.
+/// Runs the scenario.
 pub fn run(seed: u64, trace: Trace) -> Summary {
     let mut rng = Rng::new(seed);
     let settings = settings(&mut rng);
@@ -114,7 +116,7 @@ fn habits(rng: &mut Rng, number: u64) -> Habits {
     }
 }
 
-/// Makes the topic; its segments are closed after `segment_ms`, so that there are several.
+/// Creates the topic, with `segment_ms` set so that it can roll several segments.
 async fn open_accounts(handle: Handle, segment_ms: u64) {
     let mut client = SimClient::new(&handle, "admin", true);
     let topic = Topics {

@@ -1,22 +1,22 @@
-//! What is played, and what is asked of it.
+//! The simulation scenarios.
 
 pub mod bank;
 
 use crate::trace::{Fingerprint, Trace};
 
-/// Everything that can be played.
+/// A workload and its checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scenario {
     /// Transfers between two accounts: see [`bank`].
     Bank,
 }
 
-/// What a run has seen.
+/// The statistics of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// By which two runs of one seed are compared.
+    /// Used to compare two runs of one seed.
     pub fingerprint: Fingerprint,
-    /// How often the process came to an end.
+    /// The number of crashes and shutdowns.
     pub accidents: u64,
     /// Transactions whose commit was acknowledged.
     pub committed: u64,
@@ -27,7 +27,7 @@ pub struct Summary {
 }
 
 impl Scenario {
-    /// All of them.
+    /// All layouts.
     pub const ALL: [Self; 1] = [Self::Bank];
 
     /// Its name on the command line.
@@ -42,7 +42,7 @@ impl Scenario {
         Self::ALL.into_iter().find(|scenario| scenario.name() == name)
     }
 
-    /// Plays it from a seed. Panics when something is found.
+    /// Runs the scenario with a seed. Panics if a check fails.
     pub fn run(self, seed: u64, trace: Trace) -> Summary {
         match self {
             Self::Bank => bank::run(seed, trace),

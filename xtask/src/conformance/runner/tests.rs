@@ -3,7 +3,7 @@ use std::os::unix::fs::PermissionsExt;
 use super::*;
 use crate::workspace;
 
-/// A suite of six lines of Python: it plays whatever the name of a scenario says.
+/// A fake suite in which each scenario does what its name says.
 const SUITE: &str = r#"
 import socket, subprocess, sys, time
 host, port = sys.argv[2].split(':')
@@ -43,7 +43,7 @@ fn outcomes(test: &str, names: &[&str]) -> Vec<(String, Outcome)> {
     let executable = scratch.join("broker");
     fs::write(&executable, BROKER).unwrap();
     fs::set_permissions(&executable, fs::Permissions::from_mode(0o755)).unwrap();
-    // The scenario asks through this in place of the hidden task.
+    // This script stands in for the hidden restart task.
     let ask = scratch.join("ask");
     let text = "#!/usr/bin/env python3\nimport socket, sys\ns = socket.socket(socket.AF_UNIX)\ns.connect(sys.argv[2])\n\
                 s.sendall(sys.argv[3].encode() + b'\\n')\nsys.exit(s.recv(100).strip() != b'ok')\n";
@@ -63,7 +63,7 @@ fn outcomes(test: &str, names: &[&str]) -> Vec<(String, Outcome)> {
     runner.finish().outcomes.into_iter().collect()
 }
 
-// A scenario that hangs, one that kills the broker and one that breaks the suite are each named, and those behind them run.
+// Scenarios that hang, kill the broker or crash the suite are reported, and the later ones still run.
 #[test]
 fn trouble_is_named_and_the_rest_runs() {
     let seen = outcomes("test-trouble", &["a", "die", "b", "hang", "c", "break", "d", "differ", "restart"]);
@@ -81,7 +81,7 @@ fn trouble_is_named_and_the_rest_runs() {
     assert_eq!(seen, wanted.map(|(name, outcome)| (name.to_string(), outcome)));
 }
 
-// Each kind of line is read; the lines of a difference are not results.
+// Every kind of result line is parsed, and diff lines are ignored.
 #[test]
 fn result_lines() {
     assert_eq!(result("PASS a-b (0.1 s)"), Some(("a-b".into(), Outcome::Passed)));

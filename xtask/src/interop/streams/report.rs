@@ -1,4 +1,4 @@
-//! What came of the scenarios: a table, and the lines for the matrix of clients.
+//! Reports the scenarios as a table and as results for the client matrix.
 
 use std::fs;
 use std::path::Path;
@@ -19,23 +19,23 @@ const CAPABILITIES: [&str; 9] =
     ["produce", "idempotent", "commit", "abort", "fencing", "offsets", "classic", "consumer", "admin"];
 /// Where the lines for the matrix are kept.
 const RESULTS: &str = "testing/interop/matrix/results";
-/// How many scenarios make a whole run.
+/// The number of scenarios in a full run.
 const ALL: usize = 6;
 const OWN_PROTOCOL: &str = "the library has a protocol of its own instead: group.protocol=streams (KIP-1071)";
 const OWN_PROTOCOL_REFUSED: &str = "the library has a protocol of its own instead: group.protocol=streams (KIP-1071), which Fencepost refuses \
      (UnsupportedVersionException)";
 
-/// A scenario that went as wanted.
+/// The result of a successful scenario.
 pub struct Outcome {
-    /// What the watcher, or the application, said in the end.
+    /// The final output of the watcher or the application.
     pub said: String,
     /// From the start of the broker until every output partition had a record.
     pub first: Duration,
-    /// The whole scenario.
+    /// The duration of the whole scenario.
     pub took: Duration,
     /// Recoveries from kills.
     pub recoveries: Recoveries,
-    /// Lines of the broker's log that warn.
+    /// The number of warnings and errors in the broker's log.
     pub warnings: usize,
 }
 
@@ -58,7 +58,7 @@ impl Report {
         Report { against, checks: Checks::new(), rows: Vec::new() }
     }
 
-    /// Takes in one scenario.
+    /// Adds one scenario's result.
     pub fn take(&mut self, name: &str, outcome: Result<Outcome>) {
         let what = format!("streams {name}");
         let done = outcome.map(|one| {
@@ -138,7 +138,7 @@ mod tests {
         report
     }
 
-    // Each column of the matrix has a line; the one that the library has no use for is none of its failures.
+    // Every matrix column gets a line. A capability that Streams does not use is not a failure.
     #[test]
     fn a_line_for_each_capability() {
         let lines = report(None).lines();
@@ -151,7 +151,7 @@ mod tests {
         }
     }
 
-    // One scenario that failed is told in every column, by its name or by what was said.
+    // A failed scenario is reported in the results, by its name or its error.
     #[test]
     fn a_failure_is_told() {
         assert!(report(Some(2)).lines().contains(r#""detail":"streams 2""#));

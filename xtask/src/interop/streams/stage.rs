@@ -1,4 +1,4 @@
-//! What a scenario plays on: a broker, one who feeds, one who watches the outputs, and the instances of the application.
+//! The processes of a scenario: a broker, an input feeder, an output watcher and the application instances.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,14 +13,15 @@ use super::super::java;
 use super::talker::{LOOK, Talker};
 use crate::broker::{Broker, Setup};
 
-/// Lines, and pairs of records to be joined, that are fed in a second.
+/// Input lines, and pairs of records to join, per second.
 const RATE: u32 = 40;
 const START_MAX: Duration = Duration::from_secs(120);
-/// Kafka looks for timed-out transactions and dead members at intervals of ten seconds; several may come one after the other.
+/// Kafka detects timed-out transactions and dead members every ten seconds, and a recovery may need several
+/// such waits.
 const RECOVERY_MAX: Duration = Duration::from_secs(300);
 const END_MAX: Duration = Duration::from_secs(300);
 
-/// What differs between scenarios.
+/// The application settings that differ between scenarios.
 #[derive(Clone, Copy, Debug)]
 pub struct Manner {
     /// `num.standby.replicas`.
@@ -34,17 +35,17 @@ pub struct Manner {
 pub struct Recoveries {
     /// How many there were.
     pub count: u32,
-    /// All of them together.
+    /// Their total duration.
     pub sum: Duration,
     /// The longest.
     pub longest: Duration,
 }
 
-/// All that runs.
+/// The running processes of a scenario.
 pub struct Stage {
     /// The broker, which scenarios end and start.
     pub broker: Broker,
-    /// Choices that the seed repeats.
+    /// The seeded random generator.
     pub random: Random,
     /// What has been measured.
     pub recoveries: Recoveries,
@@ -60,7 +61,7 @@ pub struct Stage {
     complete: bool,
 }
 
-/// One of the Java programs, built where its source has changed.
+/// The command for one of the Java programs, which is rebuilt if its source changed.
 pub fn program(name: &str) -> Result<Command> {
     java::main("streams", "fencepost.streams.Main", name)
 }
@@ -116,12 +117,12 @@ impl Stage {
         self.instances.remove(name).expect("the instance runs");
     }
 
-    /// Forgets what an instance has stored on its disk: its stores must come from the changelogs.
+    /// Deletes an instance's local state, so that it must restore from the changelogs.
     pub fn wipe(&self, name: &str) -> Result<()> {
         fs::remove_dir_all(self.directory.join(name)).with_context(|| format!("wiping {name}"))
     }
 
-    /// Waits until an instance has said something.
+    /// Waits until an instance prints `line`.
     pub fn until(&mut self, name: &'static str, line: &str) -> Result<()> {
         let deadline = Instant::now() + RECOVERY_MAX;
         loop {
@@ -141,7 +142,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Lets everything run for some time of which only the seed knows.
+    /// Lets everything run for a random time.
     pub fn run_a_while(&mut self) -> Result<()> {
         let time = Duration::from_millis(500 + self.random.below(2000));
         self.run_for(time)
@@ -160,7 +161,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Lets come what was committed before a kill, so that it is not taken for the progress after it.
+    /// Waits for output committed before a kill, so that it is not mistaken for recovery.
     fn quiet(&mut self) -> Result<()> {
         self.run_for(Duration::from_millis(300))
     }
@@ -177,7 +178,8 @@ impl Stage {
         Ok(())
     }
 
-    /// Ends the input, waits for all that is due, closes the application and compares. Returns what the watcher says.
+    /// Ends the input, waits for all output, closes the application and verifies the counts. Returns the
+    /// watcher's report.
     pub fn close(mut self) -> Result<String> {
         self.feeder.tell("end")?;
         let fed = self.feeder.wait_for("fed ", END_MAX)?;
@@ -186,7 +188,7 @@ impl Stage {
         while !self.complete {
             self.look()?;
             if Instant::now() > deadline {
-                // What the watcher finds missing says more than the time does.
+                // The watcher's list of missing output is more useful than a bare timeout.
                 self.watcher.tell("check")?;
                 let said = self.watcher.wait_for("exact", END_MAX)?;
                 bail!("the outputs were complete too late: {said}");
@@ -203,7 +205,7 @@ impl Stage {
         Ok(format!("{said}, {} restored", self.restored))
     }
 
-    /// Takes in what all have said in the next moment.
+    /// Sleeps briefly, then processes the new output of the watcher and the instances.
     fn look(&mut self) -> Result<Vec<(&'static str, String)>> {
         std::thread::sleep(LOOK);
         for line in self.watcher.said()? {

@@ -1,4 +1,4 @@
-//! A Java program that says on stdout what happens, and is told on stdin what to do.
+//! A Java child process that reports on stdout and takes commands on stdin.
 
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader, Write};
@@ -12,10 +12,10 @@ use anyhow::{Context, Result, bail};
 
 use crate::process::Guarded;
 
-/// How often a wait looks at the other programs.
+/// The polling interval for the programs' output.
 pub const LOOK: Duration = Duration::from_millis(5);
 
-/// The process, its lines, and its ear. Dropping it kills the process (SIGKILL).
+/// The process and its pipes. Dropping it kills the process (SIGKILL).
 pub struct Talker {
     name: String,
     _process: Guarded,
@@ -42,12 +42,13 @@ impl Talker {
         Ok(Talker { name: name.into(), _process: process, stdin, lines })
     }
 
-    /// Says one line to the program.
+    /// Writes one line to the program's stdin.
     pub fn tell(&mut self, line: &str) -> Result<()> {
         self.stdin.write_all(format!("{line}\n").as_bytes()).with_context(|| format!("telling {}", self.name))
     }
 
-    /// What it has said since the last look. A broken guarantee, an exception that nobody caught, and an unexpected end are errors.
+    /// The output since the last call. A violated guarantee, an uncaught exception or an unexpected exit is
+    /// an error.
     pub fn said(&mut self) -> Result<Vec<String>> {
         let mut said = Vec::new();
         loop {
@@ -60,7 +61,7 @@ impl Talker {
         }
     }
 
-    /// Waits for a line that begins so, and returns it.
+    /// Waits for a line that starts with `beginning`, and returns it.
     pub fn wait_for(&mut self, beginning: &str, limit: Duration) -> Result<String> {
         let deadline = Instant::now() + limit;
         loop {

@@ -1,4 +1,4 @@
-//! A read_committed reader who checks, along the way, everything that can be checked then.
+//! A read_committed consumer that checks the accounts while the tellers work.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -16,12 +16,12 @@ use crate::actors::Handle;
 use crate::client::SimClient;
 use crate::rng::Rng;
 
-/// The second side of a transfer is there at most so long after the first, accidents and all.
+/// Maximum time between the two sides of a transfer becoming visible, including accidents.
 const HALF_MS_MAX: u64 = 20_000;
 /// Pause between two audits, at most.
 const PAUSE_MS_MAX: u64 = 150;
 
-/// See the page of this module.
+/// The auditor's state.
 pub struct Auditor {
     handle: Handle,
     ledger: SharedLedger,
@@ -29,16 +29,16 @@ pub struct Auditor {
     client: SimClient,
     /// What has been seen of each account, from its start.
     seen: [Vec<Entry>; ACCOUNT_COUNT as usize],
-    /// The highest high watermark and last stable offset that a reader was told.
+    /// The highest high watermark and last stable offset seen so far, per account.
     told: [(i64, i64); ACCOUNT_COUNT as usize],
-    /// Transfers with one side only, and since when.
+    /// Transfers with only one visible side, and when that side was first seen.
     halves: BTreeMap<TransferId, u64>,
 }
 
-/// Where the auditor sits while he is not at work.
+/// Holds the auditor between the phases of a run.
 pub type Desk = Rc<Cell<Option<Auditor>>>;
 
-/// Audits until the last teller has gone home.
+/// Audits until the last teller has finished.
 pub async fn audit_along(desk: Desk) {
     let mut auditor = desk.take().expect("the auditor is there");
     while auditor.ledger.borrow().tellers_at_work > 0 {
@@ -68,17 +68,17 @@ impl Auditor {
         &self.seen
     }
 
-    /// The books.
+    /// The shared ledger.
     pub fn ledger(&self) -> &SharedLedger {
         &self.ledger
     }
 
-    /// For other questions.
+    /// The auditor's client, for other requests.
     pub fn client(&mut self) -> &mut SimClient {
         &mut self.client
     }
 
-    /// Reads both accounts and judges them.
+    /// Reads both accounts and checks them against the ledger.
     pub async fn audit(&mut self) {
         for number in 0..ACCOUNT_COUNT as usize {
             if self.rng.one_in(4) {
@@ -104,7 +104,7 @@ impl Auditor {
         self.seen[number].extend(new);
     }
 
-    /// Reads everything: what was seen before must be there again, and in the same place.
+    /// Rereads the whole account. Everything seen before must still be at the same offset.
     async fn read_again(&mut self, number: usize) {
         let all = self.read(number, 0).await;
         let before = &self.seen[number];
@@ -133,7 +133,7 @@ impl Auditor {
         }
     }
 
-    /// Invariant 2: what was exposed stays exposed.
+    /// Invariant 2: the high watermark and the last stable offset never decrease.
     fn check_told(&mut self, number: usize, partition: &Partitions) {
         let (high_watermark, last_stable_offset) = &mut self.told[number];
         let (now_high, now_stable) = (partition.high_watermark, partition.last_stable_offset);

@@ -1,4 +1,5 @@
-//! The end of a run: peace, every timeout passed, and then everything is settled, and stays so through more accidents.
+//! The end of a run. Faults stop and all timeouts pass. Every transaction must then be complete, and stay so
+//! across further restarts.
 
 use std::collections::BTreeSet;
 
@@ -15,19 +16,18 @@ use crate::actors::Handle;
 use crate::client::SimClient;
 use crate::faults::Accident;
 
-/// Beyond the last timeout, everything is settled after this long: the process is up again, and requests that were on
-/// their way have come and gone, or timed out in their turn.
+/// Extra time after the last timeout, for the process to restart and for in-flight requests to finish.
 const SETTLE_MS: u64 = 2_000;
 const LIST_TRANSACTIONS_VERSION: i16 = 2;
 const OFFSET_FETCH_VERSION: i16 = 9;
 /// What OffsetFetch answers for a partition without an offset.
 const NO_OFFSET: i64 = -1;
 
-/// Waits until everything must be settled, and looks whether it is.
+/// Waits until every transaction must have ended, then checks the final state.
 pub async fn settle(handle: Handle, desk: Desk) {
     let late_ms = handle.with_world(|world| world.faults().late_ms_max);
     handle.with_world(|world| world.make_peace());
-    // A request that came late may have opened a transaction, which then has its own time.
+    // A late request may have opened a transaction, which needs its own timeout to pass.
     handle.sleep(late_ms + TIMEOUT_MS_MAX + SETTLE_MS).await;
     let mut auditor = desk.take().expect("the auditor has come back");
     look(&handle, &mut auditor).await;
@@ -73,7 +73,7 @@ async fn look_at_transactions(client: &mut SimClient) {
     }
 }
 
-/// A group's offset belongs to the transaction that it was committed in, as records do.
+/// Checks that each group's offset matches its teller's visible transfers.
 async fn look_at_offsets(auditor: &mut Auditor) {
     let tellers: BTreeSet<u64> = {
         let ledger = auditor.ledger().borrow();

@@ -1,8 +1,8 @@
-//! What the tellers know of their transfers, and what must therefore be seen of them.
+//! The tellers' record of their transfers, which determines what must be visible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Names a transfer, in all runs of one seed the same.
+/// Identifies a transfer. It is the same in every run of a seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TransferId(pub u64);
 
@@ -16,7 +16,7 @@ impl TransferId {
         Self(teller * TRANSFERS_OF_ONE_TELLER + number)
     }
 
-    /// Whose it is.
+    /// The teller that made the transfer.
     pub fn teller(self) -> u64 {
         self.0 / TRANSFERS_OF_ONE_TELLER
     }
@@ -25,9 +25,10 @@ impl TransferId {
 /// What is known of a transfer's outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
-    /// No commit was ever asked for, or every one that was asked for was refused: it must never be seen.
+    /// No commit was requested, or it was definitely rejected. The transfer must never be visible.
     Open,
-    /// A commit was asked for, and the answer never came: seen in both partitions, or in none.
+    /// A commit was requested, but its result is unknown. The transfer must be visible in both partitions or
+    /// in neither.
     Unknown,
     /// The commit was acknowledged: seen in both partitions.
     Committed,
@@ -50,7 +51,7 @@ impl Outcome {
 pub struct Transfer {
     /// What is added to account 0 and taken from account 1.
     pub amount: i64,
-    /// What is known.
+    /// The outcome as far as the teller knows it.
     pub outcome: Outcome,
     /// The offset that it commits for its teller's group.
     pub group_offset: Option<i64>,
@@ -59,9 +60,9 @@ pub struct Transfer {
 /// One side of a transfer, as a reader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Where it lies.
+    /// The record's offset.
     pub offset: i64,
-    /// Whose side it is.
+    /// The transfer that it belongs to.
     pub transfer: TransferId,
     /// What is added to the account.
     pub amount: i64,
@@ -70,7 +71,7 @@ pub struct Entry {
 /// All transfers.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
-    /// By name.
+    /// The transfers by id.
     pub transfers: BTreeMap<TransferId, Transfer>,
     /// Tellers that still make transfers.
     pub tellers_at_work: u64,
@@ -83,7 +84,7 @@ impl Ledger {
         assert!(self.transfers.insert(id, transfer).is_none(), "{id:?} twice");
     }
 
-    /// Something becomes known of a transfer.
+    /// Records a transfer's outcome.
     pub fn set(&mut self, id: TransferId, outcome: Outcome) {
         self.transfers.get_mut(&id).expect("it has begun").outcome = outcome;
     }
@@ -96,8 +97,8 @@ impl Ledger {
         (count(&[Outcome::Committed]), count(&[Outcome::Unknown]), count(&[Outcome::Open, Outcome::Aborted]))
     }
 
-    /// Judges what a reader sees of both accounts. Answers the transfers of which only one side is there: a commit may
-    /// just be reaching the partitions. Errors: what must never be, in a sentence.
+    /// Checks what a reader sees in both accounts. Returns the transfers with only one visible side, whose
+    /// markers may still be in flight. Errors: a description of the violation.
     pub fn judge(&self, accounts: &[Vec<Entry>; 2]) -> Result<BTreeSet<TransferId>, String> {
         let mut seen: [BTreeMap<TransferId, i64>; 2] = Default::default();
         for (number, entries) in accounts.iter().enumerate() {
@@ -130,7 +131,8 @@ impl Ledger {
         if money == 0 { Ok(halves) } else { Err(format!("money is not conserved: {money} too much")) }
     }
 
-    /// Judges the end: nothing is on its way any more. Errors as [`Ledger::judge`], and for what is missing.
+    /// Checks the final state. Errors: as for [`Ledger::judge`], and for partial or missing committed
+    /// transfers.
     pub fn judge_end(&self, accounts: &[Vec<Entry>; 2]) -> Result<(), String> {
         let halves = self.judge(accounts)?;
         if !halves.is_empty() {
@@ -142,8 +144,7 @@ impl Ledger {
         if missing.is_empty() { Ok(()) } else { Err(format!("committed and not there: {missing:?}")) }
     }
 
-    /// The offset that the group of a teller must have, given what can be read: that of its last visible transfer with
-    /// one.
+    /// The expected offset of a teller's group: that of its last visible transfer that committed one.
     pub fn group_offset(&self, teller: u64, accounts: &[Vec<Entry>; 2]) -> Option<i64> {
         let visible = accounts[0].iter().map(|entry| entry.transfer).filter(|id| id.teller() == teller);
         visible.filter_map(|id| self.transfers[&id].group_offset).max()
@@ -170,7 +171,7 @@ mod tests {
         })
     }
 
-    /// The canary: each thing that must never be is found.
+    /// The checker detects every kind of violation.
     #[test]
     fn what_must_never_be_is_found() {
         let judge = |outcome, first: &[i64], second: &[i64]| ledger(outcome).judge_end(&sides(first, second));
@@ -185,7 +186,7 @@ mod tests {
         assert!(nobodys.is_err(), "a transfer out of nothing");
     }
 
-    /// What may be is let pass.
+    /// The checker accepts every legal outcome.
     #[test]
     fn what_may_be_is_let_pass() {
         let judge = |outcome, first: &[i64], second: &[i64]| ledger(outcome).judge_end(&sides(first, second));

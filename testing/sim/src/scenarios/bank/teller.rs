@@ -1,4 +1,4 @@
-//! Somebody who makes transfers, one transaction each, and copes with whatever comes back.
+//! A transactional producer that makes one transfer per transaction and handles any response.
 
 use std::rc::Rc;
 
@@ -19,18 +19,18 @@ use crate::actors::Handle;
 use crate::client::SimClient;
 use crate::rng::Rng;
 
-/// A write is tried so often before the transaction is given up.
+/// Maximum attempts of a write before the teller gives up the transaction.
 const WRITE_TRIES_MAX: u64 = 12;
-/// The end of a transaction is asked for so often before its outcome stays unknown.
+/// Maximum attempts of EndTxn before the outcome is left unknown.
 const END_TRIES_MAX: u64 = 8;
 /// How long a Produce may wait in the broker.
 const PRODUCE_TIMEOUT_MS: i32 = 1_000;
 const ADD_OFFSETS_VERSION: i16 = 4;
 
-/// How a teller goes about it.
+/// A teller's parameters.
 #[derive(Clone, Debug)]
 pub struct Habits {
-    /// Tells it from others.
+    /// The teller's unique number.
     pub number: u64,
     /// Its transaction version: 2, or one below.
     pub version: TransactionVersion,
@@ -53,10 +53,10 @@ enum Ending {
     Abandon,
 }
 
-/// A write did not come through: refused for good, or never answered. The transaction is lost.
+/// A write failed permanently or was never acknowledged, so the transaction cannot commit.
 struct Lost;
 
-/// See the page of this module.
+/// A teller's state.
 pub struct Teller {
     handle: Handle,
     ledger: SharedLedger,
@@ -74,7 +74,7 @@ impl Teller {
     /// A teller before its first InitProducerId.
     pub fn new(handle: &Handle, ledger: &SharedLedger, habits: Habits) -> Self {
         let name = format!("teller-{}", habits.number);
-        // Below version 2 a request that comes late can hit the next transaction: KIP-890 is about that.
+        // Below version 2 a late request can affect the next transaction, which is what KIP-890 fixes.
         let bears_late = habits.version.bumps_epoch();
         Self {
             handle: handle.clone(),
@@ -108,7 +108,7 @@ impl Teller {
         self.handle.note(&format!("teller-{}: {id:?}, {amount}, {ending:?}", self.habits.number));
         if self.write(id, amount, group.as_deref(), number).await.is_err() {
             if self.rng.one_in(2) {
-                // What a client does after a refusal that only ends the transaction; it may well be refused, too.
+                // Abort, as a client does after an abortable error. The abort may fail too.
                 self.end(id, TransactionResult::Abort).await;
             }
             return self.begin_anew().await;
@@ -127,7 +127,7 @@ impl Teller {
         }
     }
 
-    /// Both sides, and the offset; in some order.
+    /// Writes both sides and the group offset, in random order.
     async fn write(
         &mut self,
         id: TransferId,
@@ -195,8 +195,8 @@ impl Teller {
         self.ask(self.versions.txn_offset_commit, &request, txn_offset_commit_code).await
     }
 
-    /// Asks for one step of a transaction. What a client cannot mend loses the transaction; what cannot be at all is a
-    /// finding.
+    /// Sends one request of a transaction. An expected error loses the transaction; an unexpected one fails
+    /// the run.
     async fn ask<R: Request>(
         &mut self,
         version: i16,
@@ -213,7 +213,7 @@ impl Teller {
         }
     }
 
-    /// Ends the transaction and notes what is known of it then. Afterwards the teller can begin another one.
+    /// Ends the transaction and records the known outcome. The teller can then start another.
     async fn end(&mut self, id: TransferId, result: TransactionResult) {
         if result.is_commit() {
             self.ledger.borrow_mut().set(id, Outcome::Unknown);
@@ -230,7 +230,7 @@ impl Teller {
                     let end = answer.response;
                     self.become_producer(end.producer_id, end.producer_epoch);
                 } else if !result.is_commit() {
-                    // Whether the last write came through may be unknown, and so the next sequence.
+                    // The last write may or may not have been applied, so the next sequence is unknown.
                     self.begin_anew().await;
                 }
             }
@@ -246,7 +246,7 @@ impl Teller {
         }
     }
 
-    /// InitProducerId: as the same instance, for the next epoch, or as a new one. Whatever was open is aborted by it.
+    /// Sends InitProducerId, either as an epoch bump or as a new instance. This aborts any open transaction.
     async fn begin_anew(&mut self) {
         if self.rng.one_in(2) {
             (self.identity.producer_id, self.identity.producer_epoch) =
@@ -281,7 +281,7 @@ impl Teller {
         }
     }
 
-    /// An instance that was fenced tries what it did last, once more. It must be refused.
+    /// Acts as a zombie: repeats the last write, or commits, with the fenced epoch. This must be rejected.
     async fn haunt(&mut self) {
         let Some((identity, request)) = self.last_write.take() else { return };
         assert_ne!(identity, self.identity, "the same epoch twice");
@@ -303,7 +303,7 @@ impl Teller {
         self.handle.sleep(pause).await;
     }
 
-    /// Sometimes the end comes late, perhaps too late.
+    /// Sometimes delays the end of the transaction, possibly past its timeout.
     async fn dawdle(&mut self) {
         if self.rng.one_in(8) {
             let pause = self.rng.range(0, self.habits.timeout_ms as u64 * 2);
@@ -312,7 +312,7 @@ impl Teller {
     }
 }
 
-/// What a producer is answered when its transaction is over, by its timeout or by another instance.
+/// Whether `code` means that a timeout or another instance has ended the transaction.
 fn ends_a_transaction(code: ErrorCode) -> bool {
     let codes = [
         ErrorCode::ProducerFenced,
