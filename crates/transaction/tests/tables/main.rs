@@ -1,25 +1,26 @@
 //! The decision tables of `spec/transaction-coordinator`, cell by cell. `testdata/spec_rows.txt` lists their rows; each
 //! row has cases here, and each case names its row.
 
+extern crate alloc;
+
 mod aborts;
 mod adding;
 mod completing;
 mod ending;
 mod initializing;
 mod replaced;
+#[allow(dead_code, reason = "shared with the unit tests, which use the rest")]
+#[path = "../support/mod.rs"]
+mod testing;
 mod whole;
 
-use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::string::{String, ToString};
-use alloc::vec;
-use alloc::vec::Vec;
+use std::collections::BTreeSet;
 
 use fencepost_coordinator::{Refusal as _, Shard, Token};
+use fencepost_transaction::*;
 use fencepost_types::{ProducerEpoch, ProducerId, TransactionVersion};
 
 use crate::testing::*;
-use crate::*;
 
 /// The rows of the specification: `section | row | words`, and for what another crate decides `| where: test`.
 const SPEC_ROWS: &str = include_str!("../../testdata/spec_rows.txt");
@@ -38,6 +39,12 @@ impl Case {
     fn new(row: impl ToString, cell: impl ToString, seen: String, expected: impl ToString) -> Self {
         Self { row: row.to_string(), cell: cell.to_string(), seen, expected: expected.to_string() }
     }
+}
+
+/// Called by the driver after every request: the live transactions equal those replayed from the log (X1).
+fn check_step(coordinator: &Coordinator) {
+    let loaded = coordinator.loaded();
+    assert_eq!(coordinator.shard.as_loaded().collect::<Vec<_>>(), loaded.as_loaded().collect::<Vec<_>>());
 }
 
 fn assert_all(cases: &[Case]) {
