@@ -15,12 +15,10 @@ extern crate alloc;
 
 pub mod keys;
 
-mod alone;
 mod broker;
 mod documentation;
 mod environment;
 mod internal_topics;
-mod listeners;
 mod overrides;
 mod properties;
 mod resolve;
@@ -37,10 +35,10 @@ pub use internal_topics::{
     transaction_state_topic,
 };
 pub use keys::Durability;
-pub use listeners::{ListenerAddress, SecurityProtocol};
 pub use overrides::{ConfigResource, ConfigValues, Configs, ResourceType};
 pub use properties::{PropertiesError, parse_properties};
 pub use resolve::{ConfigSource, ConfigView, SourcedValue, in_force};
+pub use statics::listeners::{ListenerAddress, SecurityProtocol};
 pub use statics::{ConfigError, IgnoredKey, StaticConfig};
 pub use topic::TopicConfig;
 pub use validate::{

@@ -1,13 +1,15 @@
 //! The static configuration: pairs from the file, the environment and the command line, validated against the
 //! key table.
 
+mod alone;
+pub(crate) mod listeners;
+
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::keys::{Key, Scope, Value};
-use crate::validate::check_new_value;
 
 /// An invalid or unsupported setting.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -76,8 +78,8 @@ impl StaticConfig {
         config.check_internal_topics()?;
         config.check_group_protocols()?;
         config.check_idle_time()?;
-        crate::listeners::check(&config)?;
-        crate::alone::check(&config)?;
+        listeners::check(&config)?;
+        alone::check(&config)?;
         Ok(config)
     }
 
@@ -216,4 +218,28 @@ fn distance(a: &str, b: &str) -> usize {
         }
     }
     row[b.len()]
+}
+
+/// Validates a static or dynamic broker value. The error is a one-line message.
+///
+/// Source: Kafka AbstractKafkaConfig, KafkaConfig.validateValues.
+pub(crate) fn check_new_value(key: &Key, text: &str) -> Result<(), String> {
+    let value = key.parse_new(text).map_err(|invalid| invalid.sentence(key))?;
+    let number = value.as_number();
+    match key.name {
+        "log.roll.ms" if number < Some(1) => {
+            Err(format!("requirement failed: {} must be greater than or equal to 1", key.name))
+        }
+        "log.roll.jitter.ms" if number < Some(0) => {
+            Err(format!("requirement failed: {} must be greater than or equal to 0", key.name))
+        }
+        "log.retention.ms" | "log.retention.minutes" | "log.retention.hours" if number == Some(0) => {
+            let name = key.name;
+            Err(format!("requirement failed: {name} must be unlimited (-1) or, greater than or equal to 1"))
+        }
+        "group.consumer.assignors" if value.as_list().is_some_and(<[String]>::is_empty) => {
+            Err(format!("{} must contain at least one assignor", key.name))
+        }
+        _ => Ok(()),
+    }
 }

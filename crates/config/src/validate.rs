@@ -12,7 +12,7 @@ use fencepost_types::{BrokerId, ErrorCode};
 use crate::keys::{InvalidValue, Key, Scope, Update, Value};
 use crate::overrides::{ConfigResource, Configs, ResourceType};
 use crate::resolve::ConfigView;
-use crate::statics::ConfigError;
+use crate::statics::{ConfigError, check_new_value};
 
 /// Why a change of a configuration is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -106,30 +106,6 @@ pub fn check_broker_changes(changes: &[(&str, &str)], for_all: bool) -> Result<(
         check_new_value(key, text).map_err(|message| ConfigFault::new(code, message))?;
     }
     Ok(())
-}
-
-/// Validates a static or dynamic broker value. The error is a one-line message.
-///
-/// Source: Kafka AbstractKafkaConfig, KafkaConfig.validateValues.
-pub(crate) fn check_new_value(key: &Key, text: &str) -> Result<(), String> {
-    let value = key.parse_new(text).map_err(|invalid| invalid.sentence(key))?;
-    let number = value.as_number();
-    match key.name {
-        "log.roll.ms" if number < Some(1) => {
-            Err(format!("requirement failed: {} must be greater than or equal to 1", key.name))
-        }
-        "log.roll.jitter.ms" if number < Some(0) => {
-            Err(format!("requirement failed: {} must be greater than or equal to 0", key.name))
-        }
-        "log.retention.ms" | "log.retention.minutes" | "log.retention.hours" if number == Some(0) => {
-            let name = key.name;
-            Err(format!("requirement failed: {name} must be unlimited (-1) or, greater than or equal to 1"))
-        }
-        "group.consumer.assignors" if value.as_list().is_some_and(<[String]>::is_empty) => {
-            Err(format!("{} must contain at least one assignor", key.name))
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Keys that are dynamic in Kafka but not here, because the listener cannot be reconfigured.

@@ -1,54 +1,13 @@
 //! Decodes record keys and values.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
 use fencepost_records::{ControlRecordType, EndTxnMarker, Record};
 use fencepost_types::Offset;
 
 use crate::json::Json;
+use crate::kind::Decoder;
 use crate::layout::{Layout, Owner};
-use crate::options::Decoder;
-use crate::row::ControlRow;
-
-/// A key or value to print.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Content {
-    /// Raw bytes.
-    Bytes(Bytes),
-    /// Decoded.
-    Decoded(Json),
-    /// A coordinator's tombstone.
-    Deleted,
-    /// The reason why it cannot be decoded.
-    Note(String),
-}
-
-impl Content {
-    /// The content as text. Invalid UTF-8 is replaced.
-    pub fn text(&self) -> Cow<'_, str> {
-        match self {
-            Self::Bytes(bytes) => String::from_utf8_lossy(bytes),
-            Self::Decoded(json) => json.to_string().into(),
-            Self::Deleted => "<DELETE>".into(),
-            Self::Note(text) => text.into(),
-        }
-    }
-
-    /// For JSON: text where it is UTF-8, `{"base64": …}` where it is not, null for a tombstone, `{"note": …}` for
-    /// what cannot be decoded.
-    pub fn to_json(&self) -> Json {
-        match self {
-            Self::Bytes(bytes) => match std::str::from_utf8(bytes) {
-                Ok(text) => Json::text(text.to_owned()),
-                Err(_) => Json::Object(vec![("base64", Json::Bytes(bytes.clone()))]),
-            },
-            Self::Decoded(json) => json.clone(),
-            Self::Deleted => Json::Null,
-            Self::Note(text) => Json::Object(vec![("note", Json::text(text.clone()))]),
-        }
-    }
-}
+use crate::row::{Content, ControlRow};
 
 /// The key and value of a data record, ready to print. `None` is omitted.
 pub(crate) fn contents(

@@ -1,7 +1,5 @@
 //! Determines a file's kind from its name, and the record decoder from its directory.
 
-use crate::options::Decoder;
-
 /// A file that can be dumped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FileKind {
@@ -152,6 +150,22 @@ pub(crate) fn decoder_of_directory(directory: &str) -> Decoder {
         "__share_group_state" => Decoder::ShareGroupState,
         _ => Decoder::Text,
     }
+}
+
+/// How keys and values of records are read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Decoder {
+    /// As UTF-8.
+    #[default]
+    Text,
+    /// As records of `__consumer_offsets`.
+    Offsets,
+    /// As records of `__transaction_state`.
+    TransactionLog,
+    /// As records of `__cluster_metadata` or of one of its snapshots.
+    ClusterMetadata,
+    /// As records of `__share_group_state`.
+    ShareGroupState,
 }
 
 #[cfg(test)]

@@ -41,13 +41,12 @@ mod text_file;
 mod txn_index;
 mod window;
 
-pub use content::Content;
 pub use json::Json;
-pub use kind::FileKind;
-pub use options::{Decoder, DumpOptions};
+pub use kind::{Decoder, FileKind};
+pub use options::DumpOptions;
 pub use output::{Sink, Summary};
 pub use problem::{Problem, Severity};
-pub use row::{BatchRow, ControlRow, FileHead, ProducerRow, RecordRow, Row};
+pub use row::{BatchRow, Content, ControlRow, FileHead, ProducerRow, RecordRow, Row};
 
 /// Dumps files and directories in the given order. A directory may be a partition directory or a log
 /// directory.

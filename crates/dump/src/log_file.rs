@@ -4,13 +4,14 @@ use fencepost_records::{BatchHeader, Record};
 use fencepost_types::Sequence;
 
 use crate::batches::{BATCH_BYTES_MAX, Found, batch_at, computed_crc, whole_batch};
-use crate::content::{Content, contents, control};
+use crate::content::{contents, control};
+use crate::kind::Decoder;
 use crate::kind::file_name;
-use crate::options::{Decoder, DumpOptions};
+use crate::options::DumpOptions;
 use crate::output::{Output, Walked};
 use crate::partition_check::PartitionCheck;
 use crate::problem::{KafkaSays, Problem, corrupt_record};
-use crate::row::{BatchRow, FileHead, RecordRow, Row};
+use crate::row::{BatchRow, Content, FileHead, RecordRow, Row};
 use crate::window::FileWindow;
 
 /// Dumps the file. `check` is given if the whole directory is being dumped, and sees every batch.

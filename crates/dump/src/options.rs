@@ -1,22 +1,6 @@
 //! Dump options, named as in Kafka's DumpLogSegments where it has them.
 
-use crate::kind::{decoder_of_directory, parent};
-
-/// How keys and values of records are read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Decoder {
-    /// As UTF-8.
-    #[default]
-    Text,
-    /// As records of `__consumer_offsets`.
-    Offsets,
-    /// As records of `__transaction_state`.
-    TransactionLog,
-    /// As records of `__cluster_metadata` or of one of its snapshots.
-    ClusterMetadata,
-    /// As records of `__share_group_state`.
-    ShareGroupState,
-}
+use crate::kind::{Decoder, decoder_of_directory, parent};
 
 /// The options of a dump.
 #[derive(Clone, Debug)]

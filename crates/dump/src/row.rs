@@ -1,9 +1,11 @@
 //! The output of a dump as values: one row per item, in file order.
 
+use std::borrow::Cow;
+
+use bytes::Bytes;
 use fencepost_records::{Attributes, BatchHeader, CompressionType, TimestampType};
 use fencepost_types::{Millis, Offset};
 
-use crate::content::Content;
 use crate::json::Json;
 use crate::kind::FileKind;
 
@@ -342,5 +344,44 @@ impl ProducerRow {
             ]);
         }
         fields
+    }
+}
+
+/// A key or value to print.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Content {
+    /// Raw bytes.
+    Bytes(Bytes),
+    /// Decoded.
+    Decoded(Json),
+    /// A coordinator's tombstone.
+    Deleted,
+    /// The reason why it cannot be decoded.
+    Note(String),
+}
+
+impl Content {
+    /// The content as text. Invalid UTF-8 is replaced.
+    pub fn text(&self) -> Cow<'_, str> {
+        match self {
+            Self::Bytes(bytes) => String::from_utf8_lossy(bytes),
+            Self::Decoded(json) => json.to_string().into(),
+            Self::Deleted => "<DELETE>".into(),
+            Self::Note(text) => text.into(),
+        }
+    }
+
+    /// For JSON: text where it is UTF-8, `{"base64": …}` where it is not, null for a tombstone, `{"note": …}` for
+    /// what cannot be decoded.
+    pub fn to_json(&self) -> Json {
+        match self {
+            Self::Bytes(bytes) => match std::str::from_utf8(bytes) {
+                Ok(text) => Json::text(text.to_owned()),
+                Err(_) => Json::Object(vec![("base64", Json::Bytes(bytes.clone()))]),
+            },
+            Self::Decoded(json) => json.clone(),
+            Self::Deleted => Json::Null,
+            Self::Note(text) => Json::Object(vec![("note", Json::text(text.clone()))]),
+        }
     }
 }

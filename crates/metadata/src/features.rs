@@ -3,7 +3,6 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 
-use crate::image::LevelRange;
 use crate::level::MetadataVersion;
 
 /// Finalized levels by feature.
@@ -58,4 +57,13 @@ pub fn supported(name: &str) -> Option<LevelRange> {
 /// What a registration claims.
 pub fn claimed() -> BTreeMap<String, LevelRange> {
     SUPPORTED.iter().chain(&CLAIMED_UNSERVED).map(|(name, range)| (String::from(*name), *range)).collect()
+}
+
+/// Lowest and highest level of a feature, both included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LevelRange {
+    /// The lowest level.
+    pub min: i16,
+    /// The highest level.
+    pub max: i16,
 }

@@ -14,8 +14,8 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::farewell::{LINGER, STOPPED, Stop};
-use crate::load::{Load, Progress};
+use crate::farewell::{LINGER, Stop};
+use crate::load::{Load, Lost, Progress};
 
 /// Maximum number of slices in one vectored write.
 const SLICES_MAX: usize = 64;
@@ -51,26 +51,6 @@ pub(crate) async fn write_answers(
         load.written(&outcome);
     }
     let _ = writing.shutdown().await;
-}
-
-/// Why a connection is closed in the middle of a response.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Lost {
-    /// The client disconnected.
-    #[error(transparent)]
-    Client(#[from] io::Error),
-    /// The client read nothing for the idle timeout.
-    #[error("the client was idle in the middle of a response")]
-    Idle,
-    /// The server is shutting down.
-    #[error("{STOPPED}")]
-    Stopped,
-    /// The client is stalled while the memory limit for all connections is exceeded.
-    #[error("the client is stalled and the memory limit for all connections is exceeded")]
-    TooMuch,
-    /// Records could not be read from their file.
-    #[error(transparent)]
-    Disk(#[from] DiskError),
 }
 
 /// Decides when to disconnect a client that does not read its response.
@@ -222,7 +202,7 @@ mod tests {
 
     use super::*;
     use crate::clock::Clock;
-    use crate::load::{Held, PROGRESS_WITHIN};
+    use crate::load::{Held, Lost, PROGRESS_WITHIN};
 
     /// A test connection served by [`write_answers`].
     struct Answering {

@@ -5,10 +5,36 @@ use std::path::PathBuf;
 use fencepost_broker::BrokerSettings;
 use fencepost_config::{BrokerConfig, StaticConfig, key_of_variable, parse_properties};
 
-use crate::server::{ServerError, ServerSettings, Storage};
+use crate::error::ServerError;
 
 /// The default listen address.
 const DEFAULT_LISTEN: &str = "127.0.0.1:9092";
+/// Maximum number of connections; further ones are closed immediately.
+pub(crate) const CONNECTIONS_MAX: usize = 10_000;
+
+/// Where the data is kept.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Storage {
+    /// In a directory.
+    Directory(PathBuf),
+    /// In memory, lost when the process exits.
+    Ephemeral,
+}
+
+/// What a server is started with.
+#[derive(Clone, Debug)]
+pub struct ServerSettings {
+    /// Where the data is kept.
+    pub storage: Storage,
+    /// Where to listen; port 0 picks a free one.
+    pub listen: String,
+    /// The advertised host, if it differs from the one in `listen`.
+    pub advertised_host: Option<String>,
+    /// The advertised port, if it differs from the bound one.
+    pub advertised_port: Option<u16>,
+    /// The engine's settings.
+    pub broker: BrokerSettings,
+}
 
 /// Merges the settings: the command line overrides the environment, which overrides the file. An invalid
 /// value yields a one-line error.

@@ -23,10 +23,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::answers::{Lost, Patience, write_answers};
+use crate::answers::{Patience, write_answers};
 use crate::clock::Clock;
 use crate::farewell::{LINGER, STOPPED, Stop, say_farewell};
-use crate::load::{Arriving, Held, Load, Progress, is_fetch};
+use crate::load::{Arriving, Held, Load, Lost, Progress, is_fetch};
 
 /// Maximum number of in-flight requests per connection.
 const IN_FLIGHT_MAX: usize = 32;

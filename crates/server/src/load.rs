@@ -6,6 +6,7 @@
 //! number of stalled clients. Records that stay in files until they are sent
 //! ([`Frame`](fencepost_broker::Frame)) do not count.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,11 +15,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use fencepost_broker::{LogLimit, Outcome};
 use fencepost_protocol::ApiKey;
+use fencepost_storage::DiskError;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::answers::Lost;
 use crate::clock::Clock;
+use crate::farewell::STOPPED;
 
 /// A connection is not read while its unsent responses exceed this size.
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
@@ -270,6 +272,26 @@ fn held_bytes(outcome: &Outcome) -> usize {
         Outcome::Frame(frame) => frame.held_bytes(),
         Outcome::Nothing | Outcome::Close => 0,
     }
+}
+
+/// Why a connection is closed in the middle of a response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Lost {
+    /// The client disconnected.
+    #[error(transparent)]
+    Client(#[from] io::Error),
+    /// The client read nothing for the idle timeout.
+    #[error("the client was idle in the middle of a response")]
+    Idle,
+    /// The server is shutting down.
+    #[error("{STOPPED}")]
+    Stopped,
+    /// The client is stalled while the memory limit for all connections is exceeded.
+    #[error("the client is stalled and the memory limit for all connections is exceeded")]
+    TooMuch,
+    /// Records could not be read from their file.
+    #[error(transparent)]
+    Disk(#[from] DiskError),
 }
 
 #[cfg(test)]

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use fencepost_broker::{Broker, BrokerSettings, ConnectionId, Listener, LogLimit, Reloaded, StartError};
+use fencepost_broker::{Broker, ConnectionId, Listener, LogLimit, Reloaded};
 use fencepost_config::ConfigError;
 use fencepost_storage::{Disk, MemoryDisk};
 use tokio::net::{TcpListener, TcpSocket};
@@ -15,77 +14,19 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::clock::Clock;
-use crate::configuration::listening_on;
+use crate::configuration::{CONNECTIONS_MAX, ServerSettings, Storage, listening_on};
 use crate::connection::{Service, serve};
 use crate::disk::RealDisk;
 use crate::edge::{RealEdge, Threads};
+use crate::error::ServerError;
 use crate::farewell::{FAREWELL_MAX, Stop};
 use crate::handles::HandleLimits;
 use crate::load::{HELD_BYTES_MAX, Held};
 use crate::logging::{log_lines_dropped, tell_dropped};
 use crate::metrics::Metrics;
 
-/// Maximum number of connections; further ones are closed immediately.
-pub(crate) const CONNECTIONS_MAX: usize = 10_000;
 /// Pause after a failed accept, for example when no file handles are left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
-
-/// Where the data is kept.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Storage {
-    /// In a directory.
-    Directory(PathBuf),
-    /// In memory, lost when the process exits.
-    Ephemeral,
-}
-
-/// What a server is started with.
-#[derive(Clone, Debug)]
-pub struct ServerSettings {
-    /// Where the data is kept.
-    pub storage: Storage,
-    /// Where to listen; port 0 picks a free one.
-    pub listen: String,
-    /// The advertised host, if it differs from the one in `listen`.
-    pub advertised_host: Option<String>,
-    /// The advertised port, if it differs from the bound one.
-    pub advertised_port: Option<u16>,
-    /// The engine's settings.
-    pub broker: BrokerSettings,
-}
-
-/// Why a server did not start, or stopped by itself.
-#[derive(Debug, thiserror::Error)]
-pub enum ServerError {
-    /// The address cannot be listened on.
-    #[error("cannot listen on {address}")]
-    Listen {
-        /// The address as it was given.
-        address: String,
-        /// The OS error.
-        source: std::io::Error,
-    },
-    /// The configuration is invalid.
-    #[error("{0}")]
-    Configuration(String),
-    /// The data directory cannot be used.
-    #[error("cannot use the data directory {path}: {text}")]
-    Data {
-        /// The directory.
-        path: String,
-        /// The reason.
-        text: String,
-    },
-    /// An OS resource, such as a thread, is unavailable.
-    #[error("cannot start")]
-    System(#[from] std::io::Error),
-    /// The engine did not start.
-    #[error(transparent)]
-    Start(#[from] StartError),
-    /// The engine stopped after a fatal error.
-    #[error("stopped: {0}")]
-    Failed(String),
-}
 
 /// A running server.
 pub struct Server {

@@ -3,8 +3,7 @@
 
 use alloc::vec::Vec;
 
-use super::Value;
-use crate::typed::FromValue;
+use super::{FromValue, Value};
 
 macro_rules! choice {
     ($(#[doc = $doc:literal])* $name:ident { $($(#[doc = $of:literal])* $variant:ident = $text:literal,)* }) => {

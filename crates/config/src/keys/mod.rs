@@ -13,6 +13,7 @@ mod broker_transaction;
 mod choices;
 mod client_metrics;
 mod fencepost;
+mod from_value;
 mod group;
 mod rule;
 mod synonyms;
@@ -26,6 +27,7 @@ pub use choices::{
     AssignorChoice, CleanupChoice, CompressionChoice, Durability, GroupMigration, GroupProtocol,
     TimestampChoice,
 };
+pub(crate) use from_value::FromValue;
 pub use rule::{Rule, connection_limits};
 pub use synonyms::{Synonym, group_synonym, topic_synonyms};
 pub(crate) use synonyms::{broker_synonyms, scaled};

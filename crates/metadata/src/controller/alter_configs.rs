@@ -11,12 +11,12 @@ use fencepost_config::{
     ConfigFault, ConfigResource, ResourceType, check_broker_changes, check_client_metrics,
     check_group_config, check_topic_config,
 };
-use fencepost_coordinator::{Refusal, Token};
+use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::clear_elr_record::ClearElrRecord;
 use fencepost_records::persisted::config_record::ConfigRecord;
 use fencepost_types::{BrokerId, ErrorCode};
 
-use super::{Controller, Decided, Reply, times};
+use super::{Controller, ItemResult, Planned, times};
 use crate::record::MetadataRecord;
 use crate::topic_name::{self, TopicNameFault};
 
@@ -210,7 +210,10 @@ fn operation_name(operation: i8) -> &'static str {
 type Values = BTreeMap<String, String>;
 
 impl Controller {
-    pub(super) fn alter_configs(&self, token: Token, request: &AlterConfigs) -> Decided {
+    pub(super) fn alter_configs(
+        &self,
+        request: &AlterConfigs,
+    ) -> Planned<Vec<ItemResult<ConfigResource, (), AlterConfigsRefusal>>> {
         let mut records = Vec::new();
         let mut results = Vec::new();
         let times = times(request.resources.iter().map(|changes| &changes.resource));
@@ -229,7 +232,7 @@ impl Controller {
         if request.validate_only {
             records.clear();
         }
-        self.write(records, token, Reply::AlterConfigs(results))
+        (records, results)
     }
 
     fn alter_resource(

@@ -19,36 +19,11 @@ use fencepost_types::{BrokerId, Uuid};
 
 use super::leadership::{self, Departure};
 use super::update_features::MIN_INSYNC_REPLICAS;
-use super::{Controller, ControllerRefusal, Decided, Reply};
+use super::{Controller, ControllerRefusal, Decided, RegisterBroker, RegisterController, Reply};
 use crate::features;
-use crate::image::{Broker, BrokerEpoch, ControllerRegistration, Endpoint, Image, LevelRange};
+use crate::image::{Broker, BrokerEpoch, ControllerRegistration, Image, LevelRange};
 use crate::level::MetadataVersion;
 use crate::record::{MetadataRecord, at_level};
-
-/// The registration of this node's broker.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct RegisterBroker {
-    /// Fresh and random for each process.
-    pub incarnation_id: Uuid,
-    /// The listeners of the broker, never those of the controller.
-    pub endpoints: Vec<Endpoint>,
-    /// The rack.
-    pub rack: Option<String>,
-    /// Ids of all online log directories.
-    pub directories: Vec<Uuid>,
-    /// The epoch in every directory's clean-shutdown file, or [`BrokerEpoch::NONE`] after an unclean
-    /// shutdown. Passing an epoch after a crash would vouch for records that may be lost (cluster §9.5).
-    pub previous_epoch: BrokerEpoch,
-}
-
-/// The registration of this node's controller.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct RegisterController {
-    /// Fresh and random for each process.
-    pub incarnation_id: Uuid,
-    /// The listeners of the controller.
-    pub endpoints: Vec<Endpoint>,
-}
 
 /// The first hundred ids are reserved.
 const RESERVED_DIRECTORIES: u128 = 100;

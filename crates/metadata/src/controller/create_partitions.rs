@@ -7,12 +7,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use fencepost_coordinator::{Refusal, Token};
+use fencepost_coordinator::Refusal;
 use fencepost_types::{BrokerId, ErrorCode, PartitionIndex};
 
 use super::create_topics::NEW_PARTITIONS_PER_REQUEST_MAX;
 use super::placement::AssignmentFault;
-use super::{Controller, Decided, Reply, placement, times};
+use super::{Controller, ItemResult, Planned, placement, times};
 use crate::image::Topic;
 use crate::record::MetadataRecord;
 
@@ -110,10 +110,10 @@ impl core::fmt::Display for CreatePartitionsRefusal {
 impl Controller {
     pub(super) fn create_partitions(
         &self,
-        token: Token,
+
         topics: &[MorePartitions],
         validate_only: bool,
-    ) -> Decided {
+    ) -> Planned<Vec<ItemResult<String, (), CreatePartitionsRefusal>>> {
         let mut records = Vec::new();
         let mut results = Vec::new();
         let times = times(topics.iter().map(|topic| topic.name.as_str()));
@@ -132,7 +132,7 @@ impl Controller {
         if validate_only {
             records.clear();
         }
-        self.write(records, token, Reply::CreatePartitions(results))
+        (records, results)
     }
 
     /// Differs from Kafka: the coordinators' topics keep their partition counts, as a group's or a transactional id's

@@ -8,14 +8,14 @@ use alloc::vec::Vec;
 
 use fencepost_config::keys::Scope;
 use fencepost_config::{ConfigFault, ResourceType, check_topic_config};
-use fencepost_coordinator::{Refusal, Token};
+use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::clear_elr_record::ClearElrRecord;
 use fencepost_records::persisted::config_record::ConfigRecord;
 use fencepost_records::persisted::topic_record::TopicRecord;
 use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, Uuid};
 
 use super::placement::{self, AssignmentFault};
-use super::{Controller, Decided, Reply, times};
+use super::{Controller, ItemResult, Planned, times};
 use crate::describe::{ConfigEntry, topic_entry_of};
 use crate::record::MetadataRecord;
 use crate::topic_name::{self, TopicNameFault};
@@ -181,7 +181,11 @@ struct Plan {
 }
 
 impl Controller {
-    pub(super) fn create_topics(&self, token: Token, topics: &[NewTopic], validate_only: bool) -> Decided {
+    pub(super) fn create_topics(
+        &self,
+        topics: &[NewTopic],
+        validate_only: bool,
+    ) -> Planned<Vec<ItemResult<String, CreatedTopic, CreateTopicRefusal>>> {
         let mut records = Vec::new();
         let mut results = Vec::new();
         let mut budget = NEW_PARTITIONS_PER_REQUEST_MAX;
@@ -207,7 +211,7 @@ impl Controller {
         if validate_only {
             records.clear();
         }
-        self.write(records, token, Reply::CreateTopics(results))
+        (records, results)
     }
 
     /// Validates a topic. TOPIC_ALREADY_EXISTS takes precedence over the other errors (wire-apis §7).

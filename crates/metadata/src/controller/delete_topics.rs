@@ -9,11 +9,11 @@ use alloc::vec::Vec;
 
 use fencepost_config::keys::{Scope, Value};
 use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
-use fencepost_coordinator::{Refusal, Token};
+use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::remove_topic_record::RemoveTopicRecord;
 use fencepost_types::{ErrorCode, Uuid};
 
-use super::{Controller, Decided, Reply, times};
+use super::{Controller, Planned, times};
 use crate::image::Topic;
 
 /// A topic by its name or its id.
@@ -83,7 +83,7 @@ impl core::fmt::Display for DeleteTopicRefusal {
 
 impl Controller {
     /// Differs from Kafka: the coordinators' topics cannot be deleted (docs/decisions/0033).
-    pub(super) fn delete_topics(&self, token: Token, topics: &[TopicRef]) -> Decided {
+    pub(super) fn delete_topics(&self, topics: &[TopicRef]) -> Planned<Vec<DeletedTopic>> {
         let found: Vec<Result<Arc<Topic>, DeleteTopicRefusal>> =
             topics.iter().map(|topic| self.find_topic(topic)).collect();
         let times = times(found.iter().flatten().map(|topic| topic.id));
@@ -112,7 +112,7 @@ impl Controller {
             }
             results.push(DeletedTopic { name, id, result });
         }
-        self.write(records, token, Reply::DeleteTopics(results))
+        (records, results)
     }
 
     fn find_topic(&self, topic: &TopicRef) -> Result<Arc<Topic>, DeleteTopicRefusal> {

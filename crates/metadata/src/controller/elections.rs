@@ -5,12 +5,12 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use fencepost_coordinator::{Refusal, Token};
+use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::partition_change_record::PartitionChangeRecord;
 use fencepost_types::{ErrorCode, PartitionIndex, TopicName};
 
 use super::leadership::{self, is_eligible};
-use super::{Controller, Decided, Reply};
+use super::{Controller, Planned};
 use crate::image::{Partition, Topic};
 
 /// Which kind of election; the numbers are Kafka's.
@@ -79,10 +79,10 @@ impl core::fmt::Display for ElectionRefusal {
 impl Controller {
     pub(super) fn elect_leaders(
         &self,
-        token: Token,
+
         election: ElectionType,
         partitions: Option<&[(String, Vec<PartitionIndex>)]>,
-    ) -> Decided {
+    ) -> Planned<ElectionOutcome> {
         let is_all = partitions.is_none();
         let all: Vec<(String, Vec<PartitionIndex>)>;
         let asked = match partitions {
@@ -111,7 +111,7 @@ impl Controller {
             topics.push((name.clone(), results));
         }
         let result = if is_known { Ok(()) } else { Err(ElectionRefusal::UnknownType(election)) };
-        self.write(records, token, Reply::ElectLeaders(ElectionOutcome { result, topics }))
+        (records, ElectionOutcome { result, topics })
     }
 
     fn elect_leader(

@@ -31,7 +31,6 @@ use fencepost_types::limits::PRODUCER_ID_BLOCK_SIZE;
 use fencepost_types::{BrokerId, Deadline, Now, Offset};
 
 pub use alter_configs::{AlterConfigs, AlterConfigsRefusal, AlterMode, ConfigChange, ConfigChanges};
-pub use brokers::{RegisterBroker, RegisterController};
 pub use create_partitions::{CreatePartitionsRefusal, MorePartitions};
 pub use create_topics::{CreateTopicRefusal, CreatedTopic, NewTopic};
 pub use delete_topics::{DeleteTopicRefusal, DeletedTopic, TopicRef};
@@ -39,7 +38,7 @@ pub use elections::{ElectionOutcome, ElectionRefusal, ElectionType};
 pub use placement::AssignmentFault;
 pub use quotas::{QuotaChange, QuotaChanges, QuotaRefusal};
 pub use reassignments::{Reassignment, ReassignmentRefusal};
-pub use request::{ControllerRefusal, ItemResult, Reply, Request};
+pub use request::{ControllerRefusal, RegisterBroker, RegisterController, Reply, Request};
 pub use scram::{ScramChanges, ScramDeletion, ScramRefusal, ScramUpsertion};
 pub use update_features::{FeatureFault, FeatureUpdate, UpdateFeaturesRefusal};
 
@@ -58,6 +57,12 @@ fn times<K: Ord>(keys: impl Iterator<Item = K>) -> BTreeMap<K, usize> {
 }
 
 type Decided = Decision<VersionedRecord, Infallible, Reply>;
+
+/// The records that an admin request writes, and its result.
+type Planned<T> = (Vec<MetadataRecord>, T);
+
+/// The result for one item of a request.
+pub type ItemResult<K, T, E> = (K, Result<T, E>);
 
 /// The controller's state: the replayed log and the static configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -119,6 +124,10 @@ impl Controller {
         self.image().metadata_version().unwrap_or(MetadataVersion::BOOTSTRAP)
     }
 
+    fn reply<T>(&self, token: Token, reply: fn(T) -> Reply, (records, result): Planned<T>) -> Decided {
+        self.write(records, token, reply(result))
+    }
+
     fn write(&self, records: Vec<MetadataRecord>, token: Token, reply: Reply) -> Decided {
         Decision::write(at_level(records, self.level()), token, reply)
     }
@@ -173,26 +182,38 @@ impl Shard for Controller {
             Request::UnregisterBroker(id) => self.unregister_broker(token, *id),
             Request::AllocateProducerIds => self.allocate_producer_ids(token),
             Request::CreateTopics { topics, validate_only } => {
-                Ok(self.create_topics(token, topics, *validate_only))
+                Ok(self.reply(token, Reply::CreateTopics, self.create_topics(topics, *validate_only)))
             }
-            Request::DeleteTopics(topics) => Ok(self.delete_topics(token, topics)),
+            Request::DeleteTopics(topics) => {
+                Ok(self.reply(token, Reply::DeleteTopics, self.delete_topics(topics)))
+            }
             Request::CreatePartitions { topics, validate_only } => {
-                Ok(self.create_partitions(token, topics, *validate_only))
+                Ok(self.reply(token, Reply::CreatePartitions, self.create_partitions(topics, *validate_only)))
             }
-            Request::AlterConfigs(request) => Ok(self.alter_configs(token, request)),
+            Request::AlterConfigs(request) => {
+                Ok(self.reply(token, Reply::AlterConfigs, self.alter_configs(request)))
+            }
             Request::UpdateFeatures { updates, validate_only } => {
-                Ok(self.update_features(token, updates, *validate_only))
+                Ok(self.reply(token, Reply::UpdateFeatures, self.update_features(updates, *validate_only)))
             }
-            Request::AlterClientQuotas { entries, validate_only } => {
-                Ok(self.alter_client_quotas(token, entries, *validate_only))
+            Request::AlterClientQuotas { entries, validate_only } => Ok(self.reply(
+                token,
+                Reply::AlterClientQuotas,
+                self.alter_client_quotas(entries, *validate_only),
+            )),
+            Request::AlterScramCredentials(request) => {
+                Ok(self.reply(token, Reply::AlterScramCredentials, self.alter_scram_credentials(request)))
             }
-            Request::AlterScramCredentials(request) => Ok(self.alter_scram_credentials(token, request)),
-            Request::ElectLeaders { election, partitions } => {
-                Ok(self.elect_leaders(token, *election, partitions.as_deref()))
-            }
-            Request::AlterPartitionReassignments(reassignments) => {
-                Ok(self.alter_partition_reassignments(token, reassignments))
-            }
+            Request::ElectLeaders { election, partitions } => Ok(self.reply(
+                token,
+                Reply::ElectLeaders,
+                self.elect_leaders(*election, partitions.as_deref()),
+            )),
+            Request::AlterPartitionReassignments(reassignments) => Ok(self.reply(
+                token,
+                Reply::AlterPartitionReassignments,
+                self.alter_partition_reassignments(reassignments),
+            )),
             Request::NoOp => Ok(self.write([NoOpRecord {}.into()].into(), token, Reply::Done)),
             Request::Tick => Ok(Decision::nothing()),
         }

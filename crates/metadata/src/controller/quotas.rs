@@ -6,11 +6,11 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
-use fencepost_coordinator::{Refusal, Token};
+use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::client_quota_record::{ClientQuotaRecord, Entity};
 use fencepost_types::ErrorCode;
 
-use super::{Controller, Decided, Reply};
+use super::{Controller, ItemResult, Planned};
 use crate::image::QuotaEntity;
 use crate::record::MetadataRecord;
 
@@ -112,10 +112,10 @@ const IP_KEYS: [(&str, Measure); 1] = [("connection_creation_rate", Measure::Int
 impl Controller {
     pub(super) fn alter_client_quotas(
         &self,
-        token: Token,
+
         entries: &[QuotaChanges],
         validate_only: bool,
-    ) -> Decided {
+    ) -> Planned<Vec<ItemResult<Vec<(String, Option<String>)>, (), QuotaRefusal>>> {
         let mut records = Vec::new();
         let mut results = Vec::new();
         for entry in entries {
@@ -125,7 +125,7 @@ impl Controller {
         if validate_only {
             records.clear();
         }
-        self.write(records, token, Reply::AlterClientQuotas(results))
+        (records, results)
     }
 
     fn alter_quotas_of(&self, entry: &QuotaChanges) -> Result<Vec<MetadataRecord>, QuotaRefusal> {

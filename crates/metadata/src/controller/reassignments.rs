@@ -5,13 +5,13 @@
 
 use alloc::vec::Vec;
 
-use fencepost_coordinator::{Refusal, Token};
+use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::partition_change_record::PartitionChangeRecord;
 use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 
 use super::leadership::{self, is_eligible};
 use super::placement::{AssignmentFault, check_assignment};
-use super::{Controller, Decided, Reply};
+use super::{Controller, ItemResult, Planned};
 use crate::image::numbers;
 
 /// The target assignment of one partition.
@@ -85,9 +85,9 @@ impl core::fmt::Display for ReassignmentRefusal {
 impl Controller {
     pub(super) fn alter_partition_reassignments(
         &self,
-        token: Token,
+
         reassignments: &[Reassignment],
-    ) -> Decided {
+    ) -> Planned<Vec<ItemResult<(TopicName, PartitionIndex), (), ReassignmentRefusal>>> {
         let mut records = Vec::new();
         let mut results = Vec::new();
         for reassignment in reassignments {
@@ -95,7 +95,7 @@ impl Controller {
             let key = (reassignment.topic.clone(), reassignment.partition);
             results.push((key, moved.map(|change| records.extend(change.map(Into::into)))));
         }
-        self.write(records, token, Reply::AlterPartitionReassignments(results))
+        (records, results)
     }
 
     fn reassign(&self, asked: &Reassignment) -> Result<Option<PartitionChangeRecord>, ReassignmentRefusal> {

@@ -6,15 +6,15 @@ use alloc::vec::Vec;
 
 use fencepost_config::ConfigResource;
 use fencepost_coordinator::Refusal;
-use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, ProducerId, TopicName};
+use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, ProducerId, TopicName, Uuid};
 
 use super::{
     AlterConfigs, AlterConfigsRefusal, CreatePartitionsRefusal, CreateTopicRefusal, CreatedTopic,
-    DeletedTopic, ElectionOutcome, ElectionType, FeatureUpdate, MorePartitions, NewTopic, QuotaChanges,
-    QuotaRefusal, Reassignment, ReassignmentRefusal, RegisterBroker, RegisterController, ScramChanges,
-    ScramRefusal, TopicRef, UpdateFeaturesRefusal,
+    DeletedTopic, ElectionOutcome, ElectionType, FeatureUpdate, ItemResult, MorePartitions, NewTopic,
+    QuotaChanges, QuotaRefusal, Reassignment, ReassignmentRefusal, ScramChanges, ScramRefusal, TopicRef,
+    UpdateFeaturesRefusal,
 };
-use crate::image::{BrokerEpoch, Image, LevelRange, ReplayError};
+use crate::image::{BrokerEpoch, Endpoint, Image, LevelRange, ReplayError};
 
 /// A request.
 #[derive(Clone, Debug, PartialEq)]
@@ -83,9 +83,6 @@ pub enum Request {
     /// Does nothing.
     Tick,
 }
-
-/// The result for one item of a request.
-pub type ItemResult<K, T, E> = (K, Result<T, E>);
 
 /// A reply.
 #[derive(Clone, Debug, PartialEq)]
@@ -190,4 +187,29 @@ impl core::fmt::Display for ControllerRefusal {
             Self::ProducerIdsExhausted => f.write_str("There are no producer ids left."),
         }
     }
+}
+
+/// The registration of this node's broker.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct RegisterBroker {
+    /// Fresh and random for each process.
+    pub incarnation_id: Uuid,
+    /// The listeners of the broker, never those of the controller.
+    pub endpoints: Vec<Endpoint>,
+    /// The rack.
+    pub rack: Option<String>,
+    /// Ids of all online log directories.
+    pub directories: Vec<Uuid>,
+    /// The epoch in every directory's clean-shutdown file, or [`BrokerEpoch::NONE`] after an unclean
+    /// shutdown. Passing an epoch after a crash would vouch for records that may be lost (cluster §9.5).
+    pub previous_epoch: BrokerEpoch,
+}
+
+/// The registration of this node's controller.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct RegisterController {
+    /// Fresh and random for each process.
+    pub incarnation_id: Uuid,
+    /// The listeners of the controller.
+    pub endpoints: Vec<Endpoint>,
 }

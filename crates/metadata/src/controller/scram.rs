@@ -6,12 +6,12 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use fencepost_coordinator::{Refusal, Token};
+use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::remove_user_scram_credential_record::RemoveUserScramCredentialRecord;
 use fencepost_records::persisted::user_scram_credential_record::UserScramCredentialRecord;
 use fencepost_types::{ErrorCode, KeptBytes};
 
-use super::{Controller, Decided, Reply};
+use super::{Controller, ItemResult, Planned};
 use crate::image::ScramMechanism;
 use crate::record::MetadataRecord;
 
@@ -100,7 +100,10 @@ impl core::fmt::Display for ScramRefusal {
 impl Controller {
     /// Deletions are validated before upsertions, and a user's first error is reported. A credential can be
     /// deleted only if it existed before the request.
-    pub(super) fn alter_scram_credentials(&self, token: Token, request: &ScramChanges) -> Decided {
+    pub(super) fn alter_scram_credentials(
+        &self,
+        request: &ScramChanges,
+    ) -> Planned<Vec<ItemResult<String, (), ScramRefusal>>> {
         let mut records: BTreeMap<String, Vec<MetadataRecord>> = BTreeMap::new();
         let mut results: BTreeMap<String, Result<(), ScramRefusal>> = BTreeMap::new();
         let deletions =
@@ -127,7 +130,7 @@ impl Controller {
             .filter(|(user, _)| results.get(user) == Some(&Ok(())))
             .flat_map(|(_, records)| records)
             .collect();
-        self.write(written, token, Reply::AlterScramCredentials(results.into_iter().collect()))
+        (written, results.into_iter().collect())
     }
 
     fn delete_credential(&self, deletion: &ScramDeletion) -> Result<MetadataRecord, ScramRefusal> {

@@ -6,12 +6,12 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use fencepost_config::{ConfigResource, ResourceType};
-use fencepost_coordinator::{Refusal, Token};
+use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::config_record::ConfigRecord;
 use fencepost_records::persisted::feature_level_record::FeatureLevelRecord;
 use fencepost_types::{BrokerId, ErrorCode};
 
-use super::{Controller, Decided, Reply};
+use super::{Controller, Planned};
 use crate::features::{self, ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION};
 use crate::image::LevelRange;
 use crate::level::MetadataVersion;
@@ -141,10 +141,10 @@ impl core::fmt::Display for UpdateFeaturesRefusal {
 impl Controller {
     pub(super) fn update_features(
         &self,
-        token: Token,
+
         updates: &[FeatureUpdate],
         validate_only: bool,
-    ) -> Decided {
+    ) -> Planned<Result<(), UpdateFeaturesRefusal>> {
         let mut records = Vec::new();
         let mut refusal = None;
         for update in updates {
@@ -159,7 +159,7 @@ impl Controller {
         if validate_only || refusal.is_some() {
             records.clear();
         }
-        self.write(records, token, Reply::UpdateFeatures(refusal.map_or(Ok(()), Err)))
+        (records, refusal.map_or(Ok(()), Err))
     }
 
     fn update_feature(&self, update: &FeatureUpdate) -> Result<Vec<MetadataRecord>, UpdateFeaturesRefusal> {

@@ -7,6 +7,8 @@ use alloc::vec::Vec;
 use fencepost_records::persisted::{register_broker_record, register_controller_record};
 use fencepost_types::{BrokerId, Uuid};
 
+use crate::features::LevelRange;
+
 /// Identifies a broker registration: the first offset of the write that registered it. −1 means none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BrokerEpoch(pub i64);
@@ -33,15 +35,6 @@ pub struct Endpoint {
     pub port: u16,
     /// 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
     pub security_protocol: i16,
-}
-
-/// Lowest and highest level of a feature, both included.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LevelRange {
-    /// The lowest level.
-    pub min: i16,
-    /// The highest level.
-    pub max: i16,
 }
 
 /// A registered broker.

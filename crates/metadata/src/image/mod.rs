@@ -19,7 +19,8 @@ use fencepost_types::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, SharedMap, TopicName, TransactionVersion, Uuid,
 };
 
-pub use broker::{Broker, BrokerEpoch, ControllerRegistration, Endpoint, LevelRange, MIGRATING, UNASSIGNED};
+pub use crate::features::LevelRange;
+pub use broker::{Broker, BrokerEpoch, ControllerRegistration, Endpoint, MIGRATING, UNASSIGNED};
 pub use fold::ImageFold;
 #[cfg(test)]
 pub(crate) use recent::RECENT_RECORDS_MAX;

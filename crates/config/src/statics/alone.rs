@@ -4,7 +4,7 @@
 use alloc::format;
 use alloc::string::{String, ToString};
 
-use crate::listeners::ListenerAddress;
+use crate::statics::listeners::ListenerAddress;
 use crate::statics::{ConfigError, StaticConfig};
 
 /// Rejects a configuration that is not for a standalone node.

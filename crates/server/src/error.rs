@@ -1,0 +1,36 @@
+//! The errors that keep a server from starting, or stop it.
+
+use fencepost_broker::StartError;
+
+/// Why a server did not start, or stopped by itself.
+#[derive(Debug, thiserror::Error)]
+pub enum ServerError {
+    /// The address cannot be listened on.
+    #[error("cannot listen on {address}")]
+    Listen {
+        /// The address as it was given.
+        address: String,
+        /// The OS error.
+        source: std::io::Error,
+    },
+    /// The configuration is invalid.
+    #[error("{0}")]
+    Configuration(String),
+    /// The data directory cannot be used.
+    #[error("cannot use the data directory {path}: {text}")]
+    Data {
+        /// The directory.
+        path: String,
+        /// The reason.
+        text: String,
+    },
+    /// An OS resource, such as a thread, is unavailable.
+    #[error("cannot start")]
+    System(#[from] std::io::Error),
+    /// The engine did not start.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// The engine stopped after a fatal error.
+    #[error("stopped: {0}")]
+    Failed(String),
+}
