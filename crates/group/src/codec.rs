@@ -1,5 +1,7 @@
 //! Records of `__consumer_offsets`, byte for byte as Kafka writes them (storage-formats §13).
 
+mod consumer;
+
 use alloc::string::ToString;
 
 use bytes::Bytes;
@@ -13,7 +15,6 @@ use fencepost_records::persisted::{
 use fencepost_types::wire::{DecodeError, Decoded, Reader, Writer};
 use fencepost_types::{KeptBytes, LeaderEpoch, Millis, Offset, PartitionIndex, TopicName};
 
-use crate::consumer::codec;
 use crate::{
     ClassicMemberMetadata, ClassicMetadata, CommittedOffset, ConsumerGroupEpoch, GroupRecord, ResolvedRegex,
     TargetAssignmentEpoch,
@@ -71,8 +72,8 @@ impl Record for GroupRecord {
                 (prefixed(record_type::CONSUMER_GROUP_PARTITION_METADATA, |w| key.encode(w, 0)), None)
             }
             Self::ConsumerGroupMember { group, member, value } => {
-                let key = codec::member_key(record_type::CONSUMER_GROUP_MEMBER, group, member);
-                (key, value.as_ref().map(codec::encode_member))
+                let key = consumer::member_key(record_type::CONSUMER_GROUP_MEMBER, group, member);
+                (key, value.as_ref().map(consumer::encode_member))
             }
             Self::TargetAssignmentMetadata { group, value } => {
                 let key = ConsumerGroupTargetAssignmentMetadataKey { group_id: group.to_string() };
@@ -80,12 +81,12 @@ impl Record for GroupRecord {
                 (key, value.as_ref().map(encode_target_epoch))
             }
             Self::TargetAssignmentMember { group, member, value } => {
-                let key = codec::member_key(record_type::TARGET_ASSIGNMENT_MEMBER, group, member);
-                (key, value.as_ref().map(codec::encode_target))
+                let key = consumer::member_key(record_type::TARGET_ASSIGNMENT_MEMBER, group, member);
+                (key, value.as_ref().map(consumer::encode_target))
             }
             Self::CurrentAssignment { group, member, value } => {
-                let key = codec::member_key(record_type::CURRENT_ASSIGNMENT, group, member);
-                (key, value.as_ref().map(codec::encode_current))
+                let key = consumer::member_key(record_type::CURRENT_ASSIGNMENT, group, member);
+                (key, value.as_ref().map(consumer::encode_current))
             }
             Self::RegularExpression { group, regex, value } => {
                 let key = ConsumerGroupRegularExpressionKey {
@@ -126,9 +127,9 @@ impl Record for GroupRecord {
                 value.is_none().then_some(Self::ConsumerGroupPartitionMetadata { group })
             }
             record_type::CONSUMER_GROUP_MEMBER => {
-                let (group, member) = codec::decode_member_key(key)?;
+                let (group, member) = consumer::decode_member_key(key)?;
                 let make = |value| Self::ConsumerGroupMember { group, member, value };
-                versioned(value, 0, codec::decode_member)?.map(make)
+                versioned(value, 0, consumer::decode_member)?.map(make)
             }
             record_type::TARGET_ASSIGNMENT_METADATA => {
                 let group = ConsumerGroupTargetAssignmentMetadataKey::decode(key, 0)?.group_id.into();
@@ -136,14 +137,14 @@ impl Record for GroupRecord {
                 versioned(value, 0, decode_target_epoch)?.map(make)
             }
             record_type::TARGET_ASSIGNMENT_MEMBER => {
-                let (group, member) = codec::decode_member_key(key)?;
+                let (group, member) = consumer::decode_member_key(key)?;
                 let make = |value| Self::TargetAssignmentMember { group, member, value };
-                versioned(value, 0, codec::decode_target)?.map(make)
+                versioned(value, 0, consumer::decode_target)?.map(make)
             }
             record_type::CURRENT_ASSIGNMENT => {
-                let (group, member) = codec::decode_member_key(key)?;
+                let (group, member) = consumer::decode_member_key(key)?;
                 let make = |value| Self::CurrentAssignment { group, member, value };
-                versioned(value, 0, codec::decode_current)?.map(make)
+                versioned(value, 0, consumer::decode_current)?.map(make)
             }
             record_type::REGULAR_EXPRESSION => {
                 let key = ConsumerGroupRegularExpressionKey::decode(key, 0)?;
@@ -158,7 +159,7 @@ impl Record for GroupRecord {
 }
 
 /// Bytes that start with a type or version.
-pub(crate) fn prefixed(prefix: i16, write: impl FnOnce(&mut Writer)) -> Bytes {
+fn prefixed(prefix: i16, write: impl FnOnce(&mut Writer)) -> Bytes {
     let mut w = Writer::new();
     w.i16(prefix);
     write(&mut w);

@@ -34,30 +34,25 @@ mod classic;
 mod codec;
 mod config;
 mod consumer;
-mod durable;
+mod dispatch;
 mod offsets;
 mod record;
 mod refusal;
 mod reply;
 mod request;
 mod shard;
-mod soft;
+mod state;
 mod timers;
 mod topics;
 
 use alloc::sync::Arc;
 
-pub use classic::group::{ClassicGroup, ClassicMember, ClassicState, InitialRebalance};
-pub use classic::metadata::{ClassicMemberMetadata, ClassicMetadata};
 pub use config::{Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy};
-pub use consumer::group::{ConsumerGroup, ConsumerGroupState, ConsumerMember};
-pub use consumer::pattern::{Alphabet, NamePattern};
-pub use durable::{Durable, Group};
 pub use fencepost_types::{SharedMap, SharedSet};
-pub use offsets::store::{LoggedOffset, Offsets, PartitionOffsets};
 pub use record::{
-    Assignment, ClassicMemberProtocols, CommittedOffset, ConsumerGroupEpoch, ConsumerMemberMetadata,
-    CurrentAssignment, EpochAssignment, GroupRecord, MemberState, ResolvedRegex, TargetAssignmentEpoch,
+    Assignment, ClassicMemberMetadata, ClassicMemberProtocols, ClassicMetadata, CommittedOffset,
+    ConsumerGroupEpoch, ConsumerMemberMetadata, CurrentAssignment, EpochAssignment, GroupRecord, MemberState,
+    ResolvedRegex, TargetAssignmentEpoch,
 };
 pub use refusal::GroupRefusal;
 pub use reply::{
@@ -71,7 +66,11 @@ pub use request::{
     PartitionOffset, Request, SyncGroup, TopicOffsets, TopicPartitions, TopicsDeleted, TxnOffsetCommit,
 };
 pub use shard::GroupShard;
-pub use soft::{Expiry, Soft};
+pub use state::classic_group::{ClassicGroup, ClassicMember, ClassicState, InitialRebalance};
+pub use state::consumer_group::{ConsumerGroup, ConsumerGroupState, ConsumerMember};
+pub use state::durable::{Durable, Group};
+pub use state::offsets::{LoggedOffset, Offsets, PartitionOffsets};
+pub use state::soft::{Expiry, Soft};
 pub use timers::{Timer, TimerKind};
 pub use topics::{TopicFacts, Topics};
 

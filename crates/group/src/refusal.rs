@@ -4,6 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 
+use fencepost_coordinator::Refusal;
 use fencepost_types::ErrorCode;
 
 use crate::{GroupId, MemberId};
@@ -87,7 +88,7 @@ pub enum GroupRefusal {
     UnsupportedVersion,
 }
 
-impl fencepost_coordinator::Refusal for GroupRefusal {
+impl Refusal for GroupRefusal {
     fn code(&self) -> ErrorCode {
         match self {
             Self::InvalidGroupId => ErrorCode::InvalidGroupId,
@@ -147,4 +148,9 @@ impl GroupRefusal {
             | Self::UnsupportedVersion => None,
         }
     }
+}
+
+/// The code of an answer.
+pub(crate) fn code_of<T>(result: &Result<T, GroupRefusal>) -> ErrorCode {
+    result.as_ref().map_or_else(|refusal| refusal.code(), |_| ErrorCode::None)
 }

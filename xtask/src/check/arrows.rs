@@ -6,13 +6,14 @@ use serde_json::Value;
 /// A crate of ours and the crates of ours that it may import.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-types", &[]),
+    ("fencepost-re2", &[]),
     ("fencepost-config", &["types"]),
     ("fencepost-protocol", &["types"]),
     ("fencepost-records", &["types"]),
     ("fencepost-coordinator", &["types"]),
     ("fencepost-partition", &["types", "records", "coordinator"]),
     ("fencepost-transaction", &["types", "records", "coordinator"]),
-    ("fencepost-group", &["types", "records", "coordinator"]),
+    ("fencepost-group", &["types", "re2", "records", "coordinator"]),
     ("fencepost-metadata", &["types", "config", "records", "coordinator"]),
     ("fencepost-storage", &["types", "records", "partition"]),
     ("fencepost-dump", &["types", "records", "partition", "storage"]),
@@ -29,6 +30,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "group",
             "metadata",
             "config",
+            "re2",
             "storage",
             "engine",
         ],
@@ -43,7 +45,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const CORE_TAKES: [&str; 10] =
     ["bytes", "thiserror", "crc32c", "flate2", "lz4_flex", "rpds", "snap", "zstd", "regex", "serde_json"];
 const ENGINE_TAKES: [&str; 4] = ["tracing", "arc-swap", "hmac", "sha2"];
-const CORE: [&str; 9] = [
+const CORE: [&str; 10] = [
+    "re2",
     "types",
     "config",
     "protocol",

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fencepost_group::{Alphabet, NamePattern};
 use fencepost_protocol::messages::describe_producers_response::{ActiveProducers, Partitions, Topics};
 use fencepost_protocol::messages::describe_transactions_response::{
     Topics as DescribedTopics, TransactionStates as DescribedStates,
@@ -13,6 +12,7 @@ use fencepost_protocol::messages::{
     DescribeProducersRequest, DescribeProducersResponse, DescribeTransactionsRequest,
     DescribeTransactionsResponse, ListTransactionsRequest, ListTransactionsResponse,
 };
+use fencepost_re2::{Alphabet, NamePattern};
 use fencepost_transaction::{
     ListFilter, Reply, Request, StateFilter, TransactionDescription, TransactionListing,
 };

@@ -8,8 +8,9 @@ use alloc::vec::Vec;
 use fencepost_coordinator::{Decision, Token};
 
 use crate::classic::draft::{Decided, GroupDecision};
-use crate::classic::group::ClassicState;
-use crate::shard::{Found, code_of};
+use crate::refusal::code_of;
+use crate::shard::Found;
+use crate::state::classic_group::ClassicState;
 use crate::{DeleteGroups, GroupId, GroupRecord, GroupRefusal, GroupShard, Reply, Soft};
 
 impl GroupShard {

@@ -9,8 +9,8 @@ use fencepost_coordinator::{Decision, Token};
 use fencepost_types::{ErrorCode, KeptBytes};
 
 use crate::classic::draft::Decided;
-use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::shard::Found;
+use crate::state::classic_group::{ClassicGroup, ClassicState};
 use crate::{DescribeGroups, DescribedGroup, DescribedMember, GroupId, GroupRefusal, GroupShard, Reply};
 
 /// From this version on an unknown group is an error and not just dead.

@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use fencepost_coordinator::{Decision, Token};
 
 use crate::classic::draft::Decided;
-use crate::classic::group::CONSUMER_PROTOCOL_TYPE;
 use crate::shard::Found;
+use crate::state::classic_group::CONSUMER_PROTOCOL_TYPE;
 use crate::{GroupId, GroupShard, ListGroups, ListedGroup, Reply};
 
 impl GroupShard {

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use fencepost_coordinator::{Decision, Token};
 use fencepost_types::{ErrorCode, KeptBytes, Now};
 
-use crate::classic::group::ClassicGroup;
+use crate::state::classic_group::ClassicGroup;
 use crate::timers::{Timer, TimerKind};
 use crate::{GroupConfig, GroupRecord, GroupRefusal, JoinReply, MemberId, Reply, Soft, SyncReply};
 

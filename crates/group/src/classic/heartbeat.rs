@@ -6,7 +6,7 @@ use fencepost_coordinator::{Decision, Token};
 use fencepost_types::{ErrorCode, Now};
 
 use crate::classic::draft::{Decided, Draft, GroupDecision};
-use crate::classic::group::{ClassicGroup, ClassicState};
+use crate::state::classic_group::{ClassicGroup, ClassicState};
 use crate::timers::TimerKind;
 use crate::{GroupRefusal, Heartbeat, MemberId, Reply, Soft};
 

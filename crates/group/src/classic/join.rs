@@ -10,7 +10,7 @@ use fencepost_coordinator::Token;
 use fencepost_types::{ErrorCode, Uuid};
 
 use crate::classic::draft::{Decided, Draft, GroupDecision};
-use crate::classic::group::{ClassicMember, ClassicState};
+use crate::state::classic_group::{ClassicMember, ClassicState};
 use crate::timers::TimerKind;
 use crate::{GroupRefusal, InstanceId, JoinGroup, JoinReply, MemberId, Reply};
 

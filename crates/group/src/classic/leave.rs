@@ -8,8 +8,8 @@ use fencepost_coordinator::Token;
 use fencepost_types::ErrorCode;
 
 use crate::classic::draft::{Draft, GroupDecision};
-use crate::classic::group::ClassicState;
-use crate::shard::code_of;
+use crate::refusal::code_of;
+use crate::state::classic_group::ClassicState;
 use crate::{GroupRefusal, LeaveGroup, LeaveReply, LeavingMember, LeftMember, Reply};
 
 /// From this version on there may be several members, each with an error of its own.

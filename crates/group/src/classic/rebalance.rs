@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use fencepost_types::{ErrorCode, KeptBytes};
 
 use crate::classic::draft::Draft;
-use crate::classic::group::{ClassicState, InitialRebalance};
+use crate::state::classic_group::{ClassicState, InitialRebalance};
 use crate::timers::TimerKind;
 use crate::{MemberId, SharedSet};
 

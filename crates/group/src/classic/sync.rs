@@ -9,7 +9,7 @@ use fencepost_coordinator::Token;
 use fencepost_types::ErrorCode;
 
 use crate::classic::draft::{Decided, Draft};
-use crate::classic::group::{ClassicGroup, ClassicState};
+use crate::state::classic_group::{ClassicGroup, ClassicState};
 use crate::{GroupRefusal, MemberId, Reply, SyncGroup, SyncReply};
 
 /// From this version on the request must name protocol type and protocol.

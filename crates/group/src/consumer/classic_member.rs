@@ -13,13 +13,13 @@ use fencepost_coordinator::{Decision, Token};
 use fencepost_types::{ErrorCode, Now};
 
 use crate::classic::draft::{Decided, GroupDecision};
-use crate::classic::group::CONSUMER_PROTOCOL_TYPE;
 use crate::classic::join::{MEMBER_ID_REQUIRED_FROM, rebalance_timeout_ms};
 use crate::classic::leave::{leave_reply, left_member};
 use crate::consumer::draft::ConsumerDraft;
-use crate::consumer::group::{ConsumerGroup, ConsumerGroupState, ConsumerMember};
 use crate::consumer::membership::validate_holder;
 use crate::consumer::protocol::{Subscription, encode_assignment};
+use crate::state::classic_group::CONSUMER_PROTOCOL_TYPE;
+use crate::state::consumer_group::{ConsumerGroup, ConsumerGroupState, ConsumerMember};
 use crate::timers::TimerKind;
 use crate::{
     ClassicMemberProtocols, ConsumerMemberMetadata, GroupRefusal, GroupShard, Heartbeat, InstanceId,

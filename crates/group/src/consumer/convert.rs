@@ -12,10 +12,10 @@ use fencepost_coordinator::Token;
 use fencepost_types::{ErrorCode, Millis, Now, PartitionIndex, Uuid};
 
 use crate::classic::draft::{Draft, GroupDecision};
-use crate::classic::group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicMember, ClassicState};
 use crate::consumer::draft::ConsumerDraft;
-use crate::consumer::group::{ConsumerGroup, ConsumerMember};
 use crate::consumer::protocol::{Subscription, decode_assignment, encode_assignment};
+use crate::state::classic_group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicMember, ClassicState};
+use crate::state::consumer_group::{ConsumerGroup, ConsumerMember};
 use crate::timers::TimerKind;
 use crate::{
     Assignment, ClassicMemberProtocols, ConsumerGroupEpoch, ConsumerMemberMetadata, CurrentAssignment,

@@ -9,8 +9,8 @@ use fencepost_coordinator::{Decision, Token};
 use fencepost_types::{ErrorCode, PartitionIndex, Uuid};
 
 use crate::classic::draft::Decided;
-use crate::consumer::group::{ConsumerGroup, ConsumerMember};
 use crate::shard::Found;
+use crate::state::consumer_group::{ConsumerGroup, ConsumerMember};
 use crate::{
     ConsumerGroupDescribe, DescribedConsumerGroup, DescribedConsumerMember, DescribedPartitions, GroupId,
     GroupRefusal, GroupShard, MemberId, Reply, Topics,

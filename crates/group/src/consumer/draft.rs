@@ -9,9 +9,9 @@ use fencepost_coordinator::{Decision, Token};
 use fencepost_types::{Millis, Now, TopicName};
 
 use crate::classic::draft::GroupDecision;
-use crate::consumer::group::ConsumerGroup;
 use crate::consumer::pattern;
-use crate::consumer::reconcile::{Owned, Target};
+use crate::state::consumer_group::ConsumerGroup;
+use crate::state::reconcile::{Owned, Target};
 use crate::timers::TimerKind;
 use crate::{
     Assignment, ConsumerGroupEpoch, ConsumerMemberMetadata, CurrentAssignment, GroupConfig, GroupId,

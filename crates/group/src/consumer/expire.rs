@@ -9,7 +9,7 @@ use fencepost_coordinator::Token;
 use fencepost_types::Now;
 
 use crate::classic::draft::{GroupDecision, forget};
-use crate::consumer::group::ConsumerGroup;
+use crate::state::consumer_group::ConsumerGroup;
 use crate::timers::{Timer, TimerKind};
 use crate::{GroupShard, MemberState, Reply};
 

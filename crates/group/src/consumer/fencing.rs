@@ -4,7 +4,7 @@
 
 use fencepost_types::{PartitionIndex, Uuid};
 
-use crate::consumer::group::{ConsumerGroup, ConsumerMember};
+use crate::state::consumer_group::{ConsumerGroup, ConsumerMember};
 use crate::{Committer, EpochAssignment, GroupRefusal, MemberId, TopicOffsets};
 
 /// Whether the group takes a commit from this committer.

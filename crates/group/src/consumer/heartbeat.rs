@@ -12,8 +12,8 @@ use fencepost_types::{Nanos, Now};
 
 use crate::classic::draft::Decided;
 use crate::consumer::draft::{ConsumerDraft, names};
-use crate::consumer::group::{ConsumerGroup, ConsumerMember};
 use crate::shard::Found;
+use crate::state::consumer_group::{ConsumerGroup, ConsumerMember};
 use crate::timers::TimerKind;
 use crate::{
     ConsumerGroupHeartbeat, ConsumerHeartbeatReply, ConsumerMemberMetadata, EpochAssignment, GroupRefusal,
@@ -285,8 +285,7 @@ pub fn partition_lists(assigned: &EpochAssignment) -> PartitionsByTopic {
 pub fn validate_epoch(member: &ConsumerMember, request: &ConsumerGroupHeartbeat) -> Result<(), GroupRefusal> {
     let (epoch, known) = (request.member_epoch, member.current.member_epoch);
     let is_before = epoch == member.current.previous_member_epoch && epoch < known;
-    let owns_less =
-        crate::consumer::reconcile::owns_within(&request.owned_partitions, &member.current.assigned);
+    let owns_less = crate::state::reconcile::owns_within(&request.owned_partitions, &member.current.assigned);
     if epoch == JOIN_EPOCH || epoch == known || (is_before && owns_less) {
         return Ok(());
     }

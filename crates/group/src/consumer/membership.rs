@@ -12,10 +12,10 @@ use fencepost_types::{Millis, Now};
 
 use crate::classic::draft::{Decided, GroupDecision};
 use crate::consumer::draft::ConsumerDraft;
-use crate::consumer::group::{ConsumerGroup, ConsumerMember};
 use crate::consumer::heartbeat::{JOIN_EPOCH, LEAVE_STATIC_EPOCH, validate_epoch};
 use crate::consumer::tombstones::member_tombstones;
 use crate::shard::Found;
+use crate::state::consumer_group::{ConsumerGroup, ConsumerMember};
 use crate::timers::TimerKind;
 use crate::{
     Assignment, ConsumerGroupHeartbeat, ConsumerHeartbeatReply, CurrentAssignment, EpochAssignment, GroupId,

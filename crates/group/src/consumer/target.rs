@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use fencepost_types::{TopicName, Uuid};
 
 use crate::consumer::assignor::{MemberSpec, Specs, assign};
-use crate::consumer::group::ConsumerGroup;
+use crate::state::consumer_group::ConsumerGroup;
 use crate::{Assignment, Assignor, ConsumerMemberMetadata, GroupConfig, MemberId, Topics};
 
 impl ConsumerGroup {

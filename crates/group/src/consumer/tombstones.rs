@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::consumer::group::ConsumerGroup;
+use crate::state::consumer_group::ConsumerGroup;
 use crate::{GroupId, GroupRecord, MemberId};
 
 /// The tombstones of one member, last written first.

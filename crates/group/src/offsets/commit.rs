@@ -10,10 +10,10 @@ use fencepost_coordinator::{Decision, Token};
 use fencepost_types::{ErrorCode, Millis, Now};
 
 use crate::classic::draft::Decided;
-use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::classic::heartbeat::renewed_session;
 use crate::consumer::fencing;
 use crate::shard::Found;
+use crate::state::classic_group::{ClassicGroup, ClassicState};
 use crate::{
     CommittedOffset, Committer, GroupId, GroupRecord, GroupRefusal, GroupShard, OffsetCommit,
     PartitionOffset, Reply, TopicErrors, TopicOffsets, Topics,

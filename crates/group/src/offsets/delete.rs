@@ -10,9 +10,9 @@ use fencepost_coordinator::{Decision, Token};
 use fencepost_types::{ErrorCode, TopicPartition, Uuid};
 
 use crate::classic::draft::Decided;
-use crate::classic::group::ClassicState;
-use crate::offsets::store::PartitionOffsets;
 use crate::shard::Found;
+use crate::state::classic_group::ClassicState;
+use crate::state::offsets::PartitionOffsets;
 use crate::{
     GroupId, GroupRecord, GroupRefusal, GroupShard, OffsetDelete, Reply, TopicErrors, TopicPartitions,
     TopicsDeleted,

@@ -10,11 +10,11 @@ use fencepost_coordinator::{Decision, Token};
 use fencepost_types::{Millis, Now};
 
 use crate::classic::draft::GroupDecision;
-use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::offsets::delete::tombstone;
-use crate::offsets::store::PartitionOffsets;
 use crate::shard::Found;
-use crate::soft::Expiry;
+use crate::state::classic_group::{ClassicGroup, ClassicState};
+use crate::state::offsets::PartitionOffsets;
+use crate::state::soft::Expiry;
 use crate::{CommittedOffset, GroupId, GroupRecord, GroupShard, Reply, Soft};
 
 /// The most groups that one step of a sweep looks at.

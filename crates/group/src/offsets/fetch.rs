@@ -9,8 +9,8 @@ use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
 
 use crate::classic::draft::Decided;
 use crate::consumer::fencing;
-use crate::offsets::store::PartitionOffsets;
 use crate::shard::Found;
+use crate::state::offsets::PartitionOffsets;
 use crate::{GroupShard, OffsetFetch, PartitionFetched, Reply, TopicFetched, TopicPartitions};
 
 impl GroupShard {

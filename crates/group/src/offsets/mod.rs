@@ -4,5 +4,4 @@ pub mod commit;
 pub mod delete;
 pub mod expiry;
 pub mod fetch;
-pub mod store;
 pub mod txn;

@@ -7,9 +7,9 @@ use fencepost_coordinator::{Decision, Token};
 use fencepost_types::Now;
 
 use crate::classic::draft::Decided;
-use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::consumer::fencing;
 use crate::shard::Found;
+use crate::state::classic_group::{ClassicGroup, ClassicState};
 use crate::{Committer, GroupRefusal, GroupShard, Reply, TxnOffsetCommit};
 
 /// From this version on an unknown group and an old member epoch are told from a wrong generation.

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use fencepost_coordinator::Token;
 use fencepost_types::{KeptBytes, Millis, java_string_hash};
 
-use crate::classic::subscription::subscribed_topics;
+use crate::state::subscription::subscribed_topics;
 use crate::{GroupId, GroupRefusal, InstanceId, JoinedMember, MemberId, SharedMap, SharedSet};
 
 /// The protocol type of consumers. Groups of other types (Connect, for one) keep their own rules.

@@ -1,64 +1,10 @@
-//! What the log has of a classic group.
+//! Converts a classic group to and from its record in the log.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
-use fencepost_types::{KeptBytes, Millis};
-
-use crate::classic::group::{ClassicGroup, ClassicMember, ClassicState};
-use crate::{GroupId, InstanceId, MemberId};
-
-/// A classic group in the log: its last complete generation. A group that only keeps offsets has the default.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct ClassicMetadata {
-    /// The kind of protocol; empty if there never was a member.
-    pub protocol_type: Arc<str>,
-    /// The generation.
-    pub generation: i32,
-    /// The protocol of a generation with members.
-    pub protocol_name: Option<Arc<str>>,
-    /// The leader.
-    pub leader: Option<MemberId>,
-    /// When the group came into its state, or none.
-    pub current_state_timestamp: Millis,
-    /// The members.
-    pub members: Vec<ClassicMemberMetadata>,
-}
-
-/// A member of a classic group in the log.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct ClassicMemberMetadata {
-    /// Its id.
-    pub member_id: MemberId,
-    /// Its static name.
-    pub instance_id: Option<InstanceId>,
-    /// Its client's id.
-    pub client_id: Arc<str>,
-    /// Its client's address.
-    pub client_host: Arc<str>,
-    /// Milliseconds it may take to rejoin.
-    pub rebalance_timeout_ms: i32,
-    /// Milliseconds it may be silent.
-    pub session_timeout_ms: i32,
-    /// Its metadata for the chosen protocol.
-    pub subscription: KeptBytes,
-    /// What the leader gave it.
-    pub assignment: KeptBytes,
-}
-
-impl Default for ClassicMetadata {
-    fn default() -> Self {
-        Self {
-            protocol_type: Arc::from(""),
-            generation: 0,
-            protocol_name: None,
-            leader: None,
-            current_state_timestamp: Millis::NONE,
-            members: Vec::new(),
-        }
-    }
-}
+use crate::state::classic_group::{ClassicGroup, ClassicMember, ClassicState};
+use crate::{ClassicMemberMetadata, ClassicMetadata, GroupId, InstanceId, MemberId};
 
 impl ClassicGroup {
     /// The group as the log will have it.

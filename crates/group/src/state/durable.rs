@@ -5,8 +5,8 @@ use alloc::collections::BTreeMap;
 use fencepost_coordinator::LogPosition;
 use fencepost_types::{PartitionIndex, TopicName, TopicPartition, TransactionResult};
 
-use crate::consumer::group::ConsumerGroup;
-use crate::offsets::store::{LoggedOffset, Offsets};
+use crate::state::consumer_group::ConsumerGroup;
+use crate::state::offsets::{LoggedOffset, Offsets};
 use crate::{ClassicMetadata, CommittedOffset, GroupId, GroupRecord};
 
 /// The durable half of a group shard.

@@ -3,16 +3,14 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use fencepost_types::Uuid;
-
 use super::*;
-use crate::TopicFacts;
 
-fn matches(pattern: &str, names: &[&str]) -> Result<Vec<String>, GroupRefusal> {
-    let facts = TopicFacts { id: Uuid::ZERO, partition_count: 1 };
-    let topics = Topics::new(1, names.iter().map(|name| ((*name).into(), facts)));
-    let resolved = resolve(&pattern.into(), &topics, Millis(0))?;
-    Ok(resolved.topics.iter().map(|name| (**name).into()).collect())
+fn matches(pattern: &str, names: &[&str]) -> Result<Vec<String>, String> {
+    let pattern = NamePattern::new(pattern, Alphabet::Ascii)?;
+    let mut found: Vec<String> =
+        names.iter().filter(|name| pattern.matches(name)).map(ToString::to_string).collect();
+    found.sort();
+    Ok(found)
 }
 
 /// A whole name must match; what RE2 does not know is refused (KIP-848).
@@ -29,7 +27,7 @@ fn a_pattern_matches_whole_names() {
 /// Covers: groups/pattern-dialect
 #[test]
 fn patterns_are_those_of_re2j() {
-    let asked = include_str!("../../../testdata/kafka-4.4.0-patterns.txt");
+    let asked = include_str!("../testdata/kafka-4.4.0-patterns.txt");
     let mut count = 0;
     for line in asked.lines().filter(|line| !line.starts_with("# ")) {
         let (pattern, wanted) = line.rsplit_once('\t').unwrap();
@@ -45,7 +43,7 @@ fn patterns_are_those_of_re2j() {
 /// Covers: groups/transactional-id-patterns
 #[test]
 fn patterns_of_ids_are_those_of_re2j() {
-    let asked = include_str!("../../../testdata/kafka-4.4.0-id-patterns.txt");
+    let asked = include_str!("../testdata/kafka-4.4.0-id-patterns.txt");
     let ids = ["orders-1", "Orders-3", "a.b", "a\nb", "café", "😀x", "a b", "a&b", "[x]", "<a>", "{a", "aAA"];
     let mut count = 0;
     for line in asked.lines().filter(|line| !line.starts_with("# ")) {

@@ -6,9 +6,9 @@ use alloc::sync::Arc;
 
 use fencepost_types::{Deadline, Nanos, Now};
 
-use crate::classic::group::ClassicGroup;
-use crate::consumer::group::ConsumerGroup;
-use crate::durable::{Durable, Group};
+use crate::state::classic_group::ClassicGroup;
+use crate::state::consumer_group::ConsumerGroup;
+use crate::state::durable::{Durable, Group};
 use crate::timers::{Timer, TimerKind, Timers};
 use crate::{GroupConfig, GroupId, MemberState, Topics};
 
@@ -171,7 +171,7 @@ impl Volatile {
 
     /// A classic group that is Stable or Empty is what the log says; its members' sessions run, unless they wait.
     fn check_classic(&self, group: &ClassicGroup, logged: &crate::ClassicMetadata) {
-        use crate::classic::group::ClassicState;
+        use crate::state::classic_group::ClassicState;
         let id = &group.id;
         match group.state {
             ClassicState::Stable => {

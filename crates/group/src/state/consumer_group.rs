@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 
 use fencepost_types::{Millis, Now, PartitionIndex, TopicName, Uuid};
 
-use crate::consumer::reconcile::Owners;
+use crate::state::reconcile::Owners;
 use crate::{
     Assignment, ConsumerGroupConfig, ConsumerGroupEpoch, ConsumerMemberMetadata, CurrentAssignment,
     EpochAssignment, GroupId, InstanceId, MemberId, MemberState, ResolvedRegex, SharedMap,

@@ -1,0 +1,174 @@
+//! Routes each request and each expired timer to the code for its kind of group.
+
+use alloc::borrow::Cow;
+
+use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
+use fencepost_types::{Deadline, Now, TransactionResult};
+
+use crate::classic::draft::{Decided, Draft, GroupDecision, forget};
+use crate::classic::heartbeat::heartbeat;
+use crate::classic::leave::leave_unknown_group;
+use crate::classic::sync;
+use crate::shard::{Found, GroupShard};
+use crate::state::classic_group::ClassicGroup;
+use crate::state::durable::Group;
+use crate::timers::{Timer, TimerKind};
+use crate::{GroupRecord, GroupRefusal, Heartbeat, JoinGroup, LeaveGroup, Reply, Request, Soft, SyncGroup};
+
+impl Shard for GroupShard {
+    type Request = Request;
+    type Record = GroupRecord;
+    type Soft = Soft;
+    type Reply = Reply;
+    type Refusal = GroupRefusal;
+
+    fn decide(&self, now: Now, token: Token, request: &Request) -> Decided {
+        match request {
+            Request::JoinGroup(request) => self.join_group(now, token, request),
+            Request::SyncGroup(request) => self.sync_group(now, token, request),
+            Request::Heartbeat(request) => self.heartbeat(now, token, request),
+            Request::LeaveGroup(request) => self.leave_group(now, token, request),
+            Request::OffsetCommit(request) => self.offset_commit(now, token, request),
+            Request::TxnOffsetCommit(request) => self.txn_offset_commit(now, token, request),
+            Request::OffsetFetch(request) => self.offset_fetch(token, request),
+            Request::OffsetDelete(request) => self.offset_delete(token, request),
+            Request::DescribeGroups(request) => self.describe_groups(token, request),
+            Request::ListGroups(request) => self.list_groups(token, request),
+            Request::DeleteGroups(request) => self.delete_groups(token, request),
+            Request::ConsumerGroupHeartbeat(request) => self.consumer_heartbeat(now, token, request),
+            Request::ConsumerGroupDescribe(request) => self.consumer_describe(token, request),
+            Request::TopicsDeleted(request) => self.topics_deleted(token, request),
+            Request::Tick => Ok(self.tick(now, token)),
+        }
+    }
+
+    fn replay(&mut self, at: LogPosition, record: &GroupRecord) {
+        self.durable.replay(at, record);
+    }
+
+    fn replay_marker(&mut self, at: LogPosition, result: TransactionResult) {
+        self.durable.replay_marker(at, result);
+    }
+
+    fn absorb(&mut self, now: Now, soft: Soft) {
+        self.volatile.absorb(now, soft, &self.durable, &self.config);
+    }
+
+    fn next_deadline(&self) -> Option<Deadline> {
+        Some(self.volatile.next_deadline())
+    }
+
+    fn tick() -> Request {
+        Request::Tick
+    }
+
+    fn check(&self) {
+        self.durable.check();
+        self.volatile.check(&self.durable);
+    }
+}
+
+impl GroupShard {
+    fn draft(&self, now: Now, group: Cow<'_, ClassicGroup>) -> Draft<'_> {
+        Draft::new(now, &self.config, group.into_owned())
+    }
+
+    fn join_group(&self, now: Now, token: Token, request: &JoinGroup) -> Decided {
+        if request.group.is_empty() {
+            return Err(GroupRefusal::InvalidGroupId);
+        }
+        let allowed = self.config.min_session_timeout_ms..=self.config.max_session_timeout_ms;
+        if !allowed.contains(&request.session_timeout_ms) {
+            return Err(GroupRefusal::InvalidSessionTimeout);
+        }
+        match self.find(&request.group) {
+            Found::Nothing if !request.member_id.is_empty() => {
+                Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() })
+            }
+            Found::Nothing => self.new_classic_group(now, &request.group).join(token, request),
+            Found::Classic(group) => self.draft(now, group).join(token, request),
+            Found::Consumer(group) => self.join_consumer_group(now, token, group, request),
+        }
+    }
+
+    fn sync_group(&self, now: Now, token: Token, request: &SyncGroup) -> Decided {
+        sync::validate_request(request)?;
+        if request.group.is_empty() {
+            return Err(GroupRefusal::InvalidGroupId);
+        }
+        match self.find(&request.group) {
+            Found::Nothing => Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() }),
+            Found::Classic(group) => self.draft(now, group).sync(token, request),
+            Found::Consumer(group) => self.sync_consumer_group(now, token, group, request),
+        }
+    }
+
+    fn heartbeat(&self, now: Now, token: Token, request: &Heartbeat) -> Decided {
+        if request.group.is_empty() {
+            return Err(GroupRefusal::InvalidGroupId);
+        }
+        match self.find(&request.group) {
+            Found::Nothing => Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() }),
+            Found::Classic(group) => heartbeat(now, token, &group, request),
+            Found::Consumer(group) => self.classic_heartbeat_to_consumer_group(now, token, group, request),
+        }
+    }
+
+    fn leave_group(&self, now: Now, token: Token, request: &LeaveGroup) -> Decided {
+        if request.group.is_empty() {
+            return Err(GroupRefusal::InvalidGroupId);
+        }
+        match self.find(&request.group) {
+            Found::Nothing => Ok(Decision::answer(token, Reply::Leave(leave_unknown_group(request)))),
+            Found::Classic(group) => Ok(self.draft(now, group).leave(token, request)),
+            Found::Consumer(group) => Ok(self.leave_consumer_group(now, token, group, request)),
+        }
+    }
+
+    fn tick(&self, now: Now, token: Token) -> GroupDecision {
+        if !self.volatile.is_loaded {
+            return self.start(now, token);
+        }
+        match self.volatile.timers.first() {
+            Some((at, timer)) if *at <= now.mono => self.timer_is_due(now, token, timer),
+            Some(_) | None if self.volatile.expiry.due <= now.mono => self.expire_offsets(now, token),
+            Some(_) | None => Decision::answer(token, Reply::Done),
+        }
+    }
+
+    /// The log has been read: sessions start, and groups that are larger than they may be now rebalance.
+    fn start(&self, now: Now, token: Token) -> GroupDecision {
+        let mut decision = Decision::answer(token, Reply::Done);
+        decision.soft.push(Soft::Loaded);
+        for (id, group) in &self.durable.groups {
+            if let Group::Classic(metadata) = group
+                && metadata.members.len() > self.config.max_size
+            {
+                let mut draft =
+                    self.draft(now, Cow::Owned(ClassicGroup::from_metadata(id.clone(), metadata)));
+                draft.prepare_rebalance();
+                decision.soft.extend(draft.decide().soft);
+            }
+        }
+        decision
+    }
+
+    fn timer_is_due(&self, now: Now, token: Token, timer: &Timer) -> GroupDecision {
+        match self.find(&timer.group) {
+            Found::Nothing => forget(timer, token),
+            Found::Consumer(group) => self.consumer_timer_is_due(now, token, group, timer),
+            Found::Classic(group) => {
+                let mut draft = self.draft(now, group);
+                match &timer.kind {
+                    TimerKind::Join => draft.join_is_due(),
+                    TimerKind::Sync => draft.sync_is_due(),
+                    TimerKind::Session(member_id) => return draft.session_is_over(token, member_id),
+                    TimerKind::Revocation(_) | TimerKind::MemberJoin(_) | TimerKind::MemberSync(_) => {
+                        return forget(timer, token);
+                    }
+                }
+                draft.answer(token, Reply::Done)
+            }
+        }
+    }
+}

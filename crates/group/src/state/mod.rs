@@ -1,0 +1,12 @@
+//! The state of a shard: groups and offsets replayed from the log, and what exists only in memory.
+//!
+//! The modules that decide requests read these types. Nothing here depends on those modules.
+
+pub mod classic_group;
+pub mod classic_metadata;
+pub mod consumer_group;
+pub mod durable;
+pub mod offsets;
+pub mod reconcile;
+pub mod soft;
+pub mod subscription;
