@@ -13,7 +13,7 @@ use fencepost_types::{Now, TopicName, TopicPartition, Uuid};
 
 use crate::Broker;
 use crate::cx::Cx;
-use crate::housekeeping::chore_failed;
+use crate::life::chores::chore_failed;
 use crate::partition::Partition;
 
 /// A step works through so many bytes of a log: a few milliseconds, by which other chores may be late.

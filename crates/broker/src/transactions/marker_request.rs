@@ -55,7 +55,7 @@ mod tests {
     use fencepost_types::{Offset, ProducerEpoch, ProducerId, TopicPartition, TransactionVersion};
 
     use super::*;
-    use crate::markers::marker_appends;
+    use crate::transactions::markers::marker_appends;
 
     fn owed(transaction_version: TransactionVersion) -> MarkersOwed {
         MarkersOwed {

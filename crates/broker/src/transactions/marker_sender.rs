@@ -12,10 +12,10 @@ use fencepost_types::{ErrorCode, TopicPartition};
 
 use super::TransactionCell;
 use super::marker_request::{request, version_for};
+use super::markers::{MarkerWritten, marker_appends};
 use crate::Broker;
 use crate::cx::Cx;
 use crate::gather::Gather;
-use crate::markers::{MarkerWritten, marker_appends};
 use crate::runtime::Asked;
 
 /// A marker that could not be written is tried again after this long, then twice as long, …

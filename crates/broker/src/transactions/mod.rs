@@ -1,12 +1,13 @@
 //! The transaction coordinator's side of the engine: its shards, who waits for a transaction to complete, in which order
 //! requests come, the blocks of producer ids, and the sending of markers.
 
-mod arrival;
 mod budget;
 mod completing;
-mod hosting;
+pub(crate) mod host;
 mod marker_request;
 mod marker_sender;
+pub(crate) mod markers;
+mod order;
 mod producer_ids;
 
 use std::collections::BTreeMap;
@@ -18,9 +19,9 @@ use fencepost_types::{ErrorCode, PartitionIndex, partition_for};
 
 use crate::runtime::ShardCell;
 
-pub(crate) use arrival::RequestOrder;
 pub(crate) use budget::IdBudget;
 pub(crate) use completing::Completing;
+pub(crate) use order::RequestOrder;
 pub(crate) use producer_ids::ProducerIds;
 
 /// Name of the topic that holds the coordinator's log.

@@ -1,0 +1,3 @@
+//! The controller.
+
+pub(crate) mod host;

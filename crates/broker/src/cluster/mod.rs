@@ -1,0 +1,5 @@
+//! The cluster metadata.
+
+pub(crate) mod appliers;
+pub(crate) mod controller;
+pub(crate) mod metadata_log;

@@ -1,0 +1,5 @@
+//! Looking into a running broker: metrics, lag, a report for operators, and checks for tests.
+
+pub(crate) mod lag;
+pub(crate) mod report;
+pub(crate) mod verify;
