@@ -23,7 +23,7 @@ impl core::error::Error for PropertiesError {}
 /// Source: java.util.Properties.load.
 pub fn parse_properties(text: &str) -> Result<Vec<(String, String)>, PropertiesError> {
     let mut pairs = Vec::new();
-    let mut lines = text.split(['\n', '\r']).enumerate();
+    let mut lines = text.lines().flat_map(|line| line.split('\r')).enumerate();
     while let Some((at, line)) = lines.next() {
         let start = line.trim_start_matches(is_blank);
         if start.is_empty() || start.starts_with(['#', '!']) {

@@ -40,7 +40,8 @@ fn properties() {
 #[test]
 fn properties_with_carriage_returns() {
     let pairs = parse_properties("a=1\r\nb=2\\\r\n3\r\n").expect("it is good");
-    assert_eq!(pairs[0], ("a".to_string(), "1".to_string()));
+    assert_eq!(pairs, [("a".into(), "1".into()), ("b".into(), "23".into())]);
+    assert_eq!(parse_properties("a=1\r\nb=2\rc=\\u12"), Err(PropertiesError { line: 3 }));
 }
 
 /// One underscore is a dot, two are an underscore, three a dash.
