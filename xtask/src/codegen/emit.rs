@@ -44,6 +44,9 @@ pub fn module(message: &Message, shapes: &[Shape]) -> Result<String> {
     for shape in shapes {
         let cx = Context { message, shapes, shape };
         body.push_str(&definition(&cx)?);
+        if message.kind != Kind::Record {
+            body.push_str(&first_versions(shape)?);
+        }
     }
     body.push_str(&entry_points(message));
     for shape in shapes {
@@ -129,6 +132,23 @@ fn definition(cx: &Context<'_>) -> Result<String> {
         writeln!(out, "}}\n}}\n}}\n")?;
     }
     Ok(out)
+}
+
+/// A constant for each field that was added after the struct's first version, and for each that became nullable later.
+fn first_versions(shape: &Shape) -> Result<String> {
+    let mut out = String::new();
+    for Member { field, .. } in &shape.fields {
+        let (name, constant) = (&field.name, field.name.to_uppercase());
+        let Some(first) = field.versions.intersection(&shape.versions).next() else { continue };
+        if Some(first) > shape.versions.first() {
+            writeln!(out, "/// The first version with `{name}`.\npub const {constant}_FROM: i16 = {first};")?;
+        }
+        if let Some(nullable) = field.nullable.first().filter(|nullable| *nullable > first) {
+            writeln!(out, "/// The first version in which `{name}` may be null.")?;
+            writeln!(out, "pub const {constant}_NULLABLE_FROM: i16 = {nullable};")?;
+        }
+    }
+    Ok(if out.is_empty() { out } else { format!("impl {} {{\n{out}}}\n\n", shape.name) })
 }
 
 fn field_doc(field: &Field, newest: i16) -> String {

@@ -23,6 +23,11 @@ pub struct AddPartitionsToTxnRequest {
     pub v3_and_below_topics: Vec<V3AndBelowTopics>,
 }
 
+impl AddPartitionsToTxnRequest {
+    /// The first version with `transactions`.
+    pub const TRANSACTIONS_FROM: i16 = 4;
+}
+
 /// In versions 4+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Transactions {

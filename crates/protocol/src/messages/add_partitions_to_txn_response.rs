@@ -21,6 +21,13 @@ pub struct AddPartitionsToTxnResponse {
     pub results_by_topic_v3_and_below: Vec<ResultsByTopicV3AndBelow>,
 }
 
+impl AddPartitionsToTxnResponse {
+    /// The first version with `error_code`.
+    pub const ERROR_CODE_FROM: i16 = 4;
+    /// The first version with `results_by_transaction`.
+    pub const RESULTS_BY_TRANSACTION_FROM: i16 = 4;
+}
+
 /// In versions 4+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ResultsByTransaction {

@@ -39,6 +39,11 @@ impl Default for AddRaftVoterRequest {
     }
 }
 
+impl AddRaftVoterRequest {
+    /// The first version with `ack_when_committed`.
+    pub const ACK_WHEN_COMMITTED_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Listeners {

@@ -25,6 +25,11 @@ impl Default for AlterPartitionReassignmentsRequest {
     }
 }
 
+impl AlterPartitionReassignmentsRequest {
+    /// The first version with `allow_replication_factor_change`.
+    pub const ALLOW_REPLICATION_FACTOR_CHANGE_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {

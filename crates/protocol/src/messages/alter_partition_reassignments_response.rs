@@ -35,6 +35,11 @@ impl Default for AlterPartitionReassignmentsResponse {
     }
 }
 
+impl AlterPartitionReassignmentsResponse {
+    /// The first version with `allow_replication_factor_change`.
+    pub const ALLOW_REPLICATION_FACTOR_CHANGE_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Responses {

@@ -32,6 +32,17 @@ impl Default for ApiVersionsRequest {
 }
 
 impl ApiVersionsRequest {
+    /// The first version with `client_software_name`.
+    pub const CLIENT_SOFTWARE_NAME_FROM: i16 = 3;
+    /// The first version with `client_software_version`.
+    pub const CLIENT_SOFTWARE_VERSION_FROM: i16 = 3;
+    /// The first version with `cluster_id`.
+    pub const CLUSTER_ID_FROM: i16 = 5;
+    /// The first version with `node_id`.
+    pub const NODE_ID_FROM: i16 = 5;
+}
+
+impl ApiVersionsRequest {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

@@ -41,6 +41,19 @@ impl Default for ApiVersionsResponse {
     }
 }
 
+impl ApiVersionsResponse {
+    /// The first version with `throttle_time_ms`.
+    pub const THROTTLE_TIME_MS_FROM: i16 = 1;
+    /// The first version with `supported_features`.
+    pub const SUPPORTED_FEATURES_FROM: i16 = 3;
+    /// The first version with `finalized_features_epoch`.
+    pub const FINALIZED_FEATURES_EPOCH_FROM: i16 = 3;
+    /// The first version with `finalized_features`.
+    pub const FINALIZED_FEATURES_FROM: i16 = 3;
+    /// The first version with `zk_migration_ready`.
+    pub const ZK_MIGRATION_READY_FROM: i16 = 3;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ApiKeys {

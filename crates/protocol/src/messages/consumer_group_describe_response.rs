@@ -102,6 +102,11 @@ impl Default for Members {
     }
 }
 
+impl Members {
+    /// The first version with `member_type`.
+    pub const MEMBER_TYPE_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Assignment {

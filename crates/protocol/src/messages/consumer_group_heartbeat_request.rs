@@ -51,6 +51,11 @@ impl Default for ConsumerGroupHeartbeatRequest {
     }
 }
 
+impl ConsumerGroupHeartbeatRequest {
+    /// The first version with `subscribed_topic_regex`.
+    pub const SUBSCRIBED_TOPIC_REGEX_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicPartitions {

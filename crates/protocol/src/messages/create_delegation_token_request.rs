@@ -32,6 +32,13 @@ impl Default for CreateDelegationTokenRequest {
     }
 }
 
+impl CreateDelegationTokenRequest {
+    /// The first version with `owner_principal_type`.
+    pub const OWNER_PRINCIPAL_TYPE_FROM: i16 = 3;
+    /// The first version with `owner_principal_name`.
+    pub const OWNER_PRINCIPAL_NAME_FROM: i16 = 3;
+}
+
 /// In versions 1+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Renewers {

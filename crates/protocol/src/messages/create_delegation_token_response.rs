@@ -36,6 +36,13 @@ pub struct CreateDelegationTokenResponse {
 }
 
 impl CreateDelegationTokenResponse {
+    /// The first version with `token_requester_principal_type`.
+    pub const TOKEN_REQUESTER_PRINCIPAL_TYPE_FROM: i16 = 3;
+    /// The first version with `token_requester_principal_name`.
+    pub const TOKEN_REQUESTER_PRINCIPAL_NAME_FROM: i16 = 3;
+}
+
+impl CreateDelegationTokenResponse {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 1;
     /// The highest version.

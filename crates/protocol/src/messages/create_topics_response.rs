@@ -54,6 +54,19 @@ impl Default for Topics {
     }
 }
 
+impl Topics {
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 7;
+    /// The first version with `num_partitions`.
+    pub const NUM_PARTITIONS_FROM: i16 = 5;
+    /// The first version with `replication_factor`.
+    pub const REPLICATION_FACTOR_FROM: i16 = 5;
+    /// The first version with `configs`.
+    pub const CONFIGS_FROM: i16 = 5;
+    /// The first version with `topic_config_error_code`.
+    pub const TOPIC_CONFIG_ERROR_CODE_FROM: i16 = 5;
+}
+
 /// In versions 5+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Configs {

@@ -28,6 +28,11 @@ pub struct Results {
     pub error_message: Option<String>,
 }
 
+impl Results {
+    /// The first version with `error_message`.
+    pub const ERROR_MESSAGE_FROM: i16 = 3;
+}
+
 impl DeleteGroupsResponse {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;

@@ -20,6 +20,11 @@ pub struct DeleteTopicsRequest {
     pub timeout_ms: i32,
 }
 
+impl DeleteTopicsRequest {
+    /// The first version with `topics`.
+    pub const TOPICS_FROM: i16 = 6;
+}
+
 /// In versions 6+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {

@@ -37,6 +37,15 @@ impl Default for Responses {
     }
 }
 
+impl Responses {
+    /// The first version in which `name` may be null.
+    pub const NAME_NULLABLE_FROM: i16 = 6;
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 6;
+    /// The first version with `error_message`.
+    pub const ERROR_MESSAGE_FROM: i16 = 5;
+}
+
 impl DeleteTopicsResponse {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 1;

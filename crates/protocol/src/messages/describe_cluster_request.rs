@@ -24,6 +24,13 @@ impl Default for DescribeClusterRequest {
 }
 
 impl DescribeClusterRequest {
+    /// The first version with `endpoint_type`.
+    pub const ENDPOINT_TYPE_FROM: i16 = 1;
+    /// The first version with `include_fenced_brokers`.
+    pub const INCLUDE_FENCED_BROKERS_FROM: i16 = 2;
+}
+
+impl DescribeClusterRequest {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

@@ -44,6 +44,11 @@ impl Default for DescribeClusterResponse {
     }
 }
 
+impl DescribeClusterResponse {
+    /// The first version with `endpoint_type`.
+    pub const ENDPOINT_TYPE_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Brokers {
@@ -57,6 +62,11 @@ pub struct Brokers {
     pub rack: Option<String>,
     /// Versions 2+.
     pub is_fenced: bool,
+}
+
+impl Brokers {
+    /// The first version with `is_fenced`.
+    pub const IS_FENCED_FROM: i16 = 2;
 }
 
 impl DescribeClusterResponse {

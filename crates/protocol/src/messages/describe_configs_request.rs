@@ -19,6 +19,11 @@ pub struct DescribeConfigsRequest {
     pub include_documentation: bool,
 }
 
+impl DescribeConfigsRequest {
+    /// The first version with `include_documentation`.
+    pub const INCLUDE_DOCUMENTATION_FROM: i16 = 3;
+}
+
 /// In versions 1+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Resources {

@@ -80,6 +80,13 @@ impl Default for Configs {
     }
 }
 
+impl Configs {
+    /// The first version with `config_type`.
+    pub const CONFIG_TYPE_FROM: i16 = 3;
+    /// The first version with `documentation`.
+    pub const DOCUMENTATION_FROM: i16 = 3;
+}
+
 /// In versions 1+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Synonyms {

@@ -45,6 +45,13 @@ pub struct Tokens {
     pub renewers: Vec<Renewers>,
 }
 
+impl Tokens {
+    /// The first version with `token_requester_principal_type`.
+    pub const TOKEN_REQUESTER_PRINCIPAL_TYPE_FROM: i16 = 3;
+    /// The first version with `token_requester_principal_name`.
+    pub const TOKEN_REQUESTER_PRINCIPAL_NAME_FROM: i16 = 3;
+}
+
 /// In versions 1+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Renewers {

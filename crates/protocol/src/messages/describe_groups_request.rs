@@ -18,6 +18,11 @@ pub struct DescribeGroupsRequest {
 }
 
 impl DescribeGroupsRequest {
+    /// The first version with `include_authorized_operations`.
+    pub const INCLUDE_AUTHORIZED_OPERATIONS_FROM: i16 = 3;
+}
+
+impl DescribeGroupsRequest {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

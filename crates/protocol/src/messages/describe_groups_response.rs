@@ -18,6 +18,11 @@ pub struct DescribeGroupsResponse {
     pub groups: Vec<Groups>,
 }
 
+impl DescribeGroupsResponse {
+    /// The first version with `throttle_time_ms`.
+    pub const THROTTLE_TIME_MS_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Groups {
@@ -54,6 +59,13 @@ impl Default for Groups {
     }
 }
 
+impl Groups {
+    /// The first version with `error_message`.
+    pub const ERROR_MESSAGE_FROM: i16 = 6;
+    /// The first version with `authorized_operations`.
+    pub const AUTHORIZED_OPERATIONS_FROM: i16 = 3;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Members {
@@ -69,6 +81,11 @@ pub struct Members {
     pub member_metadata: Bytes,
     /// Versions 0+.
     pub member_assignment: Bytes,
+}
+
+impl Members {
+    /// The first version with `group_instance_id`.
+    pub const GROUP_INSTANCE_ID_FROM: i16 = 4;
 }
 
 impl DescribeGroupsResponse {

@@ -19,6 +19,11 @@ pub struct DescribeLogDirsResponse {
     pub results: Vec<Results>,
 }
 
+impl DescribeLogDirsResponse {
+    /// The first version with `error_code`.
+    pub const ERROR_CODE_FROM: i16 = 3;
+}
+
 /// In versions 1+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Results {
@@ -47,6 +52,15 @@ impl Default for Results {
             is_cordoned: false,
         }
     }
+}
+
+impl Results {
+    /// The first version with `total_bytes`.
+    pub const TOTAL_BYTES_FROM: i16 = 4;
+    /// The first version with `usable_bytes`.
+    pub const USABLE_BYTES_FROM: i16 = 4;
+    /// The first version with `is_cordoned`.
+    pub const IS_CORDONED_FROM: i16 = 5;
 }
 
 /// In versions 1+.

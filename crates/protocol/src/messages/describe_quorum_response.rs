@@ -28,6 +28,13 @@ impl Default for DescribeQuorumResponse {
     }
 }
 
+impl DescribeQuorumResponse {
+    /// The first version with `error_message`.
+    pub const ERROR_MESSAGE_FROM: i16 = 2;
+    /// The first version with `nodes`.
+    pub const NODES_FROM: i16 = 2;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {
@@ -73,6 +80,11 @@ impl Default for Partitions {
     }
 }
 
+impl Partitions {
+    /// The first version with `error_message`.
+    pub const ERROR_MESSAGE_FROM: i16 = 2;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CurrentVoters {
@@ -100,6 +112,15 @@ impl Default for CurrentVoters {
     }
 }
 
+impl CurrentVoters {
+    /// The first version with `replica_directory_id`.
+    pub const REPLICA_DIRECTORY_ID_FROM: i16 = 2;
+    /// The first version with `last_fetch_timestamp`.
+    pub const LAST_FETCH_TIMESTAMP_FROM: i16 = 1;
+    /// The first version with `last_caught_up_timestamp`.
+    pub const LAST_CAUGHT_UP_TIMESTAMP_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Observers {
@@ -125,6 +146,15 @@ impl Default for Observers {
             last_caught_up_timestamp: -1,
         }
     }
+}
+
+impl Observers {
+    /// The first version with `replica_directory_id`.
+    pub const REPLICA_DIRECTORY_ID_FROM: i16 = 2;
+    /// The first version with `last_fetch_timestamp`.
+    pub const LAST_FETCH_TIMESTAMP_FROM: i16 = 1;
+    /// The first version with `last_caught_up_timestamp`.
+    pub const LAST_CAUGHT_UP_TIMESTAMP_FROM: i16 = 1;
 }
 
 /// In versions 2+.

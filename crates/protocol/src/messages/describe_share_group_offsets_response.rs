@@ -72,6 +72,11 @@ impl Default for Partitions {
     }
 }
 
+impl Partitions {
+    /// The first version with `lag`.
+    pub const LAG_FROM: i16 = 1;
+}
+
 impl DescribeShareGroupOffsetsResponse {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;

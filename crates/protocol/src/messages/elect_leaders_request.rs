@@ -25,6 +25,11 @@ impl Default for ElectLeadersRequest {
     }
 }
 
+impl ElectLeadersRequest {
+    /// The first version with `election_type`.
+    pub const ELECTION_TYPE_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicPartitions {

@@ -19,6 +19,11 @@ pub struct ElectLeadersResponse {
     pub replica_election_results: Vec<ReplicaElectionResults>,
 }
 
+impl ElectLeadersResponse {
+    /// The first version with `error_code`.
+    pub const ERROR_CODE_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReplicaElectionResults {

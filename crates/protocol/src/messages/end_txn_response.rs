@@ -26,6 +26,13 @@ impl Default for EndTxnResponse {
 }
 
 impl EndTxnResponse {
+    /// The first version with `producer_id`.
+    pub const PRODUCER_ID_FROM: i16 = 5;
+    /// The first version with `producer_epoch`.
+    pub const PRODUCER_EPOCH_FROM: i16 = 5;
+}
+
+impl EndTxnResponse {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

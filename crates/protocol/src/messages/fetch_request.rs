@@ -57,6 +57,21 @@ impl Default for FetchRequest {
     }
 }
 
+impl FetchRequest {
+    /// The first version with `session_id`.
+    pub const SESSION_ID_FROM: i16 = 7;
+    /// The first version with `session_epoch`.
+    pub const SESSION_EPOCH_FROM: i16 = 7;
+    /// The first version with `forgotten_topics_data`.
+    pub const FORGOTTEN_TOPICS_DATA_FROM: i16 = 7;
+    /// The first version with `rack_id`.
+    pub const RACK_ID_FROM: i16 = 11;
+    /// The first version with `cluster_id`.
+    pub const CLUSTER_ID_FROM: i16 = 12;
+    /// The first version with `replica_state`.
+    pub const REPLICA_STATE_FROM: i16 = 15;
+}
+
 /// In versions 4+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {
@@ -66,6 +81,11 @@ pub struct Topics {
     pub topic: String,
     /// Versions 4+.
     pub partitions: Vec<Partitions>,
+}
+
+impl Topics {
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 13;
 }
 
 /// In versions 4+.
@@ -104,6 +124,19 @@ impl Default for Partitions {
     }
 }
 
+impl Partitions {
+    /// The first version with `current_leader_epoch`.
+    pub const CURRENT_LEADER_EPOCH_FROM: i16 = 9;
+    /// The first version with `last_fetched_epoch`.
+    pub const LAST_FETCHED_EPOCH_FROM: i16 = 12;
+    /// The first version with `log_start_offset`.
+    pub const LOG_START_OFFSET_FROM: i16 = 5;
+    /// The first version with `replica_directory_id`.
+    pub const REPLICA_DIRECTORY_ID_FROM: i16 = 17;
+    /// The first version with `high_watermark`.
+    pub const HIGH_WATERMARK_FROM: i16 = 18;
+}
+
 /// In versions 7+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ForgottenTopicsData {
@@ -113,6 +146,11 @@ pub struct ForgottenTopicsData {
     pub topic: String,
     /// Versions 7+.
     pub partitions: Vec<i32>,
+}
+
+impl ForgottenTopicsData {
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 13;
 }
 
 /// In versions 15+.

@@ -25,6 +25,15 @@ pub struct FetchResponse {
     pub node_endpoints: Vec<NodeEndpoints>,
 }
 
+impl FetchResponse {
+    /// The first version with `error_code`.
+    pub const ERROR_CODE_FROM: i16 = 7;
+    /// The first version with `session_id`.
+    pub const SESSION_ID_FROM: i16 = 7;
+    /// The first version with `node_endpoints`.
+    pub const NODE_ENDPOINTS_FROM: i16 = 16;
+}
+
 /// In versions 4+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Responses {
@@ -34,6 +43,11 @@ pub struct Responses {
     pub topic: String,
     /// Versions 4+.
     pub partitions: Vec<Partitions>,
+}
+
+impl Responses {
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 13;
 }
 
 /// In versions 4+.
@@ -79,6 +93,19 @@ impl Default for Partitions {
             snapshot_id: SnapshotId::default(),
         }
     }
+}
+
+impl Partitions {
+    /// The first version with `log_start_offset`.
+    pub const LOG_START_OFFSET_FROM: i16 = 5;
+    /// The first version with `preferred_read_replica`.
+    pub const PREFERRED_READ_REPLICA_FROM: i16 = 11;
+    /// The first version with `diverging_epoch`.
+    pub const DIVERGING_EPOCH_FROM: i16 = 12;
+    /// The first version with `current_leader`.
+    pub const CURRENT_LEADER_FROM: i16 = 12;
+    /// The first version with `snapshot_id`.
+    pub const SNAPSHOT_ID_FROM: i16 = 12;
 }
 
 /// In versions 4+.

@@ -20,6 +20,13 @@ pub struct FindCoordinatorRequest {
 }
 
 impl FindCoordinatorRequest {
+    /// The first version with `key_type`.
+    pub const KEY_TYPE_FROM: i16 = 1;
+    /// The first version with `coordinator_keys`.
+    pub const COORDINATOR_KEYS_FROM: i16 = 4;
+}
+
+impl FindCoordinatorRequest {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

@@ -41,6 +41,15 @@ impl Default for FindCoordinatorResponse {
     }
 }
 
+impl FindCoordinatorResponse {
+    /// The first version with `throttle_time_ms`.
+    pub const THROTTLE_TIME_MS_FROM: i16 = 1;
+    /// The first version with `coordinators`.
+    pub const COORDINATORS_FROM: i16 = 4;
+    /// The first version with `error_message`.
+    pub const ERROR_MESSAGE_FROM: i16 = 1;
+}
+
 /// In versions 4+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Coordinators {

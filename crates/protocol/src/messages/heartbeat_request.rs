@@ -21,6 +21,11 @@ pub struct HeartbeatRequest {
 }
 
 impl HeartbeatRequest {
+    /// The first version with `group_instance_id`.
+    pub const GROUP_INSTANCE_ID_FROM: i16 = 3;
+}
+
+impl HeartbeatRequest {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

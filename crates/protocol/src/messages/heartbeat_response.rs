@@ -16,6 +16,11 @@ pub struct HeartbeatResponse {
 }
 
 impl HeartbeatResponse {
+    /// The first version with `throttle_time_ms`.
+    pub const THROTTLE_TIME_MS_FROM: i16 = 1;
+}
+
+impl HeartbeatResponse {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

@@ -38,6 +38,17 @@ impl Default for InitProducerIdRequest {
 }
 
 impl InitProducerIdRequest {
+    /// The first version with `producer_id`.
+    pub const PRODUCER_ID_FROM: i16 = 3;
+    /// The first version with `producer_epoch`.
+    pub const PRODUCER_EPOCH_FROM: i16 = 3;
+    /// The first version with `enable2_pc`.
+    pub const ENABLE2_PC_FROM: i16 = 6;
+    /// The first version with `keep_prepared_txn`.
+    pub const KEEP_PREPARED_TXN_FROM: i16 = 6;
+}
+
+impl InitProducerIdRequest {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

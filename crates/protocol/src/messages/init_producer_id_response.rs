@@ -37,6 +37,13 @@ impl Default for InitProducerIdResponse {
 }
 
 impl InitProducerIdResponse {
+    /// The first version with `ongoing_txn_producer_id`.
+    pub const ONGOING_TXN_PRODUCER_ID_FROM: i16 = 6;
+    /// The first version with `ongoing_txn_producer_epoch`.
+    pub const ONGOING_TXN_PRODUCER_EPOCH_FROM: i16 = 6;
+}
+
+impl InitProducerIdResponse {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

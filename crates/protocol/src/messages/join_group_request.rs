@@ -45,6 +45,15 @@ impl Default for JoinGroupRequest {
     }
 }
 
+impl JoinGroupRequest {
+    /// The first version with `rebalance_timeout_ms`.
+    pub const REBALANCE_TIMEOUT_MS_FROM: i16 = 1;
+    /// The first version with `group_instance_id`.
+    pub const GROUP_INSTANCE_ID_FROM: i16 = 5;
+    /// The first version with `reason`.
+    pub const REASON_FROM: i16 = 8;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Protocols {

@@ -48,6 +48,17 @@ impl Default for JoinGroupResponse {
     }
 }
 
+impl JoinGroupResponse {
+    /// The first version with `throttle_time_ms`.
+    pub const THROTTLE_TIME_MS_FROM: i16 = 2;
+    /// The first version with `protocol_type`.
+    pub const PROTOCOL_TYPE_FROM: i16 = 7;
+    /// The first version in which `protocol_name` may be null.
+    pub const PROTOCOL_NAME_NULLABLE_FROM: i16 = 7;
+    /// The first version with `skip_assignment`.
+    pub const SKIP_ASSIGNMENT_FROM: i16 = 9;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Members {
@@ -57,6 +68,11 @@ pub struct Members {
     pub group_instance_id: Option<String>,
     /// Versions 0+.
     pub metadata: Bytes,
+}
+
+impl Members {
+    /// The first version with `group_instance_id`.
+    pub const GROUP_INSTANCE_ID_FROM: i16 = 5;
 }
 
 impl JoinGroupResponse {

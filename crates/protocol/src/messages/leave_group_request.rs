@@ -19,6 +19,11 @@ pub struct LeaveGroupRequest {
     pub member_id: String,
 }
 
+impl LeaveGroupRequest {
+    /// The first version with `members`.
+    pub const MEMBERS_FROM: i16 = 3;
+}
+
 /// In versions 3+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Members {
@@ -28,6 +33,11 @@ pub struct Members {
     pub group_instance_id: Option<String>,
     /// Versions 5+; null allowed in 5+; default null.
     pub reason: Option<String>,
+}
+
+impl Members {
+    /// The first version with `reason`.
+    pub const REASON_FROM: i16 = 5;
 }
 
 impl LeaveGroupRequest {

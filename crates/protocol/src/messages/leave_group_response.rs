@@ -19,6 +19,13 @@ pub struct LeaveGroupResponse {
     pub members: Vec<Members>,
 }
 
+impl LeaveGroupResponse {
+    /// The first version with `throttle_time_ms`.
+    pub const THROTTLE_TIME_MS_FROM: i16 = 1;
+    /// The first version with `members`.
+    pub const MEMBERS_FROM: i16 = 3;
+}
+
 /// In versions 3+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Members {

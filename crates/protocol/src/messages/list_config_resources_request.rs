@@ -15,6 +15,11 @@ pub struct ListConfigResourcesRequest {
 }
 
 impl ListConfigResourcesRequest {
+    /// The first version with `resource_types`.
+    pub const RESOURCE_TYPES_FROM: i16 = 1;
+}
+
+impl ListConfigResourcesRequest {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

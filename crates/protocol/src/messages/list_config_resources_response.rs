@@ -34,6 +34,11 @@ impl Default for ConfigResources {
     }
 }
 
+impl ConfigResources {
+    /// The first version with `resource_type`.
+    pub const RESOURCE_TYPE_FROM: i16 = 1;
+}
+
 impl ListConfigResourcesResponse {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;

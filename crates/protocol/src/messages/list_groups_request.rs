@@ -18,6 +18,13 @@ pub struct ListGroupsRequest {
 }
 
 impl ListGroupsRequest {
+    /// The first version with `states_filter`.
+    pub const STATES_FILTER_FROM: i16 = 4;
+    /// The first version with `types_filter`.
+    pub const TYPES_FILTER_FROM: i16 = 5;
+}
+
+impl ListGroupsRequest {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

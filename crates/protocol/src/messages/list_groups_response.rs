@@ -19,6 +19,11 @@ pub struct ListGroupsResponse {
     pub groups: Vec<Groups>,
 }
 
+impl ListGroupsResponse {
+    /// The first version with `throttle_time_ms`.
+    pub const THROTTLE_TIME_MS_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Groups {
@@ -30,6 +35,13 @@ pub struct Groups {
     pub group_state: String,
     /// Versions 5+.
     pub group_type: String,
+}
+
+impl Groups {
+    /// The first version with `group_state`.
+    pub const GROUP_STATE_FROM: i16 = 4;
+    /// The first version with `group_type`.
+    pub const GROUP_TYPE_FROM: i16 = 5;
 }
 
 impl ListGroupsResponse {

@@ -21,6 +21,13 @@ pub struct ListOffsetsRequest {
     pub timeout_ms: i32,
 }
 
+impl ListOffsetsRequest {
+    /// The first version with `isolation_level`.
+    pub const ISOLATION_LEVEL_FROM: i16 = 2;
+    /// The first version with `timeout_ms`.
+    pub const TIMEOUT_MS_FROM: i16 = 10;
+}
+
 /// In versions 1+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {
@@ -45,6 +52,11 @@ impl Default for Partitions {
     fn default() -> Self {
         Self { partition_index: 0, current_leader_epoch: -1, timestamp: 0 }
     }
+}
+
+impl Partitions {
+    /// The first version with `current_leader_epoch`.
+    pub const CURRENT_LEADER_EPOCH_FROM: i16 = 4;
 }
 
 impl ListOffsetsRequest {

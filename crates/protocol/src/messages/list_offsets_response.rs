@@ -17,6 +17,11 @@ pub struct ListOffsetsResponse {
     pub topics: Vec<Topics>,
 }
 
+impl ListOffsetsResponse {
+    /// The first version with `throttle_time_ms`.
+    pub const THROTTLE_TIME_MS_FROM: i16 = 2;
+}
+
 /// In versions 1+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {
@@ -45,6 +50,11 @@ impl Default for Partitions {
     fn default() -> Self {
         Self { partition_index: 0, error_code: 0, timestamp: -1, offset: -1, leader_epoch: -1 }
     }
+}
+
+impl Partitions {
+    /// The first version with `leader_epoch`.
+    pub const LEADER_EPOCH_FROM: i16 = 4;
 }
 
 impl ListOffsetsResponse {

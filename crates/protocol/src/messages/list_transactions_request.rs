@@ -33,6 +33,13 @@ impl Default for ListTransactionsRequest {
 }
 
 impl ListTransactionsRequest {
+    /// The first version with `duration_filter`.
+    pub const DURATION_FILTER_FROM: i16 = 1;
+    /// The first version with `transactional_id_pattern`.
+    pub const TRANSACTIONAL_ID_PATTERN_FROM: i16 = 2;
+}
+
+impl ListTransactionsRequest {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

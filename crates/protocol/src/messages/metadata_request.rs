@@ -33,6 +33,17 @@ impl Default for MetadataRequest {
     }
 }
 
+impl MetadataRequest {
+    /// The first version in which `topics` may be null.
+    pub const TOPICS_NULLABLE_FROM: i16 = 1;
+    /// The first version with `allow_auto_topic_creation`.
+    pub const ALLOW_AUTO_TOPIC_CREATION_FROM: i16 = 4;
+    /// The first version with `include_cluster_authorized_operations`.
+    pub const INCLUDE_CLUSTER_AUTHORIZED_OPERATIONS_FROM: i16 = 8;
+    /// The first version with `include_topic_authorized_operations`.
+    pub const INCLUDE_TOPIC_AUTHORIZED_OPERATIONS_FROM: i16 = 8;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Topics {
@@ -46,6 +57,13 @@ impl Default for Topics {
     fn default() -> Self {
         Self { topic_id: Uuid::ZERO, name: Some(String::new()) }
     }
+}
+
+impl Topics {
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 10;
+    /// The first version in which `name` may be null.
+    pub const NAME_NULLABLE_FROM: i16 = 10;
 }
 
 impl MetadataRequest {

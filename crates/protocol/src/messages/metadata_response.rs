@@ -42,6 +42,19 @@ impl Default for MetadataResponse {
     }
 }
 
+impl MetadataResponse {
+    /// The first version with `throttle_time_ms`.
+    pub const THROTTLE_TIME_MS_FROM: i16 = 3;
+    /// The first version with `cluster_id`.
+    pub const CLUSTER_ID_FROM: i16 = 2;
+    /// The first version with `controller_id`.
+    pub const CONTROLLER_ID_FROM: i16 = 1;
+    /// The first version with `error_code`.
+    pub const ERROR_CODE_FROM: i16 = 13;
+    /// The first version with `cluster_authorized_operations`.
+    pub const CLUSTER_AUTHORIZED_OPERATIONS_FROM: i16 = 8;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Brokers {
@@ -53,6 +66,11 @@ pub struct Brokers {
     pub port: i32,
     /// Versions 1+; null allowed in 1+; default null.
     pub rack: Option<String>,
+}
+
+impl Brokers {
+    /// The first version with `rack`.
+    pub const RACK_FROM: i16 = 1;
 }
 
 /// In versions 0+.
@@ -83,6 +101,17 @@ impl Default for Topics {
             topic_authorized_operations: i32::MIN,
         }
     }
+}
+
+impl Topics {
+    /// The first version in which `name` may be null.
+    pub const NAME_NULLABLE_FROM: i16 = 12;
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 10;
+    /// The first version with `is_internal`.
+    pub const IS_INTERNAL_FROM: i16 = 1;
+    /// The first version with `topic_authorized_operations`.
+    pub const TOPIC_AUTHORIZED_OPERATIONS_FROM: i16 = 8;
 }
 
 /// In versions 0+.
@@ -116,6 +145,13 @@ impl Default for Partitions {
             offline_replicas: Vec::new(),
         }
     }
+}
+
+impl Partitions {
+    /// The first version with `leader_epoch`.
+    pub const LEADER_EPOCH_FROM: i16 = 7;
+    /// The first version with `offline_replicas`.
+    pub const OFFLINE_REPLICAS_FROM: i16 = 5;
 }
 
 impl MetadataResponse {

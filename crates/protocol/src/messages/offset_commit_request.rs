@@ -39,6 +39,11 @@ impl Default for OffsetCommitRequest {
     }
 }
 
+impl OffsetCommitRequest {
+    /// The first version with `group_instance_id`.
+    pub const GROUP_INSTANCE_ID_FROM: i16 = 7;
+}
+
 /// In versions 2+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {
@@ -48,6 +53,11 @@ pub struct Topics {
     pub name: String,
     /// Versions 2+.
     pub partitions: Vec<Partitions>,
+}
+
+impl Topics {
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 10;
 }
 
 /// In versions 2+.
@@ -72,6 +82,11 @@ impl Default for Partitions {
             committed_metadata: Some(String::new()),
         }
     }
+}
+
+impl Partitions {
+    /// The first version with `committed_leader_epoch`.
+    pub const COMMITTED_LEADER_EPOCH_FROM: i16 = 6;
 }
 
 impl OffsetCommitRequest {

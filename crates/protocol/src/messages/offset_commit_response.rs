@@ -18,6 +18,11 @@ pub struct OffsetCommitResponse {
     pub topics: Vec<Topics>,
 }
 
+impl OffsetCommitResponse {
+    /// The first version with `throttle_time_ms`.
+    pub const THROTTLE_TIME_MS_FROM: i16 = 3;
+}
+
 /// In versions 2+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {
@@ -27,6 +32,11 @@ pub struct Topics {
     pub name: String,
     /// Versions 2+.
     pub partitions: Vec<Partitions>,
+}
+
+impl Topics {
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 10;
 }
 
 /// In versions 2+.

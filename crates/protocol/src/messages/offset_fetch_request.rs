@@ -28,6 +28,15 @@ impl Default for OffsetFetchRequest {
     }
 }
 
+impl OffsetFetchRequest {
+    /// The first version with `groups`.
+    pub const GROUPS_FROM: i16 = 8;
+    /// The first version in which `topics` may be null.
+    pub const TOPICS_NULLABLE_FROM: i16 = 2;
+    /// The first version with `require_stable`.
+    pub const REQUIRE_STABLE_FROM: i16 = 7;
+}
+
 /// In versions 8+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Groups {
@@ -47,6 +56,13 @@ impl Default for Groups {
     }
 }
 
+impl Groups {
+    /// The first version with `member_id`.
+    pub const MEMBER_ID_FROM: i16 = 9;
+    /// The first version with `member_epoch`.
+    pub const MEMBER_EPOCH_FROM: i16 = 9;
+}
+
 /// In versions 8+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct GroupsTopics {
@@ -56,6 +72,11 @@ pub struct GroupsTopics {
     pub name: String,
     /// Versions 8+.
     pub partition_indexes: Vec<i32>,
+}
+
+impl GroupsTopics {
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 10;
 }
 
 /// In versions 1–7.

@@ -22,6 +22,15 @@ pub struct OffsetFetchResponse {
     pub error_code: i16,
 }
 
+impl OffsetFetchResponse {
+    /// The first version with `throttle_time_ms`.
+    pub const THROTTLE_TIME_MS_FROM: i16 = 3;
+    /// The first version with `groups`.
+    pub const GROUPS_FROM: i16 = 8;
+    /// The first version with `error_code`.
+    pub const ERROR_CODE_FROM: i16 = 2;
+}
+
 /// In versions 8+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Groups {
@@ -42,6 +51,11 @@ pub struct GroupsTopics {
     pub name: String,
     /// Versions 8+.
     pub partitions: Vec<Partitions>,
+}
+
+impl GroupsTopics {
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 10;
 }
 
 /// In versions 1+.
@@ -69,6 +83,11 @@ impl Default for Partitions {
             error_code: 0,
         }
     }
+}
+
+impl Partitions {
+    /// The first version with `committed_leader_epoch`.
+    pub const COMMITTED_LEADER_EPOCH_FROM: i16 = 5;
 }
 
 /// In versions 1–7.

@@ -23,6 +23,11 @@ impl Default for OffsetForLeaderEpochRequest {
     }
 }
 
+impl OffsetForLeaderEpochRequest {
+    /// The first version with `replica_id`.
+    pub const REPLICA_ID_FROM: i16 = 3;
+}
+
 /// In versions 2+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {

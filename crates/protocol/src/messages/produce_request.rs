@@ -34,6 +34,11 @@ pub struct TopicData {
     pub partition_data: Vec<PartitionData>,
 }
 
+impl TopicData {
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 13;
+}
+
 /// In versions 3+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {

@@ -20,6 +20,11 @@ pub struct ProduceResponse {
     pub node_endpoints: Vec<NodeEndpoints>,
 }
 
+impl ProduceResponse {
+    /// The first version with `node_endpoints`.
+    pub const NODE_ENDPOINTS_FROM: i16 = 10;
+}
+
 /// In versions 3+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Responses {
@@ -29,6 +34,11 @@ pub struct Responses {
     pub name: String,
     /// Versions 3+.
     pub partition_responses: Vec<PartitionResponses>,
+}
+
+impl Responses {
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 13;
 }
 
 /// In versions 3+.
@@ -65,6 +75,17 @@ impl Default for PartitionResponses {
             current_leader: CurrentLeader::default(),
         }
     }
+}
+
+impl PartitionResponses {
+    /// The first version with `log_start_offset`.
+    pub const LOG_START_OFFSET_FROM: i16 = 5;
+    /// The first version with `record_errors`.
+    pub const RECORD_ERRORS_FROM: i16 = 8;
+    /// The first version with `error_message`.
+    pub const ERROR_MESSAGE_FROM: i16 = 8;
+    /// The first version with `current_leader`.
+    pub const CURRENT_LEADER_FROM: i16 = 10;
 }
 
 /// In versions 8+.

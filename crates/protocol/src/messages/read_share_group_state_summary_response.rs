@@ -58,6 +58,11 @@ impl Default for Partitions {
     }
 }
 
+impl Partitions {
+    /// The first version with `delivery_complete_count`.
+    pub const DELIVERY_COMPLETE_COUNT_FROM: i16 = 1;
+}
+
 impl ReadShareGroupStateSummaryResponse {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;

@@ -33,6 +33,11 @@ impl Default for SaslAuthenticateResponse {
 }
 
 impl SaslAuthenticateResponse {
+    /// The first version with `session_lifetime_ms`.
+    pub const SESSION_LIFETIME_MS_FROM: i16 = 1;
+}
+
+impl SaslAuthenticateResponse {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

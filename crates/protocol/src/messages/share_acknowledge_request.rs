@@ -36,6 +36,11 @@ impl Default for ShareAcknowledgeRequest {
     }
 }
 
+impl ShareAcknowledgeRequest {
+    /// The first version with `is_renew_ack`.
+    pub const IS_RENEW_ACK_FROM: i16 = 2;
+}
+
 /// In versions 1+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {

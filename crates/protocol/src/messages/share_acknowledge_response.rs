@@ -26,6 +26,11 @@ pub struct ShareAcknowledgeResponse {
     pub node_endpoints: Vec<NodeEndpoints>,
 }
 
+impl ShareAcknowledgeResponse {
+    /// The first version with `acquisition_lock_timeout_ms`.
+    pub const ACQUISITION_LOCK_TIMEOUT_MS_FROM: i16 = 2;
+}
+
 /// In versions 1+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Responses {

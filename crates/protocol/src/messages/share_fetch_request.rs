@@ -57,6 +57,13 @@ impl Default for ShareFetchRequest {
     }
 }
 
+impl ShareFetchRequest {
+    /// The first version with `share_acquire_mode`.
+    pub const SHARE_ACQUIRE_MODE_FROM: i16 = 2;
+    /// The first version with `is_renew_ack`.
+    pub const IS_RENEW_ACK_FROM: i16 = 2;
+}
+
 /// In versions 1+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {

@@ -20,6 +20,11 @@ pub struct StreamsGroupDescribeRequest {
 }
 
 impl StreamsGroupDescribeRequest {
+    /// The first version with `include_topology_description`.
+    pub const INCLUDE_TOPOLOGY_DESCRIPTION_FROM: i16 = 1;
+}
+
+impl StreamsGroupDescribeRequest {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

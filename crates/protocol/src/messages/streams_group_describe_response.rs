@@ -65,6 +65,15 @@ impl Default for Groups {
     }
 }
 
+impl Groups {
+    /// The first version with `topology_description`.
+    pub const TOPOLOGY_DESCRIPTION_FROM: i16 = 1;
+    /// The first version with `topology_description_status`.
+    pub const TOPOLOGY_DESCRIPTION_STATUS_FROM: i16 = 1;
+    /// The first version with `assignor_name`.
+    pub const ASSIGNOR_NAME_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topology {

@@ -68,6 +68,13 @@ impl Default for StreamsGroupHeartbeatResponse {
     }
 }
 
+impl StreamsGroupHeartbeatResponse {
+    /// The first version with `acceptable_recovery_lag`.
+    pub const ACCEPTABLE_RECOVERY_LAG_FROM: i16 = 1;
+    /// The first version with `topology_description_required`.
+    pub const TOPOLOGY_DESCRIPTION_REQUIRED_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Status {

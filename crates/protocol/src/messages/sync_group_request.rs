@@ -28,6 +28,15 @@ pub struct SyncGroupRequest {
     pub assignments: Vec<Assignments>,
 }
 
+impl SyncGroupRequest {
+    /// The first version with `group_instance_id`.
+    pub const GROUP_INSTANCE_ID_FROM: i16 = 3;
+    /// The first version with `protocol_type`.
+    pub const PROTOCOL_TYPE_FROM: i16 = 5;
+    /// The first version with `protocol_name`.
+    pub const PROTOCOL_NAME_FROM: i16 = 5;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Assignments {

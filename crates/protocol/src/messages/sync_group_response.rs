@@ -24,6 +24,15 @@ pub struct SyncGroupResponse {
 }
 
 impl SyncGroupResponse {
+    /// The first version with `throttle_time_ms`.
+    pub const THROTTLE_TIME_MS_FROM: i16 = 1;
+    /// The first version with `protocol_type`.
+    pub const PROTOCOL_TYPE_FROM: i16 = 5;
+    /// The first version with `protocol_name`.
+    pub const PROTOCOL_NAME_FROM: i16 = 5;
+}
+
+impl SyncGroupResponse {
     /// The lowest version.
     pub const VERSION_MIN: i16 = 0;
     /// The highest version.

@@ -45,6 +45,15 @@ impl Default for TxnOffsetCommitRequest {
     }
 }
 
+impl TxnOffsetCommitRequest {
+    /// The first version with `generation_id_or_member_epoch`.
+    pub const GENERATION_ID_OR_MEMBER_EPOCH_FROM: i16 = 3;
+    /// The first version with `member_id`.
+    pub const MEMBER_ID_FROM: i16 = 3;
+    /// The first version with `group_instance_id`.
+    pub const GROUP_INSTANCE_ID_FROM: i16 = 3;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {
@@ -54,6 +63,11 @@ pub struct Topics {
     pub name: String,
     /// Versions 0+.
     pub partitions: Vec<Partitions>,
+}
+
+impl Topics {
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 6;
 }
 
 /// In versions 0+.
@@ -78,6 +92,11 @@ impl Default for Partitions {
             committed_metadata: Some(String::new()),
         }
     }
+}
+
+impl Partitions {
+    /// The first version with `committed_leader_epoch`.
+    pub const COMMITTED_LEADER_EPOCH_FROM: i16 = 2;
 }
 
 impl TxnOffsetCommitRequest {

@@ -29,6 +29,11 @@ pub struct Topics {
     pub partitions: Vec<Partitions>,
 }
 
+impl Topics {
+    /// The first version with `topic_id`.
+    pub const TOPIC_ID_FROM: i16 = 6;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Partitions {

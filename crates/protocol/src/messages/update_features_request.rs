@@ -25,6 +25,11 @@ impl Default for UpdateFeaturesRequest {
     }
 }
 
+impl UpdateFeaturesRequest {
+    /// The first version with `validate_only`.
+    pub const VALIDATE_ONLY_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FeatureUpdates {
@@ -42,6 +47,11 @@ impl Default for FeatureUpdates {
     fn default() -> Self {
         Self { feature: String::new(), max_version_level: 0, upgrade_type: 1, allow_downgrade: false }
     }
+}
+
+impl FeatureUpdates {
+    /// The first version with `upgrade_type`.
+    pub const UPGRADE_TYPE_FROM: i16 = 1;
 }
 
 impl UpdateFeaturesRequest {

@@ -57,6 +57,11 @@ impl Default for Partitions {
     }
 }
 
+impl Partitions {
+    /// The first version with `delivery_complete_count`.
+    pub const DELIVERY_COMPLETE_COUNT_FROM: i16 = 1;
+}
+
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct StateBatches {

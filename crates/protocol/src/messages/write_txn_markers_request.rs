@@ -32,6 +32,11 @@ pub struct Markers {
     pub transaction_version: i8,
 }
 
+impl Markers {
+    /// The first version with `transaction_version`.
+    pub const TRANSACTION_VERSION_FROM: i16 = 2;
+}
+
 /// In versions 1+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {
