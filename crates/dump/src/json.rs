@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::fmt::{self, Write};
 
+use base64::display::Base64Display;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
 /// A JSON value to print.
@@ -76,11 +78,7 @@ impl fmt::Display for Json {
             Self::Int(value) => write!(f, "{value}"),
             Self::Float(value) => write_double(f, *value),
             Self::Text(text) => write_text(f, text),
-            Self::Bytes(bytes) => {
-                f.write_char('"')?;
-                write_base64(f, bytes)?;
-                f.write_char('"')
-            }
+            Self::Bytes(bytes) => write!(f, "\"{}\"", Base64Display::new(bytes, &STANDARD)),
             Self::List(items) => {
                 f.write_char('[')?;
                 for (at, item) in items.iter().enumerate() {
@@ -124,21 +122,6 @@ pub(crate) fn write_text(out: &mut dyn Write, text: &str) -> fmt::Result {
     }
     out.write_str(&text[plain_from..])?;
     out.write_char('"')
-}
-
-fn write_base64(out: &mut dyn Write, bytes: &[u8]) -> fmt::Result {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    for group in bytes.chunks(3) {
-        let mut three = [0; 3];
-        three[..group.len()].copy_from_slice(group);
-        let bits = u32::from_be_bytes([0, three[0], three[1], three[2]]);
-        for digit in 0..4 {
-            let is_padding = digit > group.len();
-            let c = ALPHABET[(bits >> (18 - 6 * digit)) as usize & 63] as char;
-            out.write_char(if is_padding { '=' } else { c })?;
-        }
-    }
-    Ok(())
 }
 
 /// As Java's `Double.toString`: always a point, and an exponent outside 10⁻³ … 10⁷.

@@ -28,8 +28,6 @@ mod snappy;
 #[cfg(feature = "compression")]
 mod window;
 #[cfg(feature = "compression")]
-mod xxhash32;
-#[cfg(feature = "compression")]
 mod zstd;
 
 pub use bound::inflated_bytes_max;

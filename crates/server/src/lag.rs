@@ -2,12 +2,11 @@
 
 use std::sync::{Arc, Weak};
 
-use axum::extract::{RawQuery, State};
+use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use fencepost_broker::{Broker, GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft};
-use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, Semaphore};
 
@@ -36,9 +35,14 @@ impl LagPage {
 }
 
 /// Handles one request. A blocking thread reads the logs and keeps the permit even if the client disconnects.
-pub(crate) async fn page(State(page): State<LagPage>, RawQuery(query): RawQuery) -> Response {
-    let Ok(group) = group_of(query.as_deref().unwrap_or_default()) else {
-        return (StatusCode::BAD_REQUEST, "ask /lag or /lag?group=NAME\n").into_response();
+pub(crate) async fn page(
+    State(page): State<LagPage>,
+    Query(query): Query<Vec<(String, String)>>,
+) -> Response {
+    let group = match &query[..] {
+        [] => None,
+        [(key, name)] if key == "group" => Some(name.clone()),
+        _ => return (StatusCode::BAD_REQUEST, "ask /lag or /lag?group=NAME\n").into_response(),
     };
     let gone = || (StatusCode::SERVICE_UNAVAILABLE, "the broker stops\n").into_response();
     let Ok(turn) = page.turn.acquire_owned().await else { return gone() };
@@ -54,21 +58,6 @@ pub(crate) async fn page(State(page): State<LagPage>, RawQuery(query): RawQuery)
         Ok(Some(text)) => ([(CONTENT_TYPE, "application/json")], text).into_response(),
         Ok(None) | Err(_) => gone(),
     }
-}
-
-/// The query string is invalid.
-#[derive(Debug, PartialEq, Eq)]
-struct Misasked;
-
-/// The group that a query names; `None` where it names none.
-fn group_of(query: &str) -> Result<Option<String>, Misasked> {
-    if query.is_empty() {
-        return Ok(None);
-    }
-    let name = query.strip_prefix("group=").filter(|name| !name.contains('&')).ok_or(Misasked)?;
-    let name = name.replace('+', " ");
-    let name = percent_decode_str(&name).decode_utf8().map_err(|_| Misasked)?;
-    Ok(Some(name.into_owned()))
 }
 
 fn json_of(report: &LagReport) -> Value {
@@ -103,20 +92,4 @@ fn partition_json(row: &PartitionLag) -> Value {
         "records": records,
         "records_unknown": unknown,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The group name is URL-decoded. Any other query is rejected.
-    #[test]
-    fn the_query_names_one_group() {
-        assert_eq!(group_of(""), Ok(None));
-        assert_eq!(group_of("group=orders"), Ok(Some("orders".to_owned())));
-        assert_eq!(group_of("group=a+b%2Bc%C3%A4"), Ok(Some("a b+cä".to_owned())));
-        assert_eq!(group_of("group=%ff"), Err(Misasked));
-        assert_eq!(group_of("group=a&group=b"), Err(Misasked));
-        assert_eq!(group_of("topic=a"), Err(Misasked));
-    }
 }

@@ -1,9 +1,15 @@
 //! Kafka's UUID: 16 bytes, written as 22 characters of URL-safe base64 without padding.
 
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use core::fmt;
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+use base64::display::Base64Display;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use base64::{Engine, alphabet};
+
+/// Ignores the four unused bits of the last character, as Java's decoder does.
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&alphabet::URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
 /// An id of 128 bits: topics, directories, incarnations.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -37,19 +43,8 @@ impl Uuid {
 
     /// Parses the 22 characters; `None` if they are anything else.
     pub fn parse(text: &str) -> Option<Self> {
-        if text.len() != 22 {
-            return None;
-        }
-        let mut value: u128 = 0;
-        for (at, c) in text.bytes().enumerate() {
-            let digit = ALPHABET.iter().position(|a| *a == c)? as u128;
-            if at < 21 {
-                value = (value << 6) | digit;
-            } else {
-                value = (value << 2) | (digit >> 4);
-            }
-        }
-        Some(Self::from_u128(value))
+        let mut bytes = [0; 16];
+        (BASE64.decode_slice(text, &mut bytes).ok()? == bytes.len()).then_some(Self(bytes))
     }
 
     /// Whether this is [`Self::ZERO`].
@@ -59,13 +54,7 @@ impl Uuid {
 
     /// The 22 characters.
     pub fn to_text(self) -> String {
-        let value = u128::from_be_bytes(self.0);
-        (0..22)
-            .map(|at| {
-                let digit = if at < 21 { value >> (122 - 6 * at) & 63 } else { (value & 3) << 4 };
-                ALPHABET[digit as usize] as char
-            })
-            .collect()
+        Base64Display::new(&self.0, &BASE64).to_string()
     }
 }
 
@@ -95,6 +84,15 @@ mod tests {
             let id = Uuid::from_random(seed);
             assert_eq!(Uuid::parse(&id.to_text()), Some(id));
             assert!(!id.to_text().starts_with('-'));
+        }
+    }
+
+    /// Only 22 URL-safe characters are an id. Hand-written cluster ids often have unused bits set in the last one.
+    #[test]
+    fn parsing_checks_length_and_alphabet_only() {
+        assert_eq!(Uuid::parse("AAAAAAAAAAAAAAAAAAAAAf"), Some(Uuid::METADATA_TOPIC));
+        for end in ["", "A", "AAA", "AAAA", "AQ==", "==", "+Q", "/Q"] {
+            assert_eq!(Uuid::parse(&("A".repeat(20) + end)), None, "{end}");
         }
     }
 }

@@ -42,8 +42,20 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// What the core crates may take from others; the engine may also log, swap pointers and compute digests.
-const CORE_TAKES: [&str; 10] =
-    ["bytes", "thiserror", "crc32c", "flate2", "lz4_flex", "rpds", "snap", "zstd", "regex", "serde_json"];
+const CORE_TAKES: [&str; 12] = [
+    "base64",
+    "twox-hash",
+    "bytes",
+    "thiserror",
+    "crc32c",
+    "flate2",
+    "lz4_flex",
+    "rpds",
+    "snap",
+    "zstd",
+    "regex",
+    "serde_json",
+];
 const ENGINE_TAKES: [&str; 4] = ["tracing", "arc-swap", "hmac", "sha2"];
 const CORE: [&str; 10] = [
     "re2",

@@ -3,8 +3,7 @@
 
 use alloc::vec::Vec;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
-
-use super::xxhash32::xxhash32;
+use twox_hash::XxHash32;
 
 const MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 const VERSION_MASK: u8 = 0b1100_0000;
@@ -41,7 +40,7 @@ impl<'a> Frame<'a> {
         let described = if flags & CONTENT_SIZE == 0 { 2 } else { 2 + 8 };
         let (description, rest) = rest.split_at_checked(described)?;
         let (&checksum, rest) = rest.split_first()?;
-        if checksum != (xxhash32(description) >> 8) as u8 {
+        if checksum != (XxHash32::oneshot(0, description) >> 8) as u8 {
             return None;
         }
         Some(Self {
@@ -73,7 +72,7 @@ impl<'a> Frame<'a> {
         }
         let (block, rest) = self.rest.split_at_checked(length)?;
         self.rest = rest;
-        if self.block_checksum && self.take_u32()? != xxhash32(block) {
+        if self.block_checksum && self.take_u32()? != XxHash32::oneshot(0, block) {
             return None;
         }
         if word & BLOCK_IS_PLAIN != 0 {

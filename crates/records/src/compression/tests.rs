@@ -139,7 +139,7 @@ fn cut_off_and_garbage() {
 #[test]
 fn lz4_frames_that_java_refuses() {
     let header = |flags: u8, descriptor: u8| {
-        let checksum = (xxhash32::xxhash32(&[flags, descriptor]) >> 8) as u8;
+        let checksum = (twox_hash::XxHash32::oneshot(0, &[flags, descriptor]) >> 8) as u8;
         let mut frame = vec![0x04, 0x22, 0x4d, 0x18, flags, descriptor, checksum];
         frame.extend(hex::decode(LZ4_BLOCK).unwrap());
         frame
@@ -155,7 +155,7 @@ fn lz4_frames_that_java_refuses() {
     wrong[6] ^= 1;
     assert_eq!(read(CompressionType::Lz4, &wrong), refused, "header checksum");
     // A checksum that leaves out the magic or takes it in was the old formats' mistake.
-    let old = (xxhash32::xxhash32(&[0x04, 0x22, 0x4d, 0x18, 0x60, 0x40]) >> 8) as u8;
+    let old = (twox_hash::XxHash32::oneshot(0, &[0x04, 0x22, 0x4d, 0x18, 0x60, 0x40]) >> 8) as u8;
     wrong[6] = old;
     assert_eq!(read(CompressionType::Lz4, &wrong), refused, "header checksum of formats 0 and 1");
     let mut large = vec![0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];

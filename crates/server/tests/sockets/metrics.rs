@@ -98,6 +98,7 @@ fn the_lag_of_groups_is_shown() {
     assert_eq!(lag("/lag")["groups"].as_array().map(Vec::len), Some(2));
     assert_eq!(lag("/lag?group=nobody"), json!({"groups": [], "complete": true}));
     assert!(get(address, "/lag?topic=read").starts_with("HTTP/1.1 400"));
+    assert!(get(address, "/lag?group=a&group=b").starts_with("HTTP/1.1 400"));
 }
 
 /// Metrics are off unless a listener is configured. A port in use is a startup error.
