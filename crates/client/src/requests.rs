@@ -20,9 +20,9 @@ const READ_COMMITTED: i8 = 1;
 /// The most bytes that one Fetch asks for.
 const FETCH_BYTES_MAX: i32 = 16 << 20;
 /// The newest Fetch version with topic names; later versions use topic ids.
-pub const FETCH_VERSION: i16 = 12;
+pub const FETCH_VERSION: i16 = fetch_request::Topics::TOPIC_ID_FROM - 1;
 /// The newest AddPartitionsToTxn version for clients; later versions are for brokers.
-pub const ADD_PARTITIONS_VERSION: i16 = 3;
+pub const ADD_PARTITIONS_VERSION: i16 = AddPartitionsToTxnRequest::TRANSACTIONS_FROM - 1;
 /// The newest stable InitProducerId.
 pub const INIT_PRODUCER_ID_VERSION: i16 = 5;
 
