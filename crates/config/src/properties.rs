@@ -4,19 +4,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 /// A malformed line in a properties file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[error("line {line} holds \\u without four hexadecimal digits")]
 pub struct PropertiesError {
     /// The line, counted from 1.
     pub line: usize,
 }
-
-impl core::fmt::Display for PropertiesError {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "line {} holds \\u without four hexadecimal digits", self.line)
-    }
-}
-
-impl core::error::Error for PropertiesError {}
 
 /// Parses key-value pairs, in order. If a key occurs twice, the later value wins.
 ///

@@ -12,21 +12,14 @@ use alloc::vec::Vec;
 use crate::keys::{Key, Scope, Value};
 
 /// An invalid or unsupported setting.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[error("{message}")]
 pub struct ConfigError {
     /// The key.
     pub key: String,
     /// A one-line error message.
     pub message: String,
 }
-
-impl core::fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl core::error::Error for ConfigError {}
 
 impl ConfigError {
     pub(crate) fn new(key: &str, message: String) -> Self {

@@ -18,11 +18,13 @@ use crate::quorum;
 use crate::record::{RecordError, VersionedRecord};
 
 /// Why a metadata batch or snapshot cannot be replayed. The node must stop (cluster §6.3).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataLogError {
     /// The batch is damaged.
+    #[error("a batch of the metadata log is damaged: {0}")]
     Batch(BatchError),
     /// A record cannot be read.
+    #[error("the metadata record at offset {offset} cannot be read: {error}")]
     Record {
         /// Its offset.
         offset: Offset,
@@ -30,6 +32,7 @@ pub enum MetadataLogError {
         error: RecordError,
     },
     /// A control record cannot be read.
+    #[error("the control record at offset {offset} cannot be read: {error}")]
     Control {
         /// Its offset.
         offset: Offset,
@@ -37,8 +40,10 @@ pub enum MetadataLogError {
         error: DecodeError,
     },
     /// A record is inconsistent with the image.
+    #[error("{0}")]
     Replay(ReplayError),
     /// A snapshot does not begin with its header, or does not end with its footer.
+    #[error("the metadata snapshot is incomplete")]
     IncompleteSnapshot,
 }
 
@@ -53,24 +58,6 @@ impl From<ReplayError> for MetadataLogError {
         Self::Replay(error)
     }
 }
-
-impl core::fmt::Display for MetadataLogError {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::Batch(error) => write!(f, "a batch of the metadata log is damaged: {error}"),
-            Self::Record { offset, error } => {
-                write!(f, "the metadata record at offset {offset} cannot be read: {error}")
-            }
-            Self::Control { offset, error } => {
-                write!(f, "the control record at offset {offset} cannot be read: {error}")
-            }
-            Self::Replay(error) => error.fmt(f),
-            Self::IncompleteSnapshot => f.write_str("the metadata snapshot is incomplete"),
-        }
-    }
-}
-
-impl core::error::Error for MetadataLogError {}
 
 /// A control record of the metadata log or of a snapshot.
 #[derive(Clone, Debug, PartialEq)]

@@ -162,19 +162,22 @@ pub struct VersionedRecord {
 
 /// Why a record could not be decoded. Replay must stop there, because a skipped record could leave a
 /// partition with two leaders (cluster §6.3).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum RecordError {
     /// The frame version is not 1.
+    #[error("unknown frame version {version}")]
     UnknownFrame {
         /// The frame's version.
         version: u32,
     },
     /// A type that Kafka 4.4 does not have.
+    #[error("unknown record type {code}")]
     UnknownType {
         /// The type's number.
         code: u32,
     },
     /// A version that Kafka 4.4 does not have.
+    #[error("unknown version {version} of record type {code}")]
     UnknownVersion {
         /// The type's number.
         code: u32,
@@ -182,11 +185,13 @@ pub enum RecordError {
         version: u32,
     },
     /// There are trailing bytes after the message.
+    #[error("{count} trailing bytes after the record")]
     BytesLeft {
         /// How many.
         count: usize,
     },
     /// The message is malformed.
+    #[error("{0}")]
     Malformed(DecodeError),
 }
 
@@ -195,22 +200,6 @@ impl From<DecodeError> for RecordError {
         Self::Malformed(error)
     }
 }
-
-impl core::fmt::Display for RecordError {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::UnknownFrame { version } => write!(f, "unknown frame version {version}"),
-            Self::UnknownType { code } => write!(f, "unknown record type {code}"),
-            Self::UnknownVersion { code, version } => {
-                write!(f, "unknown version {version} of record type {code}")
-            }
-            Self::BytesLeft { count } => write!(f, "{count} trailing bytes after the record"),
-            Self::Malformed(error) => error.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for RecordError {}
 
 impl VersionedRecord {
     /// The record's value in the log.

@@ -5,34 +5,24 @@ use alloc::string::String;
 use fencepost_types::limits::TOPIC_NAME_CHARS_MAX;
 
 /// Why a topic name is invalid.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum TopicNameFault {
     /// It is empty.
+    #[error("Topic name is invalid: the empty string is not allowed")]
     Empty,
     /// It is `.` or `..`.
+    #[error("Topic name is invalid: '{0}' is not allowed")]
     Dots(String),
     /// It is longer than a directory's name allows.
+    #[error(
+        "Topic name is invalid: the length of '{0}' is longer than the max allowed length {TOPIC_NAME_CHARS_MAX}"
+    )]
     TooLong(String),
     /// It has characters other than ASCII letters, digits, dots, underscores and dashes.
+    #[error(
+        "Topic name is invalid: '{0}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
+    )]
     Letters(String),
-}
-
-impl core::fmt::Display for TopicNameFault {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.write_str("Topic name is invalid: ")?;
-        match self {
-            Self::Empty => f.write_str("the empty string is not allowed"),
-            Self::Dots(name) => write!(f, "'{name}' is not allowed"),
-            Self::TooLong(name) => write!(
-                f,
-                "the length of '{name}' is longer than the max allowed length {TOPIC_NAME_CHARS_MAX}"
-            ),
-            Self::Letters(name) => write!(
-                f,
-                "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
-            ),
-        }
-    }
 }
 
 /// Checks a name.

@@ -28,47 +28,29 @@ pub struct AbortedTxn {
 }
 
 /// The entry has a version that nobody has given a meaning to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[error("a transaction index entry has version {0}")]
 pub struct UnknownVersion(pub i16);
 
 /// Why a `.txnindex` file cannot be trusted. The answer to all of them: rebuild it from the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum AbortedIndexError {
     /// The file ends inside an entry; Kafka ignores the rest, and the abort in it is lost.
+    #[error("the transaction index ends with {rest_bytes} bytes of an entry")]
     Torn {
         /// Bytes after the last whole entry.
         rest_bytes: usize,
     },
     /// An entry has an unknown version.
+    #[error("{}", UnknownVersion(*.0))]
     UnknownVersion(i16),
     /// A marker lies below the segment's base offset.
+    #[error("the marker of {0:?} lies below the segment")]
     BelowBase(AbortedTxn),
     /// A marker does not lie above the one before it.
+    #[error("the marker of {0:?} lies below the one before it")]
     OutOfOrder(AbortedTxn),
 }
-
-impl core::fmt::Display for UnknownVersion {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "a transaction index entry has version {}", self.0)
-    }
-}
-
-impl core::error::Error for UnknownVersion {}
-
-impl core::fmt::Display for AbortedIndexError {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::Torn { rest_bytes } => {
-                write!(f, "the transaction index ends with {rest_bytes} bytes of an entry")
-            }
-            Self::UnknownVersion(version) => UnknownVersion(*version).fmt(f),
-            Self::BelowBase(entry) => write!(f, "the marker of {entry:?} lies below the segment"),
-            Self::OutOfOrder(entry) => write!(f, "the marker of {entry:?} lies below the one before it"),
-        }
-    }
-}
-
-impl core::error::Error for AbortedIndexError {}
 
 impl AbortedTxn {
     /// The entry's bytes.

@@ -6,16 +6,20 @@ use crate::batch::AppendOrigin;
 use crate::producer_states::ProducerStates;
 
 /// Why a marker is not appended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum MarkerRefusal {
     /// The producer id is negative.
+    #[error("the marker's producer id is negative")]
     NegativeProducerId,
     /// The producer epoch is negative.
+    #[error("the marker's producer epoch is negative")]
     NegativeEpoch,
     /// The transaction version is negative.
+    #[error("the marker's transaction version is negative")]
     NegativeTransactionVersion,
     /// The marker is late: a higher epoch is known, or (version 2) the transaction that is open has this very epoch and
     /// can only be ended by a higher one.
+    #[error("the marker's producer epoch {found} is late, the current one is {current}")]
     InvalidProducerEpoch {
         /// The epoch known.
         current: ProducerEpoch,
@@ -23,6 +27,7 @@ pub enum MarkerRefusal {
         found: ProducerEpoch,
     },
     /// A newer coordinator has written a marker of this producer.
+    #[error("coordinator epoch {found} is fenced, the current one is {current}")]
     CoordinatorFenced {
         /// The coordinator epoch known.
         current: CoordinatorEpoch,
@@ -43,24 +48,6 @@ impl MarkerRefusal {
         }
     }
 }
-
-impl core::fmt::Display for MarkerRefusal {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::NegativeProducerId => f.write_str("the marker's producer id is negative"),
-            Self::NegativeEpoch => f.write_str("the marker's producer epoch is negative"),
-            Self::NegativeTransactionVersion => f.write_str("the marker's transaction version is negative"),
-            Self::InvalidProducerEpoch { current, found } => {
-                write!(f, "the marker's producer epoch {found} is late, the current one is {current}")
-            }
-            Self::CoordinatorFenced { current, found } => {
-                write!(f, "coordinator epoch {found} is fenced, the current one is {current}")
-            }
-        }
-    }
-}
-
-impl core::error::Error for MarkerRefusal {}
 
 impl ProducerStates {
     /// Judges one marker; changes nothing. `transaction_version` is the request's field, `None` where its version has

@@ -43,13 +43,16 @@ pub struct SnapshotEntry {
 }
 
 /// Why a snapshot cannot be used. The answer to all of them: remove it and take an older one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum SnapshotError {
     /// Fewer bytes than a header.
+    #[error("the producer snapshot is shorter than its header")]
     TooShort,
     /// Another version than 1.
+    #[error("the producer snapshot has version {0}")]
     UnknownVersion(i16),
     /// The checksum does not match.
+    #[error("the producer snapshot has checksum {computed:#010x}, its header says {stored:#010x}")]
     BadCrc {
         /// Of the bytes.
         computed: u32,
@@ -57,29 +60,12 @@ pub enum SnapshotError {
         stored: u32,
     },
     /// The number of entries does not fit the number of bytes.
+    #[error("the producer snapshot does not hold {0} entries")]
     BadCount(i32),
     /// An entry holds what no producer can have, or an offset that the snapshot does not cover.
+    #[error("the producer snapshot holds an impossible entry: {0:?}")]
     BadEntry(SnapshotEntry),
 }
-
-impl core::fmt::Display for SnapshotError {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::TooShort => f.write_str("the producer snapshot is shorter than its header"),
-            Self::UnknownVersion(version) => write!(f, "the producer snapshot has version {version}"),
-            Self::BadCrc { computed, stored } => {
-                write!(
-                    f,
-                    "the producer snapshot has checksum {computed:#010x}, its header says {stored:#010x}"
-                )
-            }
-            Self::BadCount(count) => write!(f, "the producer snapshot does not hold {count} entries"),
-            Self::BadEntry(entry) => write!(f, "the producer snapshot holds an impossible entry: {entry:?}"),
-        }
-    }
-}
-
-impl core::error::Error for SnapshotError {}
 
 impl ProducerSnapshot {
     /// Reads a `.snapshot` file.

@@ -27,17 +27,22 @@ pub enum Staged {
 }
 
 /// Why a data batch is not appended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ProduceRefusal {
     /// A client sent a control batch.
+    #[error("clients may not write control batches")]
     ControlBatch,
     /// A client's batch has a producer id but a negative base sequence.
+    #[error("a batch with a producer id needs a base sequence")]
     NegativeSequence,
     /// A client's batch has a producer id but a negative epoch.
+    #[error("a batch with a producer id needs a producer epoch")]
     NegativeEpoch,
     /// A client's batch is transactional but has no producer id.
+    #[error("a transactional batch needs a producer id and epoch")]
     TransactionalWithoutProducerId,
     /// The producer has been fenced: a higher epoch is known.
+    #[error("producer epoch {found} is fenced, the current one is {current}")]
     InvalidProducerEpoch {
         /// The epoch known.
         current: ProducerEpoch,
@@ -45,8 +50,10 @@ pub enum ProduceRefusal {
         found: ProducerEpoch,
     },
     /// No verification of this transaction is under way, or another one than the batch went through.
+    #[error("the transaction was not verified, or has ended meanwhile")]
     MissingVerification,
     /// The batch begins with another sequence than it must.
+    #[error("sequence {found} is out of order, {expected} must come first")]
     OutOfOrderSequence {
         /// The sequence that must come, or come first.
         expected: Sequence,
@@ -54,6 +61,7 @@ pub enum ProduceRefusal {
         found: Sequence,
     },
     /// The batch is not transactional, but the producer's transaction is open here.
+    #[error("the batch is not transactional, but a transaction is open from offset {first_offset}")]
     PlainBatchInTransaction {
         /// Where the open transaction begins.
         first_offset: Offset,
@@ -74,36 +82,6 @@ impl ProduceRefusal {
         }
     }
 }
-
-impl core::fmt::Display for ProduceRefusal {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::ControlBatch => f.write_str("clients may not write control batches"),
-            Self::NegativeSequence => f.write_str("a batch with a producer id needs a base sequence"),
-            Self::NegativeEpoch => f.write_str("a batch with a producer id needs a producer epoch"),
-            Self::TransactionalWithoutProducerId => {
-                f.write_str("a transactional batch needs a producer id and epoch")
-            }
-            Self::InvalidProducerEpoch { current, found } => {
-                write!(f, "producer epoch {found} is fenced, the current one is {current}")
-            }
-            Self::MissingVerification => {
-                f.write_str("the transaction was not verified, or has ended meanwhile")
-            }
-            Self::OutOfOrderSequence { expected, found } => {
-                write!(f, "sequence {found} is out of order, {expected} must come first")
-            }
-            Self::PlainBatchInTransaction { first_offset } => {
-                write!(
-                    f,
-                    "the batch is not transactional, but a transaction is open from offset {first_offset}"
-                )
-            }
-        }
-    }
-}
-
-impl core::error::Error for ProduceRefusal {}
 
 impl ProducerStates {
     /// Judges one data batch; changes nothing. `guard` is what [`ProducerStates::start_verification`] gave;

@@ -30,32 +30,21 @@ const ENTRY_HEAD_BYTES: usize = 11;
 const BATCH_BYTES: usize = 24;
 
 /// Why a `.window` file is not taken. The answer to all of them: the newest batch of each producer is known, as with Kafka.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum WindowError {
     /// Another version than 1.
+    #[error("the producer windows have version {0}")]
     UnknownVersion(i16),
     /// The bytes are not what was written: a checksum that does not match, or too few of them.
+    #[error("the producer windows are damaged")]
     Damaged,
     /// It was written beside another snapshot.
+    #[error("the producer windows belong to another snapshot")]
     OtherSnapshot,
     /// The window of this producer cannot be, or is not the one whose newest batch the snapshot has.
+    #[error("the window of producer {0} is not the snapshot's")]
     BadWindow(ProducerId),
 }
-
-impl core::fmt::Display for WindowError {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::UnknownVersion(version) => write!(f, "the producer windows have version {version}"),
-            Self::Damaged => f.write_str("the producer windows are damaged"),
-            Self::OtherSnapshot => f.write_str("the producer windows belong to another snapshot"),
-            Self::BadWindow(producer_id) => {
-                write!(f, "the window of producer {producer_id} is not the snapshot's")
-            }
-        }
-    }
-}
-
-impl core::error::Error for WindowError {}
 
 impl ProducerStates {
     /// The bytes of the `.window` file that belongs to `snapshot`, which is what [`ProducerStates::encode_snapshot`] gives now.

@@ -1,64 +1,14 @@
 //! A whole batch as a view of its bytes, and the iterator that cuts a log into batches.
 
-use core::fmt;
-
 use bytes::Bytes;
 use fencepost_types::Offset;
 
 use crate::compression::{self, CompressionError, CompressionType};
-use crate::header::{ATTRIBUTES_AT, BatchHeader, HEADER_BYTES, LENGTH_MIN, LOG_OVERHEAD_BYTES, MAGIC};
+use crate::header::{
+    ATTRIBUTES_AT, BatchError, BatchHeader, HEADER_BYTES, LENGTH_MIN, LOG_OVERHEAD_BYTES, MAGIC,
+};
 use crate::record::RecordIter;
 use crate::walk::{RecordError, RecordShape};
-
-/// Why bytes are not a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum BatchError {
-    /// Fewer bytes than a header, or than the length announces.
-    Truncated,
-    /// The length field is below 49.
-    Length(i32),
-    /// The format is another than 2.
-    Magic(i8),
-    /// The checksum in the header is not that of the bytes.
-    Crc {
-        /// What the header says.
-        stored: u32,
-        /// What the bytes give.
-        computed: u32,
-    },
-    /// The codec has number 5, 6 or 7.
-    UnknownCodec(i8),
-    /// The records are not records.
-    Record(RecordError),
-}
-
-impl BatchError {
-    /// Whether nothing is wrong with the batch but that its plain records are more than
-    /// [`fencepost_types::limits::DECOMPRESSED_BATCH_BYTES_MAX`]: they can be looked at one after the other, and not held.
-    pub fn is_too_large_to_hold(&self) -> bool {
-        matches!(self, Self::Record(RecordError::Compression(CompressionError::TooLarge { .. })))
-    }
-}
-
-impl fmt::Display for BatchError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Truncated => f.write_str("the bytes end before the batch does"),
-            Self::Length(length) => write!(f, "the batch has length {length}, below the least, {LENGTH_MIN}"),
-            Self::Magic(magic) => write!(f, "the batch has format {magic}, not {MAGIC}"),
-            Self::Crc { stored, computed } => {
-                write!(
-                    f,
-                    "the checksum of the batch is {computed:#010x}, not {stored:#010x} as its header says"
-                )
-            }
-            Self::UnknownCodec(id) => write!(f, "there is no codec {id}"),
-            Self::Record(error) => error.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for BatchError {}
 
 impl From<RecordError> for BatchError {
     fn from(error: RecordError) -> Self {

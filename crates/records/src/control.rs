@@ -3,14 +3,13 @@
 //! A control record's key is a version and a type, both i16. Readers take any version and a longer key, and leave out
 //! types they do not know. Control records occupy offsets; they are sent to consumers, but never handed to applications.
 
-use core::fmt;
-
 use fencepost_types::{
     CoordinatorEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence, TransactionResult,
 };
 
-use crate::batch::{Batch, BatchError};
+use crate::batch::Batch;
 use crate::builder::BatchBuilder;
+use crate::header::BatchError;
 
 /// What a control record is. Source: Kafka ControlRecordType.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -91,27 +90,18 @@ impl ControlRecordType {
 }
 
 /// Why a control batch cannot be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ControlError {
     /// No key, one shorter than four bytes, or one of a negative version.
+    #[error("a control record has no proper key")]
     Key,
     /// A marker's value is missing, shorter than six bytes, or of a negative version.
+    #[error("a transaction marker has no proper value")]
     MarkerValue,
     /// The batch's records are not records.
+    #[error("{0}")]
     Batch(BatchError),
 }
-
-impl fmt::Display for ControlError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Key => f.write_str("a control record has no proper key"),
-            Self::MarkerValue => f.write_str("a transaction marker has no proper value"),
-            Self::Batch(error) => error.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for ControlError {}
 
 /// What ends a transaction in a partition. Source: Kafka EndTransactionMarker; KIP-98.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

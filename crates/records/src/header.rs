@@ -3,8 +3,8 @@
 use bytes::{Buf, BufMut};
 use fencepost_types::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence};
 
-use crate::batch::BatchError;
-use crate::compression::CompressionType;
+use crate::codec::{CompressionError, CompressionType};
+use crate::walk::RecordError;
 
 /// Bytes of a batch before its records.
 pub const HEADER_BYTES: usize = 61;
@@ -257,6 +257,42 @@ impl BatchHeader {
     /// The checksum that belongs to this header in front of `payload`.
     pub fn compute_crc(&self, payload: &[u8]) -> u32 {
         crc32c::crc32c_append(crc32c::crc32c(&self.encode()[ATTRIBUTES_AT..]), payload)
+    }
+}
+
+/// Why bytes are not a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+pub enum BatchError {
+    /// Fewer bytes than a header, or than the length announces.
+    #[error("the bytes end before the batch does")]
+    Truncated,
+    /// The length field is below 49.
+    #[error("the batch has length {0}, below the least, {LENGTH_MIN}")]
+    Length(i32),
+    /// The format is another than 2.
+    #[error("the batch has format {0}, not {MAGIC}")]
+    Magic(i8),
+    /// The checksum in the header is not that of the bytes.
+    #[error("the checksum of the batch is {computed:#010x}, not {stored:#010x} as its header says")]
+    Crc {
+        /// What the header says.
+        stored: u32,
+        /// What the bytes give.
+        computed: u32,
+    },
+    /// The codec has number 5, 6 or 7.
+    #[error("there is no codec {0}")]
+    UnknownCodec(i8),
+    /// The records are not records.
+    #[error("{0}")]
+    Record(RecordError),
+}
+
+impl BatchError {
+    /// Whether nothing is wrong with the batch but that its plain records are more than
+    /// [`fencepost_types::limits::DECOMPRESSED_BATCH_BYTES_MAX`]: they can be looked at one after the other, and not held.
+    pub fn is_too_large_to_hold(&self) -> bool {
+        matches!(self, Self::Record(RecordError::Compression(CompressionError::TooLarge { .. })))
     }
 }
 

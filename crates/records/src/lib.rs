@@ -35,6 +35,7 @@ extern crate alloc;
 
 mod batch;
 mod builder;
+mod codec;
 pub mod compression;
 pub mod control;
 mod header;
@@ -44,12 +45,12 @@ pub mod validate;
 mod varint;
 mod walk;
 
-pub use batch::{Batch, BatchError, Batches};
+pub use batch::{Batch, Batches};
 pub use builder::BatchBuilder;
 pub use compression::{Compression, CompressionError, CompressionType};
 pub use control::{ControlRecordType, EndTxnMarker};
 pub use header::{
-    Attributes, BatchHeader, HEADER_BYTES, LENGTH_MIN, LOG_OVERHEAD_BYTES, MAGIC, TimestampType,
+    Attributes, BatchError, BatchHeader, HEADER_BYTES, LENGTH_MIN, LOG_OVERHEAD_BYTES, MAGIC, TimestampType,
 };
 pub use record::{Record, RecordHeader, RecordIter};
 pub use validate::{

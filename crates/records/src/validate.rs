@@ -6,9 +6,9 @@
 use bytes::Bytes;
 use fencepost_types::{LeaderEpoch, Millis, Offset};
 
-use crate::batch::{Batch, BatchError, first_batch_bytes};
+use crate::batch::{Batch, first_batch_bytes};
 use crate::compression::{self, Compression, CompressionType, Repacked};
-use crate::header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType};
+use crate::header::{BatchError, BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType};
 
 mod records;
 mod refusal;

@@ -1,21 +1,23 @@
 //! The validating walk over the records of a batch: no allocation per record, the same code for plain bytes and for
 //! a stream that is being decompressed.
 
-use core::fmt;
-
-use crate::compression::CompressionError;
+use crate::codec::CompressionError;
 use crate::varint::{VARINT_BYTES_MAX, VARLONG_BYTES_MAX, decode_zigzag32, decode_zigzag64};
 
 /// Why the records of a batch are not records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum RecordError {
     /// The bytes end before the record does.
+    #[error("the bytes end before the record does")]
     Truncated,
     /// A number of more than five (ten) bytes.
+    #[error("a variable-length number is too long")]
     VarintTooLong,
     /// A record's length is negative.
+    #[error("a record has length {0}")]
     NegativeLength(i32),
     /// A record of a compressed batch is larger than it may be.
+    #[error("a record has {bytes} bytes, above max.decompressed.message.bytes ({bytes_max})")]
     TooLarge {
         /// Its bytes, without the length before it.
         bytes: i32,
@@ -23,12 +25,16 @@ pub enum RecordError {
         bytes_max: i32,
     },
     /// A record's fields take more, or fewer, bytes than its length says.
+    #[error("a record's fields do not fill its length exactly")]
     LengthMismatch,
     /// A negative number of headers, or more than the record has room for.
+    #[error("a record has {0} headers")]
     HeaderCount(i32),
     /// A header without a key.
+    #[error("a header has no key")]
     NullHeaderKey,
     /// Fewer records than the header counts.
+    #[error("the batch counts {expected} records and holds {found}")]
     TooFew {
         /// What the header counts.
         expected: i32,
@@ -36,36 +42,15 @@ pub enum RecordError {
         found: i32,
     },
     /// Bytes are left after the last record.
+    #[error("bytes follow the last record")]
     TrailingBytes,
     /// The header counts fewer than no records.
+    #[error("the batch counts {0} records")]
     NegativeCount(i32),
     /// The payload cannot be decompressed.
+    #[error("{0}")]
     Compression(CompressionError),
 }
-
-impl fmt::Display for RecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Truncated => f.write_str("the bytes end before the record does"),
-            Self::VarintTooLong => f.write_str("a variable-length number is too long"),
-            Self::NegativeLength(length) => write!(f, "a record has length {length}"),
-            Self::TooLarge { bytes, bytes_max } => {
-                write!(f, "a record has {bytes} bytes, above max.decompressed.message.bytes ({bytes_max})")
-            }
-            Self::LengthMismatch => f.write_str("a record's fields do not fill its length exactly"),
-            Self::HeaderCount(count) => write!(f, "a record has {count} headers"),
-            Self::NullHeaderKey => f.write_str("a header has no key"),
-            Self::TooFew { expected, found } => {
-                write!(f, "the batch counts {expected} records and holds {found}")
-            }
-            Self::TrailingBytes => f.write_str("bytes follow the last record"),
-            Self::NegativeCount(count) => write!(f, "the batch counts {count} records"),
-            Self::Compression(error) => error.fmt(f),
-        }
-    }
-}
-
-impl core::error::Error for RecordError {}
 
 /// What the walk says about each record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -58,17 +58,22 @@ pub struct CreatedTopic {
 }
 
 /// Why a topic is not created.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum CreateTopicRefusal {
     /// The request names it twice.
+    #[error("Duplicate topic name.")]
     DuplicateName,
     /// The name is reserved for the metadata log.
+    #[error("Creation of internal topic {METADATA_TOPIC} is prohibited.")]
     MetadataTopic,
     /// There is a topic of that name.
+    #[error("Topic '{0}' already exists.")]
     Exists(String),
     /// The topic name is invalid.
+    #[error("{0}")]
     Name(TopicNameFault),
     /// Another topic's name differs by dots and underscores only.
+    #[error("Topic '{name}' collides with existing topic: {with}")]
     Collides {
         /// The name.
         name: String,
@@ -76,15 +81,23 @@ pub enum CreateTopicRefusal {
         with: String,
     },
     /// A setting is invalid.
+    #[error("{message}")]
     Config {
         /// The error message.
         message: String,
     },
     /// The partition count is neither positive nor −1.
+    #[error("Number of partitions was set to an invalid non-positive value.")]
     PartitionCount(i32),
     /// The replica count is neither positive nor −1.
+    #[error("Replication factor must be larger than 0, or -1 to use the default value.")]
     ReplicationFactor(i16),
     /// There are fewer brokers than replicas.
+    #[error(
+        "Unable to replicate the partition {replication_factor} time(s): The target replication factor of \
+         {replication_factor} cannot be reached because only {brokers} broker(s) are registered or some brokers \
+         have all their log directories cordoned."
+    )]
     TooFewBrokers {
         /// How many replicas are asked for.
         replication_factor: i16,
@@ -92,16 +105,22 @@ pub enum CreateTopicRefusal {
         brokers: usize,
     },
     /// Both a partition count and a manual assignment are given.
+    #[error("A manual partition assignment was specified, but numPartitions was not set to -1.")]
     PartitionCountBesideAssignment,
     /// Both a replication factor and a manual assignment are given.
+    #[error("A manual partition assignment was specified, but replication factor was not set to -1.")]
     ReplicationFactorBesideAssignment,
     /// The manual assignment is invalid.
+    #[error("{0}")]
     Assignment(AssignmentFault),
     /// A partition is assigned twice.
+    #[error("Found multiple manual partition assignments for partition {0}")]
     AssignedTwice(PartitionIndex),
     /// The assigned partitions are not consecutive from 0.
+    #[error("partitions should be a consecutive 0-based integer sequence")]
     AssignmentGap,
     /// More partitions than one request may create.
+    #[error("Excessively large number of partitions per request.")]
     TooManyPartitions,
 }
 
@@ -121,49 +140,6 @@ impl Refusal for CreateTopicRefusal {
                 ErrorCode::InvalidReplicaAssignment
             }
             Self::TooManyPartitions => ErrorCode::PolicyViolation,
-        }
-    }
-}
-
-impl core::fmt::Display for CreateTopicRefusal {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::DuplicateName => f.write_str("Duplicate topic name."),
-            Self::MetadataTopic => {
-                write!(f, "Creation of internal topic {METADATA_TOPIC} is prohibited.")
-            }
-            Self::Exists(name) => write!(f, "Topic '{name}' already exists."),
-            Self::Name(fault) => fault.fmt(f),
-            Self::Collides { name, with } => {
-                write!(f, "Topic '{name}' collides with existing topic: {with}")
-            }
-            Self::Config { message } => f.write_str(message),
-            Self::Assignment(fault) => fault.fmt(f),
-            Self::AssignedTwice(index) => {
-                write!(f, "Found multiple manual partition assignments for partition {index}")
-            }
-            Self::AssignmentGap => f.write_str("partitions should be a consecutive 0-based integer sequence"),
-            Self::PartitionCount(_) => {
-                f.write_str("Number of partitions was set to an invalid non-positive value.")
-            }
-            Self::ReplicationFactor(_) => {
-                f.write_str("Replication factor must be larger than 0, or -1 to use the default value.")
-            }
-            Self::TooFewBrokers { replication_factor, brokers } => {
-                write!(
-                    f,
-                    "Unable to replicate the partition {replication_factor} time(s): The target replication factor of \
-                     {replication_factor} cannot be reached because only {brokers} broker(s) are registered or some brokers \
-                     have all their log directories cordoned."
-                )
-            }
-            Self::PartitionCountBesideAssignment => f.write_str(
-                "A manual partition assignment was specified, but numPartitions was not set to -1.",
-            ),
-            Self::ReplicationFactorBesideAssignment => f.write_str(
-                "A manual partition assignment was specified, but replication factor was not set to -1.",
-            ),
-            Self::TooManyPartitions => f.write_str("Excessively large number of partitions per request."),
         }
     }
 }

@@ -37,22 +37,29 @@ pub struct DeletedTopic {
 }
 
 /// Why a topic is not deleted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum DeleteTopicRefusal {
     /// `delete.topic.enable` is false.
+    #[error("Topics cannot be deleted: delete.topic.enable is false.")]
     Disabled,
     /// Both a name and an id are given.
+    #[error("You may not specify both topic name and topic id.")]
     NameAndId,
     /// Neither a name nor an id is given.
+    #[error("Neither topic name nor id were specified.")]
     Nameless,
     /// The request names it twice.
+    #[error("Duplicate topic name.")]
     Duplicate,
     /// The topic holds a coordinator's log. If it were recreated, its leader epoch would restart at 0, below
     /// the coordinator epochs that data partitions have recorded (`coordinator trap 33`).
+    #[error("The log of a coordinator cannot be deleted.")]
     Internal,
     /// No topic has that name.
+    #[error("This server does not host this topic-partition.")]
     UnknownName,
     /// No topic has that id.
+    #[error("This server does not host this topic ID.")]
     UnknownId,
 }
 
@@ -64,20 +71,6 @@ impl Refusal for DeleteTopicRefusal {
             Self::UnknownName => ErrorCode::UnknownTopicOrPartition,
             Self::UnknownId => ErrorCode::UnknownTopicId,
         }
-    }
-}
-
-impl core::fmt::Display for DeleteTopicRefusal {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.write_str(match self {
-            Self::Disabled => "Topics cannot be deleted: delete.topic.enable is false.",
-            Self::NameAndId => "You may not specify both topic name and topic id.",
-            Self::Nameless => "Neither topic name nor id were specified.",
-            Self::Duplicate => "Duplicate topic name.",
-            Self::Internal => "The log of a coordinator cannot be deleted.",
-            Self::UnknownName => "This server does not host this topic-partition.",
-            Self::UnknownId => "This server does not host this topic ID.",
-        })
     }
 }
 

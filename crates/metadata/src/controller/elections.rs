@@ -35,19 +35,25 @@ pub struct ElectionOutcome {
 }
 
 /// Why no leader was elected.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ElectionRefusal {
     /// There is no such kind of election.
+    #[error("Unknown election type {}", .0.0)]
     UnknownType(ElectionType),
     /// No topic has that name.
+    #[error("No such topic as {0}")]
     UnknownTopic(TopicName),
     /// The topic has no such partition.
+    #[error("No such partition as {0}-{1}")]
     UnknownPartition(TopicName, PartitionIndex),
     /// The partition already has the right leader.
+    #[error("{}", self.code().sentence())]
     NotNeeded,
     /// The preferred replica is not in sync or not alive.
+    #[error("{}", self.code().sentence())]
     PreferredNotAvailable,
     /// No replica is alive.
+    #[error("{}", self.code().sentence())]
     NobodyAvailable,
 }
 
@@ -59,19 +65,6 @@ impl Refusal for ElectionRefusal {
             Self::NotNeeded => ErrorCode::ElectionNotNeeded,
             Self::PreferredNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
             Self::NobodyAvailable => ErrorCode::EligibleLeadersNotAvailable,
-        }
-    }
-}
-
-impl core::fmt::Display for ElectionRefusal {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::UnknownType(ElectionType(kind)) => write!(f, "Unknown election type {kind}"),
-            Self::UnknownTopic(name) => write!(f, "No such topic as {name}"),
-            Self::UnknownPartition(name, index) => write!(f, "No such partition as {name}-{index}"),
-            Self::NotNeeded | Self::PreferredNotAvailable | Self::NobodyAvailable => {
-                f.write_str(self.code().sentence())
-            }
         }
     }
 }

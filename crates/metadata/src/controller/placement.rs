@@ -35,15 +35,22 @@ pub(super) fn place(
 }
 
 /// Why a manual replica assignment is invalid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum AssignmentFault {
     /// It is empty.
+    #[error("The manual partition assignment includes an empty replica list.")]
     Empty,
     /// It names a broker twice.
+    #[error("The manual partition assignment includes the broker {0} more than once.")]
     Twice(BrokerId),
     /// It names a broker that is not registered.
+    #[error("The manual partition assignment includes broker {0}, but no such broker is registered.")]
     Unknown(BrokerId),
     /// Its length differs from that of the previous partitions.
+    #[error(
+        "The manual partition assignment includes a partition with {found} replica(s), but this is not consistent \
+         with previous partitions, which have {wanted} replica(s)."
+    )]
     OtherLength {
         /// How many brokers it names.
         found: usize,
@@ -51,32 +58,11 @@ pub enum AssignmentFault {
         wanted: usize,
     },
     /// All brokers that it names are fenced or shutting down.
+    #[error(
+        "All brokers specified in the manual partition assignment for partition {0} are fenced or in controlled \
+         shutdown."
+    )]
     NoneAlive(PartitionIndex),
-}
-
-impl core::fmt::Display for AssignmentFault {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::Empty => f.write_str("The manual partition assignment includes an empty replica list."),
-            Self::Twice(id) => {
-                write!(f, "The manual partition assignment includes the broker {id} more than once.")
-            }
-            Self::Unknown(id) => write!(
-                f,
-                "The manual partition assignment includes broker {id}, but no such broker is registered."
-            ),
-            Self::OtherLength { found, wanted } => write!(
-                f,
-                "The manual partition assignment includes a partition with {found} replica(s), but this is not consistent \
-                 with previous partitions, which have {wanted} replica(s)."
-            ),
-            Self::NoneAlive(index) => write!(
-                f,
-                "All brokers specified in the manual partition assignment for partition {index} are fenced or in controlled \
-                 shutdown."
-            ),
-        }
-    }
 }
 
 /// Validates the manual assignment of partition `index`.

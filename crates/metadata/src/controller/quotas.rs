@@ -33,53 +33,44 @@ pub struct QuotaChange {
 }
 
 /// Why an entity's quotas are not changed.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum QuotaRefusal {
     /// The entity has no components.
+    #[error("Invalid empty client quota entity")]
     EmptyEntity,
     /// A part is neither user, client-id nor ip.
+    #[error("Unhandled client quota entity type: {0}")]
     UnknownType(String),
     /// A part of that type has an empty name.
+    #[error("Empty {0} not supported")]
     EmptyName(String),
     /// An ip component is combined with a user or client id.
+    // Kafka's message lacks the space too.
+    #[error("Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId")]
     MixedEntity,
     /// The name of an ip entity is not an IP address.
+    #[error("{0} is not a valid IP or resolvable host.")]
     InvalidIp(String),
     /// The entity has no such quota.
+    #[error("Invalid configuration key {0}")]
     UnknownKey(String),
     /// The value is not positive.
+    #[error("Quota {0} must be greater than 0")]
     NotPositive(String),
     /// The value is infinite or NaN.
+    #[error("Quota {0} must be a finite number")]
     NotFinite(String),
     /// The value must be an integer.
+    #[error("{0} cannot be a fractional value.")]
     Fraction(String),
     /// The value does not fit that type.
+    #[error("Proposed value for {0} is too large for {1}.")]
     TooLarge(String, &'static str),
 }
 
 impl Refusal for QuotaRefusal {
     fn code(&self) -> ErrorCode {
         ErrorCode::InvalidRequest
-    }
-}
-
-impl core::fmt::Display for QuotaRefusal {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::EmptyEntity => f.write_str("Invalid empty client quota entity"),
-            Self::UnknownType(kind) => write!(f, "Unhandled client quota entity type: {kind}"),
-            Self::EmptyName(kind) => write!(f, "Empty {kind} not supported"),
-            // Kafka's message lacks the space too.
-            Self::MixedEntity => f.write_str(
-                "Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId",
-            ),
-            Self::InvalidIp(name) => write!(f, "{name} is not a valid IP or resolvable host."),
-            Self::UnknownKey(key) => write!(f, "Invalid configuration key {key}"),
-            Self::NotPositive(key) => write!(f, "Quota {key} must be greater than 0"),
-            Self::NotFinite(key) => write!(f, "Quota {key} must be a finite number"),
-            Self::Fraction(key) => write!(f, "{key} cannot be a fractional value."),
-            Self::TooLarge(key, kind) => write!(f, "Proposed value for {key} is too large for {kind}."),
-        }
     }
 }
 

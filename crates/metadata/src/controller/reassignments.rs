@@ -28,21 +28,28 @@ pub struct Reassignment {
 }
 
 /// Why a partition is not reassigned.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ReassignmentRefusal {
     /// No topic has that name.
+    #[error("Unable to find a topic named {0}.")]
     UnknownTopic(TopicName),
     /// The topic has no such partition.
+    #[error("Unable to find partition {0}:{1}.")]
     UnknownPartition(TopicName, PartitionIndex),
     /// There is nothing to cancel.
+    #[error("{}", self.code().sentence())]
     NothingToCancel,
     /// The replica list is invalid.
+    #[error("{0}")]
     Replicas(AssignmentFault),
     /// The target adds a replica, which would need replication.
+    #[error("Broker {0} has no replica of this partition, and this node cannot fill one.")]
     NewReplica(BrokerId),
     /// None of the remaining replicas is in sync.
+    #[error("None of the replicas that would stay is in sync.")]
     NobodyInSync,
     /// The replication factor would change, which the request forbids.
+    #[error("The replication factor is changed from {from} to {to}")]
     ReplicationFactorChanges {
         /// The current replication factor.
         from: usize,
@@ -60,24 +67,6 @@ impl Refusal for ReassignmentRefusal {
                 ErrorCode::InvalidReplicaAssignment
             }
             Self::ReplicationFactorChanges { .. } => ErrorCode::InvalidReplicationFactor,
-        }
-    }
-}
-
-impl core::fmt::Display for ReassignmentRefusal {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::UnknownTopic(name) => write!(f, "Unable to find a topic named {name}."),
-            Self::UnknownPartition(name, index) => write!(f, "Unable to find partition {name}:{index}."),
-            Self::NothingToCancel => f.write_str(self.code().sentence()),
-            Self::Replicas(fault) => fault.fmt(f),
-            Self::NewReplica(id) => {
-                write!(f, "Broker {id} has no replica of this partition, and this node cannot fill one.")
-            }
-            Self::NobodyInSync => f.write_str("None of the replicas that would stay is in sync."),
-            Self::ReplicationFactorChanges { from, to } => {
-                write!(f, "The replication factor is changed from {from} to {to}")
-            }
         }
     }
 }

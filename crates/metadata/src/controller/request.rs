@@ -122,23 +122,35 @@ pub enum Reply {
 }
 
 /// Why a request as a whole is refused.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ControllerRefusal {
     /// A record could not be replayed, so the node must stop.
+    #[error("{0}")]
     Broken(ReplayError),
     /// The log has no records yet.
+    #[error("The metadata log is empty.")]
     NotBootstrapped,
     /// The log has records already.
+    #[error("The metadata log has been bootstrapped already.")]
     AlreadyBootstrapped,
     /// This node's broker is not registered.
+    #[error("This broker is not registered.")]
     NotRegistered,
     /// No such broker is registered.
+    #[error("Broker ID {0} is not currently registered")]
     UnknownBroker(BrokerId),
     /// A running broker cannot be unregistered.
+    #[error("Broker {0} is running; stop it first.")]
     BrokerIsAlive(BrokerId),
     /// The registration names no log directory, or one twice, or a reserved one.
+    #[error("A broker registers with at least one log directory, each once, none of the reserved ids.")]
     InvalidDirectories,
     /// A finalized level lies outside what the broker claims.
+    #[error(
+        "The metadata log has {name} at level {level}; this broker supports {min} to {max}.",
+        min = .claimed.min,
+        max = .claimed.max
+    )]
     UnsupportedFeature {
         /// The feature.
         name: String,
@@ -148,6 +160,7 @@ pub enum ControllerRefusal {
         claimed: LevelRange,
     },
     /// There are no producer ids left.
+    #[error("There are no producer ids left.")]
     ProducerIdsExhausted,
 }
 
@@ -161,30 +174,6 @@ impl Refusal for ControllerRefusal {
             Self::BrokerIsAlive(_) => ErrorCode::InvalidRequest,
             Self::InvalidDirectories => ErrorCode::InvalidRegistration,
             Self::UnsupportedFeature { .. } => ErrorCode::UnsupportedVersion,
-        }
-    }
-}
-
-impl core::fmt::Display for ControllerRefusal {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::Broken(error) => error.fmt(f),
-            Self::NotBootstrapped => f.write_str("The metadata log is empty."),
-            Self::AlreadyBootstrapped => f.write_str("The metadata log has been bootstrapped already."),
-            Self::NotRegistered => f.write_str("This broker is not registered."),
-            Self::UnknownBroker(id) => write!(f, "Broker ID {id} is not currently registered"),
-            Self::BrokerIsAlive(id) => write!(f, "Broker {id} is running; stop it first."),
-            Self::InvalidDirectories => f.write_str(
-                "A broker registers with at least one log directory, each once, none of the reserved ids.",
-            ),
-            Self::UnsupportedFeature { name, level, claimed } => {
-                let LevelRange { min, max } = claimed;
-                write!(
-                    f,
-                    "The metadata log has {name} at level {level}; this broker supports {min} to {max}."
-                )
-            }
-            Self::ProducerIdsExhausted => f.write_str("There are no producer ids left."),
         }
     }
 }

@@ -55,19 +55,25 @@ const ITERATIONS_MIN: i32 = 4_096;
 const ITERATIONS_MAX: i32 = 16_384;
 
 /// Why a user's credentials are not changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ScramRefusal {
     /// The request changes the same credential twice, or several of one user.
+    #[error("A user credential cannot be altered twice in the same request")]
     Duplicate,
     /// There is no such mechanism.
+    #[error("Unknown SCRAM mechanism")]
     UnknownMechanism,
     /// The user has no name.
+    #[error("Username must not be empty")]
     NoName,
     /// There is no such credential.
+    #[error("Attempt to delete a user credential that does not exist")]
     NotFound,
     /// Too few iterations.
+    #[error("Too few iterations")]
     TooFewIterations,
     /// Too many iterations.
+    #[error("Too many iterations")]
     TooManyIterations,
 }
 
@@ -80,19 +86,6 @@ impl Refusal for ScramRefusal {
                 ErrorCode::UnacceptableCredential
             }
             Self::NotFound => ErrorCode::ResourceNotFound,
-        }
-    }
-}
-
-impl core::fmt::Display for ScramRefusal {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::Duplicate => f.write_str("A user credential cannot be altered twice in the same request"),
-            Self::UnknownMechanism => f.write_str("Unknown SCRAM mechanism"),
-            Self::NoName => f.write_str("Username must not be empty"),
-            Self::NotFound => f.write_str("Attempt to delete a user credential that does not exist"),
-            Self::TooFewIterations => f.write_str("Too few iterations"),
-            Self::TooManyIterations => f.write_str("Too many iterations"),
         }
     }
 }

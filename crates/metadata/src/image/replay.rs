@@ -28,7 +28,8 @@ use crate::level::MetadataVersion;
 use crate::record::MetadataRecord;
 
 /// A record that is inconsistent with the image. The node must stop serving (cluster §6.3).
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[error("metadata record {record} at offset {offset} does not fit: {fault}")]
 pub struct ReplayError {
     /// The record's offset.
     pub offset: Offset,
@@ -38,30 +39,29 @@ pub struct ReplayError {
     pub fault: ReplayFault,
 }
 
-impl core::fmt::Display for ReplayError {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "metadata record {} at offset {} does not fit: {}", self.record, self.offset, self.fault)
-    }
-}
-
-impl core::error::Error for ReplayError {}
-
 /// Why the record cannot be applied.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ReplayFault {
     /// No topic has that id.
+    #[error("no topic has the id {0}")]
     UnknownTopic(Uuid),
     /// No topic has that name.
+    #[error("no topic has the name {0}")]
     UnknownTopicName(String),
     /// A topic of that id or name is there already.
+    #[error("the topic {0} exists already")]
     TopicExists(String),
     /// The topic has no such partition.
+    #[error("the topic {0} has no partition {1}")]
     UnknownPartition(Uuid, PartitionIndex),
     /// A partition field has an invalid value.
+    #[error("partition {0} has an impossible field")]
     InvalidPartition(PartitionIndex),
     /// No such broker is registered.
+    #[error("broker {0} is not registered")]
     UnknownBroker(BrokerId),
     /// The broker is registered with another epoch.
+    #[error("the broker is registered with epoch {registered}, not {found}")]
     BrokerEpoch {
         /// The epoch of the registration.
         registered: BrokerEpoch,
@@ -69,36 +69,14 @@ pub enum ReplayFault {
         found: BrokerEpoch,
     },
     /// A level of `metadata.version` whose records we cannot read.
+    #[error("metadata.version {0} is above {max}, the highest that is understood", max = MetadataVersion::MAX)]
     UnsupportedMetadataVersion(i16),
     /// A transaction begins inside another.
+    #[error("a metadata transaction is open already")]
     TransactionOpen,
     /// A transaction ends without having begun.
+    #[error("no metadata transaction is open")]
     NoTransaction,
-}
-
-impl core::fmt::Display for ReplayFault {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::UnknownTopic(id) => write!(f, "no topic has the id {id}"),
-            Self::UnknownTopicName(name) => write!(f, "no topic has the name {name}"),
-            Self::TopicExists(name) => write!(f, "the topic {name} exists already"),
-            Self::UnknownPartition(id, index) => write!(f, "the topic {id} has no partition {index}"),
-            Self::InvalidPartition(index) => write!(f, "partition {index} has an impossible field"),
-            Self::UnknownBroker(id) => write!(f, "broker {id} is not registered"),
-            Self::BrokerEpoch { registered, found } => {
-                write!(f, "the broker is registered with epoch {registered}, not {found}")
-            }
-            Self::UnsupportedMetadataVersion(level) => {
-                write!(
-                    f,
-                    "metadata.version {level} is above {}, the highest that is understood",
-                    MetadataVersion::MAX
-                )
-            }
-            Self::TransactionOpen => f.write_str("a metadata transaction is open already"),
-            Self::NoTransaction => f.write_str("no metadata transaction is open"),
-        }
-    }
 }
 
 /// The entity of a quota record.

@@ -7,9 +7,8 @@ use core::fmt;
 
 use fencepost_types::{ErrorCode, Millis, Offset, Sequence};
 
-use crate::batch::BatchError;
 use crate::compression::CompressionError;
-use crate::header::Attributes;
+use crate::header::{Attributes, BatchError};
 use crate::walk::RecordError;
 
 /// How many refused records an answer lists. The batch is refused with all its records anyway; a compressed batch
@@ -78,17 +77,22 @@ impl RecordRefusal {
 }
 
 /// Why a batch is refused. Nothing of it is written.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendRefusal {
     /// Null, empty, or a batch that is cut off.
+    #[error("the records hold no whole batch")]
     NoBatch,
     /// More than one batch.
+    #[error("the records hold more than one batch")]
     SeveralBatches,
     /// A message of format 0 or 1. Source: KIP-724.
+    #[error("the records have format {0}; only 2 is taken")]
     OldMagic(i8),
     /// Neither length nor format make sense.
+    #[error("{0}")]
     Framing(BatchError),
     /// The checksum is wrong.
+    #[error("{}", BatchError::Crc { stored: *.stored, computed: *.computed })]
     Crc {
         /// What the header says.
         stored: u32,
@@ -96,6 +100,7 @@ pub enum AppendRefusal {
         computed: u32,
     },
     /// Above `max.message.bytes`.
+    #[error("the batch has {bytes} bytes, above max.message.bytes ({bytes_max})")]
     TooLarge {
         /// The whole batch.
         bytes: usize,
@@ -103,6 +108,7 @@ pub enum AppendRefusal {
         bytes_max: i32,
     },
     /// Above `segment.bytes`.
+    #[error("the batch has {bytes} bytes, above segment.bytes ({segment_bytes})")]
     LargerThanSegment {
         /// The whole batch.
         bytes: usize,
@@ -110,8 +116,10 @@ pub enum AppendRefusal {
         segment_bytes: i32,
     },
     /// A client's batch begins at another offset than 0.
+    #[error("the batch begins at offset {0}, not at 0")]
     BaseOffset(Offset),
     /// Record count and offset range do not agree, or the batch has no records.
+    #[error("the batch counts {record_count} records, but its last offset is base + {last_offset_delta}")]
     OffsetRange {
         /// What the header counts.
         record_count: i32,
@@ -119,21 +127,28 @@ pub enum AppendRefusal {
         last_offset_delta: i32,
     },
     /// Clients do not write control records.
+    #[error("clients may not write control records")]
     ControlBatch,
     /// A producer id without a sequence.
+    #[error("the batch has a producer id, but base sequence {0}")]
     NoSequence(Sequence),
     /// A transactional batch without a producer id.
+    #[error("the batch is transactional, but has no producer id")]
     NoProducerId,
     /// Codec 5, 6 or 7.
+    #[error("there is no codec {}", .0.0 & Attributes::COMPRESSION_MASK)]
     UnknownCodec(Attributes),
     /// zstd in a request of a version whose consumers may not know it. Source: KIP-110.
+    #[error("zstd needs Produce version 7 or above, not {produce_version}")]
     ZstdTooEarly {
         /// The request's version.
         produce_version: i16,
     },
     /// The payload is not the records that the header counts.
+    #[error("{0}")]
     Malformed(RecordError),
     /// Offset deltas are not 0, 1, 2 …
+    #[error("record {index} has offset delta {found}")]
     OffsetDelta {
         /// The first record that is out of step.
         index: i32,
@@ -141,6 +156,10 @@ pub enum AppendRefusal {
         found: i32,
     },
     /// Single records are at fault, and the batch goes with them. Source: KIP-467.
+    #[error(
+        "{refused_count} of {record_count} records are refused{}",
+        .refused.first().map(|first| format!("; record {}: {:?}", first.index, first.fault)).unwrap_or_default()
+    )]
     Records {
         /// The first of them, at most [`RECORD_REFUSALS_MAX`], in order.
         refused: Vec<RecordRefusal>,
@@ -243,50 +262,3 @@ impl AppendRefusal {
         }
     }
 }
-
-impl fmt::Display for AppendRefusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = match self {
-            Self::NoBatch => "the records hold no whole batch".to_string(),
-            Self::SeveralBatches => "the records hold more than one batch".to_string(),
-            Self::OldMagic(magic) => format!("the records have format {magic}; only 2 is taken"),
-            Self::Framing(error) => error.to_string(),
-            Self::Crc { stored, computed } => {
-                BatchError::Crc { stored: *stored, computed: *computed }.to_string()
-            }
-            Self::TooLarge { bytes, bytes_max } => {
-                format!("the batch has {bytes} bytes, above max.message.bytes ({bytes_max})")
-            }
-            Self::LargerThanSegment { bytes, segment_bytes } => {
-                format!("the batch has {bytes} bytes, above segment.bytes ({segment_bytes})")
-            }
-            Self::BaseOffset(offset) => format!("the batch begins at offset {offset}, not at 0"),
-            Self::OffsetRange { record_count, last_offset_delta } => {
-                format!(
-                    "the batch counts {record_count} records, but its last offset is base + {last_offset_delta}"
-                )
-            }
-            Self::ControlBatch => "clients may not write control records".to_string(),
-            Self::NoSequence(sequence) => {
-                format!("the batch has a producer id, but base sequence {sequence}")
-            }
-            Self::NoProducerId => "the batch is transactional, but has no producer id".to_string(),
-            Self::UnknownCodec(attributes) => {
-                format!("there is no codec {}", attributes.0 & Attributes::COMPRESSION_MASK)
-            }
-            Self::ZstdTooEarly { produce_version } => {
-                format!("zstd needs Produce version 7 or above, not {produce_version}")
-            }
-            Self::Malformed(error) => error.to_string(),
-            Self::OffsetDelta { index, found } => format!("record {index} has offset delta {found}"),
-            Self::Records { refused, refused_count, record_count, .. } => {
-                let first =
-                    refused.first().map(|first| format!("; record {}: {:?}", first.index, first.fault));
-                format!("{refused_count} of {record_count} records are refused{}", first.unwrap_or_default())
-            }
-        };
-        f.write_str(&text)
-    }
-}
-
-impl core::error::Error for AppendRefusal {}

@@ -10,42 +10,33 @@ use crate::limits::{
 };
 
 /// Why bytes could not be read as the message asked for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum DecodeError {
     /// The bytes end before the field does; also a count or length beyond the bytes that are left.
+    #[error("the bytes end before the message does")]
     Truncated,
     /// A null where the field must have a value.
+    #[error("a field is null that must not be")]
     UnexpectedNull,
     /// A varint of more than five (varlong: ten) bytes.
+    #[error("a variable-length number is too long")]
     VarintTooLong,
     /// A string of more than 32767 bytes.
+    #[error("a string is longer than 32767 bytes")]
     StringTooLong,
     /// A tagged field did not use exactly the bytes its size announced.
+    #[error("a tagged field has another size than announced")]
     TaggedFieldSize,
     /// A tagged field that only other versions of the message have.
+    #[error("a tagged field is of another version")]
     UnexpectedTag,
     /// The elements of its arrays would take far more memory than the bytes they come from, or are too many.
+    #[error("the arrays have too many elements")]
     TooManyElements,
     /// The message has no such version.
+    #[error("the message has no such version")]
     UnsupportedVersion,
 }
-
-impl core::fmt::Display for DecodeError {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.write_str(match self {
-            Self::Truncated => "the bytes end before the message does",
-            Self::UnexpectedNull => "a field is null that must not be",
-            Self::VarintTooLong => "a variable-length number is too long",
-            Self::StringTooLong => "a string is longer than 32767 bytes",
-            Self::TaggedFieldSize => "a tagged field has another size than announced",
-            Self::UnexpectedTag => "a tagged field is of another version",
-            Self::TooManyElements => "the arrays have too many elements",
-            Self::UnsupportedVersion => "the message has no such version",
-        })
-    }
-}
-
-impl core::error::Error for DecodeError {}
 
 /// What a field read is answered with.
 pub type Decoded<T> = Result<T, DecodeError>;
