@@ -1,4 +1,4 @@
-//! The headers in front of each body, and which version of them goes with which API.
+//! Request and response headers, and the header version for each API version.
 
 use alloc::string::String;
 use core::ops::RangeInclusive;
@@ -13,13 +13,13 @@ impl ApiKey {
         self as i16
     }
 
-    /// The versions that the codec knows, an unstable one among them.
+    /// The versions that the codec supports, including any unstable one.
     pub const fn versions(self) -> RangeInclusive<i16> {
         let (low, high) = self.bounds();
         low..=high
     }
 
-    /// The versions that Kafka shows without being asked for unstable ones.
+    /// The versions that Kafka advertises unless unstable versions are enabled.
     pub const fn stable_versions(self) -> RangeInclusive<i16> {
         let (low, high) = self.bounds();
         low..=high - self.latest_version_unstable() as i16
@@ -30,8 +30,8 @@ impl ApiKey {
         version >= self.flexible_from()
     }
 
-    /// The version of the header in front of a request of `version`. A version of ApiVersions that is not known yet
-    /// has the flexible one, also a negative version: only behind a good header of that kind is it answered.
+    /// The header version for a request of `version`. Unknown ApiVersions versions, including negative ones, use the
+    /// flexible header and get a response only if that header is valid.
     ///
     /// Source: KIP-511, wire-apis §2.
     pub const fn request_header_version(self, version: i16) -> i16 {
@@ -39,8 +39,8 @@ impl ApiKey {
         if self.is_flexible(version) || unknown { 2 } else { 1 }
     }
 
-    /// The version of the header in front of a response of `version`. That of ApiVersions is always 0: the client
-    /// that asks does not know yet what the broker can do.
+    /// The header version for a response of `version`. It is always 0 for ApiVersions, because the client does not yet
+    /// know which versions the broker supports.
     ///
     /// Source: KIP-511, wire-apis §2.
     pub const fn response_header_version(self, version: i16) -> i16 {
@@ -48,16 +48,16 @@ impl ApiKey {
     }
 }
 
-/// What stands before a request's body.
+/// A request header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// The API, perhaps one that is not known here.
+    /// The API key, which may be unknown.
     pub api_key_code: i16,
-    /// The version of the request, perhaps one that is not known here.
+    /// The request version, which may be unsupported.
     pub api_version: i16,
-    /// Comes back in the response.
+    /// Echoed in the response.
     pub correlation_id: i32,
-    /// What the client calls itself.
+    /// The client id.
     pub client_id: Option<String>,
 }
 
@@ -67,9 +67,8 @@ impl RequestHeader {
         ApiKey::from_code(self.api_key_code)
     }
 
-    /// Reads a header, of the version that its API and version call for. An API that is not known here is taken to
-    /// have the old header, so that its key and version can still be told. The client id has the old encoding in
-    /// both versions.
+    /// Decodes the header version that the API and request version require. An unknown API is assumed to use the
+    /// non-flexible header, so that its key and version can be reported. The client id is never compact.
     ///
     /// Source: KIP-482, wire-apis §2.
     pub fn decode(r: &mut Reader) -> Decoded<Self> {
@@ -82,7 +81,7 @@ impl RequestHeader {
         Ok(header)
     }
 
-    /// Writes the header, of the version that its API and version call for.
+    /// Encodes the header version that the API and request version require.
     #[cfg(feature = "client")]
     pub fn encode(&self, w: &mut Writer) {
         w.i16(self.api_key_code);
@@ -95,15 +94,15 @@ impl RequestHeader {
     }
 }
 
-/// What stands before a response's body.
+/// A response header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResponseHeader {
-    /// That of the request.
+    /// The request's correlation id.
     pub correlation_id: i32,
 }
 
 impl ResponseHeader {
-    /// Reads the header in front of a response of an API's `version`.
+    /// Decodes the response header for `version` of an API.
     #[cfg(feature = "client")]
     pub fn decode(r: &mut Reader, api_key: ApiKey, version: i16) -> Decoded<Self> {
         let header = Self { correlation_id: r.i32()? };
@@ -113,7 +112,7 @@ impl ResponseHeader {
         Ok(header)
     }
 
-    /// Writes the header in front of a response of an API's `version`.
+    /// Encodes the response header for `version` of an API.
     pub fn encode(&self, w: &mut Writer, api_key: ApiKey, version: i16) {
         w.i32(self.correlation_id);
         if api_key.response_header_version(version) >= 1 {
@@ -122,16 +121,16 @@ impl ResponseHeader {
     }
 }
 
-/// A whole response, but for the length in front of its frame.
+/// Encodes a response's header and body, without the frame's size prefix.
 pub fn encode_response(correlation_id: i32, api_key: ApiKey, version: i16, body: &ResponseBody) -> Writer {
-    assert_eq!(body.api_key(), api_key, "an answer to another API");
+    assert_eq!(body.api_key(), api_key, "the response is for a different API");
     let mut w = Writer::new();
     ResponseHeader { correlation_id }.encode(&mut w, api_key, version);
     body.encode(&mut w, version);
     w
 }
 
-/// A whole request, but for the length in front of its frame.
+/// Encodes a request's header and body, without the frame's size prefix.
 #[cfg(feature = "client")]
 pub fn encode_request<R: crate::Request>(
     correlation_id: i32,

@@ -8,18 +8,19 @@
 //!   └────────────────┴──────────────┘
 //!   ┌─────────────────┬───────────────┐                 encode_response
 //!   │ response header │ response body │ ◄──────────────────────────────────────────────  ResponseBody::Produce(…)
-//!   └─────────────────┴───────────────┘  as chunks: records are kept as the slices they are
+//!   └─────────────────┴───────────────┘  as chunks: records are not copied
 //! ```
 //!
 //! Invariants
-//! - W1: no bytes make decoding panic, recurse, or take memory beyond `limits::DECODED_ELEMENT_RATIO_MAX` times their
-//!   number (and `DECODED_ELEMENT_BYTES_FREE` besides) for elements; byte fields are slices of the frame.
-//! - W2: what Kafka takes as well-formed decodes, what it calls malformed is an error (`wire-apis §2`).
+//! - W1: no input makes decoding panic or recurse. Array elements use at most `limits::DECODED_ELEMENT_RATIO_MAX` times
+//!   the input size plus `DECODED_ELEMENT_BYTES_FREE`. Byte fields are slices of the frame.
+//! - W2: input that Kafka considers well-formed decodes, and input that it considers malformed is an error
+//!   (`wire-apis §2`).
 //! - W3: a field that a version lacks decodes to the schema's default and is left out when written.
-//! - W4: decoding what was encoded gives the same bytes when encoded again, for every version of every message.
-//! - W5: the answer to ApiVersions has a header of version 0, whatever its version.
+//! - W4: for every version of every message, decoding and re-encoding an encoded message gives the same bytes.
+//! - W5: an ApiVersions response always has header version 0.
 //!
-//! Requests are read and responses written always; the other way round is behind the feature `client`.
+//! Decoding requests and encoding responses is always available. The reverse needs the `client` feature.
 
 #![no_std]
 

@@ -1,11 +1,11 @@
-//! What every message can do, for code that works with any of them.
+//! Traits for code that is generic over messages.
 
 use fencepost_types::wire::{Decoded, Reader, Writer};
 
 use crate::ApiKey;
 
-/// A message that is read and written. Each message has the same two functions of its own, so that this trait is needed
-/// for generic code only; with the feature `client` every message has it.
+/// A message that can be decoded and encoded. Each message also has these functions as inherent methods, so only
+/// generic code needs the trait. With the `client` feature, every message implements it.
 pub trait Message: Sized {
     /// Kafka's name.
     const NAME: &'static str;
@@ -14,22 +14,22 @@ pub trait Message: Sized {
     /// The highest version.
     const VERSION_MAX: i16;
 
-    /// Reads the message as `version` has it.
+    /// Decodes the given version of the message.
     fn decode(r: &mut Reader, version: i16) -> Decoded<Self>;
 
-    /// Writes the message as `version` has it, which must be one of its own.
+    /// Encodes the given version, which must be one that the message supports.
     fn encode(&self, w: &mut Writer, version: i16);
 }
 
-/// A request, with what answers it.
+/// A request and its response type.
 pub trait Request: Message {
     /// Its API.
     const API_KEY: ApiKey;
-    /// The message that answers it.
+    /// The response type.
     type Response: Message;
 }
 
-/// Passes on to the functions that the message has itself.
+/// Implements the trait by delegating to the message's inherent methods.
 #[cfg(feature = "client")]
 macro_rules! message {
     ($name:ident) => {

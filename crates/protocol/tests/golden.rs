@@ -39,7 +39,7 @@ fn captured_requests_are_written_back_the_same() {
     assert!(seen > 100);
 }
 
-/// W4 on real traffic: responses. W5: the captured answers to ApiVersions have a header of version 0.
+/// W4 on real traffic: responses. W5: the captured ApiVersions responses have a header of version 0.
 /// Covers: golden/wire
 #[test]
 fn captured_responses_are_written_back_the_same() {

@@ -1,5 +1,5 @@
-//! W1: cut frames, huge counts and lengths, and garbage, under an allocator that counts.
-// The allocator below is the only way to see what decoding takes; it adds nothing but a counter.
+//! W1: truncated frames, huge counts and lengths, and garbage, under a counting allocator.
+// Measuring decoding's memory needs a custom allocator, which only adds a counter.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -14,7 +14,7 @@ use fencepost_types::wire::Reader;
 mod walk;
 use walk::{Fill, Rng, uvarint};
 
-/// Elements of arrays take five times their bytes, a string that is not UTF-8 three times; the rest is slices.
+/// Array elements may take five times their wire size, and invalid UTF-8 strings three times. Other fields are slices.
 const TIMES_FRAME: usize = 8;
 
 thread_local! {
@@ -27,12 +27,12 @@ struct Counting;
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATED.with(|sum| sum.set(sum.get().saturating_add(layout.size())));
-        // SAFETY: the caller's promises are those of this call.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
-        // SAFETY: the caller's promises are those of this call.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.dealloc(at, layout) }
     }
 }
@@ -46,7 +46,7 @@ enum Side {
     Response,
 }
 
-/// Decodes; fails the test where that took more than W1 allows. Everything ever allocated counts, freed or not.
+/// Decodes, and fails the test if that allocates more than W1 allows. Everything ever allocated counts, freed or not.
 fn decode(side: Side, key: ApiKey, version: i16, frame: Vec<u8>) -> bool {
     let length = frame.len();
     let mut r = Reader::new(Bytes::from(frame));
@@ -61,7 +61,7 @@ fn decode(side: Side, key: ApiKey, version: i16, frame: Vec<u8>) -> bool {
     good
 }
 
-/// Calls with every API, side and version, and well-formed bytes of it, at most `bytes_max`.
+/// Calls `with` for every API, side and version, with a well-formed sample of at most `bytes_max` bytes if possible.
 fn each(bytes_max: usize, mut with: impl FnMut(Side, ApiKey, i16, Vec<u8>)) {
     let schema = walk::schema();
     for key in ApiKey::ALL {
@@ -72,7 +72,7 @@ fn each(bytes_max: usize, mut with: impl FnMut(Side, ApiKey, i16, Vec<u8>)) {
                 let sample = |seed| schema[&*name].bytes(version, Fill::Random, &mut Rng(seed));
                 let mut samples: Vec<Vec<u8>> = (0..12).map(sample).collect();
                 samples.sort_by_key(Vec::len);
-                // The fullest that is small enough, or the smallest.
+                // The largest sample that fits, or else the smallest.
                 let fitting = samples.iter().rposition(|sample| sample.len() <= bytes_max).unwrap_or(0);
                 with(side, key, version, samples.swap_remove(fitting));
             }
@@ -95,7 +95,7 @@ fn every_cut_is_refused() {
     });
 }
 
-/// Numbers put over any place of a good frame, where a count or a length may stand.
+/// Overwriting any position of a valid frame with a huge count or length causes no large allocation.
 #[test]
 fn huge_numbers_anywhere_take_no_memory() {
     let numbers: [&[u8]; 6] = [
@@ -118,8 +118,7 @@ fn huge_numbers_anywhere_take_no_memory() {
     });
 }
 
-/// Counts that the bytes behind them do hold, of the smallest elements there are: the memory they would take is
-/// bounded by the budget for elements.
+/// The element budget bounds memory even if a frame really contains a huge number of minimal elements.
 #[test]
 fn many_small_elements_stay_within_the_budget() {
     const BEHIND: u32 = 192 * 1024;
@@ -139,7 +138,7 @@ fn many_small_elements_stay_within_the_budget() {
     });
 }
 
-/// The worst there is: a frame of empty strings, and of the smallest structs, as long as the frame goes.
+/// The worst case: a frame filled with empty strings or minimal structs.
 #[test]
 fn arrays_of_nothing_are_refused() {
     let mut frame = Vec::new();
@@ -159,7 +158,7 @@ fn garbage_is_harmless() {
             for version in key.versions() {
                 for side in [Side::Request, Side::Response] {
                     let length = rng.below(1 << (round / 2 + 2)) as usize;
-                    // Small bytes make arrays and strings that are taken, large ones end at once.
+                    // Small byte values form valid arrays and strings. Large ones make decoding fail early.
                     let bound = [256, 3, 16][(round % 3) as usize];
                     let frame = (0..length).map(|_| rng.below(bound) as u8).collect();
                     decode(side, key, version, frame);

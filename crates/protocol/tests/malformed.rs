@@ -1,4 +1,4 @@
-//! What Kafka calls malformed and what it lets pass (wire-apis §2), one test a rule.
+//! The input that Kafka rejects as malformed or tolerates (wire-apis §2), with one test per rule.
 
 use bytes::Bytes;
 use fencepost_protocol::messages::*;
@@ -42,7 +42,7 @@ fn lengths_below_minus_one_are_null() {
     assert_eq!(metadata(9, &[0xff, 0xff, 0xff, 0xff, 0x0f, 1, 0, 0, 0]).unwrap().topics, None);
 }
 
-/// Five bytes are a varint whatever their bits, six are not.
+/// A five-byte varint is accepted even if it overflows. A six-byte one is not.
 #[test]
 fn varints_have_at_most_five_bytes() {
     assert_eq!(metadata(9, &[0xff, 0xff, 0xff, 0xff, 0x7f, 0, 0, 0, 0]).unwrap().topics, None);
@@ -51,7 +51,7 @@ fn varints_have_at_most_five_bytes() {
     assert_eq!(metadata(9, &six), Err(DecodeError::VarintTooLong));
 }
 
-/// Any byte but zero is true; bytes behind the body pass; a name need not be UTF-8.
+/// Any non-zero byte is true, trailing bytes are ignored, and a name need not be valid UTF-8.
 /// Covers: manners/malformed
 #[test]
 fn leniencies() {
@@ -74,21 +74,21 @@ fn tags_of_other_versions_are_refused() {
     let replica_state = [1, 1, 13, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0];
     assert_eq!(body(15, &replica_state).unwrap().replica_state.replica_epoch, 2);
     assert_eq!(body(12, &replica_state), Err(DecodeError::UnexpectedTag));
-    // Differs from Kafka, which does not look at the size of a tag that it knows: the size must be the field's own.
+    // Differs from Kafka, which ignores the declared size of a known tag. Here it must match the field.
     let mut longer = replica_state.to_vec();
     longer[2] += 1;
     longer.push(0);
     assert_eq!(body(15, &longer), Err(DecodeError::TaggedFieldSize));
 }
 
-/// Tags that are not known here are skipped, in any order and also repeated.
+/// Unknown tags are skipped, even if out of order or repeated.
 /// Covers: manners/unknown-tags
 #[test]
 fn unknown_tags_are_skipped() {
     assert!(metadata(9, &[0, 1, 0, 0, 3, 101, 1, 9, 100, 0, 100, 2, 1, 2]).is_ok());
     let list: fn(&[u8]) -> Decoded<RequestBody> = |bytes| decode(ApiKey::ListTransactions, 0, bytes);
     assert!(list(&[1, 1, 1, 5, 1, 0]).is_ok());
-    // One tag too few, one larger than what is left, two thousand million of them.
+    // A missing tag, a tag larger than the remaining input, and a count of two billion.
     assert_eq!(list(&[1, 1, 2, 5, 1, 0]), Err(DecodeError::Truncated));
     assert_eq!(list(&[1, 1, 1, 5, 2, 0]), Err(DecodeError::Truncated));
     assert_eq!(list(&[1, 1, 0xff, 0xff, 0xff, 0xff, 0x07]), Err(DecodeError::Truncated));
@@ -108,7 +108,7 @@ fn long_strings_are_refused() {
     assert_eq!(long(32_768), Err(DecodeError::StringTooLong));
 }
 
-/// Wire-apis trap 29: eight bytes that announce two thousand million topics are refused before anything is reserved.
+/// Wire-apis trap 29: eight bytes that declare two billion topics are rejected before any allocation.
 /// Covers: wire-apis trap 29
 #[test]
 fn a_count_beyond_the_bytes_is_refused() {
@@ -118,7 +118,7 @@ fn a_count_beyond_the_bytes_is_refused() {
     assert!(metadata(0, &[0, 0, 0, 2, 0, 0, 0, 0]).is_ok());
 }
 
-/// The client id has the old encoding in both header versions; the second ends with tags, which are skipped.
+/// The client id is non-compact in both header versions. Version 2 ends with tagged fields, which are skipped.
 #[test]
 fn request_headers() {
     let header = |bytes: &[u8]| RequestHeader::decode(&mut Reader::new(Bytes::copy_from_slice(bytes)));
@@ -127,7 +127,7 @@ fn request_headers() {
     let new = header(&[0, 3, 0, 9, 0, 0, 0, 7, 0, 1, b'c', 1, 5, 1, 9]).unwrap();
     assert_eq!(new.client_id.as_deref(), Some("c"));
     assert_eq!(header(&[0, 3, 0, 9, 0, 0, 0, 7, 0, 1, b'c']), Err(DecodeError::Truncated));
-    // An unknown key is told from its header, so that it can be named when the connection is closed.
+    // A header with an unknown key still decodes, so that the key can be logged when the connection is closed.
     let unknown = header(&[0, 4, 0, 0, 0, 0, 0, 7, 0, 0]).unwrap();
     assert_eq!((unknown.api_key(), unknown.api_key_code), (None, 4));
     // Versions of ApiVersions that are not known have the flexible header.
@@ -139,8 +139,8 @@ fn request_headers() {
     }
 }
 
-/// Wire-apis trap 1: the answer to ApiVersions has the old header in every version; SaslHandshake and OffsetDelete
-/// are never flexible.
+/// Wire-apis trap 1: the ApiVersions response has header version 0 in every version; SaslHandshake and OffsetDelete are
+/// never flexible.
 /// Covers: wire-apis trap 1
 #[test]
 fn header_versions() {

@@ -1,5 +1,5 @@
-//! Every version of every message against the public crate `kafka-protocol`, where it has that version: what the schema
-//! makes and our codec writes is read and written back unchanged by theirs.
+//! Compares every message version with the `kafka-protocol` crate, where it supports that version. Its codec must
+//! decode our output and re-encode it unchanged.
 
 use bytes::{Bytes, BytesMut};
 use fencepost_protocol::Message;
@@ -12,7 +12,7 @@ use walk::{Fill, Rng};
 
 const SEEDS: u64 = 20;
 
-/// Returns how many versions both know.
+/// Returns the number of versions that both codecs support.
 fn check<Our: Message, Their: Theirs + Decodable + Encodable>() -> i16 {
     let schema = walk::schema();
     let walk = &schema[Our::NAME];
@@ -33,7 +33,7 @@ fn check<Our: Message, Their: Theirs + Decodable + Encodable>() -> i16 {
             theirs.encode(&mut again, version).expect(&at);
             assert_eq!(again, written, "{at}");
 
-            // And the way back: what they write is read by us.
+            // Our codec must also decode their output.
             let back = Our::decode(&mut Reader::new(again.freeze()), version).expect(&at);
             let mut w = Writer::new();
             back.encode(&mut w, version);
@@ -43,7 +43,7 @@ fn check<Our: Message, Their: Theirs + Decodable + Encodable>() -> i16 {
     (high - low + 1).max(0)
 }
 
-/// One test a message. Those that the crate lacks have vectors of their own (`tests/vectors.rs`).
+/// One test per message. Those that the crate lacks have vectors of their own (`tests/vectors.rs`).
 macro_rules! entry {
     (StreamsGroupHeartbeatRequest) => {};
     (StreamsGroupHeartbeatResponse) => {};

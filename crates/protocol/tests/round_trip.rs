@@ -1,4 +1,4 @@
-//! Every version of every message against a second reading of the schema (W2, W3, W4).
+//! Tests every version of every message against an independent interpreter of the schema (W2, W3, W4).
 
 use std::fmt::Debug;
 
@@ -43,10 +43,10 @@ fn round_trip<M: Message + Clone + Debug + PartialEq>(walk: &Walk, version: i16,
     let (message, rest) = decode::<M>(bytes.clone(), version);
     assert_eq!(rest, 0, "{} {version} seed {seed}", M::NAME);
     assert_eq!(encode(&message, version), bytes, "{} {version} seed {seed}: {message:?}", M::NAME);
-    // Bytes behind the body pass, and stay where they are (wire-apis §2).
+    // Trailing bytes are allowed and left unread (wire-apis §2).
     let (again, rest) = decode::<M>([&bytes[..], b"more"].concat().into(), version);
     assert_eq!((again, rest), (message.clone(), 4), "{} {version} seed {seed}", M::NAME);
-    // A message made for one version can be written in any other: what that one lacks is left out (W3).
+    // A message from one version can be encoded in any other, omitting the fields that it lacks (W3).
     for other in walk.low..=walk.high {
         let cut = encode(&message, other);
         let (as_read, rest) = decode::<M>(cut.clone(), other);
@@ -55,8 +55,8 @@ fn round_trip<M: Message + Clone + Debug + PartialEq>(walk: &Walk, version: i16,
     }
 }
 
-/// One test a message: what the schema says its bytes are is read whole and written back the same, in every version;
-/// and an empty struct is written as the schema's defaults.
+/// One test per message: bytes generated from the schema round-trip in every version, and a default struct encodes the
+/// schema's defaults.
 macro_rules! entry {
     ($name:ident) => {
         #[test]

@@ -1,5 +1,5 @@
-//! Bytes written by hand or confirmed by Apache Kafka, above all of what public codecs lack, and the layout traps of
-//! wire-apis §15.
+//! Test vectors written by hand or confirmed by Apache Kafka. They cover mainly the messages that public codecs lack,
+//! and the layout traps of wire-apis §15.
 
 use bytes::Bytes;
 use fencepost_protocol::messages::*;
@@ -19,12 +19,12 @@ fn response(body: impl Into<ResponseBody>, version: i16) -> String {
     hex::encode(w.into_bytes())
 }
 
-/// Bytes without the spaces that tell their fields apart.
+/// Removes the spaces that separate the fields.
 fn packed(text: &str) -> String {
     text.split_whitespace().collect()
 }
 
-/// What Kafka 4.4.0's own classes read and wrote back unchanged does the same here.
+/// Vectors that round-trip through Kafka 4.4.0's own classes also round-trip here.
 #[test]
 fn what_kafka_has_confirmed_is_written_back_the_same() {
     let text = include_str!("../testdata/kafka-4.4.txt");
@@ -45,7 +45,7 @@ fn what_kafka_has_confirmed_is_written_back_the_same() {
     assert!(seen > 50);
 }
 
-/// Version 2 carries the transaction version of the marker, behind the coordinator's epoch (KIP-1228).
+/// Version 2 carries the transaction version of the marker, after the coordinator's epoch (KIP-1228).
 #[test]
 fn write_txn_markers_2() {
     use write_txn_markers_request::{Markers, Topics};
@@ -78,7 +78,7 @@ fn api_versions_5() {
     assert_eq!(request(body, 5), packed("0261 0231 00 ffffffff 00"));
 }
 
-/// Wire-apis trap 2: the answer to an unknown version is readable as version 0, with the range of key 18 alone.
+/// Wire-apis trap 2: the response to an unknown version is readable as version 0, with the range of key 18 alone.
 /// Covers: wire-apis trap 2
 #[test]
 fn api_versions_of_an_unknown_version() {
@@ -88,7 +88,7 @@ fn api_versions_of_an_unknown_version() {
     assert_eq!(response(body, 0), packed("0023 00000001 0012 0000 0005"));
 }
 
-/// An INVALID_REQUEST answer keeps the encoding of the version asked for (wire-apis §2).
+/// An INVALID_REQUEST response uses the encoding of the requested version (wire-apis §2).
 #[test]
 fn api_versions_of_an_invalid_request() {
     let body = ApiVersionsResponse { error_code: 42, ..Default::default() };
@@ -110,7 +110,7 @@ fn init_producer_id_6() {
     assert_eq!(ApiKey::InitProducerId.stable_versions(), 0..=5);
 }
 
-/// From version 6 (TxnOffsetCommit) and 10 (OffsetCommit) on, topics go by id alone.
+/// From version 6 (TxnOffsetCommit) and 10 (OffsetCommit) on, topics are identified only by id.
 #[test]
 fn topic_ids_in_place_of_names() {
     use txn_offset_commit_response::{Partitions, Topics};
@@ -150,8 +150,8 @@ fn describe_producers_has_a_wide_epoch() {
     assert_eq!(response(body, 0), packed(bytes));
 }
 
-/// Wire-apis trap 6: the preferred read replica stands between the aborted transactions and the records, from
-/// version 11 on.
+/// Wire-apis trap 6: the preferred read replica comes between the aborted transactions and the records, from version 11
+/// on.
 /// Covers: wire-apis trap 6
 #[test]
 fn fetch_has_the_preferred_replica_before_the_records() {
@@ -173,7 +173,7 @@ fn fetch_has_the_preferred_replica_before_the_records() {
     assert_eq!(response(body, 11), packed(&format!("{before} 00000007 {after}")));
 }
 
-/// Records of a Fetch answer leave as the slices they are.
+/// The records of a Fetch response are not copied.
 #[test]
 fn records_are_not_copied() {
     let batch = Bytes::from(vec![7; 4096]);
@@ -189,7 +189,7 @@ fn records_are_not_copied() {
     assert_eq!(w.into_pieces().iter().filter(|piece| is_it(piece)).count(), 2);
 }
 
-/// And records of a Produce request are slices of the frame.
+/// The records of a Produce request are slices of the frame.
 #[test]
 fn produced_records_are_slices_of_the_frame() {
     let text = "ffff ffff 000003e8 00000001 0001 74 00000001 00000000 00000004 01020304";
@@ -199,7 +199,7 @@ fn produced_records_are_slices_of_the_frame() {
     assert_eq!(records.as_ptr(), frame[frame.len() - 4..].as_ptr());
 }
 
-/// A null that a version does not know is written as an empty value.
+/// A null is encoded as an empty value in versions where the field is not nullable.
 #[test]
 fn null_where_a_version_has_none_is_written_empty() {
     let topic = metadata_response::Topics { name: None, error_code: 3, ..Default::default() };

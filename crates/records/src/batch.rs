@@ -1,4 +1,4 @@
-//! A whole batch as a view of its bytes, and the iterator that cuts a log into batches.
+//! A whole batch as a view of its bytes, and the iterator that splits a log into batches.
 
 use bytes::Bytes;
 use fencepost_types::Offset;
@@ -22,7 +22,7 @@ impl From<CompressionError> for BatchError {
     }
 }
 
-/// A whole batch: a slice of something larger, with its header read.
+/// A complete batch: a slice of a larger buffer, with its parsed header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
     header: BatchHeader,
@@ -30,10 +30,10 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Takes the first batch off `rest`. `None` where `rest` is empty or holds only the beginning of a batch; then
-    /// `rest` stays as it is. The checksum is not looked at.
+    /// Splits the first batch off `rest`, without verifying its checksum. Returns `None` and leaves `rest` unchanged if
+    /// it holds no complete batch.
     ///
-    /// Errors: [`BatchError::Length`], [`BatchError::Magic`]; `rest` stays as it is.
+    /// Errors: [`BatchError::Length`], [`BatchError::Magic`]; `rest` is unchanged.
     pub fn split_first(rest: &mut Bytes) -> Result<Option<Self>, BatchError> {
         let Some(total) = first_batch_bytes(rest)? else { return Ok(None) };
         if total > rest.len() {
@@ -43,8 +43,8 @@ impl Batch {
         Ok(Some(Self { header, bytes: rest.split_to(total) }))
     }
 
-    /// The one batch that `bytes` are. Errors: as [`Batch::split_first`], and [`BatchError::Truncated`] where `bytes`
-    /// hold less or more than one batch.
+    /// Parses `bytes` as exactly one batch. Errors: as [`Batch::split_first`], and [`BatchError::Truncated`] where
+    /// `bytes` hold less or more than one batch.
     pub fn parse(mut bytes: Bytes) -> Result<Self, BatchError> {
         match Self::split_first(&mut bytes)? {
             Some(batch) if bytes.is_empty() => Ok(batch),
@@ -52,7 +52,7 @@ impl Batch {
         }
     }
 
-    /// From parts that are known to fit.
+    /// Combines a header with its matching bytes.
     pub(crate) fn from_parts(header: BatchHeader, bytes: Bytes) -> Self {
         assert_eq!(header.total_bytes(), bytes.len(), "a batch has the bytes its length announces");
         Self { header, bytes }
@@ -73,7 +73,7 @@ impl Batch {
         self.bytes
     }
 
-    /// The records as they stand: plain, or one compressed blob.
+    /// The records as stored, compressed or not.
     pub fn payload(&self) -> Bytes {
         self.bytes.slice(HEADER_BYTES..)
     }
@@ -88,7 +88,7 @@ impl Batch {
         self.header.last_offset()
     }
 
-    /// Errors: [`BatchError::Crc`].
+    /// Verifies the checksum. Errors: [`BatchError::Crc`].
     pub fn verify_crc(&self) -> Result<(), BatchError> {
         let computed = crc32c::crc32c(&self.bytes[ATTRIBUTES_AT..]);
         if computed == self.header.crc {
@@ -104,10 +104,10 @@ impl Batch {
         self.header.compression().ok_or(BatchError::UnknownCodec(bits as i8))
     }
 
-    /// The records, decompressed when needed; then all at once, within
+    /// The records. A compressed payload is decompressed in full, up to
     /// [`fencepost_types::limits::DECOMPRESSED_BATCH_BYTES_MAX`].
     ///
-    /// Errors: an unknown codec or a payload that does not decompress here, malformed records from the iterator.
+    /// Errors: an unknown codec, or a payload that does not decompress. The iterator reports malformed records.
     pub fn records(&self) -> Result<RecordIter, BatchError> {
         Ok(RecordIter::new(self.plain_payload()?, self.header.record_count))
     }
@@ -129,9 +129,10 @@ impl Batch {
     }
 }
 
-/// Bytes of the batch that begins here, as far as that can be told: `None` below 17 bytes.
+/// The declared size of the first batch; `None` if fewer than 17 bytes are available.
 pub(crate) fn first_batch_bytes(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
-    // Kafka looks at length and magic as soon as 17 bytes are there, so that garbage is not taken for a cut-off tail.
+    // Like Kafka, check length and magic as soon as 17 bytes are available, so that garbage is not mistaken for a
+    // partial batch.
     const MAGIC_AT: usize = 16;
     if bytes.len() <= MAGIC_AT {
         return Ok(None);
@@ -146,8 +147,8 @@ pub(crate) fn first_batch_bytes(bytes: &[u8]) -> Result<Option<usize>, BatchErro
     }
 }
 
-/// The whole batches of a piece of log, in order. A cut-off batch at the end is left in [`Batches::rest`]; after an
-/// error it yields nothing more.
+/// Iterates over the complete batches in part of a log. A trailing partial batch is left in [`Batches::rest`]. Stops
+/// after an error.
 #[derive(Clone, Debug)]
 pub struct Batches {
     rest: Bytes,
@@ -155,7 +156,7 @@ pub struct Batches {
 }
 
 impl Batches {
-    /// Over bytes that begin with a batch.
+    /// Iterates over bytes that begin with a batch.
     pub fn new(bytes: Bytes) -> Self {
         Self { rest: bytes, failed: false }
     }

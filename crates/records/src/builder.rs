@@ -12,13 +12,13 @@ use crate::varint::{put_varint, put_varlong, varint_bytes, varlong_bytes};
 
 /// Collects records and makes one batch of them.
 ///
-/// Without further calls: no producer, no sequence, CreateTime, plain. Coordinators of groups set the base sequence to
-/// 0 without a producer id (storage-formats trap 17); the builder writes what it is told.
+/// The defaults are no producer, no sequence, CreateTime and no compression. The builder allows any combination,
+/// because group coordinators write base sequence 0 without a producer id (storage-formats trap 17).
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     header: BatchHeader,
     compression: Compression,
-    /// Room for the header, then the plain records.
+    /// Room for the header, then the uncompressed records.
     bytes: Vec<u8>,
     base_timestamp: Option<Millis>,
     next_offset_delta: i32,
@@ -50,9 +50,9 @@ impl BatchBuilder {
         }
     }
 
-    /// Writes again a batch that exists, with those of its records that are appended anew: what compaction does. Base
-    /// offset, last offset, leader epoch, producer, sequence, attributes and delete horizon stay. The maximum
-    /// timestamp is that of the records that stay (under append time, and where none stays, the batch's own).
+    /// Starts rewriting a batch for compaction; the caller appends the retained records. Keeps the offset range, leader
+    /// epoch, producer, sequence, attributes and delete horizon. The maximum timestamp is recomputed, unless the batch
+    /// uses append time or ends up empty.
     pub fn rewrite(header: &BatchHeader, compression: Compression) -> Self {
         let mut builder = Self::new(header.base_offset, header.leader_epoch).compression(compression);
         builder.header = BatchHeader { record_count: 0, ..*header };
@@ -60,7 +60,7 @@ impl BatchBuilder {
         builder
     }
 
-    /// Names the producer.
+    /// Sets the producer id, epoch and base sequence.
     pub fn producer(mut self, id: ProducerId, epoch: ProducerEpoch, base_sequence: Sequence) -> Self {
         self.header.producer_id = id;
         self.header.producer_epoch = epoch;
@@ -93,10 +93,10 @@ impl BatchBuilder {
         self
     }
 
-    /// Sets until when tombstones and markers in the batch are kept. Deltas then count from it, so it comes before the
-    /// records. Source: KIP-534.
+    /// Sets until when tombstones and markers in the batch are kept. Timestamp deltas are relative to it, so call this
+    /// before appending records. Source: KIP-534.
     pub fn delete_horizon(mut self, horizon: Millis) -> Self {
-        assert_eq!(self.header.record_count, 0, "the horizon is what timestamps count from: it comes first");
+        assert_eq!(self.header.record_count, 0, "the delete horizon must be set before any record");
         self.header.attributes = self.header.attributes.with_delete_horizon(true);
         self.base_timestamp = Some(horizon);
         self
@@ -134,7 +134,8 @@ impl BatchBuilder {
         self.append_at(self.next_offset_delta, timestamp, key, value, headers);
     }
 
-    /// Appends a record at `offset_delta`, which must rise from record to record: what compaction leaves has gaps.
+    /// Appends a record at `offset_delta`, which must increase from record to record. Compaction uses this to leave
+    /// gaps.
     pub fn append_at(
         &mut self,
         offset_delta: i32,
@@ -144,7 +145,7 @@ impl BatchBuilder {
         headers: &[RecordHeader],
     ) {
         assert!(offset_delta >= self.next_offset_delta, "offsets rise within a batch");
-        // The base is the first record's timestamp, not the least: deltas may be negative.
+        // The base is the first record's timestamp, not the smallest, so deltas may be negative.
         let base_timestamp = *self.base_timestamp.get_or_insert(timestamp);
         let timestamp_delta = timestamp.0.wrapping_sub(base_timestamp.0);
         self.put_record(offset_delta, timestamp_delta, key, value, headers);
@@ -190,7 +191,7 @@ impl BatchBuilder {
         }
     }
 
-    /// The batch. Without records it is an empty batch: codec bits 0, base timestamp −1 (where it is not a horizon).
+    /// Builds the batch. An empty batch has codec bits 0 and base timestamp −1, unless it has a delete horizon.
     ///
     /// Errors: [`CompressionError::Unsupported`] when a codec is asked for that this build does not have.
     pub fn build(mut self) -> Result<Batch, CompressionError> {
@@ -210,7 +211,7 @@ impl BatchBuilder {
     }
 }
 
-/// A length or count as the format has it. We build what fits: a batch beyond 2 GiB is our own mistake.
+/// Converts a length or count to an i32. Building a batch larger than 2 GiB is a bug.
 fn count(count: usize) -> i32 {
     i32::try_from(count).expect("a batch is smaller than 2 GiB")
 }

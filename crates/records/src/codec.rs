@@ -5,7 +5,7 @@ use core::fmt;
 /// A codec. Source: Kafka CompressionType.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CompressionType {
-    /// Plain records.
+    /// No compression.
     #[default]
     None,
     /// gzip members.
@@ -58,13 +58,13 @@ impl fmt::Display for CompressionType {
 /// Why a payload does not decompress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum CompressionError {
-    /// The bytes are not what the codec writes, or are cut off.
+    /// The payload is truncated or invalid for the codec.
     #[error("the records do not decompress as {0}")]
     Corrupt(CompressionType),
-    /// The plain records would be larger than this many bytes.
+    /// The decompressed records would be larger than this many bytes.
     #[error("the records inflate to more than {bytes_max} bytes")]
     TooLarge {
-        /// The limit that was met.
+        /// The limit that was exceeded.
         bytes_max: usize,
     },
     /// This build has no codecs.

@@ -7,8 +7,8 @@
 //! | lz4 | frame, independent blocks of 64 KiB, no checksums | frame with independent blocks of any size |
 //! | zstd | one frame, level as asked, 3 by default | any frames |
 //!
-//! Decompression goes piece by piece: a small batch can inflate to gigabytes. To check records, or to bring them to another
-//! codec, no more than a piece of them is held. Only who wants all of them at once is held to a limit.
+//! Decompression is streamed, because a small batch can expand to gigabytes. Validation and recompression hold only one
+//! piece at a time. A size limit applies only to callers that need all records in memory.
 
 use alloc::vec::Vec;
 use fencepost_types::limits::DECOMPRESSED_BATCH_BYTES_MAX;
@@ -32,18 +32,17 @@ mod zstd;
 pub use crate::codec::{CompressionError, CompressionType};
 pub use bound::inflated_bytes_max;
 
-/// A codec and how hard it should try.
+/// A codec and its compression level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Compression {
     /// The codec.
     pub codec: CompressionType,
-    /// The codec's own level; `None` is its default. gzip 1 to 9, zstd −131072 to 22. The others have one level:
-    /// what is asked of them changes nothing.
+    /// The codec's own level; `None` is its default. gzip 1 to 9, zstd −131072 to 22. The other codecs ignore it.
     pub level: Option<i32>,
 }
 
 impl Compression {
-    /// Plain records.
+    /// No compression.
     pub const NONE: Self = Self { codec: CompressionType::None, level: None };
 
     /// A codec at its default level.
@@ -51,7 +50,7 @@ impl Compression {
         Self { codec, level: None }
     }
 
-    /// The payload of a batch out of its plain records; returned as it is for [`CompressionType::None`].
+    /// Compresses records into a batch payload. Returns them unchanged for [`CompressionType::None`].
     ///
     /// Errors: [`CompressionError::Unsupported`] without the feature `compression`.
     pub fn compress(self, plain: &[u8]) -> Result<Vec<u8>, CompressionError> {
@@ -65,8 +64,8 @@ impl Compression {
     }
 }
 
-/// The plain records of a payload, all at once: at most [`DECOMPRESSED_BATCH_BYTES_MAX`]. The result grows as the bytes come,
-/// never by what they announce.
+/// Decompresses a whole payload, up to [`DECOMPRESSED_BATCH_BYTES_MAX`]. The buffer grows with the actual output, never
+/// from a declared size.
 pub fn decompress(codec: CompressionType, payload: &[u8]) -> Result<Vec<u8>, CompressionError> {
     match codec {
         CompressionType::None => Ok(payload.to_vec()),
@@ -77,8 +76,8 @@ pub fn decompress(codec: CompressionType, payload: &[u8]) -> Result<Vec<u8>, Com
     }
 }
 
-/// Walks the records of a payload in any codec, see [`crate::walk()`]. Holds only a piece of the plain records, however many
-/// there are; no record of a compressed payload may have more than `record_bytes_max` bytes.
+/// Walks the records of a payload in any codec, see [`crate::walk()`]. Holds only one decompressed piece at a time. No
+/// record of a compressed payload may have more than `record_bytes_max` bytes.
 pub fn walk(
     codec: CompressionType,
     payload: &[u8],
@@ -102,17 +101,17 @@ pub fn walk(
     }
 }
 
-/// What became of a payload that was to be brought to another codec.
+/// The result of recompressing a payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Repacked {
     /// The new payload.
     Payload(Vec<u8>),
-    /// It would have more bytes than it may; these many were written when that was seen.
+    /// The new payload exceeded the limit. Holds the number of bytes written so far.
     TooLarge(usize),
 }
 
-/// [`walk()`], and the same records in another codec. Holds a piece of the plain records and the new payload, which is given up
-/// once it is above `bytes_max`.
+/// Like [`walk()`], but also recompresses the records. Holds one decompressed piece and the new payload, which is
+/// dropped if it exceeds `bytes_max`.
 pub fn repack(
     codec: CompressionType,
     payload: &[u8],

@@ -1,7 +1,7 @@
 //! Control records: transaction markers, and the types KRaft uses.
 //!
-//! A control record's key is a version and a type, both i16. Readers take any version and a longer key, and leave out
-//! types they do not know. Control records occupy offsets; they are sent to consumers, but never handed to applications.
+//! A control record's key is a version and a type, both i16. Readers accept any version and a longer key, and skip
+//! unknown types. Control records occupy offsets; they are sent to consumers, but never handed to applications.
 
 use fencepost_types::{
     CoordinatorEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence, TransactionResult,
@@ -11,7 +11,7 @@ use crate::batch::Batch;
 use crate::builder::BatchBuilder;
 use crate::header::BatchError;
 
-/// What a control record is. Source: Kafka ControlRecordType.
+/// The type of a control record. Source: Kafka ControlRecordType.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ControlRecordType {
     /// A transaction was aborted.
@@ -28,7 +28,7 @@ pub enum ControlRecordType {
     KRaftVersion,
     /// The voters of the metadata quorum.
     KRaftVoters,
-    /// A type that came later: to be left out.
+    /// An unknown type, which readers skip.
     Unknown(i16),
 }
 
@@ -98,17 +98,17 @@ pub enum ControlError {
     /// A marker's value is missing, shorter than six bytes, or of a negative version.
     #[error("a transaction marker has no proper value")]
     MarkerValue,
-    /// The batch's records are not records.
+    /// The batch's records are malformed.
     #[error("{0}")]
     Batch(BatchError),
 }
 
-/// What ends a transaction in a partition. Source: Kafka EndTransactionMarker; KIP-98.
+/// The marker that ends a transaction in a partition. Source: Kafka EndTransactionMarker; KIP-98.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct EndTxnMarker {
-    /// How it ends.
+    /// Commit or abort.
     pub result: TransactionResult,
-    /// The leader epoch of the `__transaction_state` partition that decided so.
+    /// The leader epoch of the `__transaction_state` partition that decided the outcome.
     pub coordinator_epoch: CoordinatorEpoch,
 }
 
@@ -116,8 +116,8 @@ impl EndTxnMarker {
     /// The bytes of the marker's value: version 0, coordinator epoch.
     const VALUE_BYTES: usize = 6;
 
-    /// The batch that carries the marker: 78 bytes, CreateTime. Offset and leader epoch are the log's to set, and so is
-    /// the append-time bit in a topic that has it.
+    /// The batch that carries the marker: 78 bytes, CreateTime. The log supplies the offset and leader epoch, and sets
+    /// the append-time bit if the topic uses it.
     pub fn to_batch(
         self,
         base_offset: Offset,
@@ -157,8 +157,7 @@ impl EndTxnMarker {
         Ok(Some(Self { result, coordinator_epoch: CoordinatorEpoch(epoch) }))
     }
 
-    /// The marker in a batch. `None` where the batch holds no control records, none at all (compaction left it
-    /// empty: it changes nothing), or another type than a marker.
+    /// The marker in a batch. `None` for a data batch, another control type, or a batch that compaction has emptied.
     pub fn from_batch(batch: &Batch) -> Result<Option<Self>, ControlError> {
         if !batch.header().is_control() {
             return Ok(None);

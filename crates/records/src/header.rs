@@ -10,9 +10,9 @@ use crate::walk::RecordError;
 pub const HEADER_BYTES: usize = 61;
 /// Bytes of a batch that its length field does not count: base offset and the length itself.
 pub const LOG_OVERHEAD_BYTES: usize = 12;
-/// The least value of the length field: a batch without records.
+/// The minimum value of the length field: a batch without records.
 pub const LENGTH_MIN: i32 = (HEADER_BYTES - LOG_OVERHEAD_BYTES) as i32;
-/// The only record format that is written, and read.
+/// The only supported record format.
 pub const MAGIC: i8 = 2;
 /// Where the checksummed part begins.
 pub(crate) const ATTRIBUTES_AT: usize = 21;
@@ -27,7 +27,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// The attribute bits of a batch. Bits without a meaning are kept as they are.
+/// The attribute bits of a batch. Unused bits are preserved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Attributes(pub i16);
 
@@ -76,27 +76,27 @@ impl Attributes {
         self.has(Self::DELETE_HORIZON)
     }
 
-    /// The same with another codec.
+    /// A copy with the given codec.
     pub fn with_compression(self, codec: CompressionType) -> Self {
         Self(self.0 & !Self::COMPRESSION_MASK | i16::from(codec.id()))
     }
 
-    /// The same with another meaning of the timestamps.
+    /// A copy with the given timestamp type.
     pub fn with_timestamp_type(self, timestamp_type: TimestampType) -> Self {
         self.with(Self::LOG_APPEND_TIME, timestamp_type == TimestampType::LogAppendTime)
     }
 
-    /// The same, in a transaction or not.
+    /// A copy with the transactional bit set or cleared.
     pub fn with_transactional(self, transactional: bool) -> Self {
         self.with(Self::TRANSACTIONAL, transactional)
     }
 
-    /// The same, with control records or not.
+    /// A copy with the control bit set or cleared.
     pub fn with_control(self, control: bool) -> Self {
         self.with(Self::CONTROL, control)
     }
 
-    /// The same, with a delete horizon or not.
+    /// A copy with the delete-horizon bit set or cleared.
     pub fn with_delete_horizon(self, delete_horizon: bool) -> Self {
         self.with(Self::DELETE_HORIZON, delete_horizon)
     }
@@ -109,7 +109,7 @@ impl Attributes {
 pub struct BatchHeader {
     /// The offset of the batch's first position. Compaction keeps it even when that record is gone.
     pub base_offset: Offset,
-    /// Bytes after the length field: the whole batch less 12.
+    /// Bytes after the length field: the whole batch minus 12.
     pub batch_length: i32,
     /// The leader epoch of the partition under which the batch was appended; −1 from clients.
     pub leader_epoch: LeaderEpoch,
@@ -117,9 +117,9 @@ pub struct BatchHeader {
     pub crc: u32,
     /// Codec and flags.
     pub attributes: Attributes,
-    /// Last offset less base offset. Compaction keeps it.
+    /// Last offset minus base offset. Compaction keeps it.
     pub last_offset_delta: i32,
-    /// What timestamp deltas count from; the delete horizon where that bit is set.
+    /// The base for timestamp deltas. It holds the delete horizon if that bit is set.
     pub base_timestamp: Millis,
     /// The largest timestamp of the records, or the time of the append.
     pub max_timestamp: Millis,
@@ -129,7 +129,7 @@ pub struct BatchHeader {
     pub producer_epoch: ProducerEpoch,
     /// −1 is none. Coordinators write 0 without a producer id, so this says nothing about idempotence.
     pub base_sequence: Sequence,
-    /// Records in the batch; fewer than offsets after compaction.
+    /// The number of records, which can be less than the offset range after compaction.
     pub record_count: i32,
 }
 
@@ -165,7 +165,7 @@ impl BatchHeader {
         })
     }
 
-    /// The header as it stands in the log.
+    /// Encodes the header in its on-disk form.
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         let mut fields = &mut bytes[..];
@@ -211,7 +211,7 @@ impl BatchHeader {
         }
     }
 
-    /// Whether the batch names a producer.
+    /// Whether the batch has a producer id.
     pub fn has_producer_id(&self) -> bool {
         self.producer_id.0 >= 0
     }
@@ -236,7 +236,7 @@ impl BatchHeader {
         self.attributes.timestamp_type()
     }
 
-    /// Until when tombstones and markers of the batch must be kept, once the cleaner has said so.
+    /// Until when tombstones and markers of the batch must be kept, if the cleaner has set that time.
     pub fn delete_horizon(&self) -> Option<Millis> {
         self.attributes.has_delete_horizon().then_some(self.base_timestamp)
     }
@@ -254,7 +254,7 @@ impl BatchHeader {
         Offset(self.base_offset.0.saturating_add(i64::from(offset_delta)))
     }
 
-    /// The checksum that belongs to this header in front of `payload`.
+    /// The checksum of a batch with this header and `payload`.
     pub fn compute_crc(&self, payload: &[u8]) -> u32 {
         crc32c::crc32c_append(crc32c::crc32c(&self.encode()[ATTRIBUTES_AT..]), payload)
     }
@@ -263,34 +263,34 @@ impl BatchHeader {
 /// Why bytes are not a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum BatchError {
-    /// Fewer bytes than a header, or than the length announces.
+    /// The input is shorter than a header, or than the declared length.
     #[error("the bytes end before the batch does")]
     Truncated,
     /// The length field is below 49.
     #[error("the batch has length {0}, below the least, {LENGTH_MIN}")]
     Length(i32),
-    /// The format is another than 2.
+    /// The magic byte is not 2.
     #[error("the batch has format {0}, not {MAGIC}")]
     Magic(i8),
-    /// The checksum in the header is not that of the bytes.
+    /// The checksum does not match.
     #[error("the checksum of the batch is {computed:#010x}, not {stored:#010x} as its header says")]
     Crc {
-        /// What the header says.
+        /// The checksum in the header.
         stored: u32,
-        /// What the bytes give.
+        /// The checksum of the contents.
         computed: u32,
     },
     /// The codec has number 5, 6 or 7.
     #[error("there is no codec {0}")]
     UnknownCodec(i8),
-    /// The records are not records.
+    /// The records are malformed.
     #[error("{0}")]
     Record(RecordError),
 }
 
 impl BatchError {
-    /// Whether nothing is wrong with the batch but that its plain records are more than
-    /// [`fencepost_types::limits::DECOMPRESSED_BATCH_BYTES_MAX`]: they can be looked at one after the other, and not held.
+    /// Whether the only problem is that the decompressed records exceed
+    /// [`fencepost_types::limits::DECOMPRESSED_BATCH_BYTES_MAX`]: they can be streamed, but not held in memory.
     pub fn is_too_large_to_hold(&self) -> bool {
         matches!(self, Self::Record(RecordError::Compression(CompressionError::TooLarge { .. })))
     }

@@ -1,5 +1,5 @@
-//! Record batches (magic 2): header, view, builder, control batches, compression, what a leader does to a produced
-//! batch, and the persisted records of the internal topics.
+//! Record batches (magic 2): header, view, builder, control batches, compression, validation of produced batches, and
+//! the persisted records of the internal topics.
 //!
 //! ```text
 //! Produce ─► records of one partition (slice of the frame)
@@ -15,16 +15,16 @@
 //! ```
 //!
 //! Invariants
-//! - R1: a [`Batch`] has magic 2, a length of at least 49, and exactly the bytes its length announces. Nothing else
-//!   about it is believed until it is checked: the checksum by [`Batch::verify_crc`], the records by walking them.
-//! - R2: nothing that bytes contain makes this crate panic, or allocate more than the limits in
-//!   [`fencepost_types::limits`] and beside the codecs.
-//! - R3: a produced batch keeps its payload as the slice it is, unless the topic asks for another codec; producer id,
-//!   epoch, base sequence and the transactional bit are carried over even then.
-//! - R4: base offset and leader epoch lie outside the checksum; everything from the attributes on is inside it, and
-//!   whoever changes it recomputes the checksum.
+//! - R1: a [`Batch`] has magic 2, a length of at least 49, and exactly the bytes its length declares. Nothing else
+//!   about it is trusted until it is checked: the checksum by [`Batch::verify_crc`], the records by walking them.
+//! - R2: no input makes this crate panic, or allocate more than the limits in [`fencepost_types::limits`] and beside
+//!   the codecs.
+//! - R3: a produced batch's payload is not copied unless the topic requires another codec. Even then the producer id,
+//!   epoch, base sequence and transactional bit are preserved.
+//! - R4: the checksum covers everything from the attributes on, but not the base offset or leader epoch. Code that
+//!   changes a covered field recomputes it.
 //! - R5: offsets within a batch come from its header. After compaction a batch may hold fewer records than its range
-//!   has offsets, also none: readers go on at the last offset + 1, never by counting records.
+//!   has offsets, or none. Readers continue at the last offset + 1 and never count records.
 //!
 //! The core is `no_std`; the codecs need the standard library and sit behind the feature `compression` (on by default).
 //! Without it a compressed batch is [`CompressionError::Unsupported`].

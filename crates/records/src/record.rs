@@ -6,10 +6,10 @@ use bytes::Bytes;
 use crate::varint::{VARINT_BYTES_MAX, VARLONG_BYTES_MAX, decode_zigzag32, decode_zigzag64};
 use crate::walk::RecordError;
 
-/// A header of a record: key and value. Keys may repeat, and their order counts.
+/// A header of a record: key and value. Keys may repeat, and their order is significant.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RecordHeader {
-    /// UTF-8 by agreement; kept as it is.
+    /// UTF-8 by convention, but not validated.
     pub key: Bytes,
     /// `None` is null.
     pub value: Option<Bytes>,
@@ -43,12 +43,12 @@ pub struct RecordIter {
 }
 
 impl RecordIter {
-    /// Over plain (decompressed) bytes that should hold exactly `count` records.
+    /// Iterates over uncompressed bytes that should hold exactly `count` records.
     pub(crate) fn new(payload: Bytes, count: i32) -> Self {
         Self { payload, at: 0, expected: count, found: 0, done: false }
     }
 
-    /// Bytes of the plain records.
+    /// The uncompressed record bytes.
     pub fn payload(&self) -> &Bytes {
         &self.payload
     }
@@ -97,7 +97,7 @@ impl Cursor<'_> {
         if length > self.end - self.at {
             return Err(RecordError::Truncated);
         }
-        // From here on the record itself is all there is.
+        // Limit all further reads to this record.
         self.end = self.at + length;
         let attributes = self.byte()? as i8;
         let timestamp_delta = self.varlong()?;

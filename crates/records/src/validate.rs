@@ -1,5 +1,5 @@
-//! What a leader does to a produced batch before it goes to the log: checks in a fixed order, then the few fields it
-//! rewrites. The payload stays the slice of the frame that it was, unless the topic asks for another codec.
+//! The leader's validation of a produced batch: checks in a fixed order, then a few header rewrites. The payload
+//! remains a slice of the request frame unless the topic requires another codec.
 //!
 //! Source: Kafka ProduceRequest.validateRecords, UnifiedLog.append, LogValidator; storage-formats §4.
 
@@ -16,10 +16,10 @@ mod refusal;
 use records::{MaxTimestamp, RecordChecks};
 pub use refusal::{AppendRefusal, RECORD_REFUSALS_MAX, RecordFault, RecordRefusal};
 
-/// The first version of Produce whose clients know zstd. Source: KIP-110.
+/// The first version of Produce that supports zstd. Source: KIP-110.
 const ZSTD_PRODUCE_VERSION_MIN: i16 = 7;
 
-/// What the topic (and the broker) ask of a batch.
+/// The topic and broker settings that a batch must satisfy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendRules {
     /// `max.message.bytes`: the largest batch, header included.
@@ -28,13 +28,13 @@ pub struct AppendRules {
     pub segment_bytes: i32,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
-    /// `message.timestamp.before.max.ms`: how far in the past a record's own time may lie.
+    /// `message.timestamp.before.max.ms`: how far in the past a record's timestamp may be.
     pub timestamp_before_max_ms: i64,
-    /// `message.timestamp.after.max.ms`: how far ahead.
+    /// `message.timestamp.after.max.ms`: how far in the future a record's timestamp may be.
     pub timestamp_after_max_ms: i64,
     /// Whether `cleanup.policy` has `compact`: then every record needs a key.
     pub keys_required: bool,
-    /// `max.decompressed.message.bytes`: the most bytes of one record of a compressed batch, plain.
+    /// `max.decompressed.message.bytes`: the maximum decompressed size of one record in a compressed batch.
     pub record_bytes_max: i32,
     /// `compression.type` and its level; `None` is `producer`: batches stay as they are.
     pub compression: Option<Compression>,
@@ -56,7 +56,7 @@ impl Default for AppendRules {
     }
 }
 
-/// Who appends.
+/// The origin of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AppendOrigin {
     /// A Produce request.
@@ -64,12 +64,12 @@ pub enum AppendOrigin {
         /// The request's version decides whether zstd may be used.
         produce_version: i16,
     },
-    /// Ourselves: a coordinator's records, or a marker. Control batches are allowed; `max.message.bytes`, sequences,
-    /// timestamps and keys are not looked at.
+    /// The broker itself: a coordinator's records, or a marker. Control batches are allowed; `max.message.bytes`,
+    /// sequences, timestamps and keys are not checked.
     Coordinator,
 }
 
-/// A batch as it goes to the log: a header by value and the records as they came. [`ValidatedBatch::place`] it, then
+/// A batch that is ready to append, with its header separate from its payload. Call [`ValidatedBatch::place`], then
 /// write [`ValidatedBatch::encode_header`] and [`ValidatedBatch::payload`] one after the other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValidatedBatch {
@@ -79,7 +79,7 @@ pub struct ValidatedBatch {
 }
 
 impl ValidatedBatch {
-    /// The header as it stands now.
+    /// The current header.
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
@@ -94,13 +94,13 @@ impl ValidatedBatch {
         self.header.total_bytes()
     }
 
-    /// Which record carries the maximum timestamp (the first of several), as its distance from the base offset. `None`
-    /// where no record has a timestamp; 0 under append time.
+    /// The offset delta of the first record with the maximum timestamp. `None` where no record has a timestamp; 0 under
+    /// append time.
     pub fn max_timestamp_offset_delta(&self) -> Option<i32> {
         self.max_timestamp_offset_delta
     }
 
-    /// The time of the append, where the topic has it: what the answer to the producer carries.
+    /// The append time for the Produce response, if the topic uses LogAppendTime.
     pub fn log_append_time(&self) -> Option<Millis> {
         match self.header.timestamp_type() {
             TimestampType::CreateTime => None,
@@ -108,7 +108,7 @@ impl ValidatedBatch {
         }
     }
 
-    /// Gives the batch its place. Both fields lie outside the checksum (R4).
+    /// Sets the base offset and leader epoch, which the checksum does not cover (R4).
     pub fn place(&mut self, base_offset: Offset, leader_epoch: LeaderEpoch) {
         self.header.base_offset = base_offset;
         self.header.leader_epoch = leader_epoch;
@@ -119,28 +119,28 @@ impl ValidatedBatch {
         self.header.encode()
     }
 
-    /// As one piece: copies the payload.
+    /// Copies the header and payload into one batch.
     pub fn to_batch(&self) -> Batch {
         let bytes = [&self.header.encode()[..], &self.payload].concat();
         Batch::from_parts(self.header, bytes.into())
     }
 }
 
-/// Checks the records of one partition of a Produce request (or of our own) and rewrites what a leader rewrites:
-/// under CreateTime the append-time bit is cleared and the maximum timestamp taken from the records, under LogAppendTime
-/// the bit is set and the maximum timestamp is `now`; the codec where the topic has one of its own. The checksum
-/// is recomputed only where something changed. Base offset and leader epoch are left to [`ValidatedBatch::place`].
+/// Validates one partition's records from a Produce request or a coordinator, and rewrites the header. With CreateTime
+/// it clears the append-time bit and takes the maximum timestamp from the records. With LogAppendTime it sets the bit
+/// and uses `now`. It recompresses if the topic has its own codec, and recomputes the checksum only if something
+/// changed. [`ValidatedBatch::place`] sets the base offset and leader epoch later.
 ///
-/// The checks come in the order of storage-formats §4, and the first that fails names the error.
+/// The checks run in the order of storage-formats §4, and the first that fails determines the error.
 ///
 /// Differs from Kafka:
-/// - null records are refused; Kafka never answers them.
-/// - offset deltas must be 0, 1, 2 … in plain batches too, where Kafka does not look.
-/// - a transactional batch must name a producer. (That a producer id comes with an epoch is for producer state to say: a
-///   producer that is known is told that its epoch is too low.)
-/// - unknown codecs, payloads that do not decompress and numbers without end are refused with a code that says so,
-///   where Kafka answers UNKNOWN_SERVER_ERROR.
-/// - timestamps of a batch that claims append time in a CreateTime topic are those of its records, not the claim.
+/// - null records are rejected; Kafka sends no response.
+/// - offset deltas must be consecutive from 0 even in uncompressed batches, which Kafka does not check.
+/// - a transactional batch must have a producer id. A negative epoch is left to the producer state checks, which treat
+///   it as too low if the producer is known.
+/// - unknown codecs, payloads that do not decompress and overlong varints get a specific error code, where Kafka
+///   returns UNKNOWN_SERVER_ERROR.
+/// - in a CreateTime topic, a batch that has the append-time bit set gets its timestamps from its records.
 pub fn validate(
     records: Option<Bytes>,
     rules: &AppendRules,
@@ -171,7 +171,7 @@ pub fn validate(
     Ok(ValidatedBatch { header, payload, max_timestamp_offset_delta: max_timestamp.offset_delta })
 }
 
-/// Check 1: exactly one batch of magic 2. What follows it and is no whole batch is dropped.
+/// Check 1: exactly one batch of magic 2. A trailing partial batch is dropped.
 fn single_batch(records: Option<Bytes>) -> Result<Batch, AppendRefusal> {
     let mut rest = records.ok_or(AppendRefusal::NoBatch)?;
     let batch = match Batch::split_first(&mut rest) {
@@ -189,7 +189,7 @@ fn single_batch(records: Option<Bytes>) -> Result<Batch, AppendRefusal> {
     }
 }
 
-/// Check 2.
+/// Check 2: the checksum.
 fn check_crc(batch: &Batch) -> Result<(), AppendRefusal> {
     batch.verify_crc().map_err(|error| match error {
         BatchError::Crc { stored, computed } => AppendRefusal::Crc { stored, computed },
@@ -197,7 +197,7 @@ fn check_crc(batch: &Batch) -> Result<(), AppendRefusal> {
     })
 }
 
-/// Checks 3 and 4, for the bytes received and again for those recompressed.
+/// Checks 3 and 4: the size limits, applied on receipt and again after recompression.
 fn check_size(bytes: usize, rules: &AppendRules, origin: AppendOrigin) -> Result<(), AppendRefusal> {
     let exceeds = |limit: i32| i64::try_from(bytes).is_ok_and(|bytes| bytes > i64::from(limit));
     if matches!(origin, AppendOrigin::Client { .. }) && exceeds(rules.message_bytes_max) {
@@ -209,7 +209,7 @@ fn check_size(bytes: usize, rules: &AppendRules, origin: AppendOrigin) -> Result
     Ok(())
 }
 
-/// Checks 5 (as far as the header tells), 6 and 7.
+/// Checks 5 (its header part), 6 and 7.
 fn check_header(header: &BatchHeader, origin: AppendOrigin) -> Result<(), AppendRefusal> {
     let (record_count, last_offset_delta) = (header.record_count, header.last_offset_delta);
     if record_count <= 0 || last_offset_delta != record_count - 1 {
@@ -231,7 +231,7 @@ fn check_header(header: &BatchHeader, origin: AppendOrigin) -> Result<(), Append
     }
 }
 
-/// Check 8, but for the payload itself.
+/// Check 8: the codec. The payload is checked later.
 fn check_codec(batch: &Batch, origin: AppendOrigin) -> Result<CompressionType, AppendRefusal> {
     let codec = batch.compression().map_err(|_| AppendRefusal::UnknownCodec(batch.header().attributes))?;
     match origin {
@@ -244,7 +244,7 @@ fn check_codec(batch: &Batch, origin: AppendOrigin) -> Result<CompressionType, A
     }
 }
 
-/// The codec to write, where it is another than the batch has. Control records stay as they are.
+/// The codec to recompress to, if it differs from the batch's. Control batches are never recompressed.
 fn target_compression(
     header: &BatchHeader,
     codec: CompressionType,
@@ -253,7 +253,7 @@ fn target_compression(
     rules.compression.filter(|target| target.codec != codec && !header.is_control())
 }
 
-/// The rest of check 5, and 9 to 11, holding no more of the plain records than a piece.
+/// The rest of check 5, and checks 9 to 11. Streams the decompressed records.
 fn check_records(
     batch: &Batch,
     codec: CompressionType,
@@ -266,8 +266,7 @@ fn check_records(
     checks.finish()
 }
 
-/// The same checks, and the payload in another codec. The plain records are those that came, byte for byte: only their
-/// packing changes.
+/// Like `check_records`, but also recompresses the payload. The decompressed bytes are unchanged.
 fn recompress(
     batch: &Batch,
     codec: CompressionType,

@@ -1,10 +1,10 @@
-//! Zig-zag LEB128 numbers over plain slices: the records of a batch are read byte by byte, so no reference counts here.
+//! Zig-zag LEB128 numbers over plain slices. Records are read byte by byte, so this avoids reference-counted buffers.
 
 use alloc::vec::Vec;
 
-/// The most bytes of a 32-bit number.
+/// The maximum encoded size of a 32-bit number.
 pub(crate) const VARINT_BYTES_MAX: usize = 5;
-/// The most bytes of a 64-bit number.
+/// The maximum encoded size of a 64-bit number.
 pub(crate) const VARLONG_BYTES_MAX: usize = 10;
 
 pub(crate) fn decode_zigzag32(raw: u32) -> i32 {
@@ -52,7 +52,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// The announced size is the written one.
+        /// The computed size equals the encoded size.
         #[test]
         fn sizes_are_exact(a: i32, b: i64) {
             let mut out = Vec::new();

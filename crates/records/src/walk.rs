@@ -1,25 +1,25 @@
-//! The validating walk over the records of a batch: no allocation per record, the same code for plain bytes and for
-//! a stream that is being decompressed.
+//! The validating walk over the records of a batch: no allocation per record, the same code for uncompressed bytes and
+//! for a stream that is being decompressed.
 
 use crate::codec::CompressionError;
 use crate::varint::{VARINT_BYTES_MAX, VARLONG_BYTES_MAX, decode_zigzag32, decode_zigzag64};
 
-/// Why the records of a batch are not records.
+/// Why the records of a batch are malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum RecordError {
     /// The bytes end before the record does.
     #[error("the bytes end before the record does")]
     Truncated,
-    /// A number of more than five (ten) bytes.
+    /// A varint longer than five bytes, or a varlong longer than ten.
     #[error("a variable-length number is too long")]
     VarintTooLong,
     /// A record's length is negative.
     #[error("a record has length {0}")]
     NegativeLength(i32),
-    /// A record of a compressed batch is larger than it may be.
+    /// A record of a compressed batch exceeds the size limit.
     #[error("a record has {bytes} bytes, above max.decompressed.message.bytes ({bytes_max})")]
     TooLarge {
-        /// Its bytes, without the length before it.
+        /// Its size, excluding the length prefix.
         bytes: i32,
         /// The limit.
         bytes_max: i32,
@@ -36,15 +36,15 @@ pub enum RecordError {
     /// Fewer records than the header counts.
     #[error("the batch counts {expected} records and holds {found}")]
     TooFew {
-        /// What the header counts.
+        /// The record count in the header.
         expected: i32,
-        /// How many there are.
+        /// The number of records found.
         found: i32,
     },
     /// Bytes are left after the last record.
     #[error("bytes follow the last record")]
     TrailingBytes,
-    /// The header counts fewer than no records.
+    /// The header's record count is negative.
     #[error("the batch counts {0} records")]
     NegativeCount(i32),
     /// The payload cannot be decompressed.
@@ -52,7 +52,7 @@ pub enum RecordError {
     Compression(CompressionError),
 }
 
-/// What the walk says about each record.
+/// The fields that the walk reports for each record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RecordShape {
     /// Position among the records, from 0.
@@ -69,7 +69,7 @@ pub struct RecordShape {
     pub has_value: bool,
 }
 
-/// Walks `count` records in plain (decompressed) `payload` and shows each to `visit`. Every byte must be accounted for:
+/// Walks `count` records in the uncompressed `payload` and passes each to `visit`. Every byte must be accounted for:
 /// exactly `count` records, each of exactly its length, and nothing after the last.
 pub fn walk(payload: &[u8], count: i32, visit: impl FnMut(RecordShape)) -> Result<(), RecordError> {
     walk_source(&mut SliceSource { bytes: payload, at: 0 }, count, i32::MAX, visit)
@@ -77,13 +77,13 @@ pub fn walk(payload: &[u8], count: i32, visit: impl FnMut(RecordShape)) -> Resul
 
 /// Where record bytes come from.
 pub(crate) trait Source {
-    /// Bytes taken so far.
+    /// Bytes consumed so far.
     fn position(&self) -> u64;
     /// Whether no byte is left.
     fn is_at_end(&mut self) -> Result<bool, RecordError>;
     /// The next byte.
     fn byte(&mut self) -> Result<u8, RecordError>;
-    /// Leaves out the next `count` bytes, all of which must exist.
+    /// Skips the next `count` bytes, all of which must exist.
     fn skip(&mut self, count: u64) -> Result<(), RecordError>;
 }
 
@@ -155,7 +155,7 @@ fn walk_record(
     let has_key = skip_field(source, end)?;
     let has_value = skip_field(source, end)?;
     let header_count = varint(source)?;
-    // A header takes at least two bytes; the loop is bounded by the record's own.
+    // A header takes at least two bytes, so the record's length bounds the loop.
     if header_count < 0 || header_count as u64 > end.saturating_sub(source.position()) / 2 {
         return Err(RecordError::HeaderCount(header_count));
     }
@@ -171,7 +171,7 @@ fn walk_record(
     Ok(RecordShape { index, body_bytes: length, timestamp_delta, offset_delta, has_key, has_value })
 }
 
-/// Leaves out a length-prefixed field; whether it is not null. Any negative length is null, as Kafka reads it.
+/// Skips a length-prefixed field and returns whether it is non-null. Any negative length is null, as Kafka reads it.
 #[inline]
 fn skip_field(source: &mut impl Source, end: u64) -> Result<bool, RecordError> {
     let length = varint(source)?;

@@ -1,5 +1,5 @@
-//! Segment files that Apache Kafka wrote: every batch decodes, its checksum is right, its records are those expected,
-//! and what a leader would make of the producer's batch is, byte for byte, what Kafka made of it.
+//! Tests against segment files written by Apache Kafka. Every batch decodes with a valid checksum and the expected
+//! records, and validating the producer's original batch yields exactly Kafka's bytes.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ fn logs() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/logs")
 }
 
-/// The batches of one file, all of it.
+/// All batches of one file.
 fn batches(path: &Path) -> Vec<Batch> {
     let mut batches = Batches::new(std::fs::read(path).expect("testdata is there").into());
     let found = batches.by_ref().collect::<Result<_, _>>().expect("batches only");
@@ -126,7 +126,7 @@ fn every_file_reads_as_expected() {
     }
 }
 
-/// Whatever the header, it is written as it was read.
+/// Every header re-encodes to the same bytes.
 #[test]
 fn headers_are_written_as_read() {
     for directory in std::fs::read_dir(logs()).unwrap().map(|entry| entry.unwrap()) {
@@ -141,7 +141,7 @@ fn headers_are_written_as_read() {
     }
 }
 
-/// The batch as its producer sent it: without place, and with `change`.
+/// The batch as its producer sent it, without offset or leader epoch, and with `change` applied.
 fn as_produced(batch: &Batch, change: impl FnOnce(&mut BatchHeader)) -> Bytes {
     let mut header = *batch.header();
     header.base_offset = Offset(0);
@@ -158,7 +158,7 @@ fn append(produced: Bytes, like: &Batch, rules: &AppendRules) -> Batch {
     validated.to_batch()
 }
 
-/// What a leader writes is what Kafka wrote, byte for byte: CreateTime with the maximum timestamp told wrong.
+/// With CreateTime, validation yields exactly Kafka's bytes, even if the client's maximum timestamp is wrong.
 #[test]
 fn produced_batches_are_written_as_kafka_wrote_them() {
     for name in ["codecs-0", "plain-0", "bytime-0", "expired-0", "txns-0", "txns-1"] {
@@ -169,7 +169,7 @@ fn produced_batches_are_written_as_kafka_wrote_them() {
     }
 }
 
-/// The same under LogAppendTime, from batches that claim no append time.
+/// With LogAppendTime, validation of CreateTime batches yields exactly Kafka's bytes.
 #[test]
 fn append_time_is_written_as_kafka_wrote_it() {
     let rules = AppendRules { timestamp_type: TimestampType::LogAppendTime, ..AppendRules::default() };
@@ -184,8 +184,7 @@ fn append_time_is_written_as_kafka_wrote_it() {
     }
 }
 
-/// A topic with its own codec: other bytes may come out, but the header's fields and the records are those that Kafka
-/// wrote (R3).
+/// Recompressed bytes may differ from Kafka's, but the header fields and records match (R3).
 /// Covers: golden/idempotent/recompressed-0
 #[test]
 fn recompressed_batches_hold_what_kafkas_hold() {
@@ -212,7 +211,8 @@ fn recompressed_batches_hold_what_kafkas_hold() {
     }
 }
 
-/// A batch built anew from the records of a plain one is the same batch, compacted or not (storage-formats traps 22, 35).
+/// Rebuilding an uncompressed batch from its records gives the same bytes, whether or not it was compacted
+/// (storage-formats traps 22, 35).
 #[test]
 fn plain_batches_are_built_as_kafka_built_them() {
     let mut built = 0;
@@ -235,8 +235,8 @@ fn plain_batches_are_built_as_kafka_built_them() {
     assert!(built > 80, "{built} batches");
 }
 
-/// storage-formats trap 35, §3: markers have 78 bytes as appended and 81 or 82 after compaction; our own are
-/// Kafka's, byte for byte.
+/// storage-formats trap 35, §3: markers have 78 bytes as appended and 81 or 82 after compaction; ours match Kafka's
+/// byte for byte.
 #[test]
 fn markers_are_built_as_kafka_built_them() {
     let mut built = 0;
@@ -283,7 +283,7 @@ fn coordinator_batches() {
     }
 }
 
-/// storage-formats trap 35, §3: KRaft's control records come several to a batch, and are no markers.
+/// storage-formats trap 35, §3: KRaft's control records come several to a batch, and are not markers.
 /// Covers: storage-formats trap 35
 #[test]
 fn kraft_control_batches() {

@@ -14,7 +14,7 @@ static MOST: AtomicUsize = AtomicUsize::new(0);
 
 struct Counting;
 
-// SAFETY: every call is handed on to the system's allocator as it came.
+// SAFETY: every call is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let held = HELD.fetch_add(layout.size(), Ordering::Relaxed) + layout.size();
@@ -34,11 +34,11 @@ unsafe impl GlobalAlloc for Counting {
 static ALLOCATOR: Counting = Counting;
 
 const GIB: usize = 1 << 30;
-/// What may be held beside the request: pieces of 64 KiB, the codecs' own state, and the new payload.
+/// The memory allowed in addition to the request: pieces of 64 KiB, the codecs' own state, and the new payload.
 const BYTES_MAX: usize = 8 << 20;
 
-/// A batch of one record whose value is zeros, 1 GiB less a little in all. Members of gzip may follow one another: one of a
-/// mebibyte stands for most of them.
+/// A batch with one record of zeros that decompresses to just under 1 GiB. It mostly repeats a single gzip member of 1
+/// MiB.
 fn a_gibibyte_of_gzip() -> Bytes {
     let gzip = |plain: &[u8]| Compression::new(CompressionType::Gzip).compress(plain).unwrap();
     let value = GIB - 64;
@@ -56,7 +56,7 @@ fn a_gibibyte_of_gzip() -> Bytes {
     batch_of(&payload)
 }
 
-/// The zigzag number of a record's field.
+/// Encodes a record field as a zigzag varint.
 fn varint(value: usize) -> Vec<u8> {
     let (mut raw, mut out) = (value << 1, Vec::new());
     while raw > 0x7f {
@@ -89,8 +89,8 @@ fn batch_of(payload: &[u8]) -> Bytes {
     batch.into()
 }
 
-/// Issue 12, C20: a batch of gzip that inflates to a gibibyte is checked, kept as it is or brought to another codec, and what is
-/// held at once stays small; whether it is taken depends on its records alone.
+/// A gzip batch that decompresses to 1 GiB is validated in little memory, with or without recompression. Only its
+/// records decide whether it is accepted.
 #[test]
 fn a_gibibyte_is_validated_in_little_memory() {
     let bytes = a_gibibyte_of_gzip();

@@ -1,5 +1,5 @@
-//! Every version of every persisted record against a second reading of the schema, and against bytes that Apache Kafka
-//! has confirmed.
+//! Tests every version of every persisted record against an independent interpreter of the schema, and against bytes
+//! that Apache Kafka has confirmed.
 
 use std::fmt::Debug;
 
@@ -14,7 +14,7 @@ use walk::{Fill, Rng, schema};
 const CONFIRMED: &str = include_str!("support/persisted-4.4.txt");
 const SEEDS: u64 = 40;
 
-/// The functions of one record, whichever it is.
+/// The codec functions for one record type.
 struct Codec<R> {
     name: &'static str,
     decode: fn(&mut Reader, i16) -> Decoded<R>,
@@ -66,8 +66,8 @@ impl<R: Clone + Debug + PartialEq + Default> Codec<R> {
     }
 }
 
-/// One test a record: read whole and written back the same in every version, cut bytes refused, an empty struct
-/// written as the schema's defaults.
+/// One test per record type: every version round-trips, truncated input is rejected, and a default struct encodes the
+/// schema's defaults.
 macro_rules! entry {
     ($name:ident) => {
         #[test]
@@ -81,8 +81,8 @@ macro_rules! entry {
 
 include!("support/persisted.in");
 
-/// A member of the consumer protocol has no classic metadata, and says so: where the tag is left out, a reader
-/// takes it for an empty one.
+/// A consumer-protocol member must write its classic metadata as an explicit null, because an absent tag decodes as an
+/// empty struct.
 #[test]
 fn classic_member_metadata_tells_null_from_absent() {
     let mut record = ConsumerGroupMemberMetadataValue::default();

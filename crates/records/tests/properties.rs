@@ -1,4 +1,4 @@
-//! What holds for any records, and for any bytes.
+//! Property tests over arbitrary records and bytes.
 
 use bytes::Bytes;
 use fencepost_records::*;
@@ -19,7 +19,7 @@ fn input() -> impl Strategy<Value = Input> {
     let bytes = || proptest::collection::vec(any::<u8>(), 0..40);
     let field = move || proptest::option::of(bytes());
     let headers = proptest::collection::vec((bytes(), field()), 0..4);
-    // Times a producer may send: the present, and any past.
+    // Timestamps that a producer may send: now or earlier.
     (0..1_700_000_000_000i64, field(), field(), headers).prop_map(|(timestamp, key, value, headers)| Input {
         timestamp,
         key,
@@ -89,7 +89,7 @@ fn rules() -> impl Strategy<Value = AppendRules> {
 const NOW: Millis = Millis(1_700_000_000_000);
 const CLIENT: AppendOrigin = AppendOrigin::Client { produce_version: 13 };
 
-/// Where the records of a request begin to be records: right header fields, so that mutations get past the checksum.
+/// Fixes up the length and checksum, so that mutations reach the record checks.
 fn with_right_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
     if let Ok(header) = BatchHeader::parse(&bytes) {
         let length = (bytes.len() - LOG_OVERHEAD_BYTES) as i32;
@@ -100,7 +100,7 @@ fn with_right_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-/// What any validated batch is: right checksum, records that read, counts that agree.
+/// Asserts that a validated batch has a correct checksum, readable records and consistent counts.
 fn assert_sound(validated: &ValidatedBatch, now: Millis) {
     let batch = validated.to_batch();
     batch.verify_crc().unwrap();
@@ -124,7 +124,7 @@ fn assert_sound(validated: &ValidatedBatch, now: Millis) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
-    /// What is built is read back, with every codec, and once more after parsing its bytes.
+    /// Built records read back with every codec, both directly and after reparsing the bytes.
     #[test]
     fn built_records_are_read_back(inputs in inputs(), codec in codec()) {
         let batch = build(&inputs, codec);
@@ -135,8 +135,8 @@ proptest! {
         prop_assert_eq!(batch.header().max_timestamp.0, inputs.iter().map(|input| input.timestamp).max().unwrap());
     }
 
-    /// A right batch is taken or refused for what its topic asks; taken, it holds the same records of the same producer,
-    /// whatever the codec of the topic (R3).
+    /// A well-formed batch is rejected only because of topic settings. If accepted, it keeps its records and producer
+    /// with any topic codec (R3).
     #[test]
     fn validated_records_are_the_same(inputs in inputs(), codec in codec(), rules in rules()) {
         let batch = build(&inputs, codec);
@@ -168,14 +168,13 @@ proptest! {
         }
     }
 
-    /// R2: bytes that no client would send are refused, and never more than that.
+    /// R2: garbage is rejected and never causes a panic.
     #[test]
     fn garbage_is_refused(garbage: Vec<u8>, rules in rules()) {
         prop_assert!(validate(Some(garbage.into()), &rules, CLIENT, NOW).is_err());
     }
 
-    /// R2: a good batch with bytes changed, added or cut away, its length and checksum made right again: whatever is
-    /// taken of it is sound.
+    /// R2: a mutated batch with a corrected length and checksum is either rejected or fully valid.
     #[test]
     fn mutated_batches_are_sound_or_refused(
         inputs in inputs(),

@@ -13,7 +13,7 @@ macro_rules! error_codes {
             /// Every code, in order of its number.
             pub const ALL: &'static [ErrorCode] = &[$(Self::$variant),*];
 
-            /// From its number on the wire; `None` for one that Kafka 4.4 does not know.
+            /// Looks up a code by its wire value; `None` if Kafka 4.4 does not define it.
             pub fn from_code(code: i16) -> Option<Self> {
                 match code {
                     $($code => Some(Self::$variant),)*
@@ -28,7 +28,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// Whether the Java client tries again by itself.
+            /// Whether the Java client retries automatically.
             pub fn is_retriable(self) -> bool {
                 match self {
                     $(Self::$variant => $retriable,)*

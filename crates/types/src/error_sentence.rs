@@ -1,16 +1,16 @@
-//! Kafka's sentence for each error code. Source: Kafka 4.4.0 `Errors`.
+//! Kafka's default error message for each error code. Source: Kafka 4.4.0 `Errors`.
 
 use crate::ErrorCode;
 
 impl ErrorCode {
-    /// The sentence that Kafka puts beside the code where it has no better one; empty for [`Self::None`].
+    /// Kafka's default error message for this code; empty for [`Self::None`].
     pub fn sentence(self) -> &'static str {
         let at = i32::from(self.code()) - i32::from(Self::UnknownServerError.code());
         usize::try_from(at).ok().and_then(|at| SENTENCES.get(at)).copied().unwrap_or_default()
     }
 }
 
-/// In order of code, from −1 on.
+/// Ordered by code, starting at −1.
 const SENTENCES: [&str; 138] = [
     "The server experienced an unexpected error when processing the request.",
     "",
@@ -156,7 +156,7 @@ const SENTENCES: [&str; 138] = [
 mod tests {
     use super::*;
 
-    /// Codes have no gap, so that each finds its own sentence; only success has none.
+    /// Codes are contiguous, so each indexes its own message. Only NONE has no message.
     #[test]
     fn each_code_has_its_sentence() {
         let codes = ErrorCode::ALL.iter().map(|code| code.code());

@@ -32,7 +32,7 @@ number! {
     ProducerId(i64)
 }
 number! {
-    /// Tells instances (and, under transaction version 2, transactions) of one producer id apart; −1 is none.
+    /// Distinguishes the instances of one producer id and, under transaction version 2, its transactions; −1 is none.
     ProducerEpoch(i16)
 }
 number! {
@@ -44,7 +44,7 @@ number! {
     CoordinatorEpoch(i32)
 }
 number! {
-    /// Counts the leaderships of a partition; −1 is none.
+    /// Increases each time a partition gets a new leader; −1 is none.
     LeaderEpoch(i32)
 }
 number! {

@@ -1,22 +1,23 @@
-//! Bytes that outlive the request or the read that they came in.
+//! Bytes that outlive the request or file read they came from.
 
 use core::fmt;
 use core::ops::Deref;
 
 use bytes::Bytes;
 
-/// Bytes of their own. A [`Bytes`] out of a frame is a slice of it and keeps all of it in memory, however few bytes it has; so
-/// what is kept beyond a request is of this type, which can only be made by copying. Clones share the copy.
+/// An owned copy of some bytes. A [`Bytes`] sliced from a frame keeps the whole frame in memory, however short the
+/// slice is. Anything kept beyond a request therefore uses this type, which can only be created by copying. Clones
+/// share the copy.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeptBytes(Bytes);
 
 impl KeptBytes {
-    /// Copies.
+    /// Copies `bytes`.
     pub fn copy_of(bytes: &[u8]) -> Self {
         Self(Bytes::copy_from_slice(bytes))
     }
 
-    /// The bytes for an answer or a record, without another copy.
+    /// The bytes for a response or a record, without another copy.
     pub fn share(&self) -> Bytes {
         self.0.clone()
     }
@@ -40,7 +41,7 @@ impl fmt::Debug for KeptBytes {
 mod tests {
     use super::*;
 
-    /// B9: what is kept does not hold what it was cut from; its clones share it.
+    /// A copy does not keep the source buffer alive, and its clones share one allocation.
     #[test]
     fn a_copy_lets_go_of_the_whole() {
         let whole = Bytes::from(alloc::vec![7; 1_000]);

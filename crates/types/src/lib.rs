@@ -1,5 +1,5 @@
-//! Kafka's vocabulary as types: ids, offsets, epochs, sequences, times, error codes, limits, and the primitives of
-//! its encoding. Every other crate speaks in these; this crate imports none of ours.
+//! Kafka's vocabulary as types: ids, offsets, epochs, sequences, times, error codes, limits, and the primitives of its
+//! encoding. Every other crate uses them; this crate depends on no other Fencepost crate.
 //!
 //! ```text
 //! bytes ─► wire::Reader ─► fields ─► ids, offsets, epochs (newtypes) ─► the other crates
@@ -9,10 +9,10 @@
 //!
 //! Invariants
 //! - T1: ids, offsets, epochs and sequences are newtypes; mixing two is a compile error.
-//! - T2: a [`Sequence`] is never negative once it counts records; after `i32::MAX` comes 0.
-//! - T3: no clock and no randomness live here. Time arrives as [`Now`].
-//! - T4: [`wire::Reader`] never allocates from an announced length before the bytes are there, and never panics.
-//! - T5: what outlives the frame or the file that it was read from is copied out of it: a [`KeptBytes`].
+//! - T2: a valid [`Sequence`] is never negative; it wraps from `i32::MAX` to 0.
+//! - T3: this crate has no clock and no randomness. Time is passed in as [`Now`].
+//! - T4: [`wire::Reader`] checks a declared length against the remaining bytes before it allocates, and never panics.
+//! - T5: data that outlives the frame or file it was read from is copied into a [`KeptBytes`].
 
 #![no_std]
 

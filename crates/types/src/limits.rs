@@ -1,22 +1,23 @@
 //! Every limit has a name, here or beside the thing it bounds.
 
-/// Strings on the wire: the most bytes (Java reads lengths as i16). Longer ones are malformed.
+/// Maximum bytes in a string on the wire (Java reads the length as an i16). A longer string is malformed.
 pub const STRING_BYTES_MAX: usize = 32_767;
-/// The elements of a message's arrays may take this much memory whatever the message's size …
+/// Memory that the decoded array elements of a message may use regardless of the message's size.
 pub const DECODED_ELEMENT_BYTES_FREE: usize = 1024 * 1024;
-/// … and this many times its bytes on the wire besides. Messages of real clients stay far below it.
+/// Memory that decoded array elements may use in addition to [`DECODED_ELEMENT_BYTES_FREE`], as a multiple of the
+/// message's wire size. Real clients stay far below it.
 pub const DECODED_ELEMENT_RATIO_MAX: usize = 5;
-/// The elements of all arrays of a message. Each may cost some hundred bytes while a request is handled, so this bounds what a frame
-/// of `socket.request.max.bytes` can cost.
+/// Maximum number of array elements in one message. Handling an element can take a few hundred bytes, so this bounds
+/// the memory cost of a frame of `socket.request.max.bytes`.
 pub const DECODED_ELEMENTS_MAX: usize = 500_000;
 /// The deepest nesting of structs in any message; the generator refuses a schema that goes deeper.
 pub const NESTING_DEPTH_MAX: usize = 8;
-/// Record count and offset span of a batch fit an i32; batches keep at most five in a producer's window.
+/// Maximum number of batches in a producer's window.
 pub const PRODUCER_BATCHES_CACHED_MAX: usize = 5;
-/// Plain bytes of one compressed batch that are held at once, where a reader wants all its records: a coordinator's load, the
-/// cleaner, the dump. What a producer sends is checked piece by piece and may inflate to any size.
+/// Maximum decompressed size of a batch for readers that hold all its records in memory: coordinator loading, the
+/// cleaner and the dump tool. Produce validation streams the batch and is not subject to this limit.
 pub const DECOMPRESSED_BATCH_BYTES_MAX: usize = 128 * 1024 * 1024;
-/// Topic names: the most characters.
+/// Maximum number of characters in a topic name.
 pub const TOPIC_NAME_CHARS_MAX: usize = 249;
-/// Producer ids are handed out by the controller in blocks of this many.
+/// Number of producer ids in each block that the controller allocates.
 pub const PRODUCER_ID_BLOCK_SIZE: i64 = 1_000;

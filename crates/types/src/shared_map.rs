@@ -1,5 +1,5 @@
-//! Ordered maps and sets whose copies share what is the same in both: a decision starts from a copy of the group, a new
-//! metadata image from a copy of the last one, and copying costs the same whether there are ten entries or ten thousand.
+//! Ordered maps and sets with structural sharing, so cloning takes constant time. Each group decision starts from a
+//! clone of the group, and each metadata image from a clone of the previous image.
 
 use core::borrow::Borrow;
 use core::fmt;
@@ -7,11 +7,11 @@ use core::ops::{Index, RangeBounds};
 
 use rpds::RedBlackTreeMapSync;
 
-/// An ordered map that is copied in no time.
+/// An ordered map that clones in constant time.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct SharedMap<K: Ord, V>(RedBlackTreeMapSync<K, V>);
 
-/// An ordered set that is copied in no time.
+/// An ordered set that clones in constant time.
 pub type SharedSet<K> = SharedMap<K, ()>;
 
 impl<K: Ord, V> Default for SharedMap<K, V> {
@@ -21,14 +21,14 @@ impl<K: Ord, V> Default for SharedMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
-    /// Puts `value` under `key`; gives back what was there.
+    /// Inserts `value` under `key` and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let earlier = self.0.get(&key).cloned();
         self.0.insert_mut(key, value);
         earlier
     }
 
-    /// Takes out what is under `key`.
+    /// Removes and returns the value for `key`.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -40,7 +40,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         earlier
     }
 
-    /// What is under `key`, to be changed: in this copy alone.
+    /// A mutable reference to the value for `key`. Changes do not affect clones.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -50,14 +50,14 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 }
 
 impl<K: Ord + Clone> SharedSet<K> {
-    /// Puts `key` in.
+    /// Inserts `key`.
     pub fn put(&mut self, key: K) {
         self.0.insert_mut(key, ());
     }
 }
 
 impl<K: Ord, V> SharedMap<K, V> {
-    /// What is under `key`.
+    /// The value for `key`.
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -65,7 +65,7 @@ impl<K: Ord, V> SharedMap<K, V> {
         self.0.get(key)
     }
 
-    /// Whether there is something under `key`.
+    /// Whether the map contains `key`.
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -73,22 +73,22 @@ impl<K: Ord, V> SharedMap<K, V> {
         self.0.contains_key(key)
     }
 
-    /// How many there are.
+    /// The number of entries.
     pub fn len(&self) -> usize {
         self.0.size()
     }
 
-    /// Whether there are none.
+    /// Whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// All, in order of the keys.
+    /// All entries, in key order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         self.0.iter()
     }
 
-    /// Those whose keys lie in `range`, in order of the keys. The first of them is found without a look at those before.
+    /// The entries with keys in `range`, in key order. Does not scan the entries before the range.
     pub fn range<Q: Ord + ?Sized, R: RangeBounds<Q>>(
         &self,
         range: R,
@@ -114,7 +114,7 @@ impl<K: Ord, V> Index<&K> for SharedMap<K, V> {
     type Output = V;
 
     fn index(&self, key: &K) -> &V {
-        self.get(key).expect("who asks for it knows that it is there")
+        self.get(key).expect("the key is in the map")
     }
 }
 
@@ -136,7 +136,7 @@ impl<K: Ord + fmt::Debug, V: fmt::Debug> fmt::Debug for SharedMap<K, V> {
 mod tests {
     use super::*;
 
-    /// A copy goes its own way; what is the same compares the same, however it came to be.
+    /// Clones change independently, and equality depends on the contents, not on their history.
     #[test]
     fn a_copy_goes_its_own_way() {
         let mut first: SharedMap<i32, i32> = (0..100).map(|number| (number, number)).collect();
@@ -151,6 +151,6 @@ mod tests {
         first.insert(9, 90);
         assert_eq!(first, second);
         assert!(first.keys().eq(second.keys()) && first.values().eq(second.values()));
-        assert!(first.range(97..).map(|(key, _)| *key).eq([97, 98, 99]), "a range has its beginning");
+        assert!(first.range(97..).map(|(key, _)| *key).eq([97, 98, 99]), "a range includes its start");
     }
 }

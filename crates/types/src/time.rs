@@ -27,7 +27,7 @@ impl fmt::Display for Millis {
     }
 }
 
-/// Nanoseconds on a monotonic clock of this process; its zero means nothing.
+/// Nanoseconds on a monotonic clock of this process; the origin is arbitrary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Nanos(pub u64);
 
@@ -38,23 +38,23 @@ impl Nanos {
     }
 }
 
-/// The present, as the edge (or the simulator) says it is.
+/// The current time, supplied by the edge or the simulator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Now {
-    /// Wall time: goes into records, and is compared where Kafka persists the time it compares with.
+    /// Wall-clock time. Used in records, and for comparisons with timestamps that Kafka persists.
     pub wall: Millis,
-    /// Monotonic time: everything that is waited for in memory.
+    /// Monotonic time. Used for all in-memory timeouts.
     pub mono: Nanos,
 }
 
 /// When something is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Deadline {
-    /// Due once the wall clock shows this time (what expires after days: its start is persisted).
+    /// Due at this wall-clock time. Used for long expirations whose start time is persisted.
     Wall(Millis),
     /// Due once the monotonic clock shows this time.
     Mono(Nanos),
-    /// Two things, one on each clock: due once either is.
+    /// One deadline on each clock; due as soon as either is reached.
     Either {
         /// Due once the wall clock shows this time.
         wall: Millis,
@@ -64,7 +64,7 @@ pub enum Deadline {
 }
 
 impl Deadline {
-    /// Whether it is due. The tick itself counts.
+    /// Whether `now` is at or past the deadline.
     pub fn is_due(self, now: Now) -> bool {
         match self {
             Self::Wall(at) => now.wall >= at,

@@ -41,7 +41,7 @@ impl Uuid {
         Self(bytes)
     }
 
-    /// Parses the 22 characters; `None` if they are anything else.
+    /// Parses the 22-character text form; `None` if it is invalid.
     pub fn parse(text: &str) -> Option<Self> {
         let mut bytes = [0; 16];
         (BASE64.decode_slice(text, &mut bytes).ok()? == bytes.len()).then_some(Self(bytes))
@@ -52,7 +52,7 @@ impl Uuid {
         self == Self::ZERO
     }
 
-    /// The 22 characters.
+    /// The 22-character text form.
     pub fn to_text(self) -> String {
         Base64Display::new(&self.0, &BASE64).to_string()
     }
@@ -74,7 +74,7 @@ impl fmt::Debug for Uuid {
 mod tests {
     use super::*;
 
-    /// The metadata topic's id is written so in every partition.metadata of a metadata log.
+    /// The text form matches the topic id in the `partition.metadata` file of a Kafka metadata log.
     #[test]
     fn text_is_kafkas() {
         assert_eq!(Uuid::METADATA_TOPIC.to_text(), "AAAAAAAAAAAAAAAAAAAAAQ");

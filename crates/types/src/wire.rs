@@ -1,11 +1,11 @@
 //! The primitives of Kafka's encoding, shared by the messages of the protocol and by persisted records.
 //!
-//! A [`Reader`] stands on a [`Bytes`](bytes::Bytes): byte fields come out as slices of it, without a copy. A [`Writer`] collects
-//! pieces: small fields go into one growing buffer, large byte fields are kept as the slices they are, and records of a
-//! Fetch answer may stay in their file until the answer leaves.
+//! A [`Reader`] wraps a [`Bytes`](bytes::Bytes) and returns byte fields as zero-copy slices. A [`Writer`] collects
+//! pieces: it copies small fields into one growing buffer and keeps large byte fields by reference. The records of a
+//! Fetch response can stay in their file until the response is sent.
 //!
-//! What counts as malformed is Kafka's rule (`spec: wire-apis §2`): lengths below −1 read as null, booleans are any
-//! non-zero byte, text that is not UTF-8 is taken with replacement characters, unknown tags are skipped.
+//! Decoding is as lenient as Kafka's (`wire-apis §2`): lengths below −1 read as null, any non-zero byte is true,
+//! invalid UTF-8 becomes replacement characters, and unknown tags are skipped.
 
 mod pieces;
 mod reader;

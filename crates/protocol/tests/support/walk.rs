@@ -1,11 +1,11 @@
-//! A second reading of `schema.txt`, on purpose apart from the generator: it walks the schema and writes random bytes of
-//! a message as the schema says they must look. What the generated codec reads and writes is held against it.
+//! An interpreter of `schema.txt` that is deliberately independent of the code generator. It produces random valid
+//! encodings to test the generated codec against.
 
 use std::collections::BTreeMap;
 
 const SCHEMA: &str = include_str!("../../schema/schema.txt");
 
-/// Small and seeded: the same seed gives the same bytes.
+/// A small, seeded random number generator.
 pub struct Rng(pub u64);
 
 impl Rng {
@@ -67,10 +67,10 @@ fn node(lines: &mut std::iter::Peekable<impl Iterator<Item = &'static str>>, dep
     Node { words, children }
 }
 
-/// How large and how full the message is to be.
+/// How to fill a message's fields.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Fill {
-    /// Anything.
+    /// Random values.
     Random,
     /// Defaults wherever the schema allows: what an empty struct must look like.
     Default,
@@ -184,7 +184,7 @@ impl Walk {
                 out.extend(text.as_bytes());
             }
             "bytes" | "records" => {
-                // Now and then longer than what a writer copies.
+                // Occasionally exceed the size up to which the writer copies.
                 let bound = if rng.one_in(8) { 1500 } else { 20 };
                 let count = if fill == Fill::Default { 0 } else { rng.below(bound) as usize };
                 length(out, count, compact, false);

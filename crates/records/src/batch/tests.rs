@@ -9,7 +9,7 @@ fn empty_vector() -> Bytes {
     hex::decode(EMPTY_VECTOR).unwrap().into()
 }
 
-/// A batch that is cut off anywhere is no batch yet, and nothing is taken.
+/// A batch truncated at any point is not returned, and no input is consumed.
 #[test]
 fn a_cut_off_batch_is_none() {
     let whole = Bytes::from(data_vector());
@@ -25,7 +25,7 @@ fn a_cut_off_batch_is_none() {
     assert_eq!(Batch::parse(whole.slice(..80)), Err(BatchError::Truncated));
 }
 
-/// Zeros, as a preallocated file has behind its last batch, are an error and not a batch.
+/// Zeros, as a preallocated file has after its last batch, are an error and not a batch.
 #[test]
 fn zeros_are_not_a_batch() {
     let mut rest = Bytes::from_static(&[0; 100]);
@@ -46,7 +46,7 @@ fn what_the_checksum_covers() {
     }
 }
 
-/// storage-formats trap 10: a batch without records is served like any other; readers go on behind its last offset.
+/// storage-formats trap 10: a batch without records is served like any other; readers continue after its last offset.
 /// Covers: storage-formats trap 10
 #[test]
 fn an_empty_batch_keeps_its_range() {
@@ -61,7 +61,7 @@ fn an_empty_batch_keeps_its_range() {
     batch.walk_records(|_| panic!("no record")).unwrap();
 }
 
-/// A log is batches back to back; a cut-off one at the end is left, an error ends it.
+/// Iteration leaves a trailing partial batch unread and stops at an error.
 #[test]
 fn batches_of_a_log() {
     let one = data_vector();

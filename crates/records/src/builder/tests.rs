@@ -53,7 +53,7 @@ fn a_rewritten_batch_keeps_its_range() {
     }
 }
 
-/// The base timestamp is the first record's, not the least (storage-formats §1).
+/// The base timestamp is the first record's, not the smallest (storage-formats §1).
 #[test]
 fn deltas_may_be_negative() {
     let mut builder = vector_builder();
@@ -66,7 +66,7 @@ fn deltas_may_be_negative() {
     assert_eq!(deltas, [0, -7, 3]);
 }
 
-/// storage-formats trap 17: coordinators of groups write sequence 0 without a producer id, and readers do not infer
+/// storage-formats trap 17: group coordinators write sequence 0 without a producer id, and readers do not infer
 /// idempotence from it.
 /// Covers: storage-formats trap 17
 #[test]
@@ -95,7 +95,7 @@ fn a_delete_horizon_survives_a_rewrite() {
     assert_eq!(second.header().delete_horizon(), Some(horizon));
     let delta = second.records().unwrap().next().unwrap().unwrap().timestamp_delta;
     assert_eq!(second.header().record_timestamp(delta), Millis(T));
-    // Without records the horizon is all the base timestamp says.
+    // An empty batch keeps the horizon in its base timestamp.
     let empty = BatchBuilder::rewrite(first.header(), Compression::NONE).build().unwrap();
     assert_eq!(empty.header().delete_horizon(), Some(horizon));
 }
@@ -111,7 +111,7 @@ fn append_time() {
     assert_eq!(batch.header().record_timestamp(delta), Millis(T + 99));
 }
 
-/// Control records are never compressed, and neither is nothing (storage-formats §1, §3).
+/// Control batches and empty batches are never compressed (storage-formats §1, §3).
 #[cfg(feature = "compression")]
 #[test]
 fn control_and_empty_batches_stay_plain() {
@@ -123,7 +123,7 @@ fn control_and_empty_batches_stay_plain() {
     assert_eq!(vector_builder().compression(gzip).build().unwrap().bytes().len(), HEADER_BYTES);
 }
 
-/// storage-formats trap 14: a batch may grow when it is written again in its codec; nothing bounds it here.
+/// storage-formats trap 14: a batch may grow when it is rewritten in its codec; nothing bounds it here.
 /// Covers: storage-formats trap 14
 #[cfg(feature = "compression")]
 #[test]

@@ -1,5 +1,5 @@
-//! How much a payload can inflate to, told from its framing alone: the decision where a batch is checked must not
-//! inflate it.
+//! Bounds a payload's decompressed size from its framing alone, so that the broker can choose a thread for validation
+//! without decompressing.
 
 use super::CompressionType;
 
@@ -7,16 +7,16 @@ use super::CompressionType;
 const GZIP_RATIO_MAX: usize = 1_032;
 /// A byte of an LZ4 length adds at most 255 bytes.
 const LZ4_RATIO_MAX: usize = 255;
-/// A copy of Snappy takes three bytes and writes at most 64.
+/// A Snappy copy element takes three bytes and writes at most 64.
 const SNAPPY_RATIO_MAX: usize = 22;
-/// What a block of a Zstandard frame holds at most. Source: RFC 8878 §3.1.1.2.3.
+/// The maximum decompressed size of a Zstandard block. Source: RFC 8878 §3.1.1.2.3.
 const ZSTD_BLOCK_BYTES_MAX: usize = 128 * 1024;
 const ZSTD_MAGIC: u32 = 0xfd2f_b528;
 const ZSTD_SKIPPABLE_MAGIC: u32 = 0x184d_2a50;
 const ZSTD_CHECKSUM_BYTES: usize = 4;
 
-/// The most plain bytes that a reader makes out of a payload before it knows that the payload is good, or refuses it. Looks at
-/// the framing alone; one that is not understood may hold anything.
+/// An upper bound on the bytes that decompressing a payload produces before it succeeds or fails. Unrecognized framing
+/// gives `usize::MAX`.
 pub fn inflated_bytes_max(codec: CompressionType, payload: &[u8]) -> usize {
     let by_ratio = |ratio: usize| payload.len().saturating_mul(ratio);
     match codec {
@@ -28,7 +28,7 @@ pub fn inflated_bytes_max(codec: CompressionType, payload: &[u8]) -> usize {
     }
 }
 
-/// The sum over all blocks; `None` where the framing is not to be trusted.
+/// The sum over all blocks; `None` if the framing is invalid.
 fn zstd_bytes_max(mut rest: &[u8]) -> Option<usize> {
     let mut bytes = 0_usize;
     while !rest.is_empty() {
@@ -49,7 +49,8 @@ fn zstd_bytes_max(mut rest: &[u8]) -> Option<usize> {
     Some(bytes)
 }
 
-/// A frame behind its magic: what it holds at most, and what comes after it. Source: RFC 8878 §3.1.1.
+/// Parses a frame after its magic number. Returns its maximum decompressed size and the remaining input. Source: RFC
+/// 8878 §3.1.1.
 fn zstd_frame_bytes_max(frame: &[u8]) -> Option<(usize, &[u8])> {
     let (&descriptor, rest) = frame.split_first()?;
     let is_single_segment = descriptor & 0x20 != 0;
@@ -103,7 +104,7 @@ mod tests {
             .collect()
     }
 
-    /// B10: whatever the codec and its level, a payload inflates to no more than was foretold.
+    /// No payload exceeds its bound, for any codec and level.
     #[test]
     fn no_payload_inflates_beyond_the_bound() {
         for plain in plains() {
@@ -123,7 +124,8 @@ mod tests {
         }
     }
 
-    /// A small batch of zstd is known to be small, though four bytes can stand for 128 KiB; several frames add up.
+    /// A small zstd batch gets a small bound, even though four bytes can encode 128 KiB. The bounds of several frames
+    /// add up.
     #[test]
     fn blocks_are_counted() {
         let one = Compression::new(CompressionType::Zstd).compress(&[7; 10_000]).unwrap();
@@ -134,7 +136,7 @@ mod tests {
         assert_eq!(inflated_bytes_max(CompressionType::Zstd, &three), 3 * bound);
     }
 
-    /// Framing that is cut off or foreign is taken for the worst.
+    /// Truncated or unknown framing gets the largest bound.
     #[test]
     fn what_is_not_understood_is_large() {
         let whole = Compression::new(CompressionType::Zstd).compress(&[7; 400_000]).unwrap();

@@ -1,4 +1,4 @@
-//! One decoder for all codecs: hands out plain bytes piece by piece.
+//! A streaming decoder for all codecs.
 
 use std::io::Read;
 
@@ -7,11 +7,11 @@ use flate2::bufread::MultiGzDecoder;
 
 use super::{CompressionError, CompressionType, lz4, snappy, zstd};
 
-/// Plain bytes that gzip and zstd are asked for at a time: at most these, less for small payloads …
+/// Maximum decompressed bytes requested from gzip or zstd at a time. Small payloads use less.
 const PIECE_BYTES_MAX: usize = 64 * 1024;
-/// … and at least these.
+/// Minimum decompressed bytes requested from gzip or zstd at a time.
 const PIECE_BYTES_MIN: usize = 4 * 1024;
-/// How far records usually inflate, at most.
+/// A typical upper bound for the compression ratio, used to size pieces.
 const USUAL_RATIO: usize = 8;
 
 /// Decompresses one payload.
@@ -21,7 +21,7 @@ pub(super) struct Decoder<'a> {
     piece_bytes: usize,
 }
 
-// One lives on the stack at a time.
+// Only one exists at a time, on the stack, so the variants need no boxing.
 #[allow(clippy::large_enum_variant)]
 enum Stream<'a> {
     Gzip(MultiGzDecoder<&'a [u8]>),
@@ -31,7 +31,7 @@ enum Stream<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    /// Starts on `payload`. Errors: a framing that is wrong from the first byte.
+    /// Starts on `payload`. Errors: an invalid stream header.
     pub(super) fn new(codec: CompressionType, payload: &'a [u8]) -> Result<Self, CompressionError> {
         let corrupt = CompressionError::Corrupt(codec);
         let stream = match codec {
@@ -48,7 +48,7 @@ impl<'a> Decoder<'a> {
         })
     }
 
-    /// Appends the next piece to `out`; false at the end of the payload, and then nothing was appended.
+    /// Appends the next piece to `out`. At the end of the payload it appends nothing and returns false.
     pub(super) fn read_piece(&mut self, out: &mut Vec<u8>) -> Result<bool, CompressionError> {
         let corrupt = CompressionError::Corrupt(self.codec);
         match &mut self.stream {
@@ -65,7 +65,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// All that is left, if it is at most `bytes_max`.
+    /// Decompresses the rest of the payload, failing above `bytes_max`.
     pub(super) fn read_all(mut self, bytes_max: usize) -> Result<Vec<u8>, CompressionError> {
         let mut out = Vec::new();
         while self.read_piece(&mut out)? {

@@ -1,4 +1,4 @@
-//! Writes a payload, all at once or as its plain bytes come.
+//! Compresses a payload, all at once or as a stream.
 
 use std::io::Write;
 
@@ -9,7 +9,7 @@ use super::{Compression, CompressionType, lz4, snappy, zstd};
 /// gzip's levels.
 const GZIP_LEVELS: core::ops::RangeInclusive<i32> = 1..=9;
 
-/// Compresses; an out-of-range level counts as the nearest there is.
+/// Compresses `plain`. An out-of-range level is clamped, except that a gzip level below 1 selects the default.
 pub(super) fn encode(compression: Compression, plain: &[u8]) -> Vec<u8> {
     match compression.codec {
         CompressionType::None => plain.to_vec(),
@@ -23,7 +23,7 @@ pub(super) fn encode(compression: Compression, plain: &[u8]) -> Vec<u8> {
 }
 
 /// A payload that is being written.
-// One lives on the stack at a time.
+// Only one exists at a time, on the stack, so the variants need no boxing.
 #[allow(clippy::large_enum_variant)]
 pub(super) enum Encoder {
     Plain(Vec<u8>),
@@ -46,7 +46,7 @@ impl Encoder {
         }
     }
 
-    /// Takes in the next plain bytes.
+    /// Compresses the next bytes.
     pub(super) fn write(&mut self, plain: &[u8]) {
         match self {
             Self::Plain(out) => {
@@ -88,7 +88,7 @@ impl Encoder {
     }
 }
 
-/// Kafka writes its default, −1, for "the library's own".
+/// Kafka's default level, −1, selects the library's default.
 fn gzip_level(level: Option<i32>) -> flate2::Compression {
     match level.filter(|level| *level >= *GZIP_LEVELS.start()) {
         Some(level) => flate2::Compression::new(level.min(*GZIP_LEVELS.end()) as u32),

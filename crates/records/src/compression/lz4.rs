@@ -1,5 +1,6 @@
 //! LZ4 frames as the Java client reads and writes them. Blocks must be independent: the Java client refuses others, so
-//! the broker must not take them (storage-formats trap 15). Block checksums are verified, the content's is not.
+//! the broker must not accept them (storage-formats trap 15). Block checksums are verified, but the content checksum is
+//! not.
 
 use alloc::vec::Vec;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
@@ -12,7 +13,7 @@ const INDEPENDENT_BLOCKS: u8 = 0b0010_0000;
 const BLOCK_CHECKSUM: u8 = 0b0001_0000;
 const CONTENT_SIZE: u8 = 0b0000_1000;
 const CONTENT_CHECKSUM: u8 = 0b0000_0100;
-/// Reserved, and a dictionary's id, which nobody could have told us.
+/// The reserved bit and the dictionary id flag. Dictionaries are not supported.
 const REFUSED: u8 = 0b0000_0011;
 const BLOCK_IS_PLAIN: u32 = 1 << 31;
 
@@ -26,7 +27,7 @@ pub(super) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Reads the frame's header; `None` where it is wrong or asks for what the Java client refuses.
+    /// Reads the frame's header; `None` if it is invalid or uses features that the Java client rejects.
     pub(super) fn new(payload: &'a [u8]) -> Option<Self> {
         let rest = payload.strip_prefix(&MAGIC)?;
         let (&flags, &descriptor) = (rest.first()?, rest.get(1)?);
@@ -52,7 +53,7 @@ impl<'a> Frame<'a> {
         })
     }
 
-    /// Appends the next block to `out`; `Some(false)` at the end mark, `None` where the frame is wrong or cut off.
+    /// Appends the next block to `out`; `Some(false)` at the end mark, `None` if the frame is invalid or truncated.
     pub(super) fn read_block(&mut self, out: &mut Vec<u8>) -> Option<bool> {
         if self.done {
             return Some(false);
@@ -63,7 +64,7 @@ impl<'a> Frame<'a> {
             if self.content_checksum {
                 self.take_u32()?;
             }
-            // Whatever follows the frame is not read by the Java client; it would be a second meaning of the payload.
+            // Reject bytes after the frame. The Java client ignores them, so clients could disagree about the contents.
             return self.rest.is_empty().then_some(false);
         }
         let length = (word & !BLOCK_IS_PLAIN) as usize;
@@ -96,7 +97,7 @@ impl<'a> Frame<'a> {
 /// Writes one frame.
 pub(super) type Writer = FrameEncoder<Vec<u8>>;
 
-/// A frame of independent blocks of 64 KiB, no sizes, no checksums but the header's.
+/// Starts a frame with independent 64 KiB blocks, no content size and only the header checksum.
 pub(super) fn writer() -> Writer {
     let shape = FrameInfo::new().block_mode(BlockMode::Independent).block_size(BlockSize::Max64KB);
     FrameEncoder::with_frame_info(shape, Vec::new())

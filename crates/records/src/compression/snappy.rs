@@ -6,11 +6,11 @@ use alloc::vec::Vec;
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const VERSION: i32 = 1;
 const HEADER_BYTES: usize = 16;
-/// Plain bytes per block, as the Java client writes.
+/// Uncompressed bytes per block, as the Java client writes.
 const BLOCK_BYTES: usize = 32 * 1024;
 
-/// No element of a block writes more than this many plain bytes for each of its own: three make up to 64. A block that
-/// announces more is no block, and gets no memory.
+/// The maximum expansion ratio: three bytes encode up to 64. A block that declares more is rejected before any
+/// allocation.
 const RATIO_MAX: usize = 22;
 
 /// The raw blocks of a payload.
@@ -23,12 +23,12 @@ pub(super) struct Blocks<'a> {
 /// One raw block.
 pub(super) struct Block<'a> {
     raw: &'a [u8],
-    /// What the block says it holds.
+    /// The block's declared decompressed size.
     pub(super) plain_bytes: usize,
 }
 
 impl<'a> Blocks<'a> {
-    /// `None` where the stream's version is below 1, which no reader takes.
+    /// Returns `None` if the stream's version is below 1, which no reader accepts.
     pub(super) fn new(payload: &'a [u8]) -> Option<Self> {
         let framed = payload.len() >= HEADER_BYTES && payload.starts_with(&MAGIC);
         let rest = if framed { skip_header(payload)? } else { payload };
@@ -44,7 +44,7 @@ impl<'a> Blocks<'a> {
             self.done = true;
             return Some(Some(Block::new(self.rest)?));
         }
-        // Streams may follow one another: a header stands where a length is expected.
+        // Streams can be concatenated, so a header may appear in place of a length.
         while self.rest.starts_with(&MAGIC) {
             self.rest = skip_header(self.rest)?;
         }
@@ -67,7 +67,7 @@ impl<'a> Block<'a> {
         is_possible.then_some(Self { raw, plain_bytes })
     }
 
-    /// Appends the plain bytes to `out`.
+    /// Appends the decompressed bytes to `out`.
     pub(super) fn read(&self, out: &mut Vec<u8>) -> Option<()> {
         let before = out.len();
         out.resize(before + self.plain_bytes, 0);
@@ -86,7 +86,7 @@ fn skip_header(stream: &[u8]) -> Option<&[u8]> {
 /// Writes the xerial stream.
 pub(super) struct Writer {
     out: Vec<u8>,
-    /// Plain bytes that do not fill a block yet.
+    /// Uncompressed bytes that do not fill a block yet.
     pending: Vec<u8>,
     encoder: snap::raw::Encoder,
 }

@@ -4,7 +4,7 @@ use super::*;
 use fencepost_types::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use proptest::prelude::*;
 
-/// Six records as several clients' codecs hold them: those of the scenario `produce-codecs`.
+/// The six records of the scenario `produce-codecs`, as compressed by several clients.
 pub(crate) const SNAPPY_RAW: &str = "\
     a2044cb201000000046b30a00166656e6365706f737420fe0a00090a0000015b0c02046b31fe5b005a5b000c04046b32fe5b005a5b000c06\
     046b33fe5b005a5b000c08046b34fe5b005a5b000c0a046b35fe5b004a5b00";
@@ -61,7 +61,8 @@ fn compressed(codec: CompressionType, plain: &[u8]) -> Vec<u8> {
     Compression::new(codec).compress(plain).unwrap()
 }
 
-/// storage-formats §5, storage-formats trap 16: what clients write is read, snappy with and without the xerial stream.
+/// storage-formats §5, storage-formats trap 16: clients' payloads decompress, including snappy with and without the
+/// xerial stream.
 /// Covers: storage-formats trap 16
 #[test]
 fn clients_payloads_are_read() {
@@ -95,7 +96,7 @@ fn framings_written() {
     assert_eq!(compressed(CompressionType::Zstd, b"x")[..4], [0x28, 0xb5, 0x2f, 0xfd]);
 }
 
-/// Whatever level is asked for, out of range or not, the result reads back.
+/// Every level round-trips, even one that is out of range.
 #[test]
 fn levels() {
     for codec in CODECS {
@@ -106,7 +107,7 @@ fn levels() {
     }
 }
 
-/// Streams may come in several pieces: gzip members, zstd frames, xerial streams one after the other.
+/// A payload may hold concatenated gzip members, zstd frames or xerial streams.
 #[test]
 fn several_streams_in_one_payload() {
     for codec in [CompressionType::Gzip, CompressionType::Zstd, CompressionType::Snappy] {
@@ -115,7 +116,7 @@ fn several_streams_in_one_payload() {
     }
 }
 
-/// A payload that is cut off anywhere, or is no such payload, is corrupt. Scenario `produce-compressed-garbage`.
+/// Truncated payloads and garbage are reported as corrupt. Scenario `produce-compressed-garbage`.
 #[test]
 fn cut_off_and_garbage() {
     for (name, codec, payload) in client_payloads() {
@@ -124,7 +125,7 @@ fn cut_off_and_garbage() {
             let walked = walk(codec, cut, 6, i32::MAX, |_| ());
             assert!(walked.is_err(), "{name} cut to {length}");
         }
-        // What one payload broke off does not reach into the next.
+        // A failed payload leaves no state that affects the next one.
         assert_eq!(read(codec, &payload), Ok(six_records()), "{name}");
     }
     for codec in CODECS {
@@ -133,8 +134,8 @@ fn cut_off_and_garbage() {
     }
 }
 
-/// storage-formats trap 15: what the Java client refuses to read is not taken: dependent blocks, other versions,
-/// dictionaries, wrong header checksums (which only formats 0 and 1 had), blocks above their size.
+/// storage-formats trap 15: frames that the Java client cannot read are rejected: dependent blocks, other versions,
+/// dictionaries, wrong header checksums (which only formats 0 and 1 had), and oversized blocks.
 /// Covers: storage-formats trap 15
 #[test]
 fn lz4_frames_that_java_refuses() {
@@ -154,7 +155,7 @@ fn lz4_frames_that_java_refuses() {
     let mut wrong = header(0x60, 0x40);
     wrong[6] ^= 1;
     assert_eq!(read(CompressionType::Lz4, &wrong), refused, "header checksum");
-    // A checksum that leaves out the magic or takes it in was the old formats' mistake.
+    // The old formats wrongly included the magic number in the header checksum.
     let old = (twox_hash::XxHash32::oneshot(0, &[0x04, 0x22, 0x4d, 0x18, 0x60, 0x40]) >> 8) as u8;
     wrong[6] = old;
     assert_eq!(read(CompressionType::Lz4, &wrong), refused, "header checksum of formats 0 and 1");
@@ -165,7 +166,7 @@ fn lz4_frames_that_java_refuses() {
     assert_eq!(read(CompressionType::Lz4, &large), refused, "block above 64 KiB");
 }
 
-/// Block checksums are verified, the content's is not (storage-formats §5).
+/// Block checksums are verified, but the content checksum is not (storage-formats §5).
 #[test]
 fn lz4_checksums() {
     let shape = lz4_flex::frame::FrameInfo::new()
@@ -185,7 +186,7 @@ fn lz4_checksums() {
     assert_eq!(read(CompressionType::Lz4, &block), Err(CompressionError::Corrupt(CompressionType::Lz4)));
 }
 
-/// A record with a value of so many bytes: zeros, or numbers below `below`.
+/// A record with a value of `bytes` bytes: zeros, or numbers below `below`.
 pub(crate) fn record(below: Option<usize>, bytes: usize) -> Vec<u8> {
     let mut body = Vec::from([0, 0, 0, 1]);
     crate::varint::put_varint(&mut body, bytes as i32);
@@ -201,7 +202,7 @@ pub(crate) fn record(below: Option<usize>, bytes: usize) -> Vec<u8> {
     whole
 }
 
-/// R2: who wants all the records at once is held to the limit; who looks at them one after the other is not.
+/// R2: the size limit applies to decompressing a whole payload, but not to streaming it.
 #[test]
 fn bombs_are_looked_at_and_not_held() {
     let payload = compressed(CompressionType::Zstd, &record(None, DECOMPRESSED_BATCH_BYTES_MAX));
@@ -210,7 +211,7 @@ fn bombs_are_looked_at_and_not_held() {
     assert_eq!(walk(CompressionType::Zstd, &payload, 1, i32::MAX, |_| ()), Ok(()));
 }
 
-/// R2: a size that is announced and not there allocates nothing.
+/// R2: a false declared size causes no allocation.
 #[test]
 fn announced_sizes_are_not_believed() {
     // A bare snappy block that says it holds 4 GiB − 1, and a framed one.
@@ -227,7 +228,7 @@ fn announced_sizes_are_not_believed() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// What is compressed is read back, in whatever pieces it comes.
+    /// Compression round-trips, regardless of piece boundaries.
     #[test]
     fn round_trip(plain in proptest::collection::vec(any::<u8>(), 0..200_000), repeat in 1usize..4) {
         let plain = plain.repeat(repeat);
@@ -237,7 +238,8 @@ proptest! {
         }
     }
 
-    /// What is brought to another codec piece by piece holds the same records; in blocks of a fixed size it is the same bytes too.
+    /// Streaming recompression preserves the records. Codecs with a fixed block size also give the same bytes as
+    /// one-shot compression.
     #[test]
     fn repacked_payloads_hold_the_same(values in proptest::collection::vec(0usize..90_000, 1..6)) {
         let plain: Vec<u8> = values.iter().flat_map(|bytes| record(Some(251), *bytes)).collect();
@@ -255,7 +257,7 @@ proptest! {
         }
     }
 
-    /// Garbage, and payloads with bytes changed, are read or refused, never more.
+    /// Garbage and corrupted payloads are decoded or rejected, and never cause a panic.
     #[test]
     fn mutations_never_panic(which in 0usize..7, flips in proptest::collection::vec((any::<usize>(), any::<u8>()), 1..4)) {
         let (_, codec, mut payload) = client_payloads().swap_remove(which);

@@ -1,4 +1,4 @@
-//! The validating walk over a payload that is being decompressed: holds the piece it stands in, nothing more.
+//! A byte source for the validating walk that holds only the current decompressed piece.
 
 use alloc::vec::Vec;
 
@@ -7,7 +7,7 @@ use crate::walk::{RecordError, Source};
 
 pub(super) struct Window<'a, F> {
     decoder: Decoder<'a>,
-    /// Is shown each piece.
+    /// Called with each piece.
     tap: F,
     piece: Vec<u8>,
     at: usize,
@@ -20,7 +20,7 @@ impl<'a, F: FnMut(&[u8])> Window<'a, F> {
         Self { decoder, tap, piece: Vec::new(), at: 0, before: 0 }
     }
 
-    /// Replaces the piece, all of which is used, by the next one that is not empty; false at the end.
+    /// Replaces the consumed piece with the next non-empty one. Returns false at the end.
     fn refill(&mut self) -> Result<bool, RecordError> {
         debug_assert_eq!(self.at, self.piece.len());
         self.before += self.piece.len() as u64;

@@ -1,12 +1,12 @@
-//! Zstandard frames. Making a decompression context costs more than a small batch does, so each thread keeps one.
+//! Zstandard frames. Creating a context costs more than decompressing a small batch, so each thread keeps one.
 
 use core::cell::Cell;
 
 use ::zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective};
 use alloc::vec::Vec;
 
-/// The largest window a frame may ask for, as a power of two: 128 MiB, what level 22 writes and what the Java client
-/// reads at most. Memory for it is touched only as far as bytes come out.
+/// The largest allowed window, as a power of two: 128 MiB, which level 22 uses and the Java client still accepts. Its
+/// memory is touched only as output is produced.
 const WINDOW_LOG_MAX: u32 = 27;
 /// The largest context that a thread keeps for its next batch: room for the window of the default level, 2 MiB.
 const IDLE_CONTEXT_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -17,7 +17,7 @@ std::thread_local! {
 
 /// Frames that are being read, one after the other.
 pub(super) struct Frames<'a> {
-    /// Always there, but while it is dropped.
+    /// `None` only during `drop`.
     context: Option<DCtx<'static>>,
     payload: &'a [u8],
     at: usize,
@@ -37,7 +37,8 @@ impl<'a> Frames<'a> {
         Some(Self { context: Some(context), payload, at: 0, inside_frame: false })
     }
 
-    /// Appends what fits into the room that `out` has; `Some(false)` at the end, `None` where a frame is wrong or cut off.
+    /// Decompresses into the spare capacity of `out`. Returns `Some(false)` at the end, and `None` if a frame is
+    /// invalid or truncated.
     pub(super) fn read_some(&mut self, out: &mut Vec<u8>) -> Option<bool> {
         let before = out.len();
         while out.len() == before {
@@ -71,15 +72,15 @@ impl Drop for Frames<'_> {
     }
 }
 
-/// Writes one frame, which says how many bytes it holds. A level out of range counts as the nearest there is.
+/// Writes one frame with its content size. An out-of-range level is clamped.
 pub(super) fn encode(plain: &[u8], level: Option<i32>) -> Vec<u8> {
     ::zstd::bulk::compress(plain, in_range(level)).expect("the bound of the codec leaves room for any input")
 }
 
-/// Writes one frame as its bytes come.
+/// A streaming writer for one frame.
 pub(super) type Writer = ::zstd::stream::write::Encoder<'static, Vec<u8>>;
 
-/// A frame that does not say how many bytes it holds.
+/// Starts a frame without a content size.
 pub(super) fn writer(level: Option<i32>) -> Writer {
     Writer::new(Vec::new(), in_range(level)).expect("there is memory for a context")
 }

@@ -28,7 +28,7 @@ fn marker_vector_both_ways() {
     assert_eq!(batch.header().base_sequence, Sequence::NONE);
 }
 
-/// Readers take any version of the key and a longer one; higher versions of the value are read as version 0, whatever
+/// Readers accept any version of the key and a longer one; higher versions of the value are read as version 0, whatever
 /// follows the epoch.
 #[test]
 fn later_versions_are_read() {
@@ -43,7 +43,7 @@ fn later_versions_are_read() {
     assert_eq!(EndTxnMarker::from_record(Some(&[0; 4]), None), Err(ControlError::MarkerValue));
 }
 
-/// Types that are not markers, known or not, are left out (storage-formats §3).
+/// Types that are not markers, known or not, are skipped (storage-formats §3).
 #[test]
 fn other_types_are_not_markers() {
     for id in 2..9 {
@@ -54,7 +54,7 @@ fn other_types_are_not_markers() {
     assert_eq!(ControlRecordType::from_id(-3), ControlRecordType::Unknown(-3));
 }
 
-/// producer-state §7.1: an empty control batch changes nothing; a batch of data is no marker.
+/// producer-state §7.1: an empty control batch changes nothing; a data batch is not a marker.
 #[test]
 fn empty_control_batches_and_data() {
     let empty = BatchBuilder::rewrite(marker_batch(Commit).header(), Compression::NONE).build().unwrap();

@@ -10,7 +10,7 @@ pub(crate) fn data_vector() -> Vec<u8> {
     hex::decode(DATA_VECTOR).unwrap()
 }
 
-/// What compaction leaves of it when it removes both records, storage-formats §17.
+/// The same batch after compaction has removed both records, storage-formats §17.
 pub(crate) const EMPTY_VECTOR: &str = "\
     00000000000000280000003100000005022a31e791001000000001ffffffffff\
     ffffff0000018bcfe5680500000000000003e800030000000000000000";
@@ -45,7 +45,7 @@ fn vector_both_ways() {
     assert_eq!(vector_header().last_sequence(), Sequence(1));
 }
 
-/// R1: length and magic are looked at, and the format before the length.
+/// R1: the magic is checked first, then the length.
 #[test]
 fn length_and_magic_are_checked() {
     let bytes = data_vector();
@@ -88,7 +88,7 @@ fn offsets_saturate() {
     assert_eq!(header.record_offset(1), Offset(i64::MAX));
 }
 
-/// storage-formats §1: attribute bits, each on its own, and bits without a meaning stay.
+/// storage-formats §1: each attribute bit is independent, and unused bits are preserved.
 #[test]
 fn attribute_bits() {
     let all = Attributes(0x7ff8u16 as i16);
@@ -109,8 +109,8 @@ fn attribute_bits() {
     }
 }
 
-/// Under append time each record's time is the batch's; under CreateTime deltas count, also negative ones, and also
-/// from a delete horizon (storage-formats trap 22).
+/// With append time, every record has the batch's timestamp. With CreateTime the deltas apply, even if negative or
+/// relative to a delete horizon (storage-formats trap 22).
 /// Covers: storage-formats trap 22
 #[test]
 fn record_timestamps() {

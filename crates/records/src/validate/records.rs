@@ -1,4 +1,4 @@
-//! The checks that look at each record, fed by the walk.
+//! The per-record checks, driven by the record walk.
 
 use alloc::vec::Vec;
 use fencepost_types::Millis;
@@ -16,7 +16,7 @@ pub(super) struct MaxTimestamp {
     pub(super) offset_delta: Option<i32>,
 }
 
-/// What is learned while walking the records of one batch.
+/// The validation state accumulated over the records of one batch.
 pub(super) struct RecordChecks {
     rules: AppendRules,
     origin: AppendOrigin,
@@ -55,14 +55,14 @@ impl RecordChecks {
         }
     }
 
-    /// The most bytes of one record of a compressed batch.
+    /// The maximum size of one record in a compressed batch.
     ///
     /// Source: Kafka DefaultRecord.readFrom.
     pub(super) fn record_bytes_max(&self) -> i32 {
         self.record_bytes_max
     }
 
-    /// Takes in the next record.
+    /// Checks the next record.
     #[inline]
     pub(super) fn see(&mut self, record: RecordShape) {
         if record.offset_delta != record.index {
@@ -104,7 +104,7 @@ impl RecordChecks {
         }
     }
 
-    /// After the last record: what the header's maximum timestamp must be.
+    /// Finishes validation and returns the maximum timestamp for the header.
     pub(super) fn finish(self) -> Result<MaxTimestamp, AppendRefusal> {
         if let Some(record) = self.wrong_offset_delta {
             return Err(AppendRefusal::OffsetDelta { index: record.index, found: record.offset_delta });

@@ -1,4 +1,4 @@
-//! Why a produced batch is refused, and what the producer is told.
+//! The reasons for rejecting a produced batch, and their error codes and messages.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -11,10 +11,10 @@ use crate::compression::CompressionError;
 use crate::header::{Attributes, BatchError};
 use crate::walk::RecordError;
 
-/// How many refused records an answer lists. The batch is refused with all its records anyway; a compressed batch
-/// could make the list far larger than itself.
+/// Maximum record errors listed in a response. The whole batch is rejected anyway, and a small compressed batch could
+/// otherwise produce a huge list.
 pub const RECORD_REFUSALS_MAX: usize = 10_000;
-/// How many of them the batch's own sentence names.
+/// The number of record errors quoted in the batch's error message.
 const RECORD_REFUSALS_NAMED: usize = 3;
 
 /// What is wrong with one record of an otherwise good batch.
@@ -27,12 +27,12 @@ pub enum RecordFault {
     Time {
         /// The record's time.
         timestamp: Millis,
-        /// The earliest that is taken now.
+        /// The earliest timestamp currently accepted.
         earliest: Millis,
-        /// The latest that is taken now.
+        /// The latest timestamp currently accepted.
         latest: Millis,
     },
-    /// The batch claims append time, which only the broker gives.
+    /// The batch has the append-time bit, which only the broker may set.
     ClaimsAppendTime,
 }
 
@@ -46,7 +46,7 @@ impl RecordFault {
     }
 }
 
-/// One refused record: an entry of `recordErrors` in the answer. Source: KIP-467.
+/// One refused record: an entry of `recordErrors` in the response. Source: KIP-467.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RecordRefusal {
     /// Position in the batch, from 0 (`batchIndex`).
@@ -56,7 +56,7 @@ pub struct RecordRefusal {
 }
 
 impl RecordRefusal {
-    /// The sentence for the answer, in Kafka's words; `partition` is the partition that refuses the record.
+    /// The error message for the response, in Kafka's wording. `partition` is the target partition.
     ///
     /// Source: Kafka LogValidator.validateKey, validateTimestamp.
     pub fn message(&self, partition: &dyn fmt::Display) -> String {
@@ -76,10 +76,10 @@ impl RecordRefusal {
     }
 }
 
-/// Why a batch is refused. Nothing of it is written.
+/// Why a batch is rejected. No part of it is written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendRefusal {
-    /// Null, empty, or a batch that is cut off.
+    /// The records are null, empty or only a partial batch.
     #[error("the records hold no whole batch")]
     NoBatch,
     /// More than one batch.
@@ -88,21 +88,21 @@ pub enum AppendRefusal {
     /// A message of format 0 or 1. Source: KIP-724.
     #[error("the records have format {0}; only 2 is taken")]
     OldMagic(i8),
-    /// Neither length nor format make sense.
+    /// The length or the magic byte is invalid.
     #[error("{0}")]
     Framing(BatchError),
     /// The checksum is wrong.
     #[error("{}", BatchError::Crc { stored: *.stored, computed: *.computed })]
     Crc {
-        /// What the header says.
+        /// The checksum in the header.
         stored: u32,
-        /// What the bytes give.
+        /// The checksum of the contents.
         computed: u32,
     },
     /// Above `max.message.bytes`.
     #[error("the batch has {bytes} bytes, above max.message.bytes ({bytes_max})")]
     TooLarge {
-        /// The whole batch.
+        /// The size of the whole batch.
         bytes: usize,
         /// The limit.
         bytes_max: i32,
@@ -110,20 +110,20 @@ pub enum AppendRefusal {
     /// Above `segment.bytes`.
     #[error("the batch has {bytes} bytes, above segment.bytes ({segment_bytes})")]
     LargerThanSegment {
-        /// The whole batch.
+        /// The size of the whole batch.
         bytes: usize,
         /// The limit.
         segment_bytes: i32,
     },
-    /// A client's batch begins at another offset than 0.
+    /// A client's batch has a nonzero base offset.
     #[error("the batch begins at offset {0}, not at 0")]
     BaseOffset(Offset),
     /// Record count and offset range do not agree, or the batch has no records.
     #[error("the batch counts {record_count} records, but its last offset is base + {last_offset_delta}")]
     OffsetRange {
-        /// What the header counts.
+        /// The record count in the header.
         record_count: i32,
-        /// The range it claims.
+        /// The last offset delta in the header.
         last_offset_delta: i32,
     },
     /// Clients do not write control records.
@@ -138,42 +138,42 @@ pub enum AppendRefusal {
     /// Codec 5, 6 or 7.
     #[error("there is no codec {}", .0.0 & Attributes::COMPRESSION_MASK)]
     UnknownCodec(Attributes),
-    /// zstd in a request of a version whose consumers may not know it. Source: KIP-110.
+    /// zstd in a Produce version that does not support it. Source: KIP-110.
     #[error("zstd needs Produce version 7 or above, not {produce_version}")]
     ZstdTooEarly {
         /// The request's version.
         produce_version: i16,
     },
-    /// The payload is not the records that the header counts.
+    /// The payload is malformed or does not match the header's record count.
     #[error("{0}")]
     Malformed(RecordError),
-    /// Offset deltas are not 0, 1, 2 …
+    /// Offset deltas are not consecutive from 0.
     #[error("record {index} has offset delta {found}")]
     OffsetDelta {
-        /// The first record that is out of step.
+        /// The first record with a wrong delta.
         index: i32,
         /// The delta it has.
         found: i32,
     },
-    /// Single records are at fault, and the batch goes with them. Source: KIP-467.
+    /// Individual records are invalid, so the whole batch is rejected. Source: KIP-467.
     #[error(
         "{refused_count} of {record_count} records are refused{}",
         .refused.first().map(|first| format!("; record {}: {:?}", first.index, first.fault)).unwrap_or_default()
     )]
     Records {
-        /// The first of them, at most [`RECORD_REFUSALS_MAX`], in order.
+        /// The first invalid records, at most [`RECORD_REFUSALS_MAX`], in order.
         refused: Vec<RecordRefusal>,
-        /// How many there are in all.
+        /// The total number of invalid records.
         refused_count: i32,
         /// Records in the batch.
         record_count: i32,
-        /// Whether the time of any is at fault, which then names the error.
+        /// Whether any record has an invalid timestamp, which makes the error INVALID_TIMESTAMP.
         any_timestamp_refused: bool,
     },
 }
 
 impl AppendRefusal {
-    /// The code for the answer.
+    /// The error code for the response.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::NoBatch
@@ -198,8 +198,8 @@ impl AppendRefusal {
         }
     }
 
-    /// The text for the answer's `errorMessage`; `None` where Kafka is known to send none, so that the answers are equal.
-    /// [`fmt::Display`] has a text for each, for the log. `partition` is the partition that refuses the batch.
+    /// The response's `errorMessage`; `None` where Kafka is known to send none. [`fmt::Display`] has a message for
+    /// every variant, for logging. `partition` is the target partition.
     ///
     /// Source: Kafka LogValidator.processRecordErrors.
     pub fn message(&self, partition: &dyn fmt::Display) -> Option<String> {
@@ -242,7 +242,7 @@ impl AppendRefusal {
         }
     }
 
-    /// The refused records for the answer's `recordErrors`.
+    /// The refused records for the response's `recordErrors`.
     pub fn record_refusals(&self) -> &[RecordRefusal] {
         match self {
             Self::Records { refused, .. } => refused,
@@ -250,8 +250,8 @@ impl AppendRefusal {
         }
     }
 
-    /// Whether the answer carries the partition's log start offset; −1 where the batch never got as far as the log, and
-    /// for the three codes that name its bytes or size.
+    /// Whether the response carries the log start offset. It is −1 if the batch was rejected before reaching the log,
+    /// and for CORRUPT_MESSAGE, MESSAGE_TOO_LARGE and RECORD_LIST_TOO_LARGE.
     pub fn carries_log_start_offset(&self) -> bool {
         match self {
             Self::NoBatch | Self::SeveralBatches | Self::OldMagic(_) | Self::ZstdTooEarly { .. } => false,

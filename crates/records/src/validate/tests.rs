@@ -9,7 +9,7 @@ use fencepost_types::{CoordinatorEpoch, ErrorCode, ProducerEpoch, ProducerId, Se
 const NOW: Millis = Millis(1_700_000_000_000);
 const CLIENT: AppendOrigin = AppendOrigin::Client { produce_version: 9 };
 
-/// A batch as bytes, every field free, for what no builder makes.
+/// A batch with freely settable fields, for inputs that the builder cannot produce.
 #[derive(Clone)]
 struct Raw {
     header: BatchHeader,
@@ -35,7 +35,7 @@ impl Raw {
         Self { header, payload }
     }
 
-    /// Records with these keys and distances from now.
+    /// Records with these keys and timestamps relative to now.
     fn records(records: &[(Option<&[u8]>, i64)]) -> Self {
         let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
         // The base is now, whatever the first record's time.
@@ -45,7 +45,7 @@ impl Raw {
             builder.append(NOW.plus(*distance), *key, Some(b"value"), &[]);
         }
         let payload = builder.build().unwrap().payload().slice(skip - HEADER_BYTES..);
-        // Offset deltas began at 1: one varint further on than they should be.
+        // The offset deltas start at 1, so lower each by one.
         let mut payload = payload.to_vec();
         let mut at = 0;
         for (index, (_, distance)) in records.iter().enumerate() {
@@ -83,7 +83,7 @@ fn check(records: impl Into<Bytes>, rules: &AppendRules) -> Result<ValidatedBatc
     validate(Some(records.into()), rules, CLIENT, NOW)
 }
 
-/// Code, whether there is a message, refused records, whether the log start offset is told.
+/// Code, whether there is a message, refused records, whether the log start offset is included.
 fn answer(records: impl Into<Bytes>, rules: &AppendRules) -> (ErrorCode, bool, Vec<i32>, bool) {
     let refusal = check(records, rules).expect_err("refused");
     assert!(!alloc::string::ToString::to_string(&refusal).is_empty());
@@ -106,7 +106,7 @@ const DEFAULT: AppendRules = AppendRules {
     compression: None,
 };
 
-/// R3: a batch that is right keeps its bytes; the payload is the slice it was, and only its place changes.
+/// R3: a valid batch keeps its bytes and its payload slice. Only the base offset and leader epoch change.
 #[test]
 fn an_untouched_batch_keeps_its_bytes() {
     assert_eq!(AppendRules::default(), DEFAULT);
@@ -169,7 +169,7 @@ fn old_formats() {
     assert_eq!(answer(message, &DEFAULT), (ErrorCode::InvalidRecord, false, vec![], false));
 }
 
-/// Check 2. Scenario `produce-bad-checksum`: the leader epoch lies outside the checksum.
+/// Check 2. Scenario `produce-bad-checksum`: the leader epoch is outside the checksum.
 #[test]
 fn checksum() {
     let mut flipped = two().bytes().to_vec();
@@ -193,7 +193,7 @@ fn sizes() {
     assert_eq!(answer(bytes.clone(), &rules(0, size)), too_large);
     let above_segment = (ErrorCode::RecordListTooLarge, false, vec![], false);
     assert_eq!(answer(bytes.clone(), &rules(size, size - 1)), above_segment);
-    // Our own writes know no max.message.bytes.
+    // max.message.bytes does not apply to coordinator writes.
     let own = |rules| validate(Some(bytes.clone()), &rules, AppendOrigin::Coordinator, NOW);
     assert!(own(rules(0, size)).is_ok());
     assert!(own(rules(0, size - 1)).is_err());
@@ -231,7 +231,8 @@ fn offsets_and_counts() {
     }
 }
 
-/// Check 5: `produce-offset-deltas` as wanted: deltas are 0, 1, 2 …, in plain batches and in compressed ones.
+/// Check 5. Scenario `produce-offset-deltas`, where we differ from Kafka: deltas must be consecutive from 0, with or
+/// without compression.
 #[test]
 fn offset_deltas() {
     for deltas in [[0u8, 2], [1, 0], [0, 0], [1, 2]] {
@@ -250,7 +251,7 @@ fn offset_deltas() {
     }
 }
 
-/// Scenario `produce-malformed-record` as wanted.
+/// Scenario `produce-malformed-record`, where we differ from Kafka.
 #[test]
 fn malformed_records() {
     let good = &b"\x18\x00\x00\x00\x06key\x06abc\x00"[..];
@@ -270,8 +271,8 @@ fn malformed_records() {
     assert!(check(Raw::new(good.to_vec(), 1).bytes(), &DEFAULT).is_ok());
 }
 
-/// Check 6. Scenario `idem-client-control-batch-refused`; the coordinator's way may write them, and its markers get the
-/// append time where the topic has it: attributes 0x38 (storage-formats §3).
+/// Check 6. Scenario `idem-client-control-batch-refused`. A coordinator may write control batches, and its markers get
+/// the append time where the topic has it: attributes 0x38 (storage-formats §3).
 #[test]
 fn control_batches() {
     let control = two().with(|header| header.attributes = Attributes::default().with_control(true));
@@ -295,8 +296,8 @@ fn control_batches() {
     assert_eq!(EndTxnMarker::from_batch(&batch), Ok(Some(marker)));
 }
 
-/// Check 7. Scenarios `idem-negative-sequence-refused` and `idem-txn-without-producer-id` as wanted.
-/// storage-formats trap 17: a sequence without a producer id says nothing.
+/// Check 7. Scenarios `idem-negative-sequence-refused` and `idem-txn-without-producer-id` (the latter differs from
+/// Kafka). storage-formats trap 17: a sequence without a producer id is ignored.
 #[test]
 fn producers() {
     let with = |id, epoch, sequence, transactional| {
@@ -314,7 +315,7 @@ fn producers() {
         assert!(check(with(0, 0, i32::MAX, transactional), &DEFAULT).is_ok());
         assert!(is_invalid_record(with(5, 0, -1, transactional)));
         assert!(is_invalid_record(with(5, 0, i32::MIN, transactional)));
-        // An epoch below 0 is for producer state to judge.
+        // A negative epoch is left to the producer state checks.
         assert!(check(with(5, -1, 0, transactional), &DEFAULT).is_ok());
     }
     assert!(is_invalid_record(with(-1, -1, -1, true)));
@@ -324,7 +325,7 @@ fn producers() {
     assert!(own(with(5, 0, -1, true)).is_ok());
 }
 
-/// Check 8. Scenario `produce-unknown-codec` as wanted.
+/// Check 8. Scenario `produce-unknown-codec`, where we differ from Kafka.
 #[test]
 fn unknown_codecs() {
     for codec in 5..8 {
@@ -346,7 +347,7 @@ fn append_time() {
     assert_eq!((validated.header().max_timestamp, validated.log_append_time()), (NOW, Some(NOW)));
     assert_eq!(validated.payload().as_ptr(), bytes[HEADER_BYTES..].as_ptr());
     validated.to_batch().verify_crc().unwrap();
-    // The bit is the broker's: refused record by record where it would count, cleared where it does not.
+    // A client's append-time bit causes per-record errors in a LogAppendTime topic, and is cleared otherwise.
     let claimed = two().with(|header| {
         header.attributes = Attributes(0x8);
         header.max_timestamp = NOW.plus(-99);
@@ -362,8 +363,8 @@ fn append_time() {
     }
 }
 
-/// storage-formats trap 3. Scenario `produce-max-timestamp-recomputed`: the maximum is taken from the records, never from
-/// the header, and the checksum follows; where nothing changed it stays.
+/// storage-formats trap 3. Scenario `produce-max-timestamp-recomputed`: the maximum is taken from the records, never
+/// from the header. The checksum is recomputed only if the header changed.
 /// Covers: storage-formats trap 3
 #[test]
 fn the_maximum_timestamp_is_the_records() {
@@ -426,8 +427,8 @@ fn compacted_topics_need_keys() {
     assert!(validate(Some(three.bytes()), &rules, AppendOrigin::Coordinator, NOW).is_ok());
 }
 
-/// Checks 10 and 11 together. Scenario `produce-mixed-record-errors`: all are listed, a timestamp among them names the
-/// error, and a record with both faults counts as keyless.
+/// Checks 10 and 11 together. Scenario `produce-mixed-record-errors`: all are listed, a timestamp error determines the
+/// code, and a record with both faults counts as keyless.
 #[test]
 fn mixed_record_errors() {
     let rules = AppendRules { keys_required: true, timestamp_before_max_ms: 60_000, ..DEFAULT };
@@ -444,7 +445,7 @@ fn mixed_record_errors() {
     }
 }
 
-/// The list of refused records ends somewhere; the count does not, nor does the code forget a timestamp behind the end.
+/// The list of record errors is bounded, but the count and the error code reflect all records.
 #[test]
 fn the_list_of_refused_records_is_bounded() {
     let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
@@ -459,7 +460,7 @@ fn the_list_of_refused_records_is_bounded() {
     assert!(matches!(refusal, AppendRefusal::Records { refused_count, .. } if refused_count == 10_001));
 }
 
-/// Scenario `produce-attribute-bits`: bits without a meaning are kept, also where the batch is rewritten.
+/// Scenario `produce-attribute-bits`: unused bits are preserved, even if the batch is rewritten.
 #[test]
 fn attribute_bits_are_kept() {
     for bits in [0x80, 0x4000] {
@@ -479,7 +480,7 @@ mod with_codecs {
     use crate::compression::tests::{client_payloads, record};
     use crate::walk::RecordError;
 
-    /// Scenario `produce-codecs`: what every client sends is taken, and kept as it is.
+    /// Scenario `produce-codecs`: every client's payload is accepted and stored unchanged.
     #[test]
     fn codecs_are_kept() {
         for (name, codec, payload) in client_payloads() {
@@ -508,7 +509,7 @@ mod with_codecs {
         }
     }
 
-    /// Check 8. Scenarios `produce-compressed-garbage` as wanted, and `produce-compressed-count-mismatch`.
+    /// Check 8. Scenarios `produce-compressed-garbage` (differs from Kafka) and `produce-compressed-count-mismatch`.
     #[test]
     fn garbage_and_counts() {
         for (name, codec, payload) in client_payloads() {
@@ -536,8 +537,8 @@ mod with_codecs {
         assert_eq!(found, (ErrorCode::InvalidRecord, true, vec![1], true));
     }
 
-    /// R3. Scenario `produce-topic-compression`: another codec keeps producer, sequence, transactional bit and counts; the
-    /// records are the same bytes.
+    /// R3. Scenario `produce-topic-compression`: recompression keeps producer, sequence, transactional bit and counts;
+    /// the records are the same bytes.
     #[test]
     fn recompression_keeps_the_producer() {
         let plain = two();
@@ -571,7 +572,7 @@ mod with_codecs {
         }
     }
 
-    /// Check 3, again where the codec changed: what came small may be too large when unpacked. storage-formats trap 14.
+    /// Check 3 runs again after recompression, which can make a small batch too large. storage-formats trap 14.
     #[test]
     fn recompressed_batches_are_measured_again() {
         let (_, codec, payload) = client_payloads().swap_remove(0);
@@ -586,8 +587,8 @@ mod with_codecs {
         assert!(matches!(check(bytes, &segment).unwrap_err(), AppendRefusal::LargerThanSegment { .. }));
     }
 
-    /// Issue 12, C20: a record of a compressed batch may have as many plain bytes as `max.decompressed.message.bytes` says, its
-    /// length aside; records that come plain are not measured, and how many there are does not matter.
+    /// `max.decompressed.message.bytes` limits each record of a compressed batch, excluding its length prefix. It does
+    /// not limit uncompressed batches or the total size.
     #[test]
     fn the_limit_is_for_each_record() {
         // A body of 8 bytes.
@@ -612,8 +613,8 @@ mod with_codecs {
         assert!(check(Raw::new(record, 1).bytes(), &limited).is_ok());
     }
 
-    /// Issue 12, C20: a batch may inflate to any size, kept as it is or brought to another codec; what is too large in the new
-    /// codec is refused with the code that makes the Java client split the batch.
+    /// A batch may decompress to any size, whether or not it is recompressed. If it is too large in the new codec, it
+    /// gets the error that makes the Java client split the batch.
     #[test]
     fn batches_inflate_to_any_size() {
         let record = record(None, 16 * 1024 * 1024);

@@ -7,7 +7,7 @@ use crate::varint::put_varint;
 /// `length, attributes, timestamp delta, offset delta, key "key", value "abc", no headers`.
 const GOOD: &[u8] = b"\x18\x00\x00\x00\x06key\x06abc\x00";
 
-/// What both readers of records say; they must agree on whether the bytes are records.
+/// Runs both record readers and asserts that they agree on whether the bytes are valid.
 fn check(bytes: &[u8], count: i32) -> Result<Vec<RecordShape>, RecordError> {
     let mut shapes = Vec::new();
     let walked = walk(bytes, count, |shape| shapes.push(shape));

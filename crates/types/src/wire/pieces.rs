@@ -7,14 +7,14 @@ use bytes::{BufMut, Bytes, BytesMut};
 /// A piece of an encoded message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {
-    /// The bytes.
+    /// Bytes in memory.
     Held(Bytes),
-    /// So many bytes that lie elsewhere, in a file: the sender of the message puts them here.
+    /// A placeholder for this many bytes in a file. The sender of the message fills them in.
     Elsewhere(usize),
 }
 
 impl Piece {
-    /// Its bytes, wherever they are.
+    /// The length in bytes.
     pub fn len(&self) -> usize {
         match self {
             Self::Held(bytes) => bytes.len(),
@@ -22,13 +22,13 @@ impl Piece {
         }
     }
 
-    /// Whether it has none.
+    /// Whether the length is zero.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// Pieces that follow one another.
+/// A sequence of pieces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pieces(pub(super) Vec<Piece>);
 
@@ -36,17 +36,17 @@ impl Pieces {
     /// No bytes.
     pub const EMPTY: Self = Self(Vec::new());
 
-    /// So many bytes that lie elsewhere.
+    /// A placeholder for `bytes` bytes that are stored in a file.
     pub fn elsewhere(bytes: usize) -> Self {
         Self(Vec::from([Piece::Elsewhere(bytes)]))
     }
 
-    /// The bytes of all pieces.
+    /// The total length in bytes.
     pub fn len(&self) -> usize {
         self.0.iter().map(Piece::len).sum()
     }
 
-    /// Whether there are none.
+    /// Whether the total length is zero.
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(Piece::is_empty)
     }
@@ -56,11 +56,11 @@ impl Pieces {
         self.0.iter()
     }
 
-    /// All of it as one; copies when there are several pieces. Panics where one lies elsewhere.
+    /// Joins the pieces into one buffer, copying if there are several. Panics on a [`Piece::Elsewhere`].
     pub fn into_bytes(mut self) -> Bytes {
         let held = |piece| match piece {
             Piece::Held(bytes) => bytes,
-            Piece::Elsewhere(_) => panic!("only the sender of a message has the bytes that lie elsewhere"),
+            Piece::Elsewhere(_) => panic!("cannot join a piece whose bytes are still in a file"),
         };
         if self.0.len() == 1 {
             return held(self.0.remove(0));

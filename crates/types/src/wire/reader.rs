@@ -1,4 +1,4 @@
-//! Reading fields off bytes.
+//! Decodes fields from bytes.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -9,10 +9,10 @@ use crate::limits::{
     DECODED_ELEMENT_BYTES_FREE, DECODED_ELEMENT_RATIO_MAX, DECODED_ELEMENTS_MAX, STRING_BYTES_MAX,
 };
 
-/// Why bytes could not be read as the message asked for.
+/// Why a message could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum DecodeError {
-    /// The bytes end before the field does; also a count or length beyond the bytes that are left.
+    /// The input ends inside a field, or a count or length exceeds the remaining bytes.
     #[error("the bytes end before the message does")]
     Truncated,
     /// A null where the field must have a value.
@@ -24,13 +24,13 @@ pub enum DecodeError {
     /// A string of more than 32767 bytes.
     #[error("a string is longer than 32767 bytes")]
     StringTooLong,
-    /// A tagged field did not use exactly the bytes its size announced.
+    /// A tagged field's content does not match its declared size.
     #[error("a tagged field has another size than announced")]
     TaggedFieldSize,
     /// A tagged field that only other versions of the message have.
     #[error("a tagged field is of another version")]
     UnexpectedTag,
-    /// The elements of its arrays would take far more memory than the bytes they come from, or are too many.
+    /// The arrays have too many elements, or would need too much memory for the size of the message.
     #[error("the arrays have too many elements")]
     TooManyElements,
     /// The message has no such version.
@@ -38,16 +38,16 @@ pub enum DecodeError {
     UnsupportedVersion,
 }
 
-/// What a field read is answered with.
+/// The result of reading a field.
 pub type Decoded<T> = Result<T, DecodeError>;
 
-/// Reads fields off a [`Bytes`], front to back.
+/// Reads fields from a [`Bytes`], front to back.
 #[derive(Clone, Debug)]
 pub struct Reader {
     bytes: Bytes,
-    /// Memory that the elements of arrays may still take: an element may be far larger in memory than on the wire.
+    /// Remaining memory budget for array elements. An element can be far larger in memory than on the wire.
     element_bytes_left: usize,
-    /// Elements of arrays that may still come.
+    /// Remaining budget for the number of array elements.
     elements_left: usize,
 }
 
@@ -165,13 +165,13 @@ impl Reader {
         Err(DecodeError::VarintTooLong)
     }
 
-    /// The length of a compact field; `None` is null. Kafka takes the varint as a signed number, and null for
-    /// every length below zero.
+    /// The length of a compact field; `None` is null. As in Kafka, the varint is signed and any negative length means
+    /// null.
     fn compact_length(&mut self) -> Decoded<Option<usize>> {
         Ok(usize::try_from((self.uvarint()? as i32).wrapping_sub(1)).ok())
     }
 
-    /// A string: `compact` has a varint length, the other an i16; `None` is null.
+    /// A string; `None` is null. The length is a varint if `compact`, otherwise an i16.
     pub fn nullable_string(&mut self, compact: bool) -> Decoded<Option<String>> {
         let length = if compact { self.compact_length()? } else { usize::try_from(self.i16()?).ok() };
         let Some(length) = length else { return Ok(None) };
@@ -187,7 +187,7 @@ impl Reader {
         self.nullable_string(compact)?.ok_or(DecodeError::UnexpectedNull)
     }
 
-    /// A byte field (also records): `compact` has a varint length, the other an i32; `None` is null.
+    /// A bytes or records field; `None` is null. The length is a varint if `compact`, otherwise an i32.
     pub fn nullable_bytes(&mut self, compact: bool) -> Decoded<Option<Bytes>> {
         let length = if compact { self.compact_length()? } else { usize::try_from(self.i32()?).ok() };
         length.map(|length| self.take(length)).transpose()
@@ -208,10 +208,10 @@ impl Reader {
         }
     }
 
-    /// An array whose elements take at least `element_bytes_min` bytes each; `None` is null. Memory is reserved once,
-    /// for elements that the bytes left can hold, within what all arrays of the message may take together.
+    /// An array whose elements take at least `element_bytes_min` bytes each; `None` is null. Allocates once, after
+    /// checking the count against the remaining bytes and the message's element budgets.
     ///
-    /// Differs from Kafka, which reads as many as there are.
+    /// Differs from Kafka, which has no such budgets.
     pub fn elements<T>(
         &mut self,
         compact: bool,
@@ -240,15 +240,15 @@ impl Reader {
         }
     }
 
-    /// Passes over a tagged section.
+    /// Skips a tagged-field section.
     pub fn skip_tagged_fields(&mut self) -> Decoded<()> {
         self.tagged_fields(|_, _| Ok(false))
     }
 
     /// Walks a tagged section: `field` reads the tags it knows and returns whether it did; the rest is skipped.
     pub fn tagged_fields(&mut self, mut field: impl FnMut(u32, &mut Reader) -> Decoded<bool>) -> Decoded<()> {
-        // A signed number to Kafka: below zero there are none. Each field takes at least two bytes, so the loop ends
-        // by the end of the bytes.
+        // Kafka reads the count as signed, so a negative count means no fields. Each field takes at least two bytes, so
+        // the input length bounds the loop.
         let count = self.uvarint()? as i32;
         for _ in 0..count {
             let tag = self.uvarint()?;

@@ -1,4 +1,4 @@
-//! What is written is read back, and nothing makes a reader panic.
+//! Values round-trip, and no input makes a reader panic.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -15,7 +15,7 @@ fn reader(writer: Writer) -> Reader {
 }
 
 proptest! {
-    /// What is written is read back, and nothing is left.
+    /// Numbers round-trip with no bytes left over.
     #[test]
     fn numbers_round_trip(a: i32, b: i64, c: u32, d: i16) {
         let mut w = Writer::new();
@@ -49,8 +49,8 @@ fn a_huge_count_is_refused() {
     assert_eq!(Reader::new(huge).array_count(false, 1), Err(DecodeError::Truncated));
 }
 
-/// Lengths are signed: below zero is null in either form, and the largest varint is −1 (wire-apis §2, as
-/// Kafka answers compact lengths of 2^32 − 1).
+/// Lengths are signed: a negative length is null in both encodings, and the largest varint reads as −1. This matches
+/// how Kafka treats a compact length of 2^32 − 1 (wire-apis §2).
 #[test]
 fn lengths_below_zero_are_null() {
     let max = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x0f]);
@@ -62,7 +62,7 @@ fn lengths_below_zero_are_null() {
     assert_eq!(Reader::new(huge).nullable_bytes(true), Err(DecodeError::Truncated));
 }
 
-/// Elements that are large in memory and small on the wire are refused before they add up.
+/// The memory budget rejects arrays whose elements are small on the wire but large in memory.
 #[test]
 fn elements_have_a_budget() {
     let count = 2 * DECODED_ELEMENT_BYTES_FREE / size_of::<String>();
@@ -77,7 +77,7 @@ fn elements_have_a_budget() {
     assert_eq!(reader(w).strings(true), Ok(Some(alloc::vec!["a".into(), "b".into()])));
 }
 
-/// All elements of a message are counted together, those in its tagged fields too; beyond the limit none is read.
+/// The element limit applies to the whole message, including its tagged fields.
 #[test]
 fn elements_are_counted() {
     let array = |count: usize| {
@@ -102,7 +102,7 @@ fn elements_are_counted() {
     assert_eq!(read(&mut r), Err(DecodeError::TooManyElements));
 }
 
-/// Null and empty differ: in compact form 0 and 1, in the other −1 and 0 (wire-apis §2).
+/// Null and empty differ: they are 0 and 1 in the compact encoding, and −1 and 0 otherwise (wire-apis §2).
 #[test]
 fn null_is_not_empty() {
     for compact in [true, false] {
@@ -119,7 +119,7 @@ fn null_is_not_empty() {
     }
 }
 
-/// Large byte fields are kept, not copied; what lies elsewhere has its place, and counts.
+/// Large byte fields are not copied. File placeholders keep their position and count toward the length.
 #[test]
 fn large_fields_stay_pieces() {
     let payload = Bytes::from(alloc::vec![7u8; CHUNK_BYTES_MIN]);

@@ -40,8 +40,8 @@ impl Writer {
         Pieces(self.done)
     }
 
-    /// All of it as one piece; copies when there are several. Panics where a piece lies elsewhere, which only the records of
-    /// an answer can.
+    /// Joins the pieces into one buffer, copying if there are several. Panics on a [`Piece::Elsewhere`], which occurs
+    /// only in the records of a response.
     pub fn into_bytes(self) -> Bytes {
         self.into_pieces().into_bytes()
     }
@@ -63,7 +63,7 @@ impl Writer {
         self.open.put_slice(bytes);
     }
 
-    /// Bytes that are kept as they are when large.
+    /// Appends bytes, by reference if they are large.
     pub fn chunk(&mut self, bytes: Bytes) {
         if bytes.len() < CHUNK_BYTES_MIN {
             self.open.put_slice(&bytes);
@@ -147,8 +147,8 @@ impl Writer {
         self.open.put_u8(raw as u8);
     }
 
-    /// A string; `None` is null. A string longer than 32767 bytes is cut at a character's boundary: only texts that
-    /// we make ourselves can be so long, and none should.
+    /// A string; `None` is null. A string longer than 32767 bytes is truncated at a character boundary. Only strings
+    /// that the broker builds itself could be that long.
     pub fn nullable_string(&mut self, value: Option<&str>, compact: bool) {
         let value = value.map(|text| &text[..text.floor_char_boundary(STRING_BYTES_MAX)]);
         match (value, compact) {
@@ -183,7 +183,7 @@ impl Writer {
         }
     }
 
-    /// A byte field that lies in several pieces; `None` is null.
+    /// A byte field made of several pieces; `None` is null.
     pub fn nullable_pieces(&mut self, value: Option<&Pieces>, compact: bool) {
         self.bytes_length(value.map(Pieces::len), compact);
         for piece in value.into_iter().flat_map(Pieces::iter) {
