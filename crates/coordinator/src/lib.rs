@@ -1,4 +1,4 @@
-//! What every coordinator shares: a state machine that is a fold of its log.
+//! The model that all coordinators share: a state machine derived by replaying its log.
 //!
 //! ```text
 //! request ──► decide (reads the state) ──► records + reply
@@ -11,9 +11,9 @@
 //! ```
 //!
 //! Invariants
-//! - C1: `decide` changes nothing; a failed append therefore has changed nothing.
+//! - C1: `decide` does not modify state, so a failed append leaves the state unchanged.
 //! - C2: state after any run equals state replayed from the log.
-//! - C3: work that is owed (markers, expiry) is read off the state, never kept beside it.
+//! - C3: pending work (markers, expiry) is derived from the state, never tracked separately.
 //!
 //! Source: Kafka CoordinatorShard, CoordinatorResult, CoordinatorRuntime.
 
@@ -26,28 +26,29 @@ use bytes::Bytes;
 use fencepost_types::wire::DecodeError;
 use fencepost_types::{Deadline, ErrorCode, Now, Offset, ProducerEpoch, ProducerId, TransactionResult};
 
-/// Names one parked request within a shard; the engine hands them out and keeps who is waiting.
+/// Identifies a parked request within a shard. The engine assigns tokens and maps them to the waiting callers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
-/// One coordinator partition as a state machine. See the page of this crate.
+/// One coordinator partition as a state machine. See the crate documentation.
 ///
-/// State comes in two kinds, never mixed: what the log says (changed by `replay` alone) and what is only hoped for
-/// (sessions, members that wait in a rebalance: changed by `absorb` alone, gone after a restart, as in Kafka).
+/// A shard keeps two kinds of state apart. Durable state comes from the log, and only `replay` changes it. Soft state,
+/// such as sessions and members waiting in a rebalance, is changed only by `absorb` and is lost on restart, as in
+/// Kafka.
 pub trait Shard {
-    /// What can be asked. `decide` may see one request several times, so it takes a reference.
+    /// The requests that the shard handles. `decide` may see one request several times, so it takes a reference.
     type Request;
-    /// What is written to the log, one value per record.
+    /// A record in the shard's log.
     type Record: Record;
-    /// A change to the volatile part of the state. Shards without one use [`core::convert::Infallible`].
+    /// A change to the soft state. Shards without soft state use [`core::convert::Infallible`].
     type Soft;
-    /// What is answered once the records are durable.
+    /// The result of a request, delivered once the records are durable.
     type Reply;
-    /// What is answered at once when nothing may be done.
+    /// The reason for rejecting a request, delivered immediately.
     type Refusal: Refusal;
 
-    /// Decides. Reads the state and changes nothing. `token` names the request: a decision that does not answer it
-    /// leaves it parked, and a later decision answers it.
+    /// Decides a request without changing state. `token` identifies the request. If the decision has no reply for it,
+    /// the request stays parked until a later decision replies.
     fn decide(
         &self,
         now: Now,
@@ -55,35 +56,34 @@ pub trait Shard {
         request: &Self::Request,
     ) -> Result<Decision<Self::Record, Self::Soft, Self::Reply>, Self::Refusal>;
 
-    /// Takes in one record that is already in the log, live or at load. Cannot fail.
+    /// Applies a record that is already in the log, after an append or during loading. Cannot fail.
     fn replay(&mut self, at: LogPosition, record: &Self::Record);
 
-    /// Takes in a transaction marker that is already in this shard's log. Shards whose log holds no transactional
+    /// Applies a transaction marker that is already in this shard's log. Shards whose log holds no transactional
     /// records ignore it.
     fn replay_marker(&mut self, at: LogPosition, result: TransactionResult) {
         let _ = (at, result);
     }
 
-    /// Takes in a volatile change, after the decision's records have been appended and replayed.
+    /// Applies a change to the soft state, after the decision's records have been appended and replayed.
     fn absorb(&mut self, now: Now, soft: Self::Soft);
 
-    /// Called once, between the replay of the whole log and the first `decide`: what is waited for in memory from here
-    /// on begins at `now`.
+    /// Called once after the whole log is replayed and before the first `decide`. In-memory timers start at `now`.
     fn loaded(&mut self, now: Now) {
         let _ = now;
     }
 
-    /// When something becomes due by itself, if ever: the engine then asks [`Shard::tick`]'s request.
+    /// The shard's earliest deadline, if any. When it is due, the engine submits the request from [`Shard::tick`].
     fn next_deadline(&self) -> Option<Deadline>;
 
-    /// The request that the engine asks when [`Shard::next_deadline`] is due, again and again while it is.
+    /// The request that the engine submits repeatedly while [`Shard::next_deadline`] is due.
     fn tick() -> Self::Request;
 
     /// Panics if an invariant is broken. Called after every step in tests, simulation and models.
     fn check(&self);
 }
 
-/// Where a record lies, and the producer of its batch.
+/// A record's offset and the producer of its batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LogPosition {
     /// The record's offset.
@@ -111,28 +111,28 @@ impl LogPosition {
 /// What a shard decided: records to append as one batch, and the replies that wait until they are durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision<R, S, P> {
-    /// Appended as one batch, in order. Empty: nothing is written, and the replies wait for what is outstanding.
+    /// Appended in order as one batch. If empty, the replies still wait for earlier appends to become durable.
     pub records: Vec<R>,
     /// Set when the batch belongs to a producer's transaction.
     pub transactional: Option<(ProducerId, ProducerEpoch)>,
-    /// Volatile changes, absorbed in order once the records have been replayed.
+    /// Soft-state changes, absorbed in order once the records have been replayed.
     pub soft: Vec<S>,
-    /// Answers, to the request itself or to any that is parked. A request that none of them names stays parked.
+    /// Replies to this request or to parked ones. A request without a reply stays parked.
     pub replies: Vec<(Token, P)>,
 }
 
 impl<R, S, P> Decision<R, S, P> {
-    /// Does nothing and answers nobody.
+    /// A decision with no records, changes or replies.
     pub fn nothing() -> Self {
         Self { records: Vec::new(), transactional: None, soft: Vec::new(), replies: Vec::new() }
     }
 
-    /// Writes `records` as one ordinary batch, then answers `token`.
+    /// Writes `records` as one ordinary batch, then replies to `token`.
     pub fn write(records: Vec<R>, token: Token, reply: P) -> Self {
         Self { records, transactional: None, soft: Vec::new(), replies: alloc::vec![(token, reply)] }
     }
 
-    /// Writes nothing; answers `token` once what is outstanding is durable.
+    /// Writes nothing, and replies to `token` once all earlier appends are durable.
     pub fn answer(token: Token, reply: P) -> Self {
         Self::write(Vec::new(), token, reply)
     }
@@ -143,11 +143,11 @@ pub trait Record: Sized {
     /// The record's key and value as Kafka writes them; a `None` value is a tombstone. Metadata records have no key.
     fn encode(&self) -> (Option<Bytes>, Option<Bytes>);
 
-    /// Reads a record back. `Ok(None)`: a type or version that is not ours, to be skipped.
+    /// Decodes a record. Returns `Ok(None)` for an unknown type or version, which the caller skips.
     fn decode(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<Option<Self>, DecodeError>;
 }
 
-/// Why a shard refused.
+/// Why a shard rejected a request.
 pub trait Refusal {
     /// The code that goes on the wire, before any mapping for old clients.
     fn code(&self) -> ErrorCode;

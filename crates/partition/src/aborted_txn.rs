@@ -11,7 +11,7 @@ use crate::producer_states::ProducerStates;
 pub const ABORTED_TXN_BYTES: usize = 34;
 const VERSION: i16 = 0;
 
-/// One aborted transaction, as the `.txnindex` file of its marker's segment has it.
+/// An aborted transaction, as stored in the `.txnindex` file of the segment that holds its marker.
 ///
 /// Source: Kafka AbortedTxn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -22,20 +22,20 @@ pub struct AbortedTxn {
     pub first_offset: Offset,
     /// Offset of its marker.
     pub last_offset: Offset,
-    /// First offset of the earliest transaction of another producer that was open when the marker came, else the offset
-    /// after the marker: everything aborted below it is in this entry or an earlier one.
+    /// First offset of the earliest other transaction that was open when the marker was written, or the offset after
+    /// the marker if there was none. This entry and earlier ones cover all aborted records below it.
     pub last_stable_offset: Offset,
 }
 
-/// The entry has a version that nobody has given a meaning to.
+/// The entry has an unknown version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[error("a transaction index entry has version {0}")]
 pub struct UnknownVersion(pub i16);
 
-/// Why a `.txnindex` file cannot be trusted. The answer to all of them: rebuild it from the log.
+/// Why a `.txnindex` file cannot be trusted. In every case the caller rebuilds it from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum AbortedIndexError {
-    /// The file ends inside an entry; Kafka ignores the rest, and the abort in it is lost.
+    /// The file ends inside an entry. Kafka ignores the partial entry and loses that abort.
     #[error("the transaction index ends with {rest_bytes} bytes of an entry")]
     Torn {
         /// Bytes after the last whole entry.
@@ -44,11 +44,11 @@ pub enum AbortedIndexError {
     /// An entry has an unknown version.
     #[error("{}", UnknownVersion(*.0))]
     UnknownVersion(i16),
-    /// A marker lies below the segment's base offset.
-    #[error("the marker of {0:?} lies below the segment")]
+    /// A marker is below the segment's base offset.
+    #[error("the marker of {0:?} is before the segment")]
     BelowBase(AbortedTxn),
-    /// A marker does not lie above the one before it.
-    #[error("the marker of {0:?} lies below the one before it")]
+    /// A marker's offset is not greater than the previous marker's.
+    #[error("the marker of {0:?} is not after the previous one")]
     OutOfOrder(AbortedTxn),
 }
 
@@ -87,7 +87,7 @@ impl AbortedTxn {
 
 /// Reads the whole `.txnindex` file of the segment with `base_offset`.
 ///
-/// Differs from Kafka: a torn last entry is an error; there the abort in it is lost, and its data reads as committed
+/// Differs from Kafka: a torn last entry is an error. Kafka loses that abort, so the aborted data reads as committed
 /// (storage-formats §10).
 pub fn decode_aborted_index(bytes: &[u8], base_offset: Offset) -> Result<Vec<AbortedTxn>, AbortedIndexError> {
     let (whole, rest) = bytes.as_chunks::<ABORTED_TXN_BYTES>();
@@ -108,16 +108,15 @@ pub fn decode_aborted_index(bytes: &[u8], base_offset: Offset) -> Result<Vec<Abo
     Ok(entries)
 }
 
-/// The aborted transactions that a reader of the offsets from `from` (inclusive) to `upper_bound` (exclusive) must
-/// know: `entries` are those of the segment that was read and of all following ones, in order, read only as far as
-/// needed.
-/// The answer is ordered by first offset.
+/// The aborted transactions that overlap the offsets `from..upper_bound`, ordered by first offset. `entries` yields the
+/// index entries of the fetched segment and all later ones, in order, and is consumed only as far as needed.
 ///
-/// A transaction that ends in a later segment stands there, so the walk goes on until an entry says that nothing below
-/// `upper_bound` was open any more; neither its first nor its last offset says that (producer-state trap 27).
+/// A transaction is indexed in the segment where it ends. The scan therefore continues until an entry's last stable
+/// offset shows that no transaction below `upper_bound` was still open. An entry's first and last offsets cannot show
+/// that (producer-state trap 27).
 ///
-/// Differs from Kafka: there the answer is in the order of the markers, and a client that walks the list without
-/// sorting it hands out aborted records.
+/// Differs from Kafka: Kafka returns the list in marker order, so a client that does not sort it delivers aborted
+/// records.
 ///
 /// Source: Kafka TransactionIndex.collectAbortedTxns, LocalLog.collectAbortedTransactions.
 pub fn collect_aborted<E>(
@@ -140,8 +139,8 @@ pub fn collect_aborted<E>(
 }
 
 impl ProducerStates {
-    /// The transaction index's entry for a transaction that a marker has just ended; `None` if it was committed. Ask
-    /// before the next batch is replayed.
+    /// The transaction index's entry for a transaction that a marker has just ended; `None` if it was committed. Call
+    /// this before the next batch is replayed.
     pub fn aborted_txn(&self, completed: &CompletedTxn) -> Option<AbortedTxn> {
         completed.is_aborted.then(|| AbortedTxn {
             producer_id: completed.producer_id,

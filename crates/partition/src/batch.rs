@@ -1,13 +1,13 @@
-//! What this crate needs to know of a record batch.
+//! The parts of a record batch that this crate uses.
 
 use fencepost_types::{
     CoordinatorEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence, TransactionResult,
 };
 
-/// The facts of one record batch, as its header (and, for a marker, its one record) tells them.
+/// Fields from a batch's header and, for a marker, from its control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct BatchFacts {
-    /// Offset of the first record. Staging does not look at it: the batch has none yet.
+    /// Offset of the first record. Staging ignores it because offsets are not assigned yet.
     pub base_offset: Offset,
     /// Last offset minus base offset; ≥ 0.
     pub last_offset_delta: i32,
@@ -21,14 +21,14 @@ pub struct BatchFacts {
     pub max_timestamp: Millis,
     /// Attribute bit 4.
     pub is_transactional: bool,
-    /// What the records are.
+    /// The kind of records in the batch.
     pub content: BatchContent,
 }
 
-/// What the records of a batch are.
+/// The kind of records in a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum BatchContent {
-    /// Records of a client or of a coordinator; also a data batch that compaction has emptied.
+    /// Client or coordinator records. Includes data batches that compaction has emptied.
     Data,
     /// The end of a transaction.
     Marker(Marker),
@@ -45,14 +45,14 @@ pub struct Marker {
     pub coordinator_epoch: CoordinatorEpoch,
 }
 
-/// Who appends.
+/// The origin of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AppendOrigin {
     /// A Produce request.
     Client,
     /// A coordinator: markers, and offset commits inside a transaction.
     Coordinator,
-    /// The leader's log, at a follower or at recovery: what it holds is a fact.
+    /// A batch that a leader has already accepted, seen by a follower or during recovery.
     Replication,
 }
 
@@ -85,7 +85,7 @@ impl BatchFacts {
         self.base_sequence.plus(self.last_offset_delta.max(0))
     }
 
-    /// Whether the batch names a producer.
+    /// Whether the batch has a producer id.
     pub fn has_producer_id(&self) -> bool {
         self.producer_id.0 >= 0
     }

@@ -1,11 +1,11 @@
-//! The invariants, asserted, and the views in which live and replayed state are compared (P8).
+//! Invariant checks, and projections for comparing live state with replayed state (P8).
 
 use fencepost_types::limits::PRODUCER_BATCHES_CACHED_MAX;
 
 use crate::producer_states::ProducerStates;
 
 impl ProducerStates {
-    /// Panics if one of the invariants P1 to P5 of this crate's page is broken.
+    /// Panics if any of the crate's invariants P1 to P5 is violated.
     pub fn check(&self) {
         let open =
             self.producers.iter().filter(|(_, entry)| entry.current_txn_first_offset.is_some()).count();
@@ -34,8 +34,8 @@ impl ProducerStates {
         }
     }
 
-    /// What the log alone says: without verification entries and times of appends. Equal for live state and for a
-    /// replay of the whole log under the same high watermark, as long as nobody has expired.
+    /// The part of the state that is derived from the log, without verification entries and append times. It equals a
+    /// replay of the whole log at the same high watermark, provided that no producer has expired.
     pub fn logged(&self) -> Self {
         let mut logged = Self { next_guard: 0, ..self.clone() };
         logged.verifications.clear();
@@ -43,14 +43,14 @@ impl ProducerStates {
         logged
     }
 
-    /// What a restart restores of [`ProducerStates::logged`]: no transactions that wait for replication.
+    /// The part of [`ProducerStates::logged`] that survives a restart: all but the unreplicated transactions.
     pub fn restorable(&self) -> Self {
         let mut restorable = self.logged();
         restorable.unreplicated.clear();
         restorable
     }
 
-    /// What a restart restores from a snapshot without windows, as Kafka's are: of [`ProducerStates::restorable`] one batch of
+    /// The part of [`ProducerStates::restorable`] that a snapshot alone restores, as in Kafka: only the newest batch of
     /// each window.
     pub fn restorable_by_kafka(&self) -> Self {
         let mut restorable = self.restorable();

@@ -1,4 +1,4 @@
-//! Which batches compaction must keep for the sake of their producer (producer-state §14).
+//! Which batches compaction must keep to preserve producer state (producer-state §14).
 
 use alloc::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use fencepost_types::{Offset, ProducerEpoch, ProducerId};
 use crate::batch::{BatchContent, BatchFacts};
 use crate::producer_states::ProducerStates;
 
-/// The batch that a producer's state hangs on after a restart.
+/// The batch needed to rebuild a producer's state after a restart.
 ///
 /// Source: Kafka LastRecord, Cleaner.isBatchLastRecordOfProducer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LastRecord {
     /// The data batch with this last offset.
     Data(Offset),
-    /// There is no data of the present epoch: the markers of this epoch (producer-state trap 35).
+    /// The markers of this epoch, if the producer has written no data in it (producer-state trap 35).
     Marker(ProducerEpoch),
 }
 

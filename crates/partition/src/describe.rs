@@ -4,14 +4,14 @@ use fencepost_types::{CoordinatorEpoch, Millis, Offset, ProducerId, Sequence};
 
 use crate::producer_states::ProducerStates;
 
-/// One producer, as DescribeProducers answers.
+/// One producer in a DescribeProducers response.
 ///
 /// Source: KIP-664.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct DescribedProducer {
     /// The producer.
     pub producer_id: ProducerId,
-    /// Its epoch; the answer has 32 bits for it.
+    /// Its epoch, which is an i32 in the response.
     pub producer_epoch: i32,
     /// Sequence of its newest batch, or −1.
     pub last_sequence: Sequence,

@@ -7,7 +7,7 @@ use fencepost_types::{CoordinatorEpoch, Millis, Offset, ProducerEpoch, Sequence}
 
 use crate::batch::{BatchFacts, Marker};
 
-/// What the partition knows of one producer (producer-state §1.1).
+/// The state of one producer on this partition (producer-state §1.1).
 ///
 /// Source: Kafka ProducerStateEntry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -22,11 +22,11 @@ pub struct ProducerEntry {
     pub current_txn_first_offset: Option<Offset>,
     /// The newest batches of this epoch, newest last, at most five.
     pub batches: Vec<CachedBatch>,
-    /// When the producer last wrote, by the clock of this process; gone after a restart.
+    /// Broker wall-clock time of the producer's last append. Not persisted.
     pub appended_at: Option<Millis>,
 }
 
-/// One batch in a producer's window: what a retry of it is recognised by, and answered with.
+/// One batch in a producer's window, with the fields needed to recognize a retry and respond to it.
 ///
 /// Source: Kafka BatchMetadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -42,8 +42,8 @@ pub struct CachedBatch {
 }
 
 impl CachedBatch {
-    /// Sequence of the first record, wrapping backwards (producer-state trap 15). Without meaning for the batches of
-    /// a coordinator, which have base sequence −1.
+    /// Sequence of the first record, wrapping backwards (producer-state trap 15). Meaningless for coordinator batches,
+    /// which have base sequence −1.
     pub fn first_sequence(&self) -> Sequence {
         if self.last_sequence.0 < 0 { Sequence::NONE } else { self.last_sequence.minus(self.offset_delta) }
     }
@@ -55,7 +55,7 @@ impl CachedBatch {
 }
 
 impl ProducerEntry {
-    /// An entry that has seen nothing.
+    /// An empty entry.
     pub(crate) fn new() -> Self {
         Self {
             producer_epoch: ProducerEpoch::NONE,
@@ -67,7 +67,7 @@ impl ProducerEntry {
         }
     }
 
-    /// Takes in a data batch that is in the log. An epoch below the present one is taken, too: the log says so.
+    /// Applies a data batch that is in the log. The log is authoritative, so even a lower epoch is applied.
     pub(crate) fn take_data(&mut self, facts: &BatchFacts) {
         self.take_epoch(facts.producer_epoch);
         if self.batches.len() == PRODUCER_BATCHES_CACHED_MAX {
@@ -82,7 +82,7 @@ impl ProducerEntry {
         self.last_timestamp = facts.max_timestamp;
     }
 
-    /// Takes in a marker that is in the log.
+    /// Applies a marker that is in the log.
     pub(crate) fn take_marker(&mut self, facts: &BatchFacts, marker: &Marker) {
         self.take_epoch(facts.producer_epoch);
         self.coordinator_epoch = marker.coordinator_epoch;
@@ -90,7 +90,7 @@ impl ProducerEntry {
         self.current_txn_first_offset = None;
     }
 
-    /// A changed epoch empties the window, the same epoch keeps it (producer-state trap 9).
+    /// Sets the epoch, and clears the window if the epoch changed (producer-state trap 9).
     fn take_epoch(&mut self, epoch: ProducerEpoch) {
         if self.producer_epoch != epoch {
             self.producer_epoch = epoch;
@@ -109,13 +109,13 @@ impl ProducerEntry {
         self.batches.last().map_or(Sequence::NONE, |batch| batch.last_sequence)
     }
 
-    /// Offset of the newest data of the present epoch, if any.
+    /// Last offset of the newest data batch in the current epoch, if any.
     pub fn last_data_offset(&self) -> Option<Offset> {
         self.batches.last().map(|batch| batch.last_offset)
     }
 
-    /// The batch in the window that `facts` is a retry of: same epoch, exactly the same range (producer-state §3
-    /// check 1, trap 13).
+    /// The batch in the window that `facts` is a retry of: same epoch, exactly the same range (producer-state §3 check
+    /// 1, producer-state trap 13).
     pub(crate) fn find_duplicate(&self, facts: &BatchFacts) -> Option<&CachedBatch> {
         if facts.producer_epoch != self.producer_epoch {
             return None;

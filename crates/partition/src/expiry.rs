@@ -1,11 +1,11 @@
-//! When a producer is forgotten (producer-state §13).
+//! Producer expiration (producer-state §13).
 
 use fencepost_types::Millis;
 
 use crate::entry::ProducerEntry;
 use crate::producer_states::ProducerStates;
 
-/// How much was forgotten.
+/// The numbers of expired entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Expired {
     /// Producers.
@@ -15,12 +15,11 @@ pub struct Expired {
 }
 
 impl ProducerStates {
-    /// Forgets producers that were silent for `expiration_ms` (`producer.id.expiration.ms`) and have no open
-    /// transaction, and verifications begun that long ago.
+    /// Removes producers that have been idle for `expiration_ms` (`producer.id.expiration.ms`) and have no open
+    /// transaction. Also removes verification entries of that age.
     ///
-    /// Differs from Kafka: a producer is as old as the later of its last record's timestamp and the time of its last
-    /// append by this process, so that one who writes back-dated records is not forgotten while alive
-    /// (producer-state trap 17).
+    /// Differs from Kafka: idle time counts from the later of the last record's timestamp and the last append by this
+    /// process, so an active producer that writes back-dated records does not expire (producer-state trap 17).
     ///
     /// Source: Kafka ProducerStateManager.removeExpiredProducers.
     pub fn expire(&mut self, now: Millis, expiration_ms: i64) -> Expired {
@@ -35,13 +34,13 @@ impl ProducerStates {
 }
 
 impl ProducerEntry {
-    /// Whether nothing was heard of the producer for `expiration_ms`. With an open transaction, never (trap 18).
+    /// Whether the producer has been idle for `expiration_ms`. Always false while it has an open transaction
+    /// (producer-state trap 18).
     pub(crate) fn is_expired(&self, now: Millis, expiration_ms: i64) -> bool {
         self.current_txn_first_offset.is_none() && now.since(self.heard_at()) >= expiration_ms
     }
 
-    /// When the producer was last heard of: its last record's timestamp, or the time of its last append by this process
-    /// where that is later.
+    /// The producer's last activity: the later of its last record's timestamp and its last append by this process.
     pub(crate) fn heard_at(&self) -> Millis {
         self.last_timestamp.max(self.appended_at.unwrap_or(Millis::NONE))
     }

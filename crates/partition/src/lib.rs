@@ -1,5 +1,5 @@
-//! What one partition replica knows of its producers: their epochs and sequences, which transactions are open, which
-//! offset is the last stable one, and which transactions were aborted.
+//! The producer state of one partition replica: epochs and sequences, open and aborted transactions, and the last
+//! stable offset.
 //!
 //! ```text
 //!   Produce ──► start_verification ──► (coordinator says yes) ──► stage ──► append ──► replay ─┐
@@ -12,26 +12,26 @@
 //!        snapshot          first unstable offset ──► last stable offset
 //! ```
 //!
-//! [`ProducerStates`] is a fold of the partition's log: `stage` and `stage_marker` judge a batch and change nothing,
-//! `replay` takes in what is in the log and cannot fail. The engine holds the partition's lock over stage, append,
-//! replay, and stages one batch at a time.
+//! [`ProducerStates`] is derived from the partition's log. `stage` and `stage_marker` validate a batch without changing
+//! state. `replay` applies a batch that is in the log and cannot fail. The engine holds the partition's lock across
+//! stage, append and replay, and stages one batch at a time.
 //!
-//! Invariants ([`ProducerStates::check`] asserts P1 to P6)
-//! - P1: a producer has at most one open transaction; `ongoing` names exactly the open transactions of the table.
-//! - P2: a producer's window holds at most five batches, all written under its present epoch.
-//! - P3: every offset in the state lies below `map_end_offset`.
+//! Invariants ([`ProducerStates::check`] asserts P1 to P5)
+//! - P1: a producer has at most one open transaction; `ongoing` lists exactly the open transactions of the table.
+//! - P2: a producer's window holds at most five batches, all written under its current epoch.
+//! - P3: every offset in the state is below `map_end_offset`.
 //! - P4: a completed transaction is `unreplicated` until the high watermark is above its marker; no transaction is both
 //!   `ongoing` and `unreplicated`.
-//! - P5: a guard is handed out once: a verification that ended never matches a later one (KAFKA-14884).
-//! - P6: what is only hoped for (verification entries, times of appends) is never in a snapshot, nor in the windows beside it.
+//! - P5: a guard is never reused, so a finished verification never matches a later one (KAFKA-14884).
+//! - P6: soft state (verification entries, append times) is never written to a `.snapshot` or `.window` file.
 //! - P7: log start ≤ last stable offset ≤ high watermark, and no open transaction begins below the last stable offset
 //!   unless the log start has passed it.
-//! - P8: live state equals replayed state, windows and all, except for producers that have expired or were evicted. From a
-//!   snapshot without windows beside it (Kafka's, or a damaged file) only the newest batch of each window is known.
+//! - P8: live state, including windows, equals replayed state, except for expired and evicted producers. If a snapshot
+//!   has no usable `.window` file (Kafka writes none), only the newest batch of each window is restored.
 //! - P9: no batch, snapshot or index entry makes this crate panic, and none allocates more than its own size.
 //!
 //! Source: Kafka ProducerStateManager, ProducerAppendInfo, ProducerStateEntry, TransactionIndex,
-//! VerificationStateEntry; KIP-98, KIP-360, KIP-664, KIP-890, KIP-1228. The rules are `spec: producer-state`.
+//! VerificationStateEntry; KIP-98, KIP-360, KIP-664, KIP-890, KIP-1228. The rules are in `docs/spec/producer-state.md`.
 
 #![no_std]
 

@@ -17,11 +17,11 @@ pub enum MarkerRefusal {
     /// The transaction version is negative.
     #[error("the marker's transaction version is negative")]
     NegativeTransactionVersion,
-    /// The marker is late: a higher epoch is known, or (version 2) the transaction that is open has this very epoch and
-    /// can only be ended by a higher one.
+    /// The marker is late: the partition has a higher epoch or, under transaction version 2, the open transaction has
+    /// the same epoch and only a higher one may end it.
     #[error("the marker's producer epoch {found} is late, the current one is {current}")]
     InvalidProducerEpoch {
-        /// The epoch known.
+        /// The producer's current epoch.
         current: ProducerEpoch,
         /// The marker's epoch.
         found: ProducerEpoch,
@@ -29,7 +29,7 @@ pub enum MarkerRefusal {
     /// A newer coordinator has written a marker of this producer.
     #[error("coordinator epoch {found} is fenced, the current one is {current}")]
     CoordinatorFenced {
-        /// The coordinator epoch known.
+        /// The coordinator epoch of the producer's last marker.
         current: CoordinatorEpoch,
         /// The marker's coordinator epoch.
         found: CoordinatorEpoch,
@@ -37,7 +37,7 @@ pub enum MarkerRefusal {
 }
 
 impl MarkerRefusal {
-    /// The code that WriteTxnMarkers answers with.
+    /// The error code for the WriteTxnMarkers response.
     pub fn code(self) -> ErrorCode {
         match self {
             Self::NegativeProducerId | Self::NegativeEpoch | Self::NegativeTransactionVersion => {
@@ -50,11 +50,12 @@ impl MarkerRefusal {
 }
 
 impl ProducerStates {
-    /// Judges one marker; changes nothing. `transaction_version` is the request's field, `None` where its version has
-    /// none: the legacy rule then holds (producer-state trap 7). Replication is never refused.
+    /// Validates a marker without changing state. `transaction_version` comes from the request. It is `None` for
+    /// request versions without the field, and the legacy rule then applies (producer-state trap 7). Replicated markers
+    /// are always accepted.
     ///
-    /// Differs from Kafka: negative producer ids, epochs and versions are INVALID_REQUEST; there they are
-    /// UNKNOWN_SERVER_ERROR or pass as legacy.
+    /// Differs from Kafka: negative producer ids, epochs and versions are INVALID_REQUEST. Kafka returns
+    /// UNKNOWN_SERVER_ERROR or applies the legacy rule.
     ///
     /// Source: KIP-1228, KAFKA-19999, KAFKA-20090, Kafka ProducerAppendInfo.checkProducerEpoch and
     /// checkCoordinatorEpoch.
@@ -82,8 +83,9 @@ impl ProducerStates {
         }
         let Some(entry) = self.producer(producer_id) else { return Ok(()) };
 
-        // "Greater", not "one more": the partition may have sat out several transactions (producer-state trap 5). An
-        // equal epoch with nothing open is a retry of a marker already written, and is written again (traps 4, 6).
+        // Any greater epoch is valid, because the producer may have run several transactions without this partition
+        // (producer-state trap 5). An equal epoch with no open transaction is a retried marker, which is written again
+        // (producer-state traps 4, 6).
         let is_late = match TransactionVersion::from_level(i16::from(version)) {
             TransactionVersion::V0 | TransactionVersion::V1 => epoch < entry.producer_epoch,
             TransactionVersion::V2 => {

@@ -1,4 +1,4 @@
-//! The state itself, and `replay`, by which alone the log changes it.
+//! The producer state and `replay`, the only way in which log contents change it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -8,35 +8,37 @@ use crate::batch::{BatchContent, BatchFacts, CompletedTxn, Marker};
 use crate::entry::ProducerEntry;
 use crate::verification::VerificationEntry;
 
-/// Everything one partition replica knows of its producers and their transactions. See the page of this crate.
+/// The state of all producers and their transactions on one partition replica. See the crate documentation.
 ///
 /// Source: Kafka ProducerStateManager.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ProducerStates {
-    /// By producer id. Expiry alone removes entries; deleting old segments does not (producer-state §12).
+    /// Keyed by producer id. Expiration and eviction remove entries; deleting old segments does not
+    /// (producer-state §12).
     pub(crate) producers: BTreeMap<ProducerId, ProducerEntry>,
-    /// Open transactions by first offset. The producer id is in the key because a damaged log may give two the same.
+    /// Open transactions by first offset. The producer id is in the key because two transactions can share a first
+    /// offset in a damaged log.
     pub(crate) ongoing: BTreeSet<(Offset, ProducerId)>,
     /// Completed transactions whose marker is not below the high watermark: first offset → offset of the marker.
     pub(crate) unreplicated: BTreeMap<(Offset, ProducerId), Offset>,
     /// The state covers all offsets below this one.
     pub(crate) map_end_offset: Offset,
-    /// Verifications that have begun and were not used up; hoped for, never persisted.
+    /// Verifications in progress. Never persisted.
     pub(crate) verifications: BTreeMap<ProducerId, VerificationEntry>,
-    /// Number of the next guard; never goes back (P5).
+    /// Counter for verification guards; never decreases (P5).
     pub(crate) next_guard: u64,
 }
 
 impl ProducerStates {
-    /// Knows nobody; covers the offsets below `map_end_offset` (the log start of a new or emptied log).
+    /// An empty state that covers the offsets below `map_end_offset` (the log start of a new or emptied log).
     pub fn new(map_end_offset: Offset) -> Self {
         Self { map_end_offset, ..Self::default() }
     }
 
-    /// Takes in one batch that is in the log: the same way live, at a follower and at recovery. Never refuses: lower
-    /// epochs and older coordinator epochs are applied as they stand (producer-state trap 8). Returns the transaction
-    /// that a marker has ended; for an aborted one the caller writes [`ProducerStates::aborted_txn`] to the
-    /// transaction index before it replays the next batch.
+    /// Applies a batch that is in the log. Leaders, followers and recovery all use this path. It never fails: even
+    /// lower producer and coordinator epochs are applied (producer-state trap 8). Returns the transaction that a marker
+    /// ended. If it was aborted, the caller must write [`ProducerStates::aborted_txn`] to the transaction index before
+    /// replaying the next batch.
     ///
     /// `appended_at` is the wall clock when the batch is being appended, `None` at recovery.
     ///
@@ -49,7 +51,7 @@ impl ProducerStates {
                     None
                 }
                 BatchContent::Marker(marker) => self.replay_marker(appended_at, facts, marker),
-                // An emptied control batch has lost its record: it closes nothing (producer-state trap 36).
+                // An emptied control batch has lost its record, so it ends no transaction (producer-state trap 36).
                 BatchContent::OtherControl => None,
             }
         } else {
@@ -66,14 +68,15 @@ impl ProducerStates {
         let entry = self.producers.entry(facts.producer_id).or_insert_with(ProducerEntry::new);
         entry.take_data(facts);
         entry.appended_at = appended_at.or(entry.appended_at);
-        // A batch joins the transaction that is open, also one that an older epoch left.
+        // A batch joins the open transaction, even if an older epoch opened it.
         if facts.is_transactional && entry.current_txn_first_offset.is_none() {
             entry.current_txn_first_offset = Some(facts.base_offset);
             self.ongoing.insert((facts.base_offset, facts.producer_id));
         }
     }
 
-    /// An unknown producer gets an entry: that is how a fence reaches a partition that never saw it (trap 11).
+    /// Creates an entry for an unknown producer, so fencing also covers partitions that it never wrote to
+    /// (producer-state trap 11).
     fn replay_marker(
         &mut self,
         appended_at: Option<Millis>,
@@ -97,15 +100,15 @@ impl ProducerStates {
         })
     }
 
-    /// Says that the state covers everything below `offset`, where the log has a gap or batches without producers.
-    /// Never goes back.
+    /// Advances the end offset to `offset`, past a gap in the log or batches without a producer id. Never moves it
+    /// back.
     pub fn advance_map_end_offset(&mut self, offset: Offset) {
         self.map_end_offset = self.map_end_offset.max(offset);
     }
 
-    /// Forgets what the log said, as the first step of a rebuild (truncation, a log that starts anew): what follows is
-    /// [`ProducerStates::load_snapshot`] and `replay`, or nothing. Verification entries stay: they end with the next
-    /// transactional batch or expire (producer-state §12).
+    /// Drops all state derived from the log, before a rebuild after truncation or a log reset. The caller may then use
+    /// [`ProducerStates::load_snapshot`] and `replay`. Verification entries remain until the next transactional batch
+    /// or until they expire (producer-state §12).
     ///
     /// Source: Kafka ProducerStateManager.truncateAndReload, truncateFullyAndStartAt.
     pub fn clear(&mut self, map_end_offset: Offset) {
@@ -120,7 +123,7 @@ impl ProducerStates {
         self.map_end_offset
     }
 
-    /// Whether nothing is known of any producer.
+    /// Whether there are no producers.
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty()
     }
@@ -135,7 +138,7 @@ impl ProducerStates {
         self.ongoing.len()
     }
 
-    /// What is known of one producer.
+    /// The entry for one producer.
     pub fn producer(&self, producer_id: ProducerId) -> Option<&ProducerEntry> {
         self.producers.get(&producer_id)
     }

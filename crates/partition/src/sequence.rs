@@ -5,19 +5,19 @@ use fencepost_types::{ProducerEpoch, Sequence};
 use crate::entry::ProducerEntry;
 use crate::verification::VerificationEntry;
 
-/// Half the circle of sequences: what lies less than this ahead is ahead, the rest lies behind.
+/// Half the sequence space. A sequence is ahead of another if the forward distance is less than this.
 const AHEAD_MAX: i32 = 1 << 30;
 
-/// What the first sequence of a producer's next batch may be.
+/// The allowed base sequences for a producer's next batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expected {
     /// The producer is unknown: its first batch seeds the table (KIP-360).
     Any,
-    /// This one alone.
+    /// Only this sequence.
     Exactly(Sequence),
 }
 
-/// What a batch of `epoch` (≥ the entry's) must begin with.
+/// The expected base sequence for a batch with `epoch`, which must be at least the entry's epoch.
 ///
 /// Source: Kafka ProducerAppendInfo.checkSequence.
 pub(crate) fn expected_sequence(
@@ -35,13 +35,12 @@ pub(crate) fn expected_sequence(
     }
 }
 
-/// The sequence that a client's batch should have begun with, where `found` is refused.
+/// Returns the expected sequence if `found` must be rejected, or `None` if it is acceptable.
 ///
-/// Differs from Kafka: there the lowest sequence under verification keeps out every higher one, even where it can never
-/// be accepted itself, and the comparison ignores the wrap; both lock a producer out (producer-state §4). Here a
-/// sequence holds up others only while it could still be accepted. Where exactly one sequence can be accepted, the
-/// question does not arise: the others are refused anyway. It arises for an unknown producer, whose batches may begin
-/// anywhere, so that a later batch must not overtake an earlier one that is tried again (KAFKA-14920).
+/// Differs from Kafka: in Kafka the lowest sequence under verification blocks all higher ones even if it can never be
+/// accepted, and the comparison ignores wraparound. Either can lock a producer out (producer-state §4). Here a sequence
+/// blocks others only while it could still be accepted. This matters only for an unknown producer, which may start at
+/// any sequence: a later batch must not overtake an earlier one that is being retried (KAFKA-14920).
 pub(crate) fn refused_sequence(
     expected: Expected,
     verification: Option<&VerificationEntry>,
@@ -56,7 +55,7 @@ pub(crate) fn refused_sequence(
     }
 }
 
-/// Whether a batch that begins with `sequence` could be accepted now or after others: it is not written yet.
+/// Whether `sequence` is still unwritten, so that a batch starting there could be accepted now or later.
 pub(crate) fn could_be_accepted(expected: Expected, sequence: Sequence) -> bool {
     match expected {
         Expected::Any => sequence.0 >= 0,
@@ -69,7 +68,7 @@ pub(crate) fn is_before(a: Sequence, b: Sequence) -> bool {
     (1..AHEAD_MAX).contains(&distance(a, b))
 }
 
-/// Steps forward from `from` to `to` on the circle of 2³¹ sequences.
+/// The forward distance from `from` to `to`, modulo 2³¹.
 fn distance(from: Sequence, to: Sequence) -> i32 {
     to.0.wrapping_sub(from.0) & i32::MAX
 }

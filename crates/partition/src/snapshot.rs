@@ -1,5 +1,4 @@
-//! Kafka's `.snapshot` file: the producer table as it stood below one offset (producer-state §11, storage-formats
-//! §7.5).
+//! Kafka's `.snapshot` file: the producer table as of one offset (producer-state §11, storage-formats §7.5).
 
 use alloc::vec::Vec;
 
@@ -14,10 +13,10 @@ const BODY_AT: usize = 6;
 const ENTRIES_AT: usize = 10;
 const ENTRY_BYTES: usize = 46;
 
-/// A snapshot that was read, entry by entry.
+/// A decoded snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ProducerSnapshot {
-    /// In the order of the file, which means nothing.
+    /// In file order, which is not significant.
     pub entries: Vec<SnapshotEntry>,
 }
 
@@ -42,27 +41,27 @@ pub struct SnapshotEntry {
     pub current_txn_first_offset: Offset,
 }
 
-/// Why a snapshot cannot be used. The answer to all of them: remove it and take an older one.
+/// Why a snapshot cannot be used. In every case the caller deletes it and tries an older one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum SnapshotError {
     /// Fewer bytes than a header.
     #[error("the producer snapshot is shorter than its header")]
     TooShort,
-    /// Another version than 1.
+    /// The version is not 1.
     #[error("the producer snapshot has version {0}")]
     UnknownVersion(i16),
     /// The checksum does not match.
     #[error("the producer snapshot has checksum {computed:#010x}, its header says {stored:#010x}")]
     BadCrc {
-        /// Of the bytes.
+        /// The checksum of the contents.
         computed: u32,
-        /// In the header.
+        /// The checksum in the header.
         stored: u32,
     },
     /// The number of entries does not fit the number of bytes.
     #[error("the producer snapshot does not hold {0} entries")]
     BadCount(i32),
-    /// An entry holds what no producer can have, or an offset that the snapshot does not cover.
+    /// An entry has impossible values, or an offset that the snapshot does not cover.
     #[error("the producer snapshot holds an impossible entry: {0:?}")]
     BadEntry(SnapshotEntry),
 }
@@ -154,7 +153,7 @@ impl SnapshotEntry {
         }
     }
 
-    /// The entry in memory. The batch gets the entry's timestamp: its own is not in the file.
+    /// Converts to an in-memory entry. The file has no batch timestamp, so the batch gets the entry's.
     pub(crate) fn restore(&self) -> ProducerEntry {
         let batch = CachedBatch {
             last_sequence: self.last_sequence,
@@ -185,13 +184,13 @@ impl ProducerStates {
         self.snapshot().encode()
     }
 
-    /// Starts a rebuild from the bytes of the `.snapshot` file named `offset`: what was known is forgotten (except
-    /// verification entries, see [`ProducerStates::clear`]), and the log is to be replayed from `offset` on. Producers
-    /// that are expired by their timestamps are left out. On an error nothing has changed.
+    /// Replaces the state with the `.snapshot` file for `offset`, keeping verification entries (see
+    /// [`ProducerStates::clear`]). The caller then replays the log from `offset`. Skips producers whose timestamps have
+    /// expired. On error the state is unchanged.
     ///
-    /// A snapshot does not say which completed transactions wait for replication. One at or below the high watermark
-    /// needs not: what completes above it is replayed. From one above, the last stable offset may come out higher than
-    /// it was, until the high watermark has passed the snapshot.
+    /// A snapshot does not record unreplicated transactions. That is harmless if it is at or below the high watermark,
+    /// because later markers are replayed. With a snapshot above the high watermark, the last stable offset may be
+    /// higher than before until the high watermark passes the snapshot.
     ///
     /// Source: Kafka ProducerStateManager.loadFromSnapshot, readSnapshot.
     pub fn load_snapshot(
@@ -220,7 +219,7 @@ impl ProducerStates {
     }
 }
 
-/// The checksum that a `.snapshot` file says it has; `None` where it is too short for one.
+/// The checksum stored in a `.snapshot` file; `None` if the file is too short.
 pub(crate) fn stored_crc(bytes: &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(*bytes.get(CRC_AT..)?.first_chunk()?))
 }

@@ -5,7 +5,7 @@ use fencepost_types::{Millis, Offset, ProducerId};
 use crate::batch::CompletedTxn;
 use crate::producer_states::ProducerStates;
 
-/// A transaction counts as late once its producer has been silent for `transaction.max.timeout.ms` and this long more.
+/// A transaction is late once its producer has been idle for `transaction.max.timeout.ms` plus this margin.
 ///
 /// Source: Kafka ProducerStateManager.LATE_TRANSACTION_BUFFER_MS.
 pub const LATE_TRANSACTION_BUFFER_MS: i64 = 300_000;
@@ -22,13 +22,13 @@ pub struct OpenTransaction {
 }
 
 impl ProducerStates {
-    /// The high watermark is now `high_watermark`: transactions whose marker lies below it are stable.
+    /// Applies a new high watermark. Transactions whose marker is below it become stable.
     pub fn on_high_watermark(&mut self, high_watermark: Offset) {
         self.unreplicated.retain(|_, marker_offset| *marker_offset >= high_watermark);
     }
 
-    /// The log now starts at `log_start_offset`. Open transactions stay, whatever was deleted of them: their marker
-    /// must still come (producer-state trap 32).
+    /// Applies a new log start offset. Open transactions remain even if their data was deleted, because they still need
+    /// a marker (producer-state trap 32).
     pub fn on_log_start(&mut self, log_start_offset: Offset) {
         self.unreplicated.retain(|_, marker_offset| *marker_offset >= log_start_offset);
     }
@@ -59,9 +59,9 @@ impl ProducerStates {
         }
     }
 
-    /// What the transaction index keeps as the last stable offset of a transaction that a marker has just ended: the
-    /// first offset of the earliest open transaction of another producer, else the offset after the marker. Ask before
-    /// the next batch is replayed.
+    /// The last stable offset for the index entry of a transaction that has just ended: the first offset of the
+    /// earliest other open transaction, or else the offset after the marker. Call this before the next batch is
+    /// replayed.
     ///
     /// Source: Kafka ProducerStateManager.lastStableOffset.
     pub fn last_stable_offset_for(&self, completed: &CompletedTxn) -> Offset {
@@ -77,7 +77,7 @@ impl ProducerStates {
         Some(OpenTransaction { producer_id, first_offset, last_timestamp })
     }
 
-    /// Whether the earliest open transaction should long have been ended by its timeout: it is probably hanging.
+    /// Whether the earliest open transaction is well past the maximum timeout, and so is probably hanging.
     ///
     /// Source: KIP-664, Kafka ProducerStateManager.hasLateTransaction.
     pub fn has_late_transaction(&self, now: Millis, transaction_max_timeout_ms: i64) -> bool {

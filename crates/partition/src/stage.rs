@@ -13,15 +13,15 @@ use crate::verification::VerificationGuard;
 pub enum Staged {
     /// Append it, then `replay` it.
     Append,
-    /// It is a retry of a batch that is in the log: write nothing, and answer with the original once the high
+    /// A retry of a batch that is in the log. Write nothing, and respond with the original's offsets once the high
     /// watermark is above `last_offset` (producer-state trap 14).
     Duplicate {
         /// Base offset of the original.
         base_offset: Offset,
         /// Last offset of the original.
         last_offset: Offset,
-        /// Largest timestamp of the original: the append time to answer with where the topic has LogAppendTime. With
-        /// CreateTime the answer is −1, as it was the first time (producer-state §2).
+        /// Largest timestamp of the original, returned as the append time if the topic uses LogAppendTime. With
+        /// CreateTime the response has −1, like the first response (producer-state §2).
         timestamp: Millis,
     },
 }
@@ -44,18 +44,18 @@ pub enum ProduceRefusal {
     /// The producer has been fenced: a higher epoch is known.
     #[error("producer epoch {found} is fenced, the current one is {current}")]
     InvalidProducerEpoch {
-        /// The epoch known.
+        /// The producer's current epoch.
         current: ProducerEpoch,
         /// The batch's epoch.
         found: ProducerEpoch,
     },
-    /// No verification of this transaction is under way, or another one than the batch went through.
+    /// There is no verification entry for the producer, or its guard does not match the batch's.
     #[error("the transaction was not verified, or has ended meanwhile")]
     MissingVerification,
-    /// The batch begins with another sequence than it must.
+    /// The batch's base sequence is not the expected one.
     #[error("sequence {found} is out of order, {expected} must come first")]
     OutOfOrderSequence {
-        /// The sequence that must come, or come first.
+        /// The sequence that must be written next.
         expected: Sequence,
         /// The batch's base sequence.
         found: Sequence,
@@ -69,7 +69,7 @@ pub enum ProduceRefusal {
 }
 
 impl ProduceRefusal {
-    /// The code that Produce answers with.
+    /// The error code for the Produce response.
     pub fn code(self) -> ErrorCode {
         match self {
             Self::ControlBatch
@@ -84,10 +84,10 @@ impl ProduceRefusal {
 }
 
 impl ProducerStates {
-    /// Judges one data batch; changes nothing. `guard` is what [`ProducerStates::start_verification`] gave;
-    /// `verification_enabled` is `transaction.partition.verification.enable`. The checks come in Kafka's order, which
-    /// decides between the errors. Replication is refused nothing but a plain batch inside an open transaction, which
-    /// no leader writes. For markers see [`ProducerStates::stage_marker`].
+    /// Validates a data batch without changing state. `guard` comes from [`ProducerStates::start_verification`], and
+    /// `verification_enabled` is `transaction.partition.verification.enable`. The checks run in Kafka's order, which
+    /// determines the error returned. A replicated batch is rejected only if it is non-transactional inside an open
+    /// transaction, which no leader writes. For markers see [`ProducerStates::stage_marker`].
     ///
     /// Source: Kafka UnifiedLog.analyzeAndValidateProducerState, ProducerAppendInfo.appendDataBatch.
     pub fn stage(
@@ -134,7 +134,8 @@ impl ProducerStates {
         }
     }
 
-    /// The epoch comes before the guard: a fenced producer is told so, and can go on (KAFKA-19690, trap 3).
+    /// Checks the epoch before the guard, so that a fenced producer gets a recoverable error (KAFKA-19690,
+    /// producer-state trap 3).
     fn check_epoch_and_guard(
         &self,
         entry: Option<&ProducerEntry>,
@@ -147,7 +148,7 @@ impl ProducerStates {
         {
             return Err(ProduceRefusal::InvalidProducerEpoch { current, found: facts.producer_epoch });
         }
-        // Of a producer that is known a negative epoch is a low one; of any other it is no epoch at all.
+        // For a known producer, a negative epoch was rejected above as too low. For an unknown one it is invalid.
         if facts.producer_epoch.0 < 0 {
             return Err(ProduceRefusal::NegativeEpoch);
         }
@@ -179,9 +180,10 @@ impl ProducerStates {
     }
 }
 
-/// What a client's batch must be before any state counts (producer-state §2 step 5).
+/// The checks on a client batch that do not depend on state (producer-state §2 step 5).
 ///
-/// Differs from Kafka: a negative epoch beside a producer id, and a transactional batch without one, are refused.
+/// Differs from Kafka: a producer id with a negative epoch is rejected, and so is a transactional batch without a
+/// producer id.
 fn check_content(facts: &BatchFacts) -> Result<(), ProduceRefusal> {
     match facts.content {
         BatchContent::Data => {}

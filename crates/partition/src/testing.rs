@@ -1,4 +1,4 @@
-//! A partition replica in small, for the tests of this crate: a log of batch facts, two offsets, and the states.
+//! A minimal partition replica for this crate's tests: a log of batch facts, two offsets and the producer state.
 
 use alloc::vec::Vec;
 
@@ -11,10 +11,10 @@ use crate::{
     VerificationGuard,
 };
 
-/// Where the clocks of the tests begin.
+/// The start time of the tests.
 pub(crate) const START: Millis = Millis(1_000_000);
 
-/// A client's plain batch of `count` records.
+/// A client's non-transactional batch of `count` records.
 pub(crate) fn data(producer_id: i64, epoch: i16, sequence: i32, count: i32) -> BatchFacts {
     BatchFacts {
         base_offset: Offset(0),
@@ -71,13 +71,13 @@ impl Replica {
         }
     }
 
-    /// A batch of Produce ≤ 11: a transactional one is verified first where it must be, and the coordinator agrees.
+    /// Appends as Produce ≤ 11 does. Any verification that the batch needs succeeds.
     pub(crate) fn produce(&mut self, facts: BatchFacts) -> Result<i64, ErrorCode> {
         let guard = self.verify(&facts, false)?;
         self.produce_with(facts, guard)
     }
 
-    /// A batch of Produce ≥ 12: the partition is added to the transaction.
+    /// Appends as Produce ≥ 12 does, adding the partition to the transaction.
     pub(crate) fn produce_v2(&mut self, facts: BatchFacts) -> Result<i64, ErrorCode> {
         let guard = self.verify(&facts, true)?;
         self.produce_with(facts, guard)
@@ -98,7 +98,7 @@ impl Replica {
         started.map_err(|refusal| refusal.code())
     }
 
-    /// The second half: the answer is the base offset, of the original where the batch is a duplicate.
+    /// The second half of a transactional append. Returns the base offset, or the original's for a duplicate.
     pub(crate) fn produce_with(
         &mut self,
         facts: BatchFacts,
@@ -129,7 +129,7 @@ impl Replica {
         Ok(self.append(facts))
     }
 
-    /// Appends without asking, as replication does, and replays.
+    /// Appends without validation, as replication does, and replays.
     pub(crate) fn append(&mut self, facts: BatchFacts) -> Option<CompletedTxn> {
         let facts = BatchFacts { base_offset: self.end, ..facts };
         self.end = facts.next_offset();
@@ -156,7 +156,7 @@ impl Replica {
         self.states.last_stable_offset(self.high_watermark, Offset(0)).0
     }
 
-    /// Stopped and started: the snapshot of the log's end is loaded.
+    /// Simulates a restart by loading a snapshot taken at the log end.
     pub(crate) fn restart(&mut self) {
         let bytes = self.states.encode_snapshot();
         self.states = ProducerStates::new(Offset(0));

@@ -1,8 +1,9 @@
-//! Verification entries: between the question to the coordinator and the append (producer-state §6).
+//! Verification entries, which cover the time between the request to the coordinator and the append
+//! (producer-state §6).
 //!
-//! A transactional batch may open a transaction here only if the coordinator knows the partition to be part of it. The
-//! leader asks before it appends; in between the transaction may end. The guard ties the answer to the append: whatever
-//! ends the transaction here removes the entry, and with it the guard.
+//! A batch may open a transaction here only if the coordinator has this partition in the transaction. The leader checks
+//! before it appends, but the transaction may end in between. The guard detects that: a marker that ends the
+//! transaction removes the entry, which invalidates the guard.
 
 use fencepost_types::{Millis, ProducerEpoch, ProducerId, Sequence};
 
@@ -11,7 +12,7 @@ use crate::producer_states::ProducerStates;
 use crate::sequence::{could_be_accepted, expected_sequence, is_before};
 use crate::stage::ProduceRefusal;
 
-/// Ties a coordinator's answer to the append that asked. Unique within one [`ProducerStates`].
+/// Ties a coordinator's response to the append that requested it. Unique within one [`ProducerStates`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VerificationGuard(pub u64);
 
@@ -22,20 +23,20 @@ pub struct VerificationGuard(pub u64);
 pub struct VerificationEntry {
     /// Shared by all batches that wait for the same verification.
     pub guard: VerificationGuard,
-    /// When the first of them asked; not refreshed by later ones (producer-state trap 21).
+    /// When the first batch started the verification. Later batches do not refresh it (producer-state trap 21).
     pub created_at: Millis,
-    /// The first of their sequences, if any of them could still be accepted; survives a failed verification.
+    /// The lowest sequence of the waiting batches that could still be accepted. Survives a failed verification.
     pub lowest_sequence: Option<Sequence>,
-    /// Their epoch.
+    /// The highest epoch of the waiting batches.
     pub producer_epoch: ProducerEpoch,
     /// Whether the transaction runs under version 2.
     pub supports_epoch_bump: bool,
 }
 
 impl ProducerStates {
-    /// Begins the verification of a transactional batch. `None`: the transaction is open here already, nothing to ask.
-    /// Otherwise the guard that the append must show to [`ProducerStates::stage`] once the coordinator has agreed.
-    /// Batches of a producer that wait at the same time share one guard.
+    /// Starts verification for a transactional batch. Returns `None` if the transaction is already open here. Otherwise
+    /// returns the guard to pass to [`ProducerStates::stage`] once the coordinator has agreed. Concurrent batches from
+    /// one producer share a guard.
     ///
     /// `supports_epoch_bump` is true for Produce ≥ 12 and TxnOffsetCommit ≥ 5 (transaction version 2).
     ///
@@ -65,7 +66,7 @@ impl ProducerStates {
         }
         let waiting = self.verifications.get(&producer_id);
         let bumps = waiting.map_or(supports_epoch_bump, |waiting| waiting.supports_epoch_bump);
-        // A sequence that is already written, or is a gap for ever, must not keep others out (producer-state trap 20).
+        // A sequence that is already written, or can never be accepted, must not block others (producer-state trap 20).
         let expected = expected_sequence(known, epoch, bumps);
         let sequence = Some(base_sequence).filter(|sequence| could_be_accepted(expected, *sequence));
 
@@ -98,8 +99,9 @@ impl ProducerStates {
         self.verifications.get(&producer_id)
     }
 
-    /// A transactional batch uses the verification up, data or marker. Except a marker of the entry's own epoch under
-    /// version 2: it ends the transaction before the one that is being verified (KAFKA-18654, trap 19).
+    /// Removes the verification entry when transactional data or a marker is appended. The exception is a version 2
+    /// marker with the entry's own epoch, which belongs to the previous transaction (KAFKA-18654,
+    /// producer-state trap 19).
     pub(crate) fn end_verification(&mut self, facts: &BatchFacts) {
         let is_marker = match facts.content {
             BatchContent::Marker(_) => true,

@@ -1,5 +1,6 @@
-//! Our own `.window` file beside a `.snapshot`: the batches of each producer's window, of which Kafka's format has room for
-//! the newest alone. With it a restart knows a retry of any of the five batches that a producer may have in flight.
+//! The `.window` file, which Fencepost writes next to a `.snapshot`. Kafka's snapshot format holds only each producer's
+//! newest batch. This file holds the whole window, so a retry of any of the five in-flight batches is recognized after
+//! a restart.
 //!
 //! ```text
 //! version i16 = 1 │ CRC-32C u32 of what follows │ offset i64 │ checksum u32 in the snapshot │ count i32 │ entries
@@ -7,9 +8,8 @@
 //! batch: last sequence i32 │ last offset i64 │ offset delta i32 │ largest timestamp i64
 //! ```
 //!
-//! The file belongs to one snapshot, by the offset in its name and by its checksum: where Kafka has written the snapshot
-//! anew, the windows are another state's and are not taken. Only producers are in it whose window the snapshot does not tell
-//! in full. All numbers are big-endian.
+//! The file identifies its snapshot by offset and checksum, so it is ignored if Kafka has rewritten the snapshot. It
+//! lists only producers whose window the snapshot does not fully describe. All numbers are big-endian.
 
 use alloc::vec::Vec;
 
@@ -29,26 +29,26 @@ const ENTRIES_AT: usize = 22;
 const ENTRY_HEAD_BYTES: usize = 11;
 const BATCH_BYTES: usize = 24;
 
-/// Why a `.window` file is not taken. The answer to all of them: the newest batch of each producer is known, as with Kafka.
+/// Why a `.window` file is ignored. In every case only each producer's newest batch is restored, as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum WindowError {
-    /// Another version than 1.
+    /// The version is not 1.
     #[error("the producer windows have version {0}")]
     UnknownVersion(i16),
-    /// The bytes are not what was written: a checksum that does not match, or too few of them.
+    /// The file is truncated or its checksum does not match.
     #[error("the producer windows are damaged")]
     Damaged,
-    /// It was written beside another snapshot.
+    /// The file belongs to a different snapshot.
     #[error("the producer windows belong to another snapshot")]
     OtherSnapshot,
-    /// The window of this producer cannot be, or is not the one whose newest batch the snapshot has.
+    /// This producer's window is invalid, or its newest batch does not match the snapshot.
     #[error("the window of producer {0} is not the snapshot's")]
     BadWindow(ProducerId),
 }
 
 impl ProducerStates {
-    /// The bytes of the `.window` file that belongs to `snapshot`, which is what [`ProducerStates::encode_snapshot`] gives now.
-    /// `None` where the snapshot says everything.
+    /// Encodes the `.window` file for `snapshot`, which must be the current output of
+    /// [`ProducerStates::encode_snapshot`]. Returns `None` if the snapshot alone is sufficient.
     pub fn encode_windows(&self, snapshot: &[u8]) -> Option<Vec<u8>> {
         let mut entries = Vec::new();
         let mut count = 0_i32;
@@ -73,8 +73,8 @@ impl ProducerStates {
         Some(bytes)
     }
 
-    /// Takes in the windows that were noted beside `snapshot`, which has just been loaded: nothing has been replayed since.
-    /// Producers that were left out as expired stay out. On an error nothing has changed.
+    /// Loads the `.window` file of `snapshot`. Call this right after loading the snapshot, before any replay. Producers
+    /// that were skipped as expired are not restored. On error the state is unchanged.
     pub fn load_windows(&mut self, bytes: &[u8], snapshot: &[u8]) -> Result<(), WindowError> {
         let entries = check_head(bytes, snapshot, self.map_end_offset)?;
         for window in Windows(entries) {
@@ -95,7 +95,7 @@ impl ProducerStates {
     }
 }
 
-/// The entries of a file whose head is as it must be.
+/// Validates the header and returns the bytes of the entries.
 fn check_head<'a>(bytes: &'a [u8], snapshot: &[u8], offset: Offset) -> Result<&'a [u8], WindowError> {
     let Some((head, entries)) = bytes.split_first_chunk::<ENTRIES_AT>() else {
         return Err(WindowError::Damaged);
@@ -126,7 +126,7 @@ struct Window<'a> {
     batches: &'a [[u8; BATCH_BYTES]],
 }
 
-/// The windows in these bytes, up to the first that is not whole.
+/// Iterates over encoded windows and stops at the first incomplete one.
 struct Windows<'a>(&'a [u8]);
 
 impl<'a> Iterator for Windows<'a> {
@@ -156,7 +156,7 @@ fn take_window<'a>(bytes: &mut &'a [u8]) -> Option<Window<'a>> {
     })
 }
 
-/// Whether these can be the batches of one window below `end`: one to five, one behind the other.
+/// Whether these form a valid window: one to five batches in offset order, all below `end`.
 fn is_possible(batches: &[[u8; BATCH_BYTES]], end: Offset) -> bool {
     let mut previous = Offset::NONE;
     let mut fits = |batch: CachedBatch| {
@@ -168,7 +168,7 @@ fn is_possible(batches: &[[u8; BATCH_BYTES]], end: Offset) -> bool {
         && batches.iter().map(decode_batch).all(&mut fits)
 }
 
-/// Whether the newest batch is the one that the snapshot has; its timestamp there is the producer's.
+/// Whether the newest batch matches the snapshot's. Ignores the timestamp, which the snapshot stores per producer.
 fn ends_alike(entry: &ProducerEntry, batches: &[[u8; BATCH_BYTES]]) -> bool {
     let place = |batch: CachedBatch| (batch.last_sequence, batch.last_offset, batch.offset_delta);
     batches.last().map(decode_batch).map(place) == entry.batches.last().copied().map(place)

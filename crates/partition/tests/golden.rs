@@ -1,5 +1,5 @@
-//! Files that Apache Kafka 4.4.0 wrote, beside the batches of the logs they came from: state is a fold of the log, and
-//! its files have Kafka's bytes. `testdata/golden/*/log.txt` holds the batches and what a live broker answered.
+//! Replays logs written by Apache Kafka 4.4.0 and compares the resulting state with Kafka's own files.
+//! `testdata/golden/*/log.txt` holds the batches and a live broker's responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -16,7 +16,7 @@ use fencepost_types::{
 
 /// `producer.id.expiration.ms` of the broker that wrote the files.
 const EXPIRATION_MS: i64 = 86_400_000;
-/// Partitions whose log is as it was written, and one that was compacted.
+/// Partitions whose logs have not been compacted.
 const WHOLE: [&str; 8] =
     ["codecs-0", "appendtime-0", "recompressed-0", "bytime-0", "plain-0", "expired-0", "txns-0", "txns-1"];
 const COMPACTED: &str = "compacted-0";
@@ -34,7 +34,7 @@ struct Partition {
     fetches: Vec<Fetch>,
 }
 
-/// A read_committed fetch: what was asked, the last batch that came, and the transactions that Kafka named.
+/// A read_committed fetch: the fetch offset, the last batch returned and the aborted transactions that Kafka listed.
 struct Fetch {
     from: Offset,
     last_batch: Offset,
@@ -81,7 +81,7 @@ impl Partition {
         partition
     }
 
-    /// The files with this ending, by the offset in their name.
+    /// The files with this extension, by the offset in their name.
     fn files(&self, ending: &str) -> BTreeMap<Offset, Vec<u8>> {
         let mut files = BTreeMap::new();
         for entry in fs::read_dir(directory(self.name)).unwrap() {
@@ -146,7 +146,7 @@ fn by_producer(mut snapshot: ProducerSnapshot) -> ProducerSnapshot {
     snapshot
 }
 
-/// Every snapshot is read, and written again to the same bytes.
+/// Every snapshot re-encodes to the same bytes.
 /// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/recompressed-0
 /// Covers: golden/idempotent/bytime-0, golden/idempotent/plain-0, golden/idempotent/expired-0
 /// Covers: golden/transactions/txns-0, golden/transactions/txns-1
@@ -163,7 +163,7 @@ fn snapshots_round_trip() {
     assert_eq!(count, 27);
 }
 
-/// Every snapshot of an uncompacted log is the fold of the log below it.
+/// Every snapshot of an uncompacted log equals a replay of the log below it.
 /// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/recompressed-0
 /// Covers: golden/idempotent/bytime-0, golden/idempotent/plain-0, golden/idempotent/expired-0
 /// Covers: golden/transactions/txns-0, golden/transactions/txns-1
@@ -178,7 +178,7 @@ fn snapshots_are_a_fold_of_the_log() {
     }
 }
 
-/// A compacted log folds to the same state as before compaction: what must be kept was kept (producer-state §14).
+/// A compacted log replays to the same state as before compaction (producer-state §14).
 /// Covers: golden/transactions/compacted-0
 #[test]
 fn a_compacted_log_folds_to_the_same_state() {
@@ -192,8 +192,7 @@ fn a_compacted_log_folds_to_the_same_state() {
     }
 }
 
-/// A state loaded from any snapshot and replayed to the end is the state replayed from the beginning, but for the older
-/// batches of the windows.
+/// Loading any snapshot and replaying the rest equals a full replay, except for the older batches of each window.
 #[test]
 fn snapshot_and_replay_meet() {
     for name in WHOLE {
@@ -210,7 +209,7 @@ fn snapshot_and_replay_meet() {
     }
 }
 
-/// The transaction index of every segment is the fold of the log, entry by entry.
+/// The transaction index of every segment equals a replay of the log, entry by entry.
 /// Covers: golden/transactions/txns-0, golden/transactions/txns-1
 #[test]
 fn transaction_indexes_are_a_fold_of_the_log() {
@@ -234,7 +233,7 @@ fn transaction_indexes_are_a_fold_of_the_log() {
     assert_eq!(count, 13);
 }
 
-/// Producers and last stable offset are what a live broker said of the same log.
+/// The producers and the last stable offset match what a live broker reported for the same log.
 /// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/recompressed-0
 /// Covers: golden/idempotent/bytime-0, golden/idempotent/plain-0, golden/idempotent/expired-0
 /// Covers: golden/transactions/txns-0, golden/transactions/txns-1
@@ -257,8 +256,8 @@ fn a_live_broker_says_the_same() {
     }
 }
 
-/// For every fetch, what the collection names is needed, nothing needed is missing, and Kafka named it, too. (Kafka's
-/// upper bound comes from bytes, so its list may go on beyond the data: storage-formats §7.4.)
+/// For every fetch, the aborted list has exactly the needed transactions, and Kafka listed them too. Kafka derives its
+/// upper bound from a byte count, so its list may be longer (storage-formats §7.4).
 /// Covers: golden/transactions/txns-0, golden/transactions/txns-1, golden/transactions/compacted-0
 #[test]
 fn fetches_name_the_aborted_transactions() {

@@ -1,6 +1,6 @@
-//! Any sequence of appends, markers, moves of the high watermark, restarts and truncations: live state equals replayed
-//! state, the last stable offset never goes back, what it exposes is decided, and the aborted list of any range is what
-//! a naive scan of the log finds.
+//! After any sequence of appends, markers, high watermark changes, restarts and truncations: live state equals replayed
+//! state, the last stable offset never decreases and exposes only decided records, and the aborted list for any range
+//! matches a naive scan of the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -14,7 +14,7 @@ use fencepost_types::{
 };
 use proptest::prelude::*;
 
-/// A batch as the generator has it: sequence and epoch relative to what the partition knows.
+/// A generated batch, with its sequence and epoch relative to the partition's state.
 #[derive(Clone, Copy, Debug)]
 struct Shape {
     producer_id: i64,
@@ -31,15 +31,15 @@ enum Step {
     Produce(Shape),
     /// The first half of a transactional append.
     Verify(Shape),
-    /// The second half of an earlier one.
+    /// The second half of an earlier transactional append.
     Finish(usize),
     /// A marker of a coordinator.
     Mark { producer_id: i64, epoch_step: i16, coordinator_epoch: i32, version: i8, committed: bool },
-    /// The high watermark moves this part (of 255) of the way to the end.
+    /// Advances the high watermark n/255 of the way to the log end.
     Replicate(u8),
-    /// A snapshot from this part of the way to the high watermark is loaded, the rest is replayed.
+    /// Loads a snapshot from n/255 of the way to the high watermark and replays the rest.
     Restart(u8),
-    /// The log is cut this part of the way from the end to the high watermark, and the state rebuilt.
+    /// Truncates the log n/255 of the way from its end to the high watermark and rebuilds the state.
     Truncate(u8),
 }
 
@@ -78,7 +78,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A replica, and what its tests keep beside it.
+/// A replica and the test's bookkeeping.
 struct Replica {
     states: ProducerStates,
     log: Vec<BatchFacts>,
@@ -107,7 +107,7 @@ impl Replica {
         self.log.last().map_or(Offset(0), BatchFacts::next_offset)
     }
 
-    /// The offset this part of the way from `from` to `to`.
+    /// The offset `part`/255 of the way from `from` to `to`.
     fn part(from: Offset, to: Offset, part: u8) -> Offset {
         Offset(from.0 + (to.0 - from.0) * i64::from(part) / 255)
     }
@@ -271,8 +271,8 @@ impl Replica {
         }
     }
 
-    /// P7, told from the log alone: every transaction that begins below the last stable offset has its marker below the
-    /// high watermark, and the offset is as far as it can be.
+    /// P7, checked against the log alone: every transaction that begins below the last stable offset has its marker
+    /// below the high watermark, and the offset is as high as possible.
     fn check_stable_offset(&self, stable: Offset) {
         let undecided = transactions(&self.log)
             .into_iter()
@@ -283,7 +283,7 @@ impl Replica {
         assert_eq!(stable, expected);
     }
 
-    /// No epoch goes back in the log, and no sequence of one epoch is there twice.
+    /// Epochs never decrease in the log, and no sequence repeats within an epoch.
     fn check_log(&self) {
         let mut epochs = BTreeMap::new();
         let mut sequences = BTreeSet::new();
@@ -307,7 +307,7 @@ impl Replica {
         for from in &self.log {
             for to in self.log.iter().filter(|to| to.base_offset >= from.base_offset).step_by(3) {
                 let (from, to) = (from.base_offset, to.next_offset());
-                // The index of the segment read, and of those behind it.
+                // The index of the segment read, and of the later ones.
                 let entries = self.aborted.iter().filter(|entry| entry.last_offset >= from);
                 let Ok(found) = collect_aborted(from, to, entries.map(|entry| Ok::<_, Infallible>(*entry)));
                 let found: Vec<_> =
@@ -356,7 +356,7 @@ fn transactions(log: &[BatchFacts]) -> Vec<Txn> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
-    /// Everything above, after every step.
+    /// All properties hold after every step.
     /// Covers: log/replay-equals-live, log/aborted-list
     #[test]
     fn live_is_replayed_and_stable_is_decided(steps in prop::collection::vec(step(), 1..70)) {
@@ -374,7 +374,7 @@ proptest! {
         replica.check_aborted_lists();
     }
 
-    /// Whatever the log says, replay takes it, the state stays sound, and its snapshot is read again.
+    /// Any log replays to a consistent state whose snapshot can be loaded.
     #[test]
     fn replay_takes_any_log(
         batches in prop::collection::vec(
@@ -417,7 +417,7 @@ proptest! {
         prop_assert_eq!(loaded.logged(), expected);
     }
 
-    /// Bytes that are no snapshot, no windows and no index are errors.
+    /// Arbitrary bytes are rejected as a snapshot, window file or index.
     #[test]
     fn garbage_is_an_error(garbage: Vec<u8>) {
         let mut states = ProducerStates::new(Offset(0));

@@ -1,13 +1,13 @@
-//! In which order the requests of a producer arrive, by the connections they come on (KAFKA-17754).
+//! Detects delayed requests by the connection they arrive on (KAFKA-17754).
 //!
-//! Below version 2 all transactions of a producer carry one epoch. A request whose answer did not come is sent again on
-//! another connection, and the first copy may still arrive, much later: in the middle of the next transaction, of which
-//! nothing in it can be told apart. But a client that stops waiting for an answer closes the connection, and uses the
-//! older connection never again. So a request on a connection that a newer one has replaced is *doubtful*: it is told to
-//! come again, once. Of a request that was delayed nobody hears the answer. A client that is there, and uses several
-//! connections at a time, asks again, and is believed on that connection until it opens a newer one.
+//! Below transaction version 2, all transactions of a producer share one epoch. A client that gets no response retries
+//! on a new connection. The original may still arrive during the next transaction, and none of its fields shows that it
+//! is stale. However, a client that gives up on a response never uses that connection again. A request on a superseded
+//! connection is therefore *doubtful* and gets a retriable error once. If it was a delayed request, no client reads the
+//! error. A live client that uses several connections retries, and that connection is then trusted until the client
+//! opens a newer one.
 //!
-//! Nothing of this is persisted: after a restart there are no older connections.
+//! None of this is persisted, because no connection survives a restart.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,18 +16,19 @@ use fencepost_types::{ProducerEpoch, ProducerId, Sequence, TopicPartition};
 
 use crate::state::TransactionalId;
 
-/// Older connections that are remembered of a producer. Beyond them only those of the same kind of work are doubted.
+/// Maximum superseded connections tracked per producer. An untracked connection is doubtful only if a newer one has
+/// carried the same kind of work.
 const OLDER_MAX: usize = 8;
-/// Batches that are remembered of a connection on which they were told to come again.
+/// Maximum rejected batches tracked per connection while waiting for their retries.
 const ASKED_MAX: usize = 16;
-/// Producers that one [`Arrivals`] remembers at least; up to twice as many are.
+/// An [`Arrivals`] retains at least this many recent producers, and at most twice as many.
 const PRODUCERS_MIN: usize = 256;
 
-/// A connection, by its place in the order in which connections were accepted.
+/// Identifies a connection. Numbers increase in accept order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionNumber(pub u64);
 
-/// A producer as its requests name it. It borrows from the request: every batch of an older client is looked at.
+/// The producer identity in a request. It is borrowed because the check runs for every batch from an older client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerName<'a> {
     /// Its transactional id.
@@ -38,7 +39,7 @@ pub struct ProducerName<'a> {
     pub producer_epoch: ProducerEpoch,
 }
 
-/// What a request wants. Clients have a connection for each kind of work, or one for all.
+/// The kind of request. A client uses either one connection per kind of work or one for everything.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
     /// AddPartitionsToTxn or AddOffsetsToTxn of a client.
@@ -47,7 +48,7 @@ pub enum Step {
     End,
     /// TxnOffsetCommit.
     CommitOffsets,
-    /// Produce: one batch. Up to five may be on their way at once, so the batch says which one asks again.
+    /// One Produce batch. Up to five can be in flight, so the partition and sequence identify a retry.
     Produce(TopicPartition, Sequence),
 }
 
@@ -65,25 +66,26 @@ impl Step {
     }
 }
 
-/// The kinds of work of [`Step`]: asking the transaction coordinator, the group coordinator, the leaders.
+/// The number of kinds of work in [`Step`]: requests to the transaction coordinator, the group coordinator and
+/// partition leaders.
 const WORKS: usize = 3;
 
-/// What is known of a request's place in the order.
+/// Whether a request may have been delayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Arrival {
-    /// Nothing speaks against it.
+    /// There is no sign that the request was delayed.
     InOrder,
-    /// It came on a connection that the producer seems to have left. Answered with a code that every client asks again
-    /// after.
+    /// The request arrived on a connection that the producer seems to have left. It gets an error that every client
+    /// retries.
     Doubtful,
 }
 
-/// Who has used which connections. Bounded; whoever is forgotten is believed. To look at a request in order takes no
-/// allocation.
+/// Tracks the connections that each producer has used. The size is bounded, and an untracked producer is trusted.
+/// Checking an in-order request does not allocate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Arrivals {
     recent: BTreeMap<ProducerId, Seen>,
-    /// Those that were recent before; forgotten when there are enough recent ones again.
+    /// The previous generation of `recent`, dropped when `recent` fills up again.
     before: BTreeMap<ProducerId, Seen>,
 }
 
@@ -93,23 +95,23 @@ struct Seen {
     producer_epoch: ProducerEpoch,
     /// The newest connection of each kind of work.
     newest: [Option<ConnectionNumber>; WORKS],
-    /// Connections that a newer one has replaced, in the order in which that was seen.
+    /// Superseded connections, in the order they were detected.
     older: Vec<(ConnectionNumber, Standing)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Standing {
-    /// Nothing has come on it since.
+    /// No request has arrived on the connection since it was superseded.
     Left,
-    /// These have come, and were told to come again.
+    /// These requests arrived and got a retriable error.
     Asked(Vec<Step>),
-    /// Somebody is there who hears answers.
+    /// A retry has shown that the client still reads responses on the connection.
     Alive,
 }
 
 impl Arrivals {
-    /// Takes note of a request. `None` where the producer is not known under this pair: if it is the one in force,
-    /// [`Self::begin`] makes it known.
+    /// Records and classifies a request. Returns `None` if this producer id and epoch are not tracked. If they are
+    /// current, the caller then calls [`Self::begin`].
     pub fn arrive(
         &mut self,
         producer: ProducerName<'_>,
@@ -125,7 +127,7 @@ impl Arrivals {
         is_same.then(|| seen.arrive(connection, step))
     }
 
-    /// The first request that is seen of the pair in force. It forgets the epoch before.
+    /// Starts tracking the current producer id and epoch with their first request, replacing any earlier epoch.
     pub fn begin(&mut self, producer: ProducerName<'_>, connection: ConnectionNumber, step: &Step) {
         let mut newest = [None; WORKS];
         newest[step.work()] = Some(connection);
@@ -152,7 +154,7 @@ impl Seen {
         arrival
     }
 
-    /// A batch that has not come again by the end of its transaction never will: it must not take the room of one that may.
+    /// Frees the slots of rejected batches. A batch not retried by the end of its transaction never will be.
     fn forget_batches(&mut self) {
         for (_, standing) in &mut self.older {
             match standing {
@@ -182,7 +184,7 @@ impl Seen {
         }
     }
 
-    /// A newer connection may stand for any of those that were believed.
+    /// Stops trusting the older connections, because a new connection may replace any of them.
     fn doubt_again(&mut self) {
         for (_, standing) in &mut self.older {
             match standing {
@@ -211,10 +213,10 @@ impl Standing {
                 *self = Self::Alive;
                 return Arrival::InOrder;
             }
-            // It may have been on its way already, behind the one that was asked.
+            // Not a retry: this request may already have been in flight after the rejected one.
             Self::Asked(asked) if asked.len() < ASKED_MAX => asked.push(step.clone()),
             Self::Asked(asked) if !step.is_batch() => asked.push(step.clone()),
-            // The first batches to come again speak for all.
+            // The list is full. A retry of any tracked batch is enough to trust the connection.
             Self::Asked(_) => {}
             Self::Left => *self = Self::Asked(Vec::from([step.clone()])),
         }

@@ -1,4 +1,4 @@
-//! EndTxn: the commit point. The answer is due once the decision is durable; markers and completion follow
+//! EndTxn: the commit point. The response is sent once the decision is durable; markers and completion follow
 //! (`coordinator trap 4`).
 //!
 //! Source: KIP-98, KIP-890, KAFKA-14563, KAFKA-18464, KAFKA-20785; Kafka TransactionCoordinator.endTransaction.
@@ -27,7 +27,7 @@ impl TransactionShard {
         }
     }
 
-    /// Versions 0 and 1: the epoch stays, so an answer may be asked for again with the same one.
+    /// Versions 0 and 1: the epoch is not bumped, so a retry carries the current epoch.
     fn end_without_bump(&self, now: Now, token: Token, request: &EndTxn, txn: &TxnMetadata) -> Outcome {
         let EndTxn { transactional_id: id, result, .. } = request;
         let ended = Reply::Ended { producer_id: ProducerId::NONE, producer_epoch: ProducerEpoch::NONE };
@@ -44,8 +44,8 @@ impl TransactionShard {
         }
     }
 
-    /// Version 2: every end raises the epoch, an abort of nothing too, so that a late produce of this transaction is
-    /// fenced (`coordinator trap 12`). The same request again carries the epoch before.
+    /// Version 2: every EndTxn bumps the epoch, even an abort with no open transaction, so that a late Produce is
+    /// fenced (`coordinator trap 12`). A retry carries the previous epoch.
     fn end_with_bump(&self, now: Now, token: Token, request: &EndTxn, txn: &TxnMetadata) -> Outcome {
         let EndTxn { transactional_id: id, result, .. } = request;
         self.refuse_completing(id, txn)?;
@@ -86,7 +86,7 @@ impl TransactionShard {
     }
 }
 
-/// Prepare* under version 2. At the last epoch a fresh producer id goes with it.
+/// The Prepare* state under version 2. If the epoch is exhausted, it includes the next producer id.
 pub(crate) fn prepared_with_bump(
     txn: &TxnMetadata,
     result: TransactionResult,
@@ -101,14 +101,14 @@ pub(crate) fn prepared_with_bump(
     Ok(txn.prepared_with_bump(result, next_producer_id, now.wall))
 }
 
-/// How the epoch of an EndTxn stands to that of the transactional id, under version 2.
+/// How an EndTxn's epoch relates to the current epoch, under version 2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum EpochRelation {
-    /// The same.
+    /// The current epoch.
     Current,
-    /// One below: the answer that raised it got lost.
+    /// One lower: the response with the bumped epoch was lost.
     Retry,
-    /// The last one of the producer id that was replaced since: likewise.
+    /// The last epoch of the previous producer id: the response with the new id was lost.
     RetryAfterRotation,
     /// Anything else.
     Other,

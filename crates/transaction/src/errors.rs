@@ -1,26 +1,26 @@
-//! Why a shard refuses, and the tables by which codes change on their way to a client.
+//! The shard's refusals, and the mappings applied to error codes before they reach a client.
 
 use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionResult};
 
 use crate::state::{TransactionState, TransactionalId};
 
-/// Why nothing was done.
+/// Why a request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
-    /// The transaction is decided and not yet complete: worth another try once it is.
+    /// The transaction is decided and not yet complete. Retry once it completes.
     Completing {
-        /// Whose transaction.
+        /// The transactional id.
         transactional_id: TransactionalId,
-        /// A marker has been given up, so it will not complete before the next load: waiting is no use.
+        /// A marker was abandoned, so the transaction cannot complete until the shard is reloaded. Do not wait.
         is_given_up: bool,
     },
-    /// A fresh producer id is needed: ask again with one. When there is none, this is what the client is told.
+    /// The caller must retry with a fresh producer id. The client sees this error only if none is available.
     ProducerIdNeeded,
-    /// An empty transactional id, or half of an expected pair.
+    /// The transactional id is empty, or only one of the expected producer id and epoch is set.
     InvalidRequest,
-    /// No such transactional id (any more).
+    /// The transactional id is unknown or has expired.
     UnknownTransactionalId,
-    /// No such transactional id, to be described.
+    /// DescribeTransactions named an unknown transactional id.
     NothingToDescribe,
     /// The producer id is not that of the transactional id.
     ProducerIdMapping {
@@ -29,25 +29,25 @@ pub enum Refusal {
         /// The current one.
         current: ProducerId,
     },
-    /// Another instance of the producer, or the coordinator, has moved the epoch on; or the producer is ahead of it.
+    /// Another producer instance or the coordinator has bumped the epoch, or the request's epoch is too high.
     ProducerFenced {
         /// The epoch in the request.
         given: ProducerEpoch,
         /// The current one.
         current: ProducerEpoch,
     },
-    /// The transaction cannot end like this from where it stands.
+    /// The requested result is not valid in the current state.
     InvalidTxnState {
-        /// Where it stands.
+        /// The current state.
         state: TransactionState,
-        /// What was asked for.
+        /// The requested result.
         result: TransactionResult,
     },
-    /// The timeout is not above 0, or above the broker's limit.
+    /// The timeout is not positive, or exceeds the broker's maximum.
     InvalidTimeout {
         /// The one in the request.
         timeout_ms: i32,
-        /// The largest one.
+        /// The maximum allowed.
         timeout_ms_max: i32,
     },
     /// Two-phase commit is not enabled.
@@ -60,7 +60,7 @@ impl fencepost_coordinator::Refusal for Refusal {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Completing { .. } => ErrorCode::ConcurrentTransactions,
-            // Old clients take a timeout for fatal, and this for a reason to come again.
+            // Old clients treat a timeout as fatal but retry on this code.
             Self::ProducerIdNeeded => ErrorCode::CoordinatorLoadInProgress,
             Self::InvalidRequest => ErrorCode::InvalidRequest,
             Self::UnknownTransactionalId | Self::ProducerIdMapping { .. } => {
@@ -76,7 +76,7 @@ impl fencepost_coordinator::Refusal for Refusal {
     }
 }
 
-/// The APIs that answer with a coordinator's own codes.
+/// The APIs that return the transaction coordinator's error codes directly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CoordinatorApi {
     /// InitProducerId.
@@ -89,7 +89,7 @@ pub enum CoordinatorApi {
     EndTxn,
 }
 
-/// The code that `version` of `api` knows for `code`. Source: KIP-588.
+/// Maps `code` to one that `version` of `api` supports. Source: KIP-588.
 pub fn code_for_version(api: CoordinatorApi, version: i16, code: ErrorCode) -> ErrorCode {
     let fenced_from = match api {
         CoordinatorApi::InitProducerId => 4,
@@ -102,8 +102,8 @@ pub fn code_for_version(api: CoordinatorApi, version: i16, code: ErrorCode) -> E
     }
 }
 
-/// The code that a Produce of `version` is answered when the verification or the add of its partition ended in `code`.
-/// Each waiting request has its own version (`coordinator trap 23`).
+/// The Produce error code to return when verifying or adding the partition failed with `code`. Each waiting request is
+/// mapped by its own `version` (`coordinator trap 23`).
 ///
 /// Source: KIP-890, Kafka ReplicaManager (`producer-state §6.4`).
 pub fn produce_code(version: i16, code: ErrorCode) -> ErrorCode {
@@ -119,8 +119,8 @@ pub fn produce_code(version: i16, code: ErrorCode) -> ErrorCode {
     }
 }
 
-/// The code that a TxnOffsetCommit of `version` is answered when the verification or the add of its offsets partition,
-/// or the append, ended in `code`.
+/// The error code for a TxnOffsetCommit of `version` when verifying or adding its offsets partition, or the append,
+/// failed with `code`.
 ///
 /// Source: KIP-890, KIP-447 (`coordinator §11.1, §11.2`).
 pub fn txn_offset_commit_code(version: i16, code: ErrorCode) -> ErrorCode {
@@ -158,21 +158,21 @@ pub fn append_code(code: ErrorCode) -> ErrorCode {
     }
 }
 
-/// What to do about a partition after its leader's answer to a marker.
+/// The next step for a partition after its leader responds to a marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MarkerAction {
     /// Written: [`crate::Request::MarkersWritten`].
     Written,
-    /// It can hold no transaction: [`crate::Request::PartitionsDeleted`].
+    /// The partition cannot hold transactions: [`crate::Request::PartitionsDeleted`].
     NothingOwed,
     /// Find the leader again, and try again after a bounded back-off.
     Retry,
-    /// Refused for good: [`crate::Request::MarkersGivenUp`].
+    /// Permanently rejected: [`crate::Request::MarkersGivenUp`].
     GiveUp,
 }
 
-/// What to do about a partition whose leader answered `code` to a marker. A code that no leader should send is tried
-/// again; Kafka's process ends on it (`coordinator trap 17`).
+/// The next step for a partition whose leader returned `code` for a marker. Unexpected codes are retried, whereas Kafka
+/// exits the process (`coordinator trap 17`).
 ///
 /// Source: Kafka TransactionMarkerRequestCompletionHandler.
 pub fn marker_action(code: ErrorCode) -> MarkerAction {

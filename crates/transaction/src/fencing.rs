@@ -1,5 +1,5 @@
-//! Aborts that the coordinator starts itself: of a transaction that outlived its timeout, or that a new instance found
-//! open. The fence and the abort are one record (`coordinator trap 14`).
+//! Aborts that the coordinator starts itself, when a transaction times out or a new producer instance finds one open. A
+//! single record both fences and aborts (`coordinator trap 14`).
 //!
 //! Source: KIP-98, KIP-890, KAFKA-19367, KAFKA-20090.
 
@@ -11,8 +11,8 @@ use crate::shard::TransactionShard;
 use crate::state::TxnMetadata;
 
 impl TransactionShard {
-    /// PrepareAbort of an open transaction. The finalized level decides the version, whatever opened it: under
-    /// version 2 the old instance may still ask how its transaction ended, below it may not.
+    /// The PrepareAbort state for an open transaction. It follows the finalized `transaction.version`, whichever
+    /// version opened the transaction. Only under version 2 can the old instance still learn the outcome.
     pub(crate) fn aborted_by_coordinator(
         &self,
         txn: &TxnMetadata,

@@ -1,4 +1,4 @@
-//! The entries of a shard in the orders in which they are needed.
+//! Secondary indexes over a shard's entries.
 
 use alloc::collections::BTreeSet;
 
@@ -6,14 +6,14 @@ use fencepost_types::Millis;
 
 use crate::state::{TransactionalId, TxnMetadata};
 
-/// Which ids may be forgotten when, and which are completing. A function of the entries.
+/// Indexes the expirable and the completing transactional ids. Derived entirely from the entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Index {
     /// Ids without an open transaction, by their last update.
     unused: BTreeSet<(Millis, TransactionalId)>,
     /// Decided transactions that are not complete.
     completing: BTreeSet<TransactionalId>,
-    /// Those of them that have no partitions, so that no marker will ever complete them.
+    /// Completing transactions with no partitions. No marker response will trigger their completion.
     without_partitions: BTreeSet<TransactionalId>,
 }
 
@@ -38,7 +38,7 @@ impl Index {
         self.without_partitions.remove(id);
     }
 
-    /// When the first id may be forgotten, if unused ones are remembered for `expiration_ms`.
+    /// When the next unused id expires, given `expiration_ms`.
     pub(crate) fn next_expiry(&self, expiration_ms: i64) -> Option<Millis> {
         self.unused.first().map(|(last_update, _)| last_update.plus(expiration_ms))
     }
@@ -51,7 +51,7 @@ impl Index {
             .map(|(_, id)| id)
     }
 
-    /// A decided transaction that is complete as it stands.
+    /// A decided transaction that needs no markers.
     pub(crate) fn first_without_partitions(&self) -> Option<&TransactionalId> {
         self.without_partitions.first()
     }

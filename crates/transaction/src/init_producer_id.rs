@@ -1,4 +1,4 @@
-//! InitProducerId: a producer id and epoch for a new instance, or the same again for one whose answer got lost.
+//! InitProducerId: assigns a producer id and epoch to a new instance, or repeats them if the response was lost.
 //!
 //! Source: KIP-98, KIP-360; Kafka TransactionCoordinator.handleInitProducerId.
 
@@ -20,7 +20,7 @@ impl TransactionShard {
         let id = &request.transactional_id;
         let timeout_ms = self.timeout_of(request)?;
         let Some(txn) = self.get(id) else {
-            // An expected pair says nothing about an id that is not known (any more).
+            // The expected producer id and epoch are ignored for an unknown or expired transactional id.
             let producer_id = fresh_producer_id(None, request.fresh_producer_id)?;
             let producer_epoch = self.config.initial_producer_epoch;
             let new = TxnMetadata::new(producer_id, producer_epoch, timeout_ms, now.wall);
@@ -33,7 +33,7 @@ impl TransactionShard {
         }
         match txn.state {
             // The expected epoch is not compared here: a stale instance that names the right producer id ends its
-            // successor's transaction, and is fenced itself when it comes again (coordinator trap 32).
+            // successor's transaction, and is itself fenced when it retries (coordinator trap 32).
             TransactionState::Ongoing => {
                 let aborted = self.aborted_by_coordinator(txn, now.wall, request.fresh_producer_id)?;
                 self.write(id, aborted, token, Reply::Fencing { transactional_id: id.clone() })
@@ -51,7 +51,7 @@ impl TransactionShard {
         }
     }
 
-    /// The checks that need no state, and the timeout that is kept.
+    /// Runs the stateless checks and returns the timeout to store.
     fn timeout_of(&self, request: &InitProducerId) -> Result<i32, Refusal> {
         let timeout_ms_max = self.config.transaction_max_timeout_ms;
         if request.transactional_id.is_empty() {
@@ -73,16 +73,16 @@ impl TransactionShard {
     }
 }
 
-/// Refuses a pair that names neither the current producer id, nor the exhausted one that it replaced. Before its
-/// first epoch an id lets every pair pass.
+/// Rejects an expected producer id that is neither the current one nor the exhausted one it replaced. Accepts anything
+/// if the transactional id has no epoch yet.
 ///
-/// Differs from Kafka: there the answer to a retry makes the replaced id a stranger's, and where that answer is lost as well
-/// the next retry is fenced.
+/// Differs from Kafka: Kafka forgets the replaced id when it handles a retry, so if that response is lost too, the next
+/// retry is fenced.
 fn refuse_stranger(txn: &TxnMetadata, expected: ExpectedProducer) -> Result<(), Refusal> {
     let is_current = expected.producer_id == txn.producer_id;
     let is_replaced =
         expected.producer_id == txn.previous_producer_id && expected.producer_epoch.is_exhausted();
-    // Once it has begun a transaction, the producer has heard of its new pair.
+    // A producer that has started a transaction must have received its new id and epoch.
     let is_still_lost = txn.state == TransactionState::Empty
         && expected.producer_id == txn.replaced_producer_id
         && expected.producer_epoch == txn.last_producer_epoch
@@ -94,7 +94,7 @@ fn refuse_stranger(txn: &TxnMetadata, expected: ExpectedProducer) -> Result<(), 
     }
 }
 
-/// What InitProducerId hands out where no transaction is in the way.
+/// The result of InitProducerId when no transaction is in progress.
 struct NextProducer {
     producer_id: ProducerId,
     producer_epoch: ProducerEpoch,
@@ -102,8 +102,8 @@ struct NextProducer {
 }
 
 impl NextProducer {
-    /// A bump, a rotation, or the same again. A bump without an expected pair comes from a new instance, so it
-    /// leaves no last epoch: the old instance is fenced at once.
+    /// Bumps the epoch, rotates the id or repeats the previous result. A request without an expected id and epoch comes
+    /// from a new instance, so it clears the last epoch, which fences the old instance immediately.
     fn of(txn: &TxnMetadata, request: &InitProducerId) -> Result<Self, Refusal> {
         if txn.producer_epoch < ProducerEpoch(0) {
             let (producer_id, last_producer_epoch) = (txn.producer_id, ProducerEpoch::NONE);
@@ -118,8 +118,8 @@ impl NextProducer {
         if expected != txn.last_producer_epoch || expected < ProducerEpoch(0) {
             return Err(fenced(txn, expected));
         }
-        // The answer to an earlier request got lost. Also at the last epoch (coordinator trap 10), but not beyond it:
-        // no client may hold 32767.
+        // An earlier response was lost, so repeat it, even at epoch 32766 (coordinator trap 10). At 32767 rotate
+        // instead, because no client may hold that epoch.
         if txn.producer_epoch == ProducerEpoch::MAX {
             return Self::after(txn, expected, request.fresh_producer_id);
         }
@@ -127,7 +127,7 @@ impl NextProducer {
         Ok(Self { producer_id, producer_epoch, last_producer_epoch: expected })
     }
 
-    /// The epoch after the current one; at the end, epoch 0 of a fresh producer id.
+    /// The next epoch, or epoch 0 of a fresh producer id if the epoch is exhausted.
     fn after(
         txn: &TxnMetadata,
         last_producer_epoch: ProducerEpoch,

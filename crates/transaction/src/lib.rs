@@ -1,7 +1,9 @@
-//! The transaction coordinator: who may use a transactional id, what is in its transaction, and how it ends.
+//! The transaction coordinator. It tracks the owner of each transactional id, and the partitions and outcome of its
+//! transaction.
 //!
-//! One [`TransactionShard`] per partition of `__transaction_state`, a fold of that partition's log. It decides; the
-//! engine appends, waits for durability, carries markers to partition leaders and brings back what they answered.
+//! Each partition of `__transaction_state` has one [`TransactionShard`], derived from that partition's log. The shard
+//! makes the decisions. The engine appends the records, waits for durability, sends markers to partition leaders and
+//! reports their responses to the shard.
 //!
 //! ```text
 //!              InitProducerId         AddPartitions               EndTxn, timeout, a new instance
@@ -18,25 +20,25 @@
 //!                                    └─► markers_owed ─► [leaders] ─► MarkersWritten ─► decide ─► Complete*
 //! ```
 //!
-//! Kafka keeps a pending state beside the state, for the time in which a record is being appended. Here a decision is
-//! appended and replayed at once and only its answer waits, so there is none: what Kafka answers while something is
-//! pending is answered while a transaction is *completing*, in PrepareCommit or PrepareAbort.
+//! Kafka keeps a pending state while a record is being appended. There is none here, because a decision is appended and
+//! replayed immediately and only its reply waits. The errors that Kafka returns during a pending transition are
+//! returned while a transaction is *completing*, that is, in PrepareCommit or PrepareAbort.
 //!
 //! Invariants
-//! - X1: what is known of an id is its newest record (with the time it was written in), and nothing else; live state
-//!   equals the state replayed from the log. Values of version 0 hold less ([`TxnMetadata::as_version_0`]): written
-//!   at `transaction.version` 0, they lose a rotation in flight and the last epoch at a failover, as Kafka's do.
-//! - X2: of one producer id the epoch never falls, and no two transactional ids share a producer id.
+//! - X1: the state of an id is exactly its newest record, including that record's time, so live state equals replayed
+//!   state. Version 0 values have fewer fields ([`TxnMetadata::as_version_0`]): at `transaction.version` 0, a failover
+//!   loses the last epoch and any rotation in progress, as in Kafka.
+//! - X2: the epoch of a producer id never decreases, and no two transactional ids share a producer id.
 //! - X3: under version 2, two transactions of one id never share producer id and epoch.
 //! - X4: a decided transaction (Prepare*) becomes Complete* with the same outcome, and only when every one of its
 //!   partitions has been reported written or deleted since the decision, or since the load.
-//! - X5: which markers have been written is memory only. After a load every partition of a decided transaction is
-//!   owed its marker again.
+//! - X5: marker progress is kept only in memory. After a load, a decided transaction sends markers to all its
+//!   partitions again.
 //! - X6: the fence and the abort of an open transaction are one decision: no request can come between them
-//!   (`coordinator trap 14`). A failed append has therefore fenced nobody, and the next try raises the epoch once.
-//! - X7: an open transaction is aborted once it is more than its timeout old, by [`Request::Tick`], to the tick. Its
-//!   age is counted on the monotonic clock; the wall clock, in which its start is persisted, is asked once, at a load.
-//! - X8: every decision writes one record, but for the tombstones of expired ids.
+//!   (`coordinator trap 14`). A failed append therefore fences no producer, and the next attempt bumps the epoch once.
+//! - X7: [`Request::Tick`] aborts an open transaction as soon as its age exceeds its timeout. Age is measured on the
+//!   monotonic clock. The persisted wall-clock start time is consulted only once, during loading.
+//! - X8: a decision writes at most one record, except for the tombstones of expired ids.
 //!
 //! Source: KIP-98, KIP-360, KIP-588, KIP-664, KIP-890, KIP-939, KIP-994, KIP-1228; Kafka TransactionCoordinator,
 //! TransactionStateManager, TransactionMetadata, TransactionMarkerChannelManager.

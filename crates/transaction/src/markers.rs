@@ -1,4 +1,4 @@
-//! What a decided transaction still owes: a marker to each of its partitions, then its completion.
+//! The remaining work of a decided transaction: a marker for each partition, then the Complete record.
 //!
 //! Source: KIP-98, KIP-890, KIP-1228; Kafka TransactionMarkerChannelManager.
 
@@ -14,39 +14,39 @@ use crate::request::{Markers, MarkersLeft, Reply};
 use crate::shard::{Entry, Outcome, Soft, TransactionShard};
 use crate::state::TransactionalId;
 
-/// The markers that one decided transaction owes now. The coordinator epoch is the engine's.
+/// The markers that one decided transaction still has to write. The engine supplies the coordinator epoch.
 ///
-/// They may leave once the decision at `decided_at` is durable. Several reports about the same partition are fine.
+/// They may be sent once the Prepare record at `decided_at` is durable. Duplicate reports for a partition are harmless.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MarkersOwed {
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: TransactionalId,
-    /// Where the decision lies in the log; names it in [`Markers`].
+    /// Offset of the Prepare record. It identifies the decision in [`Markers`].
     pub decided_at: Offset,
     /// The producer id in the markers: still the old one if it is exhausted.
     pub producer_id: ProducerId,
-    /// The epoch in the markers: under version 2 already the next one.
+    /// The epoch in the markers, already bumped under version 2.
     pub producer_epoch: ProducerEpoch,
-    /// What the markers say.
+    /// Commit or abort.
     pub result: TransactionResult,
     /// The version of the markers.
     pub transaction_version: TransactionVersion,
-    /// The partitions that lack theirs, those given up left out.
+    /// The partitions that still need a marker, excluding those given up.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// News about markers, kept in memory only.
+/// An update to marker progress, which is kept only in memory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum MarkerProgress {
-    /// These partitions are owed nothing any more.
+    /// These partitions no longer need a marker.
     Settled(Markers),
-    /// These partitions are not asked again.
+    /// These partitions are not retried.
     GivenUp(Markers),
     /// The transaction is complete.
     Done(TransactionalId),
 }
 
-/// What is known about the markers of one decision.
+/// The marker progress of one decision.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Progress {
     decided_at: Offset,
@@ -55,13 +55,12 @@ pub(crate) struct Progress {
 }
 
 impl TransactionShard {
-    /// The markers owed by all decided transactions, in order of their ids. After a load: all of all.
+    /// The markers owed by all decided transactions, ordered by id. After a load this includes all their partitions.
     pub fn markers_owed(&self) -> impl Iterator<Item = MarkersOwed> {
         self.index.completing().filter_map(|id| self.markers_owed_by(id))
     }
 
-    /// The markers owed by one transaction; `None` when it is not completing, or when all that are left have been
-    /// given up or are none.
+    /// The markers owed by one transaction; `None` when it is not completing, or no marker is left to send.
     pub fn markers_owed_by(&self, transactional_id: &str) -> Option<MarkersOwed> {
         let (id, entry) = self.entries.get_key_value(transactional_id)?;
         let result = entry.txn.state.completing()?;
@@ -88,8 +87,7 @@ impl TransactionShard {
         })
     }
 
-    /// Whether some marker of the decided transaction has been given up: it completes after the next load at the
-    /// earliest.
+    /// Whether a marker was given up, in which case the transaction cannot complete before the next load.
     pub fn is_given_up(&self, transactional_id: &str) -> bool {
         self.entries
             .get_key_value(transactional_id)
@@ -97,7 +95,7 @@ impl TransactionShard {
             .is_some_and(|known| !known.given_up.is_empty())
     }
 
-    /// The partitions that lack their marker, those given up among them.
+    /// The partitions without a marker, including those given up.
     pub(crate) fn partitions_lacking(&self, id: &TransactionalId, entry: &Entry) -> BTreeSet<TopicPartition> {
         match self.progress_of(id, entry) {
             Some(known) => entry.txn.partitions.difference(&known.settled).cloned().collect(),
@@ -105,19 +103,19 @@ impl TransactionShard {
         }
     }
 
-    /// What is known about the markers of the newest decision.
+    /// The marker progress of the latest decision.
     fn progress_of(&self, id: &TransactionalId, entry: &Entry) -> Option<&Progress> {
         self.progress.get(id).filter(|progress| progress.decided_at == entry.offset)
     }
 
-    /// The decided transaction that news is about, if it is still the one.
+    /// The entry that a marker report refers to, unless the report is outdated.
     fn entry_of(&self, markers: &Markers) -> Option<&Entry> {
         let entry = self.entries.get(&markers.transactional_id)?;
         let is_same = entry.offset == markers.decided_at && entry.txn.state.completing().is_some();
         is_same.then_some(entry)
     }
 
-    /// Markers are written, or owed to nobody. The last one completes the transaction.
+    /// Handles markers that were written or are no longer needed. The last one completes the transaction.
     pub(crate) fn decide_markers_settled(&self, now: Now, token: Token, markers: &Markers) -> Outcome {
         let Some(entry) = self.entry_of(markers) else {
             return Ok(Decision::answer(token, Reply::Markers(MarkersLeft::Outdated)));
@@ -140,7 +138,7 @@ impl TransactionShard {
         Ok(decision)
     }
 
-    /// Markers are refused for good.
+    /// Handles markers that were permanently rejected.
     pub(crate) fn decide_markers_given_up(&self, token: Token, markers: &Markers) -> Outcome {
         let Some(entry) = self.entry_of(markers) else {
             return Ok(Decision::answer(token, Reply::Markers(MarkersLeft::Outdated)));
@@ -151,7 +149,7 @@ impl TransactionShard {
         Ok(decision)
     }
 
-    /// Writes Complete* of a transaction that owes nothing any more.
+    /// Writes the Complete* record for a transaction that needs no more markers.
     pub(crate) fn complete(&self, now: Now, token: Token, id: &TransactionalId, reply: Reply) -> Outcome {
         let txn = &self.entries[id].txn;
         let mut decision = self.write(id, txn.completed(now.wall), token, reply)?;
@@ -179,7 +177,7 @@ impl TransactionShard {
         }
     }
 
-    /// Where news goes, and those of its partitions that are in the transaction; `None` if there is none.
+    /// The progress entry to update and the reported partitions that are in the transaction; `None` if there are none.
     fn known_of(&mut self, markers: Markers) -> Option<(&mut Progress, BTreeSet<TopicPartition>)> {
         let entry = self.entry_of(&markers)?;
         let partitions: BTreeSet<_> = markers

@@ -13,8 +13,8 @@ use crate::shard::{
 use crate::state::TransactionState;
 
 impl TransactionShard {
-    /// Completing comes first: under version 2 a client may use the next epoch, or the next producer id, before the
-    /// transaction before is complete (`coordinator trap 2`).
+    /// Checks for a completing transaction first, because under version 2 a client may use the next epoch or producer
+    /// id before the previous transaction completes (`coordinator trap 2`).
     pub(crate) fn decide_add_partitions(&self, now: Now, token: Token, request: &AddPartitions) -> Outcome {
         let id = &request.transactional_id;
         let txn = self.lookup(id)?;
@@ -35,7 +35,7 @@ impl TransactionShard {
         Ok(decision)
     }
 
-    /// Completing comes last here: what a leader appends meanwhile is settled by its own guard
+    /// Checks for a completing transaction last. The leader's verification guard handles races with the append
     /// (`coordinator trap 3`).
     pub(crate) fn decide_verify_partitions(&self, token: Token, request: &VerifyPartitions) -> Outcome {
         let id = &request.transactional_id;

@@ -1,10 +1,9 @@
 //! Records of `__transaction_state`, byte for byte as Kafka writes them.
 //!
-//! The codec is written here, and compared with the one that is generated from Kafka's schema, because a value may
-//! carry two fields of ours: the last epoch, which Kafka 4.4 forgets (`coordinator trap 9`), and the producer id that
-//! the current one took over from, of which Kafka keeps nothing beyond the next record. They are tagged fields far
-//! above Kafka's, which every reader skips, and they are written only where they do not follow from the rest, so most
-//! values are exactly Kafka's.
+//! The codec is hand-written, and tested against the one generated from Kafka's schema, because a value may carry two
+//! extra fields: the last epoch, which Kafka 4.4 does not persist (`coordinator trap 9`), and the replaced producer id,
+//! which Kafka keeps only until the next record. Their tags are far above Kafka's, so other readers skip them. They are
+//! written only if they cannot be derived from the other fields, so most values are identical to Kafka's.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -25,20 +24,20 @@ const VALUE_VERSION_MAX: i16 = 1;
 const PREVIOUS_PRODUCER_ID_TAG: u32 = 0;
 const NEXT_PRODUCER_ID_TAG: u32 = 1;
 const CLIENT_TRANSACTION_VERSION_TAG: u32 = 2;
-/// Ours. Kafka's own tag for this field (KAFKA-20357) is not among the released ones.
+/// Fencepost-specific. Kafka's own tag for this field (KAFKA-20357) has not been released.
 const LAST_PRODUCER_EPOCH_TAG: u32 = 10_000;
-/// Ours. Kafka's previous producer id would say it too, but where that differs from the current one Kafka lets its
-/// holder end the transaction of the current one.
+/// Fencepost-specific. Kafka's previous-producer-id field cannot be reused for this, because Kafka lets the holder of
+/// that id end the current producer's transaction.
 const REPLACED_PRODUCER_ID_TAG: u32 = 10_001;
 
-/// One record of `__transaction_state`: the newest of an id is the truth about it.
+/// One record of `__transaction_state`. The newest record for an id holds its whole state.
 ///
 /// Source: Kafka TransactionLogKey, TransactionLogValue.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TransactionRecord {
     /// The record's key.
     pub transactional_id: TransactionalId,
-    /// The record's value; `None` is a tombstone: the id is forgotten.
+    /// The record's value; `None` is a tombstone that removes the id.
     pub value: Option<TransactionValue>,
 }
 
@@ -47,14 +46,14 @@ pub struct TransactionRecord {
 pub struct TransactionValue {
     /// 0, or 1 for the flexible form with tagged fields.
     pub version: i16,
-    /// What is known of the id.
+    /// The state of the transactional id.
     pub txn: TxnMetadata,
 }
 
 /// The version of the value in which `txn` is written at a finalized level of `transaction.version`.
 ///
-/// Differs from Kafka: at level 0, too, the answer to an InitProducerId that may have been lost is written in the flexible form,
-/// which alone has room for the last epoch. Kafka reads either form at every level.
+/// Differs from Kafka: even at level 0, the result of an InitProducerId that may be retried is written in the flexible
+/// form, because only that form can hold the last epoch. Kafka reads both forms at every level.
 pub fn value_version(finalized: TransactionVersion, txn: &TxnMetadata) -> i16 {
     let may_be_lost = txn.state == TransactionState::Empty && txn.last_producer_epoch != ProducerEpoch::NONE;
     match finalized {
@@ -123,7 +122,7 @@ fn encode_partitions(w: &mut Writer, txn: &TxnMetadata, is_flexible: bool) {
     }
 }
 
-/// The set is in order of its topics, so those of one topic stand together.
+/// Groups partitions by topic. The set is sorted, so a topic's partitions are adjacent.
 fn by_topic(partitions: &BTreeSet<TopicPartition>) -> Vec<(&TopicName, Vec<PartitionIndex>)> {
     let mut topics: Vec<(&TopicName, Vec<PartitionIndex>)> = Vec::new();
     for TopicPartition { topic, partition } in partitions {
@@ -135,7 +134,7 @@ fn by_topic(partitions: &BTreeSet<TopicPartition>) -> Vec<(&TopicName, Vec<Parti
     topics
 }
 
-/// Tagged fields stand in order of their tags, and only where they differ from their defaults.
+/// Writes the tagged fields in tag order, omitting those that have their default value.
 fn encode_tags(w: &mut Writer, txn: &TxnMetadata) {
     let mut tags: Vec<(u32, Writer)> = Vec::new();
     if txn.previous_producer_id != ProducerId::NONE {

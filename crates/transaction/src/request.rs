@@ -1,4 +1,4 @@
-//! What can be asked of a shard, and what it answers.
+//! The requests and replies of a transaction shard.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -11,49 +11,49 @@ use fencepost_types::{
 use crate::errors::Refusal;
 use crate::state::{TransactionState, TransactionalId};
 
-/// What can be asked of [`crate::TransactionShard`]. Wire versions are told apart by the caller.
+/// A request to a [`crate::TransactionShard`]. The caller handles differences between wire versions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Request {
-    /// A producer asks for its producer id and epoch, and shuts earlier instances out.
+    /// Assigns a producer id and epoch, and fences earlier instances.
     InitProducerId(InitProducerId),
     /// Partitions join the transaction (AddPartitionsToTxn, AddOffsetsToTxn, and the implicit add of version 2).
     AddPartitions(AddPartitions),
-    /// Is it so that these partitions are in the transaction?
+    /// Checks whether these partitions are in the transaction.
     VerifyPartitions(VerifyPartitions),
     /// Commit or abort.
     EndTxn(EndTxn),
     /// Partition leaders have written these markers.
     MarkersWritten(Markers),
-    /// These partitions' topic ids have been seen deleted, or they can hold no transaction: no marker is owed to
-    /// them. That a partition has no leader, or is not in the metadata, is no reason (`coordinator traps 34, 35`).
+    /// These partitions need no marker: their topic ids were seen deleted, or they cannot hold transactions. Being
+    /// leaderless or missing from the metadata is not enough (`coordinator traps 34, 35`).
     PartitionsDeleted(Markers),
-    /// Leaders have refused these markers for good: they are not asked again before the next load
+    /// Leaders have permanently rejected these markers. They are not retried until the next load
     /// (`coordinator trap 18`).
     MarkersGivenUp(Markers),
-    /// One transactional id in full.
+    /// Describes one transactional id.
     Describe {
-        /// The id asked for.
+        /// The id to describe.
         transactional_id: TransactionalId,
     },
     /// All transactional ids that pass the filter.
     List(ListFilter),
-    /// Do what is due: one thing at most. Asked again while [`fencepost_coordinator::Shard::next_deadline`] is due.
+    /// Performs at most one due action. Repeated while [`fencepost_coordinator::Shard::next_deadline`] is due.
     Tick {
         /// A fresh producer id, if the last tick was refused with [`Refusal::ProducerIdNeeded`].
         fresh_producer_id: Option<ProducerId>,
     },
 }
 
-/// InitProducerId with a transactional id. Without one no shard is asked.
+/// InitProducerId with a transactional id. Requests without one do not reach a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct InitProducerId {
-    /// Whose producer id.
+    /// The transactional id.
     pub transactional_id: TransactionalId,
     /// How long a transaction may stay open.
     pub timeout_ms: i32,
-    /// The pair that the producer believes to be current, if it names one.
+    /// The producer id and epoch that the client believes are current, if it sent them.
     pub expected: Option<ExpectedProducer>,
-    /// Transactions never time out.
+    /// Enables two-phase commit, under which transactions never time out.
     pub enable_two_phase_commit: bool,
     /// Keep an open transaction (KIP-939); refused, as Kafka 4.4 does.
     pub keep_prepared_txn: bool,
@@ -61,7 +61,7 @@ pub struct InitProducerId {
     pub fresh_producer_id: Option<ProducerId>,
 }
 
-/// A producer id and epoch that a client names, both.
+/// The producer id and epoch that a client sends in InitProducerId.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ExpectedProducer {
     /// The producer id.
@@ -71,8 +71,8 @@ pub struct ExpectedProducer {
 }
 
 impl ExpectedProducer {
-    /// From the fields of the wire, where −1 is none. One without the other is [`Refusal::InvalidRequest`], also when
-    /// there is no transactional id.
+    /// Converts the wire fields, where −1 means absent. Setting only one is [`Refusal::InvalidRequest`], even without a
+    /// transactional id.
     pub fn from_wire(
         producer_id: ProducerId,
         producer_epoch: ProducerEpoch,
@@ -89,13 +89,13 @@ impl ExpectedProducer {
 /// transaction is therefore bounded by the partitions of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AddPartitions {
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: TransactionalId,
     /// The producer's id.
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub producer_epoch: ProducerEpoch,
-    /// What is added; none opens a transaction without partitions.
+    /// The partitions to add. An empty list still opens a transaction.
     pub partitions: Vec<TopicPartition>,
     /// V2 for AddPartitionsToTxn 4 and above and for the implicit add, V0 for a client's own request.
     pub transaction_version: TransactionVersion,
@@ -104,58 +104,58 @@ pub struct AddPartitions {
 /// The check before a leader appends for a client of version 0 or 1.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct VerifyPartitions {
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: TransactionalId,
     /// The producer's id.
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub producer_epoch: ProducerEpoch,
-    /// What is asked about.
+    /// The partitions to verify.
     pub partitions: Vec<TopicPartition>,
 }
 
 /// EndTxn.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct EndTxn {
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: TransactionalId,
     /// The producer's id.
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub producer_epoch: ProducerEpoch,
-    /// How it ends.
+    /// Commit or abort.
     pub result: TransactionResult,
-    /// V2 for EndTxn 5 and above, V0 below: the version of the request alone decides.
+    /// V2 for EndTxn 5 and above, otherwise V0. Depends only on the request version.
     pub transaction_version: TransactionVersion,
     /// A fresh producer id, if the request was refused with [`Refusal::ProducerIdNeeded`] before.
     pub fresh_producer_id: Option<ProducerId>,
 }
 
-/// News about markers of one decided transaction. News of an earlier one is recognized and ignored.
+/// A report on the markers of one decided transaction. A report on an earlier transaction is ignored.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Markers {
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: TransactionalId,
-    /// Where the decision lies in the log: [`crate::MarkersOwed::decided_at`].
+    /// Offset of the Prepare record: [`crate::MarkersOwed::decided_at`].
     pub decided_at: Offset,
     /// The partitions concerned.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// Which transactional ids to list: all conditions hold together.
+/// Selects the transactional ids to list. All conditions must hold.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ListFilter {
-    /// Only these producer ids; empty lets all pass.
+    /// Only these producer ids; empty matches all.
     pub producer_ids: BTreeSet<ProducerId>,
     /// Only these states.
     pub states: StateFilter,
-    /// Only what started more than so many milliseconds ago; below 0 lets all pass. An id without a start counts
-    /// from −1, and so nearly always passes (as in Kafka).
+    /// Only transactions that started more than this many milliseconds ago; negative matches all. As in Kafka, an id
+    /// with no start time counts from −1 and so nearly always matches.
     pub duration_ms: i64,
 }
 
 impl Default for ListFilter {
-    /// Lets all pass.
+    /// Matches all ids.
     fn default() -> Self {
         Self { producer_ids: BTreeSet::new(), states: StateFilter::Any, duration_ms: -1 }
     }
@@ -167,13 +167,13 @@ pub enum StateFilter {
     /// All.
     #[default]
     Any,
-    /// These; none is none.
+    /// Only these states. An empty set matches nothing.
     Only(BTreeSet<TransactionState>),
 }
 
 impl StateFilter {
-    /// From the names of a request, together with those that are not names of states; no names let all pass. Kafka's
-    /// two unwritten states are known and match nothing.
+    /// Parses the state names in a request, and also returns the unknown names. An empty list matches all states. Dead
+    /// and PrepareEpochFence are valid names but match nothing.
     pub fn from_names<'a>(names: impl IntoIterator<Item = &'a str>) -> (Self, BTreeSet<String>) {
         const NEVER_WRITTEN: [&str; 2] = ["Dead", "PrepareEpochFence"];
         let (mut states, mut unknown, mut any) = (BTreeSet::new(), BTreeSet::new(), true);
@@ -192,7 +192,7 @@ impl StateFilter {
         (if any { Self::Any } else { Self::Only(states) }, unknown)
     }
 
-    /// Whether `state` is let through.
+    /// Whether `state` matches.
     pub fn lets(&self, state: TransactionState) -> bool {
         match self {
             Self::Any => true,
@@ -201,28 +201,28 @@ impl StateFilter {
     }
 }
 
-/// What a shard answers, once what it decided is durable.
+/// A shard's reply, delivered once its decision is durable.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// InitProducerId: the pair to use from now on.
+    /// InitProducerId: the producer id and epoch to use from now on.
     ProducerId {
         /// The producer id.
         producer_id: ProducerId,
         /// The epoch.
         producer_epoch: ProducerEpoch,
     },
-    /// InitProducerId met an open transaction and has decided its abort. On the wire this is
-    /// CONCURRENT_TRANSACTIONS; asked again after completion, the producer gets its pair.
+    /// InitProducerId found an open transaction and is aborting it. On the wire this is CONCURRENT_TRANSACTIONS. A
+    /// retry after completion gets the producer id and epoch.
     Fencing {
         /// The id whose transaction is completing.
         transactional_id: TransactionalId,
     },
-    /// AddPartitions: all of them are in the transaction.
+    /// AddPartitions: all the partitions are in the transaction.
     PartitionsAdded,
-    /// VerifyPartitions: each with whether it is in the transaction. One that is not is TRANSACTION_ABORTABLE.
+    /// VerifyPartitions: whether each partition is in the transaction. One that is not gets TRANSACTION_ABORTABLE.
     PartitionsVerified(Vec<(TopicPartition, bool)>),
-    /// EndTxn: decided. The pair is that of the next transaction, which under version 2 holds once the transaction is
-    /// complete (`coordinator trap 5`); below version 2 both are none.
+    /// EndTxn: the outcome is decided. Under version 2, this carries the producer id and epoch that apply once the
+    /// transaction completes (`coordinator trap 5`). Below version 2 both are −1.
     Ended {
         /// The producer id of the next transaction.
         producer_id: ProducerId,
@@ -239,12 +239,12 @@ pub enum Reply {
     Ticked(TickOutcome),
 }
 
-/// Where a decided transaction stands after news about its markers.
+/// The status of a decided transaction after a marker report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MarkersLeft {
-    /// The news was about another decision.
+    /// The report was for a different decision.
     Outdated,
-    /// So many partitions still lack their marker.
+    /// This many partitions still lack their marker.
     Owed(usize),
     /// The transaction is complete.
     Nothing,
@@ -259,7 +259,7 @@ pub enum TickOutcome {
     Completed(TransactionalId),
     /// A transaction outlived its timeout; its abort is decided.
     TimedOut(TransactionalId),
-    /// So many unused transactional ids are forgotten.
+    /// This many unused transactional ids were removed.
     Expired(usize),
 }
 
@@ -278,7 +278,7 @@ pub struct TransactionDescription {
     pub producer_id: ProducerId,
     /// The epoch.
     pub producer_epoch: ProducerEpoch,
-    /// The partitions; of a decided transaction only those that still lack their marker.
+    /// The partitions. For a decided transaction, only those that still need a marker.
     pub partitions: BTreeSet<TopicPartition>,
 }
 

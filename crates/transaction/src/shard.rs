@@ -14,26 +14,26 @@ use crate::request::{Reply, Request};
 use crate::state::{TransactionState, TransactionalId, TxnMetadata};
 use crate::timeouts::{Timeouts, is_same_open_transaction};
 
-/// What a decision of this shard is.
+/// The result of [`Shard::decide`] for this shard.
 pub(crate) type Outcome = Result<Decision<TransactionRecord, Soft, Reply>, Refusal>;
 
-/// What a decision changes beside the log, gone with the process.
+/// A change to state that is kept only in memory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Soft {
-    /// News about markers.
+    /// Marker progress.
     Markers(MarkerProgress),
-    /// A transaction has been opened now: its time runs.
+    /// A transaction was opened, which starts its timeout.
     Opened(TransactionalId),
 }
 
-/// Due whatever the clock shows.
+/// A deadline that is always due.
 const AT_ONCE: Nanos = Nanos(0);
 
-/// The settings that rules of this crate read.
+/// The configuration that this crate uses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ShardConfig {
-    /// The finalized level of `transaction.version`: the form of records, and the version of aborts that the
-    /// coordinator starts itself. Requests bring their own.
+    /// The finalized level of `transaction.version`. It selects the record format and the version of aborts that the
+    /// coordinator starts itself. Requests carry their own version.
     pub transaction_version: TransactionVersion,
     /// `transaction.max.timeout.ms`: the largest timeout that InitProducerId may ask for.
     pub transaction_max_timeout_ms: i32,
@@ -41,8 +41,8 @@ pub struct ShardConfig {
     pub transactional_id_expiration_ms: i64,
     /// `transaction.two.phase.commit.enable`.
     pub two_phase_commit_enable: bool,
-    /// `fencepost.test.initial.producer.epoch`: what new ids begin with, 0 but in tests that want to reach the last
-    /// epoch. After a rotation it is 0 always.
+    /// `fencepost.test.initial.producer.epoch`: the first epoch of a new transactional id. It is 0 except in tests of
+    /// epoch exhaustion. A rotation always starts at 0.
     pub initial_producer_epoch: ProducerEpoch,
 }
 
@@ -59,19 +59,19 @@ impl Default for ShardConfig {
     }
 }
 
-/// The coordinator of the transactional ids of one partition of `__transaction_state`. See the page of this crate.
+/// The coordinator of the transactional ids of one partition of `__transaction_state`. See the crate documentation.
 ///
 /// Source: Kafka TransactionCoordinator, TransactionStateManager.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TransactionShard {
     pub(crate) config: ShardConfig,
-    /// What the log says.
+    /// The state replayed from the log.
     pub(crate) entries: BTreeMap<TransactionalId, Entry>,
-    /// `entries` in other orders.
+    /// Secondary indexes over `entries`.
     pub(crate) index: Index,
-    /// What partition leaders have said about markers since the decision or the load. Not in the log.
+    /// Marker progress since the decision or the last load. Not persisted.
     pub(crate) progress: BTreeMap<TransactionalId, Progress>,
-    /// When open transactions time out. Not in the log: there the wall clock's time of their start is.
+    /// Deadlines of open transactions. Not persisted; the log has only their wall-clock start times.
     pub(crate) timeouts: Timeouts,
 }
 
@@ -79,14 +79,14 @@ pub struct TransactionShard {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Entry {
     pub(crate) txn: TxnMetadata,
-    /// Where it lies.
+    /// The record's offset.
     pub(crate) offset: Offset,
-    /// The version of its value: one of version 0 holds less than `txn`.
+    /// The version of the record's value. Version 0 omits some fields of `txn`.
     pub(crate) value_version: i16,
 }
 
 impl TransactionShard {
-    /// A shard that knows nothing yet: replay its log into it.
+    /// An empty shard, ready to replay its log.
     pub fn new(config: ShardConfig) -> Self {
         Self {
             config,
@@ -97,27 +97,27 @@ impl TransactionShard {
         }
     }
 
-    /// Takes over changed settings.
+    /// Replaces the configuration.
     pub fn set_config(&mut self, config: ShardConfig) {
         self.config = config;
     }
 
-    /// The settings in force.
+    /// The current configuration.
     pub fn config(&self) -> &ShardConfig {
         &self.config
     }
 
-    /// What is known of `transactional_id`.
+    /// The state of `transactional_id`.
     pub fn get(&self, transactional_id: &str) -> Option<&TxnMetadata> {
         self.entries.get(transactional_id).map(|entry| &entry.txn)
     }
 
-    /// All transactional ids, in their order.
+    /// All transactional ids, sorted.
     pub fn transactions(&self) -> impl ExactSizeIterator<Item = (&TransactionalId, &TxnMetadata)> {
         self.entries.iter().map(|(id, entry)| (id, &entry.txn))
     }
 
-    /// What a load of the log would give, in the same order (X1): records of version 0 hold less.
+    /// The entries as loading the log would restore them (X1), sorted by id. Version 0 records lose some fields.
     pub fn as_loaded(&self) -> impl Iterator<Item = (&TransactionalId, TxnMetadata)> {
         self.entries.iter().map(|(id, entry)| {
             let is_whole = entry.value_version > 0;
@@ -125,8 +125,8 @@ impl TransactionShard {
         })
     }
 
-    /// Whether the transaction of `transactional_id` is decided and not yet complete: requests that were refused
-    /// with [`Refusal::Completing`] are worth another try once this is false.
+    /// Whether the transaction of `transactional_id` is decided and not yet complete: requests that were refused with
+    /// [`Refusal::Completing`] can be retried once this is false.
     pub fn is_completing(&self, transactional_id: &str) -> bool {
         self.get(transactional_id).is_some_and(|txn| txn.state.completing().is_some())
     }
@@ -154,7 +154,7 @@ impl TransactionShard {
         }
     }
 
-    /// A decision that writes `after` and then answers. Asserts that it may follow what is there (X2 to X4).
+    /// A decision that writes `after` and then replies. Asserts that the transition is valid (X2 to X4).
     pub(crate) fn write(
         &self,
         transactional_id: &TransactionalId,
@@ -184,9 +184,8 @@ pub(crate) fn refuse_other_producer(txn: &TxnMetadata, given: ProducerId) -> Res
     }
 }
 
-/// Refuses the holder of the producer id that the current one took over from: an older instance, fenced like one at an
-/// older epoch. For version 2, whose clients end there on it; below it such a holder is a stranger, as with
-/// Kafka.
+/// Under version 2, fences a request that carries the replaced producer id, like one with an old epoch. Below version 2
+/// that id is treated like any other wrong producer id, as in Kafka.
 pub(crate) fn refuse_replaced_producer(
     txn: &TxnMetadata,
     given: ProducerId,
@@ -197,17 +196,17 @@ pub(crate) fn refuse_replaced_producer(
     if version.bumps_epoch() && is_replaced { Err(fenced(txn, given_epoch)) } else { Ok(()) }
 }
 
-/// Refuses an epoch other than the current one, above or below; none never matches (`coordinator trap 28`).
+/// Rejects any epoch but the current one. Epoch −1 never matches (`coordinator trap 28`).
 pub(crate) fn refuse_other_epoch(txn: &TxnMetadata, given: ProducerEpoch) -> Result<(), Refusal> {
     if given == txn.producer_epoch && given > ProducerEpoch::NONE { Ok(()) } else { Err(fenced(txn, given)) }
 }
 
-/// The refusal of an epoch.
+/// The refusal for a wrong epoch.
 pub(crate) fn fenced(txn: &TxnMetadata, given: ProducerEpoch) -> Refusal {
     Refusal::ProducerFenced { given, current: txn.producer_epoch }
 }
 
-/// The fresh producer id that a rotation needs. One that is in use here already is as good as none.
+/// The fresh producer id that a rotation needs. The transactional id's current producer id is not accepted.
 pub(crate) fn fresh_producer_id(
     txn: Option<&TxnMetadata>,
     fresh: Option<ProducerId>,
@@ -303,7 +302,7 @@ impl TransactionShard {
                 assert!(producer_ids.insert(txn.next_producer_id), "X2: {id} shares its next producer id");
                 assert!(
                     txn.state.completing().is_some(),
-                    "a next producer id is for completing only: {txn:?}"
+                    "next producer id set while not completing: {txn:?}"
                 );
             }
             match txn.state {
@@ -313,14 +312,14 @@ impl TransactionShard {
                 TransactionState::Ongoing
                 | TransactionState::PrepareCommit
                 | TransactionState::PrepareAbort => {
-                    assert!(txn.start != Millis::NONE, "{id} is open since no time: {txn:?}");
+                    assert!(txn.start != Millis::NONE, "{id} is open but has no start time: {txn:?}");
                 }
                 TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
                     assert!(txn.partitions.is_empty() && txn.start != Millis::NONE, "{id}: {txn:?}");
                 }
             }
         }
-        assert_eq!(index, self.index, "the index is the entries in another order");
+        assert_eq!(index, self.index, "the index does not match the entries");
     }
 }
 

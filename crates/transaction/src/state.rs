@@ -1,4 +1,4 @@
-//! What the coordinator knows of one transactional id.
+//! The coordinator's state for one transactional id.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -7,20 +7,20 @@ use fencepost_types::{
     Millis, ProducerEpoch, ProducerId, TopicPartition, TransactionResult, TransactionVersion,
 };
 
-/// The name under which a producer's transactions are known, shared.
+/// A transactional id, reference-counted.
 pub type TransactionalId = Arc<str>;
 
-/// A timeout that never ends a transaction: the mark of one that takes part in a two-phase commit.
+/// The timeout value that marks a two-phase-commit transaction, which never times out.
 ///
-/// The log holds nothing else that tells such a transaction, so nothing else is kept (`coordinator trap 16`).
+/// The log has no other flag for such a transaction, so the in-memory state has none either (`coordinator trap 16`).
 /// Source: KIP-939.
 pub const TWO_PHASE_COMMIT_TIMEOUT_MS: i32 = i32::MAX;
 
-/// Where a transactional id stands, as it is written to the log.
+/// The state of a transactional id, as written to the log.
 ///
-/// Kafka has two more, which it never writes: Dead (here the id is gone, by a tombstone) and PrepareEpochFence (here
-/// a fence and its abort are one decision). Only their names are known, to filters: see [`crate::StateFilter`].
-/// Source: Kafka TransactionState.
+/// Kafka has two more states that it never writes: Dead (here a tombstone removes the id) and PrepareEpochFence (here
+/// fencing and aborting are one decision). Only [`crate::StateFilter`] accepts their names. Source: Kafka
+/// TransactionState.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TransactionState {
     /// Initialized, and no transaction since.
@@ -72,7 +72,7 @@ impl TransactionState {
         }
     }
 
-    /// From its name, letter by letter.
+    /// Parses a state name, which must match exactly.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.name() == name)
     }
@@ -102,7 +102,7 @@ impl TransactionState {
         }
     }
 
-    /// Whether an id in this state may be forgotten after a while.
+    /// Whether an id in this state can expire.
     pub fn is_expirable(self) -> bool {
         match self {
             Empty | CompleteCommit | CompleteAbort => true,
@@ -133,29 +133,29 @@ impl core::fmt::Display for TransactionState {
     }
 }
 
-/// What the log says about one transactional id: its newest record.
+/// The state of one transactional id, as of its newest record.
 ///
 /// Source: Kafka TransactionMetadata.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TxnMetadata {
-    /// The current producer id. While an exhausted one completes, still the old one.
+    /// The current producer id. During a rotation it stays the old one until the transaction completes.
     pub producer_id: ProducerId,
     /// The producer id before the newest transition: equal to `producer_id` except right after a rotation.
     pub previous_producer_id: ProducerId,
-    /// The producer id that the current one took over from when its epochs were exhausted; none before the first
-    /// rotation. It stays until the next one: whoever names it is an older instance, at whatever epoch.
+    /// The exhausted producer id that the current one replaced, or −1 before the first rotation. It is kept until the
+    /// next rotation to recognize requests from older instances.
     pub replaced_producer_id: ProducerId,
     /// The producer id that follows once the transaction is complete, if the epoch is exhausted.
     pub next_producer_id: ProducerId,
     /// The current epoch; the one that markers carry while the transaction completes.
     pub producer_epoch: ProducerEpoch,
-    /// The epoch that a client may still hold by right: it asks again for an answer that it never got.
+    /// The previous epoch, which a client may still send when it retries after a lost response.
     pub last_producer_epoch: ProducerEpoch,
-    /// How long a transaction may stay open; [`TWO_PHASE_COMMIT_TIMEOUT_MS`] is for ever.
+    /// How long a transaction may stay open; [`TWO_PHASE_COMMIT_TIMEOUT_MS`] means no limit.
     pub timeout_ms: i32,
-    /// Where it stands.
+    /// The transaction state.
     pub state: TransactionState,
-    /// The partitions of the transaction, all of them until it is complete.
+    /// The transaction's partitions. None is removed until the transaction completes.
     pub partitions: BTreeSet<TopicPartition>,
     /// When the transaction started; [`Millis::NONE`] if there was none since the id was initialized.
     pub start: Millis,
@@ -167,16 +167,16 @@ pub struct TxnMetadata {
 }
 
 impl TxnMetadata {
-    /// Whether the transaction is left to an outside coordinator, and never times out.
+    /// Whether an external coordinator decides the transaction, so that it never times out.
     pub fn is_two_phase_commit(&self) -> bool {
         self.timeout_ms == TWO_PHASE_COMMIT_TIMEOUT_MS
     }
 
-    /// How many milliseconds an open transaction has left, as the wall clock tells it: it must be **more** than
-    /// `timeout_ms` old to time out. `None` when nothing is open, or when it never times out.
+    /// How many milliseconds an open transaction has left by the wall clock. It must be **more** than `timeout_ms` old
+    /// to time out. `None` when nothing is open, or when it never times out.
     ///
-    /// A start in the future is that of a clock that has been set back since: it counts as now, so that nothing is kept
-    /// for longer than its timeout.
+    /// A start time in the future means that the clock was set back. It counts as now, so the time left never exceeds a
+    /// full timeout.
     pub fn time_left_ms(&self, wall: Millis) -> Option<i64> {
         let whole_ms = i64::from(self.timeout_ms) + 1;
         match self.state {
@@ -186,9 +186,8 @@ impl TxnMetadata {
         }
     }
 
-    /// The last epoch as the rest of the record tells it: a record of Kafka has nothing else
-    /// (`coordinator trap 9`). Under version 2 the end of a transaction leaves it one below, or at the end of the
-    /// producer id before.
+    /// Derives the last epoch from the other fields, because Kafka's records do not store it (`coordinator trap 9`).
+    /// After a version 2 transaction ends, it is the current epoch minus one, or 32766 after a rotation.
     pub fn derived_last_producer_epoch(&self) -> ProducerEpoch {
         if !self.client_transaction_version.bumps_epoch() {
             return ProducerEpoch::NONE;
@@ -209,7 +208,7 @@ impl TxnMetadata {
         self.producer_epoch == ProducerEpoch(0) && self.derived_replaced_producer_id() != ProducerId::NONE
     }
 
-    /// The producer id before the current one as the rest of the record tells it: right after a rotation only.
+    /// Derives the replaced producer id from the other fields, which is possible only right after a rotation.
     pub fn derived_replaced_producer_id(&self) -> ProducerId {
         if self.previous_producer_id == self.producer_id {
             ProducerId::NONE
@@ -218,7 +217,7 @@ impl TxnMetadata {
         }
     }
 
-    /// What is left of it in a value of version 0, which has no tagged fields.
+    /// The state that survives in a version 0 value, which has no tagged fields.
     pub fn as_version_0(&self) -> Self {
         Self {
             previous_producer_id: ProducerId::NONE,

@@ -18,7 +18,7 @@ fn check_step(coordinator: &Coordinator) {
 }
 
 impl Coordinator {
-    /// X7: an open transaction has a deadline, and nothing else has.
+    /// X7: only open transactions have a deadline, and each of them has one.
     fn assert_every_timeout_runs(&self) {
         for (id, txn) in self.shard.transactions() {
             let is_timed = txn.state == TransactionState::Ongoing && !txn.is_two_phase_commit();
@@ -27,7 +27,7 @@ impl Coordinator {
         }
     }
 
-    /// X1. What is known about markers, and when timeouts began to run, is lost with the process, and is left out.
+    /// Checks X1, ignoring marker progress and deadlines, which are not persisted.
     fn assert_live_equals_loaded(&self) {
         let (mut live, mut loaded) = (self.shard.clone(), self.loaded());
         live.progress.clear();

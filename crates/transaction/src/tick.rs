@@ -1,4 +1,4 @@
-//! What becomes due by itself: timeouts, the completion of decided transactions without partitions, and the end of
+//! Timer-driven work: transaction timeouts, completing decided transactions that have no partitions, and expiring
 //! unused transactional ids.
 //!
 //! Source: KIP-98, KIP-890; Kafka TransactionCoordinator.abortTimedOutTransactions,
@@ -14,14 +14,15 @@ use crate::request::{Reply, TickOutcome};
 use crate::shard::{Outcome, Soft, TransactionShard};
 use crate::state::TransactionalId;
 
-/// Tombstones of one decision: the most, …
+/// Maximum number of tombstones in one decision.
 const TOMBSTONES_PER_TICK_MAX: usize = 1_000;
-/// … and the most bytes of ids in them, far below any sensible `max.message.bytes`. One id always fits.
+/// Maximum total bytes of ids in one decision's tombstones, far below any sensible `max.message.bytes`. The first id is
+/// always included.
 const TOMBSTONE_BYTES_PER_TICK_MAX: usize = 64 * 1024;
 
 impl TransactionShard {
-    /// Does the first due thing that can be done. A timeout at an exhausted epoch needs a fresh producer id; while
-    /// there is none, others do not wait for it.
+    /// Performs the first due action that can proceed. A timeout at an exhausted epoch needs a fresh producer id, and
+    /// does not block other actions while it has none.
     pub(crate) fn decide_tick(&self, now: Now, token: Token, fresh: Option<ProducerId>) -> Outcome {
         if let Some(id) = self.index.first_without_partitions() {
             return self.complete(now, token, id, Reply::Ticked(TickOutcome::Completed(id.clone())));
@@ -44,7 +45,7 @@ impl TransactionShard {
         }
     }
 
-    /// Ids that have been unused for `transactional.id.expiration.ms`, as many as one batch takes.
+    /// Ids that have been unused for `transactional.id.expiration.ms`, as many as fit in one batch.
     fn expired(&self, now: Now) -> Vec<TransactionalId> {
         let mut bytes = 0;
         self.index
@@ -60,7 +61,7 @@ impl TransactionShard {
     }
 }
 
-/// Tombstones.
+/// A decision that writes a tombstone for each expired id.
 fn forget(expired: Vec<TransactionalId>, token: Token) -> Decision<TransactionRecord, Soft, Reply> {
     let count = expired.len();
     let tombstones = expired

@@ -1,12 +1,12 @@
-//! When open transactions time out: on the monotonic clock, while the process lives.
+//! Transaction timeouts, measured on the monotonic clock.
 //!
-//! The log holds the wall clock's time of the start, and a wall clock may be set by an hour at any moment. So it is
-//! asked once, at a load: how old is the transaction already? From then on, and for a transaction that is opened here
-//! from its first partition on, time is what the monotonic clock says it is. A step of the wall clock aborts nothing
-//! early and keeps nothing longer; only a step between the start and a restart is mistaken for time, and then keeps a
-//! transaction for its own timeout from the load at the most.
+//! The log stores a wall-clock start time, but the wall clock can jump. It is therefore read only once, during loading,
+//! to find how old each open transaction is. All other elapsed time comes from the monotonic clock, so a wall-clock
+//! jump neither aborts a transaction early nor keeps one open longer. Only a jump between a transaction's start and a
+//! restart is mistaken for elapsed time. Even then the transaction stays open for at most one full timeout after the
+//! load.
 //!
-//! Differs from Kafka: there every scan compares the wall clock with the persisted start.
+//! Differs from Kafka: each of Kafka's scans compares the wall clock with the persisted start.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +15,11 @@ use fencepost_types::{Nanos, Now};
 use crate::shard::TransactionShard;
 use crate::state::{TransactionState, TransactionalId, TxnMetadata};
 
-/// The deadlines of open transactions. Those of two-phase commits have none.
+/// The deadlines of open transactions. Two-phase-commit transactions have none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Timeouts {
     by_id: BTreeMap<TransactionalId, Nanos>,
-    /// `by_id` in the other order.
+    /// The same entries, ordered by deadline.
     in_order: BTreeSet<(Nanos, TransactionalId)>,
 }
 
@@ -47,7 +47,7 @@ impl Timeouts {
     }
 }
 
-/// Whether `after` is `before` with more partitions, so that its time goes on.
+/// Whether `after` is `before` with more partitions, so that its timeout keeps running.
 pub(crate) fn is_same_open_transaction(before: &TxnMetadata, after: &TxnMetadata) -> bool {
     before.state == TransactionState::Ongoing
         && after.state == TransactionState::Ongoing
@@ -56,7 +56,7 @@ pub(crate) fn is_same_open_transaction(before: &TxnMetadata, after: &TxnMetadata
 }
 
 impl TransactionShard {
-    /// From `now` on the monotonic clock alone decides when this open transaction times out.
+    /// Sets the monotonic deadline of an open transaction from the time it has left at `now`.
     pub(crate) fn start_timeout(&mut self, now: Now, id: &TransactionalId) {
         let left_ms = self.get(id).and_then(|txn| txn.time_left_ms(now.wall));
         if let Some(left_ms) = left_ms {
@@ -66,7 +66,7 @@ impl TransactionShard {
 
     pub(crate) fn check_timeouts(&self) {
         let Timeouts { by_id, in_order } = &self.timeouts;
-        assert_eq!(by_id.len(), in_order.len(), "X7: two orders of the same deadlines");
+        assert_eq!(by_id.len(), in_order.len(), "X7: the deadline indexes differ in size");
         for (due, id) in in_order {
             assert_eq!(by_id.get(id), Some(due), "X7: {id}");
             let txn = self.get(id).unwrap_or_else(|| panic!("X7: a deadline of {id}, which is gone"));

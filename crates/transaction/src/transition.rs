@@ -1,4 +1,4 @@
-//! The images that transitions lead to, and what each of them must keep.
+//! The state transitions, and the assertions that each must satisfy.
 //!
 //! Source: Kafka TransactionMetadata.prepareXxx and completeTransitionTo.
 
@@ -34,12 +34,12 @@ impl TxnMetadata {
         }
     }
 
-    /// What every transition does: the time moves on, and the producer id becomes the previous one.
+    /// The part common to all transitions: sets the state, the update time and the previous producer id.
     fn next(&self, state: TransactionState, now: Millis) -> Self {
         Self { state, previous_producer_id: self.producer_id, last_update: now, ..self.clone() }
     }
 
-    /// The producer id before `producer_id`, once that is the current one.
+    /// The value of `replaced_producer_id` once `producer_id` is current.
     fn replaced_by(&self, producer_id: ProducerId) -> ProducerId {
         if producer_id == self.producer_id { self.replaced_producer_id } else { self.producer_id }
     }
@@ -82,7 +82,7 @@ impl TxnMetadata {
         next
     }
 
-    /// Prepare* under version 0 or 1: the epoch stays.
+    /// Prepare* under version 0 or 1: the epoch is unchanged.
     pub(crate) fn prepared(&self, result: TransactionResult, now: Millis) -> Self {
         Self {
             next_producer_id: ProducerId::NONE,
@@ -91,8 +91,8 @@ impl TxnMetadata {
         }
     }
 
-    /// PrepareAbort under version 0 or 1, started by the coordinator: the epoch rises once, to shut the old
-    /// instance out. Epoch 32767 stays.
+    /// PrepareAbort under version 0 or 1, started by the coordinator: the epoch is bumped once to fence the old
+    /// instance, unless it is already 32767.
     pub(crate) fn fenced(&self, now: Millis) -> Self {
         Self {
             producer_epoch: self.producer_epoch.next().unwrap_or(ProducerEpoch::MAX),
@@ -101,9 +101,9 @@ impl TxnMetadata {
         }
     }
 
-    /// Prepare* under version 2: the epoch rises once, whoever asked (`coordinator trap 6`); an exhausted one brings
-    /// `next_producer_id` with it. A transaction that starts here (an empty abort) starts `now`
-    /// (`coordinator trap 13`).
+    /// Prepare* under version 2. The epoch is bumped once, whether the client or the coordinator ends the transaction
+    /// (`coordinator trap 6`). `next_producer_id` is set if the epoch is exhausted. An abort with no open transaction
+    /// starts at `now` (`coordinator trap 13`).
     pub(crate) fn prepared_with_bump(
         &self,
         result: TransactionResult,
@@ -121,10 +121,10 @@ impl TxnMetadata {
         }
     }
 
-    /// Complete*: what a Prepare* becomes when no marker is owed any more. An exhausted producer id gives way here.
+    /// Complete*, once all markers are written. A pending rotation takes effect here.
     ///
     /// # Panics
-    /// When nothing is decided: that is our own mistake.
+    /// If the state is not Prepare*.
     pub(crate) fn completed(&self, now: Millis) -> Self {
         let Some(result) = self.state.completing() else { panic!("{} cannot be completed", self.state) };
         let rotates =
@@ -140,8 +140,8 @@ impl TxnMetadata {
         }
     }
 
-    /// Asserts that our own decision may follow `before`. Records that are only loaded are not asked this: what
-    /// another broker wrote is taken as it is.
+    /// Asserts that this state is a valid successor of `before`. Only new decisions are checked. Loaded records, which
+    /// another broker may have written, are accepted as they are.
     ///
     /// Source: Kafka TransactionMetadata.completeTransitionTo.
     pub(crate) fn assert_follows(&self, before: &Self) {
@@ -191,6 +191,6 @@ impl TxnMetadata {
             }
         };
         let remembers = self.replaced_producer_id == before.replaced_by(self.producer_id);
-        assert!(is_kept && remembers, "a transition lost something: {self:?} after {before:?}");
+        assert!(is_kept && remembers, "invalid transition: {self:?} after {before:?}");
     }
 }

@@ -21,7 +21,7 @@ fn collect(from: i64, upper_bound: i64, entries: &[AbortedTxn]) -> Vec<(i64, i64
     found.iter().map(|entry| (entry.producer_id.0, entry.first_offset.0)).collect()
 }
 
-/// The bytes of an entry, written out.
+/// The exact encoding of an entry.
 #[test]
 fn an_entry_has_34_bytes() {
     let bytes = entry(1, 2, 3, 0x0405).encode();
@@ -33,7 +33,7 @@ fn an_entry_has_34_bytes() {
     assert_eq!(AbortedTxn::decode(&expected), Err(UnknownVersion(1)));
 }
 
-/// A file that cannot be trusted is an error, a torn end included.
+/// A damaged file is an error, even if only the last entry is torn.
 #[test]
 fn a_damaged_file_is_an_error() {
     let good: Vec<u8> =
@@ -51,8 +51,7 @@ fn a_damaged_file_is_an_error() {
     assert_eq!(decode_aborted_index(&[0xff; 34], Offset(20)), Err(AbortedIndexError::UnknownVersion(-1)));
 }
 
-/// Only transactions that overlap the range are named: their marker at or above `from`, their beginning below the
-/// bound.
+/// Only overlapping transactions are returned: those that end at or after `from` and start below the upper bound.
 #[test]
 fn overlapping_transactions_are_named() {
     let entries = [entry(1, 0, 4, 5), entry(2, 6, 8, 9), entry(3, 10, 12, 13)];
@@ -63,8 +62,8 @@ fn overlapping_transactions_are_named() {
     assert_eq!(collect(9, 10, &entries), []);
 }
 
-/// The walk stops on the last stable offset alone: a transaction that began in the range may end far behind others that
-/// began after it (producer-state trap 27).
+/// Only the last stable offset ends the scan: a transaction that starts in the range may end long after others that
+/// started later (producer-state trap 27).
 /// Covers: producer-state trap 27
 #[test]
 fn the_walk_stops_on_the_last_stable_offset_alone() {
@@ -80,18 +79,18 @@ fn the_walk_stops_on_the_last_stable_offset_alone() {
     assert_eq!((found.len(), read.get()), (1, 3));
 }
 
-/// The answer is in the order of the first offsets, not of the markers. Differs from Kafka.
+/// The result is ordered by first offset, not by marker offset. Differs from Kafka.
 #[test]
 fn the_answer_is_ordered_by_first_offset() {
     let entries = [entry(3, 4, 6, 0), entry(2, 2, 7, 0), entry(1, 0, 8, 9)];
     assert_eq!(collect(0, 9, &entries), [(1, 0), (2, 2), (3, 4)]);
 }
 
-/// An error of the reader ends the walk.
+/// A read error ends the scan and is returned.
 #[test]
 fn a_read_error_is_passed_on() {
     let entries = [Ok(entry(1, 0, 4, 1)), Err("broken")];
     assert_eq!(collect_aborted(Offset(0), Offset(9), entries), Err("broken"));
-    // … unless the answer was complete before it.
+    // The error is not reached if the result is complete before it.
     assert_eq!(collect_aborted(Offset(0), Offset(1), entries).map(|found| found.len()), Ok(1));
 }

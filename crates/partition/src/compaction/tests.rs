@@ -3,8 +3,8 @@ use fencepost_types::{Offset, ProducerEpoch, ProducerId};
 use crate::testing::{Replica, abort, commit, data, txn};
 use crate::{BatchContent, BatchFacts, LastRecord};
 
-/// Kept for each producer: the batch with its last data, or, without data of its epoch, the marker of that epoch; else
-/// a zombie gets through after a restart (producer-state trap 35).
+/// Compaction keeps each producer's last data batch, or the marker of its current epoch if that epoch has no data.
+/// Otherwise a zombie could write after a restart (producer-state trap 35).
 /// Covers: producer-state trap 35
 #[test]
 fn the_last_record_of_each_producer() {

@@ -5,7 +5,7 @@ use fencepost_types::{CoordinatorEpoch, Offset, ProducerId, Sequence};
 use super::DescribedProducer;
 use crate::testing::{Replica, START, abort, txn};
 
-/// The rows of DescribeProducers, with −1 for what there is not (KIP-664).
+/// DescribeProducers lists every producer, with −1 for missing values (KIP-664).
 #[test]
 fn every_producer_has_a_row() {
     let mut replica = Replica::new();

@@ -13,7 +13,7 @@ fn ids(replica: &Replica) -> Vec<i64> {
     replica.states.producers().map(|(id, _)| id.0).collect()
 }
 
-/// Who was silent longest goes first; who was heard of a moment ago stays, whatever the need.
+/// The longest-idle producer is evicted first. A recently active one is never evicted.
 #[test]
 fn the_longest_silent_go_first() {
     let mut replica = Replica::new();
@@ -29,8 +29,7 @@ fn the_longest_silent_go_first() {
     assert_eq!(ids(&replica), [2]);
 }
 
-/// An open transaction, one whose marker is not replicated, and one that is being verified keep their producer, however
-/// old.
+/// A producer with a transaction that is open, unreplicated or being verified is never evicted.
 #[test]
 fn transactions_keep_their_producers() {
     let mut replica = Replica::new();
@@ -47,7 +46,7 @@ fn transactions_keep_their_producers() {
     assert_eq!(replica.last_stable_offset(), 0);
 }
 
-/// Who was evicted is unknown, as after expiry: the next batch may have any sequence.
+/// An evicted producer is unknown, like an expired one: its next batch may have any sequence.
 #[test]
 fn who_was_evicted_is_unknown() {
     let mut replica = Replica::new();
@@ -83,9 +82,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// Whatever happened before: an eviction takes at most as many as asked for, only such as may go, the longest silent
-    /// first, all that may if it says that there are no more; and it changes nothing else, neither for readers nor for
-    /// those who stay.
+    /// After any history, eviction removes at most the requested number of eligible producers, longest idle first. If
+    /// it reports a shortfall, no eligible producer remains. Readers and the other producers are unaffected.
     #[test]
     fn an_eviction_breaks_no_promise(steps in prop::collection::vec(step(), 1..80)) {
         let mut replica = Replica::new();

@@ -6,7 +6,7 @@ use crate::testing::{Replica, START, abort, commit, data, txn};
 
 const DAY_MS: i64 = 86_400_000;
 
-/// A producer is forgotten after the expiration time, to the millisecond; then any epoch and sequence is its first.
+/// A producer expires exactly at the expiration time. After that, any epoch and sequence is accepted.
 #[test]
 fn a_silent_producer_is_forgotten() {
     let mut replica = Replica::new();
@@ -16,7 +16,7 @@ fn a_silent_producer_is_forgotten() {
     assert_eq!(replica.produce(data(1, 3, 9, 2)), Ok(2));
 }
 
-/// Under version 2 the forgotten producer's next transaction begins at 0 (KAFKA-18202).
+/// Under transaction version 2, an expired producer's next transaction must start at sequence 0 (KAFKA-18202).
 #[test]
 fn a_forgotten_producer_begins_at_0_under_version_2() {
     let mut replica = Replica::new();
@@ -26,8 +26,8 @@ fn a_forgotten_producer_begins_at_0_under_version_2() {
     assert_eq!(replica.produce_v2(txn(1, 4, 0, 1)), Ok(2));
 }
 
-/// Back-dated records do not make a live producer expire: the time of the append counts where it is later. Differs from
-/// Kafka (producer-state trap 17). After a restart only the records' time is left.
+/// Back-dated records do not expire an active producer, because the later append time counts. Differs from Kafka
+/// (producer-state trap 17). After a restart only the record timestamp is known.
 /// Covers: producer-state trap 17
 #[test]
 fn back_dated_records_do_not_expire_a_live_producer() {
@@ -41,7 +41,7 @@ fn back_dated_records_do_not_expire_a_live_producer() {
     assert_eq!(replica.states.producer_count(), 0);
 }
 
-/// Without the time of an append, as at recovery, the records' time counts alone.
+/// Without an append time, as during recovery, expiration uses the record timestamp.
 #[test]
 fn replay_without_a_clock_uses_record_time() {
     let mut replica = Replica::new();
@@ -49,7 +49,7 @@ fn replay_without_a_clock_uses_record_time() {
     assert_eq!(replica.states.expire(START.plus(DAY_MS), DAY_MS).producers, 1);
 }
 
-/// An open transaction never expires, whatever its age; its producer does once it is over (producer-state trap 18).
+/// A producer cannot expire until its open transaction has ended (producer-state trap 18).
 /// Covers: producer-state trap 18
 #[test]
 fn an_open_transaction_never_expires() {

@@ -13,8 +13,9 @@ fn answer(open: bool, version: Option<i8>, epoch: i16) -> Option<ErrorCode> {
     replica.mark(commit(1, epoch, 0), version).err()
 }
 
-/// The acceptance table of producer-state §7.2, KIP-1228 (producer-state traps 4, 5, 7): "greater", not "one more"; an equal
-/// epoch with nothing open is a retry (KAFKA-19999); no version field means legacy; 3 to 127 are strict.
+/// The acceptance table of producer-state §7.2, KIP-1228 (producer-state traps 4, 5, 7). Any greater epoch is accepted.
+/// An equal epoch with no open transaction is a retry (KAFKA-19999). A missing version selects the legacy rule, and
+/// versions 3 to 127 the strict rule.
 /// Covers: producer-state trap 4, producer-state trap 5
 #[test]
 fn acceptance_by_version_and_epoch() {
@@ -36,8 +37,8 @@ fn acceptance_by_version_and_epoch() {
     }
 }
 
-/// A producer at the last epoch ends its transaction at that epoch, strict rule or not (KAFKA-20090); 32767 is legal in
-/// markers and in the table (producer-state trap 40).
+/// A producer at the last epoch ends its transaction at that epoch, even under the strict rule (KAFKA-20090); 32767 is
+/// legal in markers and in the table (producer-state trap 40).
 /// Covers: producer-state trap 40
 #[test]
 fn the_last_epoch_may_end_its_own_transaction() {
@@ -84,8 +85,7 @@ fn a_retried_marker_is_written_again() {
     assert!(replica.aborted.is_empty());
 }
 
-/// Version 2: the late marker of the transaction before finds the next one open, and cannot end it (producer-state
-/// §7.5).
+/// Version 2: a late marker from the previous transaction cannot end the next one (producer-state §7.5).
 #[test]
 fn a_late_version_2_marker_spares_the_next_transaction() {
     let mut replica = Replica::new();
@@ -108,8 +108,8 @@ fn a_late_version_1_marker_ends_the_next_transaction() {
     assert_eq!(completed.first_offset, Offset(2));
 }
 
-/// An administrator's abort has no version field and the transaction's own epoch: it ends a hanging transaction of
-/// version 2, too (producer-state trap 7).
+/// An administrator's abort has no version field and carries the transaction's own epoch. It can also end a hanging
+/// version 2 transaction (producer-state trap 7).
 /// Covers: producer-state trap 7
 #[test]
 fn an_admin_abort_ends_a_hanging_transaction() {
@@ -120,8 +120,8 @@ fn an_admin_abort_ends_a_hanging_transaction() {
     assert_eq!(replica.aborted.len(), 1);
 }
 
-/// A marker for an unknown producer makes an entry: the fence reaches a partition that never saw it (producer-state
-/// trap 11).
+/// A marker creates an entry for an unknown producer, so fencing also covers partitions that it never wrote to
+/// (producer-state trap 11).
 /// Covers: producer-state trap 11
 #[test]
 fn a_marker_makes_an_entry() {
@@ -132,8 +132,8 @@ fn a_marker_makes_an_entry() {
     assert_eq!(replica.produce(data(1, 7, 0, 1)), Ok(1));
 }
 
-/// Coordinator epochs: equal passes, lower is fenced, kept per producer, and survives a restart (producer-state
-/// trap 10). A fenced marker leaves the transaction open.
+/// An equal coordinator epoch is accepted and a lower one is fenced. The epoch is kept per producer and survives a
+/// restart (producer-state trap 10). A fenced marker leaves the transaction open.
 /// Covers: producer-state trap 10
 #[test]
 fn a_lower_coordinator_epoch_is_fenced() {
@@ -150,7 +150,7 @@ fn a_lower_coordinator_epoch_is_fenced() {
     assert_eq!(replica.mark(commit(1, 0, 4), Some(1)), fenced);
 }
 
-/// The producer epoch is looked at before the coordinator epoch (producer-state §7.2).
+/// The producer epoch is checked before the coordinator epoch (producer-state §7.2).
 #[test]
 fn the_producer_epoch_comes_first() {
     let mut replica = Replica::new();
@@ -166,7 +166,7 @@ fn the_producer_epoch_comes_first() {
     assert_eq!(stage(3, 4), Err(MarkerRefusal::CoordinatorFenced { current, found }));
 }
 
-/// Replication applies what the log says: lower producer epochs, lower coordinator epochs, repeated markers
+/// Replication applies every marker, including lower producer epochs, lower coordinator epochs and duplicate markers
 /// (producer-state traps 6, 8).
 /// Covers: producer-state trap 6, producer-state trap 8
 #[test]
@@ -186,8 +186,8 @@ fn replication_applies_every_marker() {
     assert!(entry.batches.is_empty());
 }
 
-/// A control batch that compaction emptied, or of another type, closes nothing and makes no entry (producer-state
-/// trap 36).
+/// A control batch that compaction emptied, or of another type, ends no transaction and creates no entry
+/// (producer-state trap 36).
 /// Covers: producer-state trap 36
 #[test]
 fn an_empty_control_batch_closes_nothing() {
@@ -202,7 +202,7 @@ fn an_empty_control_batch_closes_nothing() {
     assert_eq!(replica.states.map_end_offset(), replica.end);
 }
 
-/// A batch with a marker inside is judged by `stage_marker`; `stage` lets it pass for those who may write it.
+/// `stage` accepts a marker from any origin that may write one. Validating it is left to `stage_marker`.
 #[test]
 fn a_marker_is_no_data() {
     let replica = Replica::new();

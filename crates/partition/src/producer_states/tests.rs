@@ -3,7 +3,7 @@ use fencepost_types::{Offset, ProducerEpoch, ProducerId};
 use crate::testing::{Replica, abort, commit, data, txn};
 use crate::{BatchFacts, ProducerStates};
 
-/// A lower epoch in the log is taken as it stands, and empties the window (producer-state trap 8).
+/// Replay applies a lower epoch and clears the window (producer-state trap 8).
 /// Covers: producer-state trap 8
 #[test]
 fn replay_takes_a_lower_epoch() {
@@ -14,7 +14,7 @@ fn replay_takes_a_lower_epoch() {
     assert_eq!((entry.producer_epoch, entry.batches.len()), (ProducerEpoch(3), 1));
 }
 
-/// A plain batch inside a transaction, as only a damaged log has it, leaves the transaction open.
+/// A non-transactional batch inside a transaction, which occurs only in a damaged log, leaves the transaction open.
 #[test]
 fn replay_takes_a_plain_batch_inside_a_transaction() {
     let mut replica = Replica::new();
@@ -24,7 +24,7 @@ fn replay_takes_a_plain_batch_inside_a_transaction() {
     assert_eq!(replica.append(commit(1, 1, 0)).unwrap().first_offset, Offset(0));
 }
 
-/// Two transactions of one producer id never share a place, also when a damaged log repeats offsets.
+/// Two transactions of one producer id never collide, even if a damaged log repeats offsets.
 #[test]
 fn replay_takes_repeated_batches() {
     let mut states = ProducerStates::new(Offset(0));
@@ -53,7 +53,7 @@ fn replay_takes_the_largest_numbers() {
     states.replay(None, &BatchFacts { last_offset_delta: i32::MIN, ..negative });
 }
 
-/// Clearing forgets what the log said (producer-state §12), and the end may go back.
+/// Clearing drops the state derived from the log (producer-state §12) and can lower the end offset.
 #[test]
 fn clear_forgets_the_log() {
     let mut replica = Replica::new();
@@ -70,7 +70,7 @@ fn clear_forgets_the_log() {
     assert_eq!(replica.states.map_end_offset(), Offset(9));
 }
 
-/// Truncation below a marker opens its transaction again, by the rebuild (producer-state §12).
+/// Truncating a marker reopens its transaction when the state is rebuilt (producer-state §12).
 #[test]
 fn truncation_below_a_marker_opens_its_transaction() {
     let mut replica = Replica::new();

@@ -6,8 +6,8 @@ use crate::testing::{Replica, abort, commit, data, txn};
 const MAX: i32 = i32::MAX;
 const OUT_OF_ORDER: Result<i64, ErrorCode> = Err(ErrorCode::OutOfOrderSequenceNumber);
 
-/// UNKNOWN_PRODUCER_ID is gone: an unknown producer may begin anywhere, and counts from there (KIP-360, producer-state
-/// trap 12).
+/// An unknown producer may start at any sequence; UNKNOWN_PRODUCER_ID is never returned (KIP-360,
+/// producer-state trap 12).
 /// Covers: producer-state trap 12
 #[test]
 fn an_unknown_producer_begins_anywhere() {
@@ -20,7 +20,8 @@ fn an_unknown_producer_begins_anywhere() {
     assert_eq!(replica.produce(txn(2, 0, 9, 1)), Ok(4));
 }
 
-/// … except under version 2, where an unknown producer's transaction begins at 0 (KAFKA-18202, producer-state trap 12).
+/// Under transaction version 2, an unknown producer's transaction must start at sequence 0 (KAFKA-18202,
+/// producer-state trap 12).
 /// Covers: producer-state trap 12
 #[test]
 fn under_version_2_an_unknown_producer_begins_at_0() {
@@ -30,7 +31,7 @@ fn under_version_2_an_unknown_producer_begins_at_0() {
     assert_eq!(replica.produce_v2(txn(1, 0, 1, 1)), Ok(1));
 }
 
-/// A bumped epoch begins at 0, whoever is known.
+/// A bumped epoch must start at sequence 0.
 #[test]
 fn a_bumped_epoch_begins_at_0() {
     let mut replica = Replica::new();
@@ -40,8 +41,8 @@ fn a_bumped_epoch_begins_at_0() {
     assert_eq!(replica.produce(data(1, 3, 1, 1)), Ok(3));
 }
 
-/// After 2147483647 comes 0, at a boundary and inside a batch, and derived first sequences wrap back (producer-state
-/// trap 15).
+/// Sequences wrap from 2147483647 to 0 between batches and within a batch. Derived first sequences wrap backwards
+/// (producer-state trap 15).
 /// Covers: producer-state trap 15
 #[test]
 fn sequences_wrap() {
@@ -55,7 +56,8 @@ fn sequences_wrap() {
     assert_eq!(replica.produce(data(3, 0, 0, 1)), OUT_OF_ORDER);
 }
 
-/// A marker of the same epoch keeps the sequences, one of a new epoch starts them again (producer-state trap 9).
+/// Sequences continue after a marker with the same epoch and restart after one with a new epoch
+/// (producer-state trap 9).
 /// Covers: producer-state trap 9
 #[test]
 fn a_marker_keeps_or_restarts_sequences() {
@@ -69,7 +71,7 @@ fn a_marker_keeps_or_restarts_sequences() {
     assert_eq!(replica.produce_v2(txn(1, 1, 0, 1)), Ok(5));
 }
 
-/// The present epoch with an empty window accepts 0 alone (producer-state §4).
+/// With an empty window, the current epoch accepts only sequence 0 (producer-state §4).
 #[test]
 fn an_empty_window_expects_0() {
     let mut replica = Replica::new();
@@ -91,8 +93,8 @@ fn the_lowest_sequence_comes_first() {
     assert_eq!(replica.produce(txn(1, 0, 5, 2)), Ok(1));
 }
 
-/// … across the wrap as well: 2147483647 goes before 0. Differs from Kafka, where neither is ever accepted
-/// (producer-state trap 20).
+/// The lowest sequence accounts for wraparound: 2147483647 comes before 0. Differs from Kafka, where neither is ever
+/// accepted (producer-state trap 20).
 /// Covers: producer-state trap 20
 #[test]
 fn the_lowest_sequence_is_told_across_the_wrap() {
@@ -107,7 +109,7 @@ fn the_lowest_sequence_is_told_across_the_wrap() {
     }
 }
 
-/// TV1: the late retry of a batch that is written, come after its marker, does not keep the next transaction out.
+/// TV1: a retry of a written batch that arrives after its marker does not block the next transaction.
 /// Differs from Kafka (producer-state §4, producer-state trap 20).
 /// Covers: producer-state trap 20
 #[test]
@@ -121,7 +123,8 @@ fn a_written_sequence_holds_nobody_up() {
     assert_eq!(replica.produce(txn(1, 0, 1, 1)), Ok(2));
 }
 
-/// A refused low sequence does not keep the right one out. Differs from Kafka (producer-state §4, producer-state trap 20).
+/// A rejected low sequence does not block the correct one. Differs from Kafka (producer-state §4,
+/// producer-state trap 20).
 /// Covers: producer-state trap 20
 #[test]
 fn a_refused_sequence_holds_nobody_up() {
@@ -131,7 +134,7 @@ fn a_refused_sequence_holds_nobody_up() {
     assert_eq!(replica.produce_v2(txn(1, 0, 2, 1)), Ok(2));
 }
 
-/// A sequence that waits, and is then written as a plain batch, holds nobody up either.
+/// A sequence under verification stops blocking others once a non-transactional batch has written it.
 #[test]
 fn a_sequence_written_meanwhile_holds_nobody_up() {
     let mut replica = Replica::new();
@@ -140,7 +143,7 @@ fn a_sequence_written_meanwhile_holds_nobody_up() {
     assert_eq!(replica.produce(txn(1, 0, 6, 1)), Ok(1));
 }
 
-/// A higher epoch takes its own lowest sequence along (producer-state §6.2).
+/// A higher epoch resets the lowest sequence (producer-state §6.2).
 #[test]
 fn a_higher_epoch_brings_its_own_lowest_sequence() {
     let mut replica = Replica::new();
@@ -154,7 +157,7 @@ fn a_higher_epoch_brings_its_own_lowest_sequence() {
     assert_eq!(replica.produce(txn(1, 1, 7, 1)), Ok(0));
 }
 
-/// Before and after on the circle: less than half way round is after.
+/// A sequence comes after another if it is less than half the sequence space ahead.
 #[test]
 fn order_on_the_circle() {
     assert!(is_before(Sequence(4), Sequence(5)));

@@ -32,8 +32,8 @@ fn an_empty_snapshot() {
     assert_eq!(ProducerSnapshot::decode(&bytes), Ok(ProducerSnapshot::default()));
 }
 
-/// A snapshot alone keeps one batch of the window: without the windows beside it retries of older ones are gaps after a restart
-/// (producer-state trap 16, storage-formats trap 6).
+/// A snapshot keeps one batch per producer. Without the `.window` file, retries of older batches are out of order after
+/// a restart (producer-state trap 16, storage-formats trap 6).
 /// Covers: producer-state trap 16, storage-formats trap 6
 #[test]
 fn a_snapshot_alone_keeps_one_batch() {
@@ -64,8 +64,8 @@ fn fences_and_open_transactions_survive_a_restart() {
     assert_eq!(completed.first_offset, Offset(0));
 }
 
-/// A snapshot at or below the high watermark restores the last stable offset exactly; one above it has forgotten what
-/// waited for replication (producer-state §11).
+/// A snapshot at or below the high watermark restores the last stable offset exactly; one above it loses the
+/// unreplicated transactions (producer-state §11).
 #[test]
 fn transactions_that_wait_for_replication_are_not_in_a_snapshot() {
     let mut replica = Replica::new();
@@ -82,7 +82,7 @@ fn transactions_that_wait_for_replication_are_not_in_a_snapshot() {
     assert_eq!(replica.last_stable_offset(), 0);
 }
 
-/// Expired producers are left out at loading, those with an open transaction are not.
+/// Loading skips expired producers unless they have an open transaction.
 #[test]
 fn expired_producers_are_not_loaded() {
     let mut replica = Replica::new();
@@ -97,7 +97,7 @@ fn expired_producers_are_not_loaded() {
     assert_eq!(known, [2, 3]);
 }
 
-/// Every damage is an error, and leaves the state as it was.
+/// Any corruption is an error and leaves the state unchanged.
 #[test]
 fn damage_is_an_error() {
     let mut replica = Replica::new();
@@ -117,7 +117,7 @@ fn damage_is_an_error() {
     assert_eq!(replica.states.load_snapshot(&good, Offset(1), START, 1000), Ok(()));
 }
 
-/// A count that the bytes do not hold, with a checksum that matches, is refused before anything is allocated for it.
+/// An entry count that does not match the file size is rejected before allocating, even with a valid checksum.
 #[test]
 fn the_count_must_fit_the_bytes() {
     for count in [-1i32, 1, i32::MAX] {
@@ -129,7 +129,7 @@ fn the_count_must_fit_the_bytes() {
     }
 }
 
-/// Other versions are not guessed at.
+/// Unknown versions are rejected.
 #[test]
 fn another_version_is_unknown() {
     let mut bytes = ProducerSnapshot::default().encode();
@@ -139,7 +139,7 @@ fn another_version_is_unknown() {
     assert_eq!(error.to_string(), "the producer snapshot has version 2");
 }
 
-/// Entries that no producer can have are refused, whatever their checksum says; those that Kafka writes are not.
+/// Impossible entries are rejected even with a valid checksum. Entries that Kafka writes are accepted.
 #[test]
 fn impossible_entries_are_refused() {
     for impossible in [
@@ -165,7 +165,7 @@ fn impossible_entries_are_refused() {
     }
 }
 
-/// A snapshot covers the offsets below its name and no others.
+/// A snapshot may contain only offsets below the one in its file name.
 #[test]
 fn an_offset_beyond_the_name_is_refused() {
     let bytes = ProducerSnapshot { entries: vec![entry()] }.encode();

@@ -22,7 +22,7 @@ fn a_marker_counts_once_it_is_replicated() {
     assert_eq!(replica.last_stable_offset(), 6);
 }
 
-/// A transaction that begins at or above the high watermark does not hold it back.
+/// A transaction that begins at or above the high watermark does not hold back the last stable offset.
 #[test]
 fn the_high_watermark_is_the_bound() {
     let mut replica = Replica::new();
@@ -61,8 +61,8 @@ fn the_earliest_transaction_counts() {
     assert_eq!(replica.last_stable_offset(), 4, "both markers are not replicated");
 }
 
-/// A log start beyond an open transaction's beginning clamps the offset; the transaction stays open (producer-state
-/// trap 32). Differs from Kafka: the clamp is the log start itself, also inside a batch.
+/// If the log start passes an open transaction's first offset, the last stable offset is clamped and the transaction
+/// stays open (producer-state trap 32). Differs from Kafka: it is clamped to the log start itself, even inside a batch.
 /// Covers: producer-state trap 32
 #[test]
 fn the_log_start_clamps() {
@@ -80,8 +80,8 @@ fn the_log_start_clamps() {
     assert_eq!(replica.states.first_unstable_offset(), None);
 }
 
-/// What the transaction index keeps: the earliest open transaction of another producer, else the offset after the
-/// marker; transactions that wait for replication do not count (producer-state trap 29).
+/// An index entry stores the first offset of the earliest other open transaction, or else the offset after the marker.
+/// Unreplicated transactions do not count (producer-state trap 29).
 /// Covers: producer-state trap 29
 #[test]
 fn the_stable_offset_of_an_index_entry() {
@@ -97,7 +97,7 @@ fn the_stable_offset_of_an_index_entry() {
     assert_eq!(replica.states.first_unstable_offset(), Some(Offset(0)));
 }
 
-/// State from a snapshot or from replay knows offsets alone, and that is enough (producer-state trap 33).
+/// Offsets from a snapshot or replay are enough to restore the first unstable offset (producer-state trap 33).
 /// Covers: producer-state trap 33
 #[test]
 fn the_first_unstable_offset_survives_a_restart() {
@@ -110,7 +110,7 @@ fn the_first_unstable_offset_survives_a_restart() {
     assert_eq!(replica.last_stable_offset(), 4);
 }
 
-/// A transaction is late once its producer has been silent for the longest timeout and five minutes.
+/// A transaction is late once its producer has been idle for the maximum timeout plus five minutes.
 #[test]
 fn late_transactions() {
     let mut replica = Replica::new();
@@ -122,7 +122,7 @@ fn late_transactions() {
     assert_eq!((oldest.producer_id, oldest.first_offset), (ProducerId(1), Offset(0)));
     assert!(!replica.states.has_late_transaction(late, 60_000));
     assert!(replica.states.has_late_transaction(late.plus(1), 60_000));
-    // A further batch makes it young again; without a time it is never late.
+    // Another batch resets the idle time. A transaction without a timestamp is never late.
     replica.produce(BatchFacts { max_timestamp: START.plus(1), ..txn(1, 0, 1, 1) }).unwrap();
     assert!(!replica.states.has_late_transaction(late.plus(1), 60_000));
     replica.produce(BatchFacts { max_timestamp: Millis::NONE, ..txn(1, 0, 2, 1) }).unwrap();

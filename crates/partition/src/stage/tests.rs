@@ -7,7 +7,7 @@ const FENCED: Result<i64, ErrorCode> = Err(ErrorCode::InvalidProducerEpoch);
 const OUT_OF_ORDER: Result<i64, ErrorCode> = Err(ErrorCode::OutOfOrderSequenceNumber);
 const INVALID_STATE: Result<i64, ErrorCode> = Err(ErrorCode::InvalidTxnState);
 
-/// Batches without a producer pass and leave nothing behind, whatever their epoch and sequence say.
+/// A batch without a producer id is accepted with any epoch and sequence, and creates no state.
 #[test]
 fn a_batch_without_producer_passes() {
     let mut replica = Replica::new();
@@ -17,8 +17,8 @@ fn a_batch_without_producer_passes() {
     assert_eq!(replica.states.map_end_offset(), Offset(3));
 }
 
-/// The five newest batches are recognised; an older retry, and one with other boundaries, is a gap (producer-state
-/// trap 13: not DUPLICATE_SEQUENCE_NUMBER).
+/// Retries of the five newest batches are recognized. An older retry, or one with different boundaries, is out of order
+/// (producer-state trap 13: not DUPLICATE_SEQUENCE_NUMBER).
 /// Covers: producer-state trap 13
 #[test]
 fn five_batches_are_recognised() {
@@ -36,7 +36,7 @@ fn five_batches_are_recognised() {
     assert_eq!(replica.end, Offset(12));
 }
 
-/// A duplicate is answered with the offsets and timestamp of the original (producer-state trap 14).
+/// A duplicate returns the offsets and timestamp of the original (producer-state trap 14).
 /// Covers: producer-state trap 14
 #[test]
 fn a_duplicate_names_the_original() {
@@ -51,7 +51,7 @@ fn a_duplicate_names_the_original() {
     );
 }
 
-/// A retry does not move its batch to the front of the five.
+/// A retry does not change its batch's position in the window.
 #[test]
 fn a_duplicate_does_not_refresh_the_window() {
     let mut replica = Replica::new();
@@ -63,8 +63,8 @@ fn a_duplicate_does_not_refresh_the_window() {
     assert_eq!(replica.produce(data(1, 0, 0, 1)), OUT_OF_ORDER);
 }
 
-/// Duplicates are looked for in the present epoch alone: after a bump, the same range is a fenced one below and a new
-/// batch above (producer-state trap 13).
+/// Duplicates are detected only in the current epoch. After a bump, the same sequence range is fenced with the old
+/// epoch and is a new batch with the new one (producer-state trap 13).
 /// Covers: producer-state trap 13
 #[test]
 fn a_duplicate_needs_the_same_epoch() {
@@ -75,7 +75,7 @@ fn a_duplicate_needs_the_same_epoch() {
     assert_eq!(replica.produce(data(1, 1, 0, 2)), Ok(2));
 }
 
-/// The retry of a transaction's first batch finds the transaction open, asks nobody, and is a duplicate
+/// The retry of a transaction's first batch finds the transaction open, needs no verification, and is a duplicate
 /// (producer-state trap 25).
 /// Covers: producer-state trap 25
 #[test]
@@ -119,12 +119,12 @@ fn the_epoch_comes_before_the_guard() {
     assert_eq!(replica.produce_with(late, guard), FENCED);
     assert_eq!(replica.verify(&late, false), Err(ErrorCode::InvalidProducerEpoch));
     assert_eq!(replica.produce_with(data(1, 0, 1, 1), None), FENCED);
-    // For a coordinator's batch the same.
+    // The same applies to a coordinator's batch.
     let staged = replica.states.stage(AppendOrigin::Coordinator, &late, guard, true);
     assert_eq!(staged.unwrap_err().code(), ErrorCode::InvalidProducerEpoch);
 }
 
-/// With the switch off, check 3 alone is left out; fences and sequences hold (producer-state trap 22).
+/// Disabling verification skips only check 3. Epochs and sequences are still checked (producer-state trap 22).
 /// Covers: producer-state trap 22
 #[test]
 fn the_verification_switch_leaves_out_the_guard_alone() {
@@ -138,12 +138,12 @@ fn the_verification_switch_leaves_out_the_guard_alone() {
     assert_eq!(stage(&replica, txn(1, 3, 1, 1)), Ok(Staged::Append));
     assert_eq!(stage(&replica, txn(1, 3, 2, 1)), Err(ErrorCode::OutOfOrderSequenceNumber));
     assert_eq!(stage(&replica, txn(1, 2, 1, 1)), Err(ErrorCode::InvalidProducerEpoch));
-    // The add of version 2 begins a verification whatever the switch says.
+    // Under version 2, adding the partition starts a verification regardless of the setting.
     assert!(replica.verify(&txn(1, 3, 1, 1), true).unwrap().is_some());
 }
 
-/// A plain batch while the producer's transaction is open is INVALID_TXN_STATE, after the checks of epoch and sequence,
-/// and after the duplicate check (producer-state trap 24).
+/// A non-transactional batch while the producer's transaction is open is INVALID_TXN_STATE, after the checks of epoch
+/// and sequence, and after the duplicate check (producer-state trap 24).
 /// Covers: producer-state trap 24
 #[test]
 fn a_plain_batch_inside_a_transaction_is_refused() {
@@ -161,7 +161,7 @@ fn a_plain_batch_inside_a_transaction_is_refused() {
     assert_eq!(replica.produce(txn(1, 5, 2, 1)), Ok(2));
 }
 
-/// Between transactions plain batches pass, and sequences run on (TV1).
+/// Non-transactional batches are accepted between transactions, and sequences continue (TV1).
 #[test]
 fn a_plain_batch_between_transactions_passes() {
     let mut replica = Replica::new();
@@ -169,7 +169,7 @@ fn a_plain_batch_between_transactions_passes() {
     assert_eq!(replica.produce(txn(1, 0, 2, 1)), Ok(2));
     replica.mark(commit(1, 0, 0), Some(1)).unwrap();
     assert_eq!(replica.produce(data(1, 0, 3, 1)), Ok(4));
-    // Version 2, same epoch: its transaction goes on with the sequences of plain batches.
+    // Version 2, same epoch: the transaction continues from the sequences of the non-transactional batches.
     assert_eq!(replica.produce_v2(txn(1, 0, 4, 1)), Ok(5));
 }
 
@@ -193,7 +193,7 @@ fn a_coordinators_batch_has_no_sequence() {
     assert_eq!(staged, Err(ProduceRefusal::MissingVerification));
 }
 
-/// What a client's batch may not be, told before any state counts (producer-state §2).
+/// Invalid content in a client batch is rejected before any state is checked (producer-state §2).
 #[test]
 fn content_comes_before_state() {
     let mut replica = Replica::new();
@@ -212,7 +212,7 @@ fn content_comes_before_state() {
     }
 }
 
-/// Replication is never refused an epoch, a sequence or a guard (producer-state trap 8).
+/// Replicated batches skip the epoch, sequence and guard checks (producer-state trap 8).
 /// Covers: producer-state trap 8
 #[test]
 fn replication_is_not_refused() {
@@ -225,8 +225,8 @@ fn replication_is_not_refused() {
     }
 }
 
-/// A refused or repeated batch changes nothing, so a segment rolled before the refusal does no harm (producer-state
-/// trap 34).
+/// A rejected or duplicate batch changes nothing, so a segment rolled before the refusal does no harm
+/// (producer-state trap 34).
 /// Covers: producer-state trap 34
 #[test]
 fn staging_changes_nothing() {
@@ -240,7 +240,7 @@ fn staging_changes_nothing() {
     assert_eq!(replica.states, before);
 }
 
-/// Each refusal says in words what happened.
+/// Each refusal has a descriptive message.
 #[test]
 fn refusals_have_words() {
     let mut replica = Replica::new();

@@ -19,7 +19,7 @@ fn first_batches_share_a_guard() {
     assert_eq!(replica.produce_with(txn(1, 0, 1, 1), two), Ok(1));
 }
 
-/// No guard, no append; a guard of another producer is none.
+/// An append is rejected without a guard, or with another producer's guard.
 #[test]
 fn the_guard_must_match() {
     let mut replica = Replica::new();
@@ -30,8 +30,8 @@ fn the_guard_must_match() {
     assert_eq!(replica.produce_with(txn(1, 0, 0, 1), other), NOT_IN_TRANSACTION);
 }
 
-/// Verified, then aborted before the append: the marker takes the guard with it, so nothing hangs (producer-state
-/// trap 19, §6.5).
+/// If the transaction aborts between verification and append, the marker invalidates the guard, so no transaction hangs
+/// (producer-state trap 19, §6.5).
 /// Covers: producer-state trap 19
 #[test]
 fn a_marker_ends_the_verification() {
@@ -45,7 +45,8 @@ fn a_marker_ends_the_verification() {
     }
 }
 
-/// The same, and the next transaction is being verified already: its guard is another one (KAFKA-14884).
+/// The guard of an aborted transaction stays invalid when the next transaction starts its own verification
+/// (KAFKA-14884).
 #[test]
 fn an_old_answer_does_not_open_the_next_transaction() {
     let mut replica = Replica::new();
@@ -73,7 +74,7 @@ fn a_version_2_marker_spares_the_next_verification() {
     assert_eq!(replica.produce_with(txn(1, 2, 0, 1), third), Err(ErrorCode::InvalidProducerEpoch));
 }
 
-/// Under version 1 the marker's epoch is the entry's as well, and ends it: the exception is version 2's alone.
+/// Under version 1, a marker with the entry's epoch ends the verification. Only version 2 makes an exception.
 #[test]
 fn a_version_1_marker_spares_nothing() {
     let mut replica = Replica::new();
@@ -83,7 +84,7 @@ fn a_version_1_marker_spares_nothing() {
     assert_eq!(replica.states.verification(ProducerId(1)), None);
 }
 
-/// Created at, guard and version of an entry never change while it lives (producer-state §6.2, trap 21).
+/// An entry's creation time, guard and version never change (producer-state §6.2, trap 21).
 #[test]
 fn an_entry_keeps_what_it_began_with() {
     let mut replica = Replica::new();
@@ -94,7 +95,7 @@ fn an_entry_keeps_what_it_began_with() {
     assert_eq!((entry.created_at, entry.supports_epoch_bump), (START, false));
 }
 
-/// Verifications expire by the time they began, not by their last retry (producer-state trap 21).
+/// Verification entries expire based on their creation time, not their last retry (producer-state trap 21).
 /// Covers: producer-state trap 21
 #[test]
 fn verifications_expire_by_their_beginning() {
@@ -120,7 +121,7 @@ fn verifications_survive_a_rebuild_but_not_a_restart() {
     assert_eq!(replica.states.verification(ProducerId(2)), None);
 }
 
-/// A plain batch of the producer does not touch its verification.
+/// A non-transactional batch does not affect the producer's verification.
 #[test]
 fn a_plain_batch_spares_the_verification() {
     let mut replica = Replica::new();

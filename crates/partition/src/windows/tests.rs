@@ -31,8 +31,8 @@ fn loaded(snapshot: &[u8], end: Offset) -> ProducerStates {
     states
 }
 
-/// Issue 12, A1: snapshot and windows together are the whole table, each batch with its own time; every batch of a window
-/// is known again, with its first offset (producer-state trap 16).
+/// The snapshot and the windows together restore the whole table, including each batch's timestamp and base offset
+/// (producer-state trap 16).
 /// Covers: producer-state trap 16
 #[test]
 fn a_restart_knows_whole_windows() {
@@ -49,7 +49,7 @@ fn a_restart_knows_whole_windows() {
     assert_eq!(replica.produce(data(3, 0, i32::MAX - 1, 5)), Ok(14));
 }
 
-/// Where no producer has written more than one batch there is nothing to say beside the snapshot.
+/// No `.window` file is needed if no producer has written more than one batch.
 #[test]
 fn single_batches_need_no_windows() {
     let mut replica = Replica::new();
@@ -58,8 +58,7 @@ fn single_batches_need_no_windows() {
     assert_eq!(replica.states.encode_windows(&replica.states.encode_snapshot()), None);
 }
 
-/// Windows are taken only beside the snapshot that they were written with: not beside that of another offset, nor beside
-/// one of the same offset that somebody else has written.
+/// Windows load only with their own snapshot, not with one for another offset or a rewritten one for the same offset.
 #[test]
 fn windows_belong_to_one_snapshot() {
     let mut replica = replica();
@@ -74,7 +73,7 @@ fn windows_belong_to_one_snapshot() {
     assert_eq!(later, loaded(&snapshot, end.next()), "nothing has changed");
 }
 
-/// Each byte counts, and the number of bytes: what is damaged changes nothing.
+/// Any changed byte or changed length is detected, and the state stays unchanged.
 #[test]
 fn damage_is_noticed() {
     let replica = replica();
@@ -96,8 +95,8 @@ fn damage_is_noticed() {
     refuses(&[&windows[..], &[0]].concat());
 }
 
-/// Whole bytes that say what cannot be are refused as well: a window of none or of six, batches that are not in order or
-/// not below the snapshot, another newest batch than the snapshot's, another epoch.
+/// Invalid contents are rejected despite a valid checksum: zero or six batches, batches out of order or beyond the
+/// snapshot, or a newest batch or epoch that differs from the snapshot's.
 #[test]
 fn impossible_windows_are_refused() {
     let mut replica = Replica::new();
@@ -132,7 +131,7 @@ fn impossible_windows_are_refused() {
     }
 }
 
-/// A producer that the snapshot's load has left out as expired stays out.
+/// Windows do not restore a producer that snapshot loading skipped as expired.
 #[test]
 fn windows_bring_nobody_back() {
     let replica = replica();

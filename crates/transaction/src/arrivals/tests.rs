@@ -14,7 +14,7 @@ fn batch(sequence: i32) -> Step {
     Step::Produce(TopicPartition::new("t", 0), Sequence(sequence))
 }
 
-/// The order of one producer that has been seen on `connections`, one after the other.
+/// The tracked connections of a single producer.
 struct Order(Arrivals);
 
 impl Order {
@@ -26,7 +26,7 @@ impl Order {
         order
     }
 
-    /// Whether the request is believed.
+    /// Whether the request is accepted as in order.
     fn takes(&mut self, connection: ConnectionNumber, step: &Step) -> bool {
         let name = producer("x", 0);
         self.0.arrive(name, connection, step).unwrap_or_else(|| {
@@ -36,8 +36,8 @@ impl Order {
     }
 }
 
-/// KAFKA-17754: the EndTxn whose retry has come on a newer connection is doubted, and so is everything that was under way on the
-/// connection that was left; the newer connection is not.
+/// KAFKA-17754: once an EndTxn is retried on a newer connection, the original and all other requests in flight on the
+/// old connection are doubtful. Requests on the newer connection are not.
 #[test]
 fn what_comes_on_a_connection_that_was_left_is_doubted() {
     let steps = [Step::Add, Step::End, Step::CommitOffsets, batch(0)];
@@ -50,7 +50,7 @@ fn what_comes_on_a_connection_that_was_left_is_doubted() {
     }
 }
 
-/// A client that is there asks again. From then on its connection is as good as the newer one.
+/// A live client retries. Its connection is then trusted like the newer one.
 #[test]
 fn who_asks_again_is_believed() {
     let mut order = Order::after(&[(OLD, Step::Add), (NEW, Step::Add)]);
@@ -61,7 +61,7 @@ fn who_asks_again_is_believed() {
     }
 }
 
-/// A client with several connections may give one of them up, too: when it opens another, all older ones have to ask again.
+/// A client may abandon any of its connections, so opening a new one makes all older ones doubtful again.
 #[test]
 fn a_believed_connection_is_doubted_when_a_newer_one_comes() {
     let newer = ConnectionNumber(3);
@@ -74,8 +74,8 @@ fn a_believed_connection_is_doubted_when_a_newer_one_comes() {
     }
 }
 
-/// Batches that were on their way together do not speak for one another: only the same one again does. Another request in
-/// between does not make that forgotten.
+/// Only a retry of the same batch restores trust, even if other requests come in between. Other in-flight batches do
+/// not.
 #[test]
 fn batches_in_flight_do_not_speak_for_one_another() {
     let mut order = Order::after(&[(OLD, Step::Add), (NEW, Step::Add)]);
@@ -87,7 +87,7 @@ fn batches_in_flight_do_not_speak_for_one_another() {
     assert!(order.takes(OLD, &batch(1)));
 }
 
-/// Of very many batches the first ones are remembered, and no more: one of these will come again.
+/// Only the first rejected batches are tracked, and a retry of one of them restores trust.
 #[test]
 fn however_many_are_doubted_the_first_can_come_again() {
     let mut order = Order::after(&[(OLD, Step::Add), (NEW, Step::Add)]);
@@ -99,8 +99,8 @@ fn however_many_are_doubted_the_first_can_come_again() {
     assert!(order.takes(OLD, &batch(0)));
 }
 
-/// A client that gives up what it was told to send again is heard with its next requests: neither very many batches nor the
-/// transactions that it aborts take their room.
+/// Rejected batches that a client never retries, and transactions that it aborts, do not use up the slots for its later
+/// requests.
 #[test]
 fn what_is_given_up_takes_no_room() {
     let mut order = Order::after(&[(OLD, Step::Add), (NEW, Step::Add)]);
@@ -117,8 +117,7 @@ fn what_is_given_up_takes_no_room() {
     assert!(order.takes(OLD, &batch(1_000)));
 }
 
-/// A client with a connection for each kind of work is never doubted, whichever of them it opened first and however
-/// often it opens one anew.
+/// A client with one connection per kind of work is never doubted, in whatever order it opens or reopens them.
 #[test]
 fn a_connection_for_each_kind_of_work_is_in_order() {
     let [leader, group, coordinator, later] = [1, 2, 3, 4].map(ConnectionNumber);
@@ -138,8 +137,8 @@ fn a_connection_for_each_kind_of_work_is_in_order() {
     assert!(!order.takes(coordinator, &Step::End));
 }
 
-/// The order is that of one producer id and epoch: what carries another is left to the coordinator, and the next epoch
-/// begins anew.
+/// Tracking is per producer id and epoch. Requests with other values are left to the coordinator, and a new epoch
+/// starts afresh.
 #[test]
 fn another_epoch_begins_anew() {
     let mut arrivals = Arrivals::default();
@@ -151,7 +150,7 @@ fn another_epoch_begins_anew() {
     assert_eq!(arrivals.arrive(producer("x", 2), OLD, &Step::End), Some(Arrival::InOrder));
 }
 
-/// Connections that come and go: the oldest ones are forgotten, and still doubted at the work that they did.
+/// After many reconnections the oldest connections are untracked, but still doubtful for the kind of work they carried.
 #[test]
 fn many_reconnections_are_bounded() {
     let mut order = Order::after(&[]);
@@ -162,7 +161,7 @@ fn many_reconnections_are_bounded() {
     assert_eq!(order.0.recent[&ID].older.len(), OLDER_MAX);
 }
 
-/// Producers that were not heard of for long are forgotten, those in use are not.
+/// Long-idle producers are dropped and active ones are kept.
 #[test]
 fn what_is_remembered_is_bounded() {
     let mut arrivals = Arrivals::default();

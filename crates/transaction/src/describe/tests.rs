@@ -31,7 +31,7 @@ fn described(coordinator: &mut Coordinator, id: &str) -> Result<Reply, Refusal> 
     coordinator.ask(&Request::Describe { transactional_id: TransactionalId::from(id) })
 }
 
-/// §13: every field, in every state.
+/// coordinator §13: every field, in every state.
 #[test]
 fn every_state_is_described() {
     let mut coordinator = in_each_state();
@@ -57,7 +57,7 @@ fn every_state_is_described() {
     }
 }
 
-/// §13: empty and unknown ids.
+/// coordinator §13: empty and unknown ids.
 #[test]
 fn unknown_ids_are_not_described() {
     let mut coordinator = in_each_state();
@@ -65,8 +65,8 @@ fn unknown_ids_are_not_described() {
     assert_eq!(word(&described(&mut coordinator, "nobody")), "TRANSACTIONAL_ID_NOT_FOUND");
 }
 
-/// §13: state names are known letter by letter; Dead and PrepareEpochFence are known and match nothing; unknown ones
-/// are named back and match nothing.
+/// coordinator §13: state names must match exactly. Dead and PrepareEpochFence are valid but match nothing. Unknown
+/// names are reported in the response and match nothing.
 #[test]
 fn state_filters() {
     let mut coordinator = in_each_state();
@@ -86,7 +86,7 @@ fn state_filters() {
     assert_eq!(list(&["PrepareEpochFence"]), row("", ""));
 }
 
-/// §13: producer ids, alone and together with states.
+/// coordinator §13: producer ids, alone and together with states.
 #[test]
 fn producer_filters() {
     let mut coordinator = in_each_state();
@@ -102,8 +102,8 @@ fn producer_filters() {
     assert_eq!(list(&[1], StateFilter::Only(BTreeSet::new())), [""; 0]);
 }
 
-/// §13 (KIP-994): kept is what started **more** than the duration ago; an id without a start always is; a negative
-/// duration is no filter. A complete transaction counts from the start of its last transaction.
+/// coordinator §13 (KIP-994): the filter matches transactions that started **more** than the duration ago, and ids with
+/// no start time. A negative duration disables it. An id in a Complete state uses the start of its last transaction.
 #[test]
 fn duration_filters() {
     let mut coordinator = in_each_state();
@@ -115,7 +115,7 @@ fn duration_filters() {
     assert_eq!(list(19), 6);
     assert_eq!(list(20), 1);
     assert_eq!(list(3_600_000), 1);
-    // The clock has been set back since: it started in the future.
+    // The clock was set back, so the start time is in the future.
     coordinator.now = at(-70);
     let mut list =
         |duration_ms| listed(&mut coordinator, ListFilter { duration_ms, ..ListFilter::default() }).len();

@@ -18,8 +18,8 @@ fn row(
     PRODUCERS.iter().map(|producer| decided(&txn, &end(*producer, result, version))).collect()
 }
 
-/// §9.2: every state by every producer and both results, under versions 0 and 1. Completing is told after the
-/// producer was checked, and then whatever is asked for.
+/// coordinator §9.2: every combination of state, producer and result under versions 0 and 1. The producer is checked
+/// first; a completing transaction then rejects either result.
 #[test]
 fn every_state_under_version_0() {
     const INVALID: &str = "INVALID_TXN_STATE";
@@ -42,9 +42,9 @@ fn every_state_under_version_0() {
     }
 }
 
-/// §9.3: every state by every producer and both results, under version 2. While completing, nothing else matters
-/// (coordinator trap 2); a commit at the epoch before an abort is fenced (coordinator trap 11, KAFKA-20785); an abort
-/// at the current epoch of a complete transaction is a new one that raises the epoch (coordinator trap 12).
+/// coordinator §9.3: every combination of state, producer and result under version 2. A completing transaction rejects
+/// every request (coordinator trap 2). A commit with the pre-abort epoch is fenced (coordinator trap 11, KAFKA-20785).
+/// An abort with the current epoch in a Complete state is a new abort and bumps the epoch (coordinator trap 12).
 /// Covers: coordinator trap 2, coordinator trap 11, coordinator trap 12
 #[test]
 fn every_state_under_version_2() {
@@ -72,8 +72,8 @@ fn every_state_under_version_2() {
     }
 }
 
-/// §9.3: the last epoch of the producer id that was replaced is a retry, in the two complete states only. Everything else
-/// of version 2 that names it is fenced.
+/// coordinator §9.3: the last epoch of the previous producer id counts as a retry only in the two Complete states. Any
+/// other version 2 request with that id is fenced.
 #[test]
 fn every_state_after_a_rotation() {
     const MAPPING: &str = "INVALID_PRODUCER_ID_MAPPING";
@@ -100,7 +100,7 @@ fn every_state_after_a_rotation() {
     }
 }
 
-/// §9.1: unknown and empty ids.
+/// coordinator §9.1: unknown and empty ids.
 #[test]
 fn unknown_and_empty_ids_are_refused() {
     let mut coordinator = Coordinator::new();
@@ -115,7 +115,7 @@ fn unknown_and_empty_ids_are_refused() {
     }
 }
 
-/// coordinator trap 4: the decision alone answers the client; no marker has been written, and nothing is complete.
+/// coordinator trap 4: the client gets its response after the Prepare record, before any marker is written.
 /// Covers: coordinator trap 4
 #[test]
 fn the_decision_is_the_commit_point() {
@@ -125,7 +125,8 @@ fn the_decision_is_the_commit_point() {
     assert_eq!(coordinator.shard.markers_owed().count(), 1);
 }
 
-/// §9.3, the Prepare image: the epoch rises, the one before is the last one, the rest stays.
+/// coordinator §9.3, the Prepare record: the epoch is bumped, the old epoch becomes the last epoch, and the rest is
+/// unchanged.
 #[test]
 fn what_version_2_prepares() {
     let before = txn_in(Ongoing, V0);
@@ -142,7 +143,8 @@ fn what_version_2_prepares() {
     assert_eq!(coordinator.txn(), &expected);
 }
 
-/// §9.2, the Prepare image: producer id, epoch and last epoch stay; the version is that of the request.
+/// coordinator §9.2, the Prepare record: producer id, epoch and last epoch are unchanged; the version is that of the
+/// request.
 #[test]
 fn what_version_0_prepares() {
     let before = txn_in(Ongoing, V2);
@@ -157,7 +159,7 @@ fn what_version_0_prepares() {
     assert_eq!(coordinator.txn(), &expected);
 }
 
-/// §9.5: what completion keeps and what it clears.
+/// coordinator §9.5: what completion keeps and what it clears.
 #[test]
 fn what_completion_makes() {
     for (version, state, complete) in [
@@ -186,8 +188,9 @@ fn what_completion_makes() {
     }
 }
 
-/// §8, coordinator trap 5: at epoch 32766 the answer names the pair that holds after completion, while the state still
-/// shows the old producer id at 32767; a retry gets the same, before (it is asked to wait) and after.
+/// coordinator §8, coordinator trap 5: at epoch 32766 the response has the producer id and epoch that apply after
+/// completion, while the state still has the old id at 32767. A retry must wait for completion and then gets the same
+/// response.
 /// Covers: coordinator trap 5
 #[test]
 fn an_exhausted_epoch_rotates() {
@@ -212,7 +215,7 @@ fn an_exhausted_epoch_rotates() {
     }
 }
 
-/// coordinator trap 13: an abort of nothing starts now, so its completion has a start to keep.
+/// coordinator trap 13: an abort with no open transaction sets the start time to now, and completion keeps it.
 /// Covers: coordinator trap 13
 #[test]
 fn an_abort_of_nothing_has_a_start() {
@@ -227,8 +230,8 @@ fn an_abort_of_nothing_has_a_start() {
     }
 }
 
-/// coordinator trap 12 (KAFKA-14563): an abort of nothing moves the epoch on, so that a produce of the epoch before,
-/// arriving late, is fenced.
+/// coordinator trap 12 (KAFKA-14563): an abort with no open transaction bumps the epoch, so a late Produce with the old
+/// epoch is fenced.
 /// Covers: coordinator trap 12
 #[test]
 fn an_abort_of_nothing_fences_a_late_produce() {
@@ -242,7 +245,7 @@ fn an_abort_of_nothing_fences_a_late_produce() {
     assert_eq!(coordinator.state(), (CompleteAbort, P, 2));
 }
 
-/// §9.1: the version of the request alone decides, whatever opened the transaction.
+/// coordinator §9.1: the EndTxn request's version selects the rules, whichever version opened the transaction.
 #[test]
 fn versions_meet() {
     let mut one = Coordinator::with(V2, txn_in(Ongoing, V0));
@@ -268,8 +271,8 @@ fn a_late_commit_ends_the_next_transaction_under_version_0_only() {
     assert_eq!(two.end((P, 4), Abort, V2), "PRODUCER_FENCED");
 }
 
-/// KAFKA-18227: after a commit of version 2 whose answer got lost, InitProducerId with the old epoch gives the raised
-/// one, once more.
+/// KAFKA-18227: if the response to a version 2 commit is lost, InitProducerId with the old epoch returns the already
+/// bumped epoch.
 #[test]
 fn a_lost_answer_is_found_by_init_producer_id() {
     let mut coordinator = Coordinator::with(V2, txn_at(Ongoing, V2, 0));

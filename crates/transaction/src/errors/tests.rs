@@ -2,7 +2,8 @@ use fencepost_types::ErrorCode;
 
 use super::*;
 
-/// §2.2: InitProducerId knows PRODUCER_FENCED from version 4, the others from 2 (KIP-588). Other codes stay.
+/// coordinator §2.2: InitProducerId supports PRODUCER_FENCED from version 4, the others from 2 (KIP-588). Other codes
+/// are unchanged.
 #[test]
 fn old_versions_know_no_producer_fenced() {
     use CoordinatorApi::*;
@@ -17,7 +18,7 @@ fn old_versions_know_no_producer_fenced() {
     }
 }
 
-/// producer-state §6.4, by the version of each request by itself (coordinator trap 23).
+/// producer-state §6.4: each Produce request's error is mapped by its own version (coordinator trap 23).
 /// Covers: coordinator trap 23
 #[test]
 fn produce_hears_of_the_verification_by_its_version() {
@@ -40,7 +41,8 @@ fn produce_hears_of_the_verification_by_its_version() {
     }
 }
 
-/// §11.2, and COORDINATOR_LOAD_IN_PROGRESS that versions 0 and 1 crash on (§11.1).
+/// coordinator §11.2. Also maps COORDINATOR_LOAD_IN_PROGRESS, which crashes clients of versions 0 and 1
+/// (coordinator §11.1).
 #[test]
 fn txn_offset_commit_hears_of_the_verification_by_its_version() {
     use ErrorCode::*;
@@ -69,8 +71,8 @@ fn txn_offset_commit_hears_of_the_verification_by_its_version() {
     }
 }
 
-/// §5: what a failed append to the transaction log is to the one who asked (coordinator trap 29: it may yet be
-/// replicated, so retriable failures say that the coordinator is not available).
+/// coordinator §5: error codes for a failed append to the transaction log. The record may still be replicated, so
+/// retriable failures become COORDINATOR_NOT_AVAILABLE (coordinator trap 29).
 /// Covers: coordinator trap 29
 #[test]
 fn failed_appends_have_codes_of_their_own() {
@@ -90,8 +92,8 @@ fn failed_appends_have_codes_of_their_own() {
     }
 }
 
-/// §10.3: which answers to a marker settle it, end it, or ask for another try; a code that no leader should send is
-/// of the last kind and harms nothing (coordinator trap 17).
+/// coordinator §10.3: each marker response means done, give up or retry. Unexpected codes are retried
+/// (coordinator trap 17).
 /// Covers: coordinator trap 17
 #[test]
 fn every_answer_to_a_marker_has_an_action() {

@@ -12,7 +12,8 @@ fn timed_out(level: TransactionVersion, txn: TxnMetadata) -> Coordinator {
     coordinator
 }
 
-/// §9.4, the record: one epoch more; the finalized level decides the rest, whatever opened the transaction.
+/// coordinator §9.4: the record bumps the epoch by one. Its other fields follow the finalized level, whichever version
+/// opened the transaction.
 #[test]
 fn what_the_coordinator_prepares() {
     for opened in [V0, V2] {
@@ -37,7 +38,7 @@ fn what_the_coordinator_prepares() {
     }
 }
 
-/// §9.4, the old producer afterwards, at level 2: its EndTxn of version 2 learns of the abort, and so does its
+/// coordinator §9.4: at level 2, the old producer learns of the abort through a version 2 EndTxn or through
 /// InitProducerId.
 #[test]
 fn the_old_producer_learns_of_the_abort_at_level_2() {
@@ -62,8 +63,8 @@ fn the_old_producer_learns_of_the_abort_at_level_2() {
     }
 }
 
-/// §9.4, the old producer afterwards, at levels 0 and 1: fenced everywhere, but for EndTxn of version 2, which takes
-/// its epoch for a retry.
+/// coordinator §9.4: at levels 0 and 1, the old producer is fenced, except that a version 2 EndTxn treats its epoch as
+/// a retry.
 #[test]
 fn the_old_producer_is_fenced_below_level_2() {
     for level in [V0, V1] {
@@ -79,8 +80,8 @@ fn the_old_producer_is_fenced_below_level_2() {
     }
 }
 
-/// coordinator traps 6 and 7: the fence and the abort raise the epoch once, also when the append of an earlier try
-/// failed, and also next to the largest epoch.
+/// coordinator traps 6 and 7: fencing and aborting bump the epoch once, even after a failed append or near the maximum
+/// epoch.
 /// Covers: coordinator trap 6, coordinator trap 7
 #[test]
 fn a_fence_raises_the_epoch_once() {
@@ -97,8 +98,8 @@ fn a_fence_raises_the_epoch_once() {
     }
 }
 
-/// coordinator trap 8 (KAFKA-20090): at epoch 32766 a fence brings the next producer id with it at level 2. At level 1
-/// markers carry 32767, and the next InitProducerId rotates (§8).
+/// coordinator trap 8 (KAFKA-20090): at epoch 32766 fencing also assigns the next producer id at level 2. At level 1
+/// markers carry 32767, and the next InitProducerId rotates (coordinator §8).
 /// Covers: coordinator trap 8
 #[test]
 fn a_fence_at_the_last_epoch_rotates() {
@@ -117,7 +118,8 @@ fn a_fence_at_the_last_epoch_rotates() {
     assert_eq!(one.written(1), written);
 }
 
-/// coordinator trap 8: a timeout rotates as well, and the old pair can still ask for it (KAFKA-20785).
+/// coordinator trap 8: a timeout also rotates, and a request with the old producer id and epoch can still get the new
+/// ones (KAFKA-20785).
 /// Covers: coordinator trap 8
 #[test]
 fn a_timeout_at_the_last_epoch_rotates() {
@@ -129,7 +131,7 @@ fn a_timeout_at_the_last_epoch_rotates() {
     assert_eq!(coordinator.init(Some((P, 32766))), "NONE 101/0");
 }
 
-/// §8: an id that is already at 32767 is not raised any more, and recovers.
+/// coordinator §8: an id that is already at 32767 is not bumped further, and recovers.
 #[test]
 fn epoch_32767_is_survived() {
     for level in [V1, V2] {
@@ -138,7 +140,7 @@ fn epoch_32767_is_survived() {
         let owed = coordinator.shard.markers_owed_by(TX).expect("markers are owed");
         assert_eq!((owed.producer_id, owed.producer_epoch), (P, ProducerEpoch::MAX));
         coordinator.settle();
-        // A client that holds the last epoch it can hold is told of the rotation.
+        // At level 2, a client with the last usable epoch gets the new producer id.
         let told = coordinator.clone().init(Some((P, 32766)));
         assert_eq!(told, if level == V2 { "NONE 101/0" } else { "PRODUCER_FENCED" });
         let recovered = coordinator.init(None);
@@ -146,8 +148,8 @@ fn epoch_32767_is_survived() {
     }
 }
 
-/// coordinator trap 14: a client's EndTxn comes before the fence and decides, or after it and is told; there is no
-/// third way.
+/// coordinator trap 14: a client's EndTxn either precedes the fence and decides the outcome, or follows the abort. It
+/// cannot come between the two.
 /// Covers: coordinator trap 14
 #[test]
 fn no_request_comes_between_fence_and_abort() {
@@ -168,8 +170,8 @@ fn no_request_comes_between_fence_and_abort() {
     }
 }
 
-/// coordinator trap 15: under version 0 a second transaction has producer id and epoch of the first; the deadline of
-/// the first does not end it.
+/// coordinator trap 15: under version 0, consecutive transactions share a producer id and epoch, but the first one's
+/// deadline does not abort the second.
 /// Covers: coordinator trap 15
 #[test]
 fn a_deadline_is_that_of_the_open_transaction() {
@@ -185,12 +187,12 @@ fn a_deadline_is_that_of_the_open_transaction() {
     assert_eq!(
         coordinator.ask(&TransactionShard::tick()),
         Ok(Reply::Ticked(TickOutcome::Nothing)),
-        "a tick that comes for nothing does nothing"
+        "a tick with nothing due has no effect"
     );
     assert_eq!(coordinator.state(), (Ongoing, P, 5));
 }
 
-/// The new instance and the timeout fence alike, and a fenced id needs a producer id only where it rotates.
+/// A new instance and a timeout fence in the same way. Fencing needs a fresh producer id only for a rotation.
 #[test]
 fn only_a_rotation_needs_a_producer_id() {
     let mut coordinator = Coordinator::with(V2, txn_at(Ongoing, V2, 32766));

@@ -6,7 +6,7 @@ use fencepost_types::{Millis, ProducerEpoch, ProducerId};
 
 use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
 
-/// The expected pairs of one row of §6: none, current, last, stale, future, foreign producer id.
+/// The expected ids and epochs for one row of coordinator §6: none, current, last, stale, future, foreign producer id.
 fn expected_pairs(txn: &TxnMetadata) -> [Option<(ProducerId, i16)>; 6] {
     let epoch = txn.producer_epoch.0;
     [
@@ -19,16 +19,16 @@ fn expected_pairs(txn: &TxnMetadata) -> [Option<(ProducerId, i16)>; 6] {
     ]
 }
 
-/// §6, step 11: every state by every expected pair.
+/// coordinator §6, step 11: every combination of state and expected id and epoch.
 #[test]
 fn every_state_by_every_expected_pair() {
     let fenced = "PRODUCER_FENCED";
     let idle = ["Empty: NONE 100/6", "Empty: NONE 100/6", "Empty: NONE 100/5", fenced, fenced, fenced]
         .map(String::from);
-    // In Ongoing the epoch is not compared, the producer id is.
+    // In Ongoing, only the producer id is compared, not the epoch.
     let abort = "PrepareAbort: fencing";
     let open = [abort, abort, abort, abort, abort, fenced].map(String::from);
-    // While completing, nothing else matters (step 9 comes before step 10).
+    // A completing transaction rejects every request (step 9 comes before step 10).
     let completing = ["CONCURRENT_TRANSACTIONS"; 6].map(String::from);
     for version in [V0, V2] {
         for (state, answers) in [
@@ -46,8 +46,9 @@ fn every_state_by_every_expected_pair() {
     }
 }
 
-/// §6, step 11, E ≥ 32766: a rotation where the pair is current or none; the legal retry of the last bump gets the
-/// same answer, any other epoch is fenced (coordinator trap 10: Kafka answers both UNKNOWN_SERVER_ERROR).
+/// coordinator §6, step 11, E ≥ 32766: the id rotates if the expected epoch is current or absent. A retry of the last
+/// bump gets the same response, and any other epoch is fenced (coordinator trap 10: Kafka returns UNKNOWN_SERVER_ERROR
+/// for both).
 /// Covers: coordinator trap 10
 #[test]
 fn exhausted_epochs_rotate_and_the_last_bump_can_be_asked_for_again() {
@@ -57,15 +58,15 @@ fn exhausted_epochs_rotate_and_the_last_bump_can_be_asked_for_again() {
         let txn = txn_at(state, V0, 32766);
         let seen = expected_pairs(&txn).map(|expected| decided(&txn, &with_fresh(init(expected))));
         assert_eq!(seen, [rotated, rotated, "Empty: NONE 100/32766", fenced, fenced, fenced], "{state}");
-        // Nobody may hold 32767: its last epoch gets a rotation.
+        // No client may hold 32767, so a retry with the last epoch rotates.
         let beyond = txn_at(state, V0, 32767);
         let seen = expected_pairs(&beyond).map(|expected| decided(&beyond, &with_fresh(init(expected))));
         assert_eq!(seen, [rotated, rotated, rotated, fenced, rotated, fenced], "{state}");
     }
 }
 
-/// The answer of a rotation may be lost as often as it likes, over failovers too, at every level; a transaction of the new pair,
-/// or a new instance, ends that (issue 12, A2; coordinator traps 9 and 10; KAFKA-20357).
+/// A rotation can be retried any number of times, at every level and across failovers, until the new producer id starts
+/// a transaction or a new instance initializes (coordinator traps 9 and 10; KAFKA-20357).
 /// Covers: coordinator trap 10
 #[test]
 fn a_rotation_can_be_asked_for_until_it_is_heard_of() {
@@ -94,7 +95,8 @@ fn a_rotation_can_be_asked_for_until_it_is_heard_of() {
     }
 }
 
-/// §6: a rotation asks for a producer id, and nothing else does. One that is in use already is none.
+/// coordinator §6: only new transactional ids and rotations need a fresh producer id. One that is already in use is not
+/// accepted.
 #[test]
 fn only_new_ids_and_rotations_need_a_producer_id() {
     let needed = "COORDINATOR_LOAD_IN_PROGRESS";
@@ -113,7 +115,8 @@ fn only_new_ids_and_rotations_need_a_producer_id() {
     }
 }
 
-/// §6, first row: a record without an epoch counts as new, whatever pair is expected (coordinator trap 28).
+/// coordinator §6, first row: a record without an epoch counts as new, whatever id and epoch the request expects
+/// (coordinator trap 28).
 /// Covers: coordinator trap 28
 #[test]
 fn an_id_without_an_epoch_begins_at_0() {
@@ -124,8 +127,8 @@ fn an_id_without_an_epoch_begins_at_0() {
     }
 }
 
-/// §6, step 8: an unknown id takes no notice of an expected pair. The first record names the producer id as its own
-/// predecessor, as Kafka's does.
+/// coordinator §6, step 8: an unknown id ignores the expected producer id and epoch. The first record names the
+/// producer id as its own predecessor, as Kafka's does.
 #[test]
 fn an_unknown_id_begins_anew() {
     for expected in [None, Some((STRANGER, 7))] {
@@ -136,7 +139,7 @@ fn an_unknown_id_begins_anew() {
     }
 }
 
-/// coordinator trap 28: here a first append that fails leaves nothing at all; the id is as unknown as before.
+/// coordinator trap 28: a failed first append leaves no state, so the id stays unknown.
 #[test]
 fn a_failed_first_append_leaves_nothing() {
     use fencepost_coordinator::{Shard, Token};
@@ -149,7 +152,7 @@ fn a_failed_first_append_leaves_nothing() {
     assert_eq!(coordinator.init(None), "NONE 100/0");
 }
 
-/// §6, steps 1 to 6: the checks that need no state, and their order.
+/// coordinator §6, steps 1 to 6: the checks that need no state, and their order.
 #[test]
 fn what_is_checked_before_the_state() {
     let asked = |change: &dyn Fn(&mut InitProducerId)| {
@@ -180,7 +183,8 @@ fn what_is_checked_before_the_state() {
     assert_eq!(asked(&both), "TRANSACTIONAL_ID_AUTHORIZATION_FAILED");
 }
 
-/// §6, step 1: one half of an expected pair alone is refused, with or without a transactional id.
+/// coordinator §6, step 1: a request that sets only one of the expected producer id and epoch is rejected, with or
+/// without a transactional id.
 #[test]
 fn half_an_expected_pair_is_refused() {
     let pair = |id, epoch| ExpectedProducer::from_wire(ProducerId(id), ProducerEpoch(epoch));
@@ -191,7 +195,7 @@ fn half_an_expected_pair_is_refused() {
     assert_eq!(pair(5, 0), Ok(Some(both)));
 }
 
-/// KIP-939, as far as Kafka 4.4 has it: with two-phase commit enabled the timeout asked for does not matter.
+/// KIP-939, as far as Kafka 4.4 implements it: two-phase commit ignores the requested timeout.
 #[test]
 fn two_phase_commit_never_times_out() {
     let mut coordinator = Coordinator::new();
@@ -207,8 +211,8 @@ fn two_phase_commit_never_times_out() {
     assert!(coordinator.txn().is_two_phase_commit());
 }
 
-/// §6: a later InitProducerId replaces the timeout. It writes an Empty record even where it only repeats an answer,
-/// and keeps the client's version.
+/// coordinator §6: a later InitProducerId replaces the timeout. It writes an Empty record even for a retry, and keeps
+/// the client's version.
 #[test]
 fn every_success_writes_an_empty_record() {
     let mut coordinator = Coordinator::with(V2, txn_in(CompleteAbort, V2));
@@ -223,8 +227,8 @@ fn every_success_writes_an_empty_record() {
     assert_eq!((txn.last_update, txn.client_transaction_version), (Millis(T), V2));
 }
 
-/// KIP-360: the same expected epoch again gets the same answer; the one before is fenced. A bump without a pair
-/// forgets the last epoch, so the old instance is fenced at once.
+/// KIP-360: a retry with the same expected epoch gets the same response, and an older epoch is fenced. A bump without
+/// an expected epoch clears the last epoch, which fences the old instance immediately.
 #[test]
 fn lost_answers_can_be_asked_for_again() {
     let mut coordinator = Coordinator::new();
@@ -238,7 +242,7 @@ fn lost_answers_can_be_asked_for_again() {
     assert_eq!(coordinator.init(Some((P, 2))), "PRODUCER_FENCED");
 }
 
-/// §6: after a rotation the old pair may ask again, if it was named when the rotation happened.
+/// coordinator §6: a rotation can be retried with the old producer id and epoch if the original request carried them.
 #[test]
 fn a_rotation_can_be_asked_for_again() {
     let spent = txn_at(Empty, V0, 32766);
@@ -253,7 +257,8 @@ fn a_rotation_can_be_asked_for_again() {
     assert_eq!(coordinator.init(Some((P, 32766))), "PRODUCER_FENCED");
 }
 
-/// §6, Ongoing: the open transaction is aborted, the answer asks for a retry, and the retry bumps once more.
+/// coordinator §6, Ongoing: the open transaction is aborted, the response asks for a retry, and the retry bumps once
+/// more.
 #[test]
 fn a_new_instance_aborts_the_open_transaction() {
     let mut coordinator = Coordinator::with(V2, txn_in(Ongoing, V2));
@@ -267,7 +272,7 @@ fn a_new_instance_aborts_the_open_transaction() {
 }
 
 /// coordinator trap 32: a stale instance with the right producer id ends the transaction of its successor, and is
-/// fenced only when it comes again. Kafka behaves this way, and so do we.
+/// fenced only when it retries. Kafka behaves this way, and so do we.
 /// Covers: coordinator trap 32
 #[test]
 fn a_stale_instance_ends_its_successors_transaction() {

@@ -17,8 +17,8 @@ fn owed(coordinator: &Coordinator) -> Vec<i32> {
     owed.map_or(Vec::new(), |owed| owed.partitions.iter().map(|p| p.partition.0).collect())
 }
 
-/// §10.2, coordinator trap 19: what markers carry is read off the decided state; their version is that of the newest
-/// add or end, and of the finalized level where the coordinator aborts.
+/// coordinator §10.2, coordinator trap 19: marker fields come from the Prepare state. Their version is that of the
+/// latest add or EndTxn, or the finalized level if the coordinator aborted.
 /// Covers: coordinator trap 19
 #[test]
 fn what_markers_carry() {
@@ -50,7 +50,8 @@ fn what_markers_carry() {
     assert_eq!(opened_by_0.shard.markers_owed_by(TX).map(|owed| owed.transaction_version), Some(V2));
 }
 
-/// §10.4, X4: the last marker completes the transaction; until then only what is left is owed, and described.
+/// coordinator §10.4, X4: the last marker completes the transaction; until then only the remaining partitions are owed
+/// and described.
 #[test]
 fn the_last_marker_completes() {
     let mut coordinator = Coordinator::with(V2, txn_in(PrepareCommit, V2));
@@ -66,7 +67,7 @@ fn the_last_marker_completes() {
     assert_eq!(coordinator.ask(&last), Ok(Reply::Markers(MarkersLeft::Outdated)));
 }
 
-/// News about partitions that are not in the transaction, or about nobody, changes nothing.
+/// A report for an unknown id, or for partitions outside the transaction, has no effect.
 #[test]
 fn news_about_nothing_changes_nothing() {
     let mut coordinator = Coordinator::with(V2, txn_in(PrepareCommit, V2));
@@ -88,7 +89,7 @@ fn news_about_nothing_changes_nothing() {
 }
 
 /// Under version 0 two transactions have the same producer id and epoch. A late report about the first must not count
-/// for the second: decisions are told apart by where they lie in the log.
+/// for the second: a decision is identified by its log offset.
 #[test]
 fn a_late_report_does_not_count_for_the_next_transaction() {
     let mut coordinator = Coordinator::with(V2, txn_in(TransactionState::Ongoing, V0));
@@ -104,8 +105,8 @@ fn a_late_report_does_not_count_for_the_next_transaction() {
     assert_eq!(coordinator.state(), (CompleteAbort, P, 5));
 }
 
-/// §3, X5: acknowledgements are not in the log; after a load every partition is owed its marker again, with the same
-/// outcome (§17.5).
+/// coordinator §3, X5: acknowledgements are not in the log; after a load every partition is owed its marker again, with
+/// the same outcome (coordinator §17.5).
 #[test]
 fn after_a_load_everything_is_owed_again() {
     for (state, complete) in [(PrepareCommit, CompleteCommit), (PrepareAbort, CompleteAbort)] {
@@ -120,8 +121,7 @@ fn after_a_load_everything_is_owed_again() {
     }
 }
 
-/// coordinator traps 34 and 35: a partition leaves the owed ones by its marker, or because its topic id was seen
-/// deleted; nothing else takes it away, however long it lasts.
+/// coordinator traps 34 and 35: a marker stays owed indefinitely, until it is written or its topic id is seen deleted.
 /// Covers: coordinator trap 34, coordinator trap 35
 #[test]
 fn only_a_marker_or_a_deletion_settles_a_partition() {
@@ -137,8 +137,8 @@ fn only_a_marker_or_a_deletion_settles_a_partition() {
     assert_eq!(coordinator.state().0, CompleteCommit);
 }
 
-/// coordinator trap 18: a marker that is refused for good leaves the transaction decided, with that partition owed
-/// and described but asked no more; waiting for it is no use. A load tries again.
+/// coordinator trap 18: a permanently rejected marker leaves the transaction in its Prepare state. The partition is
+/// still described, but is not retried until the next load, and requests do not wait for it.
 /// Covers: coordinator trap 18
 #[test]
 fn a_refused_marker_leaves_the_transaction_decided() {
@@ -167,7 +167,7 @@ fn a_refused_marker_leaves_the_transaction_decided() {
     assert_eq!(coordinator.state().0, CompleteCommit);
 }
 
-/// A marker that was given up and turns out to be written after all is settled; the reverse does not undo it.
+/// A marker reported as written stays settled, whether it is given up before or after that report.
 #[test]
 fn written_outweighs_given_up() {
     let mut coordinator = Coordinator::with(V2, txn_in(PrepareAbort, V2));
@@ -180,8 +180,8 @@ fn written_outweighs_given_up() {
     assert_eq!(owed(&coordinator), [1]);
 }
 
-/// §10.4: a Complete record that could not be appended has changed nothing; the last marker is owed still, and its
-/// report again completes the transaction.
+/// coordinator §10.4: if the Complete record cannot be appended, the last marker stays owed, and reporting it again
+/// completes the transaction.
 #[test]
 fn a_failed_completion_can_be_tried_again() {
     let mut coordinator = Coordinator::with(V2, txn_in(PrepareCommit, V2));
@@ -192,7 +192,7 @@ fn a_failed_completion_can_be_tried_again() {
     assert_eq!(coordinator.ask(&all), Ok(Reply::Markers(MarkersLeft::Nothing)));
 }
 
-/// §17.1: no next transaction before Complete is in the log.
+/// coordinator §17.1: the next transaction cannot start until the Complete record is in the log.
 #[test]
 fn no_next_transaction_before_completion() {
     let mut coordinator = Coordinator::with(V2, txn_in(PrepareCommit, V2));
@@ -203,7 +203,7 @@ fn no_next_transaction_before_completion() {
     coordinator.add((P, 5), &[0], V2);
 }
 
-/// Several decided transactions are owed in order of their ids, each by itself.
+/// Each decided transaction has its own owed markers, listed in id order.
 #[test]
 fn each_decided_transaction_owes_its_own() {
     let mut coordinator = Coordinator::with(V2, txn_in(PrepareCommit, V2));
@@ -216,7 +216,7 @@ fn each_decided_transaction_owes_its_own() {
     assert_eq!(coordinator.shard.markers_owed().count(), 0);
 }
 
-/// X4, X5: what is known of markers is of the newest decision and of its partitions; a check says so when it is not.
+/// X4, X5: `check` detects marker progress that is inconsistent with the latest decision and its partitions.
 #[test]
 #[should_panic(expected = "X4: tx owes nothing and is not complete")]
 fn a_check_notices_what_nobody_completes() {

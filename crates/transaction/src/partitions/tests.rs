@@ -10,8 +10,8 @@ use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbo
 /// Producers of one row: current, stale, future, foreign producer id.
 const PRODUCERS: [(ProducerId, i16); 4] = [(P, 5), (P, 4), (P, 6), (STRANGER, 5)];
 
-/// §7.1: every state by every producer. While completing, even a wrong producer is told to come again
-/// (coordinator trap 2).
+/// coordinator §7.1: every combination of state and producer. While the transaction is completing, even a wrong
+/// producer gets a retriable error (coordinator trap 2).
 /// Covers: coordinator trap 2
 #[test]
 fn adding_in_every_state_by_every_producer() {
@@ -32,8 +32,8 @@ fn adding_in_every_state_by_every_producer() {
     }
 }
 
-/// §7.2: every state by every producer. Completing comes after the producer, so that the first produce after an add
-/// does not fail (coordinator trap 3, KAFKA-14904). Nothing is written.
+/// coordinator §7.2: every combination of state and producer. Completing is checked after the producer, so that the
+/// first produce after an add does not fail (coordinator trap 3, KAFKA-14904). Nothing is written.
 /// Covers: coordinator trap 3
 #[test]
 fn verifying_in_every_state_by_every_producer() {
@@ -52,7 +52,7 @@ fn verifying_in_every_state_by_every_producer() {
     }
 }
 
-/// §7.2: each partition has its own answer, in the order asked.
+/// coordinator §7.2: each partition gets its own result, in request order.
 #[test]
 fn partitions_are_verified_one_by_one() {
     let mut coordinator = Coordinator::with(V2, txn_in(Ongoing, V0));
@@ -64,7 +64,7 @@ fn partitions_are_verified_one_by_one() {
     assert_eq!(coordinator.log.len(), 1);
 }
 
-/// §7.1: unknown and empty ids.
+/// coordinator §7.1: unknown and empty ids.
 #[test]
 fn unknown_and_empty_ids_are_refused() {
     let mut coordinator = Coordinator::new();
@@ -82,7 +82,7 @@ fn unknown_and_empty_ids_are_refused() {
     }
 }
 
-/// §7.1, step 8: what is there already is not written again; what is new joins it.
+/// coordinator §7.1, step 8: a record is written only if the request adds a new partition.
 #[test]
 fn adding_again_writes_nothing() {
     let mut coordinator = Coordinator::with(V2, txn_in(Empty, V0));
@@ -93,7 +93,7 @@ fn adding_again_writes_nothing() {
     assert_eq!(coordinator.txn().partitions, orders(&[0, 1, 2]).into_iter().collect());
 }
 
-/// §7.1: an empty list opens a transaction without partitions, which can be committed, and which times out.
+/// coordinator §7.1: an empty list opens a transaction without partitions, which can be committed, and which times out.
 #[test]
 fn an_empty_list_opens_a_transaction() {
     let mut coordinator = Coordinator::with(V2, txn_in(CompleteCommit, V0));
@@ -108,7 +108,7 @@ fn an_empty_list_opens_a_transaction() {
     assert_eq!(abandoned.state(), (CompleteAbort, P, 6));
 }
 
-/// §7.1: the start is that of the first partition; later ones do not move it, and the next transaction has its own.
+/// coordinator §7.1: the first partition sets a transaction's start time, and later ones do not change it.
 #[test]
 fn a_transaction_starts_with_its_first_partition() {
     let mut coordinator = Coordinator::with(V2, txn_in(Empty, V0));
@@ -126,7 +126,7 @@ fn a_transaction_starts_with_its_first_partition() {
     assert_eq!(coordinator.txn().partitions, orders(&[1]).into_iter().collect());
 }
 
-/// §7.1: the newest add decides the version of the transaction.
+/// coordinator §7.1: the newest add decides the version of the transaction.
 #[test]
 fn the_newest_add_decides_the_version() {
     let mut coordinator = Coordinator::with(V2, txn_in(Empty, V0));
@@ -136,7 +136,7 @@ fn the_newest_add_decides_the_version() {
     assert_eq!(coordinator.written(1), ["Ongoing 100/5", "Ongoing 100/5 TV2", "Ongoing 100/5"]);
 }
 
-/// coordinator trap 28: an id without an epoch takes no client's word for it.
+/// coordinator trap 28: an id without an epoch matches no request epoch, not even −1.
 /// Covers: coordinator trap 28
 #[test]
 fn no_epoch_never_matches() {
@@ -149,12 +149,13 @@ fn no_epoch_never_matches() {
         decided(&txn, &end((P, -1), Abort, V2)),
     ];
     assert_eq!(answers, ["PRODUCER_FENCED"; 4].map(String::from));
-    // Nor is it the epoch before 0, which would make it the retry of an end.
+    // Nor does −1 count as the epoch before 0, which would make this an EndTxn retry.
     let ended = txn_at(CompleteAbort, V2, 0);
     assert_eq!(decided(&ended, &end((P, -1), Abort, V2)), "PRODUCER_FENCED");
 }
 
-/// coordinator trap 24: a stale epoch gets no ride on an add of the current one; each request stands for itself.
+/// coordinator trap 24: each request is checked on its own, so a stale epoch is fenced even if the current epoch adds
+/// the same partition.
 /// Covers: coordinator trap 24
 #[test]
 fn a_stale_epoch_does_not_ride_along() {

@@ -59,7 +59,7 @@ fn golden_vectors() {
     assert_eq!(tombstone.encode(), (Some(bytes(VECTOR_KEY)), None));
 }
 
-/// The fields of a record as one line of the golden file says them.
+/// Formats a record's fields as a line of the golden file.
 fn fields(value: &TransactionValue) -> String {
     let TransactionValue { version, txn } = value;
     let names: Vec<_> = txn.partitions.iter().map(|partition| format!("{partition}")).collect();
@@ -94,9 +94,9 @@ fn kafkas_log() -> Vec<(Bytes, Option<Bytes>, Option<&'static str>)> {
         .collect()
 }
 
-/// Every record of a log that Kafka wrote is read with every field, and written again to the same bytes; the previous producer
-/// id is mostly the record's own (storage-formats trap 33). (Order of partitions means nothing; Kafka happened to write them in
-/// order.)
+/// Every record in a log written by Kafka decodes fully and re-encodes to the same bytes. The previous producer id
+/// usually equals the current one (storage-formats trap 33). Partition order is not significant; Kafka happened to
+/// write them sorted.
 /// Covers: storage-formats trap 33, golden/coordinator
 #[test]
 fn kafkas_log_is_read_and_written_again() {
@@ -127,8 +127,8 @@ fn kafka_described(when: &str) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Kafka's log, loaded: every id as Kafka described it before it was killed; and, with the markers written that are
-/// owed, as Kafka described it after it had started again (§17.5).
+/// After loading Kafka's log, every id matches Kafka's description before it was killed. After the owed markers are
+/// written, every id matches Kafka's description after its restart (coordinator §17.5).
 /// Covers: golden/coordinator
 #[test]
 fn kafkas_log_is_loaded_and_carried_on() {
@@ -145,8 +145,8 @@ fn kafkas_log_is_loaded_and_carried_on() {
     assert_eq!(described(&coordinator.shard), kafka_described("after"));
 }
 
-/// coordinator trap 9: the last epoch is in the log. Where it follows from the rest, as at the end of a transaction
-/// under version 2, a value is exactly Kafka's; elsewhere a tag of ours carries it.
+/// coordinator trap 9: the last epoch is persisted. If it can be derived, as after a version 2 EndTxn, the value is
+/// identical to Kafka's. Otherwise an extra tag carries it.
 /// Covers: coordinator trap 9
 #[test]
 fn the_last_epoch_is_in_the_log() {
@@ -167,7 +167,7 @@ fn the_last_epoch_is_in_the_log() {
     let mut rotated = txn_at(TransactionState::CompleteCommit, V2, 0);
     (rotated.previous_producer_id, rotated.last_producer_epoch) = (ProducerId(90), ProducerEpoch(32766));
     assert_eq!(rotated.derived_last_producer_epoch(), ProducerEpoch(32766));
-    // A record of Kafka before 4.3 does not tell.
+    // It cannot be derived from a record written before Kafka 4.3.
     rotated.previous_producer_id = ProducerId::NONE;
     assert_eq!(rotated.derived_last_producer_epoch(), ProducerEpoch::NONE);
     let none =
@@ -175,8 +175,8 @@ fn the_last_epoch_is_in_the_log() {
     assert!(!ends(&record(TX, none)).contains("904e"));
 }
 
-/// The producer id before the current one is in the log: right after a rotation Kafka's previous producer id says it,
-/// from then on a tag of ours does, because to Kafka that field is a right to end the open transaction.
+/// The replaced producer id is persisted: in Kafka's previous-producer-id field right after a rotation, and in an extra
+/// tag from then on, because Kafka lets the id in that field end the open transaction.
 #[test]
 fn the_replaced_producer_id_is_in_the_log() {
     let our_tag = "914e08000000000000005a";
@@ -198,7 +198,7 @@ fn the_replaced_producer_id_is_in_the_log() {
     }
 }
 
-/// coordinator trap 9, storage-formats trap 27: legal retries are answered after a failover as before (KAFKA-20310,
+/// coordinator trap 9, storage-formats trap 27: valid retries get the same response after a failover (KAFKA-20310,
 /// KAFKA-20357).
 /// Covers: storage-formats trap 27, coordinator trap 9
 #[test]
@@ -211,7 +211,7 @@ fn a_failover_forgets_no_retry() {
     two.restart();
     assert_eq!(two.end((P, 5), Commit, V2), "NONE 100/6");
     assert_eq!(two.init(Some((P, 5))), "NONE 100/6");
-    // A rotation: the producer id that follows while it is in flight, the one before when it is done.
+    // A rotation persists the next producer id while in progress, and the previous one when done.
     let mut three = Coordinator::with(V2, txn_at(TransactionState::Ongoing, V2, 32766));
     assert_eq!(three.end((P, 32766), Commit, V2), "NONE 101/0");
     three.restart();
@@ -222,8 +222,8 @@ fn a_failover_forgets_no_retry() {
     assert_eq!(three.init(Some((P, 32766))), "NONE 101/0");
 }
 
-/// coordinator trap 21: at level 0 a transaction of version 2 is written without the tags; it is not refused. What a
-/// failover then forgets ends well nevertheless: markers of version 0, and a rotation at the next InitProducerId.
+/// coordinator trap 21: at level 0, a version 2 transaction is accepted and written without tags. It still completes
+/// after a failover, with version 0 markers and a rotation at the next InitProducerId.
 /// Covers: coordinator trap 21
 #[test]
 fn level_0_writes_version_2_transactions_without_tags() {
@@ -240,7 +240,7 @@ fn level_0_writes_version_2_transactions_without_tags() {
     assert_eq!(coordinator.init(None), "NONE 102/0");
 }
 
-/// §4: the level decides the version of values, from the next record on.
+/// coordinator §4: the level decides the version of values, from the next record on.
 #[test]
 fn the_level_decides_the_value_version() {
     for (level, version) in [(V0, 0), (V1, 1), (V2, 1)] {
@@ -251,8 +251,8 @@ fn the_level_decides_the_value_version() {
     }
 }
 
-/// coordinator trap 9, issue 12, A2: at level 0 a value is flexible where it is the answer of an InitProducerId that may be lost, and
-/// there alone; a failover then answers the retry as before.
+/// coordinator trap 9: at level 0, only the result of an InitProducerId that may be retried is written in the flexible
+/// form. The retry then gets the same response after a failover.
 /// Covers: coordinator trap 9
 #[test]
 fn level_0_keeps_the_last_epoch() {
@@ -275,8 +275,8 @@ fn level_0_keeps_the_last_epoch() {
     assert_eq!(retried.init(Some((P, 5))), "NONE 100/6");
 }
 
-/// §4: unknown tags are skipped (one between Kafka's and ours, one beyond); unknown versions of keys and values are
-/// not ours.
+/// coordinator §4: unknown tags below and above ours are skipped, and so are records with an unknown key or value
+/// version.
 #[test]
 fn what_is_not_known_is_skipped() {
     let v1 = VECTOR_V1.replace(char::is_whitespace, "");
@@ -288,7 +288,7 @@ fn what_is_not_known_is_skipped() {
     assert_eq!(decode(VECTOR_KEY, Some(&v1.replacen("0001", "ffff", 1))), Ok(None));
 }
 
-/// What cannot be a record is an error: no key, half a value, a state that is never written.
+/// A missing key, a truncated value and a state that is never persisted are errors.
 #[test]
 fn what_is_broken_is_an_error() {
     assert_eq!(TransactionRecord::decode(None, None), Err(DecodeError::UnexpectedNull));
@@ -341,7 +341,7 @@ prop_compose! {
 }
 
 proptest! {
-    /// What is written is read back; version 0 keeps what it can.
+    /// Records round-trip, except for the fields that version 0 lacks.
     #[test]
     fn records_round_trip(txn in any_txn(), id in ".{0,20}", version in 0..2i16) {
         let kept = if version == 0 { txn.as_version_0() } else { txn.clone() };
@@ -353,7 +353,8 @@ proptest! {
         prop_assert_eq!(TransactionRecord::decode(key.as_ref(), value.as_ref()), Ok(Some(record(kept))));
     }
 
-    /// The codec generated from Kafka's schema reads what we write, but for our own fields, and we read what it writes.
+    /// The codec generated from Kafka's schema reads what we write, except for our own fields, and we read what it
+    /// writes.
     #[test]
     fn the_generated_codec_agrees(txn in any_txn(), version in 0..2i16) {
         use fencepost_records::persisted::transaction_log_key::TransactionLogKey;
@@ -405,7 +406,7 @@ proptest! {
         let _ = TransactionRecord::decode(Some(&bytes(VECTOR_KEY)), Some(&value));
     }
 
-    /// A record of any content harms nobody: whatever is asked then is decided or refused, without a panic.
+    /// No record content makes a later request panic.
     #[test]
     fn odd_records_are_survived(txn in any_txn(), ms: i64, epoch_below in 0..2i16) {
         use crate::testing::*;

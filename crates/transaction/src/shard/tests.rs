@@ -11,7 +11,7 @@ use fencepost_coordinator::{Record, Shard, Token};
 use fencepost_types::{ProducerEpoch, ProducerId, TransactionResult, TransactionVersion};
 use proptest::prelude::*;
 
-/// One step of a random run. Producers are named by how they stand to the current one.
+/// One step of a random run. Producers are specified relative to the current one.
 #[derive(Clone, Debug)]
 enum Step {
     Init { expected: Option<Named> },
@@ -29,9 +29,9 @@ enum Step {
 
 #[derive(Clone, Copy, Debug)]
 struct Named {
-    /// The current producer id, the previous one, or a stranger's.
+    /// The current producer id, the previous one, or an unknown one.
     who: u8,
-    /// How far below the current epoch; the last epoch above 2.
+    /// Distance below the current epoch. Values above 2 select the last epoch.
     below: i16,
 }
 
@@ -80,19 +80,19 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A run, with what must hold over its whole length.
+/// A run, with the history needed to check its invariants.
 struct Run {
     coordinator: Coordinator,
-    /// Reports that were made once and may come again.
+    /// Earlier marker reports that may be delivered again.
     reports: Vec<Request>,
     seen: usize,
     /// X2: the highest epoch of each producer id.
     highest: BTreeMap<ProducerId, ProducerEpoch>,
-    /// X4: what is decided and not complete.
+    /// X4: the state of the transaction that is completing.
     decided: Option<TransactionState>,
-    /// Whether a timeout has come.
+    /// Whether a transaction has timed out.
     timed_out: bool,
-    /// X3: producers of decided transactions, while version 2 alone is spoken.
+    /// X3: the producer ids and epochs of decided transactions, in runs that use only version 2.
     spent: BTreeSet<(ProducerId, ProducerEpoch)>,
 }
 
@@ -155,7 +155,7 @@ impl Run {
         self.look_at_the_log(open.as_ref(), only_version_2);
         self.timed_out |= matches!(answer, Ok(Reply::Ticked(TickOutcome::TimedOut(_))));
         if let (Ok(Reply::Ended { .. }), Request::EndTxn(end)) = (&answer, &request) {
-            // §17.4: what the client was told is what is decided, or complete already.
+            // coordinator §17.4: the outcome acknowledged to the client is prepared or already complete.
             let state = self.coordinator.txn().state;
             let told = [TransactionState::prepared(end.result), TransactionState::completed(end.result)];
             assert!(told.contains(&state), "told {:?}, but {state}", end.result);
@@ -189,7 +189,7 @@ impl Run {
         self.seen = self.coordinator.log.len();
     }
 
-    /// §17.4 and 5: whatever is decided completes with the same outcome once leaders answer.
+    /// coordinator §17.4 and 5: a decided transaction completes with the same outcome once leaders respond.
     fn end(mut self, only_version_2: bool) {
         let decided = self.decided;
         self.coordinator.restart();
@@ -231,8 +231,8 @@ fn epoch() -> impl Strategy<Value = i16> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
-    /// X1, X2, X4, X5 and §17 over any mix of versions, at every level. `Coordinator::ask` compares live and loaded
-    /// state after each step.
+    /// X1, X2, X4, X5 and coordinator §17 over any mix of versions, at every level. `Coordinator::ask` compares live
+    /// and loaded state after each step.
     #[test]
     fn invariants_hold_over_any_mix(level in 0..3i16, epoch in epoch(), steps in steps()) {
         run(TransactionVersion::from_level(level), epoch, false, steps);
@@ -245,7 +245,7 @@ proptest! {
     }
 }
 
-/// The random runs reach what they are for: each of these is seen within a few hundred of them.
+/// A few hundred random runs reach each of these corner cases.
 #[test]
 fn random_runs_reach_every_corner() {
     use proptest::strategy::ValueTree;
@@ -277,7 +277,7 @@ fn random_runs_reach_every_corner() {
     }
 }
 
-/// X2: a check notices two ids with one producer id.
+/// X2: `check` detects two ids with one producer id.
 #[test]
 #[should_panic(expected = "X2: tx shares producer id 100")]
 fn a_check_notices_a_shared_producer_id() {
@@ -286,7 +286,7 @@ fn a_check_notices_a_shared_producer_id() {
     coordinator.shard.check();
 }
 
-/// X1: what a load would give is all there is from level 1 on; at level 0 it is what a value without tags holds.
+/// X1: from level 1 on, a load restores the whole state. At level 0 it restores only the untagged fields.
 #[test]
 fn what_a_load_would_give() {
     let whole = txn_in(TransactionState::Ongoing, V2);

@@ -1,7 +1,7 @@
 use super::*;
 use fencepost_types::{PartitionIndex, partition_for};
 
-/// §5: bytes and names, both ways; Dead and PrepareEpochFence are never written.
+/// coordinator §5: bytes and names, both ways; Dead and PrepareEpochFence are never written.
 #[test]
 fn states_have_kafkas_bytes_and_names() {
     for (byte, state) in TransactionState::ALL.into_iter().enumerate() {
@@ -17,7 +17,7 @@ fn states_have_kafkas_bytes_and_names() {
     }
 }
 
-/// §5: the allowed predecessors, as the table has them; only version 2 aborts what is not open.
+/// coordinator §5: the valid previous states match the table. Only version 2 can abort with no open transaction.
 #[test]
 fn states_have_their_predecessors() {
     let table = |version| {
@@ -39,7 +39,7 @@ fn states_have_their_predecessors() {
     }
 }
 
-/// coordinator trap 1: the partition of a transactional id, as Kafka computed it for these, among 50.
+/// coordinator trap 1: transactional ids map to the same partition out of 50 as in Kafka.
 /// Covers: coordinator trap 1
 #[test]
 fn ids_have_kafkas_partitions() {

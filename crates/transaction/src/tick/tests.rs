@@ -19,7 +19,7 @@ fn with_producer(mut txn: TxnMetadata, producer_id: i64) -> TxnMetadata {
     txn
 }
 
-/// §9.4: start + timeout **<** now, to the millisecond (X7).
+/// coordinator §9.4: start + timeout **<** now, to the millisecond (X7).
 #[test]
 fn a_timeout_is_exact_to_the_millisecond() {
     for timeout_ms in [1, 700, 60_000] {
@@ -42,7 +42,7 @@ fn a_timeout_is_exact_to_the_millisecond() {
     }
 }
 
-/// coordinator trap 16: a timeout of i32::MAX is that of a two-phase commit, and never comes.
+/// coordinator trap 16: a timeout of i32::MAX marks a two-phase commit and never fires.
 /// Covers: coordinator trap 16
 #[test]
 fn two_phase_commit_waits_for_ever() {
@@ -58,7 +58,7 @@ fn two_phase_commit_waits_for_ever() {
     assert_eq!(just_below.tick().len(), 1);
 }
 
-/// §9.4: nothing but an open transaction times out. A decided one that waits for markers is left alone.
+/// coordinator §9.4: only an open transaction times out. A decided one that waits for markers is left alone.
 #[test]
 fn only_open_transactions_time_out() {
     for state in TransactionState::ALL {
@@ -69,7 +69,7 @@ fn only_open_transactions_time_out() {
     }
 }
 
-/// §3: an open transaction keeps its start over a load; one that timed out meanwhile is due at once.
+/// coordinator §3: an open transaction keeps its start time across a load; one that timed out meanwhile is due at once.
 #[test]
 fn timeouts_survive_a_load() {
     let mut coordinator = Coordinator::with(V2, txn_in(Ongoing, V2));
@@ -94,7 +94,7 @@ fn timeouts_come_in_order() {
     assert_eq!(coordinator.tick(), expected);
 }
 
-/// A timeout that needs a producer id, while there is none, holds up neither later timeouts nor expiry.
+/// A timeout that is waiting for a producer id blocks neither later timeouts nor expiry.
 #[test]
 fn a_missing_producer_id_holds_up_nobody_else() {
     let first = TxnMetadata { start: Millis(T - 30), ..txn_at(Ongoing, V2, 32766) };
@@ -110,8 +110,8 @@ fn a_missing_producer_id_holds_up_nobody_else() {
     assert_eq!(coordinator.tick(), [TickOutcome::TimedOut(id(TX))]);
 }
 
-/// §10.4: a decided transaction without partitions owes no marker; it is complete at once, whatever the clock shows,
-/// and also after a load.
+/// coordinator §10.4: a decided transaction without partitions owes no marker; it is complete at once, whatever the
+/// clock shows, and also after a load.
 #[test]
 fn a_decision_without_partitions_is_due_at_once() {
     let mut coordinator = Coordinator::with(V2, txn_in(Empty, V2));
@@ -123,9 +123,9 @@ fn a_decision_without_partitions_is_due_at_once() {
     assert_eq!(coordinator.state(), (CompleteAbort, P, 6));
 }
 
-/// §14: an id without an open transaction is forgotten, with a tombstone, once its last update is
-/// `transactional.id.expiration.ms` old; requests then find it unknown, and InitProducerId begins anew, whatever pair
-/// it expects.
+/// coordinator §14: an id with no open transaction is tombstoned once its last update is
+/// `transactional.id.expiration.ms` old. It is then unknown, and InitProducerId starts afresh, whatever id and epoch it
+/// expects.
 #[test]
 fn unused_ids_are_forgotten() {
     let week_ms = 604_800_000;
@@ -149,7 +149,7 @@ fn unused_ids_are_forgotten() {
     }
 }
 
-/// §14: an id in use is kept. So is one whose epoch is none kept no longer than others (coordinator trap 28).
+/// coordinator §14: an id in use is kept. An id with epoch −1 expires like any other (coordinator trap 28).
 /// Covers: coordinator trap 28
 #[test]
 fn ids_in_use_are_kept() {
@@ -164,7 +164,7 @@ fn ids_in_use_are_kept() {
     assert_eq!(negative.tick(), [TickOutcome::Expired(1)]);
 }
 
-/// A changed expiration holds for ids that are there already.
+/// A changed expiration applies to existing ids.
 #[test]
 fn a_changed_expiration_counts_at_once() {
     let mut coordinator = Coordinator::with(V2, txn_in(Empty, V2));
@@ -173,7 +173,7 @@ fn a_changed_expiration_counts_at_once() {
     assert_eq!(coordinator.shard.next_deadline(), Some(Deadline::Wall(Millis(T - 10 + 3_000))));
 }
 
-/// The tombstones of one batch are bounded, in number and in bytes; a long id alone still fits.
+/// The tombstones of one batch are bounded, in number and in bytes; a single long id still fits.
 #[test]
 fn tombstones_are_bounded() {
     let mut coordinator = Coordinator::new();

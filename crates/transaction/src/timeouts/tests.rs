@@ -8,7 +8,7 @@ use TransactionState::{Ongoing, PrepareAbort};
 /// An hour.
 const HOUR_MS: i64 = 3_600_000;
 
-/// X7: the wall clock steps by an hour while a transaction is open; the timeout comes when so much time has gone by.
+/// X7: a one-hour wall-clock jump does not change when an open transaction times out.
 #[test]
 fn a_step_of_the_wall_clock_changes_no_timeout() {
     for step_ms in [-HOUR_MS, HOUR_MS, -1_000 * HOUR_MS, 1_000 * HOUR_MS] {
@@ -30,7 +30,7 @@ fn a_step_of_the_wall_clock_changes_no_timeout() {
         coordinator.now = stepped(60_001);
         assert_eq!(coordinator.tick(), [TickOutcome::TimedOut(TransactionalId::from(TX))], "{step_ms}");
         assert_eq!(coordinator.state(), (PrepareAbort, P, 6));
-        // What goes to the log is the wall clock's time.
+        // The log gets wall-clock times.
         assert_eq!(
             (coordinator.txn().start, coordinator.txn().last_update),
             (Millis(T), stepped(60_001).wall)
@@ -38,8 +38,8 @@ fn a_step_of_the_wall_clock_changes_no_timeout() {
     }
 }
 
-/// X7: at a load the wall clock says how much of the timeout is left. A start that lies in the future counts as now, so
-/// a transaction is kept for its own timeout at the most; one that is long over is due at once.
+/// X7: loading computes the remaining timeout from the wall clock. A future start time counts as now, so at most one
+/// full timeout remains. An overdue transaction is due immediately.
 #[test]
 fn a_load_asks_the_wall_clock_once() {
     for (age_ms, left_ms) in
@@ -50,10 +50,10 @@ fn a_load_asks_the_wall_clock_once() {
         assert_eq!(coordinator.shard.next_deadline(), Some(Deadline::Mono(mono(left_ms))), "{age_ms}");
     }
     let txn = TxnMetadata { start: Millis(i64::MIN), timeout_ms: i32::MIN, ..txn_in(Ongoing, V2) };
-    assert_eq!(txn.time_left_ms(Millis(i64::MAX)), Some(0), "numbers of a damaged record harm nobody");
+    assert_eq!(txn.time_left_ms(Millis(i64::MAX)), Some(0), "a damaged record's values are harmless");
 }
 
-/// A deadline goes with its transaction: an end, an abort and the next transaction do not meet the old one.
+/// A deadline is removed when its transaction ends, so it cannot affect the next one.
 #[test]
 fn a_deadline_goes_with_its_transaction() {
     let mut coordinator = Coordinator::with(V2, txn_in(TransactionState::Empty, V2));
@@ -72,7 +72,7 @@ fn a_deadline_goes_with_its_transaction() {
     assert_eq!(coordinator.shard.timeouts.next(), None);
 }
 
-/// A timeout and the expiry of another id are one deadline, due when either clock says so.
+/// One id's timeout and another's expiry combine into a deadline that is due on either clock.
 #[test]
 fn timeouts_and_expiry_are_due_on_their_own_clocks() {
     let mut coordinator = Coordinator::with(V2, txn_in(Ongoing, V2));
@@ -89,7 +89,7 @@ fn timeouts_and_expiry_are_due_on_their_own_clocks() {
     assert_eq!(coordinator.state(), (PrepareAbort, P, 6));
 }
 
-/// X7: a check notices a deadline of what is not open.
+/// X7: `check` detects a deadline with no open transaction.
 #[test]
 #[should_panic(expected = "X7: a deadline of tx")]
 fn a_check_notices_a_deadline_without_a_transaction() {

@@ -1,4 +1,4 @@
-//! What the tests of this crate share: a shard driven as the engine drives it, and states to begin from.
+//! Test fixtures: a shard driven the way the engine drives it, and initial states.
 
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
@@ -17,9 +17,9 @@ use crate::*;
 pub(crate) const TX: &str = "tx";
 /// The current producer id of [`txn_in`], and the first that [`Coordinator`] hands out.
 pub(crate) const P: ProducerId = ProducerId(100);
-/// The one that follows it.
+/// The next producer id allocated.
 pub(crate) const FRESH: ProducerId = ProducerId(101);
-/// One that nobody has.
+/// A producer id that is never assigned.
 pub(crate) const STRANGER: ProducerId = ProducerId(1 << 40);
 /// The time at which tests begin.
 pub(crate) const T: i64 = 1_700_000_000_000;
@@ -27,7 +27,7 @@ pub(crate) const T: i64 = 1_700_000_000_000;
 pub(crate) use TransactionResult::{Abort, Commit};
 pub(crate) use TransactionVersion::{V0, V1, V2};
 
-/// Where the monotonic clock stands when the wall clock shows [`T`]: before it there is room for the past.
+/// The monotonic time at wall time [`T`]. It is large enough for tests to use earlier times.
 const MONO_MS: i64 = 10_000_000;
 
 /// Both clocks at `ms` after [`T`].
@@ -66,7 +66,7 @@ impl Coordinator {
         Self { shard, log: Vec::new(), now: at(0), next_producer_id: P.0 }
     }
 
-    /// One that has [`TX`] in the log already.
+    /// A coordinator that has [`TX`] in the log already.
     pub(crate) fn with(transaction_version: TransactionVersion, txn: TxnMetadata) -> Self {
         let mut coordinator = Self::at_level(transaction_version);
         coordinator.next_producer_id = txn.producer_id.0.max(txn.next_producer_id.0) + 1;
@@ -87,7 +87,7 @@ impl Coordinator {
         self.shard.replay(LogPosition::plain(offset), record);
     }
 
-    /// Asks, and does what was decided.
+    /// Decides a request and applies the decision.
     pub(crate) fn ask(&mut self, request: &Request) -> Result<Reply, Refusal> {
         let decision = self.shard.decide(self.now, Token(7), request)?;
         assert_eq!(decision.transactional, None);
@@ -130,7 +130,7 @@ impl Coordinator {
         shard
     }
 
-    /// The process dies and comes back.
+    /// Simulates a crash and restart.
     pub(crate) fn restart(&mut self) {
         self.shard = self.loaded();
         self.shard.loaded(self.now);
@@ -168,7 +168,7 @@ impl Coordinator {
         word(&self.ask_with_ids(&end(producer, result, version)))
     }
 
-    /// Carries out every marker that is owed, and what is due at once.
+    /// Writes all owed markers and runs the work that is due immediately.
     pub(crate) fn settle(&mut self) {
         for owed in self.shard.markers_owed().collect::<Vec<_>>() {
             let written = Request::MarkersWritten(news(&owed));
@@ -192,14 +192,14 @@ impl Coordinator {
         self.settle();
     }
 
-    /// Ticks while something is due, and says what happened.
+    /// Ticks while something is due, and returns the outcomes.
     pub(crate) fn tick(&mut self) -> Vec<TickOutcome> {
         let mut outcomes = Vec::new();
         while self.shard.next_deadline().is_some_and(|due| due.is_due(self.now)) {
             match self.ask_with_ids(&TransactionShard::tick()) {
                 Ok(Reply::Ticked(TickOutcome::Nothing)) => panic!("something is due, and nothing is done"),
                 Ok(Reply::Ticked(outcome)) => outcomes.push(outcome),
-                other => panic!("a tick answers otherwise: {other:?}"),
+                other => panic!("unexpected reply to a tick: {other:?}"),
             }
         }
         outcomes
@@ -230,7 +230,7 @@ impl Coordinator {
     }
 }
 
-/// An answer in a word: NONE with the pair that came with it, or the code.
+/// Formats a reply: NONE with any producer id and epoch, or the error code.
 pub(crate) fn word(answer: &Result<Reply, Refusal>) -> String {
     match answer {
         Ok(Reply::ProducerId { producer_id, producer_epoch }) => {
@@ -253,7 +253,7 @@ pub(crate) fn word(answer: &Result<Reply, Refusal>) -> String {
     }
 }
 
-/// What `request` is answered when [`TX`] stands at `txn`.
+/// The formatted decision for `request` when [`TX`] is in state `txn`.
 pub(crate) fn decided(txn: &TxnMetadata, request: &Request) -> String {
     let coordinator = Coordinator::with(V2, txn.clone());
     words(&coordinator.shard.decide(coordinator.now, Token(7), request))
@@ -283,7 +283,7 @@ pub(crate) fn txn_in(state: TransactionState, version: TransactionVersion) -> Tx
     }
 }
 
-/// The same at another epoch, with the one before as last epoch.
+/// Like [`txn_in`], but at `epoch`, with `epoch - 1` as the last epoch.
 pub(crate) fn txn_at(state: TransactionState, version: TransactionVersion, epoch: i16) -> TxnMetadata {
     TxnMetadata {
         producer_epoch: ProducerEpoch(epoch),
@@ -351,7 +351,7 @@ pub(crate) fn end(
     })
 }
 
-/// News about all that is owed.
+/// A report that covers all owed markers.
 pub(crate) fn news(owed: &MarkersOwed) -> Markers {
     Markers {
         transactional_id: owed.transactional_id.clone(),
@@ -371,7 +371,7 @@ pub(crate) fn with_fresh(mut request: Request) -> Request {
     request
 }
 
-/// A decision in words: the states of what it writes, and its answer.
+/// Formats a decision: the states it writes and its reply.
 pub(crate) fn words(outcome: &Result<Decision<TransactionRecord, Soft, Reply>, Refusal>) -> String {
     match outcome {
         Err(refusal) => refusal.code().to_string(),

@@ -1,4 +1,4 @@
-//! §9.4: aborts that the coordinator starts itself.
+//! coordinator §9.4: aborts that the coordinator starts itself.
 
 use super::*;
 
@@ -13,7 +13,7 @@ enum Start {
 
 const STARTS: [Start; 2] = [Start::Timeout, Start::NewInstance];
 
-/// The image after an abort at `level` of a transaction that stood at `before`.
+/// The coordinator after it has aborted the transaction `before` at `level`.
 fn aborted(level: TransactionVersion, before: &TxnMetadata, start: Start) -> Coordinator {
     let mut coordinator = Coordinator::with(level, before.clone());
     match start {
@@ -112,7 +112,7 @@ fn afterwards(start: Start, opened: TransactionVersion) -> Vec<Case> {
     cases
 }
 
-/// A failed append has changed nothing; the next try raises the epoch once, at every level.
+/// A failed append changes nothing, and the next attempt bumps the epoch once, at every level.
 fn failed_appends() -> Vec<Case> {
     let mut cases = Vec::new();
     for (level, epoch, expected) in [
@@ -137,7 +137,7 @@ fn failed_appends() -> Vec<Case> {
     cases
 }
 
-/// The timeout scan: only what is open, and has been for longer than its timeout.
+/// Only transactions that have been open for longer than their timeout are aborted.
 fn scan() -> Vec<Case> {
     let mut cases = Vec::new();
     for version in [V0, V2] {
@@ -162,7 +162,7 @@ fn scan() -> Vec<Case> {
     cases
 }
 
-/// §9.4, every row and cell.
+/// coordinator §9.4, every row and cell.
 #[test]
 fn the_coordinators_own_aborts_cell_by_cell() {
     assert_all(&cases());

@@ -1,10 +1,10 @@
-//! §7: AddPartitionsToTxn, added and verified, and AddOffsetsToTxn.
+//! coordinator §7: AddPartitionsToTxn, added and verified, and AddOffsetsToTxn.
 
 use super::*;
 
 use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
 
-/// How a request names the producer, and what that is called.
+/// The producer ids and epochs that requests carry, each with a label.
 const PRODUCERS: [(&str, (ProducerId, i16)); 8] = [
     ("current", (P, 5)),
     ("last", (P, 4)),
@@ -54,7 +54,8 @@ fn adding(version: TransactionVersion) -> Vec<Case> {
                 let seen = outcome(V2, Some(&txn_in(state, before)), &add(producer, &[2], version));
                 let added = format!("Ongoing 100/5 L4{tag} -> NONE");
                 let (row, expected) = match (state, producer) {
-                    // Also for the right producer (row 7): here a decided transaction is the pending one.
+                    // Even for the right producer (row 7): a decided transaction plays the role of Kafka's pending
+                    // transition.
                     (PrepareCommit | PrepareAbort, (P, 5)) => ("7 decided", "CONCURRENT_TRANSACTIONS"),
                     (PrepareCommit | PrepareAbort, _) => ("4 completing", "CONCURRENT_TRANSACTIONS"),
                     (Empty | Ongoing | CompleteCommit | CompleteAbort, (STRANGER | FRESH, _)) => {
@@ -74,7 +75,7 @@ fn adding(version: TransactionVersion) -> Vec<Case> {
         let seen = outcome(V2, Some(&txn_in(Ongoing, V0)), &add((P, 5), partitions, version));
         cases.push(Case::new("7.1 | 8 there already", format!("{partitions:?}"), seen, "NONE"));
     }
-    // Nobody else is told so.
+    // No other producer gets this success response.
     for (name, producer) in PRODUCERS.into_iter().filter(|(_, producer)| *producer != (P, 5)) {
         let seen = outcome(V2, Some(&txn_in(Ongoing, V0)), &add(producer, &[0], version));
         let (row, expected) = match producer {
@@ -92,7 +93,7 @@ fn adding(version: TransactionVersion) -> Vec<Case> {
     cases
 }
 
-/// What an add writes: the start of the first add, the union of the partitions.
+/// An add keeps the first add's start time and writes the union of the partitions.
 fn added(version: TransactionVersion) -> Vec<Case> {
     let mut cases = Vec::new();
     for state in [Empty, Ongoing, CompleteCommit, CompleteAbort] {
@@ -130,7 +131,7 @@ fn verifying() -> Vec<Case> {
                 let seen = outcome(V2, Some(&txn_in(state, version)), &verify(producer, &[0, 1]));
                 let (row, expected) = match (state, producer) {
                     (_, (STRANGER | FRESH, _)) => ("2 other producer id", "INVALID_PRODUCER_ID_MAPPING"),
-                    // Completing or not: it is checked last (trap 3).
+                    // Completing is checked last (coordinator trap 3).
                     (PrepareCommit | PrepareAbort, (P, 5)) => ("2 decided", "CONCURRENT_TRANSACTIONS"),
                     (Ongoing, (P, 5)) => ("3 each partition", "NONE"),
                     (Empty | CompleteCommit | CompleteAbort, (P, 5)) => {
@@ -153,7 +154,7 @@ fn verifying() -> Vec<Case> {
     cases
 }
 
-/// §7.3: one partition of the offsets topic, as a client of version 0 adds any.
+/// coordinator §7.3: an offsets partition is added like any partition under version 0.
 fn offsets() -> Vec<Case> {
     let offsets_partition = || fencepost_types::TopicPartition::new("__consumer_offsets", 7);
     let mut cases = Vec::new();
@@ -184,7 +185,7 @@ fn offsets() -> Vec<Case> {
     cases
 }
 
-/// §7.1, §7.2 and §7.3, every row and cell.
+/// coordinator §7.1, §7.2 and §7.3, every row and cell.
 #[test]
 fn adding_and_verifying_cell_by_cell() {
     assert_all(&cases());

@@ -1,4 +1,4 @@
-//! §9.5 and §10.4: from Prepare* to Complete*.
+//! coordinator §9.5 and §10.4: from Prepare* to Complete*.
 
 use super::*;
 
@@ -43,7 +43,7 @@ fn completed(state: TransactionState, complete: &str, version: TransactionVersio
     ]
 }
 
-/// A next producer id takes over under version 2 alone; it is cleared in any case.
+/// The next producer id takes effect only under version 2, but is always cleared.
 fn rotating(state: TransactionState, complete: &str, version: TransactionVersion) -> Vec<Case> {
     let before = TxnMetadata { next_producer_id: FRESH, ..txn_at(state, version, i16::MAX) };
     let after = settled(before);
@@ -59,7 +59,7 @@ fn rotating(state: TransactionState, complete: &str, version: TransactionVersion
     )]
 }
 
-/// Not before every partition is settled, whatever the order, and at once where there is none.
+/// Completion waits for every partition, in any order, and is immediate if there are none.
 fn with_markers_left(state: TransactionState, version: TransactionVersion) -> Vec<Case> {
     let mut cases = Vec::new();
     for order in [[0, 1], [1, 0]] {
@@ -86,7 +86,7 @@ fn with_markers_left(state: TransactionState, version: TransactionVersion) -> Ve
     cases
 }
 
-/// §9.5 and §10.4, every row and cell.
+/// coordinator §9.5 and §10.4, every row and cell.
 #[test]
 fn prepare_complete_cell_by_cell() {
     assert_all(&cases());

@@ -1,4 +1,4 @@
-//! §9.2 and §9.3: EndTxn.
+//! coordinator §9.2 and §9.3: EndTxn.
 
 use super::*;
 
@@ -24,8 +24,8 @@ fn of_id(id: &str, version: TransactionVersion) -> Request {
     request
 }
 
-/// The rows by state: COMMIT, ABORT of the current producer. A decided transaction is the pending one, so that both
-/// results are told to come again there.
+/// Results of COMMIT and ABORT from the current producer, by state. A decided transaction counts as pending, so both
+/// get a retriable error.
 const VERSION_0: [(TransactionState, &str, &str); 6] = [
     (Empty, INVALID, INVALID),
     (Ongoing, "PrepareCommit 100/5 L4 -> NONE", "PrepareAbort 100/5 L4 -> NONE"),
@@ -71,7 +71,7 @@ fn under_version_0() -> Vec<Case> {
                 }
             }
         }
-        // The end of the epochs is nothing special: no rotation, no raise.
+        // An exhausted epoch causes neither a rotation nor a bump.
         for epoch in [0, LAST, i16::MAX] {
             let seen = outcome(V2, Some(&txn_at(Ongoing, V2, epoch)), &end((P, epoch), Commit, version));
             let expected = format!("PrepareCommit 100/{epoch} L{} -> NONE", epoch - 1);
@@ -105,7 +105,7 @@ fn under_version_2() -> Vec<Case> {
         let seen = outcome(V2, Some(&txn_in(Empty, V0)), &of_id(id, V2));
         cases.push(Case::new("9.3 | empty or unknown id", id, seen, expected));
     }
-    // 1: whoever asks, and whatever for.
+    // 1: applies to any producer and either result.
     for (state, (result, name)) in
         [PrepareCommit, PrepareAbort].into_iter().flat_map(|state| RESULTS.map(|result| (state, result)))
     {
@@ -146,7 +146,7 @@ fn under_version_2() -> Vec<Case> {
             ] {
                 cases.push(Case::new("9.3 | 2 other producer id", cell(relation), seen, MAPPING));
             }
-            // 3: neither current nor retry, above as below.
+            // 3: a higher or lower epoch that is neither current nor a retry.
             for epoch in [3, 6, 7, 0, -1, LAST, i16::MAX] {
                 cases.push(Case::new(
                     "9.3 | 3 other epoch",
@@ -155,7 +155,7 @@ fn under_version_2() -> Vec<Case> {
                     FENCED,
                 ));
             }
-            // The same right after a rotation, where the epoch before would be none.
+            // Repeat right after a rotation, where the previous epoch would be −1.
             for epoch in [LAST, 1, -1] {
                 let cell = cell(&format!("rotated, {epoch}"));
                 cases.push(Case::new("9.3 | 3 other epoch", cell, seen_rotated((P, epoch)), FENCED));
@@ -166,7 +166,7 @@ fn under_version_2() -> Vec<Case> {
     cases
 }
 
-/// §9.3, the Prepare image at the end of the epochs, and where no producer id is to be had.
+/// coordinator §9.3: the Prepare record at an exhausted epoch, with and without a fresh producer id.
 fn prepare_images() -> Vec<Case> {
     let mut cases = Vec::new();
     let rotates = |state: &str| format!("{state} 100/32767 L32766 N101 TV2 -> NONE 101/0");
@@ -194,7 +194,7 @@ fn prepare_images() -> Vec<Case> {
             "COORDINATOR_LOAD_IN_PROGRESS",
         ));
     }
-    // 32767 is not raised any more, and the epoch before it may ask again.
+    // 32767 is not bumped further, and the previous epoch counts as a retry.
     for (state, epoch, result, expected) in [
         (Ongoing, i16::MAX, Commit, rotates("PrepareCommit").as_str()),
         (Ongoing, i16::MAX, Abort, rotates("PrepareAbort").as_str()),
@@ -223,7 +223,7 @@ fn prepare_images() -> Vec<Case> {
     cases
 }
 
-/// §9.2 and §9.3, every row and cell.
+/// coordinator §9.2 and §9.3, every row and cell.
 #[test]
 fn end_txn_cell_by_cell() {
     assert_all(&cases());

@@ -1,4 +1,4 @@
-//! §6: InitProducerId.
+//! coordinator §6: InitProducerId.
 
 use super::*;
 
@@ -8,7 +8,7 @@ const FENCED: &str = "PRODUCER_FENCED";
 const NO_ID: &str = "COORDINATOR_LOAD_IN_PROGRESS";
 const IDLE: [TransactionState; 3] = [Empty, CompleteCommit, CompleteAbort];
 
-/// A row of step 11: by its name, what each expected pair is answered.
+/// A row of step 11: its name, the expected producer id and epoch, and the response.
 type Row<'a> = (&'a str, Option<(ProducerId, i16)>, &'a str);
 
 fn asked(change: impl Fn(&mut InitProducerId)) -> Request {
@@ -72,7 +72,7 @@ fn two_phase() -> Vec<Case> {
     cases
 }
 
-/// What a success writes, also where it only repeats an answer: no partitions, no start, the timeout that was asked for.
+/// A success, even a retried one, writes no partitions, no start time and the requested timeout.
 fn records() -> Vec<Case> {
     let mut cases = Vec::new();
     for state in IDLE {
@@ -185,7 +185,7 @@ fn rows(txn: &TxnMetadata, request: impl Fn(Request) -> Request, rows: &[Row<'_>
         .collect()
 }
 
-/// Step 11, no transaction in the way, the epoch not exhausted. The version of the last transaction stays.
+/// Step 11 with no transaction in progress and an epoch that is not exhausted. The transaction version is unchanged.
 fn idle(state: TransactionState, version: TransactionVersion) -> Vec<Case> {
     let kept = if version == V0 { "" } else { " TV2" };
     let bumped = format!("Empty 100/6 L-1{kept} -> NONE 100/6");
@@ -218,7 +218,7 @@ fn idle(state: TransactionState, version: TransactionVersion) -> Vec<Case> {
     cases
 }
 
-/// Step 11 at the end of the epochs.
+/// Step 11 with an exhausted epoch.
 fn exhausted(state: TransactionState, version: TransactionVersion) -> Vec<Case> {
     let kept = if version == V0 { "" } else { " TV2" };
     let rotated = format!("Empty 101/0 L-1 V100{kept} -> NONE 101/0");
@@ -267,7 +267,7 @@ fn exhausted(state: TransactionState, version: TransactionVersion) -> Vec<Case> 
     cases
 }
 
-/// Step 11 right after a rotation: the replaced pair gets the same answer again.
+/// Step 11 right after a rotation: the replaced id and epoch get the same response again.
 fn just_rotated(state: TransactionState, version: TransactionVersion) -> Vec<Case> {
     let kept = if version == V0 { "" } else { " TV2" };
     let again = format!("Empty 100/0 L32766{kept} -> NONE 100/0");
@@ -285,7 +285,7 @@ fn just_rotated(state: TransactionState, version: TransactionVersion) -> Vec<Cas
     )
 }
 
-/// Step 11, a new id: any pair will do.
+/// Step 11 for a new id: any expected producer id and epoch is accepted.
 fn without_an_epoch(state: TransactionState) -> Vec<Case> {
     let txn = TxnMetadata { last_producer_epoch: ProducerEpoch::NONE, ..txn_at(state, V0, -1) };
     let begins = "Empty 100/0 L-1 -> NONE 100/0";
@@ -300,7 +300,7 @@ fn without_an_epoch(state: TransactionState) -> Vec<Case> {
     )
 }
 
-/// Step 11 with a transaction in the way.
+/// Step 11 with a transaction in progress.
 fn open_and_completing() -> Vec<Case> {
     let mut cases = Vec::new();
     for version in [V0, V2] {
@@ -327,7 +327,7 @@ fn open_and_completing() -> Vec<Case> {
     cases
 }
 
-/// §6, every row and cell.
+/// coordinator §6, every row and cell.
 #[test]
 fn init_producer_id_cell_by_cell() {
     assert_all(&cases());

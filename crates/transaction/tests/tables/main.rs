@@ -1,5 +1,5 @@
-//! The decision tables of `spec/transaction-coordinator`, cell by cell. `testdata/spec_rows.txt` lists their rows; each
-//! row has cases here, and each case names its row.
+//! The decision tables of `docs/spec/coordinator.md`, cell by cell. `testdata/spec_rows.txt` lists their rows; each row
+//! has cases here, and each case names its row.
 
 extern crate alloc;
 
@@ -22,7 +22,8 @@ use fencepost_types::{ProducerEpoch, ProducerId, TransactionVersion};
 
 use crate::testing::*;
 
-/// The rows of the specification: `section | row | words`, and for what another crate decides `| where: test`.
+/// The rows of the specification: `section | row | words`, followed by `| where: test` for rows that another crate
+/// implements.
 const SPEC_ROWS: &str = include_str!("../../testdata/spec_rows.txt");
 
 /// One cell of a table.
@@ -61,7 +62,7 @@ fn assert_all(cases: &[Case]) {
     );
 }
 
-/// What a request is answered at a level when the id stands so: the record that is written, if one is, and the answer.
+/// Formats the record written, if any, and the response for a request at `level` in state `before`, for example
 /// `PrepareCommit 100/6 L5 TV2 -> NONE 100/6`.
 fn outcome(level: TransactionVersion, before: Option<&TxnMetadata>, request: &Request) -> String {
     let coordinator = match before {
@@ -78,7 +79,8 @@ fn outcome(level: TransactionVersion, before: Option<&TxnMetadata>, request: &Re
     }
 }
 
-/// State, producer id and epoch, last epoch; then previous and next producer id and version where they say something.
+/// State, producer id and epoch, last epoch; then previous and next producer id and version if they differ from the
+/// defaults.
 fn image(txn: &TxnMetadata) -> String {
     let mut line =
         format!("{} {}/{} L{}", txn.state, txn.producer_id, txn.producer_epoch, txn.last_producer_epoch);
@@ -94,12 +96,12 @@ fn image(txn: &TxnMetadata) -> String {
     line
 }
 
-/// [`P`] took over from this one when its epochs were exhausted.
+/// The exhausted producer id that [`P`] replaced.
 const REPLACED: ProducerId = ProducerId(90);
-/// The last epoch of clients.
+/// The highest epoch that a client can hold.
 const LAST: i16 = 32_766;
 
-/// [`TX`] right after a rotation: [`REPLACED`] at [`LAST`] gave way to [`P`] at epoch 0.
+/// [`TX`] right after a rotation: [`REPLACED`] at [`LAST`] was replaced by [`P`] at epoch 0.
 fn rotated(state: TransactionState, version: TransactionVersion) -> TxnMetadata {
     TxnMetadata {
         previous_producer_id: REPLACED,
@@ -121,7 +123,7 @@ fn all_cases() -> Vec<Case> {
     tables.into_iter().flatten().collect()
 }
 
-/// Rows of the list that are decided in this crate.
+/// The rows that this crate implements.
 fn rows_decided_here() -> Vec<&'static str> {
     let rows = SPEC_ROWS.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     rows.filter(|line| line.split(" | ").count() == 3)
@@ -129,12 +131,12 @@ fn rows_decided_here() -> Vec<&'static str> {
         .collect()
 }
 
-/// Every row of the specification has cases, every case is of a row, and no row stands twice.
+/// Every row of the specification has cases, every case belongs to a row, and no row is duplicated.
 #[test]
 fn no_row_is_left_out() {
     let listed = rows_decided_here();
     let of_list: BTreeSet<String> = listed.iter().map(|row| String::from(*row)).collect();
-    assert_eq!(of_list.len(), listed.len(), "a row stands twice");
+    assert_eq!(of_list.len(), listed.len(), "a row is duplicated");
     let of_cases: BTreeSet<String> = all_cases().into_iter().map(|case| case.row).collect();
     let without_cases: Vec<_> = of_list.difference(&of_cases).collect();
     let without_row: Vec<_> = of_cases.difference(&of_list).collect();

@@ -1,5 +1,5 @@
-//! The holder of the producer id that the current one took over from. A row of the specification calls whoever names
-//! another producer id a stranger; here this one is known, and under version 2 fenced as at an older epoch.
+//! Requests that carry the replaced producer id. The specification treats every other producer id as unknown. Fencepost
+//! recognizes this one and, under version 2, fences it like an old epoch.
 
 use super::*;
 
@@ -10,12 +10,12 @@ const STRANGE: &str = "INVALID_PRODUCER_ID_MAPPING";
 const COMPLETING: &str = "CONCURRENT_TRANSACTIONS";
 const EPOCHS: [i16; 6] = [LAST, LAST - 1, 5, 0, i16::MAX, -1];
 
-/// [`TX`] when the successor has long had its pair: nothing but the replaced id itself remembers it.
+/// [`TX`] long after a rotation, when only `replaced_producer_id` still records the old id.
 fn long_rotated(state: TransactionState, version: TransactionVersion) -> TxnMetadata {
     TxnMetadata { replaced_producer_id: REPLACED, ..txn_in(state, version) }
 }
 
-/// Every state, right after the rotation and long after it, with what last came before it.
+/// Every state, both right after the rotation and long after it.
 fn images() -> Vec<(String, TxnMetadata)> {
     let mut images = Vec::new();
     for (state, version) in
@@ -41,7 +41,7 @@ pub(super) fn cases() -> Vec<Case> {
                 cases.push(Case::new(row, format!("{name}, {what}, {epoch}"), seen, expected));
             };
             push(row("ours | replaced, add"), "add", add(old, &[0], V2), expected);
-            // Below version 2 it is the specification's stranger.
+            // Below version 2 it is an unknown producer id, as in the specification.
             let older = if is_completing { COMPLETING } else { STRANGE };
             push(row("7.1 | 5 other producer id"), "add below version 2", add(old, &[0], V0), older);
             push("7.2 | 2 other producer id", "verify", verify(old, &[0]), STRANGE);
@@ -68,7 +68,7 @@ pub(super) fn cases() -> Vec<Case> {
     cases
 }
 
-/// §9.3 right after a rotation: the answer to the end that rotated can be asked for again.
+/// coordinator §9.3 right after a rotation: the EndTxn that caused it can be retried.
 fn overflow_retry(
     txn: &TxnMetadata,
     epoch: i16,
@@ -84,8 +84,8 @@ fn overflow_retry(
     }
 }
 
-/// A replaced pair never ends its successor's transaction; Kafka compares it with the previous producer id of the
-/// newest record, which is the current one by then.
+/// A replaced producer id never ends its successor's transaction; Kafka compares it with the previous producer id of
+/// the newest record, which is the current one by then.
 fn initializing() -> Vec<Case> {
     let mut cases = Vec::new();
     for (state, version) in [Empty, Ongoing, CompleteCommit, CompleteAbort]
@@ -102,7 +102,7 @@ fn initializing() -> Vec<Case> {
     cases
 }
 
-/// What each way of rotating leaves, and what every later transition keeps, over a failover after each.
+/// Every kind of rotation records the replaced id, and it survives every later transition and failover.
 fn remembered() -> Vec<Case> {
     let mut cases = Vec::new();
     for (way, is_completing) in
@@ -128,7 +128,7 @@ fn remembered() -> Vec<Case> {
             };
             step(&mut coordinator, answer);
             let new = coordinator.txn().producer_id;
-            // The successor: its pair, two transactions, one with a fence in it, and its pair once more.
+            // The successor initializes, runs two transactions (one is fenced) and initializes again.
             let answer = coordinator.init(None);
             step(&mut coordinator, answer);
             for result in [Commit, Abort] {

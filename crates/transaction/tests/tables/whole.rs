@@ -1,18 +1,18 @@
-//! §6, §7 and §9 whole: every state at every kind of epoch, last epoch and previous producer id, by every producer that a
-//! request can name. What is expected is written here once more, step by step as the specification has it; where it
-//! leaves a choice, the comment says which.
+//! Exhaustive tests of coordinator §6, §7 and §9: every state, kind of epoch, last epoch and previous producer id,
+//! against every producer that a request can carry. The expected results come from a second implementation that follows
+//! the specification step by step. Comments mark where the specification leaves a choice.
 
 use super::*;
 
 use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
 
-/// Epochs of the id, at both ends and between.
+/// Stored epochs, from both ends of the range and the middle.
 const EPOCHS: [i16; 6] = [0, 1, 5, LAST - 1, LAST, i16::MAX];
-/// Epochs that requests name: each of those, its neighbours, and none.
+/// Request epochs: the stored epochs, their neighbours and −1.
 const ASKED: [i16; 10] = [-1, 0, 1, 2, 4, 5, 6, LAST - 1, LAST, i16::MAX];
-/// Producer ids that requests name: the current, the replaced, the next one, and one that nobody has.
+/// Request producer ids: current, replaced, next and unknown.
 const IDS: [ProducerId; 4] = [P, REPLACED, FRESH, STRANGER];
-/// When the requests come: everything that is written says so.
+/// The time of all requests, which appears in every record written.
 const NOW: i64 = 40;
 
 const INVALID: &str = "INVALID_TXN_STATE";
@@ -20,7 +20,7 @@ const FENCED: &str = "PRODUCER_FENCED";
 const CONCURRENT: &str = "CONCURRENT_TRANSACTIONS";
 const MAPPING: &str = "INVALID_PRODUCER_ID_MAPPING";
 
-/// Every place where an id can stand.
+/// Every stored state to test.
 fn places(version: TransactionVersion) -> Vec<TxnMetadata> {
     let mut places = Vec::new();
     for (state, epoch) in
@@ -41,7 +41,7 @@ fn places(version: TransactionVersion) -> Vec<TxnMetadata> {
     places
 }
 
-/// A record with all that is in it.
+/// Formats all fields of a record.
 fn whole_image(txn: &TxnMetadata) -> String {
     let (start, last_update) = (txn.start.0, txn.last_update.0 - T);
     let partitions: Vec<_> = txn.partitions.iter().map(|partition| partition.partition.0).collect();
@@ -49,7 +49,7 @@ fn whole_image(txn: &TxnMetadata) -> String {
     format!("{image}, after {replaced}, for {timeout_ms} ms, {partitions:?} since {start}, at {last_update}")
 }
 
-/// Asks at every place for everything, and answers what differs.
+/// Runs every request against every state and returns the mismatches.
 fn differences(
     level: TransactionVersion,
     version: TransactionVersion,
@@ -84,7 +84,7 @@ fn assert_none(wrong: &[String]) {
     assert!(wrong.is_empty(), "{} differ, the first of them:\n{first}", wrong.len());
 }
 
-/// What is written where `change` is all that a transition changes beside what every one does.
+/// The expected record: the updates common to all transitions, plus `change`.
 fn written(before: &TxnMetadata, state: TransactionState, change: impl FnOnce(&mut TxnMetadata)) -> String {
     let mut after = before.clone();
     (after.state, after.last_update, after.previous_producer_id) = (state, at(NOW).wall, before.producer_id);
@@ -92,7 +92,7 @@ fn written(before: &TxnMetadata, state: TransactionState, change: impl FnOnce(&m
     whole_image(&after)
 }
 
-/// What another producer id than the current one is told. Ours: under version 2 the holder of the replaced one is fenced.
+/// The response to a producer id that is not current. Unlike Kafka, version 2 fences the replaced id.
 fn other_producer(txn: &TxnMetadata, given: ProducerId, version: TransactionVersion) -> String {
     let is_replaced = given == REPLACED && txn.replaced_producer_id == REPLACED;
     if version == V2 && is_replaced { FENCED } else { MAPPING }.into()
@@ -101,7 +101,7 @@ fn other_producer(txn: &TxnMetadata, given: ProducerId, version: TransactionVers
 /// Partitions in the transaction, some of them, others, none.
 const PARTITIONS: [&[i32]; 4] = [&[0, 1], &[1, 2], &[2], &[]];
 
-/// §7.1, in its order.
+/// coordinator §7.1, in its order.
 fn expected_add(txn: &TxnMetadata, request: &AddPartitions) -> String {
     let (state, epoch) = (txn.state, request.producer_epoch.0);
     if state == PrepareCommit || state == PrepareAbort {
@@ -125,7 +125,7 @@ fn expected_add(txn: &TxnMetadata, request: &AddPartitions) -> String {
     format!("{after} -> NONE")
 }
 
-/// §7.2, in its order.
+/// coordinator §7.2, in its order.
 fn expected_verify(txn: &TxnMetadata, request: &VerifyPartitions) -> String {
     let (state, epoch) = (txn.state, request.producer_epoch.0);
     if request.producer_id != P {
@@ -141,7 +141,7 @@ fn expected_verify(txn: &TxnMetadata, request: &VerifyPartitions) -> String {
     if request.partitions.iter().all(is_in) { "NONE" } else { "TRANSACTION_ABORTABLE" }.into()
 }
 
-/// §7.1 to §7.3 whole.
+/// coordinator §7.1 to §7.3 in full.
 #[test]
 fn every_add_and_every_verification() {
     let mut requests = Vec::new();
@@ -160,10 +160,10 @@ fn every_add_and_every_verification() {
     }
 }
 
-/// §9.2 by state: COMMIT, ABORT. `p` is a Prepare, `n` NONE, `i` INVALID_TXN_STATE.
+/// coordinator §9.2 by state: COMMIT, ABORT. `p` is a Prepare, `n` NONE, `i` INVALID_TXN_STATE.
 const OLDER: [(TransactionState, [char; 2]); 4] =
     [(Empty, ['i', 'i']), (Ongoing, ['p', 'p']), (CompleteCommit, ['n', 'i']), (CompleteAbort, ['i', 'n'])];
-/// §9.3 by state: COMMIT current and retry, ABORT current and retry. `f` is PRODUCER_FENCED.
+/// coordinator §9.3 by state: COMMIT current and retry, ABORT current and retry. `f` is PRODUCER_FENCED.
 const BUMPING: [(TransactionState, [char; 4]); 4] = [
     (Empty, ['i', 'f', 'p', 'f']),
     (Ongoing, ['p', 'f', 'p', 'f']),
@@ -171,7 +171,7 @@ const BUMPING: [(TransactionState, [char; 4]); 4] = [
     (CompleteAbort, ['i', 'f', 'p', 'n']),
 ];
 
-/// §9.2, in its order. No epoch never matches (trap 28).
+/// coordinator §9.2, in its order. Epoch −1 never matches (coordinator trap 28).
 fn expected_older_end(txn: &TxnMetadata, request: &EndTxn) -> String {
     let (state, epoch) = (txn.state, request.producer_epoch.0);
     if request.producer_id != P {
@@ -193,7 +193,7 @@ fn expected_older_end(txn: &TxnMetadata, request: &EndTxn) -> String {
     }
 }
 
-/// §9.3, in its order.
+/// coordinator §9.3, in its order.
 fn expected_bumping_end(txn: &TxnMetadata, request: &EndTxn) -> String {
     let (state, current, epoch) = (txn.state, txn.producer_epoch.0, request.producer_epoch.0);
     let Some((_, cells)) = BUMPING.into_iter().find(|(row, _)| *row == state) else {
@@ -222,7 +222,8 @@ fn expected_bumping_end(txn: &TxnMetadata, request: &EndTxn) -> String {
     }
 }
 
-/// The Prepare image of §9.3, with the pair that holds after completion. 32767 is not raised any more (§8).
+/// The Prepare record of coordinator §9.3, and the producer id and epoch after completion. 32767 is not bumped further
+/// (coordinator §8).
 fn expected_bump(txn: &TxnMetadata, prepared: TransactionState) -> (String, String) {
     let current = txn.producer_epoch.0;
     let raised = if current == i16::MAX { i16::MAX } else { current + 1 };
@@ -238,7 +239,7 @@ fn expected_bump(txn: &TxnMetadata, prepared: TransactionState) -> (String, Stri
     (after, next)
 }
 
-/// §9.2 and §9.3 whole.
+/// coordinator §9.2 and §9.3 in full.
 #[test]
 fn every_end() {
     let mut requests = Vec::new();
@@ -258,8 +259,8 @@ fn every_end() {
     }
 }
 
-/// §6, steps 9 to 11, in their order. At the end of the epochs the legal retry gets its answer (trap 10); nobody may hold
-/// 32767, so there it gets a rotation.
+/// coordinator §6, steps 9 to 11, in order. A valid retry at an exhausted epoch gets the same response
+/// (coordinator trap 10), except at 32767, which no client may hold, so the id rotates.
 fn expected_init(level: TransactionVersion, txn: &TxnMetadata, request: &InitProducerId) -> String {
     let (state, current, last) = (txn.state, txn.producer_epoch.0, txn.last_producer_epoch.0);
     if state == PrepareCommit || state == PrepareAbort {
@@ -268,7 +269,7 @@ fn expected_init(level: TransactionVersion, txn: &TxnMetadata, request: &InitPro
     let expected = request.expected.map(|expected| (expected.producer_id, expected.producer_epoch.0));
     let passes = |(id, epoch): (ProducerId, i16)| {
         let is_replaced = id == txn.previous_producer_id && epoch >= LAST;
-        // Ours: also when the answer was lost once more.
+        // Unlike Kafka, this holds even if the response to the retry was lost too.
         let is_still_lost =
             state == Empty && id == txn.replaced_producer_id && epoch == last && epoch >= LAST;
         current == -1 || id == P || is_replaced || is_still_lost
@@ -299,7 +300,7 @@ fn expected_init(level: TransactionVersion, txn: &TxnMetadata, request: &InitPro
     }
 }
 
-/// §9.4, the record.
+/// coordinator §9.4, the record.
 fn expected_fence(level: TransactionVersion, txn: &TxnMetadata) -> String {
     let after = if level == V2 {
         expected_bump(txn, PrepareAbort).0
@@ -313,7 +314,7 @@ fn expected_fence(level: TransactionVersion, txn: &TxnMetadata) -> String {
     format!("{after} -> fencing")
 }
 
-/// §6, steps 9 to 11, whole; §9.4 where a new instance starts it.
+/// coordinator §6, steps 9 to 11, in full, and coordinator §9.4 for an abort caused by a new instance.
 #[test]
 fn every_init_producer_id() {
     let pairs =
