@@ -2,12 +2,12 @@
 
 use fencepost_records::TimestampType;
 
-/// What may be deleted from a log: `cleanup.policy`. Neither is legal, and both are.
+/// `cleanup.policy`. Any combination of the two flags is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct CleanupPolicy {
-    /// Old segments go, by time and by size.
+    /// Old segments are deleted by time and size.
     pub delete: bool,
-    /// Records go that a later one of the same key has replaced.
+    /// Records superseded by a later record with the same key are removed.
     pub compact: bool,
 }
 
@@ -20,11 +20,11 @@ pub struct LogConfig {
     pub segment_ms: i64,
     /// `segment.jitter.ms`: at most this much is taken off `segment_ms`, differently for every segment.
     pub segment_jitter_ms: i64,
-    /// `index.interval.bytes`: one index entry for about so many bytes.
+    /// `index.interval.bytes`: the approximate number of bytes between index entries.
     pub index_interval_bytes: u64,
     /// `segment.index.bytes`: an index never grows beyond it.
     pub segment_index_bytes: u64,
-    /// `retention.ms`, −1 is for ever.
+    /// `retention.ms`, −1 is no limit.
     pub retention_ms: i64,
     /// `retention.bytes`, −1 is no limit.
     pub retention_bytes: i64,
@@ -32,7 +32,7 @@ pub struct LogConfig {
     pub cleanup_policy: CleanupPolicy,
     /// `max.compaction.lag.ms`: a compacted log is rolled no later than this.
     pub max_compaction_lag_ms: i64,
-    /// `message.timestamp.type`: what the timestamps of markers say they are.
+    /// `message.timestamp.type`: also the timestamp type of markers.
     pub timestamp_type: TimestampType,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
@@ -57,7 +57,7 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
-    /// The most milliseconds that the records of a segment may span, before jitter.
+    /// The maximum time span of a segment's records in milliseconds, before jitter.
     pub(crate) fn roll_ms(&self) -> i64 {
         if self.cleanup_policy.compact {
             self.segment_ms.min(self.max_compaction_lag_ms)
@@ -66,7 +66,7 @@ impl LogConfig {
         }
     }
 
-    /// The largest segment that positions of an i32 can address.
+    /// `segment_bytes`, capped at what an i32 position can address.
     pub(crate) fn segment_bytes_max(&self) -> u64 {
         self.segment_bytes.min(i32::MAX as u64)
     }

@@ -1,11 +1,11 @@
-//! The only way to a disk. The real one lives at the edge; the memory disk in this crate; the simulated one beside
-//! the simulator. All paths are relative to the disk's root (one disk is one log directory), parts separated by `/`;
-//! the empty path is the root.
+//! The interface for all disk access. The edge implements the real disk, this crate an in-memory one, and the test code
+//! a simulated one. All paths are relative to the disk's root (one disk is one log directory), with components
+//! separated by `/`; the empty path is the root.
 //!
-//! What an implementation promises
-//! - A call that answers `Ok` has taken effect for every later call of this process.
-//! - Content survives a crash of the machine only after [`DiskFile::sync`]; names (creation, rename, removal) only after
-//!   [`Disk::sync_dir`] of the directory that holds them. Until then any part of it may be there, or none.
+//! An implementation guarantees:
+//! - A call that returns `Ok` has taken effect for every later call of this process.
+//! - File contents survive a machine crash only after [`DiskFile::sync`]. Creations, renames and removals survive only
+//!   after [`Disk::sync_dir`] on their directory. Until then a crash may keep any subset of the changes.
 //! - A handle stays usable after its file was renamed or removed.
 
 use std::fmt;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fencepost_types::Millis;
 
-/// What went wrong, as far as anything is decided by it.
+/// The kinds of failure that callers handle differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DiskErrorKind {
     /// There is no such file or directory.
@@ -37,20 +37,20 @@ pub struct DiskError {
     pub kind: DiskErrorKind,
     /// The call that failed, as a verb.
     pub operation: &'static str,
-    /// The path it was about, relative to the disk's root.
+    /// The affected path, relative to the disk's root.
     pub path: String,
-    /// The system's own words.
+    /// The operating system's error message.
     pub text: String,
 }
 
 impl DiskError {
-    /// Puts an error together.
+    /// Creates an error.
     pub fn new(kind: DiskErrorKind, operation: &'static str, path: &str, text: impl Into<String>) -> Self {
         Self { kind, operation, path: path.to_owned(), text: text.into() }
     }
 }
 
-/// What calls to a disk answer.
+/// The result of a disk operation.
 pub type DiskResult<T> = Result<T, DiskError>;
 
 /// One name in a directory.
@@ -64,12 +64,12 @@ pub struct DirEntry {
     pub bytes: u64,
 }
 
-/// A disk: one directory tree of our own.
+/// A directory tree that the broker owns.
 pub trait Disk: Send + Sync + fmt::Debug {
     /// Opens an existing file for reading and writing. [`DiskErrorKind::NotFound`] if there is none.
     fn open(&self, path: &str) -> DiskResult<Arc<dyn DiskFile>>;
 
-    /// Creates a file, or empties the one that is there.
+    /// Creates a file, truncating it if it exists.
     fn create(&self, path: &str) -> DiskResult<Arc<dyn DiskFile>>;
 
     /// Renames a file or directory, replacing a file that has the new name.
@@ -84,42 +84,42 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Creates a directory; one that exists is fine.
     fn create_dir(&self, path: &str) -> DiskResult<()>;
 
-    /// What is in a directory, ordered by name.
+    /// Lists a directory, sorted by name.
     fn list(&self, path: &str) -> DiskResult<Vec<DirEntry>>;
 
     /// Makes the names in a directory durable.
     fn sync_dir(&self, path: &str) -> DiskResult<()>;
 
-    /// Takes the exclusive lock that a file stands for, creating it; held until the answer is dropped.
-    /// [`DiskErrorKind::Locked`] if somebody else holds it.
+    /// Locks a file exclusively, creating it if necessary, until the returned guard is dropped.
+    /// [`DiskErrorKind::Locked`] if the lock is already held.
     fn lock(&self, path: &str) -> DiskResult<Box<dyn DiskLock>>;
 
-    /// How much there is room for; `None` where nobody knows.
+    /// The disk's capacity and free space; `None` if unknown.
     fn space(&self) -> DiskResult<Option<DiskSpace>> {
         Ok(None)
     }
 }
 
-/// The room on a disk.
+/// The capacity and free space of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct DiskSpace {
-    /// What the file system holds in all, bytes.
+    /// The size of the file system in bytes.
     pub total_bytes: u64,
-    /// What of it this process may still use, bytes.
+    /// The bytes still available to this process.
     pub usable_bytes: u64,
 }
 
 /// An open file. Positions are bytes from its start.
 pub trait DiskFile: Send + Sync + fmt::Debug {
-    /// Writes the slices one after the other from `position` on, with one call to the system where it can. Beyond the
-    /// end the file grows. When it fails, any part of it may have been written.
+    /// Writes the slices consecutively at `position`, in one system call if possible, extending the file as needed. On
+    /// failure, any part of the data may have been written.
     fn write_at(&self, position: u64, slices: &[&[u8]]) -> DiskResult<()>;
 
-    /// Fills `buffer` from `position` on; answers how many bytes, fewer only at the end of the file.
+    /// Reads into `buffer` at `position`. Returns the number of bytes read, which is short only at the end of the file.
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize>;
 
-    /// Up to `count` bytes from `position` on; fewer only at the end of the file. Allocates `count` bytes: a caller
-    /// bounds it first.
+    /// Up to `count` bytes from `position` on; fewer only at the end of the file. Allocates `count` bytes, so the
+    /// caller must bound it.
     fn read(&self, position: u64, count: usize) -> DiskResult<Bytes> {
         let mut buffer = vec![0; count];
         let read = self.read_at(position, &mut buffer)?;
@@ -130,7 +130,7 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// The length in bytes.
     fn bytes(&self) -> DiskResult<u64>;
 
-    /// Cuts (or extends with zeros) to `bytes`.
+    /// Truncates (or extends with zeros) to `bytes`.
     fn truncate(&self, bytes: u64) -> DiskResult<()>;
 
     /// Makes the content durable.
@@ -140,7 +140,7 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     fn modified(&self) -> DiskResult<Millis>;
 }
 
-/// A part of a file that is read when it is wanted. It stays readable when the file is renamed or removed.
+/// A byte range of a file that is read on demand. It stays readable when the file is renamed or removed.
 #[derive(Clone, Debug)]
 pub struct FilePart {
     file: Arc<dyn DiskFile>,
@@ -149,7 +149,7 @@ pub struct FilePart {
 }
 
 impl FilePart {
-    /// `bytes` from `position` on.
+    /// The range of length `bytes` that starts at `position`.
     pub fn new(file: Arc<dyn DiskFile>, position: u64, bytes: usize) -> Self {
         Self { file, position, bytes }
     }
@@ -159,16 +159,16 @@ impl FilePart {
         self.bytes
     }
 
-    /// Fills `buffer`, which ends with the part or before, from its byte `from` on.
+    /// Fills `buffer` starting at byte `from` of the range. The read must not extend past the range.
     ///
-    /// Errors: the file's; also where it has become shorter than the part.
+    /// Errors: any read error, or the file has been truncated below the bytes requested.
     pub fn read_exact(&self, from: usize, buffer: &mut [u8]) -> DiskResult<()> {
         let position = self.position + from as u64;
         let read = self.file.read_at(position, buffer)?;
         if read == buffer.len() {
             return Ok(());
         }
-        let text = format!("{read} bytes at {position} where {} were", buffer.len());
+        let text = format!("read {read} bytes at {position}, expected {}", buffer.len());
         Err(DiskError::new(DiskErrorKind::Io, "read", "a part of a file", text))
     }
 }
@@ -182,11 +182,10 @@ impl PartialEq for FilePart {
 
 impl Eq for FilePart {}
 
-/// A held lock; dropping it gives it back.
+/// A held lock, released on drop.
 pub trait DiskLock: Send + Sync + fmt::Debug {}
 
-/// The whole content of a file of at most `bytes_max` bytes; `None` if there is no such file. A longer one is an error:
-/// a file that we read whole is never that long.
+/// Reads a whole file; `None` if it does not exist. A file longer than `bytes_max` is an error.
 pub(crate) fn read_whole(disk: &dyn Disk, path: &str, bytes_max: u64) -> DiskResult<Option<Bytes>> {
     let file = match disk.open(path) {
         Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(None),
@@ -207,7 +206,7 @@ pub fn write_atomically(disk: &dyn Disk, path: &str, content: &[u8]) -> DiskResu
     disk.sync_dir(parent(path))
 }
 
-/// The same without the last step: whether it is the old or the new one is open until the directory is synced.
+/// Like [`write_atomically`], without the directory sync. Until that sync, a crash may leave either version.
 pub(crate) fn replace_unsynced(disk: &dyn Disk, path: &str, content: &[u8]) -> DiskResult<()> {
     let temporary = format!("{path}.tmp");
     let file = disk.create(&temporary)?;

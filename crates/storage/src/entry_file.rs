@@ -1,7 +1,7 @@
-//! A file of entries of one size, kept in memory and appended to the file: what the three indexes of a segment share.
+//! An append-only file of fixed-size entries that are also kept in memory. All three segment indexes use it.
 //!
-//! The entries in memory are the truth while the log is open; the file follows. An entry that could not be written stays
-//! pending and is tried again with the next one, because an index can always be made again from its log.
+//! While the log is open, the in-memory entries are authoritative. An entry that fails to write stays pending and is
+//! retried with the next one. That is safe because an index can always be rebuilt from its log.
 
 use std::sync::Arc;
 
@@ -21,19 +21,19 @@ pub(crate) trait Entry: Copy + PartialEq + std::fmt::Debug {
     fn decode(bytes: &[u8]) -> Option<Self>;
 }
 
-/// The entries of one index and how far its file has them.
+/// The entries of one index, and how many have been written to its file.
 #[derive(Debug)]
 pub(crate) struct EntryFile<E> {
     path: String,
     entries: Vec<E>,
-    /// Leading entries that the file holds; beyond them it holds nothing.
+    /// The number of leading entries that are in the file.
     written: usize,
     handle: Option<Arc<dyn DiskFile>>,
     /// Whether the file exists even without entries.
     exists: bool,
 }
 
-/// What a file held.
+/// The result of loading an index file.
 #[derive(Debug)]
 pub(crate) struct LoadedEntries<E> {
     pub(crate) file: EntryFile<E>,
@@ -75,7 +75,7 @@ impl<E: Entry> EntryFile<E> {
         &self.entries
     }
 
-    /// Adds an entry in memory; [`Self::write_pending`] brings it to the file.
+    /// Adds an entry in memory; [`Self::write_pending`] writes it to the file.
     pub(crate) fn push(&mut self, entry: E) {
         self.entries.push(entry);
     }
@@ -131,7 +131,7 @@ impl<E: Entry> EntryFile<E> {
         remove_if_there(disk, &self.path)
     }
 
-    /// Gives the file another name, if there is one; the next one to be created gets it otherwise.
+    /// Renames the file. If it does not exist yet, it will be created under the new name.
     pub(crate) fn rename(&mut self, disk: &dyn Disk, path: String) -> DiskResult<()> {
         if self.exists {
             disk.rename(&self.path, &path)?;

@@ -1,17 +1,17 @@
-//! What can go wrong with a log, and which code a client gets for it.
+//! Storage errors and their client error codes.
 
 use fencepost_partition::{MarkerRefusal, ProduceRefusal};
 use fencepost_types::{ErrorCode, Offset, Uuid};
 
 use crate::disk::{DiskError, DiskErrorKind};
 
-/// A log or a log directory cannot be used as asked.
+/// An operation on a log or log directory failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StorageError {
-    /// The disk refused.
+    /// A disk operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// A file holds what it must not hold.
+    /// A file has invalid contents.
     #[error("{path}: {problem}")]
     Corrupt {
         /// The file, relative to the log directory.
@@ -24,7 +24,7 @@ pub enum StorageError {
     TopicId {
         /// The partition's directory.
         directory: String,
-        /// The id asked for.
+        /// The expected id.
         expected: Uuid,
         /// The id in the directory.
         found: Uuid,
@@ -32,11 +32,11 @@ pub enum StorageError {
     /// The log directory belongs to another cluster or node.
     #[error("meta.properties says {what} {found}, not {expected}")]
     WrongOwner {
-        /// Which of its properties.
+        /// The property that differs.
         what: &'static str,
-        /// What it must be.
+        /// The expected value.
         expected: String,
-        /// What it is.
+        /// The value in the file.
         found: String,
     },
     /// An earlier failure left the log in a state that only a restart repairs.
@@ -49,10 +49,10 @@ pub enum StorageError {
     },
 }
 
-/// Something that there was not enough of for a call to the disk. The log is as it was.
+/// A resource that a disk operation ran out of. The log is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Shortage {
-    /// Room on the disk.
+    /// Disk space.
     #[error("the disk is full")]
     Space,
     /// File handles.
@@ -61,7 +61,7 @@ pub enum Shortage {
 }
 
 impl DiskError {
-    /// What was missing, where nothing else is wrong.
+    /// The exhausted resource, if that caused the error.
     pub fn shortage(&self) -> Option<Shortage> {
         match self.kind {
             DiskErrorKind::NoSpace => Some(Shortage::Space),
@@ -72,7 +72,7 @@ impl DiskError {
 }
 
 impl StorageError {
-    /// What was missing, where nothing else is wrong: what was asked for may succeed once there is more of it.
+    /// The exhausted resource, if that caused the error. A retry may succeed once more is available.
     pub fn shortage(&self) -> Option<Shortage> {
         match self {
             Self::Disk(error) => error.shortage(),
@@ -94,13 +94,13 @@ impl StorageError {
     }
 }
 
-/// A batch was not appended; the log is as it was.
+/// A batch was not appended; the log is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
-    /// Producer state speaks against it.
+    /// The batch failed the producer state checks.
     #[error(transparent)]
     Produce(#[from] ProduceRefusal),
-    /// Producer state speaks against the marker.
+    /// The marker failed the producer state checks.
     #[error(transparent)]
     Marker(#[from] MarkerRefusal),
     /// The batch is larger than a segment may become.
@@ -114,7 +114,7 @@ pub enum AppendError {
     /// The log has no offsets left.
     #[error("the batch would go beyond the largest offset")]
     OffsetsExhausted,
-    /// The disk or the log speaks against it.
+    /// The disk or the log failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
@@ -138,20 +138,20 @@ impl AppendError {
     }
 }
 
-/// Records were not read.
+/// Why a read failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// The offset is below the log start or above the log end.
     #[error("offset {offset} is not within {log_start_offset} to {log_end_offset}")]
     OffsetOutOfRange {
-        /// What was asked for.
+        /// The requested offset.
         offset: Offset,
-        /// The first offset there is.
+        /// The log start offset.
         log_start_offset: Offset,
-        /// The offset after the last.
+        /// The log end offset.
         log_end_offset: Offset,
     },
-    /// The disk or the log speaks against it.
+    /// The disk or the log failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }

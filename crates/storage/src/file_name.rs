@@ -1,10 +1,10 @@
-//! Names of files and directories: what Kafka calls them, and what a name means.
+//! Builds and parses Kafka's file and directory names.
 
 use fencepost_types::limits::TOPIC_NAME_CHARS_MAX;
 use fencepost_types::{Offset, TopicPartition};
 
-/// No offset in a log is larger. A file or a batch that claims a larger one is none of ours: sums with offsets stay far
-/// from overflowing.
+/// The largest valid offset, chosen so that offset arithmetic cannot overflow. A file name or batch with a larger one
+/// is invalid.
 pub(crate) const OFFSET_MAX: i64 = i64::MAX / 2;
 /// The longest file name, in bytes.
 const NAME_BYTES_MAX: usize = 255;
@@ -17,7 +17,7 @@ pub(crate) enum FileKind {
     TimeIndex,
     TxnIndex,
     Snapshot,
-    /// Ours, beside a snapshot. Kafka has no file of this suffix, and leaves it alone.
+    /// Fencepost's companion file to a snapshot. Kafka ignores files with this suffix.
     Window,
 }
 
@@ -37,7 +37,7 @@ impl FileKind {
     }
 }
 
-/// In which state of its life a file is, by its second suffix.
+/// A file's lifecycle stage, given by its second suffix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileStage {
     Live,
@@ -94,7 +94,7 @@ pub enum PartitionDirKind {
 }
 
 impl PartitionDirKind {
-    /// Reads a directory's name, splitting topic and number at the last dash. `None` if it is none of these.
+    /// Parses a directory's name, splitting topic and number at the last dash. `None` if the name is not recognized.
     ///
     /// Source: Kafka UnifiedLog.parseTopicPartitionName.
     pub fn parse(name: &str) -> Option<Self> {
@@ -117,7 +117,7 @@ impl PartitionDirKind {
     }
 }
 
-/// Whether Kafka takes this as a topic's name: 1–249 of `[a-zA-Z0-9._-]`, not `.` or `..`.
+/// Whether this is a valid Kafka topic name: 1–249 characters of `[a-zA-Z0-9._-]`, not `.` or `..`.
 pub fn is_topic_name(name: &str) -> bool {
     let legal = |c: u8| c.is_ascii_alphanumeric() || matches!(c, b'.' | b'_' | b'-');
     !name.is_empty()
@@ -127,8 +127,8 @@ pub fn is_topic_name(name: &str) -> bool {
         && name.bytes().all(legal)
 }
 
-/// The name a partition's directory gets when it is deleted (`suffix` "delete") or found to be a stray: the topic is cut so
-/// that the whole fits a file name. `unique` is 128 random bits.
+/// The name a partition's directory gets when it is deleted (`suffix` "delete") or found to be a stray. The topic is
+/// truncated to fit the file name limit. `unique` is 128 random bits.
 ///
 /// Source: Kafka UnifiedLog.logDeleteDirName.
 pub(crate) fn retired_dir(partition: &TopicPartition, unique: u128, suffix: &str) -> String {
@@ -141,7 +141,7 @@ pub(crate) fn retired_dir(partition: &TopicPartition, unique: u128, suffix: &str
 mod tests {
     use super::*;
 
-    /// Names of files as in storage-formats §6, with the suffixes of §10.
+    /// Names of files as in storage-formats §6, with the suffixes of storage-formats §10.
     #[test]
     fn file_names() {
         let parsed = OffsetFile::parse("00000000000000000042.snapshot.deleted").unwrap();
@@ -172,7 +172,7 @@ mod tests {
         let live = |topic, partition| Some(PartitionDirKind::Live(TopicPartition::new(topic, partition)));
         assert_eq!(PartitionDirKind::parse("a-b-3"), live("a-b", 3));
         assert_eq!(PartitionDirKind::parse("__cluster_metadata-0"), live("__cluster_metadata", 0));
-        // A topic may itself be called so.
+        // A topic name may itself end in `-delete`.
         assert_eq!(PartitionDirKind::parse("x-delete-0"), live("x-delete", 0));
         let retired = "deleted-0.ae44658f2fd54db3ad94d1d2ae371abf-delete";
         assert_eq!(PartitionDirKind::parse(retired), Some(PartitionDirKind::Delete));
@@ -183,7 +183,8 @@ mod tests {
         }
     }
 
-    /// The longest topic's directory can be retired, and only the topic is cut (storage-formats trap 24).
+    /// A directory with the longest topic name can be renamed for deletion; only the topic part is truncated
+    /// (storage-formats trap 24).
     /// Covers: storage-formats trap 24
     #[test]
     fn retired_names_fit() {

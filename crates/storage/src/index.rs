@@ -1,4 +1,4 @@
-//! The three indexes of a segment: what their entries mean, how they are searched, and what makes one unbelievable.
+//! The three indexes of a segment: their entries, lookups and sanity checks.
 
 use fencepost_partition::{ABORTED_TXN_BYTES, AbortedTxn};
 use fencepost_types::{Millis, Offset};
@@ -9,7 +9,7 @@ use crate::entry_file::{Entry, EntryFile};
 /// `.index`: the batch that ends at this offset starts at this byte (storage-formats trap 1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetEntry {
-    /// Last offset of the batch less the segment's base.
+    /// Last offset of the batch minus the segment's base offset.
     pub(crate) relative_offset: i32,
     /// Byte position of the start of that batch.
     pub(crate) position: i32,
@@ -77,8 +77,7 @@ pub(crate) type TimeIndex = EntryFile<TimeEntry>;
 pub(crate) type TxnIndex = EntryFile<AbortedTxn>;
 
 impl OffsetIndex {
-    /// Adds an entry; one that does not rise is left out, so that the search stays sound over a log in which a batch was
-    /// written twice.
+    /// Adds an entry unless it is out of order, which keeps lookups correct if the log contains a duplicated batch.
     pub(crate) fn add(&mut self, entry: OffsetEntry) {
         let last = self.entries().last();
         if last
@@ -101,15 +100,15 @@ impl OffsetIndex {
         self.entries().get(at).copied()
     }
 
-    /// Drops the zero entries at the end: unused slots of a file that Kafka had sized in advance (storage-formats
-    /// trap 13). The first batch of a segment is never indexed, so no entry is all zeros.
+    /// Drops the zero entries at the end: unused slots of a file that Kafka had preallocated (storage-formats trap 13).
+    /// The first batch of a segment is never indexed, so no entry is all zeros.
     pub(crate) fn drop_unused(&mut self, disk: &dyn Disk) -> DiskResult<()> {
         let used = self.entries().iter().rposition(|entry| entry.relative_offset != 0 || entry.position != 0);
         let count = used.map_or(0, |last| last + 1);
         if count < self.entries().len() { self.truncate(disk, count) } else { Ok(()) }
     }
 
-    /// Whether offsets and positions rise and stay within a segment of `bytes` bytes that holds `offsets` offsets.
+    /// Whether offsets and positions increase and stay within a segment of `bytes` bytes that holds `offsets` offsets.
     pub(crate) fn is_sound(&self, bytes: u64, offsets: i64) -> bool {
         let rises = |pair: &[OffsetEntry]| {
             pair[0].relative_offset < pair[1].relative_offset && pair[0].position < pair[1].position
@@ -125,20 +124,20 @@ impl OffsetIndex {
 }
 
 impl TimeIndex {
-    /// Adds an entry unless its timestamp is not above the last one's (or is none).
+    /// Adds an entry only if its timestamp is non-negative and greater than the last entry's.
     pub(crate) fn add(&mut self, entry: TimeEntry) {
         if entry.timestamp > self.entries().last().map_or(Millis::NONE, |last| last.timestamp) {
             self.push(entry);
         }
     }
 
-    /// The last entry with a timestamp below `timestamp`: nothing up to its offset is as late.
+    /// The last entry with a timestamp below `timestamp`. All records up to its offset are earlier than `timestamp`.
     pub(crate) fn below(&self, timestamp: Millis) -> Option<TimeEntry> {
         let at = self.entries().partition_point(|entry| entry.timestamp < timestamp);
         at.checked_sub(1).map(|at| self.entries()[at])
     }
 
-    /// Drops the zero entries at the end: unused slots. A single one may be an entry of its own.
+    /// Drops trailing zero entries, which are unused slots. A file's only entry is kept, because it may be real.
     pub(crate) fn drop_unused(&mut self, disk: &dyn Disk) -> DiskResult<()> {
         let is_zero = |entry: &TimeEntry| entry.timestamp.0 == 0 && entry.relative_offset == 0;
         let used = self.entries().iter().rposition(|entry| !is_zero(entry));
@@ -146,7 +145,8 @@ impl TimeIndex {
         if count < self.entries().len() { self.truncate(disk, count) } else { Ok(()) }
     }
 
-    /// Whether timestamps rise, offsets do not fall, and all stay within a segment that holds `offsets` offsets.
+    /// Whether timestamps increase, offsets do not decrease, and all stay within a segment that holds `offsets`
+    /// offsets.
     pub(crate) fn is_sound(&self, offsets: i64) -> bool {
         let rises = |pair: &[TimeEntry]| {
             pair[0].timestamp < pair[1].timestamp && pair[0].relative_offset <= pair[1].relative_offset
@@ -159,7 +159,7 @@ impl TimeIndex {
 }
 
 impl TxnIndex {
-    /// Whether markers rise and lie within `[base, end)`, and no transaction ends before it began.
+    /// Whether marker offsets increase and are within `[base, end)`, and no transaction ends before it began.
     pub(crate) fn is_sound(&self, base: Offset, end: Offset) -> bool {
         let plausible = |entry: &AbortedTxn| {
             (base..end).contains(&entry.last_offset)

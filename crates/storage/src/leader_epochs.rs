@@ -2,7 +2,7 @@
 
 use fencepost_types::{LeaderEpoch, Offset};
 
-/// Epochs rise strictly, start offsets do not fall.
+/// The leader epoch cache. Epochs strictly increase and start offsets never decrease.
 ///
 /// Source: KIP-101, Kafka LeaderEpochFileCache.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -11,7 +11,7 @@ pub(crate) struct LeaderEpochs {
 }
 
 impl LeaderEpochs {
-    /// From what the file holds.
+    /// Builds the cache from the checkpoint file's entries.
     pub(crate) fn new(entries: Vec<(LeaderEpoch, Offset)>) -> Self {
         Self { entries }
     }
@@ -25,8 +25,8 @@ impl LeaderEpochs {
         self.entries.last().map(|(epoch, _)| *epoch)
     }
 
-    /// Notes that `epoch` begins at `start`, if it is newer than all known. Whether anything changed. Entries at or after
-    /// `start` go: nothing was written under them.
+    /// Records that `epoch` begins at `start`, if it is the newest. Removes entries at or after `start`, which have no
+    /// records. Returns whether anything changed.
     pub(crate) fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if epoch.0 < 0 || self.latest().is_some_and(|latest| epoch <= latest) {
             return false;
@@ -36,14 +36,14 @@ impl LeaderEpochs {
         true
     }
 
-    /// The log now ends at `end`. Whether anything changed.
+    /// Removes entries that start at or after `end`. Returns whether anything changed.
     pub(crate) fn truncate_from_end(&mut self, end: Offset) -> bool {
         let before = self.entries.len();
         self.entries.retain(|(_, start)| *start < end);
         before != self.entries.len()
     }
 
-    /// The log now starts at `log_start`: the entry that covers it starts there. Whether anything changed.
+    /// Moves the entry that covers `log_start` up to it and removes earlier ones. Returns whether anything changed.
     pub(crate) fn truncate_from_start(&mut self, log_start: Offset) -> bool {
         let Some(covering) = self.entries.iter().rposition(|(_, start)| *start <= log_start) else {
             return false;
@@ -56,8 +56,8 @@ impl LeaderEpochs {
         true
     }
 
-    /// Where `epoch` ends, as OffsetForLeaderEpoch answers: the largest epoch known that is not above it, and the offset
-    /// at which the next one begins (the log end for the newest). `None` if that cannot be said.
+    /// The OffsetForLeaderEpoch result: the largest known epoch not above `epoch`, and the start offset of the next one
+    /// (the log end for the newest). `None` if undefined.
     ///
     /// Source: Kafka LeaderEpochFileCache.endOffsetFor.
     pub(crate) fn end_offset_for(
@@ -94,7 +94,7 @@ mod tests {
         )
     }
 
-    /// Only newer epochs count; one without data gives way to the next (storage-formats §7.6).
+    /// Only newer epochs are recorded, and an epoch without data is replaced by the next (storage-formats §7.6).
     #[test]
     fn assigning() {
         let mut cache = epochs(&[]);

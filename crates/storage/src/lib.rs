@@ -6,7 +6,7 @@
 //!                        │ lists, one directory for each partition
 //!                        ▼
 //!  append ─► stage ─► Log ─┬─ Segment  .log .index .timeindex .txnindex      (the last one is active)
-//!            (partition)   ├─ ProducerStates ─► .snapshot at every roll and at a clean stop
+//!            (partition)   ├─ ProducerStates ─► .snapshot at every roll and at clean shutdown
 //!            replay  ◄─────┤─ LeaderEpochs   ─► leader-epoch-checkpoint
 //!                          └─ partition.metadata
 //!                             │ dirty() ─► FlushTicket ─► run() without any lock ─► mark_synced()
@@ -14,24 +14,26 @@
 //!                           Disk  (real at the edge, in memory here, simulated in the tests)
 //! ```
 //!
-//! A [`Log`] is what Kafka calls UnifiedLog. It belongs to one owner at a time (the partition's lock); nothing here waits,
-//! sleeps, reads a clock or starts a thread, and no call but [`Log::open`], [`Log::close`] and [`FlushTicket::run`] syncs.
+//! A [`Log`] corresponds to Kafka's UnifiedLog and has one owner at a time, through the partition's lock. This crate
+//! never sleeps, reads a clock or starts a thread. Reads and successful appends do not sync: that is left to
+//! [`FlushTicket::run`], which needs no lock, and to [`Log::open`] and [`Log::close`].
 //!
 //! Invariants
-//! - L1: the log is the truth. Every index, snapshot and leader-epoch file is a function of the `.log` files, and what
-//!   recovery makes of them is what they were live.
+//! - L1: the `.log` files are authoritative. Every index, snapshot and leader-epoch file is derived from them, and
+//!   recovery rebuilds the same contents as the live log had.
 //! - L2: an append that fails changes nothing: not the log, not the producer state, not an index.
-//! - L3: an offset counts as durable only after the file that holds it, the names that lead to it, and everything that a
-//!   restart would trust below it are durable: segment, then snapshot, then recovery point.
-//! - L4: the directory of a partition comes into being with its first batch, `partition.metadata` first. A directory that
-//!   is not there is an empty log at offset 0.
-//! - L5: a read answers whole batches, in order, all of them below its bound, and skips nothing: an index entry is
-//!   believed only after the batch that it points at confirmed it.
+//! - L3: an offset is durable only once its file, the directory entries leading to that file, and everything below it
+//!   that recovery would trust are synced. The order is segment, snapshot, recovery point.
+//! - L4: a partition's directory is created with its first batch, starting with `partition.metadata`. A missing
+//!   directory is an empty log at offset 0.
+//! - L5: a read returns whole batches below its bound, in order, and skips none. An index entry is trusted only after
+//!   checking the batch it points to.
 //! - L6: no content of a file makes this crate panic or allocate more than a named limit or the file's own size.
-//! - L7: a crash leaves a prefix of what was appended, all of it that was acknowledged. (Where a cleaner leaves gaps between
-//!   segments, one that a crash made cannot be told from its own, and what follows it is kept; none of that was
-//!   acknowledged. Where somebody took a segment away, what is known to have been acknowledged is kept behind the gap.)
-//! - L8: producer state outlives the data it came from; only expiry and full truncation take it away.
+//! - L7: a crash leaves a prefix of the appended data that includes everything acknowledged. There are two exceptions.
+//!   In a compacted log, a gap between segments caused by a crash looks like one left by the cleaner, so the
+//!   unacknowledged data after it is kept. If a segment was removed externally, data after the gap is kept if it is
+//!   known to have been acknowledged.
+//! - L8: producer state outlives the data it came from; only expiry, eviction and truncation remove it.
 
 mod cleaner;
 mod config;

@@ -1,4 +1,4 @@
-//! A log directory: whose it is, which partitions it holds, and what is remembered of each between two runs.
+//! A log directory: its owner, its partitions and their checkpoints.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,15 +22,15 @@ const META_PROPERTIES: &str = "meta.properties";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const LOCK: &str = ".lock";
 const METADATA_TOPIC: &str = "__cluster_metadata";
-/// Subdirectories that are no partitions: Kafka's cache of remote indexes, and what a file system puts at its root.
+/// Subdirectories that are not partitions: Kafka's cache of remote indexes, and what a file system puts at its root.
 const IGNORED_DIRECTORIES: [&str; 2] = ["remote-log-index-cache", "lost+found"];
 
-/// What a log directory remembers of each partition.
+/// The per-partition offset checkpoints of a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Checkpoint {
-    /// Everything below is durable.
+    /// The offset below which everything is durable.
     RecoveryPoint,
-    /// The first offset that may be read, where that is not the first there is.
+    /// The log start offset, if the first segment's base offset does not imply it.
     LogStart,
     /// The high watermark.
     HighWatermark,
@@ -39,7 +39,7 @@ pub enum Checkpoint {
 }
 
 impl Checkpoint {
-    /// All of them.
+    /// All checkpoints.
     pub const ALL: [Self; 4] = [Self::RecoveryPoint, Self::LogStart, Self::HighWatermark, Self::Cleaner];
 
     fn file(self) -> &'static str {
@@ -55,7 +55,7 @@ impl Checkpoint {
 /// A partition's directory, before its log is opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDir {
-    /// Topic and number, from the name.
+    /// The topic and partition, parsed from the directory name.
     pub partition: TopicPartition,
     /// From `partition.metadata`; `None` where that cannot be read.
     pub topic_id: Option<Uuid>,
@@ -71,7 +71,7 @@ pub struct LogOffsets {
 }
 
 impl LogOffsets {
-    /// Adds what one log has to be remembered by.
+    /// Adds one log's offsets.
     pub fn add(&mut self, log: &Log) {
         if !log.has_directory() {
             return;
@@ -80,11 +80,11 @@ impl LogOffsets {
         self.recovery_points.insert(partition.clone(), log.recovery_point());
         self.high_watermarks.insert(partition.clone(), log.high_watermark());
         if log.config().cleanup_policy.compact || log.cleaner_checkpoint().is_some() {
-            // Also of a log that was never cleaned: so a gap in it is known not to come from a cleaning.
+            // Include logs that were never cleaned, so that recovery does not attribute a gap in them to the cleaner.
             let clean_end = log.cleaner_checkpoint().unwrap_or(log.log_start_offset());
             self.cleaner_checkpoints.insert(partition.clone(), clean_end);
         }
-        // While a loss of power may bring back a segment that has gone, the log does not yet begin where it seems to.
+        // The first segment implies the log start only once a power loss cannot bring back removed segments.
         let begins_there = log.log_start_offset() == log.first_segment_base() && log.is_retirement_durable();
         if !begins_there && log.log_start_offset() > Offset(0) {
             self.log_starts.insert(partition.clone(), log.log_start_offset());
@@ -122,24 +122,24 @@ pub struct LogDir {
     meta: MetaProperties,
     owed: Owed,
     clean_broker_epoch: Option<i64>,
-    /// Checkpoints whose files were there.
+    /// The checkpoints whose files existed at startup.
     found: BTreeSet<Checkpoint>,
     checkpoints: BTreeMap<Checkpoint, BTreeMap<TopicPartition, Offset>>,
     unreadable: Vec<&'static str>,
-    /// Held while checkpoints are looked up and written: two at once would share a temporary file, and the later one might
-    /// bring back what the earlier one has forgotten.
+    /// Serializes checkpoint writes. Concurrent writers would share a temporary file, and one could restore an entry
+    /// that the other removed.
     turn: Mutex<()>,
     _lock: Box<dyn DiskLock>,
 }
 
-/// What [`LogDir::take_over`] has to write of `meta.properties`.
+/// What [`LogDir::take_over`] must write to `meta.properties`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Owed {
-    /// It is whole.
+    /// The file is complete.
     Nothing,
     /// It was written before directories had ids.
     DirectoryId,
-    /// There is none.
+    /// The file does not exist.
     Everything,
 }
 
@@ -151,12 +151,12 @@ impl LogDir {
         Ok(log_dir)
     }
 
-    /// Locks a log directory and reads what it says of itself, and changes nothing in it: a start that is refused leaves
-    /// everything as it was. An empty directory is to become ours, with `new` as its `meta.properties`. One that is in use
-    /// must have the node id of `new`; its cluster id and directory id stay. A checkpoint that cannot be read counts as
-    /// missing, see [`LogDir::unreadable_files`].
+    /// Locks a log directory and reads its metadata without modifying it, so that a failed startup leaves it unchanged.
+    /// An empty directory will get `new` as its `meta.properties`. An existing one must have the node id of `new`, and
+    /// keeps its cluster id and directory id. An unreadable checkpoint counts as missing; see
+    /// [`LogDir::unreadable_files`].
     ///
-    /// Errors: [`crate::DiskErrorKind::Locked`] while another process has it; [`StorageError::WrongOwner`].
+    /// Errors: [`crate::DiskErrorKind::Locked`] while another process holds the lock; [`StorageError::WrongOwner`].
     pub fn look(disk: Arc<dyn Disk>, new: MetaProperties) -> Result<Self, StorageError> {
         disk.create_dir("")?;
         let lock = disk.lock(LOCK)?;
@@ -177,8 +177,8 @@ impl LogDir {
         Ok(log_dir)
     }
 
-    /// Makes the directory ours, before any log in it is opened. The mark of a clean stop goes (storage-formats trap 19);
-    /// deleted partitions are unlinked.
+    /// Claims the directory before any log is opened. Removes the clean-shutdown file (storage-formats trap 19) and
+    /// unlinks deleted partitions.
     pub fn take_over(&self) -> Result<(), StorageError> {
         self.write_meta()?;
         if self.was_clean() {
@@ -188,7 +188,8 @@ impl LogDir {
         self.remove_deleted()
     }
 
-    /// The checkpoints come first, durably: a directory with an owner and without them has lost something.
+    /// Creates the checkpoint files durably before `meta.properties`, so that a missing checkpoint always indicates
+    /// damage.
     fn write_meta(&self) -> Result<(), StorageError> {
         if self.owed == Owed::Nothing {
             return Ok(());
@@ -207,7 +208,7 @@ impl LogDir {
         self.owed == Owed::Everything
     }
 
-    /// Whether the file of a checkpoint was there, whatever it said.
+    /// Whether the checkpoint's file existed at startup, even if it was unreadable.
     pub fn has_checkpoint(&self, checkpoint: Checkpoint) -> bool {
         self.found.contains(&checkpoint)
     }
@@ -241,9 +242,9 @@ impl LogDir {
         remove_retired(&*self.disk, name)
     }
 
-    /// The directories of live partitions. Strays, and copies that were under way, are left alone.
+    /// The directories of live partitions. Stray and future directories are skipped.
     ///
-    /// Errors: [`StorageError::Corrupt`] for a directory that is no partition's, as Kafka does.
+    /// Errors: [`StorageError::Corrupt`] for a directory that is not named like a partition, as in Kafka.
     pub fn partitions(&self) -> Result<Vec<PartitionDir>, StorageError> {
         let mut partitions = Vec::new();
         for entry in self.disk.list("")?.into_iter().filter(|entry| entry.is_dir) {
@@ -266,8 +267,8 @@ impl LogDir {
         Ok(partitions)
     }
 
-    /// Puts the directory of a partition aside that the metadata does not know, or knows by another id. `unique` is 128
-    /// random bits. Answers the new name.
+    /// Renames a partition's directory to `-stray` and returns the new name. Used when the metadata lacks the partition
+    /// or has a different topic id. `unique` is 128 random bits.
     ///
     /// Source: Kafka LogManager.handleStrayPartition.
     pub fn set_aside(&self, partition: &TopicPartition, unique: u128) -> Result<String, StorageError> {
@@ -277,8 +278,7 @@ impl LogDir {
         Ok(name)
     }
 
-    /// Opens a partition's log with what is remembered of it. The high watermark is the remembered one, as far as the log
-    /// reaches.
+    /// Opens a partition's log with its checkpointed offsets. The high watermark is capped at the log end.
     pub fn open_log(
         &self,
         partition: TopicPartition,
@@ -300,13 +300,13 @@ impl LogDir {
         Ok(log)
     }
 
-    /// What was remembered of a partition at the start.
+    /// A partition's checkpointed offset as read at startup.
     pub fn offset(&self, checkpoint: Checkpoint, partition: &TopicPartition) -> Option<Offset> {
         self.checkpoints.get(&checkpoint)?.get(partition).copied()
     }
 
-    /// Adds to `offsets` what was remembered at the start of a partition whose log cannot be opened: the next start needs it
-    /// again.
+    /// Copies a partition's startup checkpoints into `offsets`. A log that cannot be opened needs them again at the
+    /// next startup.
     pub fn keep_remembered(&self, partition: &TopicPartition, offsets: &mut LogOffsets) {
         for checkpoint in Checkpoint::ALL {
             if let Some(offset) = self.offset(checkpoint, partition) {
@@ -315,22 +315,22 @@ impl LogDir {
         }
     }
 
-    /// Whether it was remembered at the start that a partition has records.
+    /// Whether the checkpoints read at startup show that the partition has records.
     pub fn remembers_data(&self, partition: &TopicPartition) -> bool {
         let noted = [Checkpoint::RecoveryPoint, Checkpoint::HighWatermark].into_iter();
         noted.filter_map(|checkpoint| self.offset(checkpoint, partition)).any(|offset| offset > Offset(0))
     }
 
-    /// The partitions of which anything was remembered at the start.
+    /// The partitions in any checkpoint read at startup.
     pub fn remembered(&self) -> impl Iterator<Item = &TopicPartition> {
         self.checkpoints.values().flat_map(BTreeMap::keys)
     }
 
-    /// Remembers what `which` are about. Threads take turns, and `offsets` is asked within the turn: every log must be in
-    /// it. A partition that it does not name is forgotten, and an entry that outlives its topic would be believed of the next
-    /// topic of that name. When this returns the files are durable; a crash before leaves of each the old or the new one.
+    /// Writes the checkpoints in `which` durably. A crash leaves each file either old or new. `offsets` is called under
+    /// the checkpoint lock and must cover every log. Omitted partitions are dropped, so that a deleted topic's entry is
+    /// not applied to a new topic with the same name.
     ///
-    /// Errors: that of `offsets`, and then nothing was written.
+    /// Errors: a disk error, or the error from `offsets`, in which case nothing was written.
     pub fn write_checkpoints(
         &self,
         which: &[Checkpoint],
@@ -345,7 +345,7 @@ impl LogDir {
         Ok(self.disk.sync_dir("")?)
     }
 
-    /// Replaces one checkpoint. `offsets` is asked within the turn.
+    /// Replaces one checkpoint. `offsets` is called under the checkpoint lock.
     pub fn write_checkpoint(
         &self,
         checkpoint: Checkpoint,
@@ -356,11 +356,12 @@ impl LogDir {
     }
 
     fn turn(&self) -> MutexGuard<'_, ()> {
-        // It guards no data: whoever panicked with it left a whole file, old or new.
+        // Poisoning is harmless: the mutex guards no data, and files are replaced atomically.
         self.turn.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Leaves the mark of a clean stop: only after every log was opened, and closed again, and the checkpoints written.
+    /// Writes the clean-shutdown file. Call this only after every log was opened and closed and the checkpoints were
+    /// written.
     pub fn mark_clean(&self, broker_epoch: i64) -> Result<(), StorageError> {
         let mark = self.disk.create(CLEAN_SHUTDOWN)?;
         mark.write_at(0, &[format_clean_shutdown(broker_epoch).as_bytes()])?;
@@ -368,17 +369,17 @@ impl LogDir {
         Ok(self.disk.sync_dir("")?)
     }
 
-    /// Whether the last stop was a clean one.
+    /// Whether the last shutdown was clean.
     pub fn was_clean(&self) -> bool {
         self.clean_broker_epoch.is_some()
     }
 
-    /// The broker epoch that the mark of a clean stop had; −1 if it had none that could be read.
+    /// The broker epoch in the clean-shutdown file; −1 if it is unreadable.
     pub fn clean_broker_epoch(&self) -> Option<i64> {
         self.clean_broker_epoch
     }
 
-    /// Whose it is.
+    /// The contents of `meta.properties`.
     pub fn meta(&self) -> &MetaProperties {
         &self.meta
     }
@@ -388,13 +389,13 @@ impl LogDir {
         self.meta.directory_id.expect("one was given when the directory was opened")
     }
 
-    /// Checkpoints that could not be read and count as missing: worth a loud warning. What is lost by it is time, and
-    /// where logs start whose records were deleted.
+    /// Unreadable checkpoints, which count as missing and deserve a warning. Recovery takes longer without them, and
+    /// log start offsets set by DeleteRecords are lost.
     pub fn unreadable_files(&self) -> &[&'static str] {
         &self.unreadable
     }
 
-    /// The disk that it lies on.
+    /// The underlying disk.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
@@ -413,7 +414,7 @@ fn remove_retired(disk: &dyn Disk, name: &str) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Whose the directory is, and what of that is still to be written.
+/// The directory's `meta.properties`, and the part of it that still has to be written.
 fn whose(disk: &dyn Disk, new: MetaProperties) -> Result<(MetaProperties, Owed), StorageError> {
     assert!(new.directory_id.is_some(), "a new log directory needs an id");
     let Some(text) = read_text(disk, META_PROPERTIES)? else { return Ok((new, Owed::Everything)) };
@@ -433,8 +434,7 @@ fn whose(disk: &dyn Disk, new: MetaProperties) -> Result<(MetaProperties, Owed),
     Ok((meta, Owed::DirectoryId))
 }
 
-/// A text file's content; `None` if there is none. Bytes that are no text come out as replacement characters, and then
-/// nothing parses them.
+/// Reads a text file; `None` if it does not exist. Invalid UTF-8 becomes replacement characters.
 fn read_text(disk: &dyn Disk, path: &str) -> DiskResult<Option<String>> {
     let content = read_whole(disk, path, TEXT_FILE_BYTES_MAX)?;
     Ok(content.map(|content| String::from_utf8_lossy(&content).into_owned()))

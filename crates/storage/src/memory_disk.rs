@@ -1,4 +1,4 @@
-//! A disk in memory: for tests, and for a broker that keeps nothing.
+//! A disk in memory: for tests, and for a broker that persists nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -31,7 +31,7 @@ enum Node {
 }
 
 impl MemoryDisk {
-    /// An empty one.
+    /// An empty disk.
     pub fn new() -> Self {
         Self::default()
     }
@@ -294,7 +294,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// A file behaves as one run of bytes, wherever the chunks end.
+        /// A file behaves as a contiguous byte array across chunk boundaries.
         #[test]
         fn a_file_is_one_run_of_bytes(writes in proptest::collection::vec(
             (0..CHUNK_BYTES as u64 * 3, 0..CHUNK_BYTES * 2, any::<u8>(), any::<bool>()), 1..6))
@@ -340,7 +340,7 @@ mod tests {
         assert_eq!(disk.create("nowhere/x").unwrap_err().kind, DiskErrorKind::NotFound);
     }
 
-    /// One log directory, one owner.
+    /// A lock is exclusive until it is dropped.
     #[test]
     fn a_lock_is_exclusive_until_dropped() {
         let disk = MemoryDisk::new();

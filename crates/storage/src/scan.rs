@@ -1,5 +1,5 @@
-//! A walk over the batches of a file: headers, checksums, control records. Reads through a buffer of fixed size, whatever a
-//! length in the file announces.
+//! Scans the batches of a file: headers, checksums and control records. Uses a fixed-size buffer, regardless of the
+//! lengths that the file declares.
 
 use fencepost_partition::{BatchContent, BatchFacts, Marker};
 use fencepost_records::{Batch, BatchHeader, EndTxnMarker, HEADER_BYTES, MAGIC};
@@ -12,17 +12,17 @@ use crate::file_name::OFFSET_MAX;
 const WALK_BUFFER_BYTES: usize = 64 * 1024;
 /// Bytes read at a time when looking for one batch: about two index intervals.
 const SEARCH_BUFFER_BYTES: usize = 8 * 1024;
-/// A transaction marker is 78 to 82 bytes; a control batch larger than this is none.
+/// A transaction marker is 78 to 82 bytes; a control batch larger than this is not treated as one.
 const MARKER_BATCH_BYTES_MAX: usize = 4 * 1024;
 const MAGIC_AT: usize = 16;
 const CHECKSUMMED_FROM: u64 = 21;
 
-/// A batch at its place in a file.
+/// A batch header and its position in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PlacedBatch {
     pub(crate) position: u64,
     pub(crate) header: BatchHeader,
-    /// What stands where the format's number should: 2, or what damage made of it.
+    /// The magic byte as stored: 2, unless it is corrupt.
     pub(crate) magic: u8,
 }
 
@@ -46,8 +46,8 @@ pub(crate) struct Scan<'a> {
     order: Option<Order>,
 }
 
-/// Where the offsets of a segment's batches lie: each begins at or after the end of the one before it, and all end below where
-/// the segment ends. The base offset stands outside the checksum, so nothing else shows that it was damaged.
+/// Checks that batch offsets increase and stay within the segment. The checksum does not cover the base offset, so this
+/// is the only way to detect its corruption.
 #[derive(Clone, Copy, Debug)]
 struct Order {
     /// The next batch begins here or later.
@@ -58,7 +58,8 @@ struct Order {
 }
 
 impl Order {
-    /// Whether the batch may come next. The same one a second time is harmless (see `Log::recover_segment`).
+    /// Whether the batch may come next. An exact duplicate of the previous batch is harmless (see
+    /// `Log::recover_segment`).
     fn admits(&self, header: &BatchHeader) -> bool {
         let goes_on = header.base_offset >= self.from && header.last_offset() < self.end;
         goes_on || self.previous.as_ref() == Some(header)
@@ -75,7 +76,7 @@ impl<'a> Scan<'a> {
         Self::new(file, position, end, WALK_BUFFER_BYTES)
     }
 
-    /// A search over the batches from `position` on, which ends soon.
+    /// A short scan from `position`, with a small buffer.
     pub(crate) fn search(file: &'a dyn DiskFile, position: u64, end: u64) -> Self {
         Self::new(file, position, end, SEARCH_BUFFER_BYTES)
     }
@@ -84,13 +85,13 @@ impl<'a> Scan<'a> {
         Self { file, position, end, buffer_bytes, buffer: Vec::new(), buffer_at: 0, buffered: 0, order: None }
     }
 
-    /// The walk ends before a batch whose offsets fall behind the one before it, or leave `[base, end)`.
+    /// Makes the scan stop at a batch that overlaps the previous one or is outside `[base, end)`.
     pub(crate) fn within(self, base: Offset, end: Offset) -> Self {
         Self { order: Some(Order { from: base, end, previous: None }), ..self }
     }
 
-    /// The next batch by its header; `None` at the end, or where no whole batch stands: then [`Self::position`] is below
-    /// the end. A format above 2 is read as 2, as Kafka does: its number lies outside the checksum.
+    /// The next batch header. Returns `None` at the end, or at an invalid batch, in which case [`Self::position`] is
+    /// below the end. As in Kafka, a magic byte above 2 is read as 2; the checksum does not cover it.
     pub(crate) fn next(&mut self) -> DiskResult<Option<PlacedBatch>> {
         if self.end.saturating_sub(self.position) < HEADER_BYTES as u64 {
             return Ok(None);
@@ -117,7 +118,7 @@ impl<'a> Scan<'a> {
         Ok(Some(batch))
     }
 
-    /// The next batch is looked for at `position`.
+    /// Continues the scan at `position`.
     pub(crate) fn seek(&mut self, position: u64) {
         self.position = position;
     }
@@ -127,7 +128,7 @@ impl<'a> Scan<'a> {
         self.position
     }
 
-    /// Whether the checksum in the header is that of the bytes.
+    /// Whether the batch's checksum is valid.
     pub(crate) fn is_intact(&mut self, batch: &PlacedBatch) -> DiskResult<bool> {
         let (mut at, mut crc) = (batch.position + CHECKSUMMED_FROM, 0);
         while at < batch.end() {
@@ -141,13 +142,13 @@ impl<'a> Scan<'a> {
         Ok(crc == batch.header.crc)
     }
 
-    /// The whole batch, for looking at its records.
+    /// Reads the whole batch, including its records.
     pub(crate) fn batch(&self, batch: &PlacedBatch) -> DiskResult<Option<Batch>> {
         let bytes = self.file.read(batch.position, batch.header.total_bytes())?;
         Ok(Batch::parse(bytes).ok())
     }
 
-    /// What producer state wants to know of a batch: reads the record of a marker.
+    /// The batch's facts for producer state. For a marker this reads its record.
     pub(crate) fn facts(&self, batch: &PlacedBatch) -> DiskResult<BatchFacts> {
         let header = &batch.header;
         let is_marker = header.is_control() && header.has_producer_id();
@@ -155,7 +156,7 @@ impl<'a> Scan<'a> {
             return Ok(batch_facts(header, None));
         }
         let read = self.batch(batch)?;
-        // What is no marker, by its type or by damage that the checksum hides, ends no transaction.
+        // A control batch that does not parse as a marker ends no transaction.
         let marker = read.and_then(|batch| EndTxnMarker::from_batch(&batch).ok().flatten());
         let EndTxnMarker { result, coordinator_epoch } = match marker {
             Some(marker) => marker,
@@ -164,7 +165,7 @@ impl<'a> Scan<'a> {
         Ok(batch_facts(header, Some(Marker { result, coordinator_epoch })))
     }
 
-    /// The header that stands at `at`, if it ends at `end` or before; not looked at.
+    /// The unvalidated header bytes at `at`, if they end at or before `end`.
     pub(crate) fn header_at(&mut self, at: u64, end: u64) -> DiskResult<Option<[u8; HEADER_BYTES]>> {
         if end.saturating_sub(at) < HEADER_BYTES as u64 {
             return Ok(None);
@@ -172,7 +173,7 @@ impl<'a> Scan<'a> {
         Ok(self.bytes_at(at, HEADER_BYTES)?.and_then(|bytes| bytes.first_chunk().copied()))
     }
 
-    /// `count` (at most a buffer) bytes of the file; `None` if it ends before.
+    /// Reads `count` bytes, which must fit the buffer; `None` if the file is too short.
     fn bytes_at(&mut self, at: u64, count: usize) -> DiskResult<Option<&[u8]>> {
         if self.buffered_from(at) < count {
             self.fill(at)?;
@@ -181,7 +182,7 @@ impl<'a> Scan<'a> {
         Ok(self.buffer[..self.buffered].get(from..from + count))
     }
 
-    /// At least one and at most `count_max` bytes of the file; none where it has ended.
+    /// Reads between one and `count_max` bytes, or none at the end of the file.
     fn chunk_at(&mut self, at: u64, count_max: u64) -> DiskResult<&[u8]> {
         if self.buffered_from(at) == 0 {
             self.fill(at)?;
@@ -206,7 +207,7 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// The facts of a batch out of its header; `marker` is what its record says, if it ends a transaction.
+/// Builds a batch's facts from its header and, if it ends a transaction, its `marker`.
 pub fn batch_facts(header: &BatchHeader, marker: Option<Marker>) -> BatchFacts {
     let content = match marker {
         Some(marker) => BatchContent::Marker(marker),

@@ -21,7 +21,7 @@ pub(crate) struct LargestTimestamp {
     pub(crate) offset: Offset,
 }
 
-/// At the start after a clean stop the checksums of the newest batches are looked at, unless they are larger than this.
+/// After a clean shutdown, startup verifies the checksums of the newest batches up to this size.
 const TAIL_CHECKED_BYTES_MAX: usize = 64 * 1024;
 
 impl LargestTimestamp {
@@ -32,9 +32,10 @@ impl LargestTimestamp {
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) base_offset: Offset,
-    /// The offset after the last batch. Where other segments follow it is a bound: compaction may have removed the last.
+    /// The offset after the last batch. For an inactive segment it is an upper bound, because compaction may have
+    /// removed batches.
     pub(crate) end_offset: Offset,
-    /// Bytes of whole batches; the file may have more only while a failed write is being cut off.
+    /// Bytes of whole batches; the file may have more only while a failed write is being truncated.
     pub(crate) bytes: u64,
     pub(crate) log: Arc<dyn DiskFile>,
     log_path: String,
@@ -48,20 +49,20 @@ pub(crate) struct Segment {
     bytes_since_entry: u64,
 }
 
-/// Which indexes of an opened segment cannot be believed.
+/// Which indexes of an opened segment cannot be trusted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct IndexFaults {
     /// `.index` or `.timeindex`.
     pub(crate) positions: bool,
     /// `.txnindex`.
     pub(crate) transactions: bool,
-    /// There is no `.txnindex`: right where nothing was aborted, wrong otherwise.
+    /// There is no `.txnindex`, which is correct only if nothing was aborted.
     pub(crate) transactions_absent: bool,
 }
 
 impl Segment {
-    /// A new, empty segment in `directory`, the names of its files followed by `suffix`. Removes what is left of an earlier
-    /// one with the same names.
+    /// Creates an empty segment in `directory`, with `suffix` appended to its file names. Overwrites leftover files
+    /// with those names.
     pub(crate) fn create(
         disk: &dyn Disk,
         directory: &str,
@@ -90,13 +91,13 @@ impl Segment {
         segment.time_index.ensure_exists(disk)?;
         segment.offset_index.truncate(disk, 0)?;
         segment.time_index.truncate(disk, 0)?;
-        // Many segments never get an entry; the first one opens the files again.
+        // Many segments never get an index entry. The first entry reopens the files.
         segment.close_indexes();
         Ok(segment)
     }
 
-    /// Gives its files the names followed by `suffix`, the log's first: while that has not got its name, a restart does not
-    /// take the segment for live.
+    /// Renames the files to end in `suffix`. The `.log` goes first, because its name decides whether recovery treats
+    /// the segment as live.
     pub(crate) fn rename(&mut self, disk: &dyn Disk, directory: &str, suffix: &str) -> DiskResult<()> {
         let base_offset = self.base_offset;
         let path = |kind| join(directory, &format!("{}{suffix}", offset_file(base_offset, kind)));
@@ -107,8 +108,8 @@ impl Segment {
         self.txn_index.rename(disk, path(FileKind::TxnIndex))
     }
 
-    /// Opens what is there. `end_bound` is the base of the next segment, if there is one. The indexes are checked as far
-    /// as one look at the log allows; nothing is repaired.
+    /// Opens an existing segment and sanity-checks its indexes without rebuilding them. `end_bound` is the base offset
+    /// of the next segment, if any.
     pub(crate) fn open(
         disk: &dyn Disk,
         directory: &str,
@@ -168,8 +169,8 @@ impl Segment {
         Ok(found.is_some_and(|batch| batch.header.last_offset() == named))
     }
 
-    /// Whether whole batches follow the last index entry up to the end of the file, and with `is_contiguous` up to the next
-    /// segment.
+    /// Whether the file is valid from the last index entry to its end. With `is_contiguous`, its offsets must also
+    /// reach the next segment.
     pub(crate) fn ends_whole(&self, is_contiguous: bool) -> DiskResult<bool> {
         let last_entry = self.offset_index.entries().last();
         let mut walk = self.walk_from(last_entry.map_or(0, |entry| entry.position as u64));
@@ -183,7 +184,7 @@ impl Segment {
         Ok(walk.position() == self.bytes && (end_offset == self.end_offset || !is_contiguous))
     }
 
-    /// The offset after the last batch by the headers behind the last index entry; `None` where one cannot be read.
+    /// The end offset according to the headers after the last index entry; `None` if one is unreadable.
     pub(crate) fn end_by_headers(&self) -> DiskResult<Option<Offset>> {
         let last_entry = self.offset_index.entries().last();
         let mut scan = self.search_from(last_entry.map_or(0, |entry| entry.position as u64));
@@ -205,9 +206,9 @@ impl Segment {
         };
     }
 
-    /// Learns end, largest timestamp and first timestamp of a segment whose indexes are believed, by walking from the
-    /// last entry on, checksums included. Answers the position after the last whole batch; where that is not the end of the
-    /// file the rest is no batch, a broken one, or one that cannot follow: see [`BatchOrder`].
+    /// Finds the end offset and the largest and first timestamps of a segment with trusted indexes. Scans from the last
+    /// index entry, verifying the checksums of small batches. Returns the position after the last valid batch. Any
+    /// bytes beyond it are corrupt or violate [`BatchOrder`].
     pub(crate) fn read_tail(&mut self, gaps: Gaps) -> DiskResult<u64> {
         self.read_largest();
         self.first_timestamp = self.search_from(0).next()?.map(|batch| batch.header.max_timestamp);
@@ -243,12 +244,12 @@ impl Segment {
         Scan::search(&*self.log, position, self.bytes)
     }
 
-    /// The same for readers: it ends before offsets that cannot follow one another in this segment.
+    /// Like `walk_from`, but stops at a batch whose offsets are out of order or outside the segment.
     pub(crate) fn ordered_walk_from(&self, position: u64) -> Scan<'_> {
         self.walk_from(position).within(self.base_offset, self.end_offset)
     }
 
-    /// The same for a look-up.
+    /// Like `search_from`, but stops at a batch whose offsets are out of order or outside the segment.
     pub(crate) fn ordered_search_from(&self, position: u64) -> Scan<'_> {
         self.search_from(position).within(self.base_offset, self.end_offset)
     }
@@ -261,16 +262,15 @@ impl Segment {
         }
     }
 
-    /// A batch that the cleaner has emptied has no record of its time: the time index must not lead there.
+    /// Updates the largest timestamp. Skips emptied batches, because a timestamp lookup would find no record in them.
     fn note_timestamp(&mut self, header: &BatchHeader) {
         if header.record_count != 0 && header.max_timestamp > self.largest.timestamp {
             self.largest = LargestTimestamp { timestamp: header.max_timestamp, offset: header.last_offset() };
         }
     }
 
-    /// Takes in a batch that stands in the file: the rule for index entries, the same for an append and for a rebuild. An
-    /// entry is due once more than `interval_bytes` have come since the last one, so the first batch never has one
-    /// (storage-formats §9).
+    /// Indexes a batch that is in the file, during both appends and rebuilds. An entry is added once more than
+    /// `interval_bytes` have been written since the last one, so the first batch never has one (storage-formats §9).
     pub(crate) fn index_batch(&mut self, batch: &PlacedBatch, interval_bytes: u64) {
         self.note_timestamp(&batch.header);
         self.first_timestamp.get_or_insert(batch.header.max_timestamp);
@@ -293,15 +293,15 @@ impl Segment {
         }
     }
 
-    /// Brings the index files up to what is in memory.
+    /// Writes pending index entries to their files.
     pub(crate) fn write_indexes(&mut self, disk: &dyn Disk) -> DiskResult<()> {
         self.offset_index.write_pending(disk)?;
         self.time_index.write_pending(disk)?;
         self.txn_index.write_pending(disk)
     }
 
-    /// The last words before the segment is closed or followed by another: its largest timestamp goes into the time
-    /// index whether an entry is due or not.
+    /// Completes the indexes before the segment is closed or rolled. Always adds the largest timestamp to the time
+    /// index.
     pub(crate) fn finish(&mut self, disk: &dyn Disk) -> DiskResult<()> {
         self.add_time_entry();
         self.offset_index.ensure_exists(disk)?;
@@ -316,7 +316,7 @@ impl Segment {
         self.txn_index.close();
     }
 
-    /// Starts the three indexes anew, for a rebuild over the whole file.
+    /// Clears all three indexes for a full rebuild.
     pub(crate) fn clear_indexes(&mut self, disk: &dyn Disk) -> DiskResult<()> {
         self.clear_positions(disk)?;
         self.txn_index.remove(disk)?;
@@ -324,7 +324,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Starts `.index` and `.timeindex` anew.
+    /// Clears `.index` and `.timeindex`.
     pub(crate) fn clear_positions(&mut self, disk: &dyn Disk) -> DiskResult<()> {
         self.offset_index.truncate(disk, 0)?;
         self.time_index.truncate(disk, 0)?;
@@ -334,10 +334,10 @@ impl Segment {
         Ok(())
     }
 
-    /// Cuts the file at `position` and drops what the indexes say of `end` and beyond.
+    /// Truncates the file at `position` and drops index entries at or above `end`.
     pub(crate) fn cut(&mut self, disk: &dyn Disk, position: u64, end: Offset) -> DiskResult<()> {
         self.log.truncate(position)?;
-        // What is written there next is not mixed with what was there, whenever the power goes.
+        // Sync, so that a power loss cannot mix the old bytes with the next write.
         self.log.sync()?;
         self.bytes = position;
         let relative = end.0 - self.base_offset.0;
@@ -382,8 +382,8 @@ impl Segment {
             || self.time_index.entries().len() >= slots(12).saturating_sub(1)
     }
 
-    /// The largest timestamp, that of the batches where the cleaner has left no record, or when the file was last written
-    /// where there are none; `None` where nothing is known.
+    /// The timestamp for time-based retention: the largest record timestamp, else the first emptied batch's timestamp,
+    /// else the file's modification time. `None` if none is known.
     pub(crate) fn age_timestamp(&self) -> DiskResult<Option<Millis>> {
         if self.largest.timestamp.0 >= 0 {
             return Ok(Some(self.largest.timestamp));
@@ -394,7 +394,7 @@ impl Segment {
         Ok(Some(self.log.modified()?).filter(|modified| *modified != Millis::NONE))
     }
 
-    /// The paths of all files that it has.
+    /// The paths of all the segment's files.
     pub(crate) fn paths(&self) -> Vec<String> {
         let indexes = [self.offset_index.path(), self.time_index.path(), self.txn_index.path()];
         std::iter::once(self.log_path.as_str()).chain(indexes).map(str::to_owned).collect()

@@ -1,15 +1,15 @@
-//! Kafka's small text files: checkpoints of offsets, leader epochs, `partition.metadata`, `meta.properties`,
-//! the clean-shutdown mark. Pure text in, values out.
+//! Kafka's small text files: checkpoints of offsets, leader epochs, `partition.metadata`, `meta.properties`, the
+//! clean-shutdown file. This module only parses and formats.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use fencepost_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, Uuid};
 
-/// No such file is ever longer than this: a checkpoint of a hundred thousand partitions with the longest names.
+/// Maximum text file size, enough for a checkpoint of 100,000 partitions with the longest names.
 pub(crate) const TEXT_FILE_BYTES_MAX: u64 = 32 * 1024 * 1024;
 
-/// The lines of a checkpoint after its header: `0`, the count, then as many lines. `None` if it is not one.
+/// The entry lines of a checkpoint, after the version (`0`) and the count. `None` if it is malformed.
 fn checkpoint_lines(text: &str) -> Option<Vec<&str>> {
     let mut lines = text.strip_suffix('\n')?.split('\n');
     if lines.next()? != "0" {
@@ -20,7 +20,7 @@ fn checkpoint_lines(text: &str) -> Option<Vec<&str>> {
     (lines.len() == count).then_some(lines)
 }
 
-/// Reads a checkpoint of offsets. A file of no bytes is empty; `None` if it cannot be read.
+/// Parses an offset checkpoint; `None` if it is malformed. An empty file has no entries.
 ///
 /// Source: Kafka OffsetCheckpointFile.
 pub(crate) fn parse_offsets(text: &str) -> Option<BTreeMap<TopicPartition, Offset>> {
@@ -45,7 +45,7 @@ pub(crate) fn format_offsets(offsets: &BTreeMap<TopicPartition, Offset>) -> Stri
     text
 }
 
-/// Reads leader epochs and their start offsets; `None` if it cannot be read, or the epochs do not rise.
+/// Reads leader epochs and their start offsets; `None` if it cannot be read, or the epochs do not increase.
 ///
 /// Source: Kafka LeaderEpochCheckpointFile.
 pub(crate) fn parse_epochs(text: &str) -> Option<Vec<(LeaderEpoch, Offset)>> {
@@ -70,7 +70,7 @@ pub(crate) fn format_epochs(epochs: &[(LeaderEpoch, Offset)]) -> String {
     text
 }
 
-/// The topic id out of `partition.metadata`; `None` if it cannot be read.
+/// The topic id from `partition.metadata`; `None` if it cannot be read.
 ///
 /// Source: Kafka PartitionMetadataFile.
 pub(crate) fn parse_partition_metadata(text: &str) -> Option<Uuid> {
@@ -86,7 +86,7 @@ pub(crate) fn format_partition_metadata(topic_id: Uuid) -> String {
     format!("version: 0\ntopic_id: {topic_id}")
 }
 
-/// Whose a log directory is: the content of `meta.properties`, version 1.
+/// The owner of a log directory: the content of `meta.properties`, version 1.
 ///
 /// Source: Kafka MetaProperties.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,7 +100,7 @@ pub struct MetaProperties {
 }
 
 impl MetaProperties {
-    /// What a new directory gets.
+    /// The properties for a new directory.
     pub fn new(cluster_id: impl Into<String>, node_id: BrokerId, directory_id: Uuid) -> Self {
         Self { cluster_id: cluster_id.into(), node_id, directory_id: Some(directory_id) }
     }
@@ -134,8 +134,8 @@ impl MetaProperties {
     }
 }
 
-/// Java's properties: `key=value` or `key:value` or `key value`, comments with `#` or `!`, escapes with `\`. Lines continued
-/// by a `\` at the end are not: Kafka never writes one.
+/// Parses Java properties: `key=value` or `key:value` or `key value`, comments with `#` or `!`, escapes with `\`. Line
+/// continuations are not supported, because Kafka never writes them.
 fn parse_properties(text: &str) -> BTreeMap<String, String> {
     let mut properties = BTreeMap::new();
     for line in text.lines() {
@@ -165,7 +165,7 @@ fn parse_properties(text: &str) -> BTreeMap<String, String> {
     properties
 }
 
-/// The character that stands after a `\`.
+/// Decodes the escape sequence after a `\`.
 fn unescape(characters: &mut std::str::Chars<'_>) -> char {
     match characters.next() {
         Some('n') => '\n',
@@ -197,12 +197,12 @@ fn escape_property(value: &str) -> String {
     text
 }
 
-/// Writes the clean-shutdown mark.
+/// Formats the clean-shutdown file.
 pub(crate) fn format_clean_shutdown(broker_epoch: i64) -> String {
     format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}")
 }
 
-/// The broker epoch out of a clean-shutdown mark; −1 if it says none that can be read: the mark's presence alone decides.
+/// The broker epoch in a clean-shutdown file, or −1 if it is unreadable. The shutdown counts as clean either way.
 pub(crate) fn parse_clean_shutdown(text: &str) -> i64 {
     let number = |text: &str| {
         let (_, value) = text.split_once("\"brokerEpoch\"")?;

@@ -1,5 +1,6 @@
-//! Random lives of a log on a disk that forgets, tears, fills up and fails. Whatever happens: what was acknowledged is
-//! there, what is there was appended, producer state is the fold of it, and every read is what a plain walk would give.
+//! Random histories of a log on a disk that loses and tears writes, fills up and fails. Acknowledged data must survive,
+//! all surviving data must have been appended, producer state must equal a replay, and every read must match a plain
+//! scan.
 
 mod common;
 
@@ -40,13 +41,13 @@ struct Life {
     disk: CrashDisk,
     log: Log,
     epoch: LeaderEpoch,
-    /// Every batch since the beginning, also those that retention has removed.
+    /// Every batch since the beginning, including those that retention has removed.
     appended: Vec<Batch>,
-    /// Every batch there ever was, also those that were cut off.
+    /// Every batch ever appended, including truncated ones.
     ever: HashSet<Bytes>,
     /// Everything below was acknowledged.
     acknowledged: Offset,
-    /// What the checkpoint says.
+    /// The checkpointed recovery point.
     recovery_point: Offset,
     log_start: Offset,
     high_watermark: Offset,
@@ -235,8 +236,8 @@ impl Life {
         assert!(end >= self.acknowledged, "L3: {end} is below what was acknowledged, {}", self.acknowledged);
         self.appended.retain(|batch| batch.header().next_offset() <= self.acknowledged);
         assert_eq!(self.end(), self.acknowledged, "what is acknowledged ends with a batch");
-        // What was not acknowledged may be there or not, also where it had been cut off; but it was appended once, and
-        // nothing is left out in between.
+        // Unacknowledged batches may or may not survive, even truncated ones. Those that do were once appended and are
+        // contiguous.
         for batch in read_all(&self.log).into_iter().filter(|batch| batch.base_offset() >= self.acknowledged)
         {
             assert!(self.ever.contains(batch.bytes()), "{batch:?} was never appended");
@@ -247,13 +248,13 @@ impl Life {
         self.settle_after_open();
     }
 
-    /// A clean stop and start.
+    /// A clean shutdown and restart.
     fn restart(&mut self) {
         self.log.close().unwrap();
         self.tickets.clear();
         self.checkpoint();
         self.acknowledged = self.end();
-        // Nothing that was closed is lost by a loss of power.
+        // A closed log survives a power loss.
         self.disk = self.disk.crash(&mut self.dice);
         let recovery = Recovery { clean: true, ..self.remembered() };
         self.log = open(&self.disk, recovery);
@@ -278,7 +279,7 @@ impl Life {
         let span = self.log.high_watermark().0 - self.log.log_start_offset().0;
         let to = self.log.log_start_offset().plus(self.dice.below(span as u64 + 1) as i64 / 2);
         self.log.delete_records(to).unwrap();
-        // DeleteRecords is answered once the checkpoint has it.
+        // DeleteRecords responds only after the checkpoint is written.
         self.log_start = self.log.log_start_offset();
     }
 
@@ -291,7 +292,7 @@ impl Life {
     }
 
     fn truncate(&mut self) {
-        // Only what was not acknowledged is ever cut.
+        // Only unacknowledged data is truncated.
         let floor = self.acknowledged.max(self.log.log_start_offset());
         let cut: Vec<Offset> =
             self.appended.iter().map(Batch::base_offset).filter(|base| *base > floor).collect();
@@ -310,7 +311,7 @@ impl Life {
         self.settle_producers();
     }
 
-    /// The producers go on from what the log remembers of them; all else is as it was.
+    /// Resets the test's producers to the log's producer state.
     fn settle_producers(&mut self) {
         let described: Vec<DescribedProducer> = self.log.producer_states().describe_producers().collect();
         self.sequences = [0; PRODUCERS as usize];
@@ -324,7 +325,7 @@ impl Life {
         self.check_reads();
     }
 
-    /// The disk is full for a while: appends fail, nothing changes, and afterwards all goes on.
+    /// The disk fills up temporarily. Appends fail without effect and succeed again afterwards.
     fn fill_up(&mut self) {
         self.disk.set_free_bytes(Some(self.dice.below(400)));
         for _ in 0..8 {
@@ -335,7 +336,7 @@ impl Life {
         self.check_reads();
     }
 
-    /// The disk fails for good: nothing is acknowledged any more, and a restart finds what was.
+    /// The disk fails permanently. No more writes are acknowledged, and a restart finds all that were.
     fn break_down(&mut self) {
         self.disk.fail_after(Some(self.dice.below(20)));
         for _ in 0..6 {
@@ -367,11 +368,11 @@ impl Life {
         self.check_times();
     }
 
-    /// Invariant 1 of producer-state §16, L1, L8: state is the fold of the whole history.
+    /// Invariant 1 of producer-state §16, L1, L8: state equals a replay of the whole history.
     fn check_state(&self) {
         let (mut whole, aborted) = fold(&self.appended);
         whole.advance_map_end_offset(self.end());
-        // All five batches of every window, whatever crash came before (issue 12, A1).
+        // All five batches of every window survive any crash.
         assert_eq!(self.log.producer_states().restorable(), whole.restorable());
         let oldest = |states: &ProducerStates| states.oldest_open_transaction();
         assert_eq!(oldest(self.log.producer_states()), oldest(&whole));
@@ -383,7 +384,7 @@ impl Life {
         assert_eq!(found, kept);
     }
 
-    /// The windows of producers go with the snapshot that they stand beside.
+    /// No `.window` file outlives its snapshot.
     fn check_windows(&self) {
         let names = if self.log.has_directory() { names(&self.disk, DIRECTORY) } else { Vec::new() };
         for windows in names.iter().filter(|name| name.ends_with(".window")) {
@@ -397,7 +398,7 @@ impl Life {
         self.appended.iter().filter(|batch| batch.last_offset() >= start).collect()
     }
 
-    /// L5.
+    /// Checks L5.
     fn check_reads(&mut self) {
         let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
         let all = read_all(&self.log);
@@ -479,7 +480,7 @@ fn open(disk: &CrashDisk, recovery: Recovery) -> Log {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, max_shrink_iters: 0, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Any life, to its end.
+    /// The invariants hold throughout any random history.
     /// Covers: log/replay-equals-live, log/lookups, log/acknowledged-survives, disk/power-loss-random-history
     #[test]
     fn a_log_keeps_what_it_acknowledged(seed: u64) {
@@ -492,7 +493,7 @@ proptest! {
     }
 }
 
-/// A disk that is full refuses the batch with a storage error, and takes it once there is room: nothing was changed (L2).
+/// On a full disk an append fails with a storage error and has no effect (L2). It succeeds once there is space.
 #[test]
 fn a_full_disk_refuses_and_recovers() {
     let mut life = Life::new(1);
@@ -511,7 +512,7 @@ fn a_full_disk_refuses_and_recovers() {
     assert_eq!(appended.base_offset, end);
 }
 
-/// A write that fails and cannot be cut off takes the log offline: it answers nothing any more.
+/// A failed write that cannot be truncated takes the log offline, and all later operations fail.
 #[test]
 fn a_log_that_cannot_be_mended_is_offline() {
     let mut life = Life::new(2);

@@ -1,4 +1,4 @@
-//! What is a torn tail, and what is damage (issue 12, A3). The table of `docs/storage.md` names these tests.
+//! Distinguishing torn tails from damage.
 
 mod common;
 
@@ -31,7 +31,7 @@ fn append_of(log: &mut Log, value_bytes: usize) {
     log.append_as_leader(at(T), &batch, LeaderEpoch(0), None, true).unwrap();
 }
 
-/// A log that was closed, and one that was killed.
+/// A log that was closed cleanly if `is_clean`, and otherwise killed.
 fn written(is_clean: bool) -> MemoryDisk {
     let disk = MemoryDisk::new();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -46,12 +46,12 @@ fn written(is_clean: bool) -> MemoryDisk {
     disk
 }
 
-/// What the checkpoints of a clean stop say.
+/// The checkpoints after a clean shutdown.
 fn closed() -> Recovery {
     Recovery { clean: true, ..killed(RECORDS, RECORDS) }
 }
 
-/// What the checkpoints say after a crash.
+/// The checkpoints after a crash.
 fn killed(recovery_point: i64, high_watermark: i64) -> Recovery {
     Recovery { high_watermark: Offset(high_watermark), ..unclean(recovery_point) }
 }
@@ -60,7 +60,7 @@ fn reopen(disk: &MemoryDisk, recovery: Recovery) -> Result<Log, StorageError> {
     try_open(disk, "t-0", &config(), recovery, at(T))
 }
 
-/// The log file that holds an offset, and where in it its batch begins.
+/// The log file that holds an offset, and the position of its batch.
 fn place(disk: &MemoryDisk, offset: i64) -> (String, usize) {
     let base = *bases(disk, "t-0").iter().rfind(|base| **base <= offset).unwrap();
     let path = format!("t-0/{base:020}.log");
@@ -82,7 +82,7 @@ fn logs(disk: &MemoryDisk) -> Vec<(String, Vec<u8>)> {
     names.map(|name| (name.clone(), read(disk, &format!("t-0/{name}")).unwrap().to_vec())).collect()
 }
 
-/// Opening is refused with one sentence that names a file of the log, and no `.log` is touched: not at the second try either.
+/// Asserts that opening fails with a message that names a file, and that no `.log` changes, even on a second attempt.
 fn is_refused(disk: &MemoryDisk, recovery: Recovery, context: &str) {
     let before = logs(disk);
     for recovery in [recovery, Recovery { clean: false, ..recovery }] {
@@ -93,10 +93,10 @@ fn is_refused(disk: &MemoryDisk, recovery: Recovery, context: &str) {
     }
 }
 
-/// Bytes of a batch's header and of its payload.
+/// Byte positions in a batch's header and payload.
 const BYTES: [usize; 6] = [2, 9, 17, 23, 57, 80];
 
-/// A broken batch below what was durable is damage, in any segment that recovery reads: nothing is cut.
+/// A corrupt batch below the durable end is damage in any segment that recovery reads. Nothing is truncated.
 /// Covers: damage/below-recovery-point
 #[test]
 fn a_broken_batch_below_the_durable_end_is_damage() {
@@ -110,8 +110,8 @@ fn a_broken_batch_below_the_durable_end_is_damage() {
     }
 }
 
-/// Above everything that was noted as durable, too: every byte is there, so the batch was whole once, and may have been acknowledged.
-/// A torn tail is told by what was never written.
+/// A changed byte above the recovery point is damage too: the batch was fully written and may have been acknowledged.
+/// Only unwritten bytes indicate a torn tail.
 /// Covers: damage/above-recovery-point
 #[test]
 fn a_changed_byte_above_the_durable_end_is_damage() {
@@ -127,8 +127,8 @@ fn a_changed_byte_above_the_durable_end_is_damage() {
     }
 }
 
-/// What an operator does who has no copy and wants what is before the damage: the file is cut at the byte that the error names, later
-/// files go, and the log begins to be judged anew.
+/// An operator without a backup can keep the data before the damage, by truncating the file at the byte in the error
+/// message and deleting later files.
 /// Covers: damage/manual-truncation
 #[test]
 fn a_log_that_is_cut_by_hand_is_served() {
@@ -144,8 +144,8 @@ fn a_log_that_is_cut_by_hand_is_served() {
     assert_eq!(reopen(&disk, unclean(0)).unwrap().log_end_offset(), Offset(10));
 }
 
-/// A batch that was never written, whatever stands behind it, above everything that was noted as durable: the log is cut there,
-/// and the report says how many bytes, batches and offsets that were.
+/// An unwritten batch above the recovery point truncates the log, whatever follows it. The report gives the bytes,
+/// batches and offsets removed.
 /// Covers: damage/unwritten-batch
 #[test]
 fn a_hole_above_the_durable_end_is_cut_and_reported() {
@@ -177,8 +177,8 @@ fn written_with(values: &[usize]) -> MemoryDisk {
     disk
 }
 
-/// A medium writes whole sectors, in any order: one that is zeros in the midst of a batch was not written, whether whole batches stand
-/// behind it or not. One byte less, or the same somewhere else, is no such sector.
+/// Sectors reach the disk in any order, so a zeroed sector inside a batch counts as unwritten even if valid batches
+/// follow. A shorter or unaligned run of zeros does not.
 /// Covers: damage/zeroed-sector
 #[test]
 fn a_sector_that_was_not_written_is_a_hole() {
@@ -207,8 +207,8 @@ fn a_sector_that_was_not_written_is_a_hole() {
     }
 }
 
-/// Offset, length and leader epoch lie before what the checksum covers. A batch that a crash has kept without them, since a sector ends
-/// there, is no batch: it would end its transaction at an offset where no reader looks for it.
+/// A crash can lose the sector with a batch's offset, length and leader epoch but keep its checksummed bytes. Such a
+/// batch is truncated, because it would end its transaction at the wrong offset.
 /// Covers: disk/torn-header
 #[test]
 fn a_batch_torn_before_its_checksum_is_cut() {
@@ -225,8 +225,8 @@ fn a_batch_torn_before_its_checksum_is_cut() {
     }
 }
 
-/// In a compacted log offsets may be missing, and a base offset that a flipped bit has moved ahead may look like that. It is
-/// never the reason to cut away what follows, nor the end of the log: not beyond the next segment, not across what was durable.
+/// In a compacted log, a base offset raised by a flipped bit can look like a gap. It must not cause later data to be
+/// truncated, or move the log end past the next segment or the durable end.
 /// Covers: damage/offset-jump
 #[test]
 fn a_leap_of_offsets_in_a_compacted_log_cuts_nothing() {
@@ -251,7 +251,7 @@ fn a_leap_of_offsets_in_a_compacted_log_cuts_nothing() {
     }
 }
 
-/// A batch of which only a part was written is cut, at every length; and a whole log says nothing.
+/// A partly written batch is truncated at any length. An intact log produces an empty report.
 /// Covers: damage/partial-batch
 #[test]
 fn a_half_written_batch_is_cut_and_reported() {
@@ -272,7 +272,7 @@ fn a_half_written_batch_is_cut_and_reported() {
     }
 }
 
-/// After a clean stop the newest batches are read, checksums and all: what is broken in them is damage.
+/// After a clean shutdown the newest batches' checksums are verified, and corruption there is damage.
 /// Covers: damage/newest-batches
 #[test]
 fn a_broken_tail_after_a_clean_stop_is_damage() {
@@ -283,7 +283,7 @@ fn a_broken_tail_after_a_clean_stop_is_damage() {
     }
 }
 
-/// A log that ends before what was durable has lost something, whatever is missing: bytes, a segment, every file.
+/// A log that ends before its durable end is damaged, whether it lacks some bytes, a segment or all files.
 /// Covers: damage/missing-end
 #[test]
 fn a_log_that_is_too_short_is_damage() {
@@ -304,18 +304,18 @@ fn a_log_that_is_too_short_is_damage() {
     }
 }
 
-/// After a crash a segment that is missing below what was durable is damage.
+/// After a crash a segment that is missing below the durable end is damage.
 /// Covers: damage/missing-early-segment
 #[test]
 fn a_missing_segment_below_the_durable_end_is_damage() {
     let disk = written(false);
     let bases = bases(&disk, "t-0");
     disk.remove(&format!("t-0/{:020}.log", bases[bases.len() - 2])).unwrap();
-    // The recovery point lies where the lost segment ended.
+    // The recovery point is where the lost segment ended.
     is_refused(&disk, unclean(*bases.last().unwrap()), "a segment");
 }
 
-/// The same further below, and after a clean stop: each segment goes on where the one before it ends.
+/// A missing segment is also damage further back in the log, and after a clean shutdown.
 /// Covers: damage/missing-middle-segment
 #[test]
 fn a_missing_segment_in_the_middle_is_damage() {
@@ -332,7 +332,7 @@ fn a_missing_segment_in_the_middle_is_damage() {
             }
             let recovery = if is_clean { closed() } else { killed(RECORDS, RECORDS) };
             is_refused(&disk, recovery, &format!("segment {base}, clean: {is_clean}"));
-            // Below the log start it is of no interest, and a cleaner may take what it likes.
+            // Gaps are allowed below the log start and in the cleaned range.
             let next = Offset(bases(&disk, "t-0")[at]);
             for recovery in [
                 Recovery { log_start_offset: next, ..recovery },
@@ -344,7 +344,7 @@ fn a_missing_segment_in_the_middle_is_damage() {
     }
 }
 
-/// A directory with durable data and without a readable `partition.metadata` is nobody's for sure.
+/// Durable data without a readable `partition.metadata` is damage, because its topic cannot be verified.
 /// Covers: damage/partition-metadata
 #[test]
 fn data_of_nobody_is_damage() {
@@ -359,7 +359,7 @@ fn data_of_nobody_is_damage() {
     }
 }
 
-/// Side files are made anew out of the log, and the report names them.
+/// Derived files are rebuilt from the log and listed in the report.
 /// Covers: damage/side-files
 #[test]
 fn side_files_are_made_anew_and_reported() {
@@ -377,7 +377,8 @@ fn side_files_are_made_anew_and_reported() {
     }
 }
 
-/// A checkpoint that is too far while all else agrees with the log is not believed, and reported; one below is the safe side.
+/// A recovery point beyond the log end is ignored and reported if all other evidence agrees with the log. One that is
+/// too low is safe.
 /// Covers: damage/recovery-point
 #[test]
 fn a_wrong_recovery_point_is_reported() {
@@ -392,8 +393,8 @@ fn a_wrong_recovery_point_is_reported() {
     }
 }
 
-/// Without the file of leader epochs they are read out of the batches, and what is wrong there is damage: an epoch that rises and falls,
-/// an offset that does not follow. Neither stands below the checksum.
+/// A missing leader epoch file is rebuilt from the batches. A decreasing epoch or an out-of-order offset, which the
+/// checksum does not cover, is then damage.
 /// Covers: damage/leader-epochs
 #[test]
 fn epochs_are_not_made_anew_out_of_damaged_batches() {
@@ -405,8 +406,7 @@ fn epochs_are_not_made_anew_out_of_damaged_batches() {
     }
 }
 
-/// A replacement that was interrupted says itself what it replaces, by where its batches end. One that is not whole replaces nothing:
-/// no file goes.
+/// The end offset of a `.swap` log decides which segments it replaces. A damaged one causes no file to be removed.
 /// Covers: damage/swap-file
 #[test]
 fn a_damaged_replacement_replaces_nothing() {

@@ -1,5 +1,5 @@
-//! What stands outside a batch's checksum (its base offset, its length, its leader epoch), and the entries of transaction
-//! indexes: a flipped bit there is an error or is made good, and no reader gets other records than were written (issue 12, A3).
+//! Flips bits in the fields that a batch's checksum does not cover (base offset, length, leader epoch) and in
+//! transaction indexes. Each flip must cause an error or be repaired, and never change the records that a reader gets.
 
 mod common;
 
@@ -51,7 +51,7 @@ fn marker(log: &mut Log, producer_id: i64) {
     log.append_marker(at(T), marker, LeaderEpoch(1)).unwrap();
 }
 
-/// A disk with a log that was stopped cleanly, and its batches. Where there are transactions a start reads more of it.
+/// A disk with a cleanly closed log, and its batches. Startup reads more of a log that has transactions.
 fn stopped(with_transactions: bool) -> (MemoryDisk, Vec<Batch>) {
     let disk = MemoryDisk::new();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -74,7 +74,7 @@ fn stopped(with_transactions: bool) -> (MemoryDisk, Vec<Batch>) {
     (disk, batches)
 }
 
-/// The same files on a disk of their own.
+/// Copies the files to a new disk.
 fn copied(from: &MemoryDisk) -> MemoryDisk {
     let disk = MemoryDisk::new();
     disk.create_dir(NAME).unwrap();
@@ -85,7 +85,7 @@ fn copied(from: &MemoryDisk) -> MemoryDisk {
     disk
 }
 
-/// Flips one bit of one file whose name ends so; answers where.
+/// Flips one bit in a file whose name has the given ending, and returns the location.
 fn flip(disk: &MemoryDisk, ending: &str, dice: &mut Dice) -> String {
     let paths = names(disk, NAME).into_iter().filter(|name| name.ends_with(ending));
     let paths: Vec<String> = paths.map(|name| format!("{NAME}/{name}")).collect();
@@ -106,8 +106,8 @@ fn end_of(batches: &[Batch]) -> Offset {
     batches.last().unwrap().header().next_offset()
 }
 
-/// A read of `offset` gives the batches as they were written, from the one that holds it on, or an error. A client checks
-/// checksums: a batch whose own is wrong is an error, too. Answers whether it was one.
+/// Asserts that a read of `offset` returns the batches as written, or an error. A bad checksum counts as an error,
+/// because clients verify it. Returns whether there was an error.
 fn read_is_right(log: &Log, offset: Offset, bytes_max: usize, batches: &[Batch], context: &str) -> bool {
     let slice = match read_both(log, offset, bytes_max, log.log_end_offset(), true) {
         Ok(slice) => slice,
@@ -131,8 +131,8 @@ fn read_is_right(log: &Log, offset: Offset, bytes_max: usize, batches: &[Batch],
     true
 }
 
-/// A flipped bit in a `.log` after a clean stop: the log is as long as it was and every offset reads as it was written, or there
-/// is an error; nothing is left out or given under other offsets.
+/// After a clean shutdown, a flipped bit in a `.log` either causes an error or has no effect. No record is skipped or
+/// returned with the wrong offset.
 /// Covers: damage/any-bit
 #[test]
 fn a_flipped_bit_in_a_log_is_an_error_or_harmless() {
@@ -159,7 +159,7 @@ fn a_flipped_bit_in_a_log_is_an_error_or_harmless() {
     assert!(refused > 100 && errors > 100, "{refused} refused, {errors} errors");
 }
 
-/// Each low bit and some high ones of every base offset: what is read has the offsets that it was written with, whichever batch it is.
+/// Flipping any low bit or some high bits of any base offset never makes a read return wrong offsets.
 /// Covers: damage/old-batch-header
 #[test]
 fn no_flipped_base_offset_is_believed() {
@@ -186,7 +186,7 @@ fn no_flipped_base_offset_is_believed() {
     }
 }
 
-/// A flipped bit in a `.txnindex` after a clean stop: readers hear of the same aborted transactions.
+/// After a clean shutdown, a flipped bit in a `.txnindex` does not change the aborted transactions that readers get.
 /// Covers: damage/txnindex-bit
 #[test]
 fn a_flipped_bit_in_a_transaction_index_is_made_good() {
@@ -199,11 +199,12 @@ fn a_flipped_bit_in_a_transaction_index_is_made_good() {
         let place = flip(&disk, ".txnindex", &mut dice);
         let log = reopen(&disk, end, &config()).expect(&place);
         assert_eq!(log.aborted_transactions_in(Offset(0), end), aborted, "{place}");
-        assert!(!log.recovery_report().rebuilt.is_empty(), "{place}: it is said");
+        assert!(!log.recovery_report().rebuilt.is_empty(), "{place}: the repair is reported");
     }
 }
 
-/// A leader epoch that falls is damage where the end of a stopped log is read: from the last index entry on.
+/// A decreasing leader epoch is damage in the part of a closed log that startup reads, which begins at the last index
+/// entry.
 #[test]
 fn a_leader_epoch_that_falls_is_damage() {
     let (original, batches) = stopped(true);
@@ -218,8 +219,7 @@ fn a_leader_epoch_that_falls_is_damage() {
     assert!(matches!(opened, Err(StorageError::Corrupt { .. })), "{opened:?}");
 }
 
-/// What Kafka's cleaner leaves, gaps where whole batches were, and a batch that stands there twice are no damage: each read
-/// gives what is there from its offset on.
+/// Gaps left by Kafka's cleaner and a duplicated batch are not damage. Reads return the remaining batches.
 #[test]
 fn gaps_and_repetitions_are_no_damage() {
     let (original, batches) = stopped(false);

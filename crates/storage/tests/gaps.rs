@@ -1,5 +1,5 @@
-//! Segments that are missing in the middle of a log that no cleaner has touched: what is known to have been acknowledged stays,
-//! what a crash may have torn away takes what follows with it (L7).
+//! Segments missing from the middle of a log that was never cleaned. Data after the gap is kept if it is known to have
+//! been acknowledged, and dropped if a crash may have caused the gap (L7).
 
 mod common;
 
@@ -63,8 +63,8 @@ fn offsets(log: &Log) -> BTreeSet<i64> {
     read_all(log).iter().map(|batch| batch.base_offset().0).collect()
 }
 
-/// What was noted as acknowledged is not cut away for a segment that somebody took before it: as with Kafka, readers go on behind
-/// the gap, and offsets are not given out again. The same where the log starts behind the gap.
+/// Acknowledged data after an externally removed segment is kept. As in Kafka, readers skip the gap and offsets are not
+/// reused. The same holds if the log starts after the gap.
 /// Covers: disk/missing-segment
 #[test]
 fn what_was_acknowledged_stays_behind_a_gap() {
@@ -84,7 +84,7 @@ fn what_was_acknowledged_stays_behind_a_gap() {
     }
 }
 
-/// A gap that a start has found and kept is no damage to later ones: the checkpoint of the cleaner says that it was seen.
+/// A gap that one startup accepted is recorded in the cleaner checkpoint, so later startups accept it too.
 /// Covers: damage/missing-unsynced-segment
 #[test]
 fn a_gap_that_was_kept_is_kept_after_a_clean_stop() {
@@ -101,8 +101,8 @@ fn a_gap_that_was_kept_is_kept_after_a_clean_stop() {
     forgotten.map(|_| ()).expect_err("nothing says that it was seen");
 }
 
-/// What may never have been acknowledged goes: the end of a segment was lost with the power, and the beginning of the next one was
-/// not. A producer sends the lost batch again, and that one must be the next.
+/// If a power loss drops the end of a segment but keeps the next one, the unacknowledged data after the gap is removed.
+/// The producer's retry of the lost batch must be next in the log.
 /// Covers: disk/truncated-segment
 #[test]
 fn what_a_crash_may_have_torn_goes() {
@@ -116,7 +116,7 @@ fn what_a_crash_may_have_torn_goes() {
     }
 }
 
-/// A log directory tells a log what was noted of it.
+/// The log directory passes the checkpointed high watermark to recovery.
 #[test]
 fn a_log_directory_knows_what_was_acknowledged() {
     for noted in [false, true] {

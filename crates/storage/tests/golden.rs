@@ -1,4 +1,5 @@
-//! Directories that Apache Kafka wrote: what they open to, and that the same appends give the same bytes.
+//! Tests against directories written by Apache Kafka: they open to the same state, and the same appends produce the
+//! same bytes.
 
 mod common;
 
@@ -64,7 +65,7 @@ fn directory_of(set: &str) -> &str {
     set.split_once('/').unwrap().1
 }
 
-/// What a live Kafka answered of a partition, as far as a log can say it.
+/// A log's state, in the form recorded from a live Kafka broker.
 fn view(log: &mut Log) -> Value {
     log.update_high_watermark(log.log_end_offset());
     let producers: Vec<Value> = log
@@ -93,8 +94,8 @@ fn wanted_view(live: &Value) -> Value {
     keys.iter().map(|key| ((*key).to_owned(), live[key].clone())).collect::<serde_json::Map<_, _>>().into()
 }
 
-/// Every directory opens to what Kafka said of it, after a clean stop, after a crash with everything to recover, and
-/// without its snapshots (storage-formats §7.5, §10; producer-state §12).
+/// Every directory opens to the state that Kafka reported: after a clean shutdown, after a crash with full recovery,
+/// and without its snapshots (storage-formats §7.5, §10; producer-state §12).
 /// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/bytime-0
 /// Covers: golden/idempotent/plain-0, golden/idempotent/expired-0, golden/transactions/txns-0
 /// Covers: golden/transactions/txns-1, golden/transactions/compacted-0
@@ -123,8 +124,7 @@ fn directories_open_to_what_kafka_found() {
     }
 }
 
-/// A clean open of Kafka's directory touches none of its files, but for leftovers: what Kafka wrote is believed after a
-/// look at it.
+/// Opening a cleanly closed Kafka directory changes no files, except to remove leftovers.
 /// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/bytime-0
 /// Covers: golden/idempotent/plain-0, golden/idempotent/expired-0, golden/transactions/txns-0
 /// Covers: golden/transactions/txns-1
@@ -141,7 +141,7 @@ fn a_clean_open_changes_nothing() {
         };
         let before = files(&disk);
         let mut log = open(&disk, directory, &config(set), clean(), now_of(expect_of(&expected, set)));
-        // Kafka has left a snapshot of an earlier clean stop beside that of the last one; it removes it as we do.
+        // Kafka left a snapshot from an earlier clean shutdown. It would remove it at startup, as we do.
         let strays = before.iter().filter(|(name, _)| name.ends_with(".snapshot"));
         let strays: Vec<_> =
             strays.filter(|file| !files(&disk).contains(file)).map(|(name, _)| name.clone()).collect();
@@ -159,7 +159,7 @@ fn a_clean_open_changes_nothing() {
     }
 }
 
-/// What recovery makes of the indexes is what Kafka had made of them while appending (L1, storage-formats §9).
+/// Recovery rebuilds the same indexes that Kafka wrote while appending (L1, storage-formats §9).
 #[test]
 fn recovery_makes_kafkas_indexes() {
     let expected = expected();
@@ -171,8 +171,8 @@ fn recovery_makes_kafkas_indexes() {
         copy_in(&original, set, directory);
         open(&disk, directory, &config(set), unclean(0), now_of(expect_of(&expected, set)));
         for base in bases(&disk, directory) {
-            // Kafka was restarted while this segment was active, which starts its count of bytes anew; and the cleaner
-            // counts in its own way.
+            // Kafka was restarted while this segment was active, which resets the index interval count. The cleaner
+            // also counts differently.
             let restarted = matches!(
                 (set, base),
                 ("idempotent/codecs-0", 66) | ("idempotent/plain-0", 0) | ("transactions/txns-0", 40)
@@ -187,7 +187,7 @@ fn recovery_makes_kafkas_indexes() {
     }
 }
 
-/// Gives a log a batch as its leader once took it.
+/// Appends a batch the way its original leader did.
 fn append_again(log: &mut Log, batch: &Batch, as_leader: bool) {
     let header = batch.header();
     let now = at(header.max_timestamp.0);
@@ -219,9 +219,9 @@ fn validated(batch: &Batch) -> ValidatedBatch {
     validate(Some(bytes.into()), &rules, origin, Millis(0)).unwrap()
 }
 
-/// Appending what Kafka appended, with its settings and restarts, gives Kafka's directory, file for file and byte for byte:
-/// rolls by size and by time, all indexes, markers, snapshots, epochs (storage-formats §7, §9). The one file of our own, with
-/// the windows of producers, stands beside a snapshot.
+/// Appending what Kafka appended, with its settings and restarts, gives Kafka's directory, file for file and byte for
+/// byte: rolls by size and by time, all indexes, markers, snapshots, epochs (storage-formats §7, §9). The only extra
+/// files are the `.window` files next to snapshots.
 /// Covers: golden/idempotent/codecs-0, golden/idempotent/appendtime-0, golden/idempotent/bytime-0
 /// Covers: golden/idempotent/plain-0, golden/idempotent/expired-0, golden/transactions/txns-0
 /// Covers: golden/transactions/txns-1
@@ -248,7 +248,7 @@ fn the_same_appends_give_the_same_directory() {
         };
         let batches = all_batches(&original, directory);
         let mut log = open(clean(), at(batches[0].header().max_timestamp.0));
-        // A directory comes with its first epoch, which begins at 0.
+        // Kafka assigns the first epoch, at offset 0, when it creates the directory.
         log.assign_leader_epoch(LeaderEpoch(0));
         for batch in &batches {
             if restarts.contains(&batch.base_offset().0) {
@@ -281,14 +281,14 @@ fn the_same_appends_give_the_same_directory() {
     }
 }
 
-/// The entries of a snapshot in an order of their own: Kafka's means nothing.
+/// A snapshot with its entries sorted, because Kafka's order is arbitrary.
 fn snapshot(content: &[u8]) -> ProducerSnapshot {
     let mut snapshot = ProducerSnapshot::decode(content).unwrap();
     snapshot.entries.sort_by_key(|entry| entry.producer_id);
     snapshot
 }
 
-/// A topic that Kafka has compacted and that only deletes by now: what its cleaner left gaps in is not taken for torn.
+/// Gaps left by Kafka's cleaner are not mistaken for lost data after the topic's policy has changed to `delete`.
 #[test]
 fn gaps_below_the_cleaners_checkpoint_are_no_damage() {
     let expected = expected();
@@ -307,8 +307,8 @@ fn gaps_below_the_cleaners_checkpoint_are_no_damage() {
     opened(Some(Offset(0))).expect_err("beyond the checkpoint a gap is a loss");
 }
 
-/// Kafka's own answers to Fetch at many offsets and sizes: the same batches, and at least the aborted transactions that the
-/// data needs (storage-formats §7.4, producer-state traps 27, 28).
+/// Reads match Kafka's Fetch responses at many offsets and sizes: the same batches, and at least the aborted
+/// transactions that the data needs (storage-formats §7.4, producer-state traps 27, 28).
 /// Covers: producer-state trap 27, producer-state trap 28, golden/transactions/txns-0
 /// Covers: golden/transactions/txns-1, golden/transactions/compacted-0
 #[test]
@@ -360,7 +360,7 @@ fn reads_are_kafkas() {
     assert!(same * 10 >= lists * 9, "{same} of {lists} lists are Kafka's");
 }
 
-/// Kafka's own answers to ListOffsets by time and for the largest timestamp.
+/// Timestamp and max-timestamp lookups match Kafka's ListOffsets responses.
 /// Covers: golden/idempotent/codecs-0, golden/idempotent/bytime-0, golden/idempotent/plain-0
 /// Covers: golden/idempotent/expired-0
 #[test]
@@ -381,8 +381,9 @@ fn offsets_by_time_are_kafkas() {
     }
 }
 
-/// A whole log directory of a node that was stopped cleanly: lock, owner, mark, checkpoints, partitions; every log opens to
-/// what Kafka said of it. The deleted partition is unlinked (storage-formats §6, §8).
+/// Opens the whole log directory of a cleanly stopped Kafka node: lock, owner, clean-shutdown file, checkpoints and
+/// partitions. Every log has the state that Kafka reported, and the deleted partition is unlinked (storage-formats §6,
+/// §8).
 /// Covers: golden/data-dir
 #[test]
 fn a_log_directory_of_kafkas() {
@@ -418,7 +419,7 @@ fn a_log_directory_of_kafkas() {
             assert_eq!(log.high_watermark().0, checkpoint("replication-offset-checkpoint").unwrap());
             assert_eq!(view(&mut log), wanted_view(wanted), "{name}");
         }
-        // One batch after another, from the log start on: the record that a batch begins with may lie before it.
+        // Read batch by batch from the log start. The first batch may begin below it.
         let reached = read_all(&log).last().map_or(log.log_end_offset(), |last| last.header().next_offset());
         assert_eq!(reached, log.log_end_offset(), "{name}");
     }
@@ -427,7 +428,7 @@ fn a_log_directory_of_kafkas() {
     assert!(!again.was_clean());
 }
 
-/// The one damaged directory, whole or damaged once more; recovery point 24, as Kafka had it.
+/// A directory from a killed Kafka broker, optionally damaged further. Its recovery point is 24.
 struct Damaged {
     disk: MemoryDisk,
 }
@@ -459,8 +460,8 @@ impl Damaged {
         try_open(&self.disk, "t-0", &config("unclean"), recovery, at(1_795_992_000_000))
     }
 
-    /// Opens it and checks that it is what Kafka found in the undamaged one, cut at `end`; index, transaction index and
-    /// epochs are those of the log in any case. Then a second time, after a clean stop.
+    /// Asserts that it recovers to the undamaged log truncated at `end`, with matching indexes and epochs. Checks again
+    /// after a clean shutdown.
     fn recovers_to(&self, end: i64, what: &str) {
         self.recovers_by(unclean(24), end, what);
     }
@@ -513,7 +514,7 @@ impl Damaged {
     }
 }
 
-/// The undamaged log cut at `end`, appended anew: what the damaged one must be equal to.
+/// The expected result: the undamaged batches below `end`, appended to a new log.
 fn fold_of_undamaged(end: i64) -> Log {
     let source = MemoryDisk::new();
     copy_in(&source, "unclean/as-killed-0", "t-0");
@@ -535,7 +536,7 @@ fn last_batch(content: &[u8]) -> usize {
     content.len() - batches.last().unwrap().bytes().len()
 }
 
-/// What a crash leaves above the recovery point: the log is cut at the first batch that is not whole (storage-formats §10, table).
+/// A torn tail above the recovery point is truncated at the first incomplete batch (storage-formats §10, table).
 /// Covers: unclean/as-killed, unclean/torn-batch, unclean/torn-header, unclean/zero-tail
 /// Covers: unclean/garbage-tail, unclean/preallocated
 #[test]
@@ -560,7 +561,7 @@ fn a_torn_tail_is_cut() {
     Damaged::new("preallocated-0").recovers_to(60, "a preallocated file");
 }
 
-/// Bytes that were changed above the recovery point are no torn tail, as with Kafka they are (issue 12, A3; decision 30).
+/// Changed bytes above the recovery point are damage, whereas Kafka truncates them as a torn tail (decision 30).
 /// Covers: unclean/bad-crc, unclean/bad-crc-mid, unclean/bad-length
 #[test]
 fn what_was_changed_is_not_cut() {
@@ -581,7 +582,7 @@ fn what_was_changed_is_not_cut() {
     refused("00000000000000000037.log", &|log| log[65] ^= 1);
 }
 
-/// A later segment does not outlive the cut below it, and its snapshots go too (storage-formats §10).
+/// Truncating a segment also removes later segments and their snapshots (storage-formats §10).
 #[test]
 fn segments_after_a_cut_are_gone() {
     let damaged = Damaged::new("as-killed-0").with("00000000000000000037.log", |log| log[..70].fill(0));
@@ -594,7 +595,8 @@ fn segments_after_a_cut_are_gone() {
     );
 }
 
-/// A bit below the recovery point is not looked for, and nothing else suffers (storage-formats §10).
+/// Recovery does not look for a flipped bit below the recovery point, and other data is unaffected
+/// (storage-formats §10).
 /// Covers: unclean/bad-crc-old, damage/old-batch
 #[test]
 fn damage_below_the_recovery_point_is_left() {
@@ -603,8 +605,7 @@ fn damage_below_the_recovery_point_is_left() {
     damaged.try_open(unclean(0)).map(|_| ()).expect_err("looked at, it is damage");
 }
 
-/// A format number that only damage can have made is made right: the batch is whole, and clients can read it. Kafka keeps
-/// it as it is.
+/// A corrupt magic byte is repaired, so clients can read the batch. Kafka leaves it corrupt.
 /// Covers: unclean/bad-magic
 #[test]
 fn a_flipped_format_number_is_repaired() {
@@ -618,7 +619,7 @@ fn a_flipped_format_number_is_repaired() {
     assert_eq!(content[last_batch(&content) + 16] as i8, MAGIC);
 }
 
-/// The last batch once more: kept, as Kafka does; the log does not end later by it (storage-formats §10, table).
+/// A duplicate of the last batch is kept, as in Kafka, and does not move the log end (storage-formats §10, table).
 /// Covers: unclean/duplicate-tail
 #[test]
 fn a_repeated_batch_is_kept() {
@@ -629,8 +630,8 @@ fn a_repeated_batch_is_kept() {
     assert_eq!(read_all(&log).len(), read_all(&fold_of_undamaged(60)).len() + 1);
 }
 
-/// Indexes that are missing or wrong, above and below the recovery point, are made anew; where Kafka believes them it skips
-/// records or hands out aborted ones (storage-formats trap 34, §10; L5).
+/// Missing or wrong indexes are rebuilt, both above and below the recovery point. Where Kafka trusts them, it skips
+/// records or returns aborted ones (storage-formats trap 34, §10; L5).
 /// Covers: storage-formats trap 34, unclean/no-indexes, unclean/no-old-index, unclean/odd-index
 /// Covers: unclean/garbage-index, unclean/shifted-index, unclean/no-txnindex, unclean/odd-txnindex
 /// Covers: unclean/low-txnindex, unclean/garbage-txnindex
@@ -657,7 +658,7 @@ fn wrong_indexes_are_made_anew() {
     }
 }
 
-/// Snapshots that are missing or wrong: state comes from older ones or from the log (storage-formats §7.5, §10).
+/// If snapshots are missing or corrupt, state comes from older ones or from the log (storage-formats §7.5, §10).
 /// Covers: unclean/no-snapshots, unclean/bad-snapshot, unclean/short-snapshots
 #[test]
 fn snapshots_are_not_needed() {
@@ -673,8 +674,8 @@ fn snapshots_are_not_needed() {
     all_cut.recovers_to(60, "all cut to 5 bytes");
 }
 
-/// The mark of a clean stop is not believed over missing snapshots or a tail of zeros: Kafka forgets every producer, or does
-/// not start (storage-formats trap 31, §10; producer-state §12).
+/// Missing snapshots and a zeroed tail are recovered even after a clean shutdown. Kafka loses all producer state or
+/// fails to start (storage-formats trap 31, §10; producer-state §12).
 /// Covers: storage-formats trap 31, unclean/clean-marker-zero-tail, unclean/false-clean-marker
 #[test]
 fn a_false_clean_mark_does_no_harm() {
@@ -685,7 +686,7 @@ fn a_false_clean_mark_does_no_harm() {
     Damaged::new("preallocated-0").recovers_by(clean(), 60, "preallocated");
 }
 
-/// The epoch file is made anew out of the whole log (storage-formats §10; Kafka knows only the recovered part).
+/// The epoch file is rebuilt from the whole log (storage-formats §10; Kafka rebuilds only the recovered part).
 /// Covers: unclean/no-epochs
 #[test]
 fn lost_epochs_come_from_the_log() {
@@ -695,8 +696,8 @@ fn lost_epochs_come_from_the_log() {
     assert_eq!(read(&damaged.disk, "t-0/leader-epoch-checkpoint").unwrap(), "0\n2\n0 0\n2 24\n");
 }
 
-/// Leftovers of deletion and cleaning go; a replacement that had begun is completed (storage-formats trap 32, §10
-/// rules 1 to 3).
+/// Leftovers of deletion and cleaning are removed, and an interrupted replacement is completed
+/// (storage-formats trap 32, §10 rules 1 to 3).
 /// Covers: storage-formats trap 32, unclean/leftovers, unclean/swap
 #[test]
 fn leftovers_are_settled() {
@@ -715,7 +716,7 @@ fn leftovers_are_settled() {
 /// Covers: unclean/odd-checkpoints
 #[test]
 fn odd_checkpoints() {
-    // Everything else agrees with the end that is found: the checkpoint is wrong. Else something is missing.
+    // If all other evidence agrees with the log end, the checkpoint is wrong. Otherwise data is missing.
     let killed = Damaged::new("as-killed-0");
     let confirmed = Recovery { high_watermark: Offset(60), ..unclean(100_000) };
     killed.recovers_by(confirmed, 60, "a recovery point beyond the end");
@@ -727,7 +728,7 @@ fn odd_checkpoints() {
     }
     let killed = Damaged::new("as-killed-0");
     let beyond = Recovery { log_start_offset: Offset(1_000), ..unclean(24) };
-    // Known to have had data, it is not emptied for a checkpoint (issue 12, A3). Kafka does that.
+    // Unlike in Kafka, a checkpoint cannot empty a log that is known to have had data.
     let opened = try_open(&killed.disk, "t-0", &config("unclean"), beyond, at(1_795_992_000_000));
     assert!(matches!(opened, Err(StorageError::Corrupt { .. })));
     let mut log = killed.open(Recovery { recovery_point: Offset(0), ..beyond });

@@ -1,4 +1,5 @@
-//! No content of a file makes this crate panic (L6): Kafka's files with anything done to them, checksums put right again.
+//! No file contents make this crate panic (L6). The tests corrupt Kafka's files at random and then fix up the
+//! checksums.
 
 mod common;
 
@@ -19,7 +20,7 @@ const SOURCES: [&str; 5] = [
     "transactions/compacted-0",
 ];
 
-/// Changes a few bytes, cuts, or lengthens.
+/// Changes a few bytes, or truncates or extends the content.
 fn spoil(content: &mut Vec<u8>, dice: &mut Dice) {
     match dice.below(6) {
         0 => content.truncate(dice.below(content.len() as u64 + 1) as usize),
@@ -29,7 +30,7 @@ fn spoil(content: &mut Vec<u8>, dice: &mut Dice) {
             for _ in 0..=dice.below(8) {
                 if !content.is_empty() {
                     let at = dice.below(content.len() as u64) as usize;
-                    // Numbers are most wrong at their limits.
+                    // Boundary values are the most likely to expose bugs.
                     content[at] = [0, 0xff, 0x7f, 0x80, dice.below(256) as u8][dice.below(5) as usize];
                 }
             }
@@ -37,7 +38,7 @@ fn spoil(content: &mut Vec<u8>, dice: &mut Dice) {
     }
 }
 
-/// Puts the checksums of the batches right, as far as they can be told apart.
+/// Recomputes the checksums of all batches whose boundaries can still be found.
 fn mend_checksums(content: &mut [u8]) {
     let mut at = 0;
     while let Some(Ok(header)) = content.get(at..).map(BatchHeader::parse) {
@@ -49,7 +50,7 @@ fn mend_checksums(content: &mut [u8]) {
     }
 }
 
-/// Asks a log everything.
+/// Exercises the log's operations.
 fn use_up(log: &mut Log) {
     log.update_high_watermark(log.log_end_offset());
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
@@ -81,7 +82,7 @@ fn at_end() -> fencepost_types::Now {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Whatever the files of a partition hold, opening it, and using what opened, ends.
+    /// Opening and using a partition terminates for any file contents.
     /// Covers: log/any-directory
     #[test]
     fn partition_directories(seed: u64, mend: bool, clean: bool, recovery_point in 0i64..60) {
@@ -110,7 +111,7 @@ proptest! {
         }
     }
 
-    /// Whatever the files of a log directory hold, opening it ends.
+    /// Opening a log directory terminates for any file contents.
     #[test]
     fn log_directories(seed: u64) {
         let mut dice = Dice::new(seed);

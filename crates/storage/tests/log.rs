@@ -40,7 +40,7 @@ impl Kept {
         self.log = open_at(&self.disk, &self.log.config().clone(), recovery);
     }
 
-    /// Appends `count` records at `timestamp`, each of about 100 bytes; answers the base offset.
+    /// Appends `count` records at `timestamp`, each of about 100 bytes; returns the base offset.
     fn append(&mut self, count: i32, timestamp: i64) -> Offset {
         let batch = plain(count, timestamp, 30);
         let outcome = self.log.append_as_leader(at(timestamp), &batch, EPOCH, None, false).unwrap();
@@ -127,7 +127,7 @@ fn a_directory_comes_with_the_first_batch() {
             !has("00000000000000000000.log") || has("partition.metadata"),
             "after {calls} calls: {there:?}"
         );
-        // It goes on once the disk does, or after a restart where it could not clean up.
+        // Appends resume when the disk recovers, or after a restart if the cleanup failed too.
         disk.fail_after(None);
         if failed && log.append_as_leader(at(T), &plain(1, T, 1), EPOCH, None, false).is_err() {
             let shared: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -150,8 +150,8 @@ fn another_topics_directory_is_refused() {
     assert_eq!(opened.unwrap_err(), wanted);
 }
 
-/// A segment is rolled before the batch that would make it too large, and a snapshot of that offset stands beside the new
-/// one (storage-formats §9, §7.5).
+/// A segment is rolled before the batch that would make it too large, and a snapshot is written at the new base offset
+/// (storage-formats §9, §7.5).
 #[test]
 fn segments_roll_by_size() {
     let mut kept = Kept::new(small_segments());
@@ -167,8 +167,8 @@ fn segments_roll_by_size() {
     assert_eq!(kept.log.active_segment_base(), Offset(2 * in_one));
 }
 
-/// By time: the batch's largest timestamp against the first batch's; without timestamps, the clock against the creation
-/// (storage-formats §9).
+/// A time-based roll compares the batch's largest timestamp with the first batch's. Without timestamps it uses the
+/// segment's age (storage-formats §9).
 #[test]
 fn segments_roll_by_time() {
     let config = LogConfig { segment_ms: 1_000, ..LogConfig::default() };
@@ -205,7 +205,7 @@ fn segments_roll_by_time() {
     assert_eq!(kept.bases(), [0, 1], "jitter takes something off");
 }
 
-/// A full index ends a segment: `.index` at its size, `.timeindex` one entry before (storage-formats §7.3, §9).
+/// A full index rolls the segment. `.timeindex` counts as full one entry early (storage-formats §7.3, §9).
 #[test]
 fn segments_roll_by_full_indexes() {
     let config = LogConfig { index_interval_bytes: 0, segment_index_bytes: 24, ..LogConfig::default() };
@@ -221,7 +221,7 @@ fn segments_roll_by_full_indexes() {
     assert_eq!(kept.bases(), [0, 2], "two entries fill a .timeindex of two, one slot being reserved");
 }
 
-/// A segment never spans more offsets than an i32 counts (storage-formats trap 13).
+/// A segment never spans more offsets than an i32 can hold (storage-formats trap 13).
 /// Covers: storage-formats trap 13
 #[test]
 fn segments_roll_before_offsets_overflow() {
@@ -246,7 +246,7 @@ fn a_batch_larger_than_a_segment_is_refused() {
     assert!(!kept.log.has_directory());
 }
 
-/// A retry is answered with the original and writes nothing; the append time is −1 in a CreateTime topic
+/// A retry returns the original's offsets and writes nothing; the append time is −1 in a CreateTime topic
 /// (producer-state trap 14, §2).
 /// Covers: producer-state trap 14
 #[test]
@@ -264,8 +264,7 @@ fn a_duplicate_is_not_written() {
     assert_eq!(kept.log.log_end_offset(), Offset(1));
 }
 
-/// A refused batch may have rolled nothing and changed nothing; one that was accepted after it goes on as if it had not been
-/// (producer-state trap 34).
+/// A rejected batch rolls no segment and changes no state, so the next batch is unaffected (producer-state trap 34).
 /// Covers: producer-state trap 34
 #[test]
 fn a_refused_batch_changes_nothing() {
@@ -294,7 +293,7 @@ fn a_marker_is_written_again() {
     assert_eq!(all.len(), 1, "the second one ended nothing");
 }
 
-/// In a topic with LogAppendTime markers say so: attributes 0x38 and a checksum that fits (storage-formats §3).
+/// With LogAppendTime, markers have attributes 0x38 and a matching checksum (storage-formats §3).
 #[test]
 fn markers_carry_the_topics_timestamp_type() {
     let config = LogConfig { timestamp_type: TimestampType::LogAppendTime, ..LogConfig::default() };
@@ -321,8 +320,8 @@ fn the_last_stable_offset_waits_for_the_marker() {
     assert_eq!(kept.log.last_stable_offset(), Offset(2));
 }
 
-/// Retention by time and by size: oldest first, stops at the first that stays, never above the high watermark
-/// (storage-formats §11).
+/// Time and size retention remove the oldest segments first, and stop at the first retained segment or the high
+/// watermark (storage-formats §11).
 #[test]
 fn retention_by_time_and_size() {
     let config = LogConfig { retention_ms: 1_000, ..small_segments() };
@@ -354,8 +353,8 @@ fn retention_by_time_and_size() {
     assert!(kept.log.apply_retention(at(T + 500_000)).unwrap().segments.is_empty());
 }
 
-/// The active segment goes too, once it is rolled; producers and open transactions stay (storage-formats trap 21;
-/// producer-state trap 32, §12), also over a clean restart of the empty log.
+/// Retention also removes the active segment after rolling it. Producers and open transactions remain
+/// (storage-formats trap 21; producer-state trap 32, §12), even after a clean restart of the empty log.
 /// Covers: producer-state trap 32, storage-formats trap 21
 #[test]
 fn retention_of_everything_keeps_producers() {
@@ -378,7 +377,7 @@ fn retention_of_everything_keeps_producers() {
     }
 }
 
-/// `compact` alone deletes only what lies below the log start (storage-formats §11).
+/// `compact` alone deletes only segments below the log start (storage-formats §11).
 #[test]
 fn a_compacted_log_is_not_aged() {
     let config = LogConfig {
@@ -400,7 +399,8 @@ fn a_compacted_log_is_not_aged() {
     assert_eq!(kept.bases(), [6]);
 }
 
-/// DeleteRecords: not above the high watermark, never back; inside a batch the whole batch is still served.
+/// DeleteRecords cannot pass the high watermark or move the log start back. A batch that contains the log start is
+/// still served whole.
 #[test]
 fn delete_records() {
     let mut kept = Kept::new(LogConfig::default());
@@ -421,8 +421,9 @@ fn delete_records() {
     assert_eq!(kept.log.offset_for_timestamp(Millis(0)).unwrap(), None);
 }
 
-/// Cutting into a batch removes all of it, and the log still ends where it was cut to (storage-formats trap 23); state
-/// is that of what is left, and an aborted transaction whose marker went is open again (producer-state §12).
+/// Truncating inside a batch removes the whole batch, but the log ends at the requested offset
+/// (storage-formats trap 23). Producer state is rebuilt, and a transaction whose marker was removed is open again
+/// (producer-state §12).
 /// Covers: storage-formats trap 23
 #[test]
 fn truncation_inside_a_batch() {
@@ -448,7 +449,7 @@ fn truncation_inside_a_batch() {
     );
 }
 
-/// Starting anew leaves nothing: no producers, no epochs, no snapshots (storage-formats §11).
+/// Full truncation removes all producers, epochs and snapshots (storage-formats §11).
 #[test]
 fn truncation_of_everything() {
     let mut kept = Kept::new(small_segments());
@@ -466,7 +467,7 @@ fn truncation_of_everything() {
     assert_eq!(kept.log.log_end_offset(), Offset(101));
 }
 
-/// A leader's epoch is noted with or without data, and answers OffsetForLeaderEpoch (storage-formats §7.6).
+/// A leader epoch is recorded even without data, and is used for OffsetForLeaderEpoch (storage-formats §7.6).
 #[test]
 fn leader_epochs_answer_where_they_end() {
     let mut kept = Kept::new(LogConfig::default());
@@ -481,7 +482,7 @@ fn leader_epochs_answer_where_they_end() {
     assert_eq!(read(&kept.disk, "t-0/leader-epoch-checkpoint").unwrap(), "0\n2\n3 0\n7 2\n");
 }
 
-/// A read is whole batches below its bound; the first comes whatever its size only if that is asked for.
+/// A read returns whole batches below its bound. The first batch may exceed the size limit only on request.
 #[test]
 fn reads_are_bounded() {
     let mut kept = Kept::new(LogConfig::default());
@@ -510,8 +511,8 @@ fn reads_are_bounded() {
     assert_eq!(beyond, wanted);
 }
 
-/// A ticket taken before a roll and one taken after it: each says no more than it synced, in whatever order they are
-/// handed back (L3).
+/// Tickets from before and after a roll each advance the durable end only as far as they synced, in either completion
+/// order (L3).
 #[test]
 fn tickets_say_what_they_synced() {
     let mut kept = Kept::new(small_segments());
@@ -538,8 +539,8 @@ fn tickets_say_what_they_synced() {
     assert_eq!(kept.log.mark_synced(&rest), Offset(3), "what was cut says nothing of what came after");
 }
 
-/// In between two syncs the recovery point does not reach over a segment whose indexes are not durable, and never stands
-/// at the end of the active one (L3).
+/// The recovery point does not pass a segment with unsynced indexes, and stays below the end of the active segment
+/// (L3).
 #[test]
 fn the_recovery_point_waits_for_indexes() {
     let mut kept = Kept::new(small_segments());
@@ -557,7 +558,7 @@ fn the_recovery_point_waits_for_indexes() {
     assert_eq!(kept.log.recovery_point(), Offset(4));
 }
 
-/// A deleted partition's directory gets another name at once; whoever syncs it is not in the way, and nobody can append.
+/// Deletion renames the directory immediately. A concurrent sync does not fail, and further appends do.
 #[test]
 fn deletion() {
     let mut kept = Kept::new(LogConfig::default());
@@ -572,7 +573,7 @@ fn deletion() {
     assert_eq!(Kept::new(LogConfig::default()).log.delete(5).unwrap(), None, "there was no directory");
 }
 
-/// A segment that begins with a whole message of an old format is not cut as if it were torn.
+/// A segment that begins with a valid old-format message is not truncated as torn.
 #[test]
 fn old_formats_are_not_destroyed() {
     let disk = MemoryDisk::new();

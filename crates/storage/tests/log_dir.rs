@@ -31,7 +31,7 @@ fn append(log: &mut fencepost_storage::Log) {
     log.append_as_coordinator(at(T), &builder.build().unwrap(), LeaderEpoch(0), None, false).unwrap();
 }
 
-/// A new directory gets its owner and four checkpoints of no bytes (storage-formats §8).
+/// A new directory gets `meta.properties` and four empty checkpoints (storage-formats §8).
 #[test]
 fn a_new_directory_becomes_ours() {
     let disk = MemoryDisk::new();
@@ -51,7 +51,8 @@ fn a_new_directory_becomes_ours() {
     assert!(log_dir.partitions().unwrap().is_empty());
 }
 
-/// One owner at a time; another node's directory is refused, our own is taken with the ids that it has (storage-formats §8.1).
+/// A directory has one owner at a time. Another node's directory is rejected, and this node's keeps its ids
+/// (storage-formats §8.1).
 #[test]
 fn owners() {
     let disk = MemoryDisk::new();
@@ -74,7 +75,7 @@ fn owners() {
     assert!(matches!(open_dir(&disk), Err(StorageError::Corrupt { .. })));
 }
 
-/// The mark of a clean stop holds for one start, whatever becomes of that (storage-formats trap 19, §8.2).
+/// The clean-shutdown file applies to one startup only, even if that startup fails (storage-formats trap 19, §8.2).
 /// Covers: storage-formats trap 19
 #[test]
 fn the_clean_mark_holds_once() {
@@ -91,8 +92,8 @@ fn the_clean_mark_holds_once() {
     assert_eq!(open_dir(&disk).unwrap().clean_broker_epoch(), Some(-1), "from before it had content");
 }
 
-/// Checkpoints come back as they were written; one that cannot be read counts as missing and is named (storage-formats §8.3:
-/// Kafka does not start).
+/// Checkpoints round-trip. An unreadable one is reported and counts as missing (storage-formats §8.3: Kafka does not
+/// start).
 #[test]
 fn checkpoints() {
     let disk = MemoryDisk::new();
@@ -111,8 +112,8 @@ fn checkpoints() {
     assert_eq!(log_dir.unreadable_files(), unreadable);
 }
 
-/// What logs say of themselves goes into the checkpoints and comes back to them; the log start only where it is not the
-/// first offset there is (storage-formats §8.3).
+/// Log offsets are checkpointed and restored. The log start is stored only if it differs from the first segment's base
+/// offset (storage-formats §8.3).
 #[test]
 fn logs_are_remembered() {
     let disk = MemoryDisk::new();
@@ -148,7 +149,7 @@ fn logs_are_remembered() {
     assert!(found.iter().all(|found| found.topic_id == Some(ID)));
 }
 
-/// The metadata log is never believed for the mark's sake: it is recovered from its recovery point (storage-formats §10).
+/// The metadata log is recovered from its recovery point even after a clean shutdown (storage-formats §10).
 #[test]
 fn the_metadata_log_is_always_recovered() {
     let disk = MemoryDisk::new();
@@ -169,8 +170,8 @@ fn the_metadata_log_is_always_recovered() {
     assert_eq!(open(&log_dir).log_end_offset(), Offset(1));
 }
 
-/// Strays are put aside and left alone, deleted partitions are unlinked at the next start, and a directory that is nobody's
-/// stops it (storage-formats §6, §7.7).
+/// Strays are renamed and ignored, deleted partitions are unlinked at the next startup, and an unrecognized directory
+/// fails startup (storage-formats §6, §7.7).
 #[test]
 fn directories_that_are_no_live_partition() {
     let disk = MemoryDisk::new();
@@ -199,7 +200,8 @@ fn directories_that_are_no_live_partition() {
     assert!(matches!(live(&log_dir), Err(StorageError::Corrupt { .. })));
 }
 
-/// A checkpoint is the old one or the new one after a crash, whole; the mark of a clean stop is there or not.
+/// A crash leaves each checkpoint either wholly old or wholly new, and the clean-shutdown file either present or
+/// absent.
 #[test]
 fn checkpoints_survive_crashes() {
     for seed in 0..200 {

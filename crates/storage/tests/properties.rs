@@ -1,5 +1,5 @@
-//! Any sequence of appends, markers, rolls, truncations, restarts: live state is replayed state, live files are those that
-//! recovery makes, the aborted list of any range is what a plain walk over the log finds, and so is every look-up.
+//! After any sequence of appends, markers, rolls, truncations and restarts: live state equals replayed state, live
+//! files equal recovered files, and aborted lists and lookups match a plain scan of the log.
 
 mod common;
 
@@ -17,22 +17,22 @@ use fencepost_types::{
 use proptest::prelude::*;
 
 const T: i64 = 1_700_000_000_000;
-/// Records have times below `T` and this.
+/// Record timestamps are below `T` plus this value.
 const TIMES_MS: i64 = 50;
 const EPOCH: LeaderEpoch = LeaderEpoch(0);
 const ID: Uuid = Uuid::from_u128(77);
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// A batch of a producer (or of nobody) with these times.
+    /// A batch with these timestamps, with or without a producer.
     Append { producer: i64, transactional: bool, times: Vec<i64>, value_bytes: usize },
     /// A marker, with the producer's epoch or the next one.
     Mark { producer: i64, committed: bool, bumps: bool },
-    /// So many parts of 255 of what is not acknowledged is.
+    /// Acknowledges n/255 of the unacknowledged range.
     Acknowledge(u8),
-    /// So many parts of 255 of what is not acknowledged stays.
+    /// Truncates the log, keeping n/255 of the unacknowledged range.
     Truncate(u8),
-    /// A stop or a kill, with or without the snapshots.
+    /// A clean shutdown or a kill, with or without the snapshots.
     Restart { clean: bool, snapshots: bool },
 }
 
@@ -64,8 +64,8 @@ struct Life {
     disk: MemoryDisk,
     log: Log,
     history: Vec<Batch>,
-    /// The log has been appended to and nothing else: its indexes are those that recovery makes. A restart begins to count
-    /// the bytes between two entries anew, as Kafka's does.
+    /// Whether the log has only been appended to, so that its indexes equal recovered ones. A restart resets the index
+    /// interval count, as in Kafka.
     only_appended: bool,
 }
 
@@ -117,7 +117,7 @@ impl Life {
         let batch = validate(Some(bytes), &rules, origin, Millis(T)).unwrap();
         match self.log.append_as_leader(at(T), &batch, EPOCH, None, false) {
             Ok(AppendOutcome::Appended(appended)) => self.note(appended.base_offset),
-            // A plain batch inside a transaction: nothing has changed.
+            // A non-transactional batch inside a transaction is rejected.
             other => assert!(other.is_err() && !transactional, "{other:?}"),
         }
     }
@@ -142,7 +142,8 @@ impl Life {
         self.history.push(batch);
     }
 
-    /// Cuts where a batch ends, as followers do (they cut where a leader's epoch ends): a cut within one would leave a gap.
+    /// Truncates at a batch boundary, as followers do at the end of a leader epoch. Truncating inside a batch would
+    /// leave a gap.
     fn truncate(&mut self, end: Offset) {
         let cut = self.history.iter().find(|batch| batch.last_offset() >= end);
         let end = cut.map_or(end, |batch| batch.base_offset());
@@ -171,13 +172,13 @@ impl Life {
         self.only_appended = false;
     }
 
-    /// Live state is the fold of the log, and every batch is there.
+    /// Live state equals a replay of the log, and every batch is there.
     fn check_state(&self) -> Vec<AbortedTxn> {
         assert_eq!(read_all(&self.log), self.history);
         let (mut states, aborted) = fold(&self.history);
         let live = self.log.producer_states();
         live.check();
-        // All five batches of every window, whatever stop came before (issue 12, A1).
+        // All five batches of every window survive any kind of shutdown.
         states.advance_map_end_offset(self.log.log_end_offset());
         assert_eq!(live.restorable(), states.restorable());
         assert_eq!(live.oldest_open_transaction(), states.oldest_open_transaction());
@@ -229,7 +230,7 @@ impl Life {
         assert_eq!(found.map(|found| (found.offset, found.timestamp)), wanted);
     }
 
-    /// Indexes of transactions, and of everything else where nothing has begun to count anew, are those that recovery makes.
+    /// Transaction indexes equal recovered ones. So do the other indexes, unless the interval count was reset.
     fn check_files(mut self) {
         if !self.log.has_directory() {
             return;
@@ -253,7 +254,7 @@ impl Life {
         };
         let names = names(&self.disk, "t-0").into_iter().filter(is_compared);
         let read = |name: &String| read(&self.disk, &format!("t-0/{name}")).unwrap().to_vec();
-        // A truncation leaves a transaction index of no bytes, as Kafka's does; it says what a missing one says.
+        // Truncation leaves an empty transaction index, as in Kafka, which is equivalent to a missing one.
         let files = names.map(|name| (name.clone(), read(&name)));
         files.filter(|(name, content)| !(name.ends_with(".txnindex") && content.is_empty())).collect()
     }
@@ -262,7 +263,7 @@ impl Life {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// See the page of this file.
+    /// All properties hold for any sequence of steps.
     /// Covers: log/recovery-equals-live, log/aborted-list, log/lookups
     #[test]
     fn any_life_of_a_log(steps in prop::collection::vec(step(), 1..50)) {

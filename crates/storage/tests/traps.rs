@@ -1,4 +1,4 @@
-//! Traps of the storage formats that are about a log on its disk and have no other place.
+//! Tests for the on-disk storage-formats traps that fit no other file.
 
 mod common;
 
@@ -39,8 +39,8 @@ fn small_segments() -> LogConfig {
     LogConfig { segment_bytes: 450, ..LogConfig::default() }
 }
 
-/// A batch is of the epoch of the leader that appends it, whatever it says itself: an epoch from the future would spoil every
-/// later decision about what to cut (storage-formats trap 12).
+/// A batch gets the appending leader's epoch, whatever the client sent. A future epoch would corrupt later truncation
+/// decisions (storage-formats trap 12).
 /// Covers: storage-formats trap 12
 #[test]
 fn a_batch_gets_the_epoch_of_its_leader() {
@@ -56,8 +56,8 @@ fn a_batch_gets_the_epoch_of_its_leader() {
     assert_eq!(read(&disk, "t-0/leader-epoch-checkpoint").unwrap(), "0\n1\n3 0\n");
 }
 
-/// Kafka leaves the indexes of its active segment at their full size, zeros behind the entries, when it is killed. Zeros
-/// are no entries for the base offset: they are cut off, and look-ups do without (storage-formats trap 13).
+/// A killed Kafka broker leaves the active segment's indexes padded with zeros. The padding is truncated, not read as
+/// entries for the base offset (storage-formats trap 13).
 /// Covers: storage-formats trap 13
 #[test]
 fn zeros_at_the_end_of_an_index_are_no_entries() {
@@ -87,8 +87,8 @@ fn zeros_at_the_end_of_an_index_are_no_entries() {
     }
 }
 
-/// Five batches of one producer in one segment, closed; the log of a restart on that, and the paths of the snapshot and of the
-/// windows beside it.
+/// A closed log with five batches from one producer. Returns the disk, the paths of the snapshot and `.window` file,
+/// and a function that reopens the log.
 fn five_batches() -> (MemoryDisk, [String; 2], impl Fn(&MemoryDisk) -> Log) {
     let disk = MemoryDisk::new();
     let open = |disk: &MemoryDisk| {
@@ -102,16 +102,15 @@ fn five_batches() -> (MemoryDisk, [String; 2], impl Fn(&MemoryDisk) -> Log) {
     (disk, paths, open)
 }
 
-/// How many of the five batches are known as retries.
+/// How many of the five batches are recognized as retries.
 fn known(log: &mut Log) -> usize {
     let answers =
         (0..5).map(|sequence| log.append_as_leader(at(T), &produced(sequence, EPOCH), EPOCH, None, true));
     answers.filter(|answer| matches!(answer, Ok(AppendOutcome::Duplicate { .. }))).count()
 }
 
-/// Issue 12, A1: a restart knows all five batches; without the file beside the snapshot, or with a damaged one, the newest, as
-/// Kafka does. A damaged one is told of, and never taken for something else; nor is one that Kafka's new snapshot has left
-/// behind (storage-formats trap 6).
+/// A restart restores all five batches. If the `.window` file is missing, damaged or belongs to a snapshot that Kafka
+/// has rewritten, only the newest is restored, as in Kafka. An unusable file is reported (storage-formats trap 6).
 /// Covers: storage-formats trap 6
 #[test]
 fn windows_are_taken_or_told_of() {
@@ -136,7 +135,7 @@ fn windows_are_taken_or_told_of() {
         assert_eq!(known(&mut log), 1, "byte {at}");
     }
 
-    // Kafka writes the snapshot of this offset anew, with another time.
+    // Kafka rewrites the snapshot at this offset with a different timestamp.
     let (disk, ..) = five_batches();
     let mut entries = ProducerSnapshot::decode(&read(&disk, &snapshot).unwrap()).unwrap();
     entries.entries[0].timestamp = Millis(T + 1);
@@ -146,7 +145,7 @@ fn windows_are_taken_or_told_of() {
     assert_eq!(known(&mut log), 1);
 }
 
-/// Kafka removes a snapshot and leaves what it does not know beside it: the next start takes that away.
+/// If Kafka removes a snapshot and leaves its `.window` file, the next startup removes that too.
 #[test]
 fn windows_without_a_snapshot_go() {
     let (disk, [snapshot, windows], open) = five_batches();
@@ -157,9 +156,8 @@ fn windows_without_a_snapshot_go() {
     assert!(read(&disk, &windows).is_some() && read(&disk, &snapshot).is_some());
 }
 
-/// Segment, snapshot, recovery point, in this order: while the syncs of a rolled segment are not done, the recovery point
-/// stays where it was, whatever becomes of them; once it has moved, no crash takes away what lies below it, producers
-/// included (storage-formats trap 30).
+/// The sync order is segment, snapshot, recovery point. The recovery point does not advance until a rolled segment's
+/// syncs succeed. After that, no crash loses data or producer state below it (storage-formats trap 30).
 /// Covers: storage-formats trap 30
 #[test]
 fn the_recovery_point_comes_last() {
@@ -201,8 +199,8 @@ fn the_recovery_point_comes_last() {
     }
 }
 
-/// A producer is as old as its newest batch: read with the clock of its time Kafka's data has the producers that Kafka had, a
-/// day later none but those of open transactions (storage-formats trap 36).
+/// A producer's age is that of its newest batch. Opened at its original time, Kafka's data has the same producers as in
+/// Kafka. A day later only those with open transactions remain (storage-formats trap 36).
 /// Covers: storage-formats trap 36, golden/idempotent/expired-0
 #[test]
 fn producers_of_old_data_are_forgotten() {

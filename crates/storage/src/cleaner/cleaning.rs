@@ -17,8 +17,8 @@ use crate::error::StorageError;
 use crate::file_name::{FileStage, OffsetFile};
 use crate::log::{Log, read_snapshot};
 
-/// A cleaning under way. It does its reading and writing in [`Cleaning::step`], without the log, and now and then asks
-/// for the log: [`Cleaning::with_log`]. Dropping it leaves `.cleaned` files behind, see [`Cleaning::abandon`].
+/// A cleaning in progress. [`Cleaning::step`] does the I/O without holding the log, and occasionally requests a call to
+/// [`Cleaning::with_log`]. Dropping it leaves `.cleaned` files behind; see [`Cleaning::abandon`].
 #[derive(Debug)]
 pub struct Cleaning {
     plan: Plan,
@@ -26,7 +26,7 @@ pub struct Cleaning {
     transactions: CleanedTransactions,
     kept_transactions: KeptTransactions,
     stage: Stage,
-    /// The source that is read, and how far.
+    /// Index of the source segment being read.
     at: usize,
     reader: Option<BatchReader>,
     /// Sources that are still to be replaced, each group by one segment.
@@ -39,23 +39,23 @@ pub struct Cleaning {
 /// What a cleaning does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Pass 1.
+    /// Pass 1: builds the offset map.
     Mapping,
-    /// Makes durable what the table of keys was made from.
+    /// Syncs the segments that the offset map was built from.
     Syncing,
-    /// Pass 2.
+    /// Pass 2: rewrites the segments.
     Rewriting,
-    /// Asks the log whether the segments of the group are still there.
+    /// Checks that the group's segments are still in the log.
     Claiming,
     /// Gives the replacement its `.swap` names.
     Staging,
-    /// Lets the log serve the replacement.
+    /// Swaps the replacement into the log.
     Entering,
-    /// Makes the names of the old segments durable.
+    /// Syncs the renames of the old segments.
     Entered,
-    /// Takes `.swap` off.
+    /// Removes the `.swap` suffix.
     Naming,
-    /// Tells the log up to where it is clean.
+    /// Advances the log's cleaner checkpoint.
     Ending,
     /// There is nothing left to do.
     Over,
@@ -66,18 +66,18 @@ enum Stage {
 pub enum CleaningStep {
     /// Another step.
     More,
-    /// The log: [`Cleaning::with_log`].
+    /// A call to [`Cleaning::with_log`].
     WantsLog,
 }
 
-/// What [`Cleaning::with_log`] says.
+/// The result of [`Cleaning::with_log`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CleaningTurn {
-    /// It goes on with [`Cleaning::step`].
+    /// Continue with [`Cleaning::step`].
     GoOn,
-    /// It is over; the log's checkpoint has moved on and may be written.
+    /// Finished. The log's cleaner checkpoint has advanced and may be written.
     Done,
-    /// The log has changed meanwhile: segments that were to be replaced are gone. It is over, and its files are removed.
+    /// The segments to replace are no longer in the log. The cleaning has ended and removed its files.
     Stale,
 }
 
@@ -86,15 +86,15 @@ pub enum CleaningTurn {
 pub struct CleaningReport {
     /// Where the dirty part began.
     pub first_dirty_offset: Offset,
-    /// Up to where the log is clean afterwards.
+    /// The offset below which the log is now clean.
     pub clean_end_offset: Offset,
-    /// Keys that the dirty part had.
+    /// Number of distinct keys in the offset map.
     pub keys: usize,
     /// Bytes of the segments that were replaced.
     pub bytes_before: u64,
-    /// Bytes of those that took their places.
+    /// Bytes of the replacement segments.
     pub bytes_after: u64,
-    /// Bytes that were read and written for it, both passes together: what a throttle counts.
+    /// Bytes read and written in both passes, for throttling.
     pub bytes_moved: u64,
 }
 
@@ -117,10 +117,10 @@ impl Cleaning {
         }
     }
 
-    /// Works through about `bytes_max` bytes of the log, or one sync. The log is not needed meanwhile, and may be used.
+    /// Processes about `bytes_max` bytes, or performs one sync. The log stays available meanwhile.
     ///
-    /// Errors: [`StorageError::Corrupt`] where a batch cannot be read: then the log cannot be cleaned, and is as it was.
-    /// After any error: [`Cleaning::abandon`].
+    /// Errors: [`StorageError::Corrupt`] if a batch is unreadable. The log then cannot be cleaned but is unharmed. Call
+    /// [`Cleaning::abandon`] after any error.
     pub fn step(&mut self, bytes_max: u64) -> Result<CleaningStep, StorageError> {
         match self.stage {
             Stage::Mapping => self.map(bytes_max)?,
@@ -143,9 +143,10 @@ impl Cleaning {
         Ok(CleaningStep::More)
     }
 
-    /// Does what only the owner of the log may do: changes names, and what serves reads. Short, and without a sync.
+    /// Performs the steps that need exclusive access to the log: renaming files and swapping segments. It is short and
+    /// does not sync.
     ///
-    /// Errors: the disk failed in the middle of it: then the log is offline, and a restart settles what is left.
+    /// Errors: a disk failure takes the log offline, and recovery resolves the partial replacement at the next startup.
     pub fn with_log(&mut self, log: &mut Log) -> Result<CleaningTurn, StorageError> {
         let group = self.groups.front().cloned().unwrap_or(0..0);
         let sources = &self.plan.sources[group.clone()];
@@ -185,17 +186,17 @@ impl Cleaning {
         Ok(CleaningTurn::GoOn)
     }
 
-    /// Files that were replaced since this was asked last, and are to be unlinked later.
+    /// Takes the files replaced since the last call. The caller unlinks them later.
     pub fn take_retired(&mut self) -> Vec<String> {
         std::mem::take(&mut self.retired)
     }
 
-    /// What it has done so far.
+    /// The progress so far.
     pub fn report(&self) -> CleaningReport {
         self.report
     }
 
-    /// Whether an error now leaves the log as it was: nothing of a replacement has a name that a restart would keep.
+    /// Whether an error at this stage leaves the log intact, because no replacement is partly installed.
     pub fn is_harmless(&self) -> bool {
         match self.stage {
             Stage::Mapping | Stage::Syncing | Stage::Rewriting | Stage::Claiming => true,
@@ -204,7 +205,7 @@ impl Cleaning {
         }
     }
 
-    /// Removes the files that it has not finished, as far as the disk lets it: the next start would, too.
+    /// Removes unfinished files on a best-effort basis. The next startup removes any that remain.
     pub fn abandon(mut self) {
         self.remove_unfinished();
     }
@@ -227,7 +228,7 @@ impl Cleaning {
         }
     }
 
-    /// Notes the newest offset of every key of the dirty part, as far as there is memory for them.
+    /// Records the newest offset of each key in the dirty part, until the offset map is full.
     fn map(&mut self, bytes_max: u64) -> Result<(), StorageError> {
         let mut left = bytes_max;
         while let Some(source) = self.plan.sources.get(self.at) {
@@ -255,7 +256,7 @@ impl Cleaning {
         self.begin_pass_2()
     }
 
-    /// Whether there was room for the keys of a batch.
+    /// Adds a batch's keys to the offset map. Returns false if the map is full.
     fn map_batch(&mut self, batch: &Batch) -> Result<bool, String> {
         let (header, first_dirty) = (batch.header(), self.plan.first_dirty);
         if header.last_offset() < first_dirty {
@@ -266,7 +267,7 @@ impl Cleaning {
         } else if self.keys.is_full() {
             return Ok(false);
         } else if !self.transactions.data(header) {
-            // Of a batch that is too large to hold, which stays whole, older records of the same keys stay too.
+            // A batch too large to decompress in memory is not mapped, so older records with its keys are retained too.
             let records = match batch.records() {
                 Err(error) if error.is_too_large_to_hold() => None,
                 read => Some(read.map_err(|error| error.to_string())?),
@@ -294,7 +295,7 @@ impl Cleaning {
         Ok(())
     }
 
-    /// One file at a time; then the names.
+    /// Syncs one file per call, and finally the directory.
     fn sync_sources(&mut self) -> Result<(), StorageError> {
         match self.plan.unsynced.pop() {
             Some(file) => file.sync()?,
@@ -307,7 +308,7 @@ impl Cleaning {
         Ok(())
     }
 
-    /// Writes what stays of the first group; without a group left makes the last names durable.
+    /// Writes the retained batches of the first group. When no group is left, syncs the last renames.
     fn rewrite(&mut self, bytes_max: u64) -> Result<(), StorageError> {
         let Some(group) = self.groups.front().cloned() else {
             self.plan.disk.sync_dir(&self.plan.directory)?;
@@ -348,8 +349,8 @@ impl Cleaning {
         Ok(())
     }
 
-    /// Notes what a rebuild may be told where a group begins. Snapshots within a group go with it. One before a run of
-    /// segments without a batch says the same as one behind it.
+    /// Reads the snapshot at the start of a group, since a rebuild of producer state may start from it. Snapshots
+    /// inside the group are deleted with it. A snapshot before a run of empty segments is equivalent to one after it.
     fn meet_snapshot(&mut self, group_start: usize) -> Result<(), StorageError> {
         let sources = &self.plan.sources;
         let bases = sources[self.at].base_offset..=sources[group_start].base_offset;

@@ -1,4 +1,4 @@
-//! What stays of a batch.
+//! Decides which batches and records the cleaner retains.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::key_offsets::KeyOffsets;
 use super::transactions::ControlUse;
 use crate::scan::batch_facts;
 
-/// What is written of a batch.
+/// The part of a batch that is retained.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Kept {
     /// Nothing.
@@ -21,7 +21,7 @@ pub(crate) enum Kept {
     Rewritten(Batch),
 }
 
-/// What decides about batches in one pass.
+/// The inputs to the retention decisions of one pass.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Keeper<'a> {
     pub(crate) now: Millis,
@@ -31,7 +31,7 @@ pub(crate) struct Keeper<'a> {
 }
 
 impl Keeper<'_> {
-    /// What stays of a control batch. `is_last` says that it is the last batch of a replacement (C4).
+    /// Decides what to retain of a control batch. `is_last` marks the last batch of a replacement (C4).
     pub(crate) fn control(&self, batch: &Batch, used: ControlUse, is_last: bool) -> Result<Kept, String> {
         let header = batch.header();
         let is_pinned = self.is_last_of_producer(header);
@@ -40,7 +40,7 @@ impl Keeper<'_> {
             ControlUse::Needed => Ok(Kept::Whole),
             ControlUse::Empty if is_pinned || is_last => Ok(Kept::Whole),
             ControlUse::Empty => Ok(Kept::Nothing),
-            // C3: emptied, it would not tell a rebuild the epoch that it stands for.
+            // C3: keep the record, because a rebuild cannot recover the epoch from an emptied marker.
             ControlUse::Outlived if is_past && is_pinned => Ok(Kept::Whole),
             ControlUse::Outlived if is_past => {
                 if is_last {
@@ -54,7 +54,7 @@ impl Keeper<'_> {
         }
     }
 
-    /// What stays of a data batch. `is_aborted` says that its transaction was.
+    /// Decides what to retain of a data batch. `is_aborted` is whether its transaction was aborted.
     pub(crate) fn data(&self, batch: &Batch, is_aborted: bool, is_last: bool) -> Result<Kept, String> {
         let header = batch.header();
         let must_stay = is_last || self.is_last_of_producer(header);
@@ -66,7 +66,7 @@ impl Keeper<'_> {
         if is_aborted {
             return must_stay_empty();
         }
-        // Differs from Kafka, which writes such a batch again: here that would need all its plain records at once.
+        // Differs from Kafka, which rewrites such a batch. Here that would need all its decompressed records in memory.
         let records = match batch.records() {
             Err(error) if error.is_too_large_to_hold() => return Ok(Kept::Whole),
             read => read.map_err(|error| error.to_string())?,
@@ -92,7 +92,7 @@ impl Keeper<'_> {
         }
     }
 
-    /// Whether a record of a data batch that was not aborted stays.
+    /// Whether to retain a record from a batch that was not aborted.
     fn keeps(&self, header: &BatchHeader, record: &Record) -> bool {
         let offset = header.record_offset(record.offset_delta);
         if offset >= self.keys.covered_end() {
@@ -104,13 +104,13 @@ impl Keeper<'_> {
         is_newest && (record.value.is_some() || is_lasting)
     }
 
-    /// Whether its producer's state hangs on this batch (C3).
+    /// Whether its producer's state depends on this batch (C3).
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         let last = self.last_records.get(&header.producer_id);
         header.has_producer_id() && last.is_some_and(|last| last.is_in(&batch_facts(header, None)))
     }
 
-    /// Until when what could go now must stay.
+    /// The delete horizon for records that become removable now.
     fn new_horizon(&self) -> Millis {
         self.now.plus(self.delete_retention_ms)
     }
@@ -120,8 +120,9 @@ fn records_of(batch: &Batch) -> Result<RecordIter, String> {
     batch.records().map_err(|error| error.to_string())
 }
 
-/// The batch with those of its records that stay, in its own codec. It may come out larger than it was (storage-formats
-/// trap 14); deltas of time count from the horizon, if there is one (trap 22).
+/// Rewrites a batch with only its retained records, in the same codec. The result may be larger than the original
+/// (storage-formats trap 14). Timestamp deltas are relative to the delete horizon, if there is one
+/// (storage-formats trap 22).
 fn rewrite(
     batch: &Batch,
     new_horizon: Option<Millis>,
@@ -138,7 +139,7 @@ fn rewrite(
     for record in records.clone() {
         let record = record.map_err(|error| error.to_string())?;
         if !deltas.contains(&record.offset_delta) {
-            return Err(format!("offset delta {} does not rise, or leads out of it", record.offset_delta));
+            return Err(format!("offset delta {} is out of order or out of range", record.offset_delta));
         }
         deltas = record.offset_delta.saturating_add(1)..=header.last_offset_delta;
         if keeps(&record) {
@@ -155,7 +156,7 @@ fn rewrite(
     builder.build().map(Kept::Rewritten).map_err(|error| error.to_string())
 }
 
-/// The batch without records: what its header says stays, but for codec and times.
+/// An empty batch with the same header, except for the codec and timestamps.
 fn emptied(header: &BatchHeader) -> Result<Kept, String> {
     let attributes = header.attributes.with_delete_horizon(false);
     let builder = BatchBuilder::rewrite(&BatchHeader { attributes, ..*header }, Compression::NONE);

@@ -1,4 +1,4 @@
-//! The newest offset of each key of the dirty part: a table of fixed memory, by a hash of the key.
+//! The offset map: a bounded hash table from each key in the dirty part to its newest offset.
 
 use fencepost_types::Offset;
 use sha2::{Digest, Sha256};
@@ -7,21 +7,21 @@ use super::plan::CleanerConfig;
 
 /// Bytes of a slot: 16 of the hash, 8 of the offset, as in Kafka.
 const SLOT_BYTES: u64 = 24;
-/// A table never has fewer slots, whatever is configured: a pass must get on.
+/// Minimum number of slots regardless of configuration, so that every pass makes progress.
 const SLOTS_MIN: usize = 64;
-/// Of a key's hash so much is kept. Two keys that agree in it would pass for one, so it is a hash that nobody can
-/// steer (Kafka takes MD5).
+/// The first 128 bits of a key's SHA-256. Colliding keys would be treated as one, so the hash must be
+/// collision-resistant. Kafka uses MD5.
 type KeyHash = [u64; 2];
 
-/// Hash, then offset + 1; all zero where there is none.
+/// The hash, then offset + 1. All zeros if the slot is empty.
 type Slot = [u64; 3];
 
-/// Newest offsets by key, and up to where the log is covered.
+/// The newest offset of each key, and the end of the mapped range.
 #[derive(Debug)]
 pub(crate) struct KeyOffsets {
     slots: Vec<Slot>,
     len: usize,
-    /// Entries from which on no further batch is taken. One batch may lead beyond it: the first must always fit.
+    /// No further batch is accepted at this size. A batch that is accepted may exceed it, so the first always fits.
     len_max: usize,
     load_factor: f64,
     covered_end: Offset,
@@ -48,7 +48,7 @@ impl KeyOffsets {
         self.len
     }
 
-    /// Notes a record; offsets rise.
+    /// Records a key's offset. Offsets must be added in increasing order.
     pub(crate) fn put(&mut self, key: &[u8], offset: Offset) {
         if self.len + 1 > (self.slots.len() as f64 * self.load_factor) as usize {
             self.grow();
@@ -68,17 +68,17 @@ impl KeyOffsets {
         (offset != 0).then(|| Offset(offset.wrapping_sub(1) as i64))
     }
 
-    /// Everything below `end` was seen.
+    /// Marks all offsets below `end` as mapped.
     pub(crate) fn cover(&mut self, end: Offset) {
         self.covered_end = self.covered_end.max(end);
     }
 
-    /// Everything below was seen: a record there that the table does not have is not in the dirty part.
+    /// The exclusive end of the mapped range. A key that is not in the table has no dirty record below it.
     pub(crate) fn covered_end(&self) -> Offset {
         self.covered_end
     }
 
-    /// Where the hash is, or would go: the table is never full.
+    /// The slot that holds `hash`, or the empty slot for it. The table always has an empty slot.
     fn find(&self, hash: KeyHash) -> usize {
         let mut at = (hash[0] % self.slots.len() as u64) as usize;
         loop {
@@ -90,7 +90,7 @@ impl KeyOffsets {
         }
     }
 
-    /// Only a batch that leads beyond the limit, or a log that holds more records than its offsets say, comes here.
+    /// Doubles the table. Needed only if one batch overshoots the limit, or the log has more records than offsets.
     fn grow(&mut self) {
         let larger = vec![[0; 3]; self.slots.len() * 2];
         for slot in std::mem::replace(&mut self.slots, larger) {
@@ -122,7 +122,7 @@ mod tests {
     }
 
     proptest! {
-        /// The table is a map, also when it had to grow.
+        /// The table behaves like a map, even after growing.
         #[test]
         fn a_table_is_a_map(keys in proptest::collection::vec(0..300_u32, 0..800), records_max in 0..900_u64) {
             let mut table = KeyOffsets::new(&config(1 << 20), records_max, Offset(0));
@@ -138,7 +138,7 @@ mod tests {
         }
     }
 
-    /// 24 bytes a slot, nine in ten of them used, and never less than gets a pass on.
+    /// A slot takes 24 bytes, the load factor is 0.9, and the minimum size lets a pass make progress.
     #[test]
     fn memory_is_bounded() {
         let mut table = KeyOffsets::new(&config(24 * 1000), u64::MAX, Offset(7));

@@ -1,5 +1,5 @@
-//! The segment that a group of segments becomes: written under names that a restart throws away, and durable before it
-//! gets others.
+//! The segment that replaces a group. It is written as `.cleaned` files, which recovery deletes, and is synced before
+//! it is renamed.
 
 use fencepost_partition::AbortedTxn;
 use fencepost_records::{Batch, MAGIC};
@@ -13,7 +13,7 @@ use crate::segment::Segment;
 
 /// Bytes that are written with one call.
 const WRITE_BYTES: usize = 512 * 1024;
-/// After so many bytes the file is synced on the way: no single sync takes long.
+/// The file is synced every time this many bytes have been written, so that no single sync takes long.
 const SYNC_BYTES: u64 = 8 * 1024 * 1024;
 
 /// Suffix of files that the cleaner is writing.
@@ -21,7 +21,7 @@ pub(crate) const CLEANED: &str = ".cleaned";
 /// Suffix of files that are about to take the place of others.
 pub(crate) const SWAP: &str = ".swap";
 
-/// A segment in the making.
+/// A segment being written.
 #[derive(Debug)]
 pub(crate) struct CleanedSegment {
     pub(crate) segment: Segment,
@@ -37,7 +37,8 @@ impl CleanedSegment {
         Ok(Self { segment, pending: Vec::new(), synced: 0 })
     }
 
-    /// Appends a batch. Errors: [`StorageError::Corrupt`] where the segment would get larger than an index can say.
+    /// Appends a batch. Errors: [`StorageError::Corrupt`] if the segment would outgrow the positions that an index can
+    /// hold.
     pub(crate) fn append(&mut self, batch: &Batch, index_interval_bytes: u64) -> Result<(), StorageError> {
         let placed =
             PlacedBatch { position: self.segment.bytes, header: *batch.header(), magic: MAGIC as u8 };
@@ -53,7 +54,7 @@ impl CleanedSegment {
         Ok(())
     }
 
-    /// Adds an entry to the transaction index: of a marker that is about to be appended.
+    /// Adds the transaction index entry for a marker that is about to be appended.
     pub(crate) fn index_aborted(&mut self, txn: AbortedTxn) {
         self.segment.txn_index.push(txn);
     }
@@ -69,7 +70,7 @@ impl CleanedSegment {
         Ok(())
     }
 
-    /// Makes content and names durable.
+    /// Syncs the files and the directory.
     pub(crate) fn finish(&mut self, disk: &dyn Disk, directory: &str) -> DiskResult<()> {
         self.write()?;
         self.segment.finish(disk)?;

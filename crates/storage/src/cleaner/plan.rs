@@ -1,4 +1,4 @@
-//! What a cleaning is told before it begins: which segments, up to where, and what it must spare.
+//! The plan for a cleaning: the segments, the offset range and the batches that must be retained.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -12,13 +12,13 @@ use crate::disk::{Disk, DiskFile};
 /// The cleaner's settings for one log, with Kafka's names. Times are in milliseconds, sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CleanerConfig {
-    /// `delete.retention.ms`: how long tombstones and markers stay once they could go.
+    /// `delete.retention.ms`: how long tombstones and markers are retained after they become removable.
     pub delete_retention_ms: i64,
     /// `min.compaction.lag.ms`: nothing younger is cleaned.
     pub min_compaction_lag_ms: i64,
     /// `min.cleanable.dirty.ratio`: a log that is cleaner than this is left alone.
     pub min_cleanable_dirty_ratio: f64,
-    /// `log.cleaner.dedupe.buffer.size`: memory for the keys of one pass. What does not fit is left to the next one.
+    /// `log.cleaner.dedupe.buffer.size`: memory for the keys of one pass. Keys that do not fit wait for the next pass.
     pub dedupe_buffer_bytes: u64,
     /// `log.cleaner.io.buffer.load.factor`: how full that memory may get.
     pub load_factor: f64,
@@ -42,20 +42,20 @@ impl Default for CleanerConfig {
 /// How dirty a log is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cleanable {
-    /// Everything below was cleaned before.
+    /// The first offset that has not been cleaned.
     pub first_dirty_offset: Offset,
-    /// Where the first segment begins that may not be touched.
+    /// Base offset of the first uncleanable segment.
     pub end_offset: Offset,
     /// Bytes of segments that were cleaned before.
     pub clean_bytes: u64,
-    /// Bytes of segments that were not, and may be now.
+    /// Bytes of dirty segments that can be cleaned now.
     pub cleanable_bytes: u64,
-    /// Whether dirty records are older than `max.compaction.lag.ms`: then the ratio does not matter (KIP-354).
+    /// Whether dirty records are older than `max.compaction.lag.ms`, which overrides the dirty ratio (KIP-354).
     pub is_overdue: bool,
 }
 
 impl Cleanable {
-    /// The dirty part of what a cleaning would read, 0 to 1.
+    /// The dirty fraction of the bytes that a cleaning would read, from 0 to 1.
     pub fn dirty_ratio(&self) -> f64 {
         let all = self.clean_bytes + self.cleanable_bytes;
         if all == 0 { 0.0 } else { self.cleanable_bytes as f64 / all as f64 }
@@ -67,7 +67,7 @@ impl Cleanable {
     }
 }
 
-/// A segment as it was when the cleaning began. It is closed: nothing is appended to it any more.
+/// An inactive segment, as it was when the cleaning began.
 #[derive(Debug)]
 pub(crate) struct Source {
     pub(crate) base_offset: Offset,
@@ -80,7 +80,7 @@ pub(crate) struct Source {
     pub(crate) log_path: String,
 }
 
-/// Everything that a cleaning needs of a log.
+/// Everything that a cleaning needs from a log.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) disk: Arc<dyn Disk>,
@@ -89,19 +89,19 @@ pub(crate) struct Plan {
     pub(crate) config: CleanerConfig,
     pub(crate) limits: GroupLimits,
     pub(crate) index_interval_bytes: u64,
-    /// From the first segment to the last that may be touched.
+    /// The segments from the first to the last cleanable one.
     pub(crate) sources: Vec<Source>,
     pub(crate) first_dirty: Offset,
-    /// Base of the first segment that may not be touched.
+    /// Base offset of the first uncleanable segment.
     pub(crate) end: Offset,
     /// The aborted transactions that overlap the sources, by first offset.
     pub(crate) aborted: Vec<AbortedTxn>,
-    /// The batches that producers' states hang on.
+    /// The batches that producer state depends on.
     pub(crate) last_records: BTreeMap<ProducerId, LastRecord>,
     /// Offsets of the snapshots.
     pub(crate) snapshots: BTreeSet<Offset>,
-    /// Files that must be durable before anything is replaced: what supersedes a record must not be lost in a crash that
-    /// the removal of the record survives.
+    /// Files to sync before replacing any segment. Otherwise a crash could lose a record after the older record that it
+    /// supersedes was removed.
     pub(crate) unsynced: Vec<Arc<dyn DiskFile>>,
 }
 
@@ -114,8 +114,8 @@ pub(crate) struct GroupLimits {
     pub(crate) index_bytes: u64,
 }
 
-/// Puts neighbours together that fit one segment, by bytes, index bytes and offsets, so that cleaning does not leave ever
-/// smaller segments behind. Runs of segments without a batch are left out: there is nothing to replace them with.
+/// Groups adjacent segments whose bytes, index bytes and offset range fit one segment, so that cleaning does not
+/// produce ever smaller segments. Skips groups that contain no batches.
 ///
 /// Source: Kafka Cleaner.groupSegmentsBySize.
 pub(crate) fn group(sources: &[Source], limits: GroupLimits) -> Vec<Range<usize>> {
@@ -148,7 +148,7 @@ mod tests {
 
     const LIMITS: GroupLimits = GroupLimits { segment_bytes: 1_000, index_bytes: 80 };
 
-    /// Segments by base and bytes, each up to the next; the last one ends at `end`.
+    /// Builds contiguous segments from base offsets and sizes. The last one ends at `end`.
     fn sources(bases_and_bytes: &[(i64, u64)], end: i64) -> Vec<Source> {
         let log = MemoryDisk::new().create("log").unwrap();
         let ends = bases_and_bytes.iter().skip(1).map(|(base, _)| *base).chain([end]);
@@ -164,7 +164,7 @@ mod tests {
         bases_and_bytes.iter().zip(ends).map(source).collect()
     }
 
-    /// Neighbours go together as far as they fit, by bytes; one that is too large alone stays alone.
+    /// Adjacent segments are grouped while their bytes fit. An oversized segment forms its own group.
     #[test]
     fn groups_by_bytes() {
         let sources = sources(&[(0, 400), (10, 600), (20, 1), (30, 5_000), (40, 3), (50, 4)], 60);
@@ -181,8 +181,8 @@ mod tests {
         assert_eq!(group(&sources, LIMITS), [0..1, 1..2, 2..3]);
     }
 
-    /// A segment spans no more offsets than an index can say (storage-formats trap 13); runs without a batch are left out, but
-    /// an empty segment goes along with its neighbours.
+    /// A group's offset range must fit an index entry (storage-formats trap 13). Groups without batches are skipped,
+    /// but an empty segment can join its neighbours.
     #[test]
     fn groups_by_offsets() {
         let span = i64::from(i32::MAX);

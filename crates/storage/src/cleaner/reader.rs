@@ -1,4 +1,4 @@
-//! Whole batches out of a closed segment, in order, each checked before anything is decided by it.
+//! Reads the batches of an inactive segment in order, validating each before the cleaner uses it.
 
 use std::sync::Arc;
 
@@ -13,9 +13,9 @@ use crate::file_name::OFFSET_MAX;
 
 /// A batch larger than this is not cleaned: it would have to be held in memory whole, perhaps twice.
 const BATCH_BYTES_MAX: usize = 512 * 1024 * 1024;
-/// Bytes read at a time, at least.
+/// Minimum read size in bytes.
 const CHUNK_BYTES_MIN: usize = 64 * 1024;
-/// Bytes read at a time, at most.
+/// Maximum read size in bytes, unless one batch is larger.
 const CHUNK_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Reads a segment from its start to its end.
@@ -26,7 +26,7 @@ pub(crate) struct BatchReader {
     /// Where the next batch begins.
     position: u64,
     end: u64,
-    /// The bytes from there on that were read already.
+    /// Bytes already read from `position` on.
     chunk: Bytes,
     chunk_bytes: usize,
     /// The next batch begins at this offset or later.
@@ -53,8 +53,8 @@ impl BatchReader {
 
     /// The next batch; `None` at the end.
     ///
-    /// Errors: [`StorageError::Corrupt`] for anything but a whole batch with the right checksum whose offset and epoch follow
-    /// those before it. A damaged batch must not be written again under a new checksum, nor its keys displace others.
+    /// Errors: [`StorageError::Corrupt`] if the batch is incomplete, has a bad checksum, or has an offset or leader
+    /// epoch out of order. A damaged batch must not be rewritten with a valid checksum or supersede other records.
     pub(crate) fn next(&mut self) -> Result<Option<Batch>, StorageError> {
         loop {
             let found =
@@ -72,7 +72,7 @@ impl BatchReader {
         }
     }
 
-    /// Whether the batch that came last was the last.
+    /// Whether all batches have been read.
     pub(crate) fn is_at_end(&self) -> bool {
         self.position == self.end
     }
@@ -111,7 +111,7 @@ impl BatchReader {
         Ok(())
     }
 
-    /// What is wrong with the batch at the reader's place.
+    /// A corruption error at the reader's position.
     pub(crate) fn corrupt(&self, problem: String) -> StorageError {
         let problem = format!("the batch at byte {}: {problem}", self.position);
         StorageError::Corrupt { path: self.path.clone(), problem }

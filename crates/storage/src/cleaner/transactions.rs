@@ -1,4 +1,4 @@
-//! How the transactions stand while the cleaner walks: which data is aborted, and which markers nobody needs any more.
+//! Tracks transactions during a cleaner pass to identify aborted data and markers that are no longer needed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -6,45 +6,44 @@ use fencepost_partition::{AbortedTxn, ProducerSnapshot, SnapshotEntry};
 use fencepost_records::{Batch, BatchHeader, EndTxnMarker};
 use fencepost_types::{Offset, ProducerId, TransactionResult};
 
-/// Follows a walk over batches in the order of their offsets, all of whose transactions are decided.
+/// Transaction state for a scan in offset order. All transactions in the scanned range are decided.
 ///
 /// Source: Kafka CleanedTransactionMetadata.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CleanedTransactions {
-    /// Aborted transactions that begin further on, by first offset.
+    /// Aborted transactions that the scan has not reached, by first offset.
     ahead: VecDeque<AbortedTxn>,
-    /// Aborted ones that have begun, and whether data of them was met.
+    /// Aborted transactions that the scan has reached, and whether any of their data was seen.
     aborted: BTreeMap<ProducerId, (AbortedTxn, bool)>,
-    /// Producers that a rebuild takes to be in a transaction here, but for data that is known to be aborted: they have data in
-    /// one, or a snapshot says so.
+    /// Producers that a rebuild would consider in a transaction at this point, because of their data or a snapshot.
+    /// Data known to be aborted is tracked in `aborted` instead.
     open: BTreeSet<ProducerId>,
 }
 
-/// What a control batch is good for.
+/// Whether a control batch is still needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ControlUse {
-    /// It ends a transaction of which data was met or that a snapshot holds open, or is nothing that the cleaner knows.
+    /// It ends a transaction that has data or is open in a snapshot, or it has an unknown control type.
     Needed,
-    /// It ends nothing that was met: it may go once its delete horizon has passed.
+    /// No data of its transaction was seen. It can be removed after its delete horizon.
     Outlived,
-    /// It has no record any more.
+    /// Its record was already removed.
     Empty,
 }
 
 impl CleanedTransactions {
-    /// `aborted` are the aborted transactions that overlap what is walked, by first offset.
+    /// `aborted` are the aborted transactions that overlap the scanned range, by first offset.
     pub(crate) fn new(aborted: &[AbortedTxn]) -> Self {
         Self { ahead: aborted.iter().copied().collect(), ..Self::default() }
     }
 
-    /// Takes in a snapshot that stays where it is: what it says is open needs its marker, though all data of it be gone.
+    /// Applies a retained snapshot. A transaction that is open in it needs its marker even if all its data is gone.
     pub(crate) fn snapshot(&mut self, snapshot: &ProducerSnapshot) {
         let is_open = |entry: &&SnapshotEntry| entry.current_txn_first_offset.0 >= 0;
         self.open.extend(snapshot.entries.iter().filter(is_open).map(|entry| entry.producer_id));
     }
 
-    /// Takes in a data batch; whether it belongs to an aborted transaction. One that the cleaner has emptied counts as met
-    /// like any other.
+    /// Tracks a data batch and returns whether its transaction was aborted. An emptied batch still counts as data.
     pub(crate) fn data(&mut self, header: &BatchHeader) -> bool {
         self.advance(header.last_offset());
         if !header.is_transactional() {
@@ -62,14 +61,14 @@ impl CleanedTransactions {
         }
     }
 
-    /// Takes in a control batch.
+    /// Tracks a control batch and returns whether it is needed.
     pub(crate) fn control(&mut self, batch: &Batch) -> ControlUse {
         let header = batch.header();
         self.advance(header.last_offset());
         if header.record_count == 0 {
             return ControlUse::Empty;
         }
-        // What cannot be read as a marker is none, and stays.
+        // A control batch that does not parse as a marker is retained.
         match EndTxnMarker::from_batch(batch) {
             Ok(Some(marker)) => self.marker(header, marker.result),
             Ok(None) | Err(_) => ControlUse::Needed,
@@ -85,16 +84,15 @@ impl CleanedTransactions {
 
     fn advance(&mut self, offset: Offset) {
         while let Some(txn) = self.ahead.pop_front_if(|txn| txn.first_offset <= offset) {
-            // One that still stands there has ended without a marker that we met: the newer one counts.
+            // Overwrites any earlier transaction of this producer whose marker was not seen.
             self.aborted.insert(txn.producer_id, (txn, false));
         }
     }
 }
 
-/// Which transactions are open in what is written, and so which entries the transaction index gets: those that a rebuild
-/// from the same batches would make (L1).
+/// Tracks open transactions in the cleaner's output, to produce the same transaction index as a rebuild would (L1).
 ///
-/// Differs from Kafka, which keeps the entry as it was for one pass more, when there is no data left that it speaks of.
+/// Differs from Kafka, which keeps an entry for one more pass after its data is gone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeptTransactions {
     first_offsets: BTreeMap<ProducerId, Offset>,
@@ -102,7 +100,7 @@ pub(crate) struct KeptTransactions {
 }
 
 impl KeptTransactions {
-    /// Takes in a batch that is written; the entry, if it is the marker of an aborted transaction that has a batch left.
+    /// Tracks a written batch. Returns an index entry if it is the abort marker of a transaction with a retained batch.
     pub(crate) fn take(&mut self, batch: &Batch) -> Option<AbortedTxn> {
         let header = batch.header();
         let (producer_id, last_offset) = (header.producer_id, header.last_offset());

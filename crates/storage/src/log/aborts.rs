@@ -1,4 +1,4 @@
-//! Whether a transaction index says what the log says, as far as looks at single batches show.
+//! Spot-checks a transaction index against the batches that its entries point to.
 
 use fencepost_partition::AbortedTxn;
 use fencepost_records::EndTxnMarker;
@@ -11,11 +11,11 @@ use crate::scan::PlacedBatch;
 use crate::segment::Segment;
 
 impl Log {
-    /// Whether each entry of the index of the segment at `at` stands for an aborted transaction: a transactional batch of its
-    /// producer where it begins, a marker of its producer that aborts where it ends, and an open transaction of another one
-    /// at its last stable offset. A flipped bit in an entry would otherwise give the records of an abort to readers.
+    /// Whether every index entry of the segment at `at` matches the log: a transactional batch from its producer at the
+    /// first offset, that producer's abort marker at the last offset, and another producer's transaction at the last
+    /// stable offset. Without this check, a flipped bit could expose aborted records.
     ///
-    /// Differs from Kafka, which believes whatever has a version and rising offsets.
+    /// Differs from Kafka, which trusts any entry with a valid version and increasing offsets.
     pub(super) fn aborts_hit(&self, at: usize) -> Result<bool, StorageError> {
         for entry in self.segments[at].txn_index.entries() {
             if !self.is_abort(at, entry)? {
@@ -40,8 +40,8 @@ impl Log {
         Ok(begins(entry.first_offset, true)? && (is_alone || begins(entry.last_stable_offset, false)?))
     }
 
-    /// Whether a transactional batch begins at `offset`, of the entry's producer or of another one. What retention or the
-    /// cleaner has taken speaks for nothing.
+    /// Whether a transactional batch starts at `offset`, from the entry's producer if `is_own` and otherwise from
+    /// another. Also true if retention or the cleaner has removed that offset.
     fn begins_transaction(
         &self,
         offset: Offset,
@@ -62,7 +62,7 @@ impl Log {
     }
 }
 
-/// Whether the marker says so. One that the cleaner has emptied no longer does.
+/// Whether the marker is an abort. Also true for an emptied marker, whose type is unknown.
 fn aborts(segment: &Segment, marker: &PlacedBatch) -> Result<bool, StorageError> {
     if marker.header.record_count == 0 {
         return Ok(true);

@@ -1,4 +1,5 @@
-//! Appending: stage, make room, one write, replay. Until the write has succeeded nothing has changed.
+//! Appending: stage, roll if necessary, write once, replay. Offsets and producer state change only after the write
+//! succeeds.
 
 use fencepost_partition::{AppendOrigin, BatchFacts, CompletedTxn, Marker, Staged, VerificationGuard};
 use fencepost_records::{Batch, BatchHeader, EndTxnMarker, MAGIC, TimestampType, ValidatedBatch};
@@ -27,12 +28,12 @@ pub struct Appended {
     pub completed: Option<CompletedTxn>,
 }
 
-/// What became of a produced batch that was not refused.
+/// The result of appending an accepted batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOutcome {
     /// It is in the log.
     Appended(Appended),
-    /// It was there already: nothing was written. The answer waits for the high watermark to pass `last_offset`.
+    /// It is a duplicate, so nothing was written. The response waits for the high watermark to pass `last_offset`.
     Duplicate {
         /// Base offset of the original.
         base_offset: Offset,
@@ -52,14 +53,14 @@ pub struct MarkerAppend {
     pub producer_epoch: ProducerEpoch,
     /// How the transaction ended.
     pub result: TransactionResult,
-    /// Leader epoch of the `__transaction_state` partition that decided so.
+    /// Leader epoch of the `__transaction_state` partition that decided the outcome.
     pub coordinator_epoch: CoordinatorEpoch,
-    /// The level in the request, `None` where its version has none: then the legacy rule holds.
+    /// The request's transaction version. `None` for requests without the field, which get the legacy rule.
     pub transaction_version: Option<i8>,
 }
 
 impl Log {
-    /// Appends a produced batch as leader under `leader_epoch`. `guard` is what the start of the verification gave;
+    /// Appends a produced batch as leader under `leader_epoch`. `guard` comes from starting the verification;
     /// `verification_enabled` is `transaction.partition.verification.enable`.
     pub fn append_as_leader(
         &mut self,
@@ -81,8 +82,8 @@ impl Log {
         }
     }
 
-    /// Appends a batch of our own as leader: records of a coordinator or of the controller, offsets in a transaction.
-    /// Sequences are not looked at; epoch and guard are, where it is transactional.
+    /// Appends a broker-generated batch as leader: coordinator or controller records, including transactional offsets.
+    /// Sequences are not checked. The epoch and guard of a transactional batch are.
     pub fn append_as_coordinator(
         &mut self,
         now: Now,
@@ -176,8 +177,8 @@ impl Log {
         if active.should_roll(header, &self.config, jitter_ms, now) { self.roll(now) } else { Ok(()) }
     }
 
-    /// What is taken off the roll time of the segment at `base`: always the same for one segment, and different for
-    /// others, so that the segments of many partitions are not rolled at once.
+    /// The jitter subtracted from the roll time of the segment at `base`. It is deterministic but varies between
+    /// segments, so that partitions do not all roll at once.
     fn jitter_ms(&self, base: Offset) -> i64 {
         let span_ms = self.config.segment_jitter_ms.min(self.config.segment_ms);
         if span_ms <= 0 {
@@ -187,7 +188,7 @@ impl Log {
         i64::from(crc32c::crc32c_append(seed, &base.0.to_be_bytes())) % span_ms
     }
 
-    /// Begins a new segment at the log end, so that what there is by now can be retired as a whole later.
+    /// Rolls a new segment at the log end, so that all existing data can later be deleted as whole segments.
     pub fn begin_segment(&mut self, now: Now) -> Result<(), StorageError> {
         self.check_online()?;
         if self.segments.is_empty() {
@@ -196,7 +197,8 @@ impl Log {
         Ok(self.roll(now.wall)?)
     }
 
-    /// Closes the active segment and begins a new one at the log end. The snapshot that belongs to it is taken first.
+    /// Closes the active segment and begins a new one at the log end. Takes the producer snapshot for that offset
+    /// first.
     pub(super) fn roll(&mut self, now: Millis) -> DiskResult<()> {
         let disk = self.disk.clone();
         let active = self.segments.last_mut().expect("a log with a directory has a segment");
@@ -216,7 +218,8 @@ impl Log {
         Ok(())
     }
 
-    /// Creates the files of a segment, all or none: a `.log` without data must not be found in the middle of another.
+    /// Creates a segment's files. On failure it removes the `.log`, because an empty segment must not end up inside
+    /// another segment's offset range.
     pub(super) fn create_segment(&mut self, base: Offset, now: Millis) -> DiskResult<Segment> {
         let created = Segment::create(&*self.disk, &self.directory, base, "", now);
         if created.is_err() {
@@ -229,23 +232,23 @@ impl Log {
         created
     }
 
-    /// Writes the batch at the end of the active segment; answers where. What a failed write left behind is cut off; if
-    /// that fails too, the log is offline.
+    /// Writes the batch at the end of the active segment and returns its position. A failed write is truncated away. If
+    /// that fails too, the log goes offline.
     fn write_batch(&mut self, header: &BatchHeader, payload: &[u8]) -> Result<u64, StorageError> {
         let active = self.segments.last().expect("room was made");
         let position = active.bytes;
         if let Err(error) = active.log.write_at(position, &[&header.encode(), payload]) {
-            // Without a handle nothing was written, and there is none to cut with.
+            // Without a file handle nothing was written, and truncation would fail too.
             let is_untouched = error.kind == DiskErrorKind::NoHandles;
             if !is_untouched && let Err(second) = take_back(&*active.log, position) {
-                self.fail(format!("{error}; and what it left could not be cut off: {second}"));
+                self.fail(format!("{error}; truncating the partial write also failed: {second}"));
             }
             return Err(error.into());
         }
         Ok(position)
     }
 
-    /// Takes in the batch that was written: indexes, producer state, log end. Cannot fail.
+    /// Updates the indexes, producer state and log end offset for a written batch. Cannot fail.
     fn take_in(&mut self, batch: &PlacedBatch, now: Millis, facts: &BatchFacts) -> Option<CompletedTxn> {
         let active = self.segments.last_mut().expect("a batch lies in a segment");
         active.index_batch(batch, self.config.index_interval_bytes);
@@ -253,16 +256,15 @@ impl Log {
         if let Some(aborted) = completed.and_then(|completed| self.producers.aborted_txn(&completed)) {
             active.txn_index.push(aborted);
         }
-        // The index files only follow; what cannot be written now is tried again with the next entry, and a roll or a
-        // clean stop insists.
+        // A failed index write is retried with the next append. It must succeed only at a roll or clean shutdown.
         let _ = active.write_indexes(&*self.disk);
         self.log_end_offset = self.log_end_offset.max(batch.header.next_offset());
         completed
     }
 }
 
-/// Cuts off what a failed write has left, durably: after a loss of power what is written there next must not be mixed with
-/// it, and taken for a batch that was whole and has been damaged.
+/// Truncates a failed write and syncs. Otherwise a power loss could mix its remains with the next write, which would
+/// look like corruption instead of a torn tail.
 fn take_back(log: &dyn DiskFile, position: u64) -> DiskResult<()> {
     log.truncate(position)?;
     log.sync()

@@ -1,5 +1,5 @@
-//! What the cleaner needs of a log: how dirty it is, what it consists of, and the moment at which a cleaned segment takes
-//! the place of others. See [`crate::cleaner`].
+//! The log's side of compaction: measuring how dirty it is, planning a cleaning and swapping in cleaned segments. See
+//! [`crate::cleaner`].
 
 use fencepost_types::{Millis, Now, Offset};
 
@@ -12,22 +12,22 @@ use crate::error::StorageError;
 use crate::file_name::{FileKind, offset_file};
 use crate::segment::Segment;
 
-/// How far the replacement of segments has come.
+/// The stage of a segment replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Replacing {
-    /// The old ones serve; the new one, with this base, gets its `.swap` names.
+    /// The old segments serve reads while the new one, with this base offset, is renamed to `.swap`.
     Claimed(Offset),
-    /// The new one, with this base, serves under its `.swap` names; the old ones are `.deleted`.
+    /// The new segment, with this base offset, serves reads from its `.swap` files. The old ones are `.deleted`.
     Serving(Offset),
 }
 
 impl Log {
-    /// Everything below was cleaned before; `None` where the cleaner never was. It goes into the cleaner checkpoint.
+    /// The first dirty offset, as stored in the cleaner checkpoint; `None` if the log was never cleaned.
     pub fn cleaner_checkpoint(&self) -> Option<Offset> {
         self.cleaner_checkpoint
     }
 
-    /// Says up to where the log is clean, or that this is not known.
+    /// Sets the first dirty offset; `None` means unknown.
     pub fn set_cleaner_checkpoint(&mut self, clean_end: Option<Offset>) {
         self.cleaner_checkpoint = clean_end;
     }
@@ -37,7 +37,7 @@ impl Log {
     /// Source: Kafka LogCleanerManager.cleanableOffsets, calculateCleanableBytes, maxCompactionDelay.
     pub fn cleanable(&self, now: Now, config: &CleanerConfig) -> Result<Cleanable, StorageError> {
         let checkpoint = self.cleaner_checkpoint.unwrap_or(self.log_start_offset);
-        // A checkpoint outside the log says nothing.
+        // A checkpoint outside the log is ignored.
         let is_valid = (self.log_start_offset..=self.log_end_offset).contains(&checkpoint);
         let first_dirty_offset = if is_valid { checkpoint } else { self.log_start_offset };
         let (mut clean_bytes, mut cleanable_bytes, mut is_overdue) = (0, 0, false);
@@ -70,8 +70,8 @@ impl Log {
         Ok(first.is_some_and(|first| now.since(first) > lag_ms))
     }
 
-    /// Begins to clean what [`Log::cleanable`] says may be cleaned, whatever its ratio; `None` if that is nothing. The log
-    /// stays usable; what becomes of it meanwhile ends the cleaning at worst.
+    /// Starts cleaning the range from [`Log::cleanable`], regardless of the dirty ratio; `None` if it is empty. The log
+    /// stays usable, and concurrent changes at worst cancel the cleaning.
     pub fn start_cleaning(&self, now: Now, config: &CleanerConfig) -> Result<Option<Cleaning>, StorageError> {
         self.check_online()?;
         let cleanable = self.cleanable(now, config)?;
@@ -104,7 +104,7 @@ impl Log {
         })))
     }
 
-    /// Whether `sources` are still in the log as they were. From here to [`Log::name_replacement`] they stay.
+    /// Reserves `sources` until [`Log::name_replacement`]. Returns false if they have changed or cannot be reserved.
     pub(crate) fn claim(&mut self, sources: &[Source]) -> bool {
         let is_free = self.offline.is_none() && self.replacing.is_none();
         if !is_free || self.position_of(sources).is_none() {
@@ -114,9 +114,9 @@ impl Log {
         true
     }
 
-    /// Serves `cleaned` in the place of `sources`; the files of those get the suffix `.deleted`, with the snapshots at bases
-    /// that are no more. Offsets do not change, so all other snapshots stay what they are. `None` if the log was
-    /// truncated meanwhile; else what is to be unlinked later.
+    /// Replaces `sources` with `cleaned`. Renames their files to `.deleted`, along with snapshots at base offsets that
+    /// no longer exist. Other snapshots stay valid because offsets do not change. Returns the files to unlink later, or
+    /// `None` if the log was truncated meanwhile.
     ///
     /// Source: Kafka LocalLog.replaceSegments.
     pub(crate) fn enter(
@@ -151,8 +151,8 @@ impl Log {
         Ok(())
     }
 
-    /// Gives the segment that serves its own names: the replacement is over. False if the log was truncated meanwhile. The
-    /// names of the old segments must be durable before, and these before the next replacement begins.
+    /// Finishes the replacement by removing the `.swap` suffix. Returns false if the log was truncated meanwhile. The
+    /// old segments' renames must be durable before this call, and this rename before the next replacement.
     pub(crate) fn name_replacement(&mut self) -> Result<bool, StorageError> {
         self.check_online()?;
         let Some(Replacing::Serving(base)) = self.replacing.take() else { return Ok(false) };
@@ -167,14 +167,14 @@ impl Log {
         Ok(true)
     }
 
-    /// Before a truncation: a replacement that has been entered is completed, one that has not is forgotten.
+    /// Prepares for truncation: completes a replacement that already serves reads, and cancels one that does not.
     pub(super) fn end_replacement(&mut self) -> Result<(), StorageError> {
         match self.replacing.clone() {
             None => Ok(()),
             Some(Replacing::Serving(_)) => self.name_replacement().map(|_| ()),
             Some(Replacing::Claimed(base)) => {
                 self.replacing = None;
-                // The log last: without it a restart would take the indexes for those of the old segment.
+                // Remove the `.log.swap` last. Without it, recovery would attach the swap indexes to the old segment.
                 for kind in [FileKind::TxnIndex, FileKind::TimeIndex, FileKind::OffsetIndex, FileKind::Log] {
                     let staged = self.path(&format!("{}{SWAP}", offset_file(base, kind)));
                     remove_if_there(&*self.disk, &staged)?;
@@ -184,7 +184,7 @@ impl Log {
         }
     }
 
-    /// Where `sources` are among the segments, if they all are, unchanged, and followed by another.
+    /// The index of the first of `sources`, if all are present, unchanged and followed by another segment.
     fn position_of(&self, sources: &[Source]) -> Option<usize> {
         let at = self.segments.partition_point(|segment| segment.base_offset < sources[0].base_offset);
         let segments = self.segments.get(at..at + sources.len() + 1)?;

@@ -1,4 +1,4 @@
-//! Counting what a consumer still has to read, by the headers of the batches: no record is looked at.
+//! Counts the records that a consumer still has to read, using only batch headers.
 
 use std::collections::BTreeMap;
 
@@ -15,17 +15,16 @@ use crate::segment::Segment;
 pub struct Counted {
     /// Records that a read_committed consumer gets.
     pub records: u64,
-    /// Batches that were looked at.
+    /// Number of batches examined.
     pub batches: usize,
-    /// Where to go on; the end that was asked for, if it was reached.
+    /// The offset to resume from, or the requested end if it was reached.
     pub next_offset: Offset,
 }
 
 impl Log {
-    /// Counts the records from `from` up to `end`, which must not be above the last stable offset: those of control batches and
-    /// of aborted transactions are left out, and so are offsets that compaction has emptied. Looks at `batches_max` batches
-    /// at most, by their headers. Where `from` lies within a batch, what is left of its offsets is counted: after a
-    /// compaction there may be fewer records.
+    /// Counts the records in `from..end`, excluding control records, aborted records and offsets removed by compaction.
+    /// `end` must not exceed the last stable offset. Examines at most `batches_max` batch headers. If `from` is inside
+    /// a batch, its remaining offsets are counted, which can overcount after compaction.
     ///
     /// Errors: [`ReadError::OffsetOutOfRange`] below the log start and above the log end.
     pub fn count_records(&self, from: Offset, end: Offset, batches_max: usize) -> Result<Counted, ReadError> {
@@ -52,7 +51,7 @@ impl Log {
     }
 }
 
-/// Adds the headers of a segment; whether the limit came before the end.
+/// Collects a segment's batch headers. Returns true if it stopped at `batches_max`.
 fn headers_of(
     segment: &Segment,
     from: Offset,
@@ -85,7 +84,7 @@ fn records_of(header: &BatchHeader, from: Offset, aborted: &BTreeMap<(ProducerId
     i64::from(header.record_count).clamp(0, offsets_left) as u64
 }
 
-/// Whether the batch lies in an aborted transaction of its producer: the first one that ends behind it.
+/// Whether the batch is aborted. The only candidate is its producer's first aborted transaction that ends after it.
 fn is_aborted(header: &BatchHeader, aborted: &BTreeMap<(ProducerId, Offset), Offset>) -> bool {
     let producer = header.producer_id;
     let range = (producer, header.base_offset)..=(producer, Offset(i64::MAX));

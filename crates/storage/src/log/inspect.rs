@@ -1,5 +1,5 @@
-//! A look at a log whose records follow one another without a gap: the files are read and none is changed. So the caller can
-//! refuse a damaged log and leave it as it is.
+//! Read-only inspection of a log whose offsets must be contiguous. It lets the caller reject a damaged log without
+//! modifying it.
 
 use fencepost_records::{Batch, MAGIC};
 use fencepost_types::{LeaderEpoch, Offset};
@@ -11,48 +11,48 @@ use crate::error::StorageError;
 use crate::file_name::{FileKind, FileStage};
 use crate::scan::{PlacedBatch, Scan};
 
-/// What is in the files of a log.
+/// The result of inspecting a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inspection {
     /// Whether there is a segment at all.
     pub has_segments: bool,
-    /// From here on there is no gap.
+    /// The offset from which the log is contiguous.
     pub first_offset: Offset,
-    /// The offset after the last whole batch before the fault, or of all.
+    /// The offset after the last valid batch before any fault.
     pub end_offset: Offset,
     /// The epoch of that batch, and the first offset of the epoch; `None` without one.
     pub last_epoch: Option<(LeaderEpoch, Offset)>,
-    /// The bytes of whole batches from the offset on that the caller asked about.
+    /// Total bytes of valid batches from `count_from` on.
     pub bytes_from: u64,
-    /// The offset that the newest live producer snapshot is named after: the log reached it once.
+    /// The offset of the newest live producer snapshot, which shows that the log once reached it.
     pub newest_snapshot: Option<Offset>,
-    /// Where the log stops to be whole.
+    /// The first fault, if any.
     pub fault: Option<LogFault>,
 }
 
-/// Where a log stops to be whole, and what follows.
+/// The first invalid position in a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogFault {
     /// The segment's file, relative to the log directory.
     pub path: String,
-    /// Where in it, bytes.
+    /// The byte position in that file.
     pub position: u64,
-    /// The offset that should stand there.
+    /// The offset expected at that position.
     pub offset: Offset,
-    /// What is wrong, as the rest of a sentence.
+    /// A description of the fault, phrased to complete a sentence.
     pub problem: String,
-    /// Whether it is what a loss of power leaves of one last write that was not synced: the file ends within the batch, or
-    /// the batch reads as zeros in part; and nothing that is whole follows.
+    /// Whether it looks like a last unsynced write torn by a power loss: the batch is cut short or partly zeroed, and
+    /// no valid batch follows.
     pub is_torn_tail: bool,
     /// Bytes from there to the end of the last segment.
     pub bytes: u64,
 }
 
-/// Walks over the batches of the log in `directory`, checksums and all, and shows each whole one to `visit`; what `visit`
-/// refuses is a fault, too. The log may have a gap between two segments only where the later one begins at or below
-/// `gaps_below`. Bytes are counted from `count_from` on.
+/// Scans the log in `directory`, verifies checksums and passes each valid batch to `visit`. An error from `visit` also
+/// counts as a fault. A gap between segments is allowed only if the later one begins at or below `gaps_below`. Bytes
+/// are counted from `count_from` on.
 ///
-/// Errors: the disk refuses to be read.
+/// Errors: a disk read fails.
 pub fn inspect_log(
     disk: &dyn Disk,
     directory: &str,
@@ -112,7 +112,7 @@ struct Inspector<'a> {
 }
 
 impl Inspector<'_> {
-    /// Answers where the segment stops to be whole, and why.
+    /// Returns the position and kind of the segment's first fault.
     fn walk(&mut self, segment: &Segment) -> Result<Option<(u64, Problem)>, StorageError> {
         let expected = self.found.end_offset;
         if segment.base != expected {
@@ -140,23 +140,23 @@ impl Inspector<'_> {
         }
         let position = walk.position();
         Ok((position < segment.bytes)
-            .then(|| (position, Problem::Broken("no whole batch stands there".to_owned()))))
+            .then(|| (position, Problem::Broken("there is no complete batch".to_owned()))))
     }
 
-    /// Judges a batch whose checksum is right.
+    /// Validates a batch that has a correct checksum.
     fn take(&mut self, walk: &Scan<'_>, placed: &PlacedBatch) -> Result<Result<(), String>, StorageError> {
         let (header, expected) = (&placed.header, self.found.end_offset);
         if header.base_offset != expected {
-            return Ok(Err(format!("the batch says that it begins at offset {}", header.base_offset)));
+            return Ok(Err(format!("the batch has base offset {}", header.base_offset)));
         }
         if self.found.last_epoch.is_some_and(|(last, _)| header.leader_epoch < last) {
             return Ok(Err(format!(
-                "the batch is of epoch {}, older than the one before it",
+                "the batch has epoch {}, older than the one before it",
                 header.leader_epoch
             )));
         }
         if placed.magic != MAGIC as u8 {
-            return Ok(Err(format!("the batch says that it is of format {}", placed.magic)));
+            return Ok(Err(format!("the batch has message format {}", placed.magic)));
         }
         let Some(batch) = walk.batch(placed)? else {
             return Ok(Err("the batch cannot be read".to_owned()));
@@ -175,11 +175,11 @@ impl Inspector<'_> {
     }
 }
 
-/// What is wrong where a log stops to be whole.
+/// The kind of fault.
 enum Problem {
-    /// The bytes are those of a batch, and it must not stand there.
+    /// The batch is intact but not valid at this position.
     Whole(String),
-    /// The bytes are no batch.
+    /// The bytes are not an intact batch.
     Broken(String),
 }
 

@@ -1,5 +1,5 @@
-//! What an interrupted deletion, cleaning or replacement left in a partition directory, and how it is settled before the
-//! log is read (storage-formats §10, rules 1 to 3).
+//! Resolves the files left by an interrupted deletion, cleaning or replacement before the log is loaded
+//! (storage-formats §10, rules 1 to 3).
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ pub(crate) struct LiveFiles {
     pub(crate) snapshots: BTreeSet<Offset>,
 }
 
-/// Settles what is left over and answers what is live.
+/// Resolves leftover files and returns the live ones.
 pub(crate) fn settle(disk: &dyn Disk, directory: &str) -> Result<LiveFiles, StorageError> {
     remove_unfinished(disk, directory)?;
     finish_swaps(disk, directory)?;
@@ -39,7 +39,7 @@ pub(crate) fn settle(disk: &dyn Disk, directory: &str) -> Result<LiveFiles, Stor
             FileKind::OffsetIndex | FileKind::TimeIndex | FileKind::TxnIndex => {
                 !live.segments.contains(&file.offset)
             }
-            // Kafka knows nothing of it when it removes a snapshot.
+            // Kafka leaves this file behind when it removes a snapshot.
             FileKind::Window => !live.snapshots.contains(&file.offset),
         };
         if is_orphan {
@@ -70,11 +70,11 @@ fn remove_unfinished(disk: &dyn Disk, directory: &str) -> DiskResult<()> {
     temporary.into_iter().try_for_each(|entry| disk.remove(&join(directory, &entry.name)))
 }
 
-/// Completes a replacement: everything live in the range of the `.swap` logs goes, then `.swap` is taken off (storage-formats
-/// trap 32).
+/// Completes a replacement: removes all live files in the offset range of the `.swap` logs, then drops the `.swap`
+/// suffix (storage-formats trap 32).
 ///
-/// Errors: [`StorageError::Corrupt`] where such a log is not whole. It was made durable before it got its name, and what it says of its
-/// end decides what is removed.
+/// Errors: [`StorageError::Corrupt`] if a `.swap` log is damaged. It was synced before it was renamed, so it cannot be
+/// torn, and its end offset decides which files are removed.
 fn finish_swaps(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
     let files = offset_files(disk, directory)?;
     let swaps: Vec<_> = files.iter().filter(|(_, file)| file.stage == FileStage::Swap).collect();
@@ -99,7 +99,7 @@ fn finish_swaps(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// The offset after the last batch of a log file that is whole.
+/// The end offset of a log file. Fails unless the whole file is valid.
 fn end_of_log(disk: &dyn Disk, path: &str, base: Offset) -> Result<Offset, StorageError> {
     let log = disk.open(path)?;
     let bytes = log.bytes()?;

@@ -53,7 +53,7 @@ pub(crate) use snapshots::read_snapshot;
 pub(crate) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
 pub(crate) const METADATA_FILE: &str = "partition.metadata";
 
-/// The log of one partition. See the page of this crate.
+/// The log of one partition. See the crate documentation.
 ///
 /// Source: Kafka UnifiedLog, LocalLog.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ pub struct Log {
     directory: String,
     topic_id: Uuid,
     config: LogConfig,
-    /// In order of their bases, the active one last. Empty while there is no directory (L4).
+    /// Ordered by base offset, the active one last. Empty while there is no directory (L4).
     segments: Vec<Segment>,
     log_start_offset: Offset,
     log_end_offset: Offset,
@@ -71,22 +71,22 @@ pub struct Log {
     known_positions: KnownPositions,
     producers: ProducerStates,
     epochs: LeaderEpochs,
-    /// Whether the epoch file lags behind.
+    /// Whether the leader epoch file is out of date.
     epochs_changed: bool,
     /// Offsets of the `.snapshot` files.
     snapshots: BTreeSet<Offset>,
     /// A file of producer windows that could not be used when state was last loaded from its snapshot.
     unusable_windows: Option<(String, WindowError)>,
     sync: SyncState,
-    /// The first offset that the cleaner has not seen; `None` if it never was here.
+    /// The first dirty offset; `None` if the log was never cleaned.
     cleaner_checkpoint: Option<Offset>,
-    /// What opening it has found.
+    /// What recovery found when the log was opened.
     report: RecoveryReport,
-    /// A replacement of segments that has begun and not ended.
+    /// The segment replacement in progress.
     replacing: Option<Replacing>,
-    /// Why nothing can be done with it any more.
+    /// Why the log is offline, if it is.
     offline: Option<String>,
-    /// Whether there is a directory of which nothing was taken in: it was damaged.
+    /// Whether this is a placeholder for a damaged directory that was not loaded.
     is_unopened: bool,
 }
 
@@ -124,8 +124,8 @@ impl Log {
         }
     }
 
-    /// Stands for a log that could not be opened, for `reason`: it is offline from the start, and no file of it is touched
-    /// unless it is deleted.
+    /// A placeholder for a log that failed to open because of `reason`. It is offline, and touches no files unless the
+    /// partition is deleted.
     pub fn unopened(
         disk: Arc<dyn Disk>,
         partition: TopicPartition,
@@ -137,41 +137,42 @@ impl Log {
         Self { offline: Some(reason.into()), is_unopened: true, ..log }
     }
 
-    /// Notes that `leader_epoch` begins at the log end: what a leader does when it takes over, data or not. The file
-    /// follows with the next append or at a clean stop.
+    /// Records that `leader_epoch` begins at the log end. A new leader calls this before it has written data. The file
+    /// is updated at the next append or clean shutdown.
     pub fn assign_leader_epoch(&mut self, leader_epoch: LeaderEpoch) {
         self.epochs_changed |= self.epochs.assign(leader_epoch, self.log_end_offset);
     }
 
-    /// The high watermark is now `high_watermark`, kept within log start and log end. It never goes back except by
-    /// truncation.
+    /// Advances the high watermark, clamped between log start and log end. Only truncation lowers it.
     pub fn update_high_watermark(&mut self, high_watermark: Offset) {
         let bounded = high_watermark.clamp(self.log_start_offset, self.log_end_offset);
         self.high_watermark = bounded.max(self.high_watermark).min(self.log_end_offset);
         self.producers.on_high_watermark(self.high_watermark);
     }
 
-    /// Takes new settings; they hold from the next append on.
+    /// Replaces the configuration, effective from the next append.
     pub fn update_config(&mut self, config: LogConfig) {
         self.config = config;
     }
 
-    /// Takes the log offline: after a failed sync nothing may be acknowledged any more. Only opening it anew helps.
+    /// Takes the log offline until it is reopened, for example because no write may be acknowledged after a failed
+    /// sync.
     pub fn fail(&mut self, reason: impl Into<String>) {
         self.offline.get_or_insert(reason.into());
     }
 
-    /// What is known of producers, and where the last stable offset comes from.
+    /// The producer state, which determines the last stable offset.
     pub fn producer_states(&self) -> &ProducerStates {
         &self.producers
     }
 
-    /// The same, to start a verification or to let producers expire. What the log says of them only appends change.
+    /// Mutable producer state, for starting verifications and expiring producers. Only appends may replay batches into
+    /// it.
     pub fn producer_states_mut(&mut self) -> &mut ProducerStates {
         &mut self.producers
     }
 
-    /// Topic and number.
+    /// The topic and partition.
     pub fn partition(&self) -> &TopicPartition {
         &self.partition
     }
@@ -231,8 +232,8 @@ impl Log {
         self.epochs.latest()
     }
 
-    /// Where a leader epoch ends, as OffsetForLeaderEpoch answers: the largest epoch known that is not above it, and where
-    /// the next one begins. `None` where that cannot be said.
+    /// The OffsetForLeaderEpoch result: the largest known epoch not above `leader_epoch`, and the start offset of the
+    /// next one. `None` if undefined.
     pub fn end_offset_for_epoch(&self, leader_epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.epochs.end_offset_for(leader_epoch, self.log_end_offset)
     }
@@ -247,24 +248,24 @@ impl Log {
         self.epochs.entries()
     }
 
-    /// The offset below which everything is durable: what an acknowledgement waits for.
+    /// The offset below which everything is durable. Acknowledgements wait for it.
     pub fn durable_end(&self) -> Offset {
         self.sync.durable_end()
     }
 
-    /// The offset below which a restart may believe what it finds: what goes into the recovery-point checkpoint. Lags behind
-    /// the durable end until the files of rolled segments are durable, indexes and names included.
+    /// The offset below which recovery may trust the files, as stored in the recovery-point checkpoint. It lags the
+    /// durable end until the indexes and directory entries of rolled segments are synced too.
     pub fn recovery_point(&self) -> Offset {
         self.sync.recovery_point(self.log_end_offset)
     }
 
-    /// The file whose producer windows could not be used when the log was opened, and why, if there is one: retries of all but
-    /// the newest batch of each producer are refused then.
+    /// The `.window` file that could not be loaded when the log was opened, and why. Without it, only a retry of each
+    /// producer's newest batch is recognized.
     pub fn unusable_windows(&self) -> Option<(&str, WindowError)> {
         self.unusable_windows.as_ref().map(|(path, error)| (path.as_str(), *error))
     }
 
-    /// Whether it stands for one that could not be opened, see [`Self::unopened`].
+    /// Whether this is a placeholder from [`Self::unopened`].
     pub fn is_unopened(&self) -> bool {
         self.is_unopened
     }
@@ -274,8 +275,8 @@ impl Log {
         !self.segments.is_empty()
     }
 
-    /// Closes the log after a clean stop of everything that used it: indexes get their last entries, a snapshot is
-    /// written at the log end, all is synced. Afterwards the recovery point is the log end.
+    /// Closes the log at clean shutdown, once it is no longer in use. Finishes the indexes, writes a snapshot at the
+    /// log end and syncs everything. The recovery point is then the log end.
     pub fn close(&mut self) -> Result<Offset, StorageError> {
         self.check_online()?;
         if self.segments.is_empty() {
@@ -311,7 +312,7 @@ impl Log {
         join(&self.directory, name)
     }
 
-    /// The directory and its first files, `partition.metadata` before all others (storage-formats trap 20).
+    /// Creates the directory and its first files, `partition.metadata` before all others (storage-formats trap 20).
     fn create_directory(&mut self, now: Millis) -> DiskResult<()> {
         let disk = self.disk.clone();
         disk.create_dir(&self.directory)?;
@@ -336,8 +337,8 @@ impl Log {
         Ok(())
     }
 
-    /// Replaces a small file. It is durable once the steps that this leaves behind have been run; a crash before may
-    /// leave it empty or torn, and then it is made again out of the log.
+    /// Replaces a small file and queues its sync. A crash before the sync may leave it empty or torn, in which case
+    /// recovery rebuilds it.
     fn replace_file(&mut self, name: &str, content: &[u8]) -> DiskResult<()> {
         let path = self.path(name);
         let temporary = format!("{path}.tmp");

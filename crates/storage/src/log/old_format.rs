@@ -1,12 +1,12 @@
-//! Logs of Kafka before 0.11 are told from torn ones.
+//! Distinguishes logs written by Kafka before 0.11 from torn logs.
 
 use crate::error::StorageError;
 use crate::segment::Segment;
 
-/// No message of the old formats is taken for one that is longer.
+/// Maximum size at which a message is recognized as format 0 or 1.
 const OLD_MESSAGE_BYTES_MAX: u32 = 16 * 1024 * 1024;
 
-/// A segment that begins with a whole message of format 0 or 1 is old, not torn: cutting it would destroy it.
+/// Rejects a segment that begins with a valid message of format 0 or 1. Treating it as torn would destroy its data.
 pub(super) fn refuse_old_format(segment: &Segment) -> Result<(), StorageError> {
     const CHECKSUMMED_FROM: usize = 16;
     let start = segment.log.read(0, CHECKSUMMED_FROM + 1)?;
@@ -25,7 +25,7 @@ pub(super) fn refuse_old_format(segment: &Segment) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// The checksum of the old formats (IEEE 802.3). Runs at most once for a segment, and nearly never.
+/// The checksum of the old formats (IEEE 802.3). Runs at most once per segment, and rarely at all.
 fn crc32(bytes: &[u8]) -> u32 {
     let by_bit = |crc: u32, _| if crc & 1 == 1 { crc >> 1 ^ 0xedb8_8320 } else { crc >> 1 };
     !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), by_bit))

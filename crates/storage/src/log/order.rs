@@ -1,4 +1,4 @@
-//! The order of the batches in a segment, which nothing else protects: offset and epoch stand outside the checksum.
+//! Checks the order of batches in a segment, because the checksum does not cover the base offset or leader epoch.
 
 use fencepost_records::BatchHeader;
 use fencepost_types::{LeaderEpoch, Offset};
@@ -6,15 +6,15 @@ use fencepost_types::{LeaderEpoch, Offset};
 use super::Log;
 use crate::file_name::OFFSET_MAX;
 
-/// A segment has no more offsets: an index entry counts them with 31 bits.
+/// Maximum number of offsets in a segment, because index entries hold 31-bit relative offsets.
 pub(super) const SEGMENT_OFFSETS_MAX: i64 = i32::MAX as i64 + 1;
 
 /// How the batches of a segment must follow one another.
 ///
-/// The checksum begins behind offset and epoch. A crash may keep a batch from there on and lose what stands before, which
-/// then reads as zeros, and a bit may flip there: so neither may fall from one batch to the next, nor does an offset leap but where
-/// Kafka's cleaner took whole batches out. No leader appends such a batch. The same batch a second time is harmless, and
-/// kept as Kafka keeps it.
+/// The base offset and leader epoch precede the checksummed bytes, so a crash can zero them or a bit can flip without
+/// breaking the checksum. Neither may decrease between batches, and offsets may skip ahead only where a cleaner removed
+/// batches. No leader writes a batch that breaks these rules. An exact duplicate of the previous batch is harmless and
+/// is kept, as in Kafka.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchOrder {
     end_offset: Offset,
@@ -28,7 +28,7 @@ pub(crate) struct BatchOrder {
 pub(crate) struct Gaps {
     /// Up to here, inclusive, Kafka's cleaner may have left gaps. `None` where nothing was cleaned.
     cleaned_end: Option<Offset>,
-    /// No batch has offsets from here on.
+    /// The exclusive upper bound for the segment's offsets.
     end_bound: Offset,
 }
 
@@ -38,7 +38,7 @@ impl BatchOrder {
         Self { end_offset: base_offset, leader_epoch: LeaderEpoch::NONE, previous: None, gaps }
     }
 
-    /// At a batch whose place an index confirms, whatever comes before it.
+    /// Starts at a batch whose offset an index entry confirms, ignoring earlier batches.
     pub(crate) fn from_named(header: &BatchHeader, gaps: Gaps) -> Self {
         Self::new(header.base_offset, gaps)
     }
@@ -51,7 +51,7 @@ impl BatchOrder {
         (goes_on && header.last_offset() < self.gaps.end_bound) || self.previous.as_ref() == Some(header)
     }
 
-    /// Takes in the batch that came next.
+    /// Advances past a batch.
     pub(crate) fn pass(&mut self, header: &BatchHeader) {
         self.end_offset = header.next_offset();
         self.leader_epoch = header.leader_epoch;
@@ -69,16 +69,17 @@ impl BatchOrder {
 }
 
 impl Log {
-    /// Up to where, inclusive, Kafka's cleaner may have left gaps: its checkpoint, whatever the policy is by now, and in a compacted
-    /// log everywhere, since a crash may come before the checkpoint. `None` where nothing was cleaned.
+    /// The offset (inclusive) up to which Kafka's cleaner may have left gaps; `None` if the log was never cleaned. For
+    /// a compacted log it is unbounded, because a crash may precede the checkpoint. Otherwise it is the cleaner
+    /// checkpoint, which covers a policy that has since changed.
     pub(super) fn cleaned_end(&self) -> Option<Offset> {
         let anywhere = self.config.cleanup_policy.compact.then_some(Offset(OFFSET_MAX));
         anywhere.or(self.cleaner_checkpoint)
     }
 
-    /// What may be missing in a segment, and where it ends: before the next one, if what lies below that one's base was durable.
-    /// (Else a crash may have brought back a segment that had been cut off.) In the last segment nothing is missing across the
-    /// `durable_end`: a batch that begins beyond it and does not follow the one before has another offset than it had.
+    /// The allowed gaps and end bound of the segment at `at`. The next segment's base offset is the bound only if
+    /// everything below it was durable, because a crash can otherwise bring back a truncated segment. In the last
+    /// segment no gap may extend past `durable_end`: such a jump means a corrupt base offset.
     pub(super) fn gaps_of(&self, at: usize, durable_end: Offset) -> Gaps {
         let (base, next) = (self.segments[at].base_offset, self.segments.get(at + 1));
         let cleaned_end = self.cleaned_end();

@@ -1,4 +1,4 @@
-//! Where an offset lies in the files: for questions that byte counts answer without reading records.
+//! Maps offsets to file positions, so that byte counts can be computed without reading records.
 
 use fencepost_types::Offset;
 
@@ -6,7 +6,7 @@ use super::Log;
 use super::read::find_batch;
 use crate::error::ReadError;
 
-/// The place of an offset: the segment, and the byte in it at which the batch with this offset starts.
+/// The physical position of an offset: its segment, and the byte at which its batch starts.
 ///
 /// Source: Kafka LogOffsetMetadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct LogPosition {
     pub position: u64,
 }
 
-/// The places that are asked for again and again: they change with every append, and not with every question.
+/// Cached positions that are looked up much more often than they change.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct KnownPositions {
     high_watermark: Option<LogPosition>,
@@ -27,7 +27,7 @@ pub(super) struct KnownPositions {
 }
 
 impl Log {
-    /// The place of `offset`, or of the first record after it where compaction has removed that. The log end is behind the
+    /// The position of `offset`, or of the next record if compaction removed it. The log end maps to the byte after the
     /// last batch. Reads the index and a few batch headers.
     ///
     /// Errors: [`ReadError::OffsetOutOfRange`] below the log start and above the log end.
@@ -46,7 +46,7 @@ impl Log {
         Ok(LogPosition { offset, segment_base, position })
     }
 
-    /// The place of the high watermark. It is looked up once for each value.
+    /// The position of the high watermark, cached until it moves.
     pub fn high_watermark_position(&mut self) -> Result<LogPosition, ReadError> {
         let offset = self.high_watermark;
         let known = self.known_positions.high_watermark.filter(|known| known.offset == offset);
@@ -55,7 +55,7 @@ impl Log {
         Ok(position)
     }
 
-    /// The place of the last stable offset. It is looked up once for each value.
+    /// The position of the last stable offset, cached until it moves.
     pub fn last_stable_position(&mut self) -> Result<LogPosition, ReadError> {
         let offset = self.last_stable_offset();
         if offset == self.high_watermark {

@@ -14,17 +14,17 @@ use crate::error::{ReadError, StorageError};
 use crate::scan::{PlacedBatch, Scan};
 use crate::segment::Segment;
 
-/// Batches as they stand in the log.
+/// Batches in their on-disk form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogRecords {
     /// In memory.
     Held(Bytes),
-    /// Where they lie.
+    /// Left in the segment file.
     File(FilePart),
 }
 
 impl LogRecords {
-    /// Their bytes.
+    /// The size in bytes.
     pub fn bytes(&self) -> usize {
         match self {
             Self::Held(bytes) => bytes.len(),
@@ -33,18 +33,18 @@ impl LogRecords {
     }
 }
 
-/// Whole batches out of one segment.
+/// Whole batches from one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadSlice<R = Bytes> {
-    /// The batches, as they stand in the log; empty where none lies below the bound, or fits.
+    /// The batches. Empty if none is below the bound or none fits.
     pub records: R,
-    /// Base offset of the first batch: may be below the offset asked for. `None` where there is none.
+    /// Base offset of the first batch, which may be below the requested offset. `None` if there are no batches.
     pub base_offset: Option<Offset>,
-    /// Where to read on: the offset after the last batch, or the offset asked for.
+    /// The next offset to read: the one after the last batch, or the requested offset if there are no batches.
     pub next_offset: Offset,
     /// The base of the segment they came from.
     segment_base: Offset,
-    /// Where in the segment the looking ended: the limit of bytes may have cut a batch in two, which is not in `records`.
+    /// The byte position where the read stopped. It can be inside a batch that did not fit and is not in `records`.
     end_position: u64,
 }
 
@@ -60,9 +60,9 @@ impl<R> ReadSlice<R> {
 }
 
 impl Log {
-    /// Reads whole batches of one segment from the one that holds `offset` on, all of them below `end_bound`: at most
-    /// `bytes_max` bytes, but with `min_one_message` the first batch whatever its size. After a compaction the first batch
-    /// may lie beyond `offset`.
+    /// Reads whole batches from one segment, starting with the batch that holds `offset` and staying below `end_bound`.
+    /// Returns at most `bytes_max` bytes, except that `min_one_message` always allows the first batch. After compaction
+    /// the first batch may start above `offset`.
     ///
     /// Errors: [`ReadError::OffsetOutOfRange`] below the log start and above the log end.
     ///
@@ -77,11 +77,12 @@ impl Log {
         let slice = self.find(offset, bytes_max, end_bound, min_one_message, usize::MAX)?;
         Ok(slice.with(|records| match records {
             LogRecords::Held(bytes) => bytes,
-            LogRecords::File(_) => unreachable!("whatever its size, it was to be held"),
+            LogRecords::File(_) => unreachable!("an unlimited held_bytes_max always reads into memory"),
         }))
     }
 
-    /// The same, but what may be more than `held_bytes_max` is left where it lies: only the headers are looked at.
+    /// Like [`Log::read`], but if the result may exceed `held_bytes_max`, reads only the headers and returns a file
+    /// range.
     ///
     /// Errors: as [`Log::read`].
     pub fn find(
@@ -110,8 +111,8 @@ impl Log {
         Ok(nothing())
     }
 
-    /// The aborted transactions that a reader of `slice`, which [`Log::read`] gave for `offset`, must know, ordered by their
-    /// first offsets. May name some beyond the data.
+    /// The aborted transactions for `slice`, which [`Log::read`] returned for `offset`, ordered by first offset. May
+    /// include some beyond the data.
     ///
     /// Source: Kafka LocalLog.addAbortedTransactions.
     pub fn aborted_transactions<R>(&self, offset: Offset, slice: &ReadSlice<R>) -> Vec<AbortedTxn> {
@@ -120,14 +121,14 @@ impl Log {
         self.collect(offset, upper_bound, from)
     }
 
-    /// The aborted transactions that overlap `[from, to)`, in order of their first offsets: for readers that know the range.
+    /// The aborted transactions that overlap `[from, to)`, ordered by first offset.
     pub fn aborted_transactions_in(&self, from: Offset, to: Offset) -> Vec<AbortedTxn> {
         self.collect(from, to, self.floor_index(from).unwrap_or(0))
     }
 
     fn collect(&self, from: Offset, upper_bound: Offset, first_segment: usize) -> Vec<AbortedTxn> {
         let segments = self.segments.get(first_segment..).unwrap_or(&[]);
-        // What ended before the range is of no use; a long index is not walked from its start for every read.
+        // Binary search skips transactions that ended before the range, so a read does not scan a long index.
         let entries = segments.iter().flat_map(|segment| {
             let entries = segment.txn_index.entries();
             entries.split_at(entries.partition_point(|entry| entry.last_offset < from)).1
@@ -137,8 +138,8 @@ impl Log {
         found
     }
 
-    /// The offset that nothing in `slice` reaches: told by bytes, not by the batches, as Kafka does (producer-state trap
-    /// 28).
+    /// An exclusive upper bound for the offsets in `slice`. As in Kafka, it is derived from byte positions, not from
+    /// the batches (producer-state trap 28).
     fn upper_bound<R>(&self, slice: &ReadSlice<R>) -> Offset {
         let at = self.segments.partition_point(|segment| segment.base_offset < slice.segment_base);
         let Some(segment) = self.segments.get(at).filter(|found| found.base_offset == slice.segment_base)
@@ -163,7 +164,7 @@ impl Log {
         Ok(())
     }
 
-    /// The position among the segments of the one whose range holds `offset`.
+    /// The index of the segment whose range holds `offset`.
     pub(super) fn floor_index(&self, offset: Offset) -> Option<usize> {
         self.segments.partition_point(|segment| segment.base_offset <= offset).checked_sub(1)
     }
@@ -179,8 +180,8 @@ impl Log {
     }
 }
 
-/// The first batch of `segment` that ends at or after `offset`; `None` if all end before. The index is believed if the
-/// batch it points at is the one it names; else the walk begins at the segment's start (L5).
+/// The first batch of `segment` that ends at or after `offset`; `None` if all end before. An index entry is trusted
+/// only if it matches the batch it points to; otherwise the scan begins at the segment's start (L5).
 pub(super) fn find_batch(segment: &Segment, offset: Offset) -> Result<Option<PlacedBatch>, StorageError> {
     let relative = offset.0.saturating_sub(segment.base_offset.0);
     if let Some(entry) = segment.offset_index.floor(relative) {
@@ -193,8 +194,9 @@ pub(super) fn find_batch(segment: &Segment, offset: Offset) -> Result<Option<Pla
     walk_to(segment, segment.ordered_search_from(0), None, offset)
 }
 
-/// Base offset and length stand outside the checksum, and headers are all that is read here. So an answer that leaves offsets
-/// out is looked at twice: what leaps ahead must not overlap what follows, and what ends early must be whole.
+/// Scans headers up to the batch for `offset`. Headers are not verified, and the checksum would not cover the base
+/// offset or length anyway, so a result that skips offsets gets extra checks. The batch before the gap must have a
+/// valid checksum, and the batch after it must not overlap its successor.
 fn walk_to(
     segment: &Segment,
     mut scan: Scan<'_>,
@@ -233,7 +235,7 @@ pub(super) fn damaged(segment: &Segment, position: u64) -> StorageError {
     }
 }
 
-/// What was durable is not there: nothing follows the segment's `end`.
+/// The error for durable offsets that are missing after the segment's `end`.
 pub(super) fn missing(segment: &Segment, end: Offset, durable_end: Offset) -> StorageError {
     StorageError::Corrupt {
         path: segment.log_path().to_owned(),
@@ -241,8 +243,8 @@ pub(super) fn missing(segment: &Segment, end: Offset, durable_end: Offset) -> St
     }
 }
 
-/// Whether a batch may stand behind a gap, which compaction leaves: it lies ahead of `previous` and what follows it lies ahead
-/// of it. That is the one case in which a reader looks at a header more.
+/// Whether a batch after an offset gap, such as compaction leaves, is plausible: it overlaps neither `previous` nor the
+/// next batch. Only this case makes a read examine an extra header.
 fn follows_leap(
     segment: &Segment,
     header: &BatchHeader,
@@ -257,13 +259,13 @@ fn follows_leap(
     Ok(is_there && (scan.next()?.is_some() || scan.position() == segment.bytes))
 }
 
-/// What is wanted of a segment.
+/// The range to read from a segment.
 struct Wanted {
     offset: Offset,
     end_bound: Offset,
     /// Where its first batch begins.
     position: u64,
-    /// Bytes from there on that may be taken.
+    /// The maximum number of bytes to read.
     available: usize,
 }
 
@@ -284,8 +286,8 @@ fn leave(segment: &Segment, wanted: &Wanted) -> Result<ReadSlice<LogRecords>, Re
     Ok(slice.with(|whole| LogRecords::File(FilePart::new(Arc::clone(&segment.log), wanted.position, whole))))
 }
 
-/// How many bytes of what is wanted are whole batches below the bound. `header_at` gives the header at a byte, counted from
-/// the first batch; `None` where it would end beyond what may be taken.
+/// The number of bytes in the range that form whole batches below the bound. `header_at` returns the header at a
+/// position relative to the first batch, or `None` if it extends past the range.
 fn whole_batches(
     segment: &Segment,
     wanted: &Wanted,
@@ -299,7 +301,7 @@ fn whole_batches(
         let Ok(header) = BatchHeader::parse(&bytes) else {
             return Err(damaged(segment, position).into());
         };
-        // The base offset stands outside the checksum: no client would see that it was damaged.
+        // The checksum does not cover the base offset, so a client could not detect this corruption.
         let goes_on = previous.is_none_or(|previous| header.base_offset == previous.next_offset())
             || previous == Some(header)
             || follows_leap(segment, &header, previous, position)?;

@@ -1,7 +1,8 @@
-//! Opening a log: what is there, what of it can be believed, and making the rest anew out of the batches.
+//! Opens a log: finds its files, decides which to trust and rebuilds the rest from the batches.
 //!
-//! After a clean stop the log itself is believed, and the indexes after a look at them. After a crash every segment from the
-//! one that holds the recovery point on is walked, checksums and all; the first batch that is not whole ends the log.
+//! After a clean shutdown the log is trusted and the indexes get a sanity check. After a crash, the segment that holds
+//! the recovery point and all later ones are scanned with checksums. A torn tail is truncated, and other corruption is
+//! an error.
 
 use std::sync::Arc;
 
@@ -25,24 +26,24 @@ use crate::scan::{PlacedBatch, Scan};
 use crate::segment::{IndexFaults, Segment};
 use crate::text_file::{TEXT_FILE_BYTES_MAX, parse_epochs, parse_partition_metadata};
 
-/// What the log directory says of a log before it is opened.
+/// The log directory's checkpointed state for one log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Recovery {
-    /// Whether the clean-shutdown mark was there. The metadata log never uses it.
+    /// Whether the clean-shutdown file existed. The metadata log never uses it.
     pub clean: bool,
-    /// From the recovery-point checkpoint; 0 where it says nothing.
+    /// From the recovery-point checkpoint; 0 if it has no entry.
     pub recovery_point: Offset,
-    /// From the log-start checkpoint; 0 where it says nothing.
+    /// From the log-start checkpoint; 0 if it has no entry.
     pub log_start_offset: Offset,
-    /// From the high-watermark checkpoint; 0 where it says nothing.
+    /// From the high-watermark checkpoint; 0 if it has no entry.
     pub high_watermark: Offset,
-    /// From the cleaner checkpoint; `None` where it says nothing.
+    /// From the cleaner checkpoint; `None` if it has no entry.
     pub cleaner_checkpoint: Option<Offset>,
 }
 
 impl Recovery {
-    /// The offset below which everything was durable when it was noted. No crash takes away what lies below: what is missing
-    /// there was damaged. That is not the high watermark: Kafka's is not durable when it is noted.
+    /// The offset below which everything was durable when checkpointed. A crash cannot lose that data, so anything
+    /// missing there is damage. The high watermark cannot serve here, because Kafka checkpoints it without syncing.
     pub(crate) fn durable_end(&self) -> Offset {
         self.recovery_point
     }
@@ -50,12 +51,13 @@ impl Recovery {
 
 impl Log {
     /// Opens the log of a partition. Without a directory it is empty and stays without one until the first append (L4).
-    /// After an unclean stop what was recovered is synced before this returns, so the whole log is durable.
+    /// After an unclean shutdown the recovered data is synced before this returns, so the whole log is durable.
     ///
-    /// What was cut off and made anew on the way is in [`Log::recovery_report`].
+    /// [`Log::recovery_report`] lists what was truncated or rebuilt.
     ///
-    /// Errors: [`StorageError::TopicId`] where the directory belongs to another topic; [`StorageError::Corrupt`] where
-    /// batches are missing or broken below what was durable. No recovery cuts those away: the `.log` files stay as they are.
+    /// Errors: [`StorageError::TopicId`] if the directory belongs to another topic; [`StorageError::Corrupt`] if
+    /// durable batches are missing or a batch is damaged. Recovery does not truncate damage and leaves the `.log` files
+    /// unchanged.
     ///
     /// Source: Kafka LogLoader.load.
     pub fn open(
@@ -81,8 +83,8 @@ impl Log {
         Ok(log)
     }
 
-    /// A directory without a readable `partition.metadata` gets one: the caller knows whose it is. But where data was durable,
-    /// that file was before it.
+    /// Checks the topic id. A missing or unreadable `partition.metadata` is rewritten, unless the log has durable data.
+    /// The file is synced before any data, so its loss is then damage.
     fn check_metadata(&mut self, durable_end: Offset) -> Result<(), StorageError> {
         let content = read_whole(&*self.disk, &self.path(METADATA_FILE), TEXT_FILE_BYTES_MAX)?;
         let text = content.map(|content| String::from_utf8_lossy(&content).into_owned());
@@ -95,17 +97,14 @@ impl Log {
             None if durable_end > Offset(0) && !self.is_metadata() && self.has_data()? => {
                 Err(StorageError::Corrupt {
                     path: self.path(METADATA_FILE),
-                    problem: format!(
-                        "it does not say whose data this is (topic id {} is expected)",
-                        self.topic_id
-                    ),
+                    problem: format!("the topic id is missing or unreadable (expected {})", self.topic_id),
                 })
             }
             None => Ok(self.write_metadata()?),
         }
     }
 
-    /// There is only one metadata log, and it is ours.
+    /// Whether this is the metadata log, whose topic id is fixed.
     fn is_metadata(&self) -> bool {
         self.topic_id == Uuid::METADATA_TOPIC
     }
@@ -137,8 +136,8 @@ impl Log {
         self.sync_recovered(first_recovered)
     }
 
-    /// Nothing that was durable is missing at the end. But where all else agrees with the end that was found (the high watermark,
-    /// after a clean stop also the newest snapshot), one checkpoint is wrong, and the log is not.
+    /// Checks that the log reaches the recovery point. If the other evidence (the high watermark, and the newest
+    /// snapshot after a clean shutdown) agrees with a shorter log, the checkpoint is assumed to be wrong instead.
     fn check_end(&mut self, recovery: Recovery) -> Result<(), StorageError> {
         let Some(last) = self.segments.last().filter(|last| last.end_offset < recovery.durable_end()) else {
             return Ok(());
@@ -157,11 +156,11 @@ impl Log {
         Ok(())
     }
 
-    /// No segment is missing between those that are believed: each goes on where the one before it ends, as far as headers behind
-    /// its last index entry say, but where a cleaner has left gaps, or below the log start. A header that cannot be read is
-    /// not looked into: a reader that comes there is told.
+    /// Checks that each trusted segment ends where the next begins, using the headers after its last index entry. Gaps
+    /// are allowed below the log start and where a cleaner may have left them. An unreadable header is ignored here,
+    /// and fails the first read that reaches it.
     ///
-    /// Differs from Kafka, which serves such a log without a word.
+    /// Differs from Kafka, which silently serves a log with a missing segment.
     fn check_contiguous(&self, first_recovered: usize, recovery: Recovery) -> Result<(), StorageError> {
         let pairs = self.segments.iter().zip(self.segments.iter().skip(1)).take(first_recovered);
         for (segment, next) in pairs {
@@ -177,7 +176,7 @@ impl Log {
         Ok(())
     }
 
-    /// Whether a gap up to here may be a cleaner's.
+    /// Whether a cleaner may have left a gap that ends at `base`.
     fn may_be_cleaned(&self, base: Offset) -> bool {
         self.cleaner_checkpoint.map_or(self.config.cleanup_policy.compact, |clean_end| base <= clean_end)
     }
@@ -197,8 +196,10 @@ impl Log {
             faults.push(found);
         }
         if self.segments.is_empty() && recovery.durable_end() > Offset(0) {
-            let problem =
-                format!("no .log is there, and offsets up to {} were", recovery.durable_end().0 - 1);
+            let problem = format!(
+                "no .log file exists, but offsets up to {} were durable",
+                recovery.durable_end().0 - 1
+            );
             return Err(StorageError::Corrupt { path: self.directory.clone(), problem });
         }
         if self.segments.is_empty() {
@@ -209,7 +210,7 @@ impl Log {
         Ok(faults)
     }
 
-    /// Whether there was an epoch file that could be read.
+    /// Loads the leader epoch file. Returns false if it is missing or unreadable.
     fn load_epochs(&mut self) -> DiskResult<bool> {
         let content = read_whole(&*self.disk, &self.path(EPOCH_FILE), TEXT_FILE_BYTES_MAX)?;
         let parsed = content.and_then(|content| parse_epochs(std::str::from_utf8(&content).ok()?));
@@ -218,8 +219,8 @@ impl Log {
         Ok(is_there)
     }
 
-    /// The segment that holds the recovery point. Where it begins right there, the one before it was active when the point
-    /// was noted, and a write that failed later may have left something at its end: then that one.
+    /// The index of the first segment to recover, normally the one that holds the recovery point. The previous segment
+    /// is included if its tail is invalid: it may have been active at the checkpoint and then suffered a failed write.
     fn first_to_recover(&self, recovery_point: Offset) -> DiskResult<usize> {
         let holding = self.floor_index(recovery_point).unwrap_or(0);
         let is_contiguous = !self.config.cleanup_policy.compact && self.cleaner_checkpoint.is_none();
@@ -229,8 +230,8 @@ impl Log {
         }
     }
 
-    /// Finds the end of a log that is believed whole. What follows its last batch, above everything that was noted as durable,
-    /// is cut off: the mark of a clean stop is not believed over it.
+    /// Finds the end of a trusted log. Invalid bytes after the last batch are truncated if they are above the recovery
+    /// point, even after a clean shutdown.
     fn read_last_segment(&mut self, first_recovered: usize, durable_end: Offset) -> Result<(), StorageError> {
         let count = self.segments.len();
         if first_recovered < count {
@@ -255,15 +256,15 @@ impl Log {
         Ok(())
     }
 
-    /// Folds the log into producer state, from the newest snapshot that covers what need not be looked at, and on the way
-    /// recovers the segments that must be.
+    /// Rebuilds producer state from the newest snapshot in the trusted range, and recovers the untrusted segments along
+    /// the way.
     fn fold(&mut self, first_recovered: usize, recovery: Recovery, now: Millis) -> Result<(), StorageError> {
         let is_clean = recovery.clean;
         let end = self.segments.last().map_or(Offset(0), |last| last.end_offset);
         let known_before = self.segments.get(first_recovered).map_or(end, |segment| segment.base_offset);
         let from = self.load_snapshot_below(known_before, now)?;
         if !is_clean {
-            // They are taken again on the way: what they say was not looked at yet.
+            // These snapshots cover data that is not yet validated. Recovery rewrites them.
             self.remove_snapshots_above(known_before)?;
         }
         let mut at = self.floor_index(from).unwrap_or(0);
@@ -287,17 +288,18 @@ impl Log {
         Ok(())
     }
 
-    /// What becomes of a segment that does not go on where the one before it ends.
+    /// Handles a segment that does not start where the previous one ends.
     ///
-    /// - Beyond it: the end of that one was lost in a crash that the beginning of this one survived. Nothing from there on was
-    ///   ever acknowledged, and a log keeps a prefix of what was appended.
-    /// - But no crash takes away what was durable: then something is damaged, and nothing is cut. Where it was acknowledged and
-    ///   not durable, what follows stays, and the gap is reported. What is missing below the log start is of no interest.
-    /// - Kafka's cleaner leaves gaps, too: below its checkpoint they are taken for its own, whatever the policy is by now, and
-    ///   in a compacted log also where there is no checkpoint (ours leaves no gaps, and there always is one).
-    /// - Before it: this one was cut away, and the crash has undone that.
+    /// - If it starts later, a crash lost the end of the previous segment but kept this one. Nothing after the gap was
+    ///   acknowledged, so it is dropped to keep the log a prefix of what was appended.
+    /// - However, if the missing data was durable, the log is damaged and nothing is dropped. If it was acknowledged
+    ///   but not durable, the later data is kept and the gap is reported. Gaps below the log start are ignored.
+    /// - Kafka's cleaner also leaves gaps. A gap is attributed to it if it is below the cleaner checkpoint, under any
+    ///   current policy, or in a compacted log without a checkpoint. Our cleaner leaves no gaps between segments and
+    ///   always has a checkpoint.
+    /// - If the segment starts earlier, truncation had removed it and the crash brought it back, so it is dropped.
     ///
-    /// Differs from Kafka, which keeps the segment, whatever is known of it.
+    /// Differs from Kafka, which always keeps the segment.
     fn settle_gap(&mut self, at: usize, recovery: Recovery) -> Result<(), StorageError> {
         let (end, base) = (self.segments[at - 1].end_offset, self.segments[at].base_offset);
         let is_gap = base > end && !self.may_be_cleaned(base) && base > recovery.log_start_offset;
@@ -306,7 +308,7 @@ impl Log {
         }
         if is_gap && base <= recovery.high_watermark {
             self.report.gaps.push((end, base));
-            // So the next start knows of this gap: it is no damage that has come since.
+            // Record the gap so that the next startup does not treat it as new damage.
             self.cleaner_checkpoint = self.cleaner_checkpoint.max(Some(base));
         } else if is_gap || base < end {
             let before = &self.segments[at - 1];
@@ -316,7 +318,7 @@ impl Log {
         Ok(())
     }
 
-    /// Replays the batches of a believed segment from `from` on.
+    /// Replays the batches of a trusted segment from `from` on.
     pub(super) fn replay_segment(
         &mut self,
         at: usize,
@@ -336,12 +338,12 @@ impl Log {
         Ok(aborted)
     }
 
-    /// Walks a segment whose end is not known: keeps whole batches up to the first that is not, with all later segments
-    /// gone before the cut, so that a crash in between leaves no hole.
+    /// Validates an untrusted segment, rebuilds its indexes and truncates a torn tail. Later segments are removed
+    /// before the truncation, so that a crash in between leaves no gap.
     ///
-    /// A batch that is out of order, see [`BatchOrder`], is not whole either.
+    /// A batch that violates [`BatchOrder`] is invalid too.
     ///
-    /// Differs from Kafka, which takes a batch at any offset (storage-formats §10, table).
+    /// Differs from Kafka, which accepts a batch at any offset (storage-formats §10, table).
     fn recover_segment(&mut self, at: usize, durable_end: Offset) -> Result<(), StorageError> {
         let (disk, interval_bytes) = (self.disk.clone(), self.config.index_interval_bytes);
         let gaps = self.gaps_of(at, durable_end);
@@ -381,12 +383,12 @@ impl Log {
         Ok(())
     }
 
-    /// Removes the last segments, and notes in `cut` what was in them.
+    /// Removes the segments after `at` and adds their contents to `cut`.
     fn drop_segments_after(&mut self, at: usize, mut cut: Cut) -> DiskResult<()> {
         for dropped in &self.segments[at + 1..] {
             cut.count(dropped, 0)?;
         }
-        // An earlier cut was made at a higher offset, and what it took away is gone with this one.
+        // This replaces any earlier cut, which was at a higher offset.
         self.report.cut = Some(cut);
         while self.segments.len() > at + 1 {
             let last = self.segments.pop().expect("there are more than one");
@@ -395,7 +397,7 @@ impl Log {
         self.disk.sync_dir(&self.directory)
     }
 
-    /// Log end, log start, epochs and snapshots, once the segments are what they are.
+    /// Sets the log end and log start, and trims epochs and snapshots to the recovered segments.
     fn settle_offsets(&mut self, recovery: Recovery, now: Now) -> Result<(), StorageError> {
         let first_base = self.segments[0].base_offset;
         self.log_end_offset = self.segments.last().map_or(first_base, |last| last.end_offset);
@@ -413,9 +415,9 @@ impl Log {
         self.high_watermark = self.log_start_offset;
         self.producers.advance_map_end_offset(self.log_end_offset);
         self.producers.on_log_start(self.log_start_offset);
-        // Whoever a snapshot would have left out is left out after a replay too.
+        // Expire the producers that loading a snapshot would have skipped.
         self.producers.expire(now.wall, self.config.producer_id_expiration_ms);
-        // An epoch that began at the log end and got no data is as good as any.
+        // Keep an epoch that starts at the log end and has no data yet.
         self.epochs_changed |= self.epochs.truncate_from_end(self.log_end_offset.next());
         self.epochs_changed |= self.epochs.truncate_from_start(self.log_start_offset);
         self.write_epochs()?;
@@ -425,12 +427,12 @@ impl Log {
         Ok(())
     }
 
-    /// Makes durable what was recovered and repaired. After a crash of the process alone nothing need have been durable of
-    /// what it left: not even the names.
+    /// Syncs everything that was recovered or repaired. After a process crash, data and directory entries may still be
+    /// only in the page cache.
     fn sync_recovered(&mut self, first_recovered: usize) -> Result<(), StorageError> {
         let disk = self.disk.clone();
         let is_crash = first_recovered < self.segments.len();
-        // Segments before snapshots, which were noted on the way (storage-formats trap 30).
+        // Sync the segments before the snapshots that recovery queued (storage-formats trap 30).
         for segment in self.segments.iter_mut().skip(first_recovered) {
             let files = segment_files(segment, &*disk)?;
             files.iter().filter_map(SyncStep::file).try_for_each(|file| file.sync())?;
@@ -454,7 +456,7 @@ impl Log {
         Ok(())
     }
 
-    /// Makes producer state anew after a truncation.
+    /// Rebuilds producer state after a truncation.
     pub(super) fn rebuild_producers(&mut self, now: Millis) -> Result<(), StorageError> {
         let from = self.load_snapshot_below(self.log_end_offset, now)?;
         for at in self.floor_index(from).unwrap_or(0)..self.segments.len() {
@@ -465,8 +467,8 @@ impl Log {
     }
 }
 
-/// The number of the format lies outside the checksum. A batch that is whole but for it is format 2 and a flipped bit:
-/// no higher format exists. Kafka keeps it, and no client can read it.
+/// Resets a corrupt magic byte, which the checksum does not cover. No format above 2 exists, so an otherwise valid
+/// batch is format 2 with a flipped bit. Kafka leaves such a batch unreadable for clients.
 fn repair_magic(log: &dyn DiskFile, batch: &PlacedBatch) -> DiskResult<()> {
     const MAGIC_AT: u64 = 16;
     let magic = fencepost_records::MAGIC as u8;

@@ -1,4 +1,4 @@
-//! Side files that do not fit the log are made anew out of its batches.
+//! Rebuilds index and leader epoch files that do not match the log.
 
 use fencepost_partition::AbortedTxn;
 use fencepost_types::{LeaderEpoch, Millis, Offset};
@@ -10,15 +10,15 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::scan::Scan;
 use crate::segment::{IndexFaults, Segment};
 
-/// After a clean stop so many entries of transaction indexes are held against the log, the newest first: some 10 ms of look-ups.
+/// Maximum transaction index entries checked against the log after a clean shutdown, newest first. Takes about 10 ms.
 const ABORTS_CHECKED_MAX: usize = 10_000;
-/// So many bytes of a log are replayed to see whether its transaction indexes are right, the newest segments first; after a
-/// clean stop so many of segments without one to see that nothing was aborted in them.
+/// Maximum bytes replayed to verify transaction indexes, newest segments first. After a clean shutdown it also limits
+/// the check that segments without an index have no aborts.
 const ABORTS_SCANNED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 impl Log {
-    /// Makes the `.index` and `.timeindex` anew of segments whose batches are believed and whose indexes are not. It may be the
-    /// batch that is wrong and not the entry that names it: so checksums are looked at, and what the checksum leaves out.
+    /// Rebuilds faulty `.index` and `.timeindex` files of trusted segments. The fault may be in the batch instead of
+    /// the index, so this also verifies checksums and batch order.
     ///
     /// Differs from Kafka, which trusts them below the recovery point, and then skips records (storage-formats §10).
     pub(super) fn repair_positions(
@@ -63,10 +63,9 @@ impl Log {
         Ok(())
     }
 
-    /// Makes the transaction indexes anew that cannot be believed, by what their entries say. One that is missing is right
-    /// where nothing was aborted: it is only believed where the next snapshot knows no producer that ever had a marker. After
-    /// a clean stop only the newest entries and segments are looked at: a start must not take longer for every abort of the
-    /// past.
+    /// Verifies the transaction indexes and rebuilds faulty ones. A missing index means that nothing was aborted, which
+    /// is trusted only if no producer in the next snapshot has had a marker. After a clean shutdown only the newest
+    /// entries and segments are checked, so that startup time does not grow with the number of past aborts.
     pub(super) fn repair_aborts(
         &mut self,
         faults: &[IndexFaults],
@@ -102,16 +101,16 @@ impl Log {
         Ok(())
     }
 
-    /// Whether Kafka's cleaner or ours may have taken batches out of a segment: then a replay knows less than the index.
+    /// Whether a cleaner may have removed batches from the segment, so that a replay cannot reproduce its index.
     fn is_cleaned(&self, at: usize) -> bool {
         let base = self.segments[at].base_offset;
         self.cleaner_checkpoint.map_or(self.config.cleanup_policy.compact, |cleaned_end| base < cleaned_end)
     }
 
-    /// Whether the index of a segment says what a replay from the snapshot at its beginning says: looks at single batches do
-    /// not show that an entry begins at a later batch of its transaction, and that would give the records of an abort to
-    /// readers. Without that snapshot, and where a transaction began before the log, it is believed. Producer state is left
-    /// as nothing.
+    /// Whether a segment's transaction index matches a replay from the snapshot at its base offset. Spot checks miss a
+    /// first offset that points to a later batch of the transaction, which would expose aborted records. The index is
+    /// trusted if that snapshot is missing, and so is an entry that starts before the first segment. Overwrites the
+    /// producer state.
     fn aborts_replay(&mut self, at: usize, now: Millis) -> Result<bool, StorageError> {
         let (base, first) = (self.segments[at].base_offset, self.segments[0].base_offset);
         if at > 0 && !self.snapshots.contains(&base) {
@@ -129,8 +128,8 @@ impl Log {
         Ok(entries.len() == aborted.len() && entries.iter().zip(&aborted).all(agrees))
     }
 
-    /// Makes the `.txnindex` of a believed segment anew, from what was known where it begins. Producer state is left
-    /// as nothing: the fold comes after.
+    /// Rebuilds the `.txnindex` of a trusted segment from the producer state at its base offset. Overwrites the
+    /// producer state, which recovery rebuilds afterwards.
     fn rebuild_aborts(&mut self, at: usize, now: Millis) -> Result<(), StorageError> {
         let base = self.segments[at].base_offset;
         let from = self.load_snapshot_below(base, now)?;
@@ -150,14 +149,15 @@ impl Log {
         Ok(())
     }
 
-    /// Makes the epochs anew out of the batches. Kafka does so only for the segments it recovers, and loses the rest.
+    /// Rebuilds the leader epochs from the batches. Kafka does so only for the segments it recovers, and loses the
+    /// rest.
     pub(super) fn rebuild_epochs(&mut self) -> Result<(), StorageError> {
         let mut epochs = LeaderEpochs::default();
         for segment in &self.segments {
             let mut walk = segment.ordered_walk_from(0);
             while let Some(batch) = walk.next()? {
                 let epoch = batch.header.leader_epoch;
-                // Neither stands below the checksum: one that falls shows that it or one before it is wrong.
+                // The checksum does not cover the epoch. If it decreases, this batch or an earlier one is corrupt.
                 if epochs.latest().is_some_and(|latest| (LeaderEpoch(0)..latest).contains(&epoch)) {
                     return Err(damaged(segment, batch.position));
                 }

@@ -1,4 +1,4 @@
-//! What opening a log has found: what was cut off its end, what is missing in it, and which files were made anew.
+//! The recovery report: what was truncated, which offsets are missing and which files were rebuilt.
 
 use fencepost_types::Offset;
 
@@ -7,45 +7,45 @@ use super::torn::whole_batch_after;
 use crate::disk::DiskResult;
 use crate::segment::Segment;
 
-/// What opening a log has found and done. Worth a warning where it is not [`Self::is_quiet`].
+/// What recovery found and did. The caller should log a warning unless [`Self::is_quiet`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// What was cut off the end: a torn tail, and all that stood behind it.
+    /// The truncated torn tail, including everything after it.
     pub cut: Option<Cut>,
     /// Ranges of offsets that are missing and not known to have been cleaned away; the ends are exclusive.
     pub gaps: Vec<(Offset, Offset)>,
-    /// An offset that a checkpoint has as durable, though the log ends before and everything else agrees with its end.
+    /// A checkpointed recovery point that was ignored, because all other evidence agrees with an earlier log end.
     pub checkpoint_beyond_end: Option<Offset>,
-    /// Files that did not fit the log and were made anew out of it, relative to the log directory.
+    /// Files that did not match the log and were rebuilt, relative to the log directory.
     pub rebuilt: Vec<String>,
 }
 
 impl RecoveryReport {
-    /// Whether there is nothing to be said.
+    /// Whether there is nothing to report.
     pub fn is_quiet(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// The end of a log that was cut off.
+/// A tail that recovery truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// The `.log` that ends earlier now, relative to the log directory.
+    /// The `.log` file that was truncated, relative to the log directory.
     pub path: String,
-    /// Where it ends.
+    /// Its new length in bytes.
     pub position: u64,
-    /// How many bytes went, those of later segments included.
+    /// Bytes removed, including later segments.
     pub bytes: u64,
-    /// How many batches were in them, as far as their headers can be read.
+    /// Batches removed, counting those with a readable header.
     pub batches: u64,
-    /// The log ends here now.
+    /// The new log end offset.
     pub end_offset: Offset,
-    /// It reached up to here, as far as the headers of the batches say. Exclusive.
+    /// The previous log end offset, according to the readable headers.
     pub previous_end_offset: Offset,
 }
 
 impl Cut {
-    /// A cut at `position` of a segment, with nothing behind it yet.
+    /// A cut at `position` of a segment, with nothing counted yet.
     pub(super) fn new(segment: &Segment, position: u64) -> Self {
         Self {
             path: segment.log_path().to_owned(),
@@ -57,7 +57,7 @@ impl Cut {
         }
     }
 
-    /// Adds what stands in a segment from `position` on.
+    /// Counts the contents of a segment from `position` on.
     pub(super) fn count(&mut self, segment: &Segment, position: u64) -> DiskResult<()> {
         self.bytes += segment.bytes - position;
         let (mut walk, mut at) = (segment.walk_from(position), Some(position));
@@ -67,7 +67,7 @@ impl Cut {
                 self.batches += 1;
                 self.previous_end_offset = self.previous_end_offset.max(batch.header.next_offset());
             }
-            // Behind a hole there may be more of them.
+            // More batches may follow a hole.
             let next = whole_batch_after(&*segment.log, walk.position() + 1, segment.bytes, self.end_offset)?;
             at = next.map(|(position, _)| position);
         }
@@ -76,7 +76,7 @@ impl Cut {
 }
 
 impl Log {
-    /// What opening it has found.
+    /// What recovery found when the log was opened.
     pub fn recovery_report(&self) -> &RecoveryReport {
         &self.report
     }

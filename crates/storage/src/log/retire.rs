@@ -1,7 +1,7 @@
-//! What makes a log shorter: retention, DeleteRecords, truncation, deletion.
+//! Operations that remove data: retention, DeleteRecords, truncation, deletion.
 //!
-//! A segment that goes is first renamed, so that no restart finds it, and its files are unlinked later by whoever likes to:
-//! unlinking a large file takes time, and is never done under the partition's lock. Readers that have a file open keep it.
+//! A removed segment is first renamed, so that recovery ignores it. The caller unlinks the files later, outside the
+//! partition's lock, because unlinking a large file is slow. Readers can keep using files that they have open.
 
 use fencepost_types::{Millis, Now, Offset};
 
@@ -15,7 +15,7 @@ use crate::segment::Segment;
 /// Why retention removed a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RetentionReason {
-    /// It lies wholly below the log start.
+    /// It is entirely below the log start.
     LogStart,
     /// The log was larger than `retention.bytes`.
     Size,
@@ -23,30 +23,30 @@ pub enum RetentionReason {
     Time,
 }
 
-/// What has been taken out of a log and is still to be unlinked: paths relative to the log directory.
+/// Files removed from a log that still have to be unlinked. Paths are relative to the log directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Retired {
-    /// Why segments went, oldest first.
+    /// The base offset of each removed segment and the reason, oldest first.
     pub segments: Vec<(Offset, RetentionReason)>,
     /// Files to unlink.
     pub files: Vec<String>,
 }
 
 impl Log {
-    /// Removes the segments that may go: below the log start, by size, by time; only such as lie below the high watermark.
-    /// The active one goes too, once it is rolled: a log never has none. `compact` alone removes only what is below the
-    /// log start. Afterwards the log starts where its first segment does, if that is further on.
+    /// Removes segments that are below the log start or exceed size or time retention, provided that they are below the
+    /// high watermark. The active segment is rolled first, so the log always has a segment. Without the `delete`
+    /// policy, only the log start applies. Advances the log start to the first remaining segment.
     ///
     /// Source: Kafka UnifiedLog.deleteOldSegments.
     pub fn apply_retention(&mut self, now: Now) -> Result<Retired, StorageError> {
         self.check_online()?;
         let mut retired = Retired::default();
         if self.replacing.is_some() {
-            // The segments that are being replaced must stay what they are; the next call finds what is old now.
+            // Segments must not change during a replacement. The next call catches up.
             return Ok(retired);
         }
         match self.retire_old_segments(now, &mut retired) {
-            // What has gone makes room, once it is unlinked; the next call finds the rest.
+            // Unlinking the files retired so far frees resources. The next call does the rest.
             Err(error) if error.shortage().is_some() && !retired.files.is_empty() => {}
             done => done?,
         }
@@ -68,7 +68,7 @@ impl Log {
         Ok(())
     }
 
-    /// Why the first segment may go now, if it may.
+    /// The reason to remove the first segment now, if any.
     fn retention_reason(&self, now: Millis) -> DiskResult<Option<RetentionReason>> {
         let Some(first) = self.segments.first() else { return Ok(None) };
         let next_base = self.segments.get(1).map_or(self.log_end_offset, |next| next.base_offset);
@@ -95,8 +95,8 @@ impl Log {
         Ok(None)
     }
 
-    /// Takes the first segment out: its files get the suffix `.deleted`, the snapshot of the same offset with them. What
-    /// is known of producers stays (storage-formats trap 21, L8).
+    /// Removes the first segment by renaming its files and its snapshot to `.deleted`. Producer state is kept
+    /// (storage-formats trap 21, L8).
     fn retire_first_segment(&mut self, retired: &mut Retired) -> DiskResult<()> {
         let segment = self.segments.remove(0);
         self.retire_files(&segment, retired)?;
@@ -107,7 +107,7 @@ impl Log {
     }
 
     pub(super) fn retire_files(&self, segment: &Segment, retired: &mut Retired) -> DiskResult<()> {
-        // The log first: an index without its log is removed at the next start, a log without its index is believed.
+        // Rename the `.log` first: recovery removes an index without a log, but loads a log without an index.
         segment.paths().into_iter().try_for_each(|path| self.retire_file(path, retired))
     }
 
@@ -123,7 +123,7 @@ impl Log {
         }
     }
 
-    /// The log now starts at `offset`, which is not below where it started.
+    /// Advances the log start to `offset`.
     fn start_at(&mut self, offset: Offset) {
         self.log_start_offset = self.log_start_offset.max(offset);
         self.high_watermark = self.high_watermark.max(self.log_start_offset);
@@ -131,8 +131,8 @@ impl Log {
         self.producers.on_log_start(self.log_start_offset);
     }
 
-    /// Raises the log start: what DeleteRecords asks. Segments go with the next [`Log::apply_retention`]. Answers the log
-    /// start; an offset below it changes nothing.
+    /// Advances the log start for DeleteRecords and returns it. A lower offset has no effect. The next
+    /// [`Log::apply_retention`] removes the segments.
     ///
     /// Errors: [`ReadError::OffsetOutOfRange`] above the high watermark.
     ///
@@ -153,9 +153,9 @@ impl Log {
         Ok(self.log_start_offset)
     }
 
-    /// Cuts the log to end at `end`: what a follower does whose leader knows less. The whole batch that holds `end` goes,
-    /// and the log still ends at `end`: a gap that the next append of the leader fills (storage-formats trap 23).
-    /// Producer state is rebuilt. Nothing happens where the log ends at or below `end`.
+    /// Truncates the log to `end`, as a follower does when it is ahead of its leader, and rebuilds producer state. The
+    /// whole batch that holds `end` is removed, but the log end is still `end`, which leaves a gap for the leader's
+    /// next batch to fill (storage-formats trap 23). Does nothing if the log ends at or below `end`.
     ///
     /// Source: Kafka UnifiedLog.truncateTo.
     pub fn truncate_to(&mut self, end: Offset, now: Now) -> Result<Retired, StorageError> {
@@ -195,8 +195,8 @@ impl Log {
         Ok(retired)
     }
 
-    /// Drops everything, producers too, and starts anew at `offset`: what a follower does whose leader no longer has what
-    /// it would need, or that installs a snapshot.
+    /// Drops all data and producer state and restarts the log at `offset`. A follower does this when it is behind the
+    /// leader's log start or installs a snapshot.
     ///
     /// Source: Kafka UnifiedLog.truncateFullyAndStartAt.
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Now) -> Result<Retired, StorageError> {
@@ -223,8 +223,8 @@ impl Log {
         Ok(retired)
     }
 
-    /// Deletes the partition: its directory is renamed, so that no restart takes it for the partition's. Answers the new
-    /// name; [`crate::LogDir::remove_retired`] unlinks it. `unique` is 128 random bits. The log is offline afterwards.
+    /// Deletes the partition by renaming its directory, so that startup does not load it. Returns the new name;
+    /// [`crate::LogDir::remove_retired`] unlinks it. `unique` is 128 random bits. The log is offline afterwards.
     ///
     /// Source: Kafka LogManager.asyncDelete.
     pub fn delete(&mut self, unique: u128) -> Result<Option<String>, StorageError> {

@@ -1,5 +1,5 @@
-//! The `.snapshot` files of a log: producer state at an offset, so that a restart need not replay everything. Beside each, where
-//! there is more to say than Kafka's format can, a `.window` of our own with all batches of the producers' windows.
+//! The `.snapshot` files of a log: producer state at an offset, so that a restart need not replay everything. A
+//! companion `.window` file holds the producers' full windows if Kafka's format cannot.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +11,13 @@ use super::retire::Retired;
 use crate::disk::{Disk, DiskErrorKind, DiskResult, join, read_whole, remove_if_there};
 use crate::file_name::{FileKind, offset_file};
 
-/// No snapshot is ever longer than this: more than a million producers of one partition.
+/// Maximum snapshot size, enough for more than a million producers on one partition.
 const SNAPSHOT_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// The windows of as many producers, five batches each.
+/// Maximum `.window` size, enough for five batches for each producer in the largest snapshot.
 const WINDOW_BYTES_MAX: u64 = 3 * SNAPSHOT_BYTES_MAX;
 
 impl Log {
-    /// Writes producer state as it is now, unless a snapshot of the same offset is there or there never was any data.
+    /// Writes a snapshot of the current producer state, unless one exists at this offset or the log is empty.
     pub(super) fn write_snapshot(&mut self) -> DiskResult<()> {
         let offset = self.producers.map_end_offset();
         let no_data = self.segments.iter().all(|segment| segment.bytes == 0) && self.producers.is_empty();
@@ -26,10 +26,10 @@ impl Log {
         }
         let content = self.producers.encode_snapshot();
         if content.len() as u64 > SNAPSHOT_BYTES_MAX {
-            // Too many producers for a snapshot that we would read again: the next start replays the log instead.
+            // The snapshot would be too large to load. The next startup replays the log instead.
             return Ok(());
         }
-        // First, and so durable first: a snapshot that is believed has its windows.
+        // Write and sync the windows first, so that a durable snapshot always has them.
         let windows = self.producers.encode_windows(&content);
         if let Some(windows) = windows.filter(|windows| windows.len() as u64 <= WINDOW_BYTES_MAX) {
             self.replace_file(&offset_file(offset, FileKind::Window), &windows)?;
@@ -39,9 +39,8 @@ impl Log {
         Ok(())
     }
 
-    /// Loads the newest usable snapshot at or below `offset` into the producer state, which it replaces; without one the
-    /// state is that of nobody at the beginning of the log. Unreadable ones are removed. Replaying the log from
-    /// the answered offset on completes it.
+    /// Replaces the producer state with the newest usable snapshot at or below `offset`, or with an empty state at the
+    /// beginning of the log. Removes unreadable snapshots. Returns the offset to replay from.
     pub(super) fn load_snapshot_below(&mut self, offset: Offset, now: Millis) -> DiskResult<Offset> {
         let candidates: Vec<Offset> = self.snapshots.range(..=offset).rev().copied().collect();
         for candidate in candidates {
@@ -63,9 +62,9 @@ impl Log {
         Ok(start)
     }
 
-    /// Completes the state that was loaded from `snapshot` with the windows noted beside it. Without usable ones the newest
-    /// batch of each producer is known, as with Kafka: a retry of an older one is then refused, never written again. Damage
-    /// takes nothing more with it, since the snapshot may be all that is left of producers whose records are gone.
+    /// Loads the `.window` file for `snapshot`. If it is unusable, only each producer's newest batch is known, as in
+    /// Kafka, and a retry of an older batch is rejected, never duplicated. The snapshot is kept regardless, because it
+    /// may be the only record of producers whose data was deleted.
     fn load_windows(&mut self, offset: Offset, snapshot: &[u8]) -> DiskResult<()> {
         let path = self.path(&offset_file(offset, FileKind::Window));
         let loaded = match self.disk.open(&path) {
@@ -80,7 +79,7 @@ impl Log {
         Ok(())
     }
 
-    /// What the newest snapshot at or above `offset` knows, if it can be read.
+    /// Reads the first snapshot at or above `offset`; `None` if there is none or it is unreadable.
     pub(super) fn read_snapshot_above(&self, offset: Offset) -> DiskResult<Option<ProducerSnapshot>> {
         let Some(found) = self.snapshots.range(offset..).next() else { return Ok(None) };
         read_snapshot(&*self.disk, &self.directory, *found)
@@ -92,7 +91,7 @@ impl Log {
         remove_if_there(&*self.disk, &self.path(&offset_file(offset, FileKind::Window)))
     }
 
-    /// Takes a snapshot out, with the windows beside it.
+    /// Renames a snapshot and its `.window` file to `.deleted`.
     pub(super) fn retire_snapshot(&self, offset: Offset, retired: &mut Retired) -> DiskResult<()> {
         [FileKind::Snapshot, FileKind::Window]
             .into_iter()
@@ -105,7 +104,7 @@ impl Log {
         above.into_iter().try_for_each(|offset| self.remove_snapshot(offset))
     }
 
-    /// Keeps one snapshot for each segment, and the newest if it lies beyond the last segment's base.
+    /// Keeps one snapshot for each segment, and the newest if it is beyond the last segment's base.
     pub(super) fn remove_stray_snapshots(&mut self) -> DiskResult<()> {
         let bases: BTreeSet<Offset> = self.segments.iter().map(|segment| segment.base_offset).collect();
         let newest = self.snapshots.last().copied().filter(|newest| Some(newest) > bases.last());
@@ -115,7 +114,7 @@ impl Log {
     }
 }
 
-/// What the snapshot of an offset knows, if it is there and can be read.
+/// Reads the snapshot for `offset`; `None` if it is missing or unreadable.
 pub(crate) fn read_snapshot(
     disk: &dyn Disk,
     directory: &str,

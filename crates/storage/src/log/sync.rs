@@ -1,5 +1,4 @@
-//! How a log becomes durable without anybody holding it: it hands out a ticket, whoever has the ticket syncs, and the log
-//! is told.
+//! Syncs a log without holding its lock: the log issues a ticket, and the caller runs it and reports back.
 
 use std::sync::Arc;
 
@@ -25,19 +24,19 @@ impl SyncStep {
     }
 }
 
-/// What of a log is durable, and what is owed before more of it is.
+/// The log's durable end and its pending sync steps.
 #[derive(Debug)]
 pub(crate) struct SyncState {
     durable_end: Offset,
     /// The log end when the indexes of the active segment were last durable: when the log was opened or closed.
     settled_end: Offset,
-    /// In order.
+    /// Pending steps, in order.
     owed: Vec<Owed>,
     /// How many steps were dropped from the front of `owed` since the log was opened.
     done: u64,
-    /// The step, counted from the same beginning, with which the newest retirement of segments is durable.
+    /// The value that `done` must reach for the latest segment removal to be durable.
     retired_at: u64,
-    /// Goes up when the log is truncated: an older ticket then says nothing of the new end.
+    /// Counts truncations. A ticket issued before a truncation must not advance the durable end.
     truncations: u64,
 }
 
@@ -45,20 +44,20 @@ pub(crate) struct SyncState {
 #[derive(Clone, Debug)]
 struct Owed {
     step: SyncStep,
-    /// A restart may not believe the segment with this base until the step was run.
+    /// Recovery must not trust the segment with this base offset until the step has run.
     segment: Option<Offset>,
 }
 
-/// How much a ticket is about.
+/// The part of the log that a ticket covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlushScope {
     /// Everything appended so far.
     All,
-    /// What lies below the active segment: enough for a recovery point when nothing waits for durability.
+    /// The segments before the active one. Enough to advance the recovery point when no request waits for durability.
     RolledSegments,
 }
 
-/// What must be synced so that a log is durable up to an offset. Running it needs nothing of the log.
+/// The syncs that make a log durable up to an offset. Running them does not need the log.
 #[derive(Debug)]
 pub struct FlushTicket {
     disk: Arc<dyn Disk>,
@@ -69,14 +68,14 @@ pub struct FlushTicket {
 }
 
 impl FlushTicket {
-    /// Syncs, in order. After an error nothing that waited for this ticket may be acknowledged, ever: the system may have
-    /// dropped the pages, and the next sync would not tell.
+    /// Runs the syncs in order. After an error, writes that waited for this ticket must never be acknowledged: the
+    /// kernel may have dropped the dirty pages, and a later sync would not report that.
     pub fn run(&self) -> DiskResult<()> {
         for step in &self.steps {
             match step {
                 SyncStep::File(file) => file.sync()?,
                 SyncStep::Directory(path) => match self.disk.sync_dir(path) {
-                    // The partition was deleted meanwhile: nobody waits for it any more.
+                    // The partition was deleted meanwhile, so no request waits for this sync.
                     Err(error) if error.kind == DiskErrorKind::NotFound => {}
                     synced => synced?,
                 },
@@ -85,7 +84,7 @@ impl FlushTicket {
         Ok(())
     }
 
-    /// Once it has been run, everything below is durable.
+    /// The offset below which the log is durable once the ticket has run.
     pub fn end_offset(&self) -> Offset {
         self.end_offset
     }
@@ -107,38 +106,38 @@ impl SyncState {
         self.durable_end
     }
 
-    /// Up to where a restart may believe what it finds: the durable end, but not beyond a segment whose indexes and names
-    /// are not durable themselves. It never stands at the end of the active segment: the next one may begin right there,
-    /// and this one would not be looked at any more.
+    /// The offset up to which recovery may trust the files: the durable end, capped at the first segment with unsynced
+    /// indexes or directory entries. While the active segment's indexes are unsynced it stays below the log end.
+    /// Otherwise a roll at that offset would make recovery skip the segment.
     pub(crate) fn recovery_point(&self, log_end: Offset) -> Offset {
         let unfinished = self.owed.iter().filter_map(|owed| owed.segment).min();
         let believed = unfinished.map_or(self.durable_end, |base| base.min(self.durable_end));
         if believed == log_end && believed > self.settled_end { log_end.plus(-1) } else { believed }
     }
 
-    /// Everything is durable up to the log end, the indexes too.
+    /// Records that the log and its indexes are durable up to `log_end`.
     pub(crate) fn settle(&mut self, log_end: Offset) {
         self.durable_end = log_end;
         self.settled_end = log_end;
     }
 
-    /// Owes steps that only whoever waits for the data waits for.
+    /// Queues steps that must run before the durable end advances, but do not hold back the recovery point.
     pub(crate) fn owe(&mut self, steps: impl IntoIterator<Item = SyncStep>) {
         self.owed.extend(steps.into_iter().map(|step| Owed { step, segment: None }));
     }
 
-    /// Owes steps without which a restart may not believe the segment with base `segment`.
+    /// Queues steps that must run before recovery may trust the segment with base offset `segment`.
     pub(crate) fn owe_for(&mut self, segment: Offset, steps: impl IntoIterator<Item = SyncStep>) {
         self.owed.extend(steps.into_iter().map(|step| Owed { step, segment: Some(segment) }));
     }
 
-    /// Owes the sync without which segments that were retired may be there again after a loss of power.
+    /// Queues the directory sync that keeps removed segments from reappearing after a power loss.
     pub(crate) fn owe_retirement(&mut self, directory: String) {
         self.owe([SyncStep::Directory(directory)]);
         self.retired_at = self.done + self.owed.len() as u64;
     }
 
-    /// The log was cut to `end`.
+    /// Records a truncation to `end`.
     pub(crate) fn truncate(&mut self, end: Offset) {
         self.truncations += 1;
         self.durable_end = self.durable_end.min(end);
@@ -147,8 +146,8 @@ impl SyncState {
 }
 
 impl Log {
-    /// What has to be synced so that everything in `scope` is durable; `None` if it is already. Take it under the
-    /// partition's lock, run it without, then call [`Log::mark_synced`]. Several may be out at a time.
+    /// A ticket that makes `scope` durable; `None` if it already is. Take it under the partition's lock, run it without
+    /// the lock, then call [`Log::mark_synced`]. Several tickets may be outstanding.
     pub fn dirty(&self, scope: FlushScope) -> Option<FlushTicket> {
         let (end_offset, active) = match scope {
             FlushScope::All => (self.log_end_offset, self.segments.last()),
@@ -159,7 +158,7 @@ impl Log {
         }
         let active = active.filter(|_| self.sync.durable_end < end_offset);
         let mut steps: Vec<SyncStep> = self.sync.owed.iter().map(|owed| owed.step.clone()).collect();
-        // One sync of a directory stands for those right before it.
+        // Merge consecutive syncs of the same directory.
         steps.dedup_by(|next, step| {
             matches!((next, step), (SyncStep::Directory(next), SyncStep::Directory(step)) if next == step)
         });
@@ -173,12 +172,12 @@ impl Log {
         })
     }
 
-    /// Whether every segment that was taken out stays away, even if the power is lost.
+    /// Whether all segment removals would survive a power loss.
     pub fn is_retirement_durable(&self) -> bool {
         self.sync.retired_at <= self.sync.done
     }
 
-    /// The ticket has been run without an error. Answers up to where the log is durable now.
+    /// Records that the ticket ran successfully. Returns the new durable end.
     pub fn mark_synced(&mut self, ticket: &FlushTicket) -> Offset {
         let sync = &mut self.sync;
         let finished = ticket.owed_end.saturating_sub(sync.done).min(sync.owed.len() as u64);

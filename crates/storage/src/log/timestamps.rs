@@ -1,4 +1,4 @@
-//! Offsets by time: what ListOffsets asks.
+//! Timestamp lookups for ListOffsets.
 
 use fencepost_types::{LeaderEpoch, Millis, Offset};
 
@@ -43,7 +43,7 @@ impl Log {
     /// The first of the records that have the largest timestamp, among those at or above the log start. `None` if no
     /// record has a timestamp.
     ///
-    /// Differs from Kafka: records below the log start are not looked at; no fetch can read them.
+    /// Differs from Kafka: records below the log start are ignored, because no fetch can read them.
     ///
     /// Source: KIP-734, Kafka UnifiedLog.fetchOffsetByTimestamp.
     pub fn max_timestamp(&self) -> Result<Option<FoundTimestamp>, ReadError> {
@@ -51,7 +51,8 @@ impl Log {
         let start = self.log_start_offset;
         let mut found: Option<FoundTimestamp> = None;
         let mut candidates: Vec<&Segment> = self.segments_from(start).collect();
-        // Largest first and, of equals, the earliest; the first that holds its maximum above the log start ends it.
+        // Sort by largest timestamp, earliest segment first on ties. The search ends at the first segment whose maximum
+        // is not below the log start.
         candidates.sort_by_key(|segment| (std::cmp::Reverse(segment.largest.timestamp), segment.base_offset));
         for segment in candidates {
             let largest = segment.largest;
@@ -67,7 +68,7 @@ impl Log {
     }
 }
 
-/// The record of the largest timestamp of a segment, among those at or above `start`.
+/// The record with the largest timestamp in a segment, among those at or above `start`.
 fn largest_record(segment: &Segment, start: Offset) -> Result<Option<FoundTimestamp>, StorageError> {
     let largest = segment.largest;
     if largest.offset >= start {
@@ -77,7 +78,7 @@ fn largest_record(segment: &Segment, start: Offset) -> Result<Option<FoundTimest
             return Ok(found);
         }
     }
-    // The log start lies beyond it: look at what is left, batch by batch.
+    // The maximum is below the log start, so scan the remaining batches.
     let Some(first) = find_batch(segment, start)? else { return Ok(None) };
     let mut best: Option<FoundTimestamp> = None;
     let mut scan = segment.ordered_walk_from(first.position);
@@ -131,7 +132,7 @@ fn first_record(
     if scan.position() < segment.bytes { Err(damaged(segment, scan.position())) } else { Ok(None) }
 }
 
-/// Shows offset and timestamp of each record of a batch, in order.
+/// Calls `visit` with the offset and timestamp of each record of a batch, in order.
 fn visit_records(
     segment: &Segment,
     batch: &PlacedBatch,

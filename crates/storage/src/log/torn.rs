@@ -1,7 +1,7 @@
-//! What a loss of power or a kill leaves of the last writes, told from bytes that were changed later.
+//! Distinguishes a write torn by a crash from later corruption.
 //!
-//! A write that was not synced is there in whole sectors or not at all: the file ends within it, or a part of it reads as
-//! zeros. A batch of which every byte is there and whose checksum does not match was whole once.
+//! An unsynced write is lost in whole sectors: either the file ends inside it, or part of it reads as zeros. A batch
+//! that has all its bytes but a bad checksum was once valid and has been damaged.
 
 use fencepost_records::{HEADER_BYTES, MAGIC};
 use fencepost_types::Offset;
@@ -9,11 +9,11 @@ use fencepost_types::Offset;
 use crate::disk::{DiskFile, DiskResult};
 use crate::scan::Scan;
 
-/// A medium writes whole sectors of this size: after a loss of power each of them is the old one or the new one.
+/// The atomic write unit. After a power loss each sector has either its old or its new contents.
 const SECTOR_BYTES: u64 = 512;
-/// So many zeros in a row at the end of a file were never written. No batch of records ends like that.
+/// This many zeros at the end of a file count as unwritten, because batches do not normally end that way.
 const ZEROS_AT_END_MIN: u64 = 16;
-/// So many zeros where a batch should begin were never written: they cover the whole base offset.
+/// This many zeros at the start of a batch count as unwritten, because they cover the whole base offset.
 const ZEROS_AT_START_MIN: u64 = 8;
 const LENGTH_AT: u64 = 8;
 const MAGIC_AT: usize = 16;
@@ -21,17 +21,16 @@ const CRC_AT: usize = 17;
 const CHECKSUMMED_FROM: u64 = 21;
 /// Bytes read at a time.
 const CHUNK_BYTES: u64 = 64 * 1024;
-/// A whole batch is looked for at every byte of so many behind a broken one: about a second.
+/// How far past a broken batch to search, byte by byte, for a valid one. Takes about a second.
 const SEARCHED_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// No batch behind a broken one is further ahead in offsets: a segment has no more.
+/// Maximum offset distance to a batch found by that search, which is the offset range of a segment.
 const OFFSETS_AHEAD_MAX: i64 = i32::MAX as i64;
 
-/// Whether what stands from `position` on, where the batch of `offset` should be and is not, up to the `end` of the file is
-/// the rest of writes that were not synced: then no client was told that they are durable, and they may be cut off. Else
-/// something changed bytes that were there.
+/// Whether the invalid bytes in `position..end`, where the batch for `offset` should be, are the remains of unsynced
+/// writes. If so, they were never acknowledged as durable and may be truncated. Otherwise they are damage.
 ///
-/// Whole batches may follow a hole, since sectors reach the medium in any order. Bytes at the end of the file that are not like a
-/// batch in anything count as torn, too: a file system without a journal of data may show what was in its blocks before.
+/// Valid batches may follow a hole, because sectors reach the disk in any order. Trailing bytes that do not resemble a
+/// batch also count as torn, because a file system without data journaling can expose stale block contents.
 pub(super) fn is_torn_tail(file: &dyn DiskFile, position: u64, end: u64, offset: Offset) -> DiskResult<bool> {
     match whole_batch_after(file, position + 1, end, offset)? {
         Some((next, _)) => has_hole(file, position, next, None),
@@ -39,7 +38,7 @@ pub(super) fn is_torn_tail(file: &dyn DiskFile, position: u64, end: u64, offset:
     }
 }
 
-/// Where the first whole batch stands, anywhere from `position` on, that is not older than `offset`, and its base offset.
+/// The position and base offset of the first valid batch from `position` on whose base offset is at least `offset`.
 pub(super) fn whole_batch_after(
     file: &dyn DiskFile,
     position: u64,
@@ -52,7 +51,7 @@ pub(super) fn whole_batch_after(
         walk.seek(at);
         let Some(placed) = walk.next()? else { continue };
         let found = placed.header.base_offset;
-        // Noise that passes for a header is rare enough for its checksum to be looked at.
+        // Garbage rarely passes these checks, so few checksums are computed.
         let is_plausible =
             placed.magic == MAGIC as u8 && (0..=OFFSETS_AHEAD_MAX).contains(&(found.0 - offset.0));
         if is_plausible && walk.is_intact(&placed)? {
@@ -62,8 +61,8 @@ pub(super) fn whole_batch_after(
     Ok(None)
 }
 
-/// Whether what stands from `position` to the end of the file is what is left of one write that was not synced when the
-/// power went: too short, or with sectors that were not written.
+/// Whether the bytes from `position` to the end of the file look like one unsynced write: cut short, or with unwritten
+/// sectors.
 pub(super) fn is_torn(file: &dyn DiskFile, position: u64, end: u64) -> DiskResult<bool> {
     let rest = end - position;
     if rest < HEADER_BYTES as u64 {
@@ -74,7 +73,7 @@ pub(super) fn is_torn(file: &dyn DiskFile, position: u64, end: u64) -> DiskResul
         return Ok(true);
     }
     let head = file.read(position, HEADER_BYTES)?;
-    // All that the checksum covers is there: something before that was changed, the length perhaps.
+    // All checksummed bytes are intact, so an earlier field such as the length was corrupted.
     if checksum(file, position + CHECKSUMMED_FROM, end)? == field(&head, CRC_AT) {
         return Ok(false);
     }
@@ -85,7 +84,7 @@ pub(super) fn is_torn(file: &dyn DiskFile, position: u64, end: u64) -> DiskResul
     has_hole(file, position, end, Some(end))
 }
 
-/// Whether a header is there of which at least the offset or the format is right.
+/// Whether the bytes at `position` have the expected base offset or magic byte.
 fn is_like_a_batch(file: &dyn DiskFile, position: u64, offset: Offset) -> DiskResult<bool> {
     let head = file.read(position, HEADER_BYTES)?;
     let begins = head.first_chunk::<8>().map(|bytes| i64::from_be_bytes(*bytes));
@@ -111,8 +110,8 @@ fn checksum(file: &dyn DiskFile, from: u64, end: u64) -> DiskResult<u32> {
     Ok(crc)
 }
 
-/// Whether zeros stand in `[position, end)` as a sector leaves them that was not written. `file_end` is where the file ends,
-/// if that is there.
+/// Whether `[position, end)` has a run of zeros that looks like an unwritten sector. `file_end` is set if the range
+/// ends at the end of the file.
 fn has_hole(file: &dyn DiskFile, position: u64, end: u64, file_end: Option<u64>) -> DiskResult<bool> {
     let (mut run_from, mut at) = (position, position);
     while at < end {
@@ -133,7 +132,7 @@ fn has_hole(file: &dyn DiskFile, position: u64, end: u64, file_end: Option<u64>)
     Ok(is_hole(position, run_from, end, file_end))
 }
 
-/// Whether zeros from `from` to `to`, in a stretch that begins at `position`, were never written.
+/// Whether zeros from `from` to `to`, in a range that begins at `position`, were never written.
 fn is_hole(position: u64, from: u64, to: u64, file_end: Option<u64>) -> bool {
     let zeros = to - from;
     let first_sector = from.next_multiple_of(SECTOR_BYTES);
@@ -141,7 +140,7 @@ fn is_hole(position: u64, from: u64, to: u64, file_end: Option<u64>) -> bool {
     let ends_sector =
         from == position && zeros >= ZEROS_AT_START_MIN && (from + 1).next_multiple_of(SECTOR_BYTES) <= to;
     let is_no_header = from == position && zeros >= HEADER_BYTES as u64;
-    // The last sector may have a byte or two; then so few zeros are all there is to see.
+    // The last sector may hold only a byte or two, so a short run of zeros is enough there.
     let ends_file = file_end == Some(to) && (zeros >= ZEROS_AT_END_MIN || first_sector < to);
     has_sector || ends_sector || is_no_header || ends_file
 }

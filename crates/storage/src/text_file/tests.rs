@@ -7,7 +7,7 @@ fn offsets(lines: &[(&str, i32, i64)]) -> BTreeMap<TopicPartition, Offset> {
         .collect()
 }
 
-/// Checkpoints as Kafka writes them; no bytes means empty, and so does a count of zero (storage-formats §8.3).
+/// Checkpoints use Kafka's format. An empty file and a count of zero both mean no entries (storage-formats §8.3).
 #[test]
 fn offset_checkpoints() {
     let text = "0\n2\n__consumer_offsets 0 1\ntxns-a 12 24\n";
@@ -30,7 +30,7 @@ fn offset_checkpoints() {
     }
 }
 
-/// Epochs rise strictly, their offsets do not fall (storage-formats §7.6).
+/// Epochs strictly increase and their offsets never decrease (storage-formats §7.6).
 #[test]
 fn epoch_checkpoints() {
     let values = vec![(LeaderEpoch(0), Offset(0)), (LeaderEpoch(2), Offset(24))];
@@ -41,8 +41,7 @@ fn epoch_checkpoints() {
     }
 }
 
-/// No newline at the end, and an id of zero is none (storage-formats §7.7, storage-formats
-/// trap 20).
+/// The file has no trailing newline, and a zero id is invalid (storage-formats §7.7, storage-formats trap 20).
 /// Covers: storage-formats trap 20
 #[test]
 fn partition_metadata() {
@@ -91,7 +90,7 @@ fn meta_properties() {
     }
 }
 
-/// One line of JSON; what cannot be read only means "no epoch known" (storage-formats §8.2).
+/// The file is one line of JSON. If it is unreadable, the epoch is unknown (storage-formats §8.2).
 #[test]
 fn clean_shutdown_mark() {
     assert_eq!(format_clean_shutdown(22), "{\"version\":0,\"brokerEpoch\":22}");

@@ -1,4 +1,4 @@
-//! A crash at every call to the disk (C5): the next start finds the log as it was, or as it is after the replacement.
+//! Crashes at every disk operation (C5). Recovery must find the log as it was either before or after the replacement.
 
 use std::collections::BTreeMap;
 
@@ -57,8 +57,8 @@ fn stop(disk: &CrashDisk, how: Stop, dice: &mut Dice) -> CrashDisk {
     }
 }
 
-/// A synced log, a pass that ends at the `calls`th change of the disk, a stop, a start. Answers whether the pass had come to
-/// its end before.
+/// Cleans a synced log, crashes at disk change number `calls` and restarts. Returns whether the pass finished before
+/// the crash.
 fn crash_at(calls: u64, how: Stop, seed: u64) -> bool {
     let mut writer = written(CrashDisk::new());
     writer.sync();
@@ -68,7 +68,7 @@ fn crash_at(calls: u64, how: Stop, seed: u64) -> bool {
     writer.disk.fail_after(Some(calls));
     let is_over = drive(&mut writer, &mut cleaning).is_ok();
     if !is_over {
-        // Whoever still reads finds everything, unless the log is offline.
+        // Reads still succeed unless the log is offline.
         if let Ok(slice) = writer.log.read(Offset(0), 1, Offset(1 << 30), true) {
             assert!(!slice.records.is_empty());
             assert_eq!(newest_values(&writer.log, 300), values);
@@ -80,7 +80,7 @@ fn crash_at(calls: u64, how: Stop, seed: u64) -> bool {
     let what = format!("{how:?} at call {calls}, seed {seed}");
     assert_eq!(newest_values(&writer.log, 300), values, "{what}");
     assert_eq!(bounds(&writer.log), all, "{what}");
-    // What was left over is gone, and the next pass goes through.
+    // Leftover files are gone, and the next pass succeeds.
     assert!(!writer.files().iter().any(|name| name.ends_with(".cleaned") || name.ends_with(".swap")));
     assert!(writer.clean(), "{what}");
     assert_eq!(newest_values(&writer.log, 300), values, "{what}");
@@ -88,7 +88,7 @@ fn crash_at(calls: u64, how: Stop, seed: u64) -> bool {
     is_over
 }
 
-/// See the page of this file.
+/// A crash at any disk operation leaves each replacement either complete or undone.
 #[test]
 fn a_crash_at_every_call() {
     for how in [Stop::Kill, Stop::Crash, Stop::CrashOutOfOrder] {
@@ -105,8 +105,8 @@ fn a_crash_at_every_call() {
     }
 }
 
-/// Where nothing was synced before, as with acknowledgements from the page cache: what a record was replaced by is durable
-/// before the record goes. Whatever end a crash leaves the log with, its values are those of what was written up to there.
+/// Even if nothing was synced before, as with page-cache durability, a record is removed only after its successor is
+/// durable. After a crash, the values match what was written up to the surviving log end.
 #[test]
 fn nothing_goes_before_its_successor_is_durable() {
     let mut calls = 0;
@@ -126,7 +126,7 @@ fn nothing_goes_before_its_successor_is_durable() {
             writer.disk.fail_after(Some(calls));
             is_over &= drive(&mut writer, &mut cleaning).is_ok();
             writer.disk = stop(&writer.disk, Stop::Crash, &mut Dice::new(seed));
-            // What the checkpoint says of a log that was never cleaned to the end.
+            // The checkpoint of a log that has never finished a cleaning.
             writer.log.set_cleaner_checkpoint(Some(Offset(0)));
             writer.reopen(unclean(0));
             let end = writer.log.log_end_offset();
@@ -143,7 +143,7 @@ fn nothing_goes_before_its_successor_is_durable() {
     assert!(calls > 20, "{calls}");
 }
 
-/// A disk that is full ends the cleaning and harms nothing; when there is room again, the next one goes through.
+/// A full disk ends the cleaning without harm. The next cleaning succeeds once there is space.
 #[test]
 fn a_full_disk_ends_a_cleaning() {
     for free_bytes in [0, 61, 100, 400, 1_000] {

@@ -10,7 +10,7 @@ use crate::writer::cleaner;
 /// Kafka's `delete.retention.ms` there, and the time of its pass: it set horizons of 1795997922376.
 const DELETE_RETENTION_MS: i64 = 3_600_000;
 const PASS_AT_MS: i64 = 1_795_997_922_376 - DELETE_RETENTION_MS;
-/// The pass before had come so far.
+/// Where the previous pass ended.
 const FIRST_DIRTY: Offset = Offset(43);
 
 fn config() -> LogConfig {
@@ -22,7 +22,7 @@ fn config() -> LogConfig {
     }
 }
 
-/// The directory as it was before the pass: `.deleted` files live again, and what they had become is gone.
+/// Restores the directory to its state before the pass: revives the `.deleted` files and removes their replacements.
 fn before(disk: &MemoryDisk) {
     copy_in(disk, "transactions/compacted-0", "compacted-0");
     let all = names(disk, "compacted-0");
@@ -33,7 +33,7 @@ fn before(disk: &MemoryDisk) {
 }
 
 /// Our pass over the same segments, at the same time, writes what Kafka's wrote, byte for byte: logs, indexes, no
-/// transaction index. But for C4: the last batch of a replacement stays, emptied.
+/// transaction index. The one exception is C4: the last batch of a replacement stays, emptied.
 /// Covers: golden/transactions/compacted-0
 #[test]
 fn kafkas_pass_again() {
@@ -71,7 +71,7 @@ fn kafkas_pass_again() {
         }
     }
     let kafka_retired = names(&kafkas, "compacted-0").into_iter().filter(|name| {
-        // What an earlier pass of Kafka's had left is not of this one.
+        // Ignore files left by an earlier Kafka pass.
         name.ends_with(".deleted")
     });
     assert_eq!(retired.len(), kafka_retired.count());

@@ -1,5 +1,5 @@
-//! Random lives: several producers of every kind, commits and aborts, keys that come again, tombstones, passes with little
-//! memory, stops of every kind in between. No reader ever sees that anything was cleaned.
+//! Random histories with several kinds of producers, commits, aborts, repeated keys, tombstones, small offset maps and
+//! every kind of shutdown. Cleaning must never change the values that a reader ends up with.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ enum Kind {
     Idempotent,
     /// The marker has the epoch of the data.
     Version0,
-    /// The marker raises the epoch.
+    /// The marker bumps the epoch.
     Version2,
 }
 
@@ -121,7 +121,7 @@ impl Life {
         self.mark(who, committed);
     }
 
-    /// A marker for a transaction without data here: the partition was added, and nothing came.
+    /// A marker for a transaction without data here: the partition was added, and never written to.
     fn end_nothing(&mut self) {
         let who = 2 + self.dice.below(4) as usize;
         if !self.open.contains_key(&who) {
@@ -138,7 +138,7 @@ impl Life {
         }
     }
 
-    /// A pass changes nothing but what is in the files, and leaves those as the rules say.
+    /// A pass changes only the files, and leaves them consistent with the cleaner's invariants.
     fn clean(&mut self) {
         let config = CleanerConfig {
             dedupe_buffer_bytes: self.dice.below(2) * 4_096,
@@ -164,7 +164,7 @@ impl Life {
         self.check();
     }
 
-    /// The process dies: everything is made anew from the log start on.
+    /// Simulates a crash that rebuilds everything from the log start.
     fn die(&mut self) {
         let all = bounds(&self.writer.log);
         self.writer.disk = self.writer.disk.kill();
@@ -197,7 +197,7 @@ impl Life {
         self.check();
     }
 
-    /// What a reader finds is what was written, decided and not replaced.
+    /// A reader sees exactly the committed values that have not been superseded.
     fn check(&mut self) {
         let log = &self.writer.log;
         let (start, stable) = (log.log_start_offset(), log.last_stable_offset());
@@ -220,8 +220,8 @@ impl Life {
     }
 }
 
-/// What a rebuild knows is what was known: but for what only a marker said that is gone, its time and its coordinator's
-/// epoch (as with Kafka, which rebuilds from the same batches).
+/// A rebuild restores the same producer state, except for the timestamp and coordinator epoch of removed markers. Kafka
+/// loses those too.
 fn check_producers(before: &[DescribedProducer], after: &[DescribedProducer]) {
     let without_markers = |producer: &DescribedProducer| DescribedProducer {
         last_timestamp: Millis::NONE,
@@ -260,10 +260,10 @@ fn live(seed: u64) {
 }
 
 proptest! {
-    // The same lives every time, so that what passes here passes everywhere.
+    // A fixed seed makes the results the same on every machine.
     #![proptest_config(ProptestConfig { cases: 48, rng_seed: RngSeed::Fixed(28), ..ProptestConfig::default() })]
 
-    /// See the page of this file.
+    /// Cleaning is invisible to readers in any random history.
     /// Covers: log/cleaning-is-invisible
     #[test]
     fn nobody_sees_that_a_log_was_cleaned(seed in any::<u64>()) {

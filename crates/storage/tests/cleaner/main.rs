@@ -1,4 +1,5 @@
-//! Compaction: Kafka's own pass again, a test per rule, random lives, and a crash at every call to the disk.
+//! Compaction tests: a replay of Kafka's own pass, one test per rule, random histories, and a crash at every disk
+//! operation.
 
 #[path = "../common/mod.rs"]
 mod common;

@@ -1,4 +1,4 @@
-//! One test for each rule of storage-formats §12 and of the cleaner's page.
+//! One test for each rule of storage-formats §12 and of the cleaner's module documentation.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ fn batch_at(writer: &Writer<MemoryDisk>, offset: i64) -> Option<Batch> {
     writer.batches().into_iter().find(|batch| batch.base_offset() == Offset(offset))
 }
 
-/// Forgets all snapshots and opens after a crash: everything is made anew out of the batches.
+/// Deletes all snapshots and reopens as after a crash, so that everything is rebuilt from the batches.
 fn rebuild(writer: &mut Writer<MemoryDisk>) {
     for name in writer.files().iter().filter(|name| name.ends_with(".snapshot")) {
         writer.disk.remove(&format!("t-0/{name}")).unwrap();
@@ -29,7 +29,7 @@ fn rebuild(writer: &mut Writer<MemoryDisk>) {
     writer.reopen(unclean(0));
 }
 
-/// C1: of each key the newest record stays, in its batch, at its offset; batches with nothing left go.
+/// C1: the newest record of each key keeps its batch and offset. Batches with no records left are removed.
 #[test]
 fn the_newest_record_of_a_key_stays() {
     let mut writer = writer();
@@ -49,7 +49,7 @@ fn the_newest_record_of_a_key_stays() {
     assert_eq!(slice.base_offset, Some(Offset(4)), "a read steps over what is gone");
 }
 
-/// Records without a key, from a time before the topic was compacted, go.
+/// Keyless records, written before the topic was compacted, are removed.
 #[test]
 fn records_without_a_key_go() {
     let mut writer = writer();
@@ -63,9 +63,9 @@ fn records_without_a_key_go() {
     assert_eq!(writer.shape(), ["0-1 [1]", "2-2 [2]"]);
 }
 
-/// C2, storage-formats traps 8, 9 and 35: aborted data goes at once; its marker, and that of a committed transaction whose
-/// data was replaced, gets a horizon in the first pass that meets no data, and goes in the first pass after the horizon. All
-/// commit markers have the same key, which means nothing.
+/// C2, storage-formats traps 8, 9 and 35: aborted data is removed immediately. A marker gets its delete horizon in the
+/// first pass that finds no data of its transaction, and is removed in the first pass after the horizon. Commit markers
+/// share a key but do not supersede each other.
 /// Covers: storage-formats trap 8, storage-formats trap 9
 #[test]
 fn markers_outlive_their_data_by_the_horizon() {
@@ -74,7 +74,7 @@ fn markers_outlive_their_data_by_the_horizon() {
     writer.end(1, 0, false, 2);
     writer.transactional(2, 0, &[("a", Some("old"))]);
     writer.end(2, 0, true, 2);
-    // Both producers go on, so that their state hangs on later batches.
+    // Both producers write again, so that their state depends on later batches.
     writer.transactional(1, 1, &[("b", Some("1"))]);
     writer.transactional(2, 1, &[("c", Some("1"))]);
     writer.end(1, 1, true, 2);
@@ -125,8 +125,8 @@ fn a_marker_grows_with_its_distance_from_the_horizon() {
     assert_eq!(batch_at(&writer, 0).unwrap().bytes().len(), 82);
 }
 
-/// A tombstone stays until its horizon, counted from the pass that first met it; a batch that is written again keeps the
-/// horizon it has, and the times of its records (storage-formats trap 22).
+/// A tombstone is retained until its horizon, counted from the first pass that saw it. A rewritten batch keeps its
+/// horizon and record timestamps (storage-formats trap 22).
 /// Covers: storage-formats trap 22
 #[test]
 fn tombstones_go_after_their_horizon() {
@@ -160,8 +160,9 @@ fn tombstones_go_after_their_horizon() {
     assert_eq!(newest_values(&writer.log, 99).get(&b"a"[..]), None);
 }
 
-/// C3: the last data batch of a live producer stays, emptied, so that a rebuild knows the sequence; so does the marker after
-/// it. With the next batch it goes. Readers get on over it by its last offset (storage-formats trap 10).
+/// C3: a live producer's last data batch is retained empty, with the marker after it, so that a rebuild has the
+/// sequence. It is removed once the producer writes again. Readers skip it by its last offset
+/// (storage-formats trap 10).
 /// Covers: storage-formats trap 10
 #[test]
 fn the_last_batch_of_a_producer_stays_empty() {
@@ -178,7 +179,7 @@ fn the_last_batch_of_a_producer_stays_empty() {
     assert_eq!(emptied.header().max_timestamp, Millis(T));
     let described = bounds(&writer.log).4;
     rebuild(&mut writer);
-    assert_eq!(bounds(&writer.log).4, described, "made anew out of the batches alone");
+    assert_eq!(bounds(&writer.log).4, described, "rebuilt from the batches alone");
     assert_eq!(newest_values(&writer.log, 1).len(), 3, "in fetches of one batch");
 
     writer.idempotent(9, &[("a", Some("4"))]);
@@ -186,11 +187,11 @@ fn the_last_batch_of_a_producer_stays_empty() {
     writer.end(8, 0, true, 0);
     writer.roll();
     writer.clean();
-    assert_eq!(writer.shape()[..2], ["4-4! [4]", "7-7 [7]"], "their state hangs on later batches now");
+    assert_eq!(writer.shape()[..2], ["4-4! [4]", "7-7 [7]"], "their state depends on later batches now");
 }
 
-/// C3, producer-state traps 35 and 36: the marker of a producer without data stays with its record, past its horizon, as
-/// long as the producer is known: emptied it would tell a rebuild nothing, and a zombie would get through.
+/// C3, producer-state traps 35 and 36: the marker of a producer without data keeps its record past its horizon, until
+/// the producer expires. A rebuild would ignore an emptied marker and let a zombie write.
 /// Covers: producer-state trap 35
 #[test]
 fn the_last_marker_of_a_producer_stays_whole() {
@@ -214,14 +215,14 @@ fn the_last_marker_of_a_producer_stays_whole() {
     };
     assert_eq!((epoch(&writer.log, 1), epoch(&writer.log, 2)), (1, 7));
 
-    // Once the producers are forgotten nothing hangs on the markers.
+    // Once the producers expire, the markers are no longer needed.
     writer.log.producer_states_mut().expire(Millis(writer.now_ms + 100_000_000), 86_400_000);
     writer.roll();
     writer.clean();
     assert!(writer.shape().iter().all(|batch| !batch.contains('!')), "{:?}", writer.shape());
 }
 
-/// Two equal markers in a row, as a retry leaves them, are two markers: the second ends nothing (storage-formats trap 29).
+/// When a retry writes the same marker twice, the second ends no transaction (storage-formats trap 29).
 /// Covers: storage-formats trap 29
 #[test]
 fn a_repeated_marker_ends_nothing() {
@@ -238,8 +239,8 @@ fn a_repeated_marker_ends_nothing() {
     assert_eq!(writer.shape(), ["1-1! [1]", "2-2! [2]", "3-3 [3]", "4-4! [4]", "5-5 [5]"]);
 }
 
-/// C2: DeleteRecords takes the data of a transaction away, and the snapshot behind it still says that it is open. The marker
-/// stays as long as that snapshot: a rebuild from there would open the transaction for ever.
+/// C2: DeleteRecords removes a transaction's data, but a later snapshot still has the transaction open. The marker is
+/// retained as long as that snapshot, or a rebuild from it would leave the transaction open forever.
 #[test]
 fn a_snapshot_keeps_the_marker_that_it_needs() {
     let mut writer = writer();
@@ -266,8 +267,7 @@ fn a_snapshot_keeps_the_marker_that_it_needs() {
     assert_eq!(bounds(&writer.log), all);
 }
 
-/// Nothing at or above the last stable offset is touched, not even the segment that holds it; what is aborted later is data
-/// until then.
+/// The segment that holds the last stable offset and all later ones are not cleaned, so undecided data is retained.
 #[test]
 fn nothing_is_cleaned_from_the_last_stable_offset_on() {
     let mut writer = writer();
@@ -290,8 +290,8 @@ fn nothing_is_cleaned_from_the_last_stable_offset_on() {
     assert_eq!(newest_values(&writer.log, 99)[&b"a"[..]], "4");
 }
 
-/// An aborted transaction whose marker lies beyond the cleaned part is dropped as far as it reaches in; one that began in an
-/// earlier pass's part is still known.
+/// Aborted data in the cleaned range is dropped even if its marker is beyond the range, or its transaction began in an
+/// earlier pass's range.
 #[test]
 fn transactions_span_passes() {
     let mut writer = writer();
@@ -301,7 +301,7 @@ fn transactions_span_passes() {
     writer.roll();
     writer.end(1, 0, false, 0);
     writer.clean();
-    // The state of the producer hangs on its last batch; the end of the first segment reaches up to the next (C4).
+    // The producer's last batch is retained, and the first segment still extends to the next (C4).
     assert_eq!(writer.shape(), ["1-1 [1]", "2-2 []", "3-3 [3]", "4-4! [4]"]);
     writer.roll();
     writer.clean();
@@ -310,8 +310,8 @@ fn transactions_span_passes() {
     assert_eq!(newest_values(&writer.log, 99).keys().collect::<Vec<_>>(), ["roll"]);
 }
 
-/// C4, storage-formats trap 7: a segment of which nothing stays keeps its last batch without records, and with the next one in
-/// reach of one segment it goes.
+/// C4, storage-formats trap 7: a segment with no retained records keeps its last batch, emptied, until it is merged
+/// with the next segment.
 /// Covers: storage-formats trap 7
 #[test]
 fn a_segment_reaches_up_to_the_next() {
@@ -338,7 +338,7 @@ fn a_segment_reaches_up_to_the_next() {
     assert!(writer.log.segment_count() <= 4, "what is small is put together: {:?}", writer.files());
     check_files(&writer.disk, &writer.log);
 
-    // With gaps between segments a crash under another policy would cut the log.
+    // Gaps between segments would make crash recovery truncate the log after a policy change.
     let values = newest_values(&writer.log, 99);
     let delete = CleanupPolicy { delete: true, compact: false };
     writer.log.update_config(LogConfig { cleanup_policy: delete, ..config });
@@ -346,8 +346,8 @@ fn a_segment_reaches_up_to_the_next() {
     assert_eq!(newest_values(&writer.log, 99), values);
 }
 
-/// Compressed batches are written again in their own codec, and may come out larger than they were: nothing that they pass
-/// through has a size of its own (storage-formats trap 14).
+/// Compressed batches are rewritten in their own codec and may grow. No buffer limits their size
+/// (storage-formats trap 14).
 /// Covers: storage-formats trap 14
 #[test]
 fn codecs_stay_and_batches_may_grow() {
@@ -373,7 +373,7 @@ fn codecs_stay_and_batches_may_grow() {
     }
 }
 
-/// Issue 12, C20: a batch whose records cannot all be held at once stays whole, and so do older records of its keys; the others
+/// A batch too large to decompress in memory is retained whole, and so are older records with its keys. Other batches
 /// are cleaned.
 #[test]
 fn a_batch_too_large_to_hold_stays_whole() {
@@ -394,7 +394,7 @@ fn a_batch_too_large_to_hold_stays_whole() {
     assert_eq!(writer.log.cleaner_checkpoint(), Some(Offset(4)));
 }
 
-/// Under LogAppendTime what is written again keeps the time of its append, marker and data.
+/// With LogAppendTime, rewritten markers and data keep their append time.
 #[test]
 fn append_time_stays() {
     let config = LogConfig { timestamp_type: TimestampType::LogAppendTime, ..compacted() };
@@ -410,8 +410,8 @@ fn append_time_stays() {
     assert!(marker.header().delete_horizon().is_some());
 }
 
-/// The table of keys has a fixed size: what does not fit is left to the next pass, which begins where the table ended, in the
-/// middle of a segment if need be. At least one batch always fits.
+/// When the offset map is full, the next pass resumes where it ended, even in the middle of a segment. At least one
+/// batch always fits.
 #[test]
 fn a_full_table_ends_the_pass() {
     let mut writer = writer();
@@ -429,7 +429,7 @@ fn a_full_table_ends_the_pass() {
     while writer.clean_with(&small) {
         passes += 1;
         let next = writer.log.cleaner_checkpoint().unwrap();
-        assert!(next > checkpoint, "every pass gets on");
+        assert!(next > checkpoint, "every pass makes progress");
         checkpoint = next;
         assert_eq!(newest_values(&writer.log, 1 << 20), values);
         check_kept(&before, &writer.batches());
@@ -450,8 +450,8 @@ fn a_full_table_ends_the_pass() {
     assert_eq!(writer.log.cleaner_checkpoint(), Some(Offset(1_000)), "one batch, however many keys");
 }
 
-/// A log is due when it is dirtier than `min.cleanable.dirty.ratio`, by bytes of whole segments, or when what is dirty is older
-/// than `max.compaction.lag.ms`; what is younger than `min.compaction.lag.ms` is not cleanable.
+/// A log is due if its dirty ratio, in bytes of whole segments, exceeds `min.cleanable.dirty.ratio`, or if dirty data
+/// is older than `max.compaction.lag.ms`. Data younger than `min.compaction.lag.ms` is not cleanable.
 #[test]
 fn when_a_log_is_due() {
     let mut writer = writer();
@@ -486,7 +486,7 @@ fn when_a_log_is_due() {
     assert!(due(&writer, &cleaner()).0, "overdue, whatever the ratio (KIP-354)");
 }
 
-/// A checkpoint below the log start or above the log end says nothing; DeleteRecords moves the first one.
+/// A checkpoint above the log end is ignored, and so is one below the log start, as after DeleteRecords.
 #[test]
 fn a_checkpoint_outside_the_log_says_nothing() {
     let config = LogConfig { cleanup_policy: CleanupPolicy { delete: true, compact: true }, ..compacted() };
@@ -504,7 +504,8 @@ fn a_checkpoint_outside_the_log_says_nothing() {
     assert_eq!(first_dirty(&writer), Offset(1));
 }
 
-/// `compact,delete`: segments go by age and size too, and a cleaned segment is as old as the newest record that it has left.
+/// With `compact,delete`, time and size retention also apply. A cleaned segment's age is that of its newest remaining
+/// record.
 #[test]
 fn retention_and_compaction_together() {
     let policy = CleanupPolicy { delete: true, compact: true };
@@ -521,8 +522,8 @@ fn retention_and_compaction_together() {
     assert_eq!(writer.log.apply_retention(at(T + 90_001)).unwrap().segments.len(), 2);
 }
 
-/// While a replacement is under way nothing is taken out of the log by age; a segment that went before makes it stale, and
-/// its files are removed.
+/// Retention removes nothing during a replacement. If it removed a source segment earlier, the cleaning is stale and
+/// deletes its files.
 #[test]
 fn retention_and_a_cleaning_do_not_meet() {
     let policy = CleanupPolicy { delete: true, compact: true };
@@ -556,7 +557,7 @@ fn retention_and_a_cleaning_do_not_meet() {
     }
 }
 
-/// The log is used while it is cleaned: appends and reads between any two steps find it whole.
+/// Appends and reads work between any two steps of a cleaning.
 #[test]
 fn a_log_is_used_while_it_is_cleaned() {
     let mut writer = Writer::new(MemoryDisk::new(), LogConfig { segment_bytes: 600, ..compacted() });
@@ -587,7 +588,7 @@ fn a_log_is_used_while_it_is_cleaned() {
     assert!(report.bytes_after < report.bytes_before && report.keys > 0, "{report:?}");
 }
 
-/// A truncation in the middle of a replacement completes it or forgets it, and cuts the checkpoint.
+/// Truncation during a replacement completes or cancels it, and lowers the checkpoint.
 #[test]
 fn truncation_in_the_middle_of_a_replacement() {
     for stop_at in 0..14 {
@@ -603,10 +604,10 @@ fn truncation_in_the_middle_of_a_replacement() {
                 turn = cleaning.with_log(&mut writer.log).unwrap();
             }
         }
-        // Never below the last stable offset, and so never into what is being cleaned.
+        // Truncation never goes below the last stable offset, so it never reaches the range being cleaned.
         writer.log.truncate_to(Offset(4), at(T)).unwrap();
         while turn == CleaningTurn::GoOn {
-            // Names are gone that it would rename: that is a failure like any other of the disk, and harmless here.
+            // The files to rename are gone. That is an ordinary disk error, and harmless here.
             let Ok(step) = cleaning.step(1 << 20) else { break };
             if step == CleaningStep::WantsLog {
                 turn = cleaning.with_log(&mut writer.log).unwrap();
@@ -641,8 +642,8 @@ fn deletion_ends_a_cleaning() {
     assert_eq!(cleaning.with_log(&mut writer.log).unwrap(), CleaningTurn::Stale);
 }
 
-/// A damaged batch is neither written again under a new checksum nor does it displace others: the log cannot be cleaned, and
-/// stays as it is.
+/// A damaged batch is not rewritten with a valid checksum and supersedes no records. Cleaning fails and leaves the log
+/// unchanged.
 #[test]
 fn damage_is_not_cleaned_away() {
     let clean_writer = || {
@@ -672,7 +673,7 @@ fn damage_is_not_cleaned_away() {
         match failed {
             Some(StorageError::Corrupt { path, .. }) => assert_eq!(path, log_path),
             None => {
-                // A leader epoch that rises in the last batch may be.
+                // A higher leader epoch in the last batch is valid.
                 assert!((second + 12..second + 16).contains(&position), "byte {position} was not noticed");
             }
             Some(other) => panic!("{other}"),
@@ -683,7 +684,7 @@ fn damage_is_not_cleaned_away() {
     }
 }
 
-/// The windows of producers leave with the snapshot that they stand beside, when the segment of that is cleaned into another.
+/// When a segment is merged into another, its `.window` file is removed with its snapshot.
 #[test]
 fn windows_leave_with_their_snapshots() {
     let mut writer = writer();
@@ -703,7 +704,7 @@ fn windows_leave_with_their_snapshots() {
     assert_eq!(windows, snapshots);
 }
 
-/// What was cleaned is opened again as it is, whatever the stop was, and goes on from its checkpoint.
+/// A cleaned log reopens unchanged after any kind of shutdown, and cleaning resumes from its checkpoint.
 #[test]
 fn a_cleaned_log_is_opened_again() {
     let mut writer = writer();
@@ -735,8 +736,8 @@ fn a_cleaned_log_is_opened_again() {
     }
 }
 
-/// The checkpoint is remembered from one run to the next, of a log that was never cleaned too; the next topic of a name does
-/// not inherit it.
+/// The checkpoint survives a restart, even for a log that was never cleaned. A new topic with the same name does not
+/// inherit it.
 #[test]
 fn the_checkpoint_is_remembered() {
     use fencepost_storage::{LogDir, LogOffsets, MetaProperties};

@@ -1,4 +1,4 @@
-//! What a log looks like to those who use it, and what its files must be.
+//! A reader's view of a log, and checks on its files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +10,8 @@ use fencepost_types::Offset;
 
 use crate::common::*;
 
-/// The newest value of each key, as a read_committed consumer that reads from the start in fetches of `fetch_bytes` finds
-/// it. It sorts out aborted data as clients do: by the list of the fetch and the markers.
+/// The newest value of each key, as seen by a read_committed consumer that reads from the start in fetches of
+/// `fetch_bytes`. Like a client, it filters aborted data using the fetch's aborted list and the markers.
 pub fn newest_values(log: &Log, fetch_bytes: usize) -> BTreeMap<Bytes, Bytes> {
     let (start, mut values) = (log.log_start_offset(), BTreeMap::new());
     let mut at = start;
@@ -20,7 +20,7 @@ pub fn newest_values(log: &Log, fetch_bytes: usize) -> BTreeMap<Bytes, Bytes> {
         let slice = log.read(at, fetch_bytes, bound, true).unwrap();
         let mut ahead = log.aborted_transactions(at, &slice);
         let mut aborted = BTreeSet::new();
-        assert!(slice.next_offset > at, "a consumer gets on by the last offset, whatever the batch holds");
+        assert!(slice.next_offset > at, "a consumer advances by the last offset, whatever the batch holds");
         at = slice.next_offset;
         for batch in Batches::new(slice.records).map(Result::unwrap) {
             let header = *batch.header();
@@ -55,7 +55,7 @@ pub fn newest_values(log: &Log, fetch_bytes: usize) -> BTreeMap<Bytes, Bytes> {
     values
 }
 
-/// What must not change by cleaning, beside the values.
+/// The state that cleaning must not change, apart from the values.
 pub fn bounds(log: &Log) -> (Offset, Offset, Offset, Offset, Vec<DescribedProducer>) {
     let producers = log.producer_states().describe_producers().collect();
     (log.log_start_offset(), log.last_stable_offset(), log.high_watermark(), log.log_end_offset(), producers)
@@ -75,7 +75,7 @@ fn records(batches: &[Batch]) -> BTreeMap<Offset, String> {
     records
 }
 
-/// What stays is what was there: the same ranges of offsets, producers, epochs and sequences, and the same records.
+/// Retained batches keep their offset ranges, producers, epochs and sequences, and retained records are unchanged.
 pub fn check_kept(before: &[Batch], after: &[Batch]) {
     let identity = |batch: &Batch| {
         let header = batch.header();
@@ -95,7 +95,7 @@ pub fn check_kept(before: &[Batch], after: &[Batch]) {
     }
 }
 
-/// The indexes of every cleaned segment are what the rules make of its log, and each segment reaches up to the next. (The
+/// The indexes of every cleaned segment match a rebuild from its log, and each segment extends to the next. (The
 /// indexes of others depend on when the log was opened, storage-formats §9.)
 pub fn check_files(disk: &dyn Disk, log: &Log) {
     let directory = log.partition().to_string();
@@ -134,7 +134,7 @@ fn index_files(batches: &[Batch], base: i64, interval_bytes: u64) -> (Vec<u8>, V
     };
     for batch in batches {
         let header = batch.header();
-        // An emptied batch has no record that its time could be looked up for.
+        // An emptied batch has no record for a timestamp lookup to find.
         if header.record_count > 0 && header.max_timestamp.0 > largest.0 {
             largest = (header.max_timestamp.0, header.last_offset().0);
         }
@@ -151,7 +151,7 @@ fn index_files(batches: &[Batch], base: i64, interval_bytes: u64) -> (Vec<u8>, V
     (offsets, times)
 }
 
-/// Every entry has its marker in this segment, and they rise.
+/// Every entry has its marker in this segment, and marker offsets increase.
 fn check_txn_index(content: &[u8], batches: &[Batch]) {
     let entries: Vec<_> = content
         .chunks(34)
@@ -162,7 +162,7 @@ fn check_txn_index(content: &[u8], batches: &[Batch]) {
         let marker = batches.iter().find(|batch| batch.base_offset() == entry.last_offset);
         let marker = marker.unwrap_or_else(|| panic!("the marker of {entry:?} is gone"));
         assert_eq!(marker.header().producer_id, entry.producer_id);
-        let marker = EndTxnMarker::from_batch(marker).unwrap().expect("an abort is still told");
+        let marker = EndTxnMarker::from_batch(marker).unwrap().expect("the abort is still reported");
         assert!(!marker.result.is_commit());
     }
 }

@@ -56,12 +56,12 @@ impl<D: Disk + Clone + 'static> Writer<D> {
         Self::over(disk, log)
     }
 
-    /// Over a log that is open.
+    /// Wraps an open log.
     pub fn over(disk: D, log: Log) -> Self {
         Self { disk, log, now_ms: T, codec: CompressionType::None, sequences: BTreeMap::new() }
     }
 
-    /// Closes or crashes, and opens again; sequences go on where the log's producers are.
+    /// Reopens the log after a close or crash. Sequences continue from the recovered producer state.
     pub fn reopen(&mut self, recovery: Recovery) {
         let (config, checkpoint) = (self.log.config().clone(), self.log.cleaner_checkpoint());
         let recovery = Recovery { cleaner_checkpoint: checkpoint, ..recovery };
@@ -161,7 +161,7 @@ impl<D: Disk + Clone + 'static> Writer<D> {
         }
     }
 
-    /// One pass, and the unlinking of what it replaced. Whether there was anything to clean.
+    /// Runs one pass and unlinks the replaced files. Returns whether there was anything to clean.
     pub fn clean(&mut self) -> bool {
         self.clean_with(&cleaner())
     }
@@ -194,7 +194,7 @@ impl<D: Disk + Clone + 'static> Writer<D> {
         read_all(&self.log)
     }
 
-    /// Base and last offset of each batch, its offsets of records, and `!` if it is a control batch.
+    /// Base and last offset of each batch, its record offsets, and `!` if it is a control batch.
     pub fn shape(&self) -> Vec<String> {
         let shape = |batch: &Batch| {
             let records = batch
