@@ -20,7 +20,7 @@ use crate::{
     TargetAssignmentEpoch,
 };
 
-/// The type of a record, which stands before its key.
+/// The record types, which prefix the key.
 mod record_type {
     pub const LEGACY_OFFSET_COMMIT: i16 = 0;
     pub const OFFSET_COMMIT: i16 = 1;
@@ -34,9 +34,9 @@ mod record_type {
     pub const REGULAR_EXPRESSION: i16 = 16;
 }
 
-/// The version of an offset that has an expiry of its own.
+/// The value version for an offset with an explicit expiry time.
 const OFFSET_WITH_EXPIRY_VERSION: i16 = 1;
-/// The version of every other offset: with the topic's id.
+/// The value version for all other offsets. It includes the topic id.
 const OFFSET_VERSION: i16 = 4;
 /// The newest version of an offset that is read.
 const OFFSET_VERSION_MAX: i16 = 4;
@@ -152,7 +152,7 @@ impl Record for GroupRecord {
                 let make = |value| Self::RegularExpression { group, regex, value };
                 versioned(value, 0, decode_regex)?.map(make)
             }
-            // Share groups, streams groups, and what later versions may bring.
+            // Share groups, streams groups, and future record types.
             _ => None,
         })
     }
@@ -166,7 +166,7 @@ fn prefixed(prefix: i16, write: impl FnOnce(&mut Writer)) -> Bytes {
     w.into_bytes()
 }
 
-/// Reads a value behind its version. `None`: a version that is not ours; `Some(None)`: a tombstone.
+/// Reads a version-prefixed value. `None` means an unsupported version and `Some(None)` a tombstone.
 fn versioned<T>(
     value: Option<&Bytes>,
     version_max: i16,
@@ -228,7 +228,7 @@ fn encode_classic(value: &ClassicMetadata) -> Bytes {
     prefixed(GROUP_VERSION, |w| message.encode(w, GROUP_VERSION))
 }
 
-/// A member of a record without a rebalance timeout has its session timeout for one.
+/// Version 0 has no rebalance timeout, so the session timeout is used instead.
 fn decode_classic(reader: &mut Reader, version: i16) -> Decoded<ClassicMetadata> {
     let message = GroupMetadataValue::decode(reader, version)?;
     let members = message.members.into_iter().map(|member| ClassicMemberMetadata {

@@ -1,4 +1,4 @@
-//! What a group coordinator is told by its operator.
+//! The group coordinator's configuration.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -17,24 +17,24 @@ pub struct GroupConfig {
     pub max_session_timeout_ms: i32,
     /// `group.initial.rebalance.delay.ms`: how long the first rebalance of an empty group waits for more members.
     pub initial_rebalance_delay_ms: i32,
-    /// `group.max.size`: the most members of a classic group.
+    /// `group.max.size`: the maximum size of a classic group.
     pub max_size: usize,
-    /// How long a member that has no id yet may wait in its first JoinGroup.
+    /// How long a new member may wait in its first JoinGroup.
     pub new_member_join_timeout_ms: i32,
     /// `offset.metadata.max.bytes`: the longest metadata of a committed offset. In spite of the name it counts
     /// UTF-16 units, as Kafka does.
     pub offset_metadata_max: usize,
-    /// `offsets.retention.minutes`, in milliseconds: how long an offset outlives its group's use of it.
+    /// `offsets.retention.minutes`, in milliseconds: how long an offset is kept after its group stops using it.
     pub offsets_retention_ms: i64,
-    /// `offsets.retention.check.interval.ms`: how often offsets are looked at for their age.
+    /// `offsets.retention.check.interval.ms`: how often offsets are checked for expiration.
     pub offsets_retention_check_interval_ms: i64,
-    /// `group.consumer.max.size`: the most members of a consumer group.
+    /// `group.consumer.max.size`: the maximum size of a consumer group.
     pub consumer_max_size: usize,
     /// `group.consumer.assignors`: the assignors that members may name, the default first.
     pub consumer_assignors: Vec<Assignor>,
     /// `group.consumer.migration.policy`: which conversions between classic and consumer groups are allowed.
     pub migration_policy: MigrationPolicy,
-    /// The timings of consumer groups that have none of their own.
+    /// The default timings for consumer groups.
     pub consumer: ConsumerGroupConfig,
     /// Group settings (resource type 32) by group.
     pub consumer_by_group: BTreeMap<GroupId, ConsumerGroupConfig>,
@@ -66,12 +66,12 @@ impl GroupConfig {
         self.consumer_by_group.get(group).unwrap_or(&self.consumer)
     }
 
-    /// The assignor that a member gets that names none.
+    /// The assignor used if no member requests one.
     pub fn default_assignor(&self) -> Assignor {
         self.consumer_assignors.first().copied().unwrap_or(Assignor::Uniform)
     }
 
-    /// The assignor of that name, if members may name it.
+    /// The assignor with this name, if it is enabled.
     pub fn assignor(&self, name: &str) -> Option<Assignor> {
         self.consumer_assignors.iter().copied().find(|assignor| assignor.name() == name)
     }
@@ -86,11 +86,11 @@ impl GroupConfig {
 /// The timings of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ConsumerGroupConfig {
-    /// `consumer.session.timeout.ms`: a member that is silent for so long is put out.
+    /// `consumer.session.timeout.ms`: a member that is silent for this long is removed.
     pub session_timeout_ms: i32,
     /// `consumer.heartbeat.interval.ms`: how often members are told to send heartbeats.
     pub heartbeat_interval_ms: i32,
-    /// `consumer.assignment.interval.ms`: the least time between two target assignments.
+    /// `consumer.assignment.interval.ms`: the minimum time between two target assignments.
     pub assignment_interval_ms: i32,
 }
 

@@ -136,7 +136,7 @@ impl GroupShard {
         }
     }
 
-    /// The log has been read: sessions start, and groups that are larger than they may be now rebalance.
+    /// Runs after loading: starts sessions, and rebalances groups that exceed the current size limit.
     fn start(&self, now: Now, token: Token) -> GroupDecision {
         let mut decision = Decision::answer(token, Reply::Done);
         decision.soft.push(Soft::Loaded);

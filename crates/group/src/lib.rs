@@ -1,29 +1,28 @@
-//! The group coordinator: who is in a group, what each member reads, and how far the group has come.
+//! The group coordinator: membership, partition assignment and committed offsets.
 //!
-//! One [`GroupShard`] is one partition of `__consumer_offsets`. It speaks two protocols for membership, the classic one
-//! (members join, one of them assigns, all sync) and the consumer protocol of KIP-848 (the coordinator assigns), and
-//! keeps committed offsets, also those that are part of a producer's transaction.
+//! One [`GroupShard`] is one partition of `__consumer_offsets`. It supports two membership protocols, the classic one
+//! (members join, one of them assigns, all sync) and the consumer protocol of KIP-848 (the coordinator assigns). It
+//! also stores committed offsets, including transactional ones.
 //!
 //! ```text
 //!  request ──► decide ──► records ──► log ──► replay ──► Durable   offsets, pending offsets, generations, epochs
 //!                   └───► soft    ──────────► absorb ──► Volatile  sessions, members that wait, timers
-//!                   └───► replies, perhaps to requests that have waited long
+//!                   └───► replies, including replies to parked requests
 //! ```
 //!
 //! Invariants
 //! - G1: [`Durable`] changes by replaying records alone, so live state equals replayed state after every step.
-//! - G2: a classic group that is Stable or Empty is what its last record says.
-//! - G3: whoever waits in JoinGroup waits for a running timer, and whoever waits in SyncGroup as well; every other
-//!   member's session has an end.
-//! - G4: an offset of an open transaction counts for nobody until its commit marker, and then only where no later
-//!   record counts (`transaction-coordinator trap 31`).
-//! - G5: generations and group epochs never go back while a group has members, also from one protocol to the other.
-//! - G6: a partition is owned by at most one member of a consumer group, counting those that must still give it up.
+//! - G2: a classic group that is Stable or Empty matches its last record.
+//! - G3: every parked JoinGroup or SyncGroup is bounded by a running timer, and every other member has a session timer.
+//! - G4: a transactional offset takes effect only at its commit marker, and only if no later record has already taken
+//!   effect (`coordinator trap 31`).
+//! - G5: generations and group epochs never decrease while a group has members, even across an upgrade or downgrade.
+//! - G6: a partition is owned by at most one member of a consumer group, including while it is pending revocation.
 //!
-//! Differs from Kafka: an offset counts for the topic id it was committed for, however a request names the topic; an
-//! all-topics fetch with `require_stable` names partitions that have nothing but a pending offset; regular expressions
-//! are matched within the request; a rebalance's time runs from its start, not from its last join; a request that waits
-//! is answered when a later one of the same member takes its place.
+//! Differs from Kafka: an offset applies only to the topic id it was committed for, even if a request names the topic.
+//! An all-topics fetch with `require_stable` includes partitions that have only a pending offset. Regular expressions
+//! are resolved during the request. The rebalance timeout runs from the start of the rebalance, not from the last join.
+//! A parked request gets a response when a later one from the same member replaces it.
 
 #![no_std]
 
@@ -78,5 +77,5 @@ pub use topics::{TopicFacts, Topics};
 pub type GroupId = Arc<str>;
 /// A member's id within its group.
 pub type MemberId = Arc<str>;
-/// The name of a static member, which outlives its member ids.
+/// A static member's `group.instance.id`, which outlives its member ids.
 pub type InstanceId = Arc<str>;

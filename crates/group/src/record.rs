@@ -1,4 +1,4 @@
-//! What is kept in `__consumer_offsets`, one value per record.
+//! The records in `__consumer_offsets`.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -36,18 +36,18 @@ pub enum GroupRecord {
         /// The epoch.
         value: Option<ConsumerGroupEpoch>,
     },
-    /// Kafka 4.0 kept the topics of a group here (type 4). Only ever deleted.
+    /// Kafka 4.0 kept the topics of a group here (type 4). Only tombstones are written.
     ConsumerGroupPartitionMetadata {
         /// The group.
         group: GroupId,
     },
-    /// A member of a consumer group, as it described itself (type 5).
+    /// The metadata of a consumer group member (type 5).
     ConsumerGroupMember {
         /// The group.
         group: GroupId,
         /// The member.
         member: MemberId,
-        /// How it is.
+        /// Its metadata.
         value: Option<ConsumerMemberMetadata>,
     },
     /// A consumer group has a new target assignment (type 6).
@@ -57,25 +57,25 @@ pub enum GroupRecord {
         /// Its epoch.
         value: Option<TargetAssignmentEpoch>,
     },
-    /// What a member shall own (type 7).
+    /// A member's target assignment (type 7).
     TargetAssignmentMember {
         /// The group.
         group: GroupId,
         /// The member.
         member: MemberId,
-        /// What it shall own.
+        /// Its target assignment.
         value: Option<Assignment>,
     },
-    /// What a member owns (type 8).
+    /// A member's current assignment (type 8).
     CurrentAssignment {
         /// The group.
         group: GroupId,
         /// The member.
         member: MemberId,
-        /// What it owns.
+        /// Its current assignment.
         value: Option<CurrentAssignment>,
     },
-    /// The topics that a regular expression stands for (type 16).
+    /// The topics that a regular expression resolves to (type 16).
     RegularExpression {
         /// The group.
         group: GroupId,
@@ -98,18 +98,19 @@ pub struct CommittedOffset {
     pub offset: Offset,
     /// The leader epoch of the last record read, or none.
     pub leader_epoch: LeaderEpoch,
-    /// The client's own words.
+    /// Client-defined metadata.
     pub metadata: Arc<str>,
     /// When it was committed.
     pub commit_timestamp: Millis,
-    /// When it expires, if the client said so. Then leader epoch and topic id are not kept (value version 1).
+    /// The expiry time, if the client set one. The record then uses value version 1, which has no leader epoch or topic
+    /// id.
     pub expire_timestamp: Option<Millis>,
     /// The topic's id, or [`Uuid::ZERO`].
     pub topic_id: Uuid,
 }
 
 impl CommittedOffset {
-    /// The offset as the log can hold it: with an expiry of its own it has neither leader epoch nor topic id.
+    /// The offset as the log stores it: an explicit expiry time drops the leader epoch and topic id.
     pub fn as_logged(self) -> Self {
         match self.expire_timestamp {
             Some(_) => Self { leader_epoch: LeaderEpoch::NONE, topic_id: Uuid::ZERO, ..self },
@@ -123,14 +124,14 @@ impl CommittedOffset {
 pub struct ConsumerGroupEpoch {
     /// Counts the changes of members, subscriptions and topics.
     pub epoch: i32,
-    /// Over the topics it is subscribed to, as they were; 0 for none.
+    /// A hash of the subscribed topics' metadata at this epoch; 0 if there are none.
     pub metadata_hash: i64,
 }
 
-/// A member of a consumer group, as it described itself.
+/// A consumer group member's subscription and client details.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConsumerMemberMetadata {
-    /// Its static name.
+    /// Its instance id.
     pub instance_id: Option<InstanceId>,
     /// Its rack.
     pub rack_id: Option<Arc<str>>,
@@ -138,11 +139,11 @@ pub struct ConsumerMemberMetadata {
     pub client_id: Arc<str>,
     /// Its client's address.
     pub client_host: Arc<str>,
-    /// The topics it asked for by name.
+    /// The topics it subscribes to by name.
     pub subscribed_topic_names: BTreeSet<TopicName>,
-    /// The expression it asked with; empty for none.
+    /// Its subscription regular expression, or empty.
     pub subscribed_topic_regex: Arc<str>,
-    /// Milliseconds it may take to give up partitions.
+    /// Milliseconds it may take to revoke partitions.
     pub rebalance_timeout_ms: i32,
     /// The assignor it asked for.
     pub server_assignor: Option<Arc<str>>,
@@ -150,12 +151,12 @@ pub struct ConsumerMemberMetadata {
     pub classic: Option<ClassicMemberProtocols>,
 }
 
-/// What a classic member of a consumer group brought with its JoinGroup.
+/// The JoinGroup fields of a classic member in a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClassicMemberProtocols {
-    /// Milliseconds it may be silent.
+    /// Its session timeout in milliseconds.
     pub session_timeout_ms: i32,
-    /// The protocols it knows, best first, with its metadata for each.
+    /// Its supported protocols in order of preference, with its metadata for each.
     pub protocols: Vec<(Arc<str>, KeptBytes)>,
 }
 
@@ -164,51 +165,51 @@ pub struct ClassicMemberProtocols {
 pub struct TargetAssignmentEpoch {
     /// The group epoch that it was made for.
     pub epoch: i32,
-    /// When it was made; 0 for "at no time that counts".
+    /// When it was computed; 0 if the next one need not wait for the assignment interval.
     pub timestamp: Millis,
 }
 
-/// How far a member has come towards its target.
+/// A member's reconciliation state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MemberState {
-    /// It has what it shall have at its epoch.
+    /// It has the target assignment for its epoch.
     Stable,
-    /// It has to give up partitions.
+    /// It has to revoke partitions.
     UnrevokedPartitions,
     /// It waits for partitions that others hold.
     UnreleasedPartitions,
 }
 
-/// What a member owns.
+/// A member's current assignment.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct CurrentAssignment {
     /// Its epoch.
     pub member_epoch: i32,
-    /// The one before.
+    /// Its previous epoch.
     pub previous_member_epoch: i32,
-    /// How far it is.
+    /// Its reconciliation state.
     pub state: MemberState,
-    /// What it may own.
+    /// Its assigned partitions.
     pub assigned: EpochAssignment,
-    /// What it must give up.
+    /// The partitions it must revoke.
     pub pending_revocation: EpochAssignment,
 }
 
-/// The topics that a regular expression stands for.
+/// The topics that a regular expression resolves to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ResolvedRegex {
     /// Their names.
     pub topics: BTreeSet<TopicName>,
     /// The version of the metadata they were found in.
     pub version: i64,
-    /// When.
+    /// When the expression was resolved.
     pub timestamp: Millis,
 }
 
 /// A classic group in the log: its last complete generation. A group that only keeps offsets has the default.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClassicMetadata {
-    /// The kind of protocol; empty if there never was a member.
+    /// The protocol type; empty if there never was a member.
     pub protocol_type: Arc<str>,
     /// The generation.
     pub generation: i32,
@@ -216,7 +217,7 @@ pub struct ClassicMetadata {
     pub protocol_name: Option<Arc<str>>,
     /// The leader.
     pub leader: Option<MemberId>,
-    /// When the group came into its state, or none.
+    /// When the group entered its current state, or −1.
     pub current_state_timestamp: Millis,
     /// The members.
     pub members: Vec<ClassicMemberMetadata>,
@@ -227,19 +228,19 @@ pub struct ClassicMetadata {
 pub struct ClassicMemberMetadata {
     /// Its id.
     pub member_id: MemberId,
-    /// Its static name.
+    /// Its instance id.
     pub instance_id: Option<InstanceId>,
     /// Its client's id.
     pub client_id: Arc<str>,
     /// Its client's address.
     pub client_host: Arc<str>,
-    /// Milliseconds it may take to rejoin.
+    /// Its rebalance timeout in milliseconds.
     pub rebalance_timeout_ms: i32,
-    /// Milliseconds it may be silent.
+    /// Its session timeout in milliseconds.
     pub session_timeout_ms: i32,
     /// Its metadata for the chosen protocol.
     pub subscription: KeptBytes,
-    /// What the leader gave it.
+    /// Its assignment from the leader.
     pub assignment: KeptBytes,
 }
 

@@ -1,4 +1,4 @@
-//! Why a group coordinator refuses.
+//! The reasons for which a group coordinator rejects a request.
 
 use alloc::format;
 use alloc::string::String;
@@ -19,11 +19,11 @@ pub enum GroupRefusal {
         /// The group.
         group: GroupId,
     },
-    /// A classic group does not become a consumer group.
+    /// A classic group cannot be upgraded to a consumer group.
     CannotUpgrade {
         /// The group.
         group: GroupId,
-        /// Why: the end of the sentence that says so.
+        /// The reason, phrased to complete the error message.
         why: &'static str,
     },
     /// The group has no such member.
@@ -31,21 +31,21 @@ pub enum GroupRefusal {
         /// The member's id.
         member_id: MemberId,
     },
-    /// The static name belongs to another member id.
+    /// The instance id belongs to another member id.
     FencedInstanceId {
-        /// The member id of the request, which has lost the name.
+        /// The fenced member id from the request.
         member_id: MemberId,
     },
     /// The generation is not the group's.
     IllegalGeneration {
-        /// The group's.
+        /// The current generation.
         expected: i32,
-        /// The request's.
+        /// The generation in the request.
         found: i32,
     },
     /// The group is between two generations.
     RebalanceInProgress,
-    /// No protocol, another type, or nothing in common.
+    /// The protocols are missing, have the wrong type, or include none that the group supports.
     InconsistentGroupProtocol,
     /// The session timeout is out of bounds.
     InvalidSessionTimeout,
@@ -53,35 +53,35 @@ pub enum GroupRefusal {
     NonEmptyGroup,
     /// The group is full.
     GroupMaxSizeReached,
-    /// The request breaks a rule of its own.
+    /// The request is invalid regardless of the group's state.
     InvalidRequest(&'static str),
-    /// The member epoch is not one the member may have.
+    /// The heartbeat's member epoch is not valid for this member.
     FencedMemberEpoch {
-        /// The member's.
+        /// The member's current epoch.
         expected: i32,
-        /// The request's.
+        /// The epoch in the request.
         found: i32,
     },
     /// The member epoch is older or newer than the member's.
     StaleMemberEpoch {
-        /// The member's.
+        /// The member's current epoch.
         expected: i32,
-        /// The request's.
+        /// The epoch in the request.
         found: i32,
     },
-    /// Another member holds the static name.
+    /// Another member holds the instance id.
     UnreleasedInstanceId {
-        /// Who holds it.
+        /// The member that holds it.
         holder: MemberId,
     },
     /// No such assignor.
     UnsupportedAssignor {
-        /// The ones there are.
+        /// The supported assignors.
         supported: Arc<str>,
     },
     /// The expression does not parse.
     InvalidRegularExpression {
-        /// Why.
+        /// The parser's error message.
         why: Arc<str>,
     },
     /// A member of a consumer group commits with a version that has no member epoch.
@@ -113,11 +113,11 @@ impl Refusal for GroupRefusal {
 }
 
 impl GroupRefusal {
-    /// What the answer says in words, where it has room for them.
+    /// The error message, for responses that have such a field.
     pub fn message(&self) -> Option<String> {
         match self {
             Self::GroupIdNotFound { group } => Some(format!("Group {group} not found.")),
-            // Kafka's words: its tests, and tools like them, read these.
+            // This is Kafka's wording, because its tests and some tools match on it.
             Self::CannotUpgrade { group, why } => {
                 Some(format!("Cannot upgrade classic group {group} to consumer group because {why}."))
             }
@@ -150,7 +150,7 @@ impl GroupRefusal {
     }
 }
 
-/// The code of an answer.
+/// The error code for a result.
 pub(crate) fn code_of<T>(result: &Result<T, GroupRefusal>) -> ErrorCode {
     result.as_ref().map_or_else(|refusal| refusal.code(), |_| ErrorCode::None)
 }

@@ -1,4 +1,4 @@
-//! What a group coordinator answers.
+//! The replies of a group shard.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -11,7 +11,7 @@ use fencepost_types::{
 
 use crate::{GroupId, InstanceId, MemberId};
 
-/// One answer.
+/// A reply to a group request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
     /// To JoinGroup.
@@ -30,7 +30,7 @@ pub enum Reply {
     OffsetDelete(Vec<TopicErrors>),
     /// To DescribeGroups, in the order of the request.
     Describe(Vec<DescribedGroup>),
-    /// To ListGroups, by name.
+    /// To ListGroups, sorted by group id.
     List(Vec<ListedGroup>),
     /// To DeleteGroups, in the order of the request.
     Delete(Vec<(GroupId, ErrorCode)>),
@@ -38,22 +38,22 @@ pub enum Reply {
     ConsumerHeartbeat(ConsumerHeartbeatReply),
     /// To ConsumerGroupDescribe, in the order of the request.
     ConsumerDescribe(Vec<DescribedConsumerGroup>),
-    /// To TopicsDeleted: where the next request goes on; `None` when all offsets were looked at.
+    /// To TopicsDeleted: where the next request resumes, or `None` if all offsets were examined.
     OffsetsForgotten(Option<(GroupId, TopicPartition)>),
-    /// To what has nothing to say.
+    /// To a request that has no result.
     Done,
 }
 
-/// The answer to JoinGroup.
+/// The reply to JoinGroup.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct JoinReply {
-    /// What went wrong.
+    /// The error code.
     pub error: ErrorCode,
     /// The generation, or −1.
     pub generation: i32,
-    /// The kind of protocol. Version 7 and later show it; null there on error.
+    /// The protocol type, sent from version 7 on; null on error.
     pub protocol_type: Option<Arc<str>>,
-    /// The protocol that was chosen. Versions below 7 show an empty one for null.
+    /// The protocol that was chosen. Versions below 7 send an empty string for null.
     pub protocol_name: Option<Arc<str>>,
     /// The leader's id, or empty.
     pub leader: MemberId,
@@ -70,42 +70,42 @@ pub struct JoinReply {
 pub struct JoinedMember {
     /// Its id.
     pub member_id: MemberId,
-    /// Its static name.
+    /// Its instance id.
     pub instance_id: Option<InstanceId>,
     /// Its metadata for the chosen protocol.
     pub metadata: KeptBytes,
 }
 
-/// The answer to SyncGroup.
+/// The reply to SyncGroup.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SyncReply {
-    /// What went wrong.
+    /// The error code.
     pub error: ErrorCode,
-    /// The kind of protocol; null on error.
+    /// The protocol type; null on error.
     pub protocol_type: Option<Arc<str>>,
     /// The protocol; null on error.
     pub protocol_name: Option<Arc<str>>,
-    /// What the leader gave this member.
+    /// This member's assignment from the leader.
     pub assignment: KeptBytes,
 }
 
-/// The answer to LeaveGroup.
+/// The reply to LeaveGroup.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LeaveReply {
-    /// What went wrong; below version 3 the one member's error.
+    /// The error code. Below version 3 it is the single member's error.
     pub error: ErrorCode,
     /// From version 3 on, per member in the order of the request.
     pub members: Vec<LeftMember>,
 }
 
-/// What became of a member that wanted to leave.
+/// The result for one leaving member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LeftMember {
-    /// Its id as the request had it.
+    /// Its id from the request.
     pub member_id: MemberId,
-    /// Its static name as the request had it.
+    /// Its instance id from the request.
     pub instance_id: Option<InstanceId>,
-    /// What went wrong.
+    /// The error code.
     pub error: ErrorCode,
 }
 
@@ -114,9 +114,9 @@ pub struct LeftMember {
 pub struct TopicErrors {
     /// The topic.
     pub topic: TopicName,
-    /// Its id as the request had it.
+    /// Its id from the request.
     pub topic_id: Uuid,
-    /// What went wrong for each partition.
+    /// The error code for each partition.
     pub partitions: Vec<(PartitionIndex, ErrorCode)>,
 }
 
@@ -125,7 +125,7 @@ pub struct TopicErrors {
 pub struct TopicFetched {
     /// The topic.
     pub topic: TopicName,
-    /// Its id as the request had it, or, when everything was asked for, as it was when the offset was committed.
+    /// The topic id from the request or, for an all-topics fetch, from the committed offset.
     pub topic_id: Uuid,
     /// The partitions.
     pub partitions: Vec<PartitionFetched>,
@@ -142,12 +142,12 @@ pub struct PartitionFetched {
     pub offset: Offset,
     /// The leader epoch that was committed with it, or −1.
     pub leader_epoch: LeaderEpoch,
-    /// The client's own words.
+    /// Client-defined metadata.
     pub metadata: Arc<str>,
 }
 
 impl PartitionFetched {
-    /// Nothing committed, or not to be told yet.
+    /// The result for a partition with no committed offset, or an unstable one.
     pub fn nothing(partition: PartitionIndex, error: ErrorCode) -> Self {
         Self {
             partition,
@@ -164,13 +164,13 @@ impl PartitionFetched {
 pub struct DescribedGroup {
     /// The group.
     pub group: GroupId,
-    /// What went wrong.
+    /// The error code.
     pub error: ErrorCode,
-    /// Said from version 6 on.
+    /// The error message, sent from version 6 on.
     pub error_message: Option<String>,
-    /// The state's name; `Dead` for a group that is not there.
+    /// The state's name; `Dead` for an unknown group.
     pub state: &'static str,
-    /// The kind of protocol, or empty.
+    /// The protocol type, or empty.
     pub protocol_type: Arc<str>,
     /// The protocol of a stable group, or empty.
     pub protocol: Arc<str>,
@@ -183,7 +183,7 @@ pub struct DescribedGroup {
 pub struct DescribedMember {
     /// Its id.
     pub member_id: MemberId,
-    /// Its static name.
+    /// Its instance id.
     pub instance_id: Option<InstanceId>,
     /// Its client's id.
     pub client_id: Arc<str>,
@@ -200,7 +200,7 @@ pub struct DescribedMember {
 pub struct ListedGroup {
     /// The group.
     pub group: GroupId,
-    /// The kind of protocol, or empty.
+    /// The protocol type, or empty.
     pub protocol_type: Arc<str>,
     /// The state's name.
     pub state: &'static str,
@@ -211,7 +211,7 @@ pub struct ListedGroup {
 /// Partitions by topic id.
 pub type PartitionsByTopic = BTreeMap<Uuid, Vec<PartitionIndex>>;
 
-/// The answer to ConsumerGroupHeartbeat.
+/// The reply to ConsumerGroupHeartbeat.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConsumerHeartbeatReply {
     /// The member's id.
@@ -220,7 +220,7 @@ pub struct ConsumerHeartbeatReply {
     pub member_epoch: i32,
     /// Milliseconds until the next heartbeat.
     pub heartbeat_interval_ms: i32,
-    /// What the member shall own; null is unchanged.
+    /// The member's assignment; null means unchanged.
     pub assignment: Option<PartitionsByTopic>,
 }
 
@@ -229,9 +229,9 @@ pub struct ConsumerHeartbeatReply {
 pub struct DescribedConsumerGroup {
     /// The group.
     pub group: GroupId,
-    /// What went wrong; then the rest is empty.
+    /// The error code. On error the other fields are empty.
     pub error: ErrorCode,
-    /// And in words.
+    /// The error message.
     pub error_message: Option<String>,
     /// The state's name, or empty.
     pub state: &'static str,
@@ -250,7 +250,7 @@ pub struct DescribedConsumerGroup {
 pub struct DescribedConsumerMember {
     /// Its id.
     pub member_id: MemberId,
-    /// Its static name.
+    /// Its instance id.
     pub instance_id: Option<InstanceId>,
     /// Its rack.
     pub rack_id: Option<Arc<str>>,
@@ -260,13 +260,13 @@ pub struct DescribedConsumerMember {
     pub client_id: Arc<str>,
     /// Its client's address.
     pub client_host: Arc<str>,
-    /// The topics it asked for by name.
+    /// The topics it subscribes to by name.
     pub subscribed_topic_names: Vec<TopicName>,
-    /// The expression it asked with, or null.
+    /// Its subscription regular expression, or null.
     pub subscribed_topic_regex: Option<Arc<str>>,
-    /// What it owns.
+    /// Its current assignment.
     pub assignment: Vec<DescribedPartitions>,
-    /// What it shall own.
+    /// Its target assignment.
     pub target_assignment: Vec<DescribedPartitions>,
     /// Whether it uses the classic protocol; version 1 and later show it as 0 (classic) or 1.
     pub is_classic: bool,

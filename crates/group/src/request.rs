@@ -1,5 +1,5 @@
-//! What a group coordinator can be asked, in its own types. Rules that depend on the version of an API take it from
-//! `api_version`; everything else about versions is the translator's.
+//! The requests of a group shard. Rules that depend on the API version read `api_version`. The broker's handlers deal
+//! with all other version differences.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -12,46 +12,47 @@ use fencepost_types::{
 
 use crate::{GroupId, InstanceId, MemberId, Topics};
 
-/// One question to the coordinator of some groups.
+/// A request to a group shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Request {
-    /// A classic member wants in, or joins the next generation. Answered by [`crate::Reply::Join`], perhaps later.
+    /// A classic member joins or rejoins. The reply is [`crate::Reply::Join`], perhaps later.
     JoinGroup(JoinGroup),
-    /// A classic member asks for its assignment; the leader brings all of them. Answered by [`crate::Reply::Sync`],
+    /// A classic member asks for its assignment; the leader supplies all of them. The reply is [`crate::Reply::Sync`],
     /// perhaps later.
     SyncGroup(SyncGroup),
-    /// A classic member is alive. Answered by [`crate::Reply::Heartbeat`].
+    /// A classic member renews its session. The reply is [`crate::Reply::Heartbeat`].
     Heartbeat(Heartbeat),
-    /// Members of a classic group leave. Answered by [`crate::Reply::Leave`].
+    /// Members of a classic group leave. The reply is [`crate::Reply::Leave`].
     LeaveGroup(LeaveGroup),
-    /// Offsets are committed. Answered by [`crate::Reply::Commit`].
+    /// Offsets are committed. The reply is [`crate::Reply::Commit`].
     OffsetCommit(OffsetCommit),
-    /// Offsets are committed as part of a transaction, which the caller has verified. Answered by
+    /// Offsets are committed as part of a transaction, which the caller has verified. The reply is
     /// [`crate::Reply::Commit`].
     TxnOffsetCommit(TxnOffsetCommit),
-    /// Committed offsets are read. Answered by [`crate::Reply::Fetch`].
+    /// Committed offsets are read. The reply is [`crate::Reply::Fetch`].
     OffsetFetch(OffsetFetch),
-    /// Committed offsets are deleted. Answered by [`crate::Reply::OffsetDelete`].
+    /// Committed offsets are deleted. The reply is [`crate::Reply::OffsetDelete`].
     OffsetDelete(OffsetDelete),
-    /// Answered by [`crate::Reply::Describe`].
+    /// The reply is [`crate::Reply::Describe`].
     DescribeGroups(DescribeGroups),
-    /// Answered by [`crate::Reply::List`].
+    /// The reply is [`crate::Reply::List`].
     ListGroups(ListGroups),
-    /// Answered by [`crate::Reply::Delete`].
+    /// The reply is [`crate::Reply::Delete`].
     DeleteGroups(DeleteGroups),
-    /// A member of a consumer group joins, is alive, or leaves. Answered by [`crate::Reply::ConsumerHeartbeat`].
+    /// A member of a consumer group joins, renews its session, or leaves. The reply is
+    /// [`crate::Reply::ConsumerHeartbeat`].
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeat),
-    /// Answered by [`crate::Reply::ConsumerDescribe`].
+    /// The reply is [`crate::Reply::ConsumerDescribe`].
     ConsumerGroupDescribe(ConsumerGroupDescribe),
-    /// The metadata has dropped topics: their offsets go. Answered by [`crate::Reply::OffsetsForgotten`].
+    /// Deletes the offsets of deleted topics. The reply is [`crate::Reply::OffsetsForgotten`].
     TopicsDeleted(TopicsDeleted),
-    /// Something is due. Answers whom it concerns; the tick itself is answered by [`crate::Reply::Done`].
+    /// Runs a due timer, which may reply to parked requests. The tick's own reply is [`crate::Reply::Done`].
     Tick,
 }
 
 impl Request {
-    /// The topics that the request is decided by, where it depends on them. The engine puts the newest there are in their
-    /// place under the shard's lock: what one request has seen of a deletion, each later one has seen as well.
+    /// The topic metadata that the request depends on, if any. The engine replaces it with the newest under the shard's
+    /// lock, so once one request has seen a deletion, all later ones see it too.
     pub fn existing_topics_mut(&mut self) -> Option<&mut Arc<Topics>> {
         match self {
             Self::JoinGroup(request) => Some(&mut request.topics),
@@ -73,7 +74,7 @@ impl Request {
     }
 }
 
-/// Who sends a request.
+/// The client that sent a request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Client {
     /// The client id of the request header.
@@ -85,10 +86,10 @@ pub struct Client {
 /// JoinGroup.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct JoinGroup {
-    /// Version 4 and later make a new member come back with the id it was given; from 9 on a static leader that
-    /// comes back may be told to skip the assignment.
+    /// Version 4 and later make a new member rejoin with the id it was given; from 9 on a static leader that rejoins
+    /// may be told to skip the assignment.
     pub api_version: i16,
-    /// Who asks.
+    /// The requesting client.
     pub client: Client,
     /// 128 fresh random bits, for a member id.
     pub fresh_member_suffix: Uuid,
@@ -96,17 +97,17 @@ pub struct JoinGroup {
     pub group: GroupId,
     /// The member's id, or empty.
     pub member_id: MemberId,
-    /// The static member's name.
+    /// The instance id of a static member.
     pub instance_id: Option<InstanceId>,
-    /// Milliseconds of silence until the member is put out.
+    /// The session timeout in milliseconds.
     pub session_timeout_ms: i32,
     /// Milliseconds the member may take to rejoin; version 0 has none and takes the session timeout.
     pub rebalance_timeout_ms: i32,
-    /// The kind of protocol, such as `consumer`.
+    /// The protocol type, such as `consumer`.
     pub protocol_type: Arc<str>,
-    /// The protocols the member knows, best first, with its metadata for each.
+    /// The member's supported protocols in order of preference, with its metadata for each.
     pub protocols: Vec<(Arc<str>, KeptBytes)>,
-    /// The topics there are.
+    /// The existing topics.
     pub topics: Arc<Topics>,
 }
 
@@ -121,9 +122,9 @@ pub struct SyncGroup {
     pub generation: i32,
     /// The member's id.
     pub member_id: MemberId,
-    /// The static member's name.
+    /// The instance id of a static member.
     pub instance_id: Option<InstanceId>,
-    /// The kind of protocol that the member thinks the group has.
+    /// The protocol type that the member thinks the group has.
     pub protocol_type: Option<Arc<str>>,
     /// The protocol that the member thinks was chosen.
     pub protocol_name: Option<Arc<str>>,
@@ -140,18 +141,18 @@ pub struct Heartbeat {
     pub generation: i32,
     /// The member's id.
     pub member_id: MemberId,
-    /// The static member's name.
+    /// The instance id of a static member.
     pub instance_id: Option<InstanceId>,
 }
 
 /// LeaveGroup.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LeaveGroup {
-    /// Below 3 one member leaves and its error is the answer's.
+    /// Below version 3 only one member leaves, and its error is the top-level error.
     pub api_version: i16,
     /// The group.
     pub group: GroupId,
-    /// Who leaves.
+    /// The leaving members.
     pub members: Vec<LeavingMember>,
 }
 
@@ -160,7 +161,7 @@ pub struct LeaveGroup {
 pub struct LeavingMember {
     /// The member's id, or empty.
     pub member_id: MemberId,
-    /// The static member's name.
+    /// The instance id of a static member.
     pub instance_id: Option<InstanceId>,
 }
 
@@ -169,11 +170,11 @@ pub struct LeavingMember {
 pub struct PartitionOffset {
     /// The partition.
     pub partition: PartitionIndex,
-    /// The offset to go on from. Not checked: negative ones are stored as they are.
+    /// The offset to resume from. Not checked: negative ones are stored as they are.
     pub offset: Offset,
     /// The leader epoch of the last record read, or none.
     pub leader_epoch: LeaderEpoch,
-    /// The client's own words; null counts as empty.
+    /// Client-defined metadata; null counts as empty.
     pub metadata: Option<Arc<str>>,
 }
 
@@ -188,14 +189,14 @@ pub struct TopicOffsets {
     pub partitions: Vec<PartitionOffset>,
 }
 
-/// Who commits, as the request says.
+/// The member identity in a commit request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Committer {
-    /// The generation or member epoch; −1 if the committer is no member.
+    /// The generation or member epoch; −1 if the committer is not a member.
     pub generation: i32,
     /// The member's id, or empty.
     pub member_id: MemberId,
-    /// The static member's name.
+    /// The instance id of a static member.
     pub instance_id: Option<InstanceId>,
 }
 
@@ -206,13 +207,13 @@ pub struct OffsetCommit {
     pub api_version: i16,
     /// The group.
     pub group: GroupId,
-    /// Who commits.
+    /// The committing member.
     pub committer: Committer,
-    /// Versions 2 to 4: how long to keep the offsets, in milliseconds; −1 is the coordinator's own retention.
+    /// Versions 2 to 4: how long to keep the offsets, in milliseconds; −1 is the broker's default.
     pub retention_ms: i64,
     /// The offsets.
     pub topics: Vec<TopicOffsets>,
-    /// The topics there are: an offset of one that has gone meanwhile is refused.
+    /// The existing topics. An offset for a topic that was deleted meanwhile is rejected.
     pub existing: Arc<Topics>,
 }
 
@@ -227,11 +228,11 @@ pub struct TxnOffsetCommit {
     pub producer_id: ProducerId,
     /// Its epoch.
     pub producer_epoch: ProducerEpoch,
-    /// Who commits.
+    /// The committing member.
     pub committer: Committer,
     /// The offsets.
     pub topics: Vec<TopicOffsets>,
-    /// The topics there are: an offset of one that has gone meanwhile is refused.
+    /// The existing topics. An offset for a topic that was deleted meanwhile is rejected.
     pub existing: Arc<Topics>,
 }
 
@@ -255,11 +256,11 @@ pub struct OffsetFetch {
     pub member_id: Option<MemberId>,
     /// The member's epoch, or −1.
     pub member_epoch: i32,
-    /// What to read; `None` is everything committed.
+    /// The partitions to fetch; `None` means all with committed offsets.
     pub topics: Option<Vec<TopicPartitions>>,
     /// Whether a pending offset makes a partition UNSTABLE_OFFSET_COMMIT.
     pub require_stable: bool,
-    /// The topics there are: the offset of one that is gone counts for nothing, whoever has its name now.
+    /// The existing topics. The offset of a deleted topic is ignored, even if its name was reused.
     pub existing: Arc<Topics>,
 }
 
@@ -277,32 +278,32 @@ pub struct OffsetDelete {
 pub struct DescribeGroups {
     /// From 6 on an unknown group is an error.
     pub api_version: i16,
-    /// The groups, of this coordinator.
+    /// The groups, all of which belong to this shard.
     pub groups: Vec<GroupId>,
 }
 
 /// ListGroups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ListGroups {
-    /// Names of states, letter case aside; empty is any.
+    /// State names, case-insensitive; empty matches all.
     pub states: Vec<Arc<str>>,
-    /// Names of group types, letter case aside; empty is any.
+    /// Group type names, case-insensitive; empty matches all.
     pub types: Vec<Arc<str>>,
 }
 
 /// DeleteGroups.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DeleteGroups {
-    /// The groups, of this coordinator.
+    /// The groups, all of which belong to this shard.
     pub groups: Vec<GroupId>,
 }
 
 /// ConsumerGroupHeartbeat. A null field means "as before".
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConsumerGroupHeartbeat {
-    /// In version 0 the coordinator makes the member id.
+    /// In version 0 the coordinator generates the member id.
     pub api_version: i16,
-    /// Who asks.
+    /// The requesting client.
     pub client: Client,
     /// 128 fresh random bits, for a member id.
     pub fresh_member_id: Uuid,
@@ -310,45 +311,45 @@ pub struct ConsumerGroupHeartbeat {
     pub group: GroupId,
     /// The member's id.
     pub member_id: MemberId,
-    /// The member's epoch: 0 joins, −1 leaves, −2 leaves for a while as a static member.
+    /// The member's epoch: 0 joins, −1 leaves, −2 leaves temporarily as a static member.
     pub member_epoch: i32,
-    /// The static member's name.
+    /// The instance id of a static member.
     pub instance_id: Option<InstanceId>,
     /// The member's rack.
     pub rack_id: Option<Arc<str>>,
-    /// Milliseconds the member may take to give up partitions; −1 is unchanged.
+    /// Milliseconds the member may take to revoke partitions; −1 is unchanged.
     pub rebalance_timeout_ms: i32,
-    /// The topics it wants.
+    /// The topics it subscribes to by name.
     pub subscribed_topic_names: Option<Vec<TopicName>>,
-    /// A regular expression for more of them; empty is none.
+    /// A regular expression for additional topics; empty means none.
     pub subscribed_topic_regex: Option<Arc<str>>,
     /// The assignor it wants.
     pub server_assignor: Option<Arc<str>>,
     /// The partitions it owns.
     pub owned_partitions: Option<BTreeMap<Uuid, Vec<PartitionIndex>>>,
-    /// The topics there are.
+    /// The existing topics.
     pub topics: Arc<Topics>,
 }
 
 /// ConsumerGroupDescribe.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConsumerGroupDescribe {
-    /// The groups, of this coordinator.
+    /// The groups, all of which belong to this shard.
     pub groups: Vec<GroupId>,
-    /// The topics there are.
+    /// The existing topics.
     pub topics: Arc<Topics>,
 }
 
-/// Topics are gone: so are their offsets, committed and pending, in every group. Asked after each deletion, and once
-/// when a coordinator has loaded its log, as a crash may have come between a deletion and its tombstones.
+/// Deletes the committed and pending offsets of deleted topics from all groups. Sent after each deletion, and once
+/// after loading, because a crash may have come between a deletion and its tombstones.
 ///
-/// One request writes a bounded number of tombstones; the answer says where the next one goes on.
+/// One request writes a bounded number of tombstones; the reply says where the next one resumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct TopicsDeleted {
-    /// The topics that were just deleted. An offset whose record has no topic id belongs to them by its name alone.
+    /// The topics that were just deleted. An offset whose record has no topic id is matched against these names.
     pub names: Vec<TopicName>,
-    /// The topics there are: an offset whose topic id is not among them goes.
+    /// The existing topics. An offset with any other topic id is deleted.
     pub existing: Arc<Topics>,
-    /// Where to go on; `None` from the beginning.
+    /// Where to resume; `None` starts at the beginning.
     pub after: Option<(GroupId, TopicPartition)>,
 }

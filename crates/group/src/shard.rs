@@ -12,7 +12,7 @@ use crate::state::durable::{Durable, Group};
 use crate::state::soft::Volatile;
 use crate::{ClassicMetadata, GroupConfig, GroupId, GroupRecord};
 
-/// The groups of one partition of `__consumer_offsets`. See the page of this crate.
+/// The groups of one partition of `__consumer_offsets`. See the crate documentation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct GroupShard {
     pub(crate) config: Arc<GroupConfig>,
@@ -20,12 +20,12 @@ pub struct GroupShard {
     pub(crate) volatile: Volatile,
 }
 
-/// A group as it is now. On the stack for as long as a decision takes.
+/// The result of looking up a group. It lives on the stack only for the duration of a decision.
 #[allow(clippy::large_enum_variant)]
 pub(crate) enum Found<'a> {
-    /// There is none.
+    /// The group does not exist.
     Nothing,
-    /// A classic group, as it lives or as the log has it.
+    /// A classic group, either in memory or restored from its persisted metadata.
     Classic(Cow<'a, ClassicGroup>),
     /// A consumer group.
     Consumer(&'a ConsumerGroup),
@@ -37,12 +37,12 @@ impl GroupShard {
         Self { config, durable: Durable::default(), volatile: Volatile::default() }
     }
 
-    /// Takes over changed settings. Timers that run keep their time.
+    /// Replaces the configuration. Running timers keep their deadlines.
     pub fn configure(&mut self, config: Arc<GroupConfig>) {
         self.config = config;
     }
 
-    /// What the log says, for comparison with another replay of it.
+    /// The durable state, for comparison with another replay of the log.
     pub fn durable(&self) -> &Durable {
         &self.durable
     }
@@ -63,8 +63,8 @@ impl GroupShard {
         }
     }
 
-    /// A classic group that is not in the log yet: it is written before anything else, without members, so that
-    /// what happens to it has a group to happen to.
+    /// A draft for a new classic group. It starts with an empty group record, so that the group exists in the durable
+    /// state before members join.
     pub(crate) fn new_classic_group(&self, now: Now, id: &GroupId) -> Draft<'_> {
         let mut draft = Draft::new(now, &self.config, ClassicGroup::new(id.clone(), now.wall));
         let value = ClassicMetadata { current_state_timestamp: now.wall, ..ClassicMetadata::default() };

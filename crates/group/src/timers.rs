@@ -1,4 +1,4 @@
-//! Everything that is waited for, in one ordered queue.
+//! All group timers, in one ordered queue.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -6,16 +6,16 @@ use fencepost_types::Nanos;
 
 use crate::{GroupId, MemberId};
 
-/// Something that becomes due by itself.
+/// Identifies a timer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timer {
     /// The group it belongs to.
     pub group: GroupId,
-    /// What becomes due.
+    /// The kind of timer.
     pub kind: TimerKind,
 }
 
-/// What becomes due.
+/// The timeout that a timer represents.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TimerKind {
     /// A classic group has waited long enough for its members to join.
@@ -24,7 +24,7 @@ pub enum TimerKind {
     Sync,
     /// A member has been silent for too long.
     Session(MemberId),
-    /// A member of a consumer group has not given up its partitions in time.
+    /// A member of a consumer group has not revoked its partitions in time.
     Revocation(MemberId),
     /// A classic member of a consumer group has not joined again in time.
     MemberJoin(MemberId),
@@ -47,21 +47,21 @@ pub struct Timers {
 }
 
 impl Timers {
-    /// Makes `timer` due at `at`, whatever it was before.
+    /// Sets `timer` to fire at `at`, replacing any earlier deadline.
     pub fn arm(&mut self, timer: Timer, at: Nanos) {
         self.disarm(&timer);
         self.queue.insert((at, timer.clone()));
         self.due.insert(timer, at);
     }
 
-    /// Forgets `timer`.
+    /// Cancels `timer`.
     pub fn disarm(&mut self, timer: &Timer) {
         if let Some((timer, at)) = self.due.remove_entry(timer) {
             self.queue.remove(&(at, timer));
         }
     }
 
-    /// Forgets every timer of `group`.
+    /// Cancels every timer of `group`.
     pub fn disarm_group(&mut self, group: &GroupId) {
         let first = TimerKind::Join.of(group);
         let of_group = self.due.range(first..).map(|(timer, _)| timer);
@@ -74,7 +74,7 @@ impl Timers {
         self.due.get(timer).copied()
     }
 
-    /// What is due first.
+    /// The earliest timer.
     pub fn first(&self) -> Option<&(Nanos, Timer)> {
         self.queue.first()
     }
@@ -92,7 +92,7 @@ impl Timers {
 mod tests {
     use super::*;
 
-    /// Arming again moves a timer; a group's timers go together and leave its neighbours alone.
+    /// Arming a timer again moves it. Cancelling a group's timers does not affect other groups.
     #[test]
     fn the_queue_follows_what_is_armed() {
         let mut timers = Timers::default();

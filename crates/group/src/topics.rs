@@ -1,8 +1,8 @@
-//! What a group has to know of topics.
+//! The topic metadata that the group coordinator needs.
 
 use fencepost_types::{SharedMap, TopicName, Uuid};
 
-/// The topics there are, as the metadata said at one moment.
+/// The existing topics at one metadata version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Topics {
     version: i64,
@@ -20,15 +20,15 @@ pub struct TopicFacts {
 }
 
 impl Topics {
-    /// The topics as of `version`: any number that differs when the topics do, such as the metadata offset.
+    /// The topics as of `version`: any number that increases when the topics change, such as the metadata offset.
     pub fn new(version: i64, topics: impl IntoIterator<Item = (TopicName, TopicFacts)>) -> Self {
         let by_name: SharedMap<TopicName, TopicFacts> = topics.into_iter().collect();
         let by_id = by_name.iter().map(|(name, facts)| (facts.id, name.clone())).collect();
         Self { version, by_name, by_id }
     }
 
-    /// The same as of `version`, without the topics `gone` and with those in `put`: new ones, or with more partitions. Costs as
-    /// much as there is in the two.
+    /// A copy at `version`, with the topics in `gone` removed and those in `put` added or updated. The cost is
+    /// proportional to the number of changes.
     pub fn changed(
         &self,
         version: i64,
@@ -48,7 +48,7 @@ impl Topics {
         changed
     }
 
-    /// Tells two views apart.
+    /// The version of this metadata.
     pub fn version(&self) -> i64 {
         self.version
     }
@@ -63,8 +63,8 @@ impl Topics {
         self.by_id.get(&id)
     }
 
-    /// Whether an offset committed for the topic `id` counts. One without an id was written by an older coordinator, or has
-    /// an expiry of its own.
+    /// Whether an offset committed for topic `id` is valid. A zero id always is: such an offset was written by an older
+    /// coordinator or has an explicit expiry time.
     pub(crate) fn has(&self, id: Uuid) -> bool {
         id.is_zero() || self.by_id.contains_key(&id)
     }

@@ -1,5 +1,5 @@
 //! A partition of `__consumer_offsets` that Kafka 4.4.0 wrote: every kind of record that a group leaves, transactional
-//! commits with their markers, and records of groups that are not ours to read.
+//! commits with their markers, and records of unsupported group types.
 
 use std::sync::Arc;
 
@@ -110,7 +110,7 @@ fn records_are_written_as_kafka_writes_them() {
     assert_eq!((ours, skipped), (118, 18));
 }
 
-/// Offsets after the log: committed, aborted, still pending, overtaken (coordinator trap 31), deleted.
+/// Offsets after replaying the log: committed, aborted, still pending, overtaken (coordinator trap 31), deleted.
 /// Covers: coordinator trap 31, golden/offsets, groups/kafka-offsets
 #[test]
 fn offsets_are_those_of_kafka() {
@@ -144,7 +144,7 @@ fn offsets_are_those_of_kafka() {
     }
 }
 
-/// The groups after the log, their types and states. (Kafka's streams group is unknown here but for its offsets.)
+/// The groups, types and states after replaying the log. Only the offsets of Kafka's streams group are loaded.
 /// Covers: golden/offsets, groups/kafka-groups
 #[test]
 fn groups_are_those_of_kafka() {
@@ -172,12 +172,12 @@ fn groups_are_those_of_kafka() {
     );
 }
 
-/// A consumer's member is stable at 0, and so on; groups of Kafka Streams, whose states begin at 1, are not read as such
-/// (storage-formats trap 26).
+/// A consumer group member's Stable state is encoded as 0. Streams groups, whose states begin at 1, are not decoded as
+/// consumer groups (storage-formats trap 26).
 /// Covers: storage-formats trap 26, groups/member-states
 #[test]
 fn a_stable_member_has_state_0() {
-    /// Behind the value's version and two epochs.
+    /// The state follows the value's version and two epochs.
     const STATE_AT: usize = 2 + 4 + 4;
     let mut states = Vec::new();
     for (_, key, value) in records() {
@@ -204,8 +204,8 @@ fn a_stable_member_has_state_0() {
     assert!(!read.is_empty() && read.iter().all(Option::is_none));
 }
 
-/// Committed offsets of every version are read: 1 with an expiry, 3 with a leader epoch, 4 with the topic's id in a tag, among
-/// tags that are not known. A later version is not guessed at (storage-formats trap 28, §17).
+/// Committed offsets of every version are read: 1 with an expiry, 3 with a leader epoch, 4 with the topic's id in a
+/// tag, among tags that are not known. A later version is skipped (storage-formats trap 28, §17).
 /// Covers: storage-formats trap 28, groups/offset-value-versions
 #[test]
 fn offsets_of_every_version_are_read() {

@@ -1,5 +1,4 @@
-//! Issue 12, A4: offsets do not outlive their topic, whether their tombstones have been written yet or not, and whoever
-//! has the topic's name now.
+//! Offsets do not outlive their topic, even before their tombstones are written or after the topic's name is reused.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +26,7 @@ impl Log {
         Self { shard: GroupShard::new(Arc::new(GroupConfig::default())), end: 0 }
     }
 
-    /// Asks, appends and replays; answers the reply and how many records were written.
+    /// Decides, appends and replays. Returns the reply and the number of records written.
     fn ask(&mut self, request: &Request) -> (Reply, usize) {
         let decision = self.shard.decide(NOW, Token(1), request).expect("the request is accepted");
         let Decision { records, transactional, mut replies, .. } = decision;
@@ -122,8 +121,8 @@ fn deleted(names: &[&str], existing: &Arc<Topics>) -> TopicsDeleted {
     TopicsDeleted { names, existing: Arc::clone(existing), after: None }
 }
 
-/// A committed offset, and one that its transaction commits later, count for nothing once the name stands for another topic,
-/// and a commit for the new topic counts at once.
+/// Once a topic is recreated, its old offsets are ignored, including one whose transaction commits later. A commit for
+/// the new topic takes effect immediately.
 #[test]
 fn an_offset_counts_for_the_topic_it_was_committed_for() {
     let (old, new) = (topics(&[("t", OLD)]), topics(&[("t", NEW)]));
@@ -132,15 +131,19 @@ fn an_offset_counts_for_the_topic_it_was_committed_for() {
     log.ask(&txn_commit(offsets("t", OLD, 0, 6), &old));
     assert_eq!(log.fetch(&old, true), (-1, ErrorCode::UnstableOffsetCommit));
     assert_eq!(log.fetch(&new, true), (-1, ErrorCode::None), "what is pending is not this topic's");
-    assert_eq!(log.fetch(&topics(&[]), false), (-1, ErrorCode::None), "and nobody's once it is gone");
+    assert_eq!(
+        log.fetch(&topics(&[]), false),
+        (-1, ErrorCode::None),
+        "and is ignored once the topic is deleted"
+    );
     log.marker(TransactionResult::Commit);
     assert_eq!((log.fetch(&old, true).0, log.fetch(&new, true).0), (6, -1));
     log.ask(&commit("g", offsets("t", NEW, 0, 1), -1, &new));
     assert_eq!(log.fetch(&new, true), (1, ErrorCode::None));
 }
 
-/// A commit that found its topic before the deletion and is decided after it is refused: it would bring back what the
-/// tombstones have removed, or replace an offset of the next topic of that name.
+/// A commit that found its topic before the deletion and is decided after it is refused: it would restore a tombstoned
+/// offset, or replace an offset of the next topic of that name.
 #[test]
 fn a_commit_that_comes_late_is_refused() {
     let new = topics(&[("t", NEW)]);
@@ -155,8 +158,8 @@ fn a_commit_that_comes_late_is_refused() {
     assert_eq!(log.fetch(&new, true), (1, ErrorCode::None));
 }
 
-/// A record without a topic id (it has an expiry of its own) goes when its name is deleted, and at a load when nothing has the
-/// name; otherwise it stays.
+/// An offset without a topic id (one with an explicit expiry) is removed only when a topic with its name is deleted, or
+/// during loading if no such topic exists.
 #[test]
 fn an_offset_without_a_topic_id_goes_by_its_name() {
     let old = topics(&[("t", OLD)]);
@@ -174,8 +177,8 @@ fn an_offset_without_a_topic_id_goes_by_its_name() {
     }
 }
 
-/// However many offsets go, each request writes a bounded number of tombstones, and the last one is told that it is the last;
-/// offsets of topics that are there stay.
+/// Each request writes a bounded number of tombstones, and the last reply reports completion. Offsets of existing
+/// topics are kept.
 #[test]
 fn many_offsets_go_step_by_step() {
     const GROUPS: i32 = 7;

@@ -1,5 +1,5 @@
-//! What a request of one member costs in a large group, under an allocator that counts.
-// The allocator below is the only way to see that; it adds nothing but a counter.
+//! Measures the memory that one member's request allocates in a large group.
+// This needs a custom allocator, which only adds a counter.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -21,14 +21,14 @@ struct Counting;
 // SAFETY: every call goes to the system's allocator unchanged.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // A thread that ends allocates, too.
+        // A thread can allocate while it is exiting.
         let _ = BYTES.try_with(|bytes| bytes.set(bytes.get() + layout.size()));
-        // SAFETY: the caller's promises are those of this call.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
-        // SAFETY: the caller's promises are those of this call.
+        // SAFETY: the caller upholds the same contract.
         unsafe { System.dealloc(at, layout) }
     }
 }
@@ -55,11 +55,12 @@ impl Coordinator {
         coordinator
     }
 
-    /// The answers, and how many bytes were allocated for them.
+    /// Returns the replies and the number of bytes allocated.
     fn ask(&mut self, request: &Request) -> (Vec<Reply>, usize) {
         self.count += 1;
         let before = BYTES.get();
-        let decision = self.shard.decide(self.now, Token(self.count), request).expect("nobody is refused");
+        let decision =
+            self.shard.decide(self.now, Token(self.count), request).expect("the request is accepted");
         for record in &decision.records {
             let at = LogPosition {
                 offset: Offset(self.count as i64),
@@ -74,7 +75,7 @@ impl Coordinator {
         (replies, BYTES.get() - before)
     }
 
-    /// A JoinGroup; an older version is let in without an id.
+    /// Sends a JoinGroup. Older versions can join without a member id.
     fn join(&mut self, api_version: i16, member_id: &str) -> (Vec<Reply>, usize) {
         self.count += 1;
         let request = Request::JoinGroup(JoinGroup {
@@ -120,8 +121,8 @@ fn client() -> Client {
     Client { id: "c".into(), host: "/127.0.0.1".into() }
 }
 
-/// What one more costs when there are a hundred, and when there are `many`. One in some hundred grows a table
-/// or splits a node; the middle of several does not.
+/// The cost of adding one to a hundred, and to `many`. Uses the median of several additions, because an occasional one
+/// grows a table or splits a node.
 fn costs(many: usize, mut one_more: impl FnMut() -> usize) -> (usize, usize) {
     const FEW: usize = 100;
     let mut costs: Vec<usize> = (0..many).map(|_| one_more()).collect();
@@ -133,8 +134,8 @@ fn costs(many: usize, mut one_more: impl FnMut() -> usize) -> (usize, usize) {
     (middle(FEW - 50..FEW), middle(many - 50..many))
 }
 
-/// A tree of a hundred times as many has seven levels more (twice as many if it is out of balance), each of which is a node
-/// that is copied.
+/// A tree a hundred times larger has seven more levels (up to twice that if unbalanced), and each level copies one
+/// node.
 fn assert_grows_as_a_tree(what: &str, (few, many): (usize, usize)) {
     const NODE_BYTES_MAX: usize = 200;
     const LEVELS_MORE: usize = 2 * 7;
@@ -142,7 +143,7 @@ fn assert_grows_as_a_tree(what: &str, (few, many): (usize, usize)) {
     assert!(many <= few + NODE_BYTES_MAX * LEVELS_MORE * TREES, "{what}: {few} bytes, then {many} bytes");
 }
 
-/// Issue 12, B11: to hand out one more member id costs the same, however many wait to be used.
+/// Allocating a member id does not copy the other pending ids.
 /// Covers: groups/no-group-copy
 #[test]
 fn one_more_member_id_costs_no_copy_of_the_group() {
@@ -155,7 +156,7 @@ fn one_more_member_id_costs_no_copy_of_the_group() {
     assert_grows_as_a_tree("an id", costs);
 }
 
-/// Issue 12, B11: one more member that joins, and waits, costs the same, however many wait already.
+/// Adding a classic member does not copy the other waiting members.
 /// Covers: groups/no-group-copy
 #[test]
 fn one_more_member_costs_no_copy_of_the_group() {
@@ -168,7 +169,7 @@ fn one_more_member_costs_no_copy_of_the_group() {
     assert_grows_as_a_tree("a member", costs);
 }
 
-/// Issue 12, B11: the same by the consumer protocol, between two assignments, which are made at most once in a while.
+/// Adding a consumer-protocol member between two assignments does not copy the other members.
 /// Covers: groups/no-group-copy
 #[test]
 fn one_more_consumer_costs_no_copy_of_the_group() {
@@ -181,8 +182,7 @@ fn one_more_consumer_costs_no_copy_of_the_group() {
     assert_grows_as_a_tree("a consumer", costs);
 }
 
-/// Issue 12, B11: so many ids are handed out in one group, and no more: who asks for one more is told to ask again; when they are
-/// forgotten there is room again.
+/// Pending member ids are limited per group. Further requests get a retriable error until the pending ids expire.
 /// Covers: groups/pending-member-limit
 #[test]
 fn ids_that_nobody_uses_are_bounded() {

@@ -15,7 +15,7 @@ use regex::{Regex, RegexBuilder};
 
 pub use translate::Alphabet;
 
-/// An expression that whole names are held against, in time linear in the name.
+/// A regular expression that matches whole names in linear time.
 #[derive(Clone, Debug)]
 pub struct NamePattern(Regex);
 
@@ -23,7 +23,7 @@ impl NamePattern {
     /// Reads `pattern` as RE2J does.
     ///
     /// # Errors
-    /// Why it is no expression, or that it is too large.
+    /// The expression is invalid or too large.
     ///
     /// Source: KIP-848, KIP-1152.
     pub fn new(pattern: &str, alphabet: Alphabet) -> Result<Self, String> {
@@ -32,12 +32,12 @@ impl NamePattern {
             let built = RegexBuilder::new(pattern).size_limit(alphabet.compiled_bytes_max()).build();
             built.map_err(|error| error.to_string())
         };
-        // As it stands first, so that a bracket of ours closes none of theirs.
+        // Compile it unwrapped first, so that the wrapping parentheses cannot balance a stray one in the pattern.
         build(&translated)?;
         build(&format!(r"\A(?:{translated})\z")).map(Self)
     }
 
-    /// Whether it is the whole of `name` that matches.
+    /// Whether all of `name` matches.
     pub fn matches(&self, name: &str) -> bool {
         self.0.is_match(name)
     }

@@ -1,4 +1,4 @@
-//! Expressions as Kafka 4.4.0 takes them, and the limits it does not have.
+//! Compares regular expression handling with Kafka 4.4.0, and tests our additional limits.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -13,7 +13,7 @@ fn matches(pattern: &str, names: &[&str]) -> Result<Vec<String>, String> {
     Ok(found)
 }
 
-/// A whole name must match; what RE2 does not know is refused (KIP-848).
+/// A whole name must match; syntax that RE2 lacks is rejected (KIP-848).
 #[test]
 fn a_pattern_matches_whole_names() {
     let found = |pattern: &str| matches(pattern, &["orders", "orders-2", "reorders"]).unwrap();
@@ -23,7 +23,7 @@ fn a_pattern_matches_whole_names() {
     assert_eq!(found("x"), [""; 0]);
 }
 
-/// Every pattern that Kafka was asked about is taken or refused as there, and matches the same topics.
+/// Every pattern tried on Kafka is accepted or rejected in the same way, and matches the same topics.
 /// Covers: groups/pattern-dialect
 #[test]
 fn patterns_are_those_of_re2j() {
@@ -39,7 +39,7 @@ fn patterns_are_those_of_re2j() {
     assert!(count > 150, "{count} patterns");
 }
 
-/// The same for patterns of transactional ids, which may hold any character: those of ListTransactions (KIP-1152).
+/// ListTransactions patterns (KIP-1152) also behave as in Kafka. Transactional ids may contain any character.
 /// Covers: groups/transactional-id-patterns
 #[test]
 fn patterns_of_ids_are_those_of_re2j() {
@@ -61,7 +61,7 @@ fn patterns_of_ids_are_those_of_re2j() {
     assert!(count > 150, "{count} patterns");
 }
 
-/// What would take too much memory or depth is refused; long names are not.
+/// Expressions that need too much memory or nesting are rejected. Long names are accepted.
 /// Covers: groups/pattern-limits
 #[test]
 fn expressions_have_a_limit() {
@@ -73,7 +73,7 @@ fn expressions_have_a_limit() {
     }
 }
 
-/// Whatever is sent, it is an expression or it is refused, and a quoted name is that name.
+/// Any input either compiles or is rejected, and a quoted name matches itself.
 #[test]
 fn quoting_takes_any_name() {
     for name in ["a.b", "a-b_c.9", "Orders"] {

@@ -1,12 +1,14 @@
-//! The dialect of RE2J, in words of the crate `regex`.
+//! Translates RE2J syntax into the syntax of the `regex` crate.
 //!
-//! Both descend from RE2 and take linear time, and differ in what they let pass: `\Q…\E`, octal escapes, a brace that
-//! counts nothing and a bracket within brackets are RE2J's; nested repetition, sets of sets, `(?x)` and property names
-//! that are neither category nor script are not. What is left is put so that both read it alike.
+//! Both derive from RE2 and run in linear time, but they accept different syntax. Only RE2J accepts `\Q…\E`, octal
+//! escapes, literal braces and a literal bracket inside a class. Only `regex` accepts nested repetition, nested
+//! classes, `(?x)` and properties other than categories and scripts. The translation accepts what RE2J does and
+//! preserves its meaning.
 //!
-//! Topic names are ASCII, so for these classes are cut down to that: a repeated `.` stays small.
+//! Topic names are ASCII, so their character classes are restricted to ASCII. That keeps a repeated `.` small when
+//! compiled.
 //!
-//! Source: KIP-848, KIP-1152, RE2J Parser; each rule as Kafka 4.4.0 answers it.
+//! Source: KIP-848, KIP-1152, RE2J Parser; each rule as observed in Kafka 4.4.0.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -16,9 +18,9 @@ use core::str::Chars;
 
 /// The largest count of a repetition.
 const COUNT_MAX: u32 = 1_000;
-/// What topic names are made of, and more.
+/// A class that includes every character allowed in a topic name.
 const ASCII: &str = r"[\x00-\x7F]";
-/// Names that may stand in `[[:…:]]`.
+/// The class names allowed in `[[:…:]]`.
 const POSIX: [&str; 14] = [
     "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space",
     "upper", "word", "xdigit",
@@ -30,10 +32,10 @@ const CATEGORIES: [&str; 37] = [
     "Any",
 ];
 
-/// Why an expression is none of RE2J's.
+/// Why RE2J would reject an expression.
 pub type Wrong = &'static str;
 
-/// What the names are made of that an expression is held against.
+/// The character set of the names to match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Alphabet {
     /// Topic names: no character beyond ASCII, and no line feed.
@@ -52,11 +54,11 @@ impl Alphabet {
     }
 }
 
-/// The expression in words of the crate `regex`, without names of groups. Brackets and operators are as they were: what
-/// is wrong with those the crate will find.
+/// Translates an expression for the `regex` crate, dropping group names. Parentheses and operators pass through for the
+/// crate to validate.
 ///
 /// # Errors
-/// What RE2J does not take, where the crate would.
+/// Syntax that RE2J rejects but the crate would accept.
 pub fn translate(pattern: &str, alphabet: Alphabet) -> Result<String, Wrong> {
     let mut parser = Parser {
         rest: pattern.chars().peekable(),
@@ -75,7 +77,7 @@ struct Parser<'a> {
     out: String,
     /// Names of groups so far.
     names: BTreeSet<String>,
-    /// Set once it is known that `:]` does not come again, so that nothing is searched twice.
+    /// Set once the rest of the input is known to have no `:]`, to avoid repeated searches.
     has_no_more_posix: bool,
 }
 
@@ -95,7 +97,7 @@ impl Parser<'_> {
                 if is_repeated {
                     return Err("invalid nested repetition operator");
                 }
-                // Lazy or greedy: whether a whole name matches is the same.
+                // Laziness does not affect whether a whole name matches.
                 self.rest.next_if_eq(&'?');
             } else if char != '{' {
                 self.one(char)?;
@@ -105,7 +107,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// One piece that is no repetition.
+    /// Translates one element other than a repetition.
     fn one(&mut self, char: char) -> Result<(), Wrong> {
         match char {
             '(' => self.group()?,
@@ -129,7 +131,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Behind a brace: a count, or else the brace was a plain one.
+    /// After `{`: parses a repetition count, or treats the brace as a literal.
     fn count(&mut self) -> Result<bool, Wrong> {
         let mut ahead = self.rest.clone();
         let Some((min, max)) = counts(&mut ahead) else {
@@ -147,7 +149,7 @@ impl Parser<'_> {
         Ok(true)
     }
 
-    /// Behind a bracket: a plain group, one with a name, or flags.
+    /// After `(`: parses a plain group, a named group or flags.
     fn group(&mut self) -> Result<(), Wrong> {
         if self.rest.next_if_eq(&'?').is_none() {
             self.out.push_str("(?:");
@@ -178,14 +180,15 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// `U` does not say whether a whole name matches, and where there are no line feeds `m` and `s` do not either.
+    /// Parses flags. `U` does not affect whether a whole name matches, and neither do `m` and `s` for names without
+    /// line feeds.
     fn flags(&mut self) -> Result<(), Wrong> {
         let (mut is_on, mut saw_flag) = (true, false);
         let mut flags = BTreeMap::new();
         let end = loop {
             match self.rest.next() {
                 Some(flag @ ('i' | 'm' | 's')) if flag == 'i' || self.alphabet == Alphabet::Unicode => {
-                    // Given twice, the later one counts.
+                    // If a flag is repeated, the last one wins.
                     flags.insert(flag, is_on);
                 }
                 Some('m' | 's' | 'U') => {}
@@ -199,7 +202,7 @@ impl Parser<'_> {
             saw_flag = true;
         };
         if flags.is_empty() && end == ')' {
-            // No flag that counts, and no group.
+            // There is no relevant flag and no group to open.
             return Ok(());
         }
         self.out.push_str("(?");
@@ -212,7 +215,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// Behind a backslash outside of a class.
+    /// Parses an escape outside a character class.
     fn escape(&mut self) -> Result<(), Wrong> {
         match self.rest.peek() {
             Some('Q') => {
@@ -220,7 +223,7 @@ impl Parser<'_> {
                 self.quoted();
             }
             Some('A' | 'b' | 'B' | 'z') => {
-                // Words are of ASCII letters.
+                // Word boundaries are ASCII-only.
                 self.out.push_str("(?-u:\\");
                 self.out.extend(self.rest.next());
                 self.out.push(')');
@@ -239,7 +242,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// Everything up to `\E`, or to the end, is meant as it stands.
+    /// Everything up to `\E`, or to the end, is literal.
     fn quoted(&mut self) {
         while let Some(char) = self.rest.next() {
             if char == '\\' && self.rest.next_if_eq(&'E').is_some() {
@@ -249,7 +252,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Behind a backslash: a class of characters, if it is one.
+    /// After `\`: parses a character class escape, if there is one.
     fn group_escape(&mut self) -> Result<Option<String>, Wrong> {
         let class = match self.rest.peek() {
             Some('d') => "[0-9]".into(),
@@ -288,7 +291,7 @@ impl Parser<'_> {
         if CATEGORIES.contains(&name.as_str()) {
             return Ok(format!(r"\{letter}{{{name}}}"));
         }
-        // Which scripts there are, the crate knows; it would also take their names in any case.
+        // The crate validates script names but ignores case, so check the capitalization here.
         let is_spelled = |word: &str| {
             word.starts_with(|first: char| first.is_ascii_uppercase())
                 && word.chars().skip(1).all(|char| char.is_ascii_lowercase())
@@ -299,7 +302,7 @@ impl Parser<'_> {
         Err(WRONG)
     }
 
-    /// Behind a backslash: one character.
+    /// After `\`: parses a single-character escape.
     fn char_escape(&mut self) -> Result<char, Wrong> {
         const WRONG: Wrong = "invalid escape sequence";
         let char = self.rest.next().ok_or("trailing backslash")?;
@@ -353,11 +356,11 @@ impl Parser<'_> {
                 code = code * 16 + self.rest.next()?.to_digit(16)?;
             }
         }
-        // A half of a surrogate pair is in no name.
+        // No name contains a lone surrogate.
         Some(char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER))
     }
 
-    /// Behind a square bracket.
+    /// After `[`: parses a character class.
     fn class(&mut self) -> Result<(), Wrong> {
         let is_negated = self.rest.next_if_eq(&'^').is_some();
         self.out.push_str(if is_negated { "[[^" } else { "[[" });
@@ -377,7 +380,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// Closes a class, cut down to what names are made of.
+    /// Closes a class, restricting it to the alphabet.
     fn end_class(&mut self) {
         self.out.push_str(match self.alphabet {
             Alphabet::Ascii => "&&[\\x00-\\x7F]]",
@@ -385,7 +388,7 @@ impl Parser<'_> {
         });
     }
 
-    /// `[:alpha:]` within a class; anything else that begins like it and does not end so is a plain bracket.
+    /// Parses `[:alpha:]` inside a class. Without the closing `:]`, the bracket is a literal.
     fn posix(&mut self) -> Result<bool, Wrong> {
         if self.has_no_more_posix || self.rest.clone().nth(1) != Some(':') {
             return Ok(false);
@@ -440,7 +443,7 @@ impl Parser<'_> {
     }
 }
 
-/// `2}`, `2,}`, `2,3}` behind a brace; counts too large for a number are the largest one.
+/// After `{`: parses `2}`, `2,}` or `2,3}`. Counts saturate on overflow.
 fn counts(rest: &mut Peekable<Chars<'_>>) -> Option<(u32, Option<u32>)> {
     let min = number(rest)?;
     let max = match rest.next()? {

@@ -1,4 +1,4 @@
-//! DeleteGroups: groups without members, with all their offsets, also pending ones.
+//! DeleteGroups: deletes empty groups and all their offsets, including pending ones.
 //!
 //! Source: KIP-229, Kafka GroupCoordinatorShard.deleteGroups.
 
@@ -14,7 +14,7 @@ use crate::state::classic_group::ClassicState;
 use crate::{DeleteGroups, GroupId, GroupRecord, GroupRefusal, GroupShard, Reply, Soft};
 
 impl GroupShard {
-    /// Deletes groups; each has an error of its own.
+    /// Deletes groups, with a separate error code for each.
     pub(crate) fn delete_groups(&self, token: Token, request: &DeleteGroups) -> Decided {
         let mut decision = Decision::nothing();
         let mut deleted = BTreeSet::new();

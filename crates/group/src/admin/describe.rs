@@ -1,4 +1,4 @@
-//! DescribeGroups: classic groups. A consumer group is as unknown to it as one that is not there.
+//! DescribeGroups, for classic groups. A consumer group is reported as unknown.
 //!
 //! Source: KIP-1043, Kafka GroupMetadataManager.describeGroups.
 
@@ -27,7 +27,7 @@ impl GroupShard {
     }
 }
 
-/// A group that is not there.
+/// The description of an unknown group.
 fn dead(id: &GroupId, api_version: i16) -> DescribedGroup {
     let is_error = api_version >= UNKNOWN_IS_ERROR_FROM;
     DescribedGroup {
@@ -41,7 +41,7 @@ fn dead(id: &GroupId, api_version: i16) -> DescribedGroup {
     }
 }
 
-/// Protocol, metadata and assignments are those of a stable group: before that they are on their way.
+/// Includes the protocol, metadata and assignments only if the group is Stable.
 fn described(group: &ClassicGroup) -> DescribedGroup {
     let protocol = group.protocol_name.as_ref().filter(|_| group.state == ClassicState::Stable);
     let members = group.members.iter().map(|(member_id, member)| DescribedMember {

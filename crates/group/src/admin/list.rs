@@ -13,7 +13,7 @@ use crate::state::classic_group::CONSUMER_PROTOCOL_TYPE;
 use crate::{GroupId, GroupShard, ListGroups, ListedGroup, Reply};
 
 impl GroupShard {
-    /// Lists groups. Names that stand for no state or type match nothing.
+    /// Lists groups. Unknown state and type names match nothing.
     pub(crate) fn list_groups(&self, token: Token, request: &ListGroups) -> Decided {
         let is_wanted = |names: &[Arc<str>], name: &str| {
             names.is_empty() || names.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))

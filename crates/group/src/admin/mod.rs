@@ -1,4 +1,4 @@
-//! What an administrator asks of groups.
+//! Administrative requests: describe, list and delete groups.
 
 pub mod delete;
 pub mod describe;

@@ -1,4 +1,4 @@
-//! One decision about one classic group, while it is being made: a copy of the group and everything that follows.
+//! Builds a decision about one classic group by modifying a copy of it.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -10,24 +10,24 @@ use crate::state::classic_group::ClassicGroup;
 use crate::timers::{Timer, TimerKind};
 use crate::{GroupConfig, GroupRecord, GroupRefusal, JoinReply, MemberId, Reply, Soft, SyncReply};
 
-/// A decision as the group shard makes it.
+/// The group shard's decision type.
 pub type GroupDecision = Decision<GroupRecord, Soft, Reply>;
 /// A decision or a refusal.
 pub type Decided = Result<GroupDecision, GroupRefusal>;
 
-/// A copy of a group that is being changed, and what goes with the change.
+/// A working copy of a group, with the records, timer changes and replies produced so far.
 pub struct Draft<'a> {
-    /// The present.
+    /// The current time.
     pub now: Now,
     /// The settings.
     pub config: &'a GroupConfig,
-    /// The copy.
+    /// The working copy.
     pub group: ClassicGroup,
-    /// What is to be logged.
+    /// The records to append.
     pub records: Vec<GroupRecord>,
-    /// What becomes due, and what does not any more.
+    /// The timers to arm or cancel.
     pub timers: Vec<Soft>,
-    /// Who is answered.
+    /// The replies to send.
     pub replies: Vec<(Token, Reply)>,
 }
 
@@ -37,19 +37,19 @@ impl<'a> Draft<'a> {
         Self { now, config, group, records: Vec::new(), timers: Vec::new(), replies: Vec::new() }
     }
 
-    /// Everything as a decision.
+    /// Converts the draft into a decision.
     pub fn decide(mut self) -> GroupDecision {
         self.timers.insert(0, Soft::PutClassic(Box::new(self.group)));
         Decision { records: self.records, transactional: None, soft: self.timers, replies: self.replies }
     }
 
-    /// Everything as a decision that also answers `token`.
+    /// Converts the draft into a decision that also replies to `token`.
     pub fn answer(mut self, token: Token, reply: Reply) -> GroupDecision {
         self.replies.push((token, reply));
         self.decide()
     }
 
-    /// Logs the group as it is now.
+    /// Adds a record with the group's current metadata.
     pub fn log_group(&mut self) {
         let value = Some(self.group.to_metadata());
         self.records.push(GroupRecord::GroupMetadata { group: self.group.id.clone(), value });
@@ -60,12 +60,12 @@ impl<'a> Draft<'a> {
         self.timers.push(Soft::Arm(kind.of(&self.group.id), self.now.mono.plus_ms(i64::from(span_ms))));
     }
 
-    /// Forgets a timer of the group.
+    /// Cancels one of the group's timers.
     pub fn disarm(&mut self, kind: TimerKind) {
         self.timers.push(Soft::Disarm(kind.of(&self.group.id)));
     }
 
-    /// Starts a member's session again.
+    /// Resets a member's session timer.
     pub fn renew_session(&mut self, member_id: &MemberId) {
         if let Some(member) = self.group.members.get(member_id) {
             let session_timeout_ms = member.session_timeout_ms;
@@ -73,13 +73,13 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Answers a member's JoinGroup, if it waits in one.
+    /// Replies to a member's parked JoinGroup, if it has one.
     pub fn answer_join(&mut self, member_id: &MemberId, reply: JoinReply) {
         let token = self.group.stops_joining(member_id);
         self.replies.extend(token.map(|token| (token, Reply::Join(reply))));
     }
 
-    /// Answers a member's SyncGroup, if it waits in one; tells whether it did.
+    /// Replies to a member's parked SyncGroup. Returns whether it had one.
     pub fn answer_sync(&mut self, member_id: &MemberId, error: ErrorCode) -> bool {
         let is_waiting = self.group.members.get(member_id).is_some_and(|member| member.syncing.is_some());
         let Some(member) = self.group.member_mut(member_id).filter(|_| is_waiting) else { return false };
@@ -90,7 +90,7 @@ impl<'a> Draft<'a> {
         true
     }
 
-    /// Lets a member go, wherever it waits: its requests are answered with `error`.
+    /// Removes a member and fails its parked requests with `error`.
     pub fn remove(&mut self, member_id: &MemberId, error: ErrorCode) {
         self.answer_join(member_id, JoinReply::error(error, "".into()));
         self.answer_sync(member_id, error);
@@ -100,7 +100,7 @@ impl<'a> Draft<'a> {
 }
 
 impl ClassicGroup {
-    /// An answer to SyncGroup with this generation's protocol.
+    /// A SyncGroup reply with this generation's protocol.
     pub fn sync_reply(&self, assignment: KeptBytes) -> SyncReply {
         SyncReply {
             error: ErrorCode::None,
@@ -110,7 +110,7 @@ impl ClassicGroup {
         }
     }
 
-    /// An answer to a member's JoinGroup with this generation; the leader sees all members.
+    /// A JoinGroup reply for this generation. Only the leader gets the member list.
     pub fn join_reply(&self, member_id: &MemberId) -> JoinReply {
         let members = if self.is_leader(member_id) { self.joined_members() } else { Vec::new() };
         JoinReply {
@@ -127,7 +127,7 @@ impl ClassicGroup {
 }
 
 impl JoinReply {
-    /// An answer that only says what went wrong.
+    /// An error reply.
     pub fn error(error: ErrorCode, member_id: MemberId) -> Self {
         Self {
             error,
@@ -143,13 +143,13 @@ impl JoinReply {
 }
 
 impl SyncReply {
-    /// An answer that only says what went wrong.
+    /// An error reply.
     pub fn error(error: ErrorCode) -> Self {
         Self { error, protocol_type: None, protocol_name: None, assignment: KeptBytes::default() }
     }
 }
 
-/// A timer that is due and has nothing left to do.
+/// A decision that only cancels an obsolete timer.
 pub fn forget(timer: &Timer, token: Token) -> GroupDecision {
     let mut decision = Decision::answer(token, Reply::Done);
     decision.soft.push(Soft::Disarm(timer.clone()));

@@ -1,4 +1,4 @@
-//! Heartbeat of a classic group, and the end of a session without one.
+//! Heartbeats and session expiration in a classic group.
 //!
 //! Source: Kafka GroupMetadataManager.classicGroupHeartbeatToClassicGroup, expireClassicGroupMemberHeartbeat.
 
@@ -10,7 +10,7 @@ use crate::state::classic_group::{ClassicGroup, ClassicState};
 use crate::timers::TimerKind;
 use crate::{GroupRefusal, Heartbeat, MemberId, Reply, Soft};
 
-/// Starts the member's session again and says whether there is a rebalance. The group is not copied.
+/// Resets the member's session timer and reports whether a rebalance is in progress. Does not clone the group.
 pub fn heartbeat(now: Now, token: Token, group: &ClassicGroup, request: &Heartbeat) -> Decided {
     group.validate_member(&request.member_id, request.instance_id.as_ref())?;
     group.validate_generation(request.generation)?;
@@ -27,7 +27,7 @@ pub fn heartbeat(now: Now, token: Token, group: &ClassicGroup, request: &Heartbe
     Ok(decision)
 }
 
-/// The change that starts a member's session again, if there is such a member.
+/// The change that resets a member's session timer, if the member exists.
 pub fn renewed_session(now: Now, group: &ClassicGroup, member_id: &MemberId) -> Option<Soft> {
     let member = group.members.get(member_id)?;
     let due = now.mono.plus_ms(i64::from(member.session_timeout_ms));
@@ -35,8 +35,8 @@ pub fn renewed_session(now: Now, group: &ClassicGroup, member_id: &MemberId) -> 
 }
 
 impl Draft<'_> {
-    /// A member's session is over. One that waits for an answer cannot send heartbeats and stays, unless it has
-    /// waited in its first JoinGroup for too long; an id that was handed out and never used is forgotten.
+    /// Handles an expired session. A member with a parked request cannot send heartbeats and is kept, unless its first
+    /// JoinGroup has timed out. An unused pending member id is dropped.
     pub fn session_is_over(mut self, token: Token, member_id: &MemberId) -> GroupDecision {
         self.disarm(TimerKind::Session(member_id.clone()));
         if self.group.pending_members.remove(member_id).is_some() {
@@ -48,7 +48,7 @@ impl Draft<'_> {
         self.answer(token, Reply::Done)
     }
 
-    /// Whether a member should have sent a heartbeat.
+    /// Whether the member must be removed when its session timer fires.
     fn is_silent(&self, member_id: &MemberId) -> bool {
         let Some(member) = self.group.members.get(member_id) else { return false };
         member.is_new || (member.joining.is_none() && member.syncing.is_none())

@@ -14,19 +14,19 @@ use crate::state::classic_group::{ClassicMember, ClassicState};
 use crate::timers::TimerKind;
 use crate::{GroupRefusal, InstanceId, JoinGroup, JoinReply, MemberId, Reply};
 
-/// From this version on a new dynamic member is given an id and must come back with it (KIP-394).
+/// From this version on a new dynamic member is given an id and must rejoin with it (KIP-394).
 pub const MEMBER_ID_REQUIRED_FROM: i16 = 4;
-/// From this version on a static leader that comes back may be told to skip the assignment (KIP-814).
+/// From this version on a static leader that rejoins may be told to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
-/// The most ids of one group that were handed out and have not joined yet. Who asks for one more is told to ask again.
+/// Maximum pending member ids per group. Further requests for an id get a retriable error.
 ///
 /// Differs from Kafka, which has no limit.
 pub const PENDING_MEMBERS_MAX: usize = 100_000;
-/// The most bytes of a client id or instance id that go into a member id, so that member ids fit a wire string.
+/// Maximum bytes of a client id or instance id that go into a member id, so that member ids fit a wire string.
 const MEMBER_ID_PREFIX_BYTES_MAX: usize = 32_000;
 
 impl Draft<'_> {
-    /// Joins the group, or says why not.
+    /// Handles a JoinGroup request.
     pub fn join(mut self, token: Token, request: &JoinGroup) -> Decided {
         if !self.accepts(request) {
             self.remove(&request.member_id, ErrorCode::GroupMaxSizeReached);
@@ -48,11 +48,11 @@ impl Draft<'_> {
         }
     }
 
-    /// Whether there is room for this member. While members rejoin, those count that are back already, so that the
-    /// last ones are left out when the limit was lowered.
+    /// Whether there is room for this member. During a rebalance only members that have rejoined count, so a lowered
+    /// limit excludes the last ones to rejoin.
     ///
-    /// Differs from Kafka: a static member without its id takes the place that it has, where a full group has no room for it
-    /// until its session ends.
+    /// Differs from Kafka: a static member that rejoins without its member id keeps its slot. In Kafka a full group
+    /// rejects it until its session expires.
     fn accepts(&self, request: &JoinGroup) -> bool {
         let holder = request.instance_id.as_ref().filter(|_| request.member_id.is_empty());
         let holder = holder.and_then(|instance_id| self.group.static_members.get(instance_id));
@@ -69,7 +69,7 @@ impl Draft<'_> {
         }
     }
 
-    /// A member without an id.
+    /// Joins a member that has no member id.
     fn join_new(mut self, token: Token, request: &JoinGroup) -> GroupDecision {
         let prefix = request.instance_id.as_ref().unwrap_or(&request.client.id);
         let member_id = new_member_id(prefix, request.fresh_member_suffix);
@@ -94,19 +94,19 @@ impl Draft<'_> {
         self.answer(token, Reply::Join(reply))
     }
 
-    /// A member with an id that it has joined with before.
+    /// Joins an existing member.
     fn join_known(mut self, token: Token, request: &JoinGroup) -> Decided {
         let member_id = &request.member_id;
         self.group.validate_member(member_id, request.instance_id.as_ref())?;
         let is_unchanged = self.group.members[member_id].protocols == request.protocols;
         match self.group.state {
             ClassicState::PreparingRebalance => self.rejoin(token, request),
-            // The answer to its JoinGroup was lost: here it is again.
+            // The JoinGroup response was lost, so repeat it.
             ClassicState::CompletingRebalance if is_unchanged => {
                 let reply = self.group.join_reply(member_id);
                 return Ok(self.answer(token, Reply::Join(reply)));
             }
-            // A follower that has nothing new. A leader's JoinGroup always means a rebalance.
+            // A follower with unchanged metadata. A leader's JoinGroup always triggers a rebalance.
             ClassicState::Stable if is_unchanged && !self.group.is_leader(member_id) => {
                 let reply = self.group.join_reply(member_id);
                 return Ok(self.answer(token, Reply::Join(reply)));
@@ -119,14 +119,14 @@ impl Draft<'_> {
         Ok(self.decide())
     }
 
-    /// A known member waits for the next generation.
+    /// Parks an existing member's JoinGroup until the next generation.
     fn rejoin(&mut self, token: Token, request: &JoinGroup) {
         self.wait_for_join(token, request, &request.member_id);
         self.rebalance();
     }
 
-    /// A new member waits for the next generation. It cannot send heartbeats yet, and nobody sees whether its
-    /// connection is gone, so it may wait for a limited time only.
+    /// Adds a member and parks its JoinGroup. The wait is bounded, because the member cannot send heartbeats yet and a
+    /// lost connection would go unnoticed.
     fn add(&mut self, token: Token, request: &JoinGroup, member_id: MemberId) {
         if let Some(initial) = &mut self.group.initial {
             initial.new_member_added = true;
@@ -148,7 +148,7 @@ impl Draft<'_> {
         self.rebalance();
     }
 
-    /// Notes what a member brings and that it waits. An earlier JoinGroup of the same member waits in vain.
+    /// Updates a member and parks its JoinGroup. Any earlier parked JoinGroup gets REBALANCE_IN_PROGRESS.
     pub fn wait_for_join(&mut self, token: Token, request: &JoinGroup, member_id: &MemberId) {
         self.answer_join(member_id, JoinReply::error(ErrorCode::RebalanceInProgress, member_id.clone()));
         let member = self.group.starts_joining(member_id, request.protocols.clone(), token);
@@ -157,7 +157,7 @@ impl Draft<'_> {
         member.session_timeout_ms = request.session_timeout_ms;
     }
 
-    /// A static member comes back without its id: it gets a new one, and its place. The old id is fenced.
+    /// Gives a new member id to a static member that rejoins without one, and fences the old id.
     fn replace_static(
         &mut self,
         token: Token,
@@ -189,8 +189,8 @@ impl Draft<'_> {
         }
     }
 
-    /// The chosen protocol stays: the static member goes on with its generation and assignment. A leader's old
-    /// client, which cannot be told to skip the assignment, is told that its former id leads, so that it makes none.
+    /// Lets a static member keep its generation and assignment, because the protocol is unchanged. An old client cannot
+    /// be told to skip the assignment, so a leader gets its former id as the leader id and acts as a follower.
     fn resume_static(&mut self, request: &JoinGroup, leader_before: Option<MemberId>, new_id: &MemberId) {
         let mut reply = self.group.join_reply(new_id);
         if request.api_version >= SKIP_ASSIGNMENT_FROM {
@@ -204,12 +204,12 @@ impl Draft<'_> {
     }
 }
 
-/// How long a member may take to rejoin, in milliseconds. Version 0 has no timeout for that of its own.
+/// The rebalance timeout in milliseconds. Version 0 has none and uses the session timeout.
 pub fn rebalance_timeout_ms(request: &JoinGroup) -> i32 {
     if request.api_version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms }
 }
 
-/// A member id as Kafka makes it: whose it is, and a random UUID in its usual form.
+/// A member id in Kafka's format: the client or instance id, then a random UUID.
 ///
 /// Source: Kafka ClassicGroup.generateMemberId.
 pub fn new_member_id(prefix: &str, suffix: Uuid) -> MemberId {

@@ -16,7 +16,7 @@ use crate::{GroupRefusal, LeaveGroup, LeaveReply, LeavingMember, LeftMember, Rep
 const BATCHES_FROM: i16 = 3;
 
 impl Draft<'_> {
-    /// Lets members go; the others rebalance if any went.
+    /// Removes members, and rebalances if any were removed.
     pub fn leave(mut self, token: Token, request: &LeaveGroup) -> GroupDecision {
         let mut has_left = false;
         let mut members = Vec::with_capacity(request.members.len());
@@ -35,7 +35,7 @@ impl Draft<'_> {
         self.answer(token, Reply::Leave(leave_reply(request.api_version, members)))
     }
 
-    /// Lets one member go: by its id, or, as an administrator does, by its instance id alone.
+    /// Removes one member by member id or, for an administrator, by instance id alone.
     fn leave_one(&mut self, leaving: &LeavingMember) -> Result<(), GroupRefusal> {
         let member_id = &leaving.member_id;
         if member_id.is_empty() {
@@ -53,7 +53,7 @@ impl Draft<'_> {
     }
 }
 
-/// The answer for one member.
+/// The result for one member.
 pub fn left_member(leaving: &LeavingMember, left: Result<(), GroupRefusal>) -> LeftMember {
     LeftMember {
         member_id: leaving.member_id.clone(),
@@ -62,7 +62,7 @@ pub fn left_member(leaving: &LeavingMember, left: Result<(), GroupRefusal>) -> L
     }
 }
 
-/// The answer for all of them. Before batches, the one member's error is the answer's.
+/// The whole reply. Below version 3, the single member's error is the top-level error.
 pub fn leave_reply(api_version: i16, members: Vec<LeftMember>) -> LeaveReply {
     if api_version >= BATCHES_FROM {
         return LeaveReply { error: ErrorCode::None, members };
@@ -71,7 +71,7 @@ pub fn leave_reply(api_version: i16, members: Vec<LeftMember>) -> LeaveReply {
     LeaveReply { error, members: Vec::new() }
 }
 
-/// The answer when there is no such group: nobody is known.
+/// The reply for an unknown group: UNKNOWN_MEMBER_ID for every member.
 pub fn leave_unknown_group(request: &LeaveGroup) -> LeaveReply {
     let unknown = |leaving: &LeavingMember| {
         left_member(leaving, Err(GroupRefusal::UnknownMemberId { member_id: leaving.member_id.clone() }))

@@ -1,10 +1,10 @@
-//! The rebalance of a classic group: from the first reason for one to the answers of everyone's JoinGroup.
+//! The rebalance of a classic group, from its trigger to the JoinGroup responses.
 //!
 //! ```text
 //! Empty ──── first member ─────┐ (waits initial_rebalance_delay_ms, again for each latecomer, up to the timeout)
 //!                              ▼
 //! Stable ── join, leave ─► PreparingRebalance ── all joined, or timeout ─► CompletingRebalance ── leader syncs ─► Stable
-//! Completing ── join, leave ─► (waiting syncs are told) ┘                   (nobody left: Empty, generation + 1)
+//! Completing ── join, leave ─► (parked SyncGroups fail) ┘                   (no members: Empty, generation + 1)
 //! ```
 //!
 //! Source: Kafka GroupMetadataManager (classic part): prepareRebalance, completeClassicGroupJoin,
@@ -20,7 +20,7 @@ use crate::timers::TimerKind;
 use crate::{MemberId, SharedSet};
 
 impl Draft<'_> {
-    /// Something about the members has changed: starts a rebalance, or sees whether the one that runs is over.
+    /// After a membership change, starts a rebalance or tries to complete the current one.
     pub fn rebalance(&mut self) {
         match self.group.state {
             ClassicState::PreparingRebalance => self.try_complete_join(),
@@ -33,7 +33,7 @@ impl Draft<'_> {
     /// Starts a rebalance.
     pub fn prepare_rebalance(&mut self) {
         let from = self.group.state;
-        assert_ne!(from, ClassicState::PreparingRebalance, "group {} rebalances already", self.group.id);
+        assert_ne!(from, ClassicState::PreparingRebalance, "group {} is already rebalancing", self.group.id);
         self.tell_syncing(ErrorCode::RebalanceInProgress);
         self.group.pending_sync = SharedSet::default();
         self.disarm(TimerKind::Sync);
@@ -50,7 +50,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Ends the join phase if everyone is there. The first rebalance of an empty group waits for its delay instead.
+    /// Ends the join phase if all members have joined. The first rebalance of an empty group waits for its delay
+    /// instead.
     pub fn try_complete_join(&mut self) {
         let is_preparing = self.group.state == ClassicState::PreparingRebalance;
         if is_preparing && self.group.initial.is_none() && self.group.has_all_joined() {
@@ -76,8 +77,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Ends the join phase: who has not joined is out, who has gets the next generation. Static members stay until
-    /// their session ends (KIP-345); if nobody but them is left, the join phase goes on.
+    /// Ends the join phase: removes members that have not joined and starts the next generation. Absent static members
+    /// stay until their sessions expire (KIP-345). If only they remain, the join phase continues.
     fn complete_join(&mut self) {
         let absent = self.group.members.iter().filter(|(_, member)| member.joining.is_none());
         let dynamic = absent.filter(|(_, member)| member.instance_id.is_none());
@@ -103,7 +104,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Makes sure that the leader is one who has joined; tells whether there is one.
+    /// Ensures that the leader is a member that has joined. Returns false if none has.
     fn elect_joined_leader(&mut self) -> bool {
         let members = &self.group.members;
         let leader = self.group.leader.as_ref().and_then(|leader| members.get(leader));
@@ -116,7 +117,7 @@ impl Draft<'_> {
         true
     }
 
-    /// Answers everyone's JoinGroup, and waits for their SyncGroups.
+    /// Replies to all parked JoinGroup requests and starts the sync phase.
     fn start_sync(&mut self) {
         let member_ids: Vec<MemberId> = self.group.members.keys().cloned().collect();
         for member_id in &member_ids {
@@ -132,7 +133,7 @@ impl Draft<'_> {
         self.arm(TimerKind::Sync, rebalance_timeout_ms);
     }
 
-    /// The timer of the sync phase is due: who has not synced is out (KAFKA-13435).
+    /// Handles the sync timeout by removing members that have not synced (KAFKA-13435).
     pub fn sync_is_due(&mut self) {
         self.disarm(TimerKind::Sync);
         let late = core::mem::take(&mut self.group.pending_sync);
@@ -146,7 +147,7 @@ impl Draft<'_> {
         }
     }
 
-    /// A member has synced: when all have, nobody is waited for any more.
+    /// Records that a member has synced, and cancels the sync timer once all have.
     pub fn has_synced(&mut self, member_id: &MemberId) {
         self.group.pending_sync.remove(member_id);
         if self.group.pending_sync.is_empty() {
@@ -154,8 +155,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Answers everyone who waits in SyncGroup with an error. Their sessions start again: while they waited, the end
-    /// of a session counted for nothing.
+    /// Fails all parked SyncGroup requests. Resets those members' session timers, because expirations were ignored
+    /// while they waited.
     pub fn tell_syncing(&mut self, error: ErrorCode) {
         let syncing = self.group.members.iter().filter(|(_, member)| member.syncing.is_some());
         let syncing: Vec<MemberId> = syncing.map(|(member_id, _)| member_id.clone()).collect();

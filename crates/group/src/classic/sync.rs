@@ -15,7 +15,7 @@ use crate::{GroupRefusal, MemberId, Reply, SyncGroup, SyncReply};
 /// From this version on the request must name protocol type and protocol.
 const PROTOCOL_REQUIRED_FROM: i16 = 5;
 
-/// Whether the request names what its version must name.
+/// Checks that the request has the protocol type and name, if its version requires them.
 ///
 /// # Errors
 /// INCONSISTENT_GROUP_PROTOCOL.
@@ -28,7 +28,8 @@ pub fn validate_request(request: &SyncGroup) -> Result<(), GroupRefusal> {
 }
 
 impl Draft<'_> {
-    /// Takes the leader's assignments, hands out a member's, or lets it wait for the leader.
+    /// Handles a SyncGroup request: stores the leader's assignments, returns the member's, or parks until the leader
+    /// syncs.
     pub fn sync(mut self, token: Token, request: &SyncGroup) -> Decided {
         validate(&self.group, request)?;
         let member_id = &request.member_id;
@@ -51,7 +52,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Notes that a member waits. An earlier SyncGroup of the same member waits in vain.
+    /// Parks a member's SyncGroup. Any earlier parked SyncGroup gets REBALANCE_IN_PROGRESS.
     fn wait_for_sync(&mut self, token: Token, member_id: &MemberId) {
         let member = self.group.member_mut(member_id).expect("the request has been validated");
         let earlier = member.syncing.replace(token);
@@ -59,8 +60,8 @@ impl Draft<'_> {
         self.replies.extend(earlier.map(|earlier| (earlier, reply)));
     }
 
-    /// The leader has spoken: logs the generation, and hands everyone who waits its assignment; empty to whom the
-    /// leader left out.
+    /// Persists the leader's assignments and replies to all parked members. A member that the leader omitted gets an
+    /// empty assignment.
     fn assign(&mut self, request: &SyncGroup) {
         let member_ids: Vec<MemberId> = self.group.members.keys().cloned().collect();
         for member_id in &member_ids {
@@ -78,7 +79,7 @@ impl Draft<'_> {
     }
 }
 
-/// Whether the request fits the group's generation.
+/// Checks the request's member, generation and protocol against the group.
 fn validate(group: &ClassicGroup, request: &SyncGroup) -> Result<(), GroupRefusal> {
     group.validate_member(&request.member_id, request.instance_id.as_ref())?;
     group.validate_generation(request.generation)?;

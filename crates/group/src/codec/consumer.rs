@@ -25,19 +25,19 @@ use crate::{
     MemberId, MemberState,
 };
 
-/// The key of a record that belongs to one member: the three types of it look the same.
+/// Encodes the key of a per-member record. All three record types have the same key layout.
 pub fn member_key(record_type: i16, group: &GroupId, member: &MemberId) -> Bytes {
     let key = ConsumerGroupMemberMetadataKey { group_id: group.to_string(), member_id: member.to_string() };
     prefixed(record_type, |w| key.encode(w, 0))
 }
 
-/// Reads such a key behind its type.
+/// Decodes a per-member key, after its type prefix.
 pub fn decode_member_key(reader: &mut Reader) -> Decoded<(GroupId, MemberId)> {
     let key = ConsumerGroupMemberMetadataKey::decode(reader, 0)?;
     Ok((key.group_id.into(), key.member_id.into()))
 }
 
-/// A value of type 5.
+/// Encodes member metadata (record type 5).
 pub fn encode_member(value: &ConsumerMemberMetadata) -> Bytes {
     let classic = value.classic.as_ref().map(|classic| ClassicMemberMetadata {
         session_timeout_ms: classic.session_timeout_ms,
@@ -61,7 +61,7 @@ pub fn encode_member(value: &ConsumerMemberMetadata) -> Bytes {
     prefixed(0, |w| message.encode(w, 0))
 }
 
-/// A value of type 5.
+/// Decodes member metadata (record type 5).
 pub fn decode_member(reader: &mut Reader, version: i16) -> Decoded<ConsumerMemberMetadata> {
     let message = ConsumerGroupMemberMetadataValue::decode(reader, version)?;
     let classic = message.classic_member_metadata.map(|classic| ClassicMemberProtocols {
@@ -85,7 +85,7 @@ pub fn decode_member(reader: &mut Reader, version: i16) -> Decoded<ConsumerMembe
     })
 }
 
-/// A value of type 7.
+/// Encodes a member's target assignment (record type 7).
 pub fn encode_target(value: &Assignment) -> Bytes {
     let topics = value.iter().map(|(topic_id, partitions)| TopicPartitions {
         topic_id: *topic_id,
@@ -95,7 +95,7 @@ pub fn encode_target(value: &Assignment) -> Bytes {
     prefixed(0, |w| message.encode(w, 0))
 }
 
-/// A value of type 7. Topics without partitions say nothing and are left out.
+/// Decodes a member's target assignment (record type 7), omitting topics without partitions.
 pub fn decode_target(reader: &mut Reader, version: i16) -> Decoded<Assignment> {
     let message = ConsumerGroupTargetAssignmentMemberValue::decode(reader, version)?;
     let mut value = Assignment::new();
@@ -106,7 +106,7 @@ pub fn decode_target(reader: &mut Reader, version: i16) -> Decoded<Assignment> {
     Ok(value)
 }
 
-/// A value of type 8.
+/// Encodes a member's current assignment (record type 8).
 pub fn encode_current(value: &CurrentAssignment) -> Bytes {
     let assigned = columns(&value.assigned).map(|(topic_id, partitions, epochs)| AssignedPartitions {
         topic_id,
@@ -126,7 +126,8 @@ pub fn encode_current(value: &CurrentAssignment) -> Bytes {
     prefixed(0, |w| message.encode(w, 0))
 }
 
-/// A value of type 8. Versions before KIP-1251 kept no epochs for partitions: those count as just assigned.
+/// Decodes a member's current assignment (record type 8). Records from before KIP-1251 have no per-partition epochs, so
+/// the member epoch is used.
 pub fn decode_current(reader: &mut Reader, version: i16) -> Decoded<CurrentAssignment> {
     let message = ConsumerGroupCurrentMemberAssignmentValue::decode(reader, version)?;
     let assigned = message
@@ -146,7 +147,7 @@ pub fn decode_current(reader: &mut Reader, version: i16) -> Decoded<CurrentAssig
     })
 }
 
-/// Each topic's partitions, and beside them their epochs.
+/// Each topic's partitions and their epochs, as parallel lists.
 fn columns(assignment: &EpochAssignment) -> impl Iterator<Item = (Uuid, Vec<i32>, Vec<i32>)> {
     assignment.iter().map(|(topic_id, partitions)| {
         let (partitions, epochs) = partitions.iter().map(|(partition, epoch)| (partition.0, *epoch)).unzip();
@@ -177,7 +178,8 @@ impl MemberState {
         }
     }
 
-    /// From its number; one that nobody writes counts as waiting, so that the next heartbeat settles it.
+    /// Decodes the state. An unknown value becomes `UnreleasedPartitions`, so that the next heartbeat reconciles the
+    /// member.
     fn from_byte(byte: i8) -> Self {
         match byte {
             0 => Self::Stable,

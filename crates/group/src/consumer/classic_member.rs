@@ -1,5 +1,5 @@
-//! Members of a consumer group that use the classic protocol: the coordinator assigns to them too, and each JoinGroup
-//! is one step of theirs towards their target.
+//! Classic-protocol members of a consumer group. The coordinator computes their assignments too, and each JoinGroup is
+//! one reconciliation step.
 //!
 //! Source: KIP-848 (online migration), Kafka GroupMetadataManager.classicGroupJoinToConsumerGroup, -Sync-, -Heartbeat-,
 //! -Leave-.
@@ -83,7 +83,7 @@ impl GroupShard {
         Ok(draft.answer(token, Reply::Join(reply)))
     }
 
-    /// A classic member joins where there was a consumer group that has no members any more.
+    /// Replaces an empty consumer group with a classic group when a classic member joins.
     fn join_instead_of(&self, now: Now, token: Token, group: &ConsumerGroup, request: &JoinGroup) -> Decided {
         if !request.member_id.is_empty() {
             return Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() });
@@ -95,11 +95,11 @@ impl GroupShard {
         Ok(decision)
     }
 
-    /// A classic member has taken the place of the last member that used the consumer protocol: the group becomes classic
-    /// again. If everyone has what it shall have, all go on with it; otherwise the members hear of a rebalance when they
-    /// sync or are alive, also the one that has brought this about: its JoinGroup waits for nobody.
+    /// Downgrades the group after a classic member has replaced its last consumer-protocol member. If the group was
+    /// Stable, all members keep their assignments. Otherwise all of them learn of a rebalance at their next SyncGroup
+    /// or Heartbeat. That includes the new member, whose JoinGroup returns immediately.
     ///
-    /// Differs from Kafka: there a member that must still give up partitions does not keep the others from them.
+    /// Differs from Kafka: in Kafka, partitions that a member has yet to revoke are not withheld from the others.
     fn downgrade_for(
         &self,
         now: Now,
@@ -117,7 +117,7 @@ impl GroupShard {
         decision
     }
 
-    /// A classic member asks for its assignment, which is there already.
+    /// Handles a classic member's SyncGroup. Its assignment is already computed.
     pub(crate) fn sync_consumer_group(
         &self,
         now: Now,
@@ -136,8 +136,8 @@ impl GroupShard {
         {
             return Err(GroupRefusal::InconsistentGroupProtocol);
         }
-        // It has to join again for what there is now. One that must give up partitions has to hear which ones first.
-        // Just after a restart the names of topics are not known; the JoinGroup brings them.
+        // A member behind the target epoch must rejoin, unless it first needs to learn which partitions to revoke. It
+        // must also rejoin right after a restart, because topic names are unknown until a JoinGroup supplies them.
         let is_behind = member.current.member_epoch < group.target_epoch;
         let Some(topics) = self
             .volatile
@@ -162,7 +162,8 @@ impl GroupShard {
         Ok(decision)
     }
 
-    /// A classic member is alive. It is told to join again when there is something to give up, to get, or to know.
+    /// Handles a classic member's Heartbeat. It must rejoin if it has partitions to revoke or acquire, or if there is a
+    /// new epoch.
     pub(crate) fn classic_heartbeat_to_consumer_group(
         &self,
         now: Now,
@@ -189,7 +190,7 @@ impl GroupShard {
         Ok(decision)
     }
 
-    /// The answer that sends a member back to JoinGroup, which it must reach within its rebalance timeout.
+    /// A decision that makes a member rejoin within its rebalance timeout.
     fn asked_to_rejoin(
         &self,
         now: Now,
@@ -208,7 +209,8 @@ impl GroupShard {
         decision
     }
 
-    /// Members leave by LeaveGroup: classic ones, and whoever an administrator names by member id or static name.
+    /// Handles LeaveGroup from a classic member, or from an administrator, who may remove any member by member id or
+    /// instance id.
     pub(crate) fn leave_consumer_group(
         &self,
         now: Now,
@@ -235,7 +237,7 @@ impl GroupShard {
 }
 
 impl ConsumerDraft<'_> {
-    /// Lets a classic member in, or says why not. A static name that another member holds passes to it.
+    /// Validates a classic member's instance id. A new member replaces the current holder of that id.
     fn admit_classic(&mut self, member_id: &MemberId, request: &JoinGroup) -> Result<(), GroupRefusal> {
         let Some(instance_id) = &request.instance_id else { return Ok(()) };
         match self.group.static_members.get(instance_id).cloned() {
@@ -249,8 +251,8 @@ impl ConsumerDraft<'_> {
 }
 
 impl ConsumerGroup {
-    /// Whether a classic member with those protocols fits in: consumers, and one of their protocols is known to all
-    /// classic members.
+    /// Whether a classic member is compatible: its protocol type is `consumer`, and all classic members support one of
+    /// its protocols.
     fn supports_classic(&self, request: &JoinGroup) -> bool {
         let is_known = |name: &Arc<str>| {
             let mut classic = self.members.values().filter_map(|member| member.metadata.classic.as_ref());
@@ -260,7 +262,7 @@ impl ConsumerGroup {
             && request.protocols.iter().any(|(name, _)| is_known(name))
     }
 
-    /// Whether others still hold some of what a member shall own.
+    /// Whether other members still hold part of this member's target assignment.
     fn waits_for_others(&self, member_id: &MemberId) -> bool {
         let target = self.targets.get(member_id).into_iter().flat_map(|target| target.iter());
         let mut partitions = target.flat_map(|(topic, all)| all.iter().map(|one| (*topic, *one)));
@@ -268,7 +270,7 @@ impl ConsumerGroup {
     }
 }
 
-/// The classic member that a request speaks of.
+/// The classic member that a request refers to.
 fn classic_member<'a>(
     group: &'a ConsumerGroup,
     member_id: &MemberId,
@@ -288,8 +290,8 @@ fn validate_generation(member: &ConsumerMember, found: i32) -> Result<(), GroupR
     if expected == found { Ok(()) } else { Err(GroupRefusal::IllegalGeneration { expected, found }) }
 }
 
-/// Who leaves, if it may: any member, as an administrator takes out those of the consumer protocol too. One that is named
-/// twice leaves twice.
+/// Resolves the member to remove. It may use either protocol, because an administrator can remove both kinds. A member
+/// listed twice succeeds twice.
 fn leaving_member(group: &ConsumerGroup, member: &LeavingMember) -> Result<MemberId, GroupRefusal> {
     let unknown = || GroupRefusal::UnknownMemberId { member_id: member.member_id.clone() };
     if member.member_id.is_empty() {
@@ -302,13 +304,13 @@ fn leaving_member(group: &ConsumerGroup, member: &LeavingMember) -> Result<Membe
     group.members.contains_key(&member.member_id).then(|| member.member_id.clone()).ok_or_else(unknown)
 }
 
-/// The change that starts a classic member's session again.
+/// The change that resets a classic member's session timer.
 fn session(now: Now, member: &ConsumerMember, group: &crate::GroupId, member_id: &MemberId) -> Soft {
     let timeout_ms = member.metadata.classic.as_ref().map_or(0, |classic| classic.session_timeout_ms);
     Soft::Arm(TimerKind::Session(member_id.clone()).of(group), now.mono.plus_ms(i64::from(timeout_ms)))
 }
 
-/// What a classic member hears that has joined.
+/// The successful JoinGroup reply for a classic member.
 fn joined(member_id: MemberId, member_epoch: i32, request: &JoinGroup) -> JoinReply {
     JoinReply {
         error: ErrorCode::None,
@@ -322,7 +324,8 @@ fn joined(member_id: MemberId, member_epoch: i32, request: &JoinGroup) -> JoinRe
     }
 }
 
-/// How a classic member is described after its JoinGroup. What it cannot say stays.
+/// A classic member's metadata after its JoinGroup. The instance id, rack and assignor are kept if the request has
+/// none.
 fn described(
     known: Option<&ConsumerMemberMetadata>,
     request: &JoinGroup,

@@ -1,5 +1,5 @@
-//! From one protocol to the other while members stay: a classic group that a KIP-848 member joins, and a consumer group
-//! whose last KIP-848 member leaves.
+//! Online migration: upgrades a classic group when a KIP-848 member joins, and downgrades a consumer group when its
+//! last KIP-848 member leaves.
 //!
 //! Source: KIP-848 (online migration), Kafka ConsumerGroup.fromClassicGroup, ClassicGroup.fromConsumerGroup.
 
@@ -23,7 +23,7 @@ use crate::{
     Soft, SyncReply, Topics,
 };
 
-/// A classic member as a consumer group has it.
+/// A classic member converted for a consumer group.
 struct Converted {
     member_id: MemberId,
     metadata: ConsumerMemberMetadata,
@@ -32,12 +32,12 @@ struct Converted {
 }
 
 impl GroupShard {
-    /// The consumer group that a classic group becomes. An empty one goes, and a new one starts. Otherwise generation
-    /// and assignments go on; who waits is told to join again.
+    /// Upgrades a classic group. An empty one is simply replaced. Otherwise its generation and assignments carry over,
+    /// and members with parked requests must rejoin.
     ///
     /// # Errors
-    /// GROUP_ID_NOT_FOUND: not a group of consumers, too large, or the settings are against it; or an assignment has data of
-    /// an assignor of the clients' own, which would be lost.
+    /// GROUP_ID_NOT_FOUND: the protocol type is not `consumer`, the group is too large, the migration policy forbids
+    /// the upgrade, or an assignment has user data that would be lost.
     pub(crate) fn upgrade(
         &self,
         now: Now,
@@ -57,7 +57,7 @@ impl GroupShard {
         Ok(draft)
     }
 
-    /// The members of a classic group that may become a consumer group, or why it may not.
+    /// The converted members, or the reason that the group cannot be upgraded.
     fn upgraded_members(
         &self,
         classic: &ClassicGroup,
@@ -75,7 +75,7 @@ impl GroupShard {
         converted(classic, topics)
     }
 
-    /// Whether nobody but classic members would be left without `leaving`, so that the group becomes classic again.
+    /// Whether the group must be downgraded because only classic members remain without `leaving`.
     pub(crate) fn is_downgraded_without(&self, group: &ConsumerGroup, leaving: &BTreeSet<MemberId>) -> bool {
         let mut left = group.members.iter().filter(|(id, _)| !leaving.contains(*id)).peekable();
         let policy = self.config.migration_policy;
@@ -85,8 +85,8 @@ impl GroupShard {
             && left.all(|(_, member)| member.is_classic())
     }
 
-    /// The classic group that a consumer group becomes without `leaving`: its epoch goes on as the generation, and it
-    /// rebalances.
+    /// Downgrades a consumer group without the `leaving` members and starts a rebalance. The group epoch becomes the
+    /// generation.
     pub(crate) fn downgrade(
         &self,
         now: Now,
@@ -105,7 +105,7 @@ impl GroupShard {
         decision
     }
 
-    /// The classic group that a consumer group of classic members becomes, with its record and its sessions.
+    /// Converts a consumer group of only classic members, writes the classic record and starts the sessions.
     pub(crate) fn downgraded(
         &self,
         now: Now,
@@ -119,7 +119,7 @@ impl GroupShard {
         for (member_id, member) in group.members.iter() {
             let target = group.targets.get(member_id).map(|target| &**target);
             let mut member = classic_member(member, target, topics);
-            // A name that somebody else holds by now is not its own any more.
+            // Drop an instance id that another member has taken over.
             member.instance_id =
                 member.instance_id.filter(|name| group.static_members.get(name) == Some(member_id));
             classic.add(member_id.clone(), &protocol_type, member);
@@ -134,7 +134,7 @@ impl GroupShard {
 }
 
 impl ConsumerDraft<'_> {
-    /// Writes a classic group's members as they are, at its generation, and tells those who wait to join again.
+    /// Writes a classic group's members with its generation as their epoch, and makes parked members rejoin.
     fn take_over(&mut self, classic: &ClassicGroup, members: Vec<Converted>, topics: &Topics) {
         for (member_id, member) in classic.members.iter() {
             self.tell(member.joining, Reply::Join(rejoin(member_id)));
@@ -178,8 +178,8 @@ fn rejoin(member_id: &MemberId) -> JoinReply {
     JoinReply::error(ErrorCode::RebalanceInProgress, member_id.clone())
 }
 
-/// The members of a classic group as members of a consumer group, or why there are none: one says something that cannot be
-/// read, or has user data. A partition that was given to two of them stays with the first.
+/// Converts a classic group's members. Fails if a subscription or assignment is malformed, or an assignment has user
+/// data. A partition assigned to two members stays with the first.
 fn converted(classic: &ClassicGroup, topics: &Topics) -> Result<Vec<Converted>, &'static str> {
     const MALFORMED: &str = "the embedded consumer protocol is malformed";
     const USER_DATA: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to \
@@ -220,7 +220,7 @@ fn converted(classic: &ClassicGroup, topics: &Topics) -> Result<Vec<Converted>, 
     Ok(members)
 }
 
-/// A classic member of a consumer group as a classic group has it.
+/// Converts a consumer group's classic member for a classic group.
 fn classic_member(
     member: &ConsumerMember,
     target: Option<&Assignment>,

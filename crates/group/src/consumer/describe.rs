@@ -17,7 +17,7 @@ use crate::{
 };
 
 impl GroupShard {
-    /// Describes consumer groups. A classic group is as unknown here as one that is not there.
+    /// Describes consumer groups. A classic group is reported as unknown.
     pub(crate) fn consumer_describe(&self, token: Token, request: &ConsumerGroupDescribe) -> Decided {
         let describe = |id: &GroupId| match self.find(id) {
             _ if id.is_empty() => DescribedConsumerGroup::error(id.clone(), ErrorCode::InvalidGroupId, None),
@@ -52,7 +52,7 @@ fn described_member(
     topics: &Topics,
 ) -> DescribedConsumerMember {
     let metadata = &member.metadata;
-    // What it must still give up is its own until it has, and nobody else's.
+    // Partitions pending revocation still belong to this member.
     let mut held: BTreeMap<Uuid, Vec<PartitionIndex>> = BTreeMap::new();
     for (topic, partition) in member.current.held() {
         held.entry(topic).or_default().push(partition);
@@ -76,7 +76,7 @@ fn described_member(
     }
 }
 
-/// Topics that are gone have no name to be shown by, and are left out.
+/// Adds topic names, omitting deleted topics.
 fn by_name(
     assignment: impl Iterator<Item = (Uuid, Vec<PartitionIndex>)>,
     topics: &Topics,

@@ -1,5 +1,4 @@
-//! One decision about one consumer group, while it is being made: a copy of the group to which every record is
-//! applied as it is written, and everything that follows.
+//! Builds a decision about one consumer group, applying each record to a copy of the group as it is added.
 
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
@@ -18,21 +17,21 @@ use crate::{
     GroupRecord, GroupRefusal, MemberId, MemberState, Reply, Soft, TargetAssignmentEpoch, Topics,
 };
 
-/// A copy of a group that is being changed, and what goes with the change.
+/// A working copy of a group, with the records, soft-state changes and replies produced so far.
 pub struct ConsumerDraft<'a> {
-    /// The present.
+    /// The current time.
     pub now: Now,
     /// The settings.
     pub config: &'a GroupConfig,
     /// The group's name.
     pub id: GroupId,
-    /// The copy, made with the first record.
+    /// The working copy, cloned when the first record is applied.
     pub group: Cow<'a, ConsumerGroup>,
-    /// What is to be logged.
+    /// The records to append.
     pub records: Vec<GroupRecord>,
-    /// Volatile changes.
+    /// Soft-state changes.
     pub soft: Vec<Soft>,
-    /// Who is answered.
+    /// The replies to send.
     pub replies: Vec<(Token, Reply)>,
 }
 
@@ -42,18 +41,18 @@ impl<'a> ConsumerDraft<'a> {
         Self { now, config, id, group, records: Vec::new(), soft: Vec::new(), replies: Vec::new() }
     }
 
-    /// Logs a record, and applies it to the copy.
+    /// Adds a record, and applies it to the copy.
     pub fn push(&mut self, record: GroupRecord) {
         self.group.to_mut().apply(&record);
         self.records.push(record);
     }
 
-    /// Everything as a decision.
+    /// Converts the draft into a decision.
     pub fn decide(self) -> GroupDecision {
         Decision { records: self.records, transactional: None, soft: self.soft, replies: self.replies }
     }
 
-    /// Everything as a decision that also answers `token`.
+    /// Converts the draft into a decision that also replies to `token`.
     pub fn answer(mut self, token: Token, reply: Reply) -> GroupDecision {
         self.replies.push((token, reply));
         self.decide()
@@ -64,14 +63,13 @@ impl<'a> ConsumerDraft<'a> {
         self.soft.push(Soft::Arm(kind.of(&self.id), self.now.mono.plus_ms(i64::from(span_ms))));
     }
 
-    /// Forgets a timer of the group.
+    /// Cancels one of the group's timers.
     pub fn disarm(&mut self, kind: TimerKind) {
         self.soft.push(Soft::Disarm(kind.of(&self.id)));
     }
 
-    /// Describes a member as it is now; tells whether the group needs another assignment for that: the member reads other
-    /// topics than before, or another assignor has most votes. A new regular expression is matched, one that nobody uses
-    /// any more is forgotten.
+    /// Updates a member's metadata, resolves a new regular expression and removes unused ones. Returns whether a new
+    /// assignment is needed, because the subscription or the group's preferred assignor changed.
     ///
     /// # Errors
     /// INVALID_REGULAR_EXPRESSION.
@@ -106,7 +104,7 @@ impl<'a> ConsumerDraft<'a> {
         Ok(has_other_names || has_other_regex || has_other_assignor)
     }
 
-    /// Tombstones for regular expressions that nobody uses any more.
+    /// Adds tombstones for regular expressions that no member uses.
     pub fn forget_unused_regexes(&mut self) {
         let is_used = |regex: &Arc<str>| {
             self.group.members.values().any(|member| member.metadata.subscribed_topic_regex == *regex)
@@ -118,11 +116,11 @@ impl<'a> ConsumerDraft<'a> {
         }
     }
 
-    /// The topics are others than when the group was last looked at: its expressions may stand for others.
+    /// Resolves the group's regular expressions again after the topics have changed.
     pub fn refresh_regexes(&mut self, topics: &Topics) {
         let patterns: Vec<Arc<str>> = self.group.regexes.keys().cloned().collect();
         for regex in patterns {
-            // One that Kafka took and we do not stays as it was resolved.
+            // An expression that Kafka accepted but we reject keeps its previous resolution.
             let Ok(resolved) = pattern::resolve(&regex, topics, self.now.wall) else { continue };
             if resolved.topics != self.group.regexes[&regex].topics {
                 let group = self.id.clone();
@@ -131,7 +129,7 @@ impl<'a> ConsumerDraft<'a> {
         }
     }
 
-    /// Bumps the group's epoch if its members read other topics, or the topics have become others.
+    /// Bumps the group epoch if the subscriptions or the subscribed topics' metadata changed.
     pub fn bump_epoch_if_changed(&mut self, has_subscription_changed: bool, topics: &Topics) {
         let metadata_hash = self.group.metadata_hash(topics);
         if has_subscription_changed || metadata_hash != self.group.metadata_hash {
@@ -139,14 +137,14 @@ impl<'a> ConsumerDraft<'a> {
         }
     }
 
-    /// The next epoch of the group.
+    /// Bumps the group epoch.
     pub fn bump_epoch(&mut self, metadata_hash: i64) {
         let epoch = self.group.epoch.saturating_add(1);
         let value = Some(ConsumerGroupEpoch { epoch, metadata_hash });
         self.push(GroupRecord::ConsumerGroupMetadata { group: self.id.clone(), value });
     }
 
-    /// Makes a new target assignment if the group's epoch has moved on, and enough time has passed since the last one.
+    /// Computes a new target assignment if the group epoch has advanced and the assignment interval has passed.
     pub fn assign_if_due(&mut self, topics: &Topics) {
         if !self.group.is_assignment_due(self.now, self.config.consumer_group(&self.id)) {
             return;
@@ -166,9 +164,8 @@ impl<'a> ConsumerDraft<'a> {
         self.push(GroupRecord::TargetAssignmentMetadata { group: self.id.clone(), value });
     }
 
-    /// Takes a member one step further towards its target. One that must give up partitions has its rebalance timeout
-    /// to do so, if it uses the consumer protocol. The last step of a decision, which answers what the member has then: the
-    /// copy of the group, if there is one, does not take it in.
+    /// Moves a member one step toward its target and returns its new assignment. A consumer-protocol member must revoke
+    /// partitions within its rebalance timeout. Call this last: the record is not applied to the working copy.
     pub fn reconcile(&mut self, member_id: &MemberId, owned: &Owned, topics: &Topics) -> CurrentAssignment {
         let member = &self.group.members[member_id];
         let read = self.group.topic_ids_of(&member.metadata, topics);
@@ -201,20 +198,20 @@ impl<'a> ConsumerDraft<'a> {
         after
     }
 
-    /// Logs what a member owns.
+    /// Adds a record with a member's current assignment.
     pub fn log_current(&mut self, member_id: &MemberId, value: CurrentAssignment) {
         let (group, member) = (self.id.clone(), member_id.clone());
         self.push(GroupRecord::CurrentAssignment { group, member, value: Some(value) });
     }
 
-    /// Notes the topics with which the group has been looked at.
+    /// Records the topic metadata that the group was last checked against.
     pub fn note_topics(&mut self, topics: &Arc<Topics>) {
         self.soft.push(Soft::Topics(self.id.clone(), topics.clone()));
     }
 }
 
 impl ConsumerGroup {
-    /// Takes in a record of this group, as far as it says something within the group.
+    /// Applies a record to this group. Ignores records that do not change a consumer group's contents.
     pub fn apply(&mut self, record: &GroupRecord) {
         match record {
             GroupRecord::ConsumerGroupMetadata { value: Some(value), .. } => self.replay_epoch(*value),

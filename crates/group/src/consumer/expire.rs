@@ -1,4 +1,4 @@
-//! What happens to members of consumer groups that are silent or slow.
+//! Timeouts for members of consumer groups.
 //!
 //! Source: KIP-848, Kafka GroupMetadataManager.scheduleConsumerGroupSessionTimeout, -RebalanceTimeout, -JoinTimeout,
 //! -SyncTimeout.
@@ -14,7 +14,7 @@ use crate::timers::{Timer, TimerKind};
 use crate::{GroupShard, MemberState, Reply};
 
 impl GroupShard {
-    /// A member's time is up: it is put out.
+    /// Removes a member whose timer has expired.
     pub(crate) fn consumer_timer_is_due(
         &self,
         now: Now,

@@ -7,18 +7,18 @@ use fencepost_types::{PartitionIndex, Uuid};
 use crate::state::consumer_group::{ConsumerGroup, ConsumerMember};
 use crate::{Committer, EpochAssignment, GroupRefusal, MemberId, TopicOffsets};
 
-/// Whether the group takes a commit from this committer.
+/// Checks whether the committer may commit these offsets.
 ///
-/// The member's own epoch passes; an older one does for partitions that the member has held since then, and one other
-/// partition fails them all (KIP-1251). `has_member_epochs`: whether the request's version knows of member epochs;
-/// without, only classic members may commit.
+/// The current member epoch is accepted. An older one is accepted only if the member has held every partition in the
+/// request since that epoch (KIP-1251). `has_member_epochs` is whether the request version supports member epochs. If
+/// it does not, only classic members may commit.
 pub fn validate_commit(
     group: &ConsumerGroup,
     committer: &Committer,
     topics: &[TopicOffsets],
     has_member_epochs: bool,
 ) -> Result<(), GroupRefusal> {
-    // An administrator, while nobody else is there.
+    // An administrator may commit while the group is empty.
     if committer.generation < 0 && group.members.is_empty() {
         return Ok(());
     }
@@ -42,7 +42,7 @@ pub fn validate_commit(
 
 /// Whether a member may read offsets. A request without member and epoch comes from an administrator.
 ///
-/// Differs from Kafka: a null member id beside an epoch is nobody's, where Kafka fails inside.
+/// Differs from Kafka: a null member id with an epoch gets UNKNOWN_MEMBER_ID, where Kafka fails with an internal error.
 pub fn validate_fetch(
     group: &ConsumerGroup,
     member_id: Option<&MemberId>,
@@ -66,7 +66,7 @@ fn has_held(member: &ConsumerMember, topic_id: Uuid, partition: PartitionIndex, 
     since.is_some_and(|since| since <= epoch)
 }
 
-/// A classic member knows generations only.
+/// The refusal for a wrong epoch. Classic members understand only ILLEGAL_GENERATION.
 fn wrong_epoch(member: &ConsumerMember, found: i32) -> GroupRefusal {
     let expected = member.current.member_epoch;
     if member.is_classic() {

@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: joining, being alive, and changing one's mind.
+//! ConsumerGroupHeartbeat: joining, keeping a session alive and changing subscriptions.
 //!
 //! Source: KIP-848, KIP-1082 (client-made member ids), Kafka GroupMetadataManager.consumerGroupHeartbeat.
 
@@ -24,13 +24,13 @@ use crate::{
 pub const JOIN_EPOCH: i32 = 0;
 /// The epoch of a member that leaves.
 pub const LEAVE_EPOCH: i32 = -1;
-/// The epoch of a static member that leaves for a while.
+/// The epoch of a static member that leaves temporarily.
 pub const LEAVE_STATIC_EPOCH: i32 = -2;
-/// From this version on members make their ids themselves.
+/// From this version on members generate their own ids.
 const CLIENT_MADE_ID_FROM: i16 = 1;
 
 impl GroupShard {
-    /// A member joins, is alive, or leaves.
+    /// Handles a ConsumerGroupHeartbeat request.
     pub(crate) fn consumer_heartbeat(
         &self,
         now: Now,
@@ -74,7 +74,7 @@ impl GroupShard {
         Ok(draft.answer(token, Reply::ConsumerHeartbeat(reply)))
     }
 
-    /// What the request must say for itself.
+    /// The checks that do not depend on group state.
     fn validate_heartbeat(&self, request: &ConsumerGroupHeartbeat) -> Result<(), GroupRefusal> {
         let invalid = |why| Err(GroupRefusal::InvalidRequest(why));
         let is_blank = |text: &Option<Arc<str>>| text.as_ref().is_some_and(|text| text.trim().is_empty());
@@ -115,7 +115,7 @@ impl GroupShard {
         }
     }
 
-    /// The answer to a heartbeat that changes nothing, which is nearly every one: the group is not copied.
+    /// The fast path for the usual heartbeat that changes nothing. Does not clone the group.
     fn nothing_new(
         &self,
         now: Now,
@@ -148,7 +148,7 @@ impl GroupShard {
         Some(decision)
     }
 
-    /// The topics of a request, or those that were seen before if they are newer.
+    /// The newer of the request's topic metadata and the last seen.
     pub(crate) fn newest<'a>(&'a self, topics: &'a Arc<Topics>) -> &'a Arc<Topics> {
         match &self.volatile.topics {
             Some(seen) if seen.version() > topics.version() => seen,
@@ -156,8 +156,7 @@ impl GroupShard {
         }
     }
 
-    /// The group that is joined: a new one, a classic one that is converted, or one that is there. Who does not join
-    /// needs one that is there.
+    /// A draft of the request's group. Only a joining member can create the group or upgrade a classic one.
     fn consumer_draft(
         &self,
         now: Now,
@@ -192,14 +191,14 @@ impl ConsumerDraft<'_> {
         Err(GroupRefusal::GroupMaxSizeReached)
     }
 
-    /// The group's epoch and target assignment, if a member has changed or these topics have not been seen yet.
+    /// Updates the group epoch and target assignment after a change to a member or to the topics.
     pub fn follow_topics(&mut self, has_changed: bool, has_seen: bool, topics: &Arc<Topics>) {
         self.follow_change(has_changed, has_seen, topics);
         self.assign_if_due(topics);
         self.note_topics(topics);
     }
 
-    /// The group's epoch, if a member has changed or these topics have not been seen yet.
+    /// Updates the group epoch after a change to a member or to the topics.
     pub fn follow_change(&mut self, has_changed: bool, has_seen: bool, topics: &Topics) {
         if !has_seen {
             self.refresh_regexes(topics);
@@ -210,7 +209,7 @@ impl ConsumerDraft<'_> {
     }
 }
 
-/// How the member is described after this request: what it does not say stays.
+/// The member's metadata after this request. Omitted fields keep their values.
 fn described(
     known: Option<&ConsumerMemberMetadata>,
     request: &ConsumerGroupHeartbeat,
@@ -240,7 +239,7 @@ fn described(
     }
 }
 
-/// Whether the request says nothing new about the member.
+/// Whether the request leaves the member's metadata unchanged.
 fn is_described(known: &ConsumerMemberMetadata, request: &ConsumerGroupHeartbeat) -> bool {
     let same = |said: &Option<Arc<str>>, known: &Option<Arc<str>>| said.is_none() || said == known;
     same(&request.instance_id, &known.instance_id)
@@ -257,7 +256,7 @@ fn is_described(known: &ConsumerMemberMetadata, request: &ConsumerGroupHeartbeat
             .is_none_or(|topics| names(topics) == known.subscribed_topic_names)
 }
 
-/// Whether the request says everything, as a member does that joins or has lost track: then it hears everything.
+/// Whether this is a full request, as sent on joining or after an error. It always gets the assignment in response.
 fn is_full(request: &ConsumerGroupHeartbeat) -> bool {
     request.rebalance_timeout_ms != -1
         && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
@@ -268,17 +267,17 @@ fn has_same_partitions(a: &EpochAssignment, b: &EpochAssignment) -> bool {
     a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.0 == b.0 && a.1.keys().eq(b.1.keys()))
 }
 
-/// An assignment as members hear it.
+/// An assignment in the form used in responses.
 pub fn partition_lists(assigned: &EpochAssignment) -> PartitionsByTopic {
     let lists: BTreeMap<_, Vec<_>> =
         assigned.iter().map(|(topic, partitions)| (*topic, partitions.keys().copied().collect())).collect();
     lists
 }
 
-/// Whether a member may go on with `epoch`.
+/// Checks the request's member epoch.
 ///
-/// The one before passes too, if what the member owns is assigned to it: the answer with the new one may have been
-/// lost. A known member may join again at any time.
+/// The previous epoch is also accepted if the member owns only partitions assigned to it, because the response with the
+/// new epoch may have been lost. A known member may rejoin at any time.
 ///
 /// # Errors
 /// FENCED_MEMBER_EPOCH. Source: Kafka throwIfConsumerGroupMemberEpochIsInvalid.

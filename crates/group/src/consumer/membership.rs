@@ -1,4 +1,4 @@
-//! Who becomes a member of a consumer group, and who stops being one.
+//! Adds members to consumer groups and removes them.
 //!
 //! Source: KIP-848, Kafka GroupMetadataManager.getOrMaybeSubscribeDynamicConsumerMember,
 //! getOrMaybeSubscribeStaticConsumerMember, consumerGroupLeave, consumerGroupFenceMembers.
@@ -23,7 +23,7 @@ use crate::{
 };
 
 impl ConsumerDraft<'_> {
-    /// Lets the sender of a heartbeat in, or says why not.
+    /// Validates a heartbeat's member id, instance id and epoch, and replaces a static member that rejoins.
     pub fn admit(
         &mut self,
         member_id: &MemberId,
@@ -53,7 +53,7 @@ impl ConsumerDraft<'_> {
         }
     }
 
-    /// A static member is back under another id: it takes over everything, and starts from the epoch of one that joins.
+    /// Moves a static member's metadata and assignments to its new member id, at the join epoch.
     pub fn replace_static(&mut self, old_id: &MemberId, new_id: &MemberId) {
         let old = ConsumerMember::clone(&self.group.members[old_id]);
         let target = self.group.targets.get(old_id).cloned();
@@ -79,7 +79,7 @@ impl ConsumerDraft<'_> {
         self.log_current(new_id, joined);
     }
 
-    /// Takes members out. Those who stay get a new epoch; a group that is empty then needs no assignment.
+    /// Removes members and bumps the group epoch. A group that becomes empty needs no new assignment.
     pub fn take_out(&mut self, members: &BTreeSet<MemberId>, topics: Option<&Topics>) {
         for member_id in members {
             member_tombstones(&self.id, member_id).into_iter().for_each(|record| self.push(record));
@@ -110,7 +110,7 @@ impl ConsumerDraft<'_> {
 }
 
 impl GroupShard {
-    /// A member leaves, for good or, as a static member, for a while.
+    /// Handles a member leaving, permanently or (for a static member) temporarily.
     pub(crate) fn consumer_leave(&self, now: Now, token: Token, request: &ConsumerGroupHeartbeat) -> Decided {
         let Found::Consumer(group) = self.find(&request.group) else {
             return Err(GroupRefusal::GroupIdNotFound { group: request.group.clone() });
@@ -139,7 +139,7 @@ impl GroupShard {
         Ok(decision)
     }
 
-    /// Takes members out of a consumer group; if only classic members stay, it becomes a classic group again.
+    /// Removes members from a consumer group, and downgrades it if only classic members remain.
     pub(crate) fn put_out(
         &self,
         now: Now,
@@ -159,24 +159,24 @@ impl GroupShard {
 }
 
 impl ConsumerDraft<'_> {
-    /// A static member goes and will be back: its partitions stay its own until its session ends. Partitions that it
-    /// was to give up are given up.
+    /// Handles a static member leaving temporarily. It keeps its assigned partitions until its session expires, and
+    /// releases those pending revocation.
     fn leave_for_a_while(&mut self, member_id: &MemberId) {
         let mut current = self.group.members[member_id].current.clone();
         current.member_epoch = LEAVE_STATIC_EPOCH;
         current.state = MemberState::Stable;
         current.pending_revocation.clear();
-        // Whoever comes back may commit for them with any epoch.
+        // The returning member may commit for these partitions with any epoch up to its own.
         current.assigned.values_mut().flat_map(|of_topic| of_topic.values_mut()).for_each(|epoch| *epoch = 0);
         self.log_current(member_id, current);
         self.disarm(TimerKind::Revocation(member_id.clone()));
     }
 }
 
-/// Whether a static name belongs to this member.
+/// Checks that the instance id belongs to this member.
 ///
 /// # Errors
-/// UNKNOWN_MEMBER_ID: nobody has it; FENCED_INSTANCE_ID: somebody else has.
+/// UNKNOWN_MEMBER_ID if no member has it; FENCED_INSTANCE_ID if another member does.
 pub fn validate_holder(
     group: &ConsumerGroup,
     instance_id: &InstanceId,

@@ -1,4 +1,4 @@
-//! What classic consumers say in the bytes of their protocol, and how they are told their partitions.
+//! The embedded consumer protocol: subscriptions and assignments of classic consumers.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
@@ -12,7 +12,7 @@ use fencepost_types::{KeptBytes, PartitionIndex, TopicName, Uuid};
 
 use crate::{Assignment, Topics};
 
-/// The newest version that is known; later ones start with it.
+/// The newest known version. Later versions only append fields.
 const VERSION_MAX: i16 = 3;
 
 /// A classic consumer's subscription.
@@ -20,7 +20,7 @@ const VERSION_MAX: i16 = 3;
 pub struct Subscription {
     /// The version it is written in.
     pub version: i16,
-    /// The topics it reads.
+    /// Its subscribed topics.
     pub topics: BTreeSet<TopicName>,
     /// The partitions it owns, by topic name.
     pub owned: Vec<(TopicName, Vec<PartitionIndex>)>,
@@ -32,7 +32,7 @@ impl Subscription {
     /// Reads a subscription.
     ///
     /// # Errors
-    /// The bytes are none.
+    /// The bytes are not a valid subscription.
     pub fn decode(bytes: &KeptBytes) -> Decoded<Self> {
         let mut reader = Reader::new(bytes.share());
         let version = read_version(&mut reader)?;
@@ -49,18 +49,18 @@ impl Subscription {
         })
     }
 
-    /// The partitions it owns, of the topics there are.
+    /// Its owned partitions by topic id, omitting unknown topics.
     pub fn owned_by_id(&self, topics: &Topics) -> BTreeMap<Uuid, Vec<PartitionIndex>> {
         let known = self.owned.iter().filter_map(|(name, list)| Some((topics.get(name)?.id, list.clone())));
         known.collect()
     }
 }
 
-/// Reads an assignment: the partitions of the topics there are. No bytes are no partitions. `None`: there is user data in
-/// it, which an assignment of the coordinator has no place for.
+/// Decodes an assignment, omitting unknown topics. Empty input is an empty assignment. Returns `None` if it has user
+/// data, which a server-side assignment cannot hold.
 ///
 /// # Errors
-/// The bytes are no assignment.
+/// The bytes are not a valid assignment.
 pub fn decode_assignment(bytes: &KeptBytes, topics: &Topics) -> Decoded<Option<Assignment>> {
     let mut assignment = Assignment::new();
     if bytes.is_empty() {

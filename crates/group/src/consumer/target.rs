@@ -1,4 +1,4 @@
-//! The target assignment: what the members of a group shall own.
+//! Computes a group's target assignment.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::state::consumer_group::ConsumerGroup;
 use crate::{Assignment, Assignor, ConsumerMemberMetadata, GroupConfig, MemberId, Topics};
 
 impl ConsumerGroup {
-    /// What every member shall own, as its assignor sees it.
+    /// Runs the group's assignor.
     pub fn new_target(&self, config: &GroupConfig, topics: &Topics) -> BTreeMap<MemberId, Assignment> {
         let members: Specs<'_> = self.members.keys().map(|id| (id, self.spec(id, topics))).collect();
         let read: BTreeSet<Uuid> =
@@ -30,13 +30,12 @@ impl ConsumerGroup {
         }
     }
 
-    /// The ids of the topics that a member with this description reads, of those there are.
+    /// The ids of the existing topics that a member subscribes to.
     pub fn topic_ids_of(&self, metadata: &ConsumerMemberMetadata, topics: &Topics) -> BTreeSet<Uuid> {
         self.topics_of(metadata).filter_map(|name| topics.get(name)).map(|facts| facts.id).collect()
     }
 
-    /// The assignor that most members name, of those that name one; the settings' first one if none does, and
-    /// between two that are named as often.
+    /// The assignor that most members request. With a tie or no requests, the first in configuration order wins.
     pub fn assignor(&self, config: &GroupConfig) -> Assignor {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
         for name in self.members.values().filter_map(|member| member.metadata.server_assignor.as_ref()) {
@@ -53,9 +52,8 @@ impl ConsumerGroup {
         chosen.next().unwrap_or_else(|| config.default_assignor())
     }
 
-    /// A number that changes when a topic that the group reads comes, goes, is made again or gets partitions; 0 if it
-    /// reads none that exists. Kafka has a number of its own here: after a change of brokers between the two a group
-    /// makes one assignment more than it had to.
+    /// A hash that changes when a subscribed topic is created, deleted, recreated or expanded; 0 if none exists. Kafka
+    /// uses a different hash, so switching between Kafka and Fencepost causes one extra assignment.
     pub fn metadata_hash(&self, topics: &Topics) -> i64 {
         let mut hash = Fnv::default();
         let mut is_empty = true;
@@ -69,7 +67,7 @@ impl ConsumerGroup {
     }
 }
 
-/// The hash of Fowler, Noll and Vo, 64 bits, variant 1a.
+/// The 64-bit FNV-1a hash.
 struct Fnv(u64);
 
 impl Default for Fnv {
@@ -81,7 +79,7 @@ impl Default for Fnv {
 impl Fnv {
     fn topic(&mut self, name: &TopicName, id: Uuid, partition_count: i32) {
         self.bytes(name.as_bytes());
-        // No name has this byte, so that where one ends is seen.
+        // A separator byte that cannot occur in a name.
         self.bytes(&[0xff]);
         self.bytes(&id.0);
         self.bytes(&partition_count.to_be_bytes());

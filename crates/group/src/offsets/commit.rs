@@ -1,4 +1,4 @@
-//! OffsetCommit, and what it shares with its transactional sibling.
+//! OffsetCommit, and the code that it shares with TxnOffsetCommit.
 //!
 //! Source: KIP-211 (retention), KIP-447, KIP-1251 (older epochs), Kafka OffsetMetadataManager.commitOffset,
 //! ClassicGroup.validateOffsetCommit, ConsumerGroup.validateOffsetCommit.
@@ -19,18 +19,18 @@ use crate::{
     PartitionOffset, Reply, TopicErrors, TopicOffsets, Topics,
 };
 
-/// From this version on an unknown group is told from a wrong generation, and member epochs are understood.
+/// From this version on an unknown group is distinguished from a wrong generation, and member epochs are understood.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
-/// The retention time that stands for the coordinator's own.
+/// The retention time that selects the broker's default.
 const DEFAULT_RETENTION: i64 = -1;
 
 impl GroupShard {
-    /// Commits offsets, or says why not.
+    /// Handles an OffsetCommit request.
     pub(crate) fn offset_commit(&self, now: Now, token: Token, request: &OffsetCommit) -> Decided {
         let committer = &request.committer;
         let mut renewed = None;
         match self.find(&request.group) {
-            // A committer without a generation makes a group that only keeps offsets.
+            // A commit without a generation creates a simple group that only stores offsets.
             Found::Nothing if committer.generation < 0 => {}
             Found::Nothing if request.api_version >= GROUP_ID_NOT_FOUND_FROM => {
                 return Err(GroupRefusal::GroupIdNotFound { group: request.group.clone() });
@@ -61,8 +61,8 @@ impl GroupShard {
         Ok(decision)
     }
 
-    /// The records of a commit, and the answer for each partition. A topic that was there when the request came and is not
-    /// any more is UNKNOWN_TOPIC_ID: its offsets have had their tombstones, perhaps, and would outlive it.
+    /// The records and per-partition results of a commit. A topic deleted since the request arrived gets
+    /// UNKNOWN_TOPIC_ID: its tombstones may already be written, so a new offset would outlive it.
     pub(crate) fn commit_records(
         &self,
         now: Now,
@@ -98,9 +98,9 @@ impl GroupShard {
     }
 }
 
-/// Whether the classic group takes a plain commit from this committer.
+/// Checks whether the committer may make a non-transactional commit to a classic group.
 fn validate_classic(group: &ClassicGroup, committer: &Committer) -> Result<(), GroupRefusal> {
-    // An administrator, or a consumer that assigns to itself: while nobody else is there.
+    // An administrator or a manually assigned consumer may commit while the group is empty.
     if committer.generation < 0 && group.state == ClassicState::Empty {
         return Ok(());
     }
@@ -109,7 +109,7 @@ fn validate_classic(group: &ClassicGroup, committer: &Committer) -> Result<(), G
     }
     group.validate_member(&committer.member_id, committer.instance_id.as_ref())?;
     group.validate_generation(committer.generation)?;
-    // It knows the generation and has not synced: it shall do that first.
+    // The member has the new generation but must sync before it commits.
     if group.state == ClassicState::CompletingRebalance {
         return Err(GroupRefusal::RebalanceInProgress);
     }
@@ -123,7 +123,7 @@ impl Committer {
     }
 }
 
-/// Whether the client's words are too many. Counted in UTF-16 units, whatever the setting's name says.
+/// Whether the offset metadata is too long. The limit is in UTF-16 units, despite the configuration key's name.
 fn is_too_long(partition: &PartitionOffset, metadata_max: usize) -> bool {
     partition.metadata.as_ref().is_some_and(|metadata| metadata.encode_utf16().count() > metadata_max)
 }

@@ -1,4 +1,4 @@
-//! Offsets that go: by OffsetDelete, with their topic, or with their group.
+//! Deletes offsets, for OffsetDelete or together with their topic or group.
 //!
 //! Source: KIP-496, Kafka OffsetMetadataManager.deleteOffsets, deleteAllOffsets, onPartitionsDeleted.
 
@@ -18,14 +18,14 @@ use crate::{
     TopicsDeleted,
 };
 
-/// The most tombstones that one request about deleted topics writes: a batch stays well below `max.message.bytes`.
+/// Maximum tombstones per `TopicsDeleted` request, which keeps the batch well below `max.message.bytes`.
 const TOMBSTONES_PER_STEP_MAX: usize = 1_000;
 
-/// The topics that a group reads: their offsets stay. `None` is "any".
+/// A group's subscribed topics, whose offsets cannot be deleted. `None` means all topics.
 type Subscribed = Option<BTreeSet<String>>;
 
 impl GroupShard {
-    /// Deletes offsets of topics that the group does not read.
+    /// Deletes offsets of topics that the group does not subscribe to.
     pub(crate) fn offset_delete(&self, token: Token, request: &OffsetDelete) -> Decided {
         if request.group.is_empty() {
             return Err(GroupRefusal::InvalidGroupId);
@@ -48,8 +48,8 @@ impl GroupShard {
         Ok(Decision::write(records, token, Reply::OffsetDelete(answer)))
     }
 
-    /// The topics that a group reads. A group of another type than consumers says nothing about topics, so it must
-    /// have no members.
+    /// The group's subscribed topics. They are unknown if the protocol type is not `consumer`, so such a group must be
+    /// empty.
     fn subscribed(&self, group: &GroupId) -> Result<Subscribed, GroupRefusal> {
         match self.find(group) {
             Found::Nothing => Err(GroupRefusal::GroupIdNotFound { group: group.clone() }),
@@ -83,7 +83,7 @@ impl GroupShard {
         self.durable.offsets.of_group(group).map(|(key, _)| tombstone(group, key)).collect()
     }
 
-    /// Topics are gone: so are their offsets, in every group. One step of it.
+    /// Performs one bounded step of deleting the offsets of deleted topics from all groups.
     pub(crate) fn topics_deleted(&self, token: Token, request: &TopicsDeleted) -> Decided {
         let mut records = Vec::new();
         for (group, key, offsets) in self.durable.offsets.after(request.after.as_ref()) {
@@ -100,8 +100,8 @@ impl GroupShard {
     }
 }
 
-/// Whether all offsets of a partition, committed and pending, belong to topics that are gone. The name may have been taken
-/// again; a record without a topic id can go by the name alone.
+/// Whether all offsets of a partition, committed and pending, belong to deleted topics. Names can be reused, so it
+/// compares topic ids if the record has one.
 fn is_gone(request: &TopicsDeleted, key: &TopicPartition, offsets: &PartitionOffsets) -> bool {
     let mut logged = offsets.committed.iter().chain(offsets.pending.values());
     logged.all(|logged| match logged.value.topic_id {

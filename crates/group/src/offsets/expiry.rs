@@ -1,4 +1,4 @@
-//! Offsets that nobody has used for long, and groups that have nothing left.
+//! Expires unused offsets and empty groups.
 //!
 //! Source: KIP-211, KAFKA-19163, Kafka OffsetMetadataManager.cleanupExpiredOffsets,
 //! ClassicGroup.offsetExpirationCondition.
@@ -17,7 +17,7 @@ use crate::state::offsets::PartitionOffsets;
 use crate::state::soft::Expiry;
 use crate::{CommittedOffset, GroupId, GroupRecord, GroupShard, Reply, Soft};
 
-/// The most groups that one step of a sweep looks at.
+/// Maximum groups examined in one step of a sweep.
 const GROUPS_PER_STEP_MAX: usize = 200;
 /// A step of a sweep ends once it has this many records.
 const RECORDS_PER_STEP: usize = 1_000;
@@ -28,12 +28,12 @@ enum AgeFrom {
     Commit,
     /// The moment its group lost its last member.
     Empty(Millis),
-    /// It has none: the group is in use, or on its way.
+    /// The offset does not expire, because the group is active or rebalancing.
     Never,
 }
 
 impl GroupShard {
-    /// One step of the sweep: some groups, and when to go on.
+    /// Sweeps a bounded number of groups and schedules the next step.
     pub(crate) fn expire_offsets(&self, now: Now, token: Token) -> GroupDecision {
         let mut decision = Decision::answer(token, Reply::Done);
         let from = match &self.volatile.expiry.after {
@@ -127,8 +127,8 @@ fn age_from(group: &Found<'_>) -> AgeFrom {
     }
 }
 
-/// A group without a protocol type keeps offsets for consumers that are no members: each has its own age. A group
-/// that had members ages as a whole, since it lost the last one.
+/// A group without a protocol type stores offsets for standalone consumers, and each offset expires separately. The
+/// offsets of a group that had members expire together, counted from when it became empty.
 fn age_from_classic(group: &ClassicGroup) -> AgeFrom {
     match group.state {
         _ if group.protocol_type.is_none() => AgeFrom::Commit,

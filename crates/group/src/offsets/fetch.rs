@@ -14,8 +14,8 @@ use crate::state::offsets::PartitionOffsets;
 use crate::{GroupShard, OffsetFetch, PartitionFetched, Reply, TopicFetched, TopicPartitions};
 
 impl GroupShard {
-    /// Reads offsets. Members of consumer groups must have the right epoch; a group that is not there has no
-    /// offsets, which is no error.
+    /// Reads offsets. Members of consumer groups must have the right epoch; an unknown group has no offsets and is not
+    /// an error.
     pub(crate) fn offset_fetch(&self, token: Token, request: &OffsetFetch) -> Decided {
         match self.find(&request.group) {
             Found::Nothing | Found::Classic(_) => {}
@@ -45,10 +45,10 @@ impl GroupShard {
         }
     }
 
-    /// Everything that is committed.
+    /// Fetches all of a group's committed offsets.
     ///
     /// Differs from Kafka: with `require_stable` a partition whose first offset is still pending is
-    /// UNSTABLE_OFFSET_COMMIT, as it is when asked for by name. Kafka leaves it out, so that the caller takes it for
+    /// UNSTABLE_OFFSET_COMMIT, as it is when asked for by name. Kafka leaves it out, so that the caller mistakes it for
     /// "never committed".
     fn fetch_all(&self, request: &OffsetFetch) -> Vec<TopicFetched> {
         let mut topics: Vec<TopicFetched> = Vec::new();
@@ -72,11 +72,11 @@ impl GroupShard {
     }
 }
 
-/// The offset of a partition. One that was committed for another topic of the same name does not count, also where the
-/// request names the topic by its name.
+/// The offset of a partition. An offset committed for an earlier topic with the same name is ignored, even if the
+/// request has no topic id.
 ///
-/// Differs from Kafka: it looks at the topic id only where the request has one, so that after a crash between the deletion of
-/// a topic and the tombstones of its offsets a reader of the next topic of that name skips records.
+/// Differs from Kafka: Kafka checks the topic id only if the request has one. If it crashes between deleting a topic
+/// and writing the offset tombstones, a consumer of the recreated topic skips records.
 fn fetched(
     offsets: &PartitionOffsets,
     partition: PartitionIndex,

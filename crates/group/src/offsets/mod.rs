@@ -1,4 +1,4 @@
-//! Offsets: committed, fetched, deleted, expired, and those of transactions.
+//! Committing, fetching, deleting and expiring offsets, including transactional ones.
 
 pub mod commit;
 pub mod delete;

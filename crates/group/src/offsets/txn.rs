@@ -1,7 +1,6 @@
-//! TxnOffsetCommit: offsets that count when a transaction is committed.
+//! TxnOffsetCommit: offsets that take effect when a transaction is committed.
 //!
-//! Source: KIP-98, KIP-447, KIP-890, KIP-1319, Kafka OffsetMetadataManager.commitTransactionalOffset;
-//! transaction-coordinator §11.
+//! Source: KIP-98, KIP-447, KIP-890, KIP-1319, Kafka OffsetMetadataManager.commitTransactionalOffset; coordinator §11.
 
 use fencepost_coordinator::{Decision, Token};
 use fencepost_types::Now;
@@ -12,11 +11,11 @@ use crate::shard::Found;
 use crate::state::classic_group::{ClassicGroup, ClassicState};
 use crate::{Committer, GroupRefusal, GroupShard, Reply, TxnOffsetCommit};
 
-/// From this version on an unknown group and an old member epoch are told from a wrong generation.
+/// From this version on an unknown group and an old member epoch are distinguished from a wrong generation.
 const PRECISE_ERRORS_FROM: i16 = 6;
 
 impl GroupShard {
-    /// Notes offsets of a transaction, or says why not.
+    /// Handles a TxnOffsetCommit request.
     pub(crate) fn txn_offset_commit(&self, now: Now, token: Token, request: &TxnOffsetCommit) -> Decided {
         if request.group.is_empty() {
             return Err(GroupRefusal::InvalidGroupId);
@@ -44,9 +43,8 @@ impl GroupShard {
     }
 }
 
-/// Whether the classic group takes a transactional commit from this committer. Not as for a plain commit
-/// (transaction-coordinator trap 30): whoever names no member passes, also while there are members, and a rebalance
-/// does not matter.
+/// Checks whether the committer may make a transactional commit to a classic group. Unlike a non-transactional commit
+/// (coordinator trap 30), it is accepted during a rebalance, and without a member id even if the group has members.
 fn validate_classic(group: &ClassicGroup, committer: &Committer) -> Result<(), GroupRefusal> {
     if committer.is_nobody() || (committer.generation < 0 && group.state == ClassicState::Empty) {
         return Ok(());
@@ -55,7 +53,7 @@ fn validate_classic(group: &ClassicGroup, committer: &Committer) -> Result<(), G
     group.validate_generation(committer.generation)
 }
 
-/// The refusal as the request's version can understand it.
+/// Maps a refusal to one that the request's version supports.
 fn for_version(refusal: GroupRefusal, request: &TxnOffsetCommit) -> GroupRefusal {
     if request.api_version >= PRECISE_ERRORS_FROM {
         return refusal;

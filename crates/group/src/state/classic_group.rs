@@ -1,4 +1,4 @@
-//! A classic group as it lives: its members, who of them waits, and how far the rebalance is.
+//! The in-memory state of a classic group: its members, their parked requests and the rebalance phase.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -14,7 +14,7 @@ use crate::{GroupId, GroupRefusal, InstanceId, JoinedMember, MemberId, SharedMap
 /// The protocol type of consumers. Groups of other types (Connect, for one) keep their own rules.
 pub const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
-/// How far a classic group is.
+/// The state of a classic group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ClassicState {
     /// No members.
@@ -39,36 +39,36 @@ impl ClassicState {
     }
 }
 
-/// A classic group. What the log has of it is [`crate::ClassicMetadata`].
+/// A classic group. Its persisted form is [`crate::ClassicMetadata`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClassicGroup {
     /// Its name.
     pub id: GroupId,
-    /// How far it is.
+    /// Its state.
     pub state: ClassicState,
-    /// When it came there.
+    /// When it entered that state.
     pub current_state_timestamp: Millis,
     /// Its generation; 0 before the first.
     pub generation: i32,
-    /// The kind of protocol, since the first member came.
+    /// The protocol type, set by the first member.
     pub protocol_type: Option<Arc<str>>,
     /// The protocol of this generation.
     pub protocol_name: Option<Arc<str>>,
-    /// The member that assigns.
+    /// The member that computes the assignment.
     pub leader: Option<MemberId>,
-    /// Its members. Shared, like the maps here: a decision starts from a copy of the group and changes few of them.
+    /// The members. They are structurally shared, because each decision clones the group and changes few of them.
     pub members: SharedMap<MemberId, Arc<ClassicMember>>,
-    /// Who holds which static name.
+    /// The member id for each instance id.
     pub static_members: SharedMap<InstanceId, MemberId>,
     /// Ids that were handed out and have not joined yet.
     pub pending_members: SharedSet<MemberId>,
-    /// Who has joined this generation and not synced yet.
+    /// Members that have joined this generation but not synced yet.
     pub pending_sync: SharedSet<MemberId>,
-    /// Set while the members of an empty group are waited for.
+    /// Set during the initial rebalance delay.
     pub initial: Option<InitialRebalance>,
-    /// How many members wait in JoinGroup; counted as they come and go, so that one more costs no look at all of them.
+    /// The number of members waiting in JoinGroup, maintained incrementally to avoid a scan per join.
     pub(super) joining_count: usize,
-    /// How many members know each protocol.
+    /// How many members support each protocol.
     pub(super) protocol_counts: SharedMap<Arc<str>, usize>,
 }
 
@@ -77,32 +77,32 @@ pub struct ClassicGroup {
 pub struct InitialRebalance {
     /// The delay that is running, in milliseconds.
     pub delay_ms: i32,
-    /// How much longer it may be drawn out, in milliseconds.
+    /// How much longer it may be extended, in milliseconds.
     pub remaining_ms: i32,
-    /// Whether somebody came while it ran.
+    /// Whether a member joined during the current delay.
     pub new_member_added: bool,
 }
 
 /// A member of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClassicMember {
-    /// Its static name.
+    /// Its instance id.
     pub instance_id: Option<InstanceId>,
     /// Its client's id.
     pub client_id: Arc<str>,
     /// Its client's address.
     pub client_host: Arc<str>,
-    /// Milliseconds it may take to rejoin.
+    /// Its rebalance timeout in milliseconds.
     pub rebalance_timeout_ms: i32,
-    /// Milliseconds it may be silent.
+    /// Its session timeout in milliseconds.
     pub session_timeout_ms: i32,
-    /// The protocols it knows, best first, with its metadata for each.
+    /// Its supported protocols in order of preference, with its metadata for each.
     pub protocols: Vec<(Arc<str>, KeptBytes)>,
-    /// What the leader gave it.
+    /// Its assignment from the leader.
     pub assignment: KeptBytes,
-    /// Its JoinGroup that waits.
+    /// Its parked JoinGroup request.
     pub joining: Option<Token>,
-    /// Its SyncGroup that waits.
+    /// Its parked SyncGroup request.
     pub syncing: Option<Token>,
     /// Whether it waits in its very first JoinGroup, so that it cannot have sent a heartbeat.
     pub is_new: bool,
@@ -114,7 +114,7 @@ impl ClassicMember {
         self.protocols.iter().find(|(name, _)| **name == *protocol).map(|(_, metadata)| metadata)
     }
 
-    /// The names of the protocols it knows, each once.
+    /// The distinct names of its supported protocols.
     fn protocol_names(&self) -> BTreeSet<&Arc<str>> {
         self.protocols.iter().map(|(name, _)| name).collect()
     }
@@ -147,7 +147,7 @@ impl ClassicGroup {
         self.current_state_timestamp = now;
     }
 
-    /// Takes a member in. The first one says the protocol type, and is the leader.
+    /// Adds a member. The first one sets the protocol type and becomes the leader.
     pub fn add(&mut self, member_id: MemberId, protocol_type: &Arc<str>, member: ClassicMember) {
         if let Some(instance_id) = &member.instance_id {
             let other = self.static_members.insert(instance_id.clone(), member_id.clone());
@@ -163,7 +163,7 @@ impl ClassicGroup {
         assert!(other.is_none(), "a member of group {} was there already", self.id);
     }
 
-    /// Lets a member go; another one becomes leader if it was the leader. Also forgets a handed out id.
+    /// Removes a member or pending member id, and picks a new leader if necessary.
     pub fn remove(&mut self, member_id: &MemberId) -> Option<Arc<ClassicMember>> {
         self.pending_members.remove(member_id);
         self.pending_sync.remove(member_id);
@@ -180,17 +180,17 @@ impl ClassicGroup {
         removed
     }
 
-    /// Whether nothing would be lost by forgetting this and reading the log's metadata again.
+    /// Whether the persisted metadata fully describes the group, so that this copy can be dropped.
     pub fn is_idle(&self) -> bool {
         self.state == ClassicState::Empty && self.pending_members.is_empty()
     }
 
-    /// A member, to be changed; its protocols and where it waits are counted, and change by the functions below.
+    /// A mutable member. Change `protocols` and `joining` only through the methods below, which maintain their counts.
     pub fn member_mut(&mut self, member_id: &MemberId) -> Option<&mut ClassicMember> {
         self.members.get_mut(member_id).map(Arc::make_mut)
     }
 
-    /// Notes what a member knows and that it waits in JoinGroup.
+    /// Updates a member's protocols and parks its JoinGroup.
     pub fn starts_joining(
         &mut self,
         member_id: &MemberId,
@@ -207,16 +207,16 @@ impl ClassicGroup {
         Some(slot)
     }
 
-    /// A member does not wait in JoinGroup any more; tells which request it waited with.
+    /// Takes the token of a member's parked JoinGroup, if any.
     pub fn stops_joining(&mut self, member_id: &MemberId) -> Option<Token> {
         self.members.get(member_id)?.joining?;
         self.joining_count -= 1;
         self.member_mut(member_id)?.joining.take()
     }
 
-    /// A static member goes on under another id.
+    /// Gives a static member a new member id.
     pub fn rename(&mut self, old_id: &MemberId, new_id: &MemberId, instance_id: &InstanceId) {
-        let member = self.members.remove(old_id).expect("a static name belongs to a member");
+        let member = self.members.remove(old_id).expect("an instance id belongs to a member");
         self.members.insert(new_id.clone(), member);
         self.static_members.insert(instance_id.clone(), new_id.clone());
         if self.is_leader(old_id) {
@@ -227,7 +227,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Counts a member in.
+    /// Adds a member to the joining and protocol counts.
     pub(super) fn count(&mut self, member: &ClassicMember) {
         self.joining_count += usize::from(member.joining.is_some());
         for name in member.protocol_names() {
@@ -236,7 +236,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Counts a member out.
+    /// Removes a member from the joining and protocol counts.
     fn discount(&mut self, member: &ClassicMember) {
         self.joining_count -= usize::from(member.joining.is_some());
         for name in member.protocol_names() {
@@ -247,17 +247,17 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether `member_id` leads.
+    /// Whether `member_id` is the leader.
     pub fn is_leader(&self, member_id: &MemberId) -> bool {
         self.leader.as_ref() == Some(member_id)
     }
 
-    /// Whether this is, or may become, a group of consumers.
+    /// Whether the protocol type is `consumer`.
     pub fn is_consumers(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
-    /// Whether everyone has joined, also those who were only given an id.
+    /// Whether all members, including pending ones, have joined.
     pub fn has_all_joined(&self) -> bool {
         self.pending_members.is_empty() && self.joining_count == self.members.len()
     }
@@ -267,12 +267,12 @@ impl ClassicGroup {
         self.joining_count
     }
 
-    /// How long a rebalance may take: as long as the most patient member allows, in milliseconds.
+    /// The largest rebalance timeout of any member, in milliseconds.
     pub fn rebalance_timeout_ms(&self) -> i32 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0)
     }
 
-    /// Whether a member of that type with those protocols fits in.
+    /// Whether a member with this protocol type and these protocols is compatible with the group.
     ///
     /// Source: Kafka ClassicGroup.supportsProtocols.
     pub fn supports_protocols(&self, protocol_type: &str, protocols: &[(Arc<str>, KeptBytes)]) -> bool {
@@ -285,14 +285,14 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether every member knows `protocol`.
+    /// Whether every member supports `protocol`.
     fn is_candidate(&self, protocol: &Arc<str>) -> bool {
         self.protocol_counts.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
-    /// The protocol with the most votes among those that all members know: each votes for the first on its list.
-    /// A tie goes to the name that comes first in a Java hash map, as Kafka counts votes in one. Members that have
-    /// nothing in common are let in nowhere; should a log hold some, each votes for its first.
+    /// Selects the protocol with the most votes. Each member votes for its first choice among those that all members
+    /// support. Ties follow Java's hash map order, as in Kafka. If members loaded from the log share no protocol, each
+    /// votes for its first.
     ///
     /// Source: Kafka ClassicGroup.selectProtocol.
     pub fn select_protocol(&self) -> Arc<str> {
@@ -312,7 +312,7 @@ impl ClassicGroup {
         chosen.map_or_else(|| Arc::from(""), |((_, name), _)| name.clone())
     }
 
-    /// Whether the request's member is who it says: the static name, if given, must be its own.
+    /// Checks that the member exists and owns the instance id, if one is given.
     ///
     /// # Errors
     /// UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID. Source: KIP-345, Kafka ClassicGroup.validateMember.
@@ -331,7 +331,7 @@ impl ClassicGroup {
         if self.members.contains_key(member_id) { Ok(()) } else { Err(unknown()) }
     }
 
-    /// Whether `generation` is the group's.
+    /// Checks that `generation` is the group's current generation.
     ///
     /// # Errors
     /// ILLEGAL_GENERATION.
@@ -353,8 +353,8 @@ impl ClassicGroup {
         members.collect()
     }
 
-    /// The topics that the members read, as far as it can be known. Members of other types than consumers read none;
-    /// `None` is "any": a consumer's metadata could not be read.
+    /// The members' subscribed topics; empty if the protocol type is not `consumer`. `None` if a subscription cannot be
+    /// read, in which case callers assume every topic.
     ///
     /// Source: Kafka ClassicGroup.computeSubscribedTopics.
     pub fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
@@ -381,10 +381,10 @@ impl ClassicGroup {
         }
         assert!(self.initial.is_none() || self.state == ClassicState::PreparingRebalance, "{id}");
         let joining = self.members.values().filter(|member| member.joining.is_some());
-        assert_eq!(joining.count(), self.joining_count, "{id} has miscounted who joins");
+        assert_eq!(joining.count(), self.joining_count, "{id} has a wrong count of joining members");
         for (name, count) in self.protocol_counts.iter() {
             let knowing = self.members.values().filter(|member| member.metadata(name).is_some());
-            assert_eq!(knowing.count(), *count, "{id} has miscounted who knows {name}");
+            assert_eq!(knowing.count(), *count, "{id} has a wrong count of members that support {name}");
         }
         for (member_id, member) in self.members.iter() {
             let state = self.state;
@@ -406,13 +406,17 @@ impl ClassicGroup {
         }
         let named = self.static_members.values().chain(&self.leader).chain(self.pending_sync.keys());
         for member_id in named {
-            assert!(self.members.contains_key(member_id), "{member_id} is no member of {id}");
+            assert!(self.members.contains_key(member_id), "{member_id} is not a member of {id}");
         }
-        assert_eq!(self.leader.is_some(), !self.members.is_empty(), "{id} has a leader while it has members");
+        assert_eq!(
+            self.leader.is_some(),
+            !self.members.is_empty(),
+            "{id} must have a leader iff it has members"
+        );
     }
 }
 
-/// Where Java's `HashMap` of sixteen buckets puts `text`.
+/// The bucket of `text` in a 16-bucket Java `HashMap`.
 fn java_map_bucket(text: &str) -> u32 {
     let hash = java_string_hash(text) as u32;
     (hash ^ (hash >> 16)) & 15

@@ -7,7 +7,7 @@ use crate::state::classic_group::{ClassicGroup, ClassicMember, ClassicState};
 use crate::{ClassicMemberMetadata, ClassicMetadata, GroupId, InstanceId, MemberId};
 
 impl ClassicGroup {
-    /// The group as the log will have it.
+    /// The group's persisted form.
     pub fn to_metadata(&self) -> ClassicMetadata {
         let protocol = self.protocol_name.as_deref().unwrap_or("");
         let members = self.members.iter().map(|(member_id, member)| ClassicMemberMetadata {
@@ -30,9 +30,9 @@ impl ClassicGroup {
         }
     }
 
-    /// The group as the log has it: Stable or Empty, nobody waits. The log may be anybody's, so what contradicts
-    /// itself is put right: of two members with one static name the later one holds it, a leader who is no member is
-    /// replaced, and a protocol that is not named has an empty name.
+    /// Restores a group as Stable or Empty, with no parked requests. Another broker may have written the record, so
+    /// inconsistencies are repaired: the later of two members keeps a shared instance id, a leader that is not a member
+    /// is replaced, and a missing protocol name becomes empty.
     pub fn from_metadata(id: GroupId, metadata: &ClassicMetadata) -> Self {
         let state = if metadata.members.is_empty() { ClassicState::Empty } else { ClassicState::Stable };
         let mut members: BTreeMap<MemberId, ClassicMember> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! A consumer group as the log has it.
+//! The durable state of a consumer group.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -12,51 +12,51 @@ use crate::{
     TargetAssignmentEpoch,
 };
 
-/// The epoch of a group that has just been made; its first change makes it one more.
+/// The epoch of a new group, before its first change.
 const FIRST_EPOCH: i32 = 1;
 
-/// A consumer group. A fold of its records.
+/// A consumer group, built by replaying its records.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConsumerGroup {
     /// Counts the changes of members, subscriptions and topics.
     pub epoch: i32,
-    /// Over the topics it is subscribed to, as they were at the last change; 0 for none.
+    /// A hash of the subscribed topics' metadata at the last epoch bump; 0 if there are none.
     pub metadata_hash: i64,
     /// The epoch that the target assignment was made for.
     pub target_epoch: i32,
-    /// When the target assignment was made; 0 if that does not hold the next one back.
+    /// When the target assignment was computed; 0 if the next one need not wait for the assignment interval.
     pub target_timestamp: Millis,
-    /// The members. Shared, like the maps here: a decision starts from a copy of the group and changes few of them.
+    /// The members. They are structurally shared, because each decision clones the group and changes few of them.
     pub members: SharedMap<MemberId, Arc<ConsumerMember>>,
-    /// What each member shall own.
+    /// Each member's target assignment.
     pub targets: SharedMap<MemberId, Arc<Assignment>>,
-    /// What the members' regular expressions stand for.
+    /// The topics that each regular expression resolves to.
     pub regexes: SharedMap<Arc<str>, Arc<ResolvedRegex>>,
-    /// Who holds which static name.
+    /// The member id for each instance id.
     pub static_members: SharedMap<InstanceId, MemberId>,
-    /// Who holds which partition, or has not yet given it up.
+    /// The owner of each partition, including those pending revocation.
     pub owners: Owners,
 }
 
 /// A member of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ConsumerMember {
-    /// How it described itself.
+    /// Its subscription and client details.
     pub metadata: ConsumerMemberMetadata,
-    /// What it owns.
+    /// Its current assignment.
     pub current: CurrentAssignment,
 }
 
-/// How a consumer group is.
+/// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConsumerGroupState {
     /// No members.
     Empty,
-    /// The target assignment is older than the group.
+    /// The target assignment is behind the group epoch.
     Assigning,
-    /// Members are on their way to the target.
+    /// Some members have not reached their target assignment.
     Reconciling,
-    /// Everyone has what it shall have.
+    /// All members have their target assignment.
     Stable,
 }
 
@@ -117,7 +117,7 @@ impl Default for CurrentAssignment {
 }
 
 impl CurrentAssignment {
-    /// The partitions that nobody else may have: those that are assigned, then those that must still be given up.
+    /// The partitions that this member holds: those assigned, then those pending revocation.
     pub fn held(&self) -> impl Iterator<Item = (Uuid, PartitionIndex)> {
         partitions(&self.assigned).chain(partitions(&self.pending_revocation))
     }
@@ -129,20 +129,20 @@ impl ConsumerMember {
         self.metadata.classic.is_some()
     }
 
-    /// Whether it has what a member at `epoch` shall have.
+    /// Whether it is Stable at `epoch`.
     pub fn is_reconciled(&self, epoch: i32) -> bool {
         self.current.state == MemberState::Stable && self.current.member_epoch == epoch
     }
 }
 
 impl ConsumerGroup {
-    /// A record of type 3.
+    /// Applies the group epoch (record type 3).
     pub fn replay_epoch(&mut self, value: ConsumerGroupEpoch) {
         self.epoch = value.epoch;
         self.metadata_hash = value.metadata_hash;
     }
 
-    /// A record of type 5.
+    /// Applies member metadata (record type 5).
     pub fn replay_member(&mut self, member_id: &MemberId, value: &ConsumerMemberMetadata) {
         let member = self.member_mut(member_id);
         let earlier = member.metadata.instance_id.take();
@@ -153,7 +153,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// A tombstone of type 5.
+    /// Removes a member (tombstone of type 5).
     pub fn forget_member(&mut self, member_id: &MemberId) {
         if let Some(member) = self.members.remove(member_id) {
             self.forget_instance(member.metadata.instance_id.as_ref(), member_id);
@@ -161,29 +161,29 @@ impl ConsumerGroup {
         }
     }
 
-    /// A record of type 6.
+    /// Applies the target assignment epoch (record type 6).
     pub fn replay_target_epoch(&mut self, value: TargetAssignmentEpoch) {
         self.target_epoch = value.epoch;
         self.target_timestamp = value.timestamp;
     }
 
-    /// A tombstone of type 6.
+    /// Resets the target assignment epoch (tombstone of type 6).
     pub fn forget_target_epoch(&mut self) {
         self.target_epoch = FIRST_EPOCH;
         self.target_timestamp = Millis(0);
     }
 
-    /// A record of type 7.
+    /// Applies a member's target assignment (record type 7).
     pub fn replay_target(&mut self, member_id: &MemberId, value: &Assignment) {
         self.targets.insert(member_id.clone(), Arc::new(value.clone()));
     }
 
-    /// A tombstone of type 7.
+    /// Removes a member's target assignment (tombstone of type 7).
     pub fn forget_target(&mut self, member_id: &MemberId) {
         self.targets.remove(member_id);
     }
 
-    /// A record of type 8.
+    /// Applies a member's current assignment (record type 8).
     pub fn replay_current(&mut self, member_id: &MemberId, value: &CurrentAssignment) {
         let member = self.member_mut(member_id);
         let earlier = core::mem::replace(&mut member.current, value.clone());
@@ -193,7 +193,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// A tombstone of type 8.
+    /// Clears a member's current assignment (tombstone of type 8).
     pub fn forget_current(&mut self, member_id: &MemberId) {
         if let Some(member) = self.members.get_mut(member_id) {
             let earlier = core::mem::take(&mut Arc::make_mut(member).current);
@@ -201,17 +201,17 @@ impl ConsumerGroup {
         }
     }
 
-    /// A record of type 16.
+    /// Applies a resolved regular expression (record type 16).
     pub fn replay_regex(&mut self, regex: &Arc<str>, value: &ResolvedRegex) {
         self.regexes.insert(regex.clone(), Arc::new(value.clone()));
     }
 
-    /// A tombstone of type 16.
+    /// Removes a regular expression (tombstone of type 16).
     pub fn forget_regex(&mut self, regex: &Arc<str>) {
         self.regexes.remove(regex);
     }
 
-    /// How the group is.
+    /// The group's state.
     pub fn state(&self) -> ConsumerGroupState {
         if self.members.is_empty() {
             ConsumerGroupState::Empty
@@ -224,8 +224,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether there shall be a new target assignment: the group has moved on, and the last one was made long enough
-    /// ago. A clock that went back does not hold it up.
+    /// Whether a new target assignment is due: the group epoch has advanced and the assignment interval has passed. A
+    /// clock that was set back does not delay it.
     pub fn is_assignment_due(&self, now: Now, config: &ConsumerGroupConfig) -> bool {
         let since_last_ms = now.wall.since(self.target_timestamp);
         self.epoch > self.target_epoch
@@ -236,7 +236,7 @@ impl ConsumerGroup {
     pub fn subscribed_topics(&self) -> BTreeSet<TopicName> {
         let mut topics = BTreeSet::new();
         for topic in self.members.values().flat_map(|member| self.topics_of(&member.metadata)) {
-            // Most members read what the others read.
+            // Most members subscribe to the same topics, so check before cloning.
             if !topics.contains(topic) {
                 topics.insert(topic.clone());
             }
@@ -244,7 +244,7 @@ impl ConsumerGroup {
         topics
     }
 
-    /// Every topic that a member with this description is subscribed to. May name one twice.
+    /// Every topic that a member with this metadata is subscribed to. May contain duplicates.
     pub fn topics_of<'a>(
         &'a self,
         metadata: &'a ConsumerMemberMetadata,
@@ -256,7 +256,7 @@ impl ConsumerGroup {
             .chain(by_regex.into_iter().flat_map(|resolved| &resolved.topics))
     }
 
-    /// A member, to be changed; one is made if there is none.
+    /// A mutable member, created if it does not exist.
     fn member_mut(&mut self, member_id: &MemberId) -> &mut ConsumerMember {
         if !self.members.contains_key(member_id) {
             self.members.insert(member_id.clone(), Arc::default());
@@ -272,7 +272,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Gives up what a member held, unless another one holds it by now.
+    /// Releases a member's partitions, except those that another member now owns.
     fn disown(&mut self, current: &CurrentAssignment, member_id: &MemberId) {
         for partition in current.held() {
             if self.owners.get(&partition) == Some(member_id) {
@@ -287,12 +287,12 @@ impl ConsumerGroup {
         assert_eq!(held.count(), self.owners.len(), "a partition of {id} is held twice");
         for (instance_id, member_id) in self.static_members.iter() {
             let member =
-                self.members.get(member_id).unwrap_or_else(|| panic!("{instance_id} of {id} is nobody's"));
+                self.members.get(member_id).unwrap_or_else(|| panic!("{instance_id} of {id} has no member"));
             assert_eq!(member.metadata.instance_id.as_ref(), Some(instance_id), "{id} {member_id}");
         }
         for (partition, member_id) in self.owners.iter() {
             let member = self.members.get(member_id);
-            let member = member.unwrap_or_else(|| panic!("{partition:?} of {id} is held by nobody"));
+            let member = member.unwrap_or_else(|| panic!("{partition:?} of {id} has an unknown owner"));
             assert!(
                 member.current.held().any(|held| held == *partition),
                 "{partition:?} of {id} is not {member_id}'s"

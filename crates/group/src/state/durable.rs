@@ -1,4 +1,4 @@
-//! What the log says: changed by replaying records, and by nothing else.
+//! The durable state, which only replaying records can change.
 
 use alloc::collections::BTreeMap;
 
@@ -21,14 +21,14 @@ pub struct Durable {
 /// A group in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Group {
-    /// A classic group, also one that only keeps offsets.
+    /// A classic group, or a simple group that only stores offsets.
     Classic(ClassicMetadata),
     /// A consumer group (KIP-848).
     Consumer(ConsumerGroup),
 }
 
 impl Durable {
-    /// Takes in one record.
+    /// Applies one record.
     pub fn replay(&mut self, at: LogPosition, record: &GroupRecord) {
         match record {
             GroupRecord::OffsetCommit { group, topic, partition, value } => {
@@ -68,12 +68,12 @@ impl Durable {
         }
     }
 
-    /// Takes in the end of a transaction.
+    /// Applies a transaction marker.
     pub fn replay_marker(&mut self, at: LogPosition, result: TransactionResult) {
         self.offsets.end_transaction(at.producer_id, result);
     }
 
-    /// An offset makes its group, if there is none: a consumer may use the coordinator for nothing else.
+    /// Applies an offset record, creating the group if necessary: a consumer may commit offsets without ever joining.
     fn replay_offset(
         &mut self,
         at: LogPosition,
@@ -95,7 +95,7 @@ impl Durable {
         }
     }
 
-    /// The consumer group of that name; one is made if there is none, or a classic one.
+    /// The consumer group with this id. Creates it if necessary, replacing a classic group.
     fn consumer_group(&mut self, group: &GroupId) -> &mut ConsumerGroup {
         let slot =
             self.groups.entry(group.clone()).or_insert_with(|| Group::Consumer(ConsumerGroup::default()));

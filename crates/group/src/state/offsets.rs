@@ -7,7 +7,7 @@ use fencepost_types::{Offset, ProducerId, TopicPartition, TransactionResult};
 
 use crate::{CommittedOffset, GroupId, Topics};
 
-/// All offsets of a coordinator. A fold of its log.
+/// All offsets of a coordinator, built by replaying its log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Offsets {
     by_group: BTreeMap<GroupId, BTreeMap<TopicPartition, PartitionOffsets>>,
@@ -17,40 +17,40 @@ pub struct Offsets {
 /// The offsets of one partition in one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct PartitionOffsets {
-    /// The one that counts.
+    /// The committed offset.
     pub committed: Option<LoggedOffset>,
-    /// Those of open transactions; at most one per producer, the last.
+    /// The latest offset from each producer's open transaction.
     pub pending: BTreeMap<ProducerId, LoggedOffset>,
 }
 
-/// An offset, and where in the coordinator's log it lies.
+/// An offset and the position of its record in the coordinator's log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LoggedOffset {
     /// The offset.
     pub value: CommittedOffset,
-    /// The offset of its record in the coordinator's log: between two, the later record counts.
+    /// The offset of its record in the coordinator's log. The later of two records wins.
     pub record_offset: Offset,
 }
 
 impl PartitionOffsets {
-    /// The offset that counts, unless its topic is gone.
+    /// The committed offset, unless its topic was deleted.
     pub fn committed_in(&self, existing: &Topics) -> Option<&LoggedOffset> {
         self.committed.as_ref().filter(|logged| existing.has(logged.value.topic_id))
     }
 
-    /// Whether an open transaction has an offset here, for a topic that is not gone.
+    /// Whether an open transaction has an offset here, for a topic that still exists.
     pub fn is_pending_in(&self, existing: &Topics) -> bool {
         self.pending.values().any(|logged| existing.has(logged.value.topic_id))
     }
 }
 
 impl Offsets {
-    /// A plain commit: it counts at once.
+    /// Applies a non-transactional commit, which takes effect immediately.
     pub fn commit(&mut self, group: &GroupId, partition: &TopicPartition, logged: LoggedOffset) {
         self.entry(group, partition).committed = Some(logged);
     }
 
-    /// A transactional commit: it counts when its transaction is committed.
+    /// Applies a transactional commit, which stays pending until its transaction ends.
     pub fn pend(
         &mut self,
         producer: ProducerId,
@@ -63,7 +63,7 @@ impl Offsets {
         of_producer.insert((group.clone(), partition.clone()));
     }
 
-    /// A tombstone: what is committed goes, and what is pending as well.
+    /// Applies a tombstone, which removes both the committed and the pending offsets.
     pub fn delete(&mut self, group: &GroupId, partition: &TopicPartition) {
         let Some(of_group) = self.by_group.get_mut(group) else { return };
         let Some(gone) = of_group.remove(partition) else { return };
@@ -75,13 +75,12 @@ impl Offsets {
         }
     }
 
-    /// The end of a producer's transaction. A commit makes its offsets count, except where a later record counts
-    /// already (transaction-coordinator trap 31); an abort forgets them.
+    /// Ends a producer's transaction. A commit applies its pending offsets, except where a later record is already
+    /// committed (coordinator trap 31). An abort drops them.
     pub fn end_transaction(&mut self, producer: ProducerId, result: TransactionResult) {
         for (group, partition) in self.pending_by_producer.remove(&producer).unwrap_or_default() {
             let entry = self.entry(&group, &partition);
-            let ended =
-                entry.pending.remove(&producer).expect("what a producer has pending is listed with it");
+            let ended = entry.pending.remove(&producer).expect("every indexed pending offset exists");
             let is_later = |counts: &LoggedOffset| counts.record_offset >= ended.record_offset;
             if result.is_commit() && !entry.committed.as_ref().is_some_and(is_later) {
                 entry.committed = Some(ended);
@@ -100,7 +99,7 @@ impl Offsets {
         self.by_group.get(group).into_iter().flatten()
     }
 
-    /// All offsets behind `after`, by group, topic and partition; from the beginning where there is none.
+    /// All offsets after `after` (or from the start), ordered by group, topic and partition.
     pub fn after(
         &self,
         after: Option<&(GroupId, TopicPartition)>,
@@ -124,7 +123,7 @@ impl Offsets {
         self.by_group.keys()
     }
 
-    /// Whether a group has an offset of a transaction that is open.
+    /// Whether a group has a pending transactional offset.
     pub fn has_pending(&self, group: &str) -> bool {
         self.of_group(group).any(|(_, offsets)| !offsets.pending.is_empty())
     }

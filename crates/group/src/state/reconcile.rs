@@ -1,4 +1,4 @@
-//! The steps of one member from what it owns to what it shall own.
+//! Reconciliation: moves one member from its current assignment to its target.
 //!
 //! ```text
 //!            target differs, owns what must go              owns none of it any more
@@ -17,27 +17,27 @@ use fencepost_types::{PartitionIndex, Uuid};
 
 use crate::{Assignment, CurrentAssignment, EpochAssignment, MemberId, MemberState, SharedMap};
 
-/// Who holds each partition.
+/// The owner of each partition.
 pub type Owners = SharedMap<(Uuid, PartitionIndex), MemberId>;
-/// The partitions that a member says it owns; `None` says nothing.
+/// The partitions that a member reports owning; `None` if it did not report them.
 pub type Owned = Option<BTreeMap<Uuid, Vec<PartitionIndex>>>;
 
-/// What one member shall come to.
+/// The inputs for reconciling one member.
 pub struct Target<'a> {
     /// The member.
     pub member_id: &'a MemberId,
     /// The epoch of the target assignment.
     pub epoch: i32,
-    /// What it shall own, of the topics it reads.
+    /// Its target assignment, limited to its subscribed topics.
     pub partitions: &'a Assignment,
-    /// What it says it owns.
+    /// The partitions that it reports owning.
     pub owned: &'a Owned,
-    /// Who holds what now.
+    /// The current owner of each partition.
     pub owners: &'a Owners,
 }
 
 impl Target<'_> {
-    /// What the member has after its heartbeat.
+    /// The member's assignment after this heartbeat.
     pub fn reconcile(&self, current: &CurrentAssignment) -> CurrentAssignment {
         let is_there = current.member_epoch == self.epoch && is_within(&current.assigned, self.partitions);
         match current.state {
@@ -48,7 +48,8 @@ impl Target<'_> {
             MemberState::UnrevokedPartitions if owns(self.owned, &current.pending_revocation) => {
                 current.clone()
             }
-            // One epoch for what it has given up; never beyond the target's, from where there is no way but back.
+            // Bump the epoch for the completed revocation, but not past the target epoch, or it would later have to
+            // decrease.
             MemberState::UnrevokedPartitions => {
                 let bumped = current.member_epoch.saturating_add(1).min(self.epoch);
                 self.next(current, bumped.max(current.member_epoch))
@@ -56,8 +57,8 @@ impl Target<'_> {
         }
     }
 
-    /// The next step: give up what is not in the target, at `epoch`; if nothing has to be given up, take what is free,
-    /// at the target's epoch.
+    /// The next step: revoke partitions that are not in the target, at `epoch`. If there are none, move to the target
+    /// epoch and take the free target partitions.
     fn next(&self, current: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
         let (mut assigned, pending_revocation) = split(&current.assigned, self.partitions);
         if !pending_revocation.is_empty() && owns(self.owned, &pending_revocation) {
@@ -91,7 +92,7 @@ impl Target<'_> {
     }
 }
 
-/// What stays, and what goes.
+/// Splits an assignment into the partitions to keep and those to revoke.
 fn split(assigned: &EpochAssignment, target: &Assignment) -> (EpochAssignment, EpochAssignment) {
     let (mut stays, mut goes) = (EpochAssignment::new(), EpochAssignment::new());
     for (topic, partitions) in assigned {
@@ -110,7 +111,7 @@ fn is_within(assigned: &EpochAssignment, target: &Assignment) -> bool {
     })
 }
 
-/// Whether a member still owns some of `partitions`. One that does not say may.
+/// Whether a member still owns some of `partitions`. Assumed true if it did not report them.
 fn owns(owned: &Owned, partitions: &EpochAssignment) -> bool {
     let Some(owned) = owned else { return true };
     owned.iter().any(|(topic, owned)| {

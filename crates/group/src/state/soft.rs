@@ -1,4 +1,4 @@
-//! What is only hoped for: sessions, members that wait, timers. Gone after a restart, as in Kafka.
+//! Soft state: sessions, parked requests and timers. It is lost on restart, as in Kafka.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -15,26 +15,26 @@ use crate::{GroupConfig, GroupId, MemberState, Topics};
 /// The volatile half of a group shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Volatile {
-    /// Whether the sessions of those members have started that the log was loaded with.
+    /// Whether the sessions of the members loaded from the log have started.
     pub is_loaded: bool,
-    /// The classic groups with members, or with ids that were handed out. Every other one is as the log says.
+    /// The classic groups that have members or pending member ids. The durable state fully describes all others.
     pub classic: BTreeMap<GroupId, ClassicGroup>,
     /// The topics as they were last seen.
     pub topics: Option<Arc<Topics>>,
-    /// The version of the topics with which each consumer group was last looked at.
+    /// The topic metadata version that each consumer group was last checked against.
     pub seen: BTreeMap<GroupId, i64>,
-    /// What is waited for.
+    /// The running timers.
     pub timers: Timers,
-    /// When offsets are looked at for their age, and where to go on.
+    /// The schedule and position of the offset expiration sweep.
     pub expiry: Expiry,
 }
 
 /// The sweep for offsets that are too old.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Expiry {
-    /// When to go on.
+    /// When the next step is due.
     pub due: Nanos,
-    /// The last group that was looked at in the sweep that runs.
+    /// The last group examined in the current sweep.
     pub after: Option<GroupId>,
 }
 
@@ -43,22 +43,22 @@ pub struct Expiry {
 pub enum Soft {
     /// The log has been read: the sessions of all its members start now.
     Loaded,
-    /// A classic group has become this.
+    /// Replaces a classic group's in-memory state.
     PutClassic(Box<ClassicGroup>),
-    /// A group has changed its type, or is gone: nothing volatile is left of it.
+    /// Drops all soft state of a group that was deleted or changed its type.
     Forget(GroupId),
-    /// A consumer group has been looked at with these topics.
+    /// A consumer group has been checked against this topic metadata.
     Topics(GroupId, Arc<Topics>),
-    /// A timer is due at that time.
+    /// Sets a timer.
     Arm(Timer, Nanos),
-    /// A timer is not waited for any more.
+    /// Cancels a timer.
     Disarm(Timer),
-    /// The sweep for old offsets goes on like that.
+    /// Schedules the next step of the offset expiration sweep.
     Expiry(Expiry),
 }
 
 impl Volatile {
-    /// Takes in a change.
+    /// Applies a change.
     pub fn absorb(&mut self, now: Now, soft: Soft, durable: &Durable, config: &GroupConfig) {
         match soft {
             Soft::Loaded => self.start_sessions(now, durable, config),
@@ -83,7 +83,7 @@ impl Volatile {
         }
     }
 
-    /// When something is due: at once until the sessions have started.
+    /// The earliest deadline. It is due immediately until the sessions have started.
     pub fn next_deadline(&self) -> Deadline {
         if !self.is_loaded {
             return Deadline::Mono(Nanos(0));
@@ -132,7 +132,7 @@ impl Volatile {
         }
     }
 
-    /// Whether a consumer group has been looked at with these topics, or newer ones.
+    /// Whether a consumer group has been checked against these topics, or newer ones.
     pub fn has_seen(&self, group: &GroupId, topics: &Topics) -> bool {
         self.seen.get(group).is_some_and(|seen| *seen >= topics.version())
     }
@@ -145,7 +145,7 @@ impl Volatile {
             group.check();
             match durable.groups.get(id) {
                 Some(Group::Classic(metadata)) => self.check_classic(group, metadata),
-                other => panic!("{id} lives as a classic group, and the log has {other:?}"),
+                other => panic!("{id} is a classic group in memory, but the log has {other:?}"),
             }
         }
         for (id, group) in durable.groups.iter().filter(|_| self.is_loaded) {
@@ -155,11 +155,11 @@ impl Volatile {
         }
     }
 
-    /// While it is loaded, every member of a consumer group has an end of its session.
+    /// Once loaded, every member of a consumer group has a session timer.
     fn check_consumer(&self, id: &GroupId, group: &ConsumerGroup) {
         for (member_id, member) in group.members.iter() {
             let is_armed = |kind: TimerKind| self.timers.due_at(&kind.of(id)).is_some();
-            assert!(is_armed(TimerKind::Session(member_id.clone())), "the session of {member_id} has no end");
+            assert!(is_armed(TimerKind::Session(member_id.clone())), "{member_id} has no session timer");
             let must_revoke =
                 member.current.state == MemberState::UnrevokedPartitions && !member.is_classic();
             assert!(
@@ -169,7 +169,8 @@ impl Volatile {
         }
     }
 
-    /// A classic group that is Stable or Empty is what the log says; its members' sessions run, unless they wait.
+    /// A Stable or Empty classic group matches its last record, and every member without a parked request has a session
+    /// timer.
     fn check_classic(&self, group: &ClassicGroup, logged: &crate::ClassicMetadata) {
         use crate::state::classic_group::ClassicState;
         let id = &group.id;
@@ -182,16 +183,13 @@ impl Volatile {
             }
             ClassicState::Empty => assert_eq!(group.generation, logged.generation, "{id}"),
             ClassicState::PreparingRebalance | ClassicState::CompletingRebalance => {
-                assert!(group.generation >= logged.generation, "{id} has gone back");
+                assert!(group.generation >= logged.generation, "the generation of {id} decreased");
             }
         }
         for (member_id, member) in group.members.iter() {
             let is_waiting = member.joining.is_some() || member.syncing.is_some();
             let timer = TimerKind::Session(member_id.clone()).of(id);
-            assert!(
-                is_waiting || self.timers.due_at(&timer).is_some(),
-                "the session of {member_id} has no end"
-            );
+            assert!(is_waiting || self.timers.due_at(&timer).is_some(), "{member_id} has no session timer");
         }
         for member_id in group.pending_members.keys() {
             let timer = TimerKind::Session(member_id.clone()).of(id);

@@ -1,4 +1,4 @@
-//! The metadata of classic consumers, as far as the coordinator looks into it.
+//! Reads the subscribed topics from a classic consumer's metadata.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -9,7 +9,7 @@ use fencepost_types::wire::{DecodeError, Decoded, Reader};
 /// The topics of a consumer's subscription. Read as version 0, which every version starts with.
 ///
 /// # Errors
-/// The bytes are no subscription.
+/// The bytes are not a valid subscription.
 ///
 /// Source: Kafka ConsumerProtocol.deserializeConsumerProtocolSubscription.
 pub fn subscribed_topics(metadata: &KeptBytes) -> Decoded<Vec<String>> {
@@ -17,7 +17,7 @@ pub fn subscribed_topics(metadata: &KeptBytes) -> Decoded<Vec<String>> {
     if reader.i16()? < 0 {
         return Err(DecodeError::UnexpectedNull);
     }
-    // A name takes at least its length's two bytes.
+    // Each name takes at least two bytes, for its length.
     let count = reader.array_count(false, 2)?.ok_or(DecodeError::UnexpectedNull)?;
     (0..count).map(|_| reader.string(false)).collect()
 }

@@ -1,4 +1,4 @@
-//! Conversations with a group coordinator: written ones, and any others.
+//! Scripted and randomly generated request sequences for a group coordinator.
 
 mod properties;
 mod reconciliation;

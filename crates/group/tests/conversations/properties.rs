@@ -1,4 +1,5 @@
-//! Any sequence of requests: live state equals replayed state, invariants hold, and whoever waits is answered.
+//! For any sequence of requests, live state equals replayed state, invariants hold, and every parked request gets a
+//! reply.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::script::driver::Driver;
 const GROUPS: usize = 2;
 const CLIENTS: usize = 4;
 
-/// What a client may do next. Clients follow the protocol with what they were last told, mostly.
+/// A client's next action. Clients mostly follow the protocol, using their last response.
 #[derive(Clone, Debug)]
 enum Step {
     Join {
@@ -56,7 +57,7 @@ enum Step {
         producer: i64,
         commit: bool,
     },
-    /// A heartbeat of a KIP-848 member: it joins, is alive or leaves.
+    /// A heartbeat of a KIP-848 member: it joins, renews its session or leaves.
     Beat848 {
         group: usize,
         client: usize,
@@ -103,7 +104,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What a client was last told.
+/// The state from a client's last response.
 #[derive(Clone, Default)]
 struct Known {
     member_id: MemberId0,
@@ -168,10 +169,10 @@ impl Clients {
         }
     }
 
-    /// Everyone hears what they are told. Nobody is told twice, nor without having asked.
+    /// Delivers replies to the clients. Each reply must match exactly one outstanding request.
     fn listen(&mut self) {
         for (token, reply) in std::mem::take(&mut self.driver.answers) {
-            let who = self.waiting.remove(&token).expect("who is answered has asked, once");
+            let who = self.waiting.remove(&token).expect("each reply matches one request");
             let known = self.known.entry(who).or_default();
             match reply {
                 Reply::Join(reply) if reply.error.is_none() => {
@@ -275,14 +276,14 @@ impl Clients {
             Step::Wait { ms } => {
                 self.driver.wait(ms);
                 self.listen();
-                // Groups that have nothing left are forgotten with the offsets.
+                // Empty groups expire together with their offsets.
                 let there: BTreeSet<GroupId> = self.driver.shard.groups().cloned().collect();
                 self.generations.retain(|group, _| there.contains(&name(*group)));
             }
             Step::Restart => {
                 self.waiting.clear();
                 self.driver.restart();
-                // What was not written is forgotten: the group may hand out a generation again.
+                // A generation that was not persisted is lost and may be reused.
                 self.generations.clear();
             }
         }
@@ -359,7 +360,7 @@ impl Clients {
                 self.epochs.remove(&(group, client));
             }
         }
-        // A group that has been empty starts its numbers anew when it changes its type.
+        // An empty group restarts its numbering when it changes type.
         self.mixed.insert(group);
     }
 
@@ -388,7 +389,7 @@ fn assignment() -> KeptBytes {
     KeptBytes::copy_of(b"\0\x01\0\0\0\x01\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x01\xff\xff\xff\xff")
 }
 
-/// The one topic that is committed for, under both ways to name it.
+/// The single topic that offsets are committed for, by name and id.
 fn existing() -> Arc<Topics> {
     let facts = TopicFacts { id: Uuid::from_u128(5), partition_count: 2 };
     Arc::new(Topics::new(1, [("t".into(), facts)]))
@@ -408,7 +409,7 @@ fn offsets(offset: i64) -> Vec<TopicOffsets> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
-    /// G1, G2, G3, G5: after every step (see the driver), and nobody waits for ever.
+    /// G1, G2, G3 and G5 hold after every step (see the driver), and no request stays parked forever.
     /// Covers: groups/invariants
     #[test]
     fn any_conversation_keeps_the_invariants(steps in prop::collection::vec(step(), 1..80)) {

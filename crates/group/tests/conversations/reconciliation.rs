@@ -1,4 +1,5 @@
-//! Members of consumer groups, whatever they do: no partition is with two of them, and in the end all have their share.
+//! For any member behavior in a consumer group, no partition has two owners, and every member eventually gets its
+//! assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,19 +14,19 @@ const CLIENTS: usize = 4;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// A heartbeat that says what the client owns; it joins if it is no member.
+    /// A heartbeat that reports the owned partitions, or joins if the client is not a member.
     Beat {
         client: usize,
     },
-    /// A heartbeat whose answer is lost.
+    /// A heartbeat whose response is lost.
     LostBeat {
         client: usize,
     },
-    /// A heartbeat that says nothing but that the client is alive.
+    /// A heartbeat with no optional fields.
     Silent {
         client: usize,
     },
-    /// The client gives up what it was told to.
+    /// The client revokes the partitions that are no longer assigned to it.
     Revoke {
         client: usize,
     },
@@ -77,15 +78,15 @@ struct Client {
     member_id: MemberId,
     instance_id: Option<InstanceId>,
     epoch: i32,
-    /// What it works on.
+    /// The partitions it is consuming.
     owned: Owned,
-    /// What it was told to work on.
+    /// The last assignment it received.
     assigned: Owned,
     topics: Vec<TopicName>,
     regex: Option<Arc<str>>,
-    /// Whether the coordinator has to be told what it reads.
+    /// Whether the next heartbeat must include the subscription.
     has_news: bool,
-    /// Whether an answer was lost: then it says everything, to hear everything.
+    /// Whether a response was lost, so that the next heartbeat must be a full request.
     is_lost: bool,
 }
 
@@ -148,7 +149,7 @@ impl World {
         })
     }
 
-    /// Sends a heartbeat; the client hears the answer, or not. A client that starts anew owns nothing.
+    /// Sends a heartbeat, and drops the response unless `hears`. A client that rejoins owns no partitions.
     fn beat(&mut self, client: usize, says_owned: bool, hears: bool) {
         if self.clients[client].epoch <= 0 {
             self.clients[client].epoch = 0;
@@ -170,7 +171,7 @@ impl World {
                 me.is_lost = false;
                 if let Some(assignment) = reply.assignment {
                     me.assigned = assignment;
-                    // New partitions are worked on at once, others are given up when the client gets to it.
+                    // The client consumes new partitions immediately and revokes old ones later.
                     for (topic, partitions) in &me.assigned {
                         let owned = me.owned.entry(*topic).or_default();
                         owned.extend(partitions);
@@ -218,7 +219,7 @@ impl World {
             Step::LeaveForAWhile { client } => {
                 if self.clients[client].instance_id.is_some() {
                     self.leave(client, -2);
-                    // It comes back as somebody else.
+                    // It rejoins with a new member id.
                     self.lives += 1;
                     self.clients[client].member_id = format!("m{client}-{}", self.lives).into();
                 }
@@ -256,7 +257,7 @@ impl World {
         }
     }
 
-    /// G6, as the clients see it: who is a member works on nothing that another member works on.
+    /// G6 from the clients' side: no two members consume the same partition.
     fn check(&self) {
         let members = self.members();
         let mut owners: BTreeMap<(Uuid, PartitionIndex), &MemberId> = BTreeMap::new();
@@ -270,7 +271,7 @@ impl World {
         }
     }
 
-    /// Everyone plays by the rules until nothing changes any more, and crashed members' sessions are over.
+    /// Runs all clients correctly until the group is stable and the sessions of crashed members have expired.
     fn settle(&mut self) {
         for _ in 0..60 {
             self.driver.wait(1_000);
@@ -286,7 +287,7 @@ impl World {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 150, ..ProptestConfig::default() })]
 
-    /// G5, G6: whatever members do, and then each partition that somebody reads is with one that reads it.
+    /// G5 and G6 hold for any member behavior, and every subscribed partition ends up with a subscriber.
     /// Covers: groups/single-owner
     #[test]
     fn partitions_are_never_shared_and_finally_assigned(

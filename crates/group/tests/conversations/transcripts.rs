@@ -1,9 +1,10 @@
-//! Transcripts: requests in, answers and records out, each a conversation that Kafka 4.4 has had as well.
+//! Transcripts of requests, replies and records. Each sequence was also run against Kafka 4.4.
 
 use std::fs;
 use std::path::Path;
 
-/// Every transcript in `testdata` still reads the same. `RECORD=1 cargo test -p fencepost-group` writes them anew.
+/// Every transcript in `testdata` still produces the same output. `RECORD=1 cargo test -p fencepost-group` re-records
+/// them.
 #[test]
 fn transcripts_read_the_same() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
@@ -26,7 +27,7 @@ fn transcripts_read_the_same() {
     assert!(different.is_empty(), "{}", different.join("\n"));
 }
 
-/// The titles whose conversations differ, each with its first line that does.
+/// The titles of the sections that differ, each with its first differing line.
 fn differences(before: &str, now: &str) -> String {
     let mut lines = Vec::new();
     for (before, now) in before.split("\n== ").zip(now.split("\n== ")) {

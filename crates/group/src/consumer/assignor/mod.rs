@@ -12,19 +12,19 @@ use crate::{Assignment, Assignor, InstanceId, MemberId};
 /// A member as an assignor sees it.
 #[derive(Clone, Debug)]
 pub struct MemberSpec<'a> {
-    /// Its static name.
+    /// Its instance id.
     pub instance_id: Option<&'a InstanceId>,
-    /// The topics it reads. All of them exist.
+    /// Its subscribed topics, all of which exist.
     pub topics: BTreeSet<Uuid>,
-    /// What it was to own before.
+    /// Its previous target assignment.
     pub target: Option<&'a Assignment>,
 }
 
 /// The members of a group.
 pub type Specs<'a> = BTreeMap<&'a MemberId, MemberSpec<'a>>;
 
-/// Spreads the partitions of `topics` (how many each has) over `members`: each partition of a topic that somebody reads
-/// goes to one member that reads it. Every member has an entry.
+/// Assigns each partition of every subscribed topic to one subscriber. `topics` holds the partition counts. Every
+/// member has an entry in the result.
 pub fn assign(
     assignor: Assignor,
     members: &Specs<'_>,

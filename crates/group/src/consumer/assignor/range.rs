@@ -1,4 +1,4 @@
-//! `range`: each topic is cut into consecutive pieces, one per reader.
+//! `range`: splits each topic into contiguous ranges, one per subscriber.
 //!
 //! Source: Kafka RangeAssignor (group coordinator).
 
@@ -10,8 +10,8 @@ use fencepost_types::{PartitionIndex, Uuid};
 use super::Specs;
 use crate::{Assignment, MemberId};
 
-/// See [`super::assign`]. Readers stand in the order of their static names, then of their ids, so that topics with as
-/// many partitions and the same readers are cut alike.
+/// See [`super::assign`]. Subscribers are ordered by instance id, then member id, so that topics with the same
+/// partition count and subscribers are split identically.
 pub fn assign(members: &Specs<'_>, topics: &BTreeMap<Uuid, i32>) -> BTreeMap<MemberId, Assignment> {
     let mut assignment: BTreeMap<MemberId, Assignment> =
         members.keys().map(|member_id| ((*member_id).clone(), Assignment::new())).collect();

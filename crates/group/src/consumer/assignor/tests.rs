@@ -30,7 +30,7 @@ fn specs<'a>(ids: &'a [MemberId], reads: &BTreeSet<Uuid>, targets: &'a [Assignme
     ids.iter().enumerate().map(|(at, id)| (id, spec(at))).collect()
 }
 
-/// Range: a topic's larger pieces go to the first readers, in the order of static names, then of member ids.
+/// Range: the larger ranges go to the first subscribers, ordered by instance id and then member id.
 #[test]
 fn range_cuts_topics_into_pieces() {
     let ids = ids(3);
@@ -44,7 +44,7 @@ fn range_cuts_topics_into_pieces() {
     assert_eq!(assignment[&ids[1]], owns(&[(1, &[4])]));
 }
 
-/// Uniform: a new member takes no more than it must, from the end of what the others have.
+/// Uniform: a new member takes as few partitions as possible, from the end of the others' assignments.
 #[test]
 fn uniform_moves_as_little_as_it_must() {
     let ids = ids(3);
@@ -56,7 +56,7 @@ fn uniform_moves_as_little_as_it_must() {
     assert_eq!(assignment[&ids[2]], owns(&[(1, &[2])]));
 }
 
-/// A topic that nobody reads is nobody's, and a member that reads nothing has an empty entry.
+/// A topic without subscribers is unassigned, and a member without subscriptions gets an empty entry.
 #[test]
 fn nobody_gets_what_it_does_not_read() {
     let ids = ids(2);
@@ -72,7 +72,7 @@ fn nobody_gets_what_it_does_not_read() {
 }
 
 proptest! {
-    /// Whatever the members read and had: every partition that somebody reads goes to exactly one of its readers; with
+    /// For any subscriptions and previous targets, every subscribed partition goes to exactly one subscriber. With
     /// equal subscriptions `uniform` is even, and a second assignment changes nothing.
     #[test]
     fn every_partition_has_one_reader(

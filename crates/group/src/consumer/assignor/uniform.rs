@@ -1,4 +1,4 @@
-//! `uniform`: all partitions are spread evenly, and who has one keeps it where that can be.
+//! `uniform`: spreads all partitions evenly, and keeps them with their current owners where possible.
 //!
 //! Source: KIP-848, Kafka UniformAssignor.
 
@@ -11,7 +11,7 @@ use super::Specs;
 use crate::{Assignment, MemberId};
 
 type Partition = (Uuid, PartitionIndex);
-/// What each member gets, in the order it is handed out.
+/// The partitions assigned to each member.
 type Shares<'a> = BTreeMap<&'a MemberId, BTreeSet<Partition>>;
 
 /// See [`super::assign`].
@@ -25,7 +25,7 @@ pub fn assign(members: &Specs<'_>, topics: &BTreeMap<Uuid, i32>) -> BTreeMap<Mem
     shares.into_iter().map(|(member_id, share)| (member_id.clone(), by_topic(share))).collect()
 }
 
-/// Everyone reads the same: each gets as many as the next, or one more.
+/// Assigns for identical subscriptions. Partition counts differ by at most one.
 fn even<'a>(members: &Specs<'a>, partitions: &BTreeSet<Partition>) -> Shares<'a> {
     let share = partitions.len() / members.len();
     let mut larger = partitions.len() % members.len();
@@ -46,7 +46,7 @@ fn even<'a>(members: &Specs<'a>, partitions: &BTreeSet<Partition>) -> Shares<'a>
         let missing = share.saturating_sub(kept.len());
         kept.extend(free.by_ref().take(missing));
     }
-    // What is left is less than one for each.
+    // Fewer partitions than members remain.
     for kept in shares.values_mut().filter(|kept| kept.len() == share) {
         let Some(partition) = free.next() else { break };
         kept.insert(partition);
@@ -54,8 +54,8 @@ fn even<'a>(members: &Specs<'a>, partitions: &BTreeSet<Partition>) -> Shares<'a>
     shares
 }
 
-/// Members read different topics: what is free goes to who has least, then partitions move from who has more to who
-/// has at least two less, one at a time, until no move helps.
+/// Assigns for differing subscriptions. Each free partition goes to its least-loaded subscriber. Partitions then move
+/// one at a time to subscribers that have at least two fewer, until no move helps.
 fn uneven<'a>(members: &Specs<'a>, topics: &BTreeMap<Uuid, i32>) -> Shares<'a> {
     let mut taken: BTreeSet<Partition> = BTreeSet::new();
     let mut shares = Shares::new();
@@ -81,8 +81,8 @@ fn uneven<'a>(members: &Specs<'a>, topics: &BTreeMap<Uuid, i32>) -> Shares<'a> {
     shares
 }
 
-/// Moves one partition of `topic` from its reader that has most to the one that has least, if that helps. Each move
-/// makes the sum of squares of the shares smaller, so moves come to an end.
+/// Moves one partition of `topic` from its most-loaded to its least-loaded subscriber, if that improves the balance.
+/// Each move lowers the sum of squared loads, so the process terminates.
 fn level<'a>(topic: Uuid, readers: &[&'a MemberId], shares: &mut Shares<'a>) -> bool {
     let of_topic = |share: &BTreeSet<Partition>| share.iter().find(|(of, _)| *of == topic).copied();
     let most = readers.iter().copied().filter(|member| of_topic(&shares[member]).is_some());
@@ -97,7 +97,7 @@ fn level<'a>(topic: Uuid, readers: &[&'a MemberId], shares: &mut Shares<'a>) -> 
     true
 }
 
-/// Who reads each topic.
+/// The subscribers of each topic.
 fn readers<'a>(members: &Specs<'a>, topics: &BTreeMap<Uuid, i32>) -> BTreeMap<Uuid, Vec<&'a MemberId>> {
     let readers = |topic: &Uuid| {
         members.iter().filter(|(_, member)| member.topics.contains(topic)).map(|(id, _)| *id).collect()

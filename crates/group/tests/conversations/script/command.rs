@@ -295,8 +295,8 @@ impl World {
         Request::ConsumerGroupDescribe(ConsumerGroupDescribe { groups, topics: self.topics.clone() })
     }
 
-    /// `topic NAME PARTITIONS`: there is such a topic from now on; 0 partitions: there is none any more, and the
-    /// coordinator is told, unless it happens `quietly`.
+    /// `topic NAME PARTITIONS` creates or resizes a topic. Zero partitions deletes it, and notifies the coordinator
+    /// unless `quietly` is given.
     pub fn topic(&mut self, line: &Line<'_>) -> Option<Request> {
         let (name, count): (TopicName, i32) = (line.words[1].into(), line.words[2].parse().expect("a count"));
         let mut facts: BTreeMap<TopicName, TopicFacts> =
@@ -316,7 +316,7 @@ impl World {
     }
 }
 
-/// How a member id looks.
+/// Formats a member id.
 fn member_id(prefix: &str, suffix: Uuid) -> String {
     let hex: String = suffix.0.iter().map(|byte| format!("{byte:02x}")).collect();
     format!("{prefix}-{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])

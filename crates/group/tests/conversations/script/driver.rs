@@ -1,4 +1,4 @@
-//! A coordinator with a log, a clock and people who wait: what the engine does, in a few lines.
+//! A minimal engine for one coordinator: a log, a clock and parked requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use fencepost_coordinator::{LogPosition, Record, Shard, Token};
 use fencepost_group::{GroupConfig, GroupRecord, GroupRefusal, GroupShard, Reply, Request};
 use fencepost_types::{Deadline, Millis, Nanos, Now, Offset, ProducerEpoch, ProducerId, TransactionResult};
 
-/// What lies in the log.
+/// A log entry.
 #[derive(Clone, Debug)]
 pub enum Entry {
     /// A record.
@@ -22,7 +22,7 @@ pub struct Driver {
     pub config: GroupConfig,
     pub log: Vec<Entry>,
     pub now: Now,
-    /// Answers that nobody has looked at yet, in the order they were given.
+    /// Replies that the test has not consumed yet, in order.
     pub answers: Vec<(Token, Reply)>,
     next_token: u64,
     next_offset: i64,
@@ -38,7 +38,7 @@ impl Driver {
         driver
     }
 
-    /// Asks; the answer, if it came at once, is among `answers`.
+    /// Submits a request. An immediate reply is added to `answers`.
     pub fn ask(&mut self, request: &Request) -> Result<Token, GroupRefusal> {
         let token = Token(self.next_token);
         self.next_token += 1;
@@ -84,7 +84,7 @@ impl Driver {
         self.check();
     }
 
-    /// Lets time pass, and everything happen that is due meanwhile.
+    /// Advances the clock and runs all timers that become due.
     pub fn wait(&mut self, ms: i64) {
         let end = self.now.mono.plus_ms(ms);
         while let Some(Deadline::Mono(due)) = self.shard.next_deadline()
@@ -156,7 +156,7 @@ impl Mask {
         }
     }
 
-    /// The id behind a short name.
+    /// The id for a short name.
     pub fn id(&self, name: &str) -> String {
         let found = self.names.iter().find(|(_, short)| *short == name);
         found.map_or_else(|| name.to_owned(), |(id, _)| id.clone())

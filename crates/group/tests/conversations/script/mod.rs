@@ -1,4 +1,4 @@
-//! Runs transcripts: requests in, answers and records out.
+//! Runs transcripts: requests in, replies and records out.
 
 pub mod command;
 pub mod driver;
@@ -14,8 +14,8 @@ use fencepost_types::{ProducerId, TransactionResult};
 use self::command::{Line, World};
 use self::driver::{Driver, Entry, Mask};
 
-/// Runs one transcript: every line that starts with `> ` is a command, the lines below it are what it brought.
-/// Everything else (titles, comments, empty lines) stays as it is. A title (`== …`) starts afresh.
+/// Runs one transcript: every line that starts with `> ` is a command, the lines below it are its output. Everything
+/// else (titles, comments, empty lines) stays as it is. A title (`== …`) starts afresh.
 pub fn run(transcript: &str) -> String {
     let mut out = String::new();
     let mut stage = Stage::new();
@@ -48,7 +48,7 @@ struct Stage {
 
 impl Stage {
     fn new() -> Self {
-        // Tests say when the first rebalance shall wait, and when assignments shall.
+        // Both delays are zero unless a test sets them.
         let consumer = ConsumerGroupConfig { assignment_interval_ms: 0, ..ConsumerGroupConfig::default() };
         let config = GroupConfig { initial_rebalance_delay_ms: 0, consumer, ..GroupConfig::default() };
         let world = World {
@@ -157,13 +157,13 @@ impl Stage {
         let answers = std::mem::take(&mut self.driver.answers);
         let mut lines = Vec::new();
         for (token, reply) in answers {
-            let name = self.waiting.remove(&token).expect("who is answered has waited");
+            let name = self.waiting.remove(&token).expect("each reply matches a parked request");
             lines.push(indented(&format!("  {name}: "), &show::reply(&mut self.world, &reply)));
         }
         lines
     }
 
-    /// What the log has that was not shown before.
+    /// The log entries added since the last call.
     fn log(&mut self) -> Vec<String> {
         let new = &self.driver.log[self.shown..];
         self.shown = self.driver.log.len();

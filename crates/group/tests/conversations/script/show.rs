@@ -1,4 +1,4 @@
-//! Answers and records as lines of a transcript.
+//! Formats replies and records as lines of a transcript.
 
 use std::fmt::Write;
 
@@ -17,7 +17,7 @@ pub fn refusal(refusal: &GroupRefusal) -> String {
     format!("refused {}{}", refusal.code(), words.map(|words| format!(": {words}")).unwrap_or_default())
 }
 
-/// An answer.
+/// A reply.
 pub fn reply(world: &mut World, reply: &Reply) -> String {
     match reply {
         Reply::Join(reply) => join(world, reply),
