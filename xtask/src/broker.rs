@@ -61,7 +61,7 @@ impl Program {
 pub enum End {
     /// SIGKILL: the process has no chance to write anything.
     Kill,
-    /// SIGTERM: a clean stop.
+    /// SIGTERM: a clean shutdown.
     Stop,
 }
 

@@ -30,15 +30,15 @@ pub use java::command as java_command;
 use parts::{PARTS, QUICK};
 
 const CLIENT_REQUIREMENTS: &str = "testing/interop/python/requirements.txt";
-/// One part of the quick run.
+/// Time limit for one part of the quick run.
 const PART_MAX: Duration = Duration::from_secs(240);
-/// One round of restarts.
+/// Time limit for one round of restarts.
 const RESTART_MAX: Duration = Duration::from_secs(60);
-/// One flipped bit: two starts, and everything read twice.
+/// Time limit for one flipped bit: two startups and two full reads.
 const FLIP_MAX: Duration = Duration::from_secs(10);
-/// One sequence beside Kafka.
+/// Time limit for one differential sequence.
 const SEQUENCE_MAX: Duration = Duration::from_secs(5);
-/// All three suites, the building of them included.
+/// Time limit for building and running all three suites.
 const SUITES_MAX: Duration = Duration::from_secs(4 * 3600);
 /// Default number of rounds.
 const ROUNDS: u32 = 10;
@@ -184,7 +184,7 @@ fn restarts(setup: &Setup, options: &Interop) -> Result<Checks> {
     Ok(vec![check_within("restarts", &mut command, RESTART_MAX * options.rounds())])
 }
 
-/// Random conversations with Fencepost and with Apache Kafka, answer by answer.
+/// Sends random requests to Fencepost and Apache Kafka and compares the responses.
 fn differential(setup: &Setup, options: &Interop) -> Result<Checks> {
     let kafka = Program::Kafka.prepare()?;
     let mut command = python_program(&interpreter()?, "testing/interop/differential.py");
@@ -194,7 +194,7 @@ fn differential(setup: &Setup, options: &Interop) -> Result<Checks> {
     Ok(vec![check_within("differential", &mut command, limit)])
 }
 
-/// Flipped bits in the files of a log directory, one a round.
+/// Flips one bit per round in the files of a log directory.
 fn damage(setup: &Setup, options: &Interop) -> Result<Checks> {
     ensure!(options.against == Program::Fencepost, "damage is about Fencepost's files");
     let rounds = options.rounds.unwrap_or(FLIPS);

@@ -35,7 +35,7 @@ pub fn wait(child: &mut Guarded, limit: Duration) -> Result<ExitStatus> {
     }
 }
 
-/// Runs a command with its output passed on; whether it succeeded in time.
+/// Runs a command with inherited output and returns whether it succeeded.
 pub fn succeeds(command: &mut Command, limit: Duration) -> Result<bool> {
     let spawned = command.stdin(Stdio::null()).spawn();
     let mut child = Guarded(spawned.with_context(|| format!("starting {:?}", command.get_program()))?);
@@ -55,7 +55,7 @@ pub fn run_in_group(command: &mut Command, limit: Duration) -> Result<Option<Exi
     Ok(status?)
 }
 
-/// Runs a command and returns what it printed on stdout; failure is an error that holds it.
+/// Runs a command and returns its stdout. If the command fails, the error contains that output.
 pub fn output(command: &mut Command, limit: Duration) -> Result<String> {
     let mut child = Guarded(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?);
     let mut stdout = child.0.stdout.take().expect("stdout is piped");
@@ -68,7 +68,8 @@ pub fn output(command: &mut Command, limit: Duration) -> Result<String> {
     Ok(text)
 }
 
-/// The same of a command that asks for something by the line `wish`: `grant` does it, and an empty line goes back.
+/// Like `output`, for a command that can request an action by printing the line `wish`. Calls `grant`, then
+/// writes an empty line to the command's stdin.
 pub fn output_granting(
     command: &mut Command,
     limit: Duration,
@@ -108,7 +109,7 @@ mod tests {
         command
     }
 
-    // Success, failure with what was said, and a child that does not end are told apart.
+    // Success, failure (with its output) and a timeout are distinguished.
     #[test]
     fn the_three_ends_of_a_child() {
         let limit = Duration::from_secs(20);
@@ -132,7 +133,7 @@ mod tests {
         }
     }
 
-    // A child's wish is granted before it goes on, and its ends are told apart likewise.
+    // A child's request is handled before it continues, and failures and timeouts are still reported.
     #[test]
     fn a_wish_is_granted() {
         let limit = Duration::from_secs(20);

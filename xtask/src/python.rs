@@ -8,7 +8,8 @@ use anyhow::{Context, Result, ensure};
 
 use crate::workspace;
 
-/// The interpreter of an environment that has the packages of the requirements files, made when they have changed.
+/// The interpreter of an environment with the required packages. The environment is rebuilt when the
+/// requirements change.
 pub fn environment(requirements: &[&str]) -> Result<PathBuf> {
     let _installing = workspace::lock("python")?;
     let directory = workspace::target_dir().join("xtask").join("python");

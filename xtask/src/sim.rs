@@ -18,10 +18,10 @@ pub struct Sim {
     /// The first fresh seed.
     #[arg(long, default_value_t = 0)]
     base: u64,
-    /// One seed alone.
+    /// Run only this seed.
     #[arg(long)]
     seed: Option<u64>,
-    /// One scenario alone.
+    /// Run only this scenario.
     #[arg(long)]
     scenario: Option<String>,
     /// With --seed: print what happens, line by line.
@@ -59,7 +59,7 @@ pub fn run(options: &Sim) -> Result<Summary> {
     }
     let success = child.wait()?.success();
     let (passed, failed) = counts(&last).unwrap_or((0, 0));
-    // A simulator that failed without counting, or passed nothing, has failed.
+    // An error exit without a summary, or a run with no passed seed, counts as a failure.
     let failed = if success && passed > 0 { failed } else { failed.max(1) };
     Ok(Summary { line: format!("sim: {passed} seeds passed, {failed} failed"), passed, failed })
 }

@@ -49,7 +49,7 @@ pub fn cargo() -> Command {
     command
 }
 
-/// What `cargo metadata` says, with all dependencies.
+/// The output of `cargo metadata`, with all dependencies.
 pub fn metadata() -> Result<Value> {
     let out = cargo().args(["metadata", "--format-version", "1", "--locked"]).output()?;
     ensure!(out.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&out.stderr));

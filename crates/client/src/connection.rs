@@ -88,7 +88,7 @@ impl Connection {
             ..ApiVersionsRequest::default()
         };
         let reader = self.exchange(API_VERSIONS_VERSION, &request)?;
-        // A broker that does not know the version answers in version 0.
+        // A broker that does not support this version responds with version 0.
         let old = ApiVersionsResponse::decode(&mut reader.clone(), 0);
         if old.is_ok_and(|old| code(old.error_code) == ErrorCode::UnsupportedVersion) {
             let response = self.call_at(0, &request)?;

@@ -151,7 +151,7 @@ pub fn check_group_config(
     Ok(())
 }
 
-/// The broker's limits of a group's key: `consumer.session.timeout.ms` lies between
+/// The broker's bounds for a group key. For `consumer.session.timeout.ms` they are
 /// `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`.
 fn group_limits(name: &str, view: ConfigView<'_>) -> Option<(i64, i64)> {
     let (protocol, rest) = name.split_once('.')?;

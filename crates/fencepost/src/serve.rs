@@ -163,7 +163,7 @@ fn reload(server: &Server, arguments: &ServeArguments) {
 
 /// What a signal asks for.
 enum Asked {
-    /// SIGTERM, SIGINT: a clean stop.
+    /// SIGTERM, SIGINT: a clean shutdown.
     End(&'static str),
     /// SIGHUP: the settings are read again.
     Reload,

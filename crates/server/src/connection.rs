@@ -122,7 +122,7 @@ async fn read_requests(
         arriving.takes(0);
         let respond = Box::new(move |outcome| {
             load.answered(was_fetch, &outcome);
-            // The connection may be gone by the time its answer is ready.
+            // The connection may have closed before the response is ready.
             let _ = sender.send(outcome);
         });
         service.broker.handle(service.clock.now(), connection, frame, respond);

@@ -50,7 +50,8 @@ impl Stop {
     }
 }
 
-/// Waits until `writer` has written the last answers, and then until the client has closed, each for a limited time.
+/// Waits until `writer` has written the last responses, then until the client closes. Each wait has a time
+/// limit.
 pub(crate) async fn say_farewell(reading: &mut OwnedReadHalf, writer: &mut JoinHandle<()>) {
     let discarded = discard(reading);
     tokio::pin!(discarded);

@@ -22,7 +22,7 @@ pub(crate) struct LagPage {
 }
 
 impl LagPage {
-    /// The page of a broker.
+    /// Creates the endpoint for `broker`.
     pub(crate) fn new(broker: &Arc<Broker>) -> Self {
         Self { broker: Arc::downgrade(broker), turn: Arc::new(Semaphore::new(1)), work: Arc::default() }
     }

@@ -1,4 +1,4 @@
-//! A running broker: engine, threads and listener, from start to clean stop.
+//! A running broker: engine, threads and listener, from startup to shutdown.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

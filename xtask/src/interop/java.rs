@@ -9,7 +9,7 @@ use crate::workspace;
 
 /// The client that the programs run on unless another is named.
 pub const NEWEST: &str = "4.4.0";
-/// The last client that knows nothing of transactions of version 2.
+/// The last client release without transaction version 2.
 pub const BEFORE_VERSION_2: &str = "3.9.1";
 
 /// A command that runs one of the programs of `fencepost.interop.Main`.
@@ -22,14 +22,14 @@ pub fn main(project: &str, class: &str, program: &str) -> Result<Command> {
     let mut command = Command::new("java");
     command.args(["-cp", &classpath(project, NEWEST)?]);
     if project == "streams" {
-        // Several of them share the machine with the broker, none lives long.
+        // Several short-lived JVMs share the machine with the broker.
         command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"]);
     }
     command.args([class, program]);
     Ok(command)
 }
 
-/// The class paths of the programs on the newest client and on one before transactions of version 2, as arguments.
+/// Arguments with the class paths for the newest client and for the last one without transaction version 2.
 pub fn both_classpaths() -> Result<[String; 4]> {
     let old = classpath("java", BEFORE_VERSION_2)?;
     Ok(["--java".into(), classpath("java", NEWEST)?, "--old-java".into(), old])

@@ -210,7 +210,8 @@ fn aborted_transactions_are_listed_by_first_offset() {
     assert_eq!(read(&client, "t", 0, 0, READ_UNCOMMITTED).aborted_transactions, None);
 }
 
-/// Wire-apis trap 6: in version 11 the preferred replica stands between the aborted transactions and the records.
+/// Wire-apis trap 6: in version 11 the preferred read replica comes between the aborted transactions and the
+/// records.
 /// Covers: wire-apis trap 6
 #[test]
 fn the_fields_of_version_11_are_in_their_places() {

@@ -160,7 +160,8 @@ fn the_work_is_bounded() {
     assert_eq!((cut.groups.len(), cut.is_complete), (1, false));
 }
 
-/// Long logs are counted in pieces, and from the log start where an offset lies below it.
+/// Long logs are counted in chunks. If the committed offset is below the log start offset, counting begins
+/// there.
 /// Covers: groups/lag
 #[test]
 fn a_long_lag_is_counted_in_pieces() {

@@ -135,7 +135,8 @@ fn what_is_advertised_is_what_kafka_advertises() {
     assert_eq!(ours, kafka);
 }
 
-/// `unstable.api.versions.enable` offers InitProducerId 6, and answers it; without it the connection is closed.
+/// `unstable.api.versions.enable` advertises and serves InitProducerId 6. Without it, that version closes the
+/// connection.
 #[test]
 fn unstable_versions_are_served_where_they_are_enabled() {
     let init = crate::harness::requests::init("x", 60_000);
@@ -250,8 +251,8 @@ fn clients_are_told_the_address_of_their_own_listener() {
     }
 }
 
-/// Wire-apis trap 20: the node that a KIP-951 hint names is in the answer's endpoints, at the address that Metadata
-/// gives.
+/// Wire-apis trap 20: the node in a KIP-951 leader hint is among the response's endpoints, with the same
+/// address as in Metadata.
 /// Covers: wire-apis trap 20
 #[test]
 fn a_leader_hint_comes_with_its_endpoint() {

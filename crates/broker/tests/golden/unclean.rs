@@ -71,7 +71,7 @@ fn check_reads(node: &Node, topic: &str, what: &str) {
     }
 }
 
-/// The epochs as the file has them after a clean stop.
+/// The entries of the leader epoch checkpoint.
 fn epochs(disk: &dyn Disk, topic: &str) -> Value {
     let text = archive::read_text(disk, &format!("{topic}-0/leader-epoch-checkpoint")).unwrap();
     let entry = |line: &str| {

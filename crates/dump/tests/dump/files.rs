@@ -1,4 +1,4 @@
-//! Files of `testdata/files` on a disk that may only be read, and runs over them.
+//! Loads `testdata/files` onto a read-only disk and runs the dump on it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

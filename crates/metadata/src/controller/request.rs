@@ -145,7 +145,7 @@ pub enum ControllerRefusal {
     /// The registration names no log directory, or one twice, or a reserved one.
     #[error("A broker registers with at least one log directory, each once, none of the reserved ids.")]
     InvalidDirectories,
-    /// A finalized level lies outside what the broker claims.
+    /// A finalized level is outside the range that the broker claims.
     #[error(
         "The metadata log has {name} at level {level}; this broker supports {min} to {max}.",
         min = .claimed.min,

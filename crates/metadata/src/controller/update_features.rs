@@ -57,7 +57,7 @@ pub enum FeatureFault {
     UnknownUpgradeType,
     /// Levels begin at 0.
     Negative,
-    /// The level lies outside what we support.
+    /// The level is outside the supported range.
     UnsupportedLevel {
         /// This node.
         node_id: BrokerId,

@@ -169,7 +169,7 @@ fn a_client_that_never_reads_does_not_hold_the_stop() {
     assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
 }
 
-/// A clean stop does not wait for long polls: it takes less than a second, and every connection is closed.
+/// A clean shutdown does not wait for long polls. It takes less than a second and closes every connection.
 #[test]
 fn a_stop_does_not_wait_for_long_polls() {
     let server = TestServer::ephemeral();

@@ -20,7 +20,7 @@ use crate::faults::Accident;
 const SETTLE_MS: u64 = 2_000;
 const LIST_TRANSACTIONS_VERSION: i16 = 2;
 const OFFSET_FETCH_VERSION: i16 = 9;
-/// What OffsetFetch answers for a partition without an offset.
+/// The offset that OffsetFetch returns if none is committed.
 const NO_OFFSET: i64 = -1;
 
 /// Waits until every transaction must have ended, then checks the final state.
