@@ -15,7 +15,7 @@
 //! - G2: a classic group that is Stable or Empty matches its last record.
 //! - G3: every parked JoinGroup or SyncGroup is bounded by a running timer, and every other member has a session timer.
 //! - G4: a transactional offset takes effect only at its commit marker, and only if no later record has already taken
-//!   effect (`coordinator trap 31`).
+//!   effect (coordinator trap 31).
 //! - G5: generations and group epochs never decrease while a group has members, even across an upgrade or downgrade.
 //! - G6: a partition is owned by at most one member of a consumer group, including while it is pending revocation.
 //!

@@ -1,5 +1,5 @@
 //! EndTxn: the commit point. The response is sent once the decision is durable; markers and completion follow
-//! (`coordinator trap 4`).
+//! (coordinator trap 4).
 //!
 //! Source: KIP-98, KIP-890, KAFKA-14563, KAFKA-18464, KAFKA-20785; Kafka TransactionCoordinator.endTransaction.
 
@@ -45,7 +45,7 @@ impl TransactionShard {
     }
 
     /// Version 2: every EndTxn bumps the epoch, even an abort with no open transaction, so that a late Produce is
-    /// fenced (`coordinator trap 12`). A retry carries the previous epoch.
+    /// fenced (coordinator trap 12). A retry carries the previous epoch.
     fn end_with_bump(&self, now: Now, token: Token, request: &EndTxn, txn: &TxnMetadata) -> Outcome {
         let EndTxn { transactional_id: id, result, .. } = request;
         self.refuse_completing(id, txn)?;

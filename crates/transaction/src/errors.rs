@@ -103,9 +103,9 @@ pub fn code_for_version(api: CoordinatorApi, version: i16, code: ErrorCode) -> E
 }
 
 /// The Produce error code to return when verifying or adding the partition failed with `code`. Each waiting request is
-/// mapped by its own `version` (`coordinator trap 23`).
+/// mapped by its own `version` (coordinator trap 23).
 ///
-/// Source: KIP-890, Kafka ReplicaManager (`producer-state §6.4`).
+/// Source: KIP-890, Kafka ReplicaManager (producer-state §6.4).
 pub fn produce_code(version: i16, code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
@@ -122,7 +122,7 @@ pub fn produce_code(version: i16, code: ErrorCode) -> ErrorCode {
 /// The error code for a TxnOffsetCommit of `version` when verifying or adding its offsets partition, or the append,
 /// failed with `code`.
 ///
-/// Source: KIP-890, KIP-447 (`coordinator §11.1, §11.2`).
+/// Source: KIP-890, KIP-447 (coordinator §11.1, §11.2).
 pub fn txn_offset_commit_code(version: i16, code: ErrorCode) -> ErrorCode {
     let code = match code {
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
@@ -172,7 +172,7 @@ pub enum MarkerAction {
 }
 
 /// The next step for a partition whose leader returned `code` for a marker. Unexpected codes are retried, whereas Kafka
-/// exits the process (`coordinator trap 17`).
+/// exits the process (coordinator trap 17).
 ///
 /// Source: Kafka TransactionMarkerRequestCompletionHandler.
 pub fn marker_action(code: ErrorCode) -> MarkerAction {

@@ -1,5 +1,5 @@
 //! Aborts that the coordinator starts itself, when a transaction times out or a new producer instance finds one open. A
-//! single record both fences and aborts (`coordinator trap 14`).
+//! single record both fences and aborts (coordinator trap 14).
 //!
 //! Source: KIP-98, KIP-890, KAFKA-19367, KAFKA-20090.
 

@@ -35,7 +35,7 @@
 //! - X5: marker progress is kept only in memory. After a load, a decided transaction sends markers to all its
 //!   partitions again.
 //! - X6: the fence and the abort of an open transaction are one decision: no request can come between them
-//!   (`coordinator trap 14`). A failed append therefore fences no producer, and the next attempt bumps the epoch once.
+//!   (coordinator trap 14). A failed append therefore fences no producer, and the next attempt bumps the epoch once.
 //! - X7: [`Request::Tick`] aborts an open transaction as soon as its age exceeds its timeout. Age is measured on the
 //!   monotonic clock. The persisted wall-clock start time is consulted only once, during loading.
 //! - X8: a decision writes at most one record, except for the tombstones of expired ids.

@@ -14,7 +14,7 @@ use crate::state::TransactionState;
 
 impl TransactionShard {
     /// Checks for a completing transaction first, because under version 2 a client may use the next epoch or producer
-    /// id before the previous transaction completes (`coordinator trap 2`).
+    /// id before the previous transaction completes (coordinator trap 2).
     pub(crate) fn decide_add_partitions(&self, now: Now, token: Token, request: &AddPartitions) -> Outcome {
         let id = &request.transactional_id;
         let txn = self.lookup(id)?;
@@ -36,7 +36,7 @@ impl TransactionShard {
     }
 
     /// Checks for a completing transaction last. The leader's verification guard handles races with the append
-    /// (`coordinator trap 3`).
+    /// (coordinator trap 3).
     pub(crate) fn decide_verify_partitions(&self, token: Token, request: &VerifyPartitions) -> Outcome {
         let id = &request.transactional_id;
         let txn = self.lookup(id)?;

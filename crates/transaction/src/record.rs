@@ -1,7 +1,7 @@
 //! Records of `__transaction_state`, byte for byte as Kafka writes them.
 //!
 //! The codec is hand-written, and tested against the one generated from Kafka's schema, because a value may carry two
-//! extra fields: the last epoch, which Kafka 4.4 does not persist (`coordinator trap 9`), and the replaced producer id,
+//! extra fields: the last epoch, which Kafka 4.4 does not persist (coordinator trap 9), and the replaced producer id,
 //! which Kafka keeps only until the next record. Their tags are far above Kafka's, so other readers skip them. They are
 //! written only if they cannot be derived from the other fields, so most values are identical to Kafka's.
 

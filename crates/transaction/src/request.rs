@@ -25,10 +25,10 @@ pub enum Request {
     /// Partition leaders have written these markers.
     MarkersWritten(Markers),
     /// These partitions need no marker: their topic ids were seen deleted, or they cannot hold transactions. Being
-    /// leaderless or missing from the metadata is not enough (`coordinator traps 34, 35`).
+    /// leaderless or missing from the metadata is not enough (coordinator traps 34, 35).
     PartitionsDeleted(Markers),
     /// Leaders have permanently rejected these markers. They are not retried until the next load
-    /// (`coordinator trap 18`).
+    /// (coordinator trap 18).
     MarkersGivenUp(Markers),
     /// Describes one transactional id.
     Describe {
@@ -222,7 +222,7 @@ pub enum Reply {
     /// VerifyPartitions: whether each partition is in the transaction. One that is not gets TRANSACTION_ABORTABLE.
     PartitionsVerified(Vec<(TopicPartition, bool)>),
     /// EndTxn: the outcome is decided. Under version 2, this carries the producer id and epoch that apply once the
-    /// transaction completes (`coordinator trap 5`). Below version 2 both are −1.
+    /// transaction completes (coordinator trap 5). Below version 2 both are −1.
     Ended {
         /// The producer id of the next transaction.
         producer_id: ProducerId,

@@ -196,7 +196,7 @@ pub(crate) fn refuse_replaced_producer(
     if version.bumps_epoch() && is_replaced { Err(fenced(txn, given_epoch)) } else { Ok(()) }
 }
 
-/// Rejects any epoch but the current one. Epoch −1 never matches (`coordinator trap 28`).
+/// Rejects any epoch but the current one. Epoch −1 never matches (coordinator trap 28).
 pub(crate) fn refuse_other_epoch(txn: &TxnMetadata, given: ProducerEpoch) -> Result<(), Refusal> {
     if given == txn.producer_epoch && given > ProducerEpoch::NONE { Ok(()) } else { Err(fenced(txn, given)) }
 }

@@ -12,7 +12,7 @@ pub type TransactionalId = Arc<str>;
 
 /// The timeout value that marks a two-phase-commit transaction, which never times out.
 ///
-/// The log has no other flag for such a transaction, so the in-memory state has none either (`coordinator trap 16`).
+/// The log has no other flag for such a transaction, so the in-memory state has none either (coordinator trap 16).
 /// Source: KIP-939.
 pub const TWO_PHASE_COMMIT_TIMEOUT_MS: i32 = i32::MAX;
 
@@ -186,7 +186,7 @@ impl TxnMetadata {
         }
     }
 
-    /// Derives the last epoch from the other fields, because Kafka's records do not store it (`coordinator trap 9`).
+    /// Derives the last epoch from the other fields, because Kafka's records do not store it (coordinator trap 9).
     /// After a version 2 transaction ends, it is the current epoch minus one, or 32766 after a rotation.
     pub fn derived_last_producer_epoch(&self) -> ProducerEpoch {
         if !self.client_transaction_version.bumps_epoch() {

@@ -102,8 +102,8 @@ impl TxnMetadata {
     }
 
     /// Prepare* under version 2. The epoch is bumped once, whether the client or the coordinator ends the transaction
-    /// (`coordinator trap 6`). `next_producer_id` is set if the epoch is exhausted. An abort with no open transaction
-    /// starts at `now` (`coordinator trap 13`).
+    /// (coordinator trap 6). `next_producer_id` is set if the epoch is exhausted. An abort with no open transaction
+    /// starts at `now` (coordinator trap 13).
     pub(crate) fn prepared_with_bump(
         &self,
         result: TransactionResult,

@@ -73,7 +73,7 @@ fn every_version_commits_and_fetches() {
     }
 }
 
-/// KAFKA-17507, `coordinator §11.4`: a marker is acknowledged only once it is durable and its transaction's
+/// KAFKA-17507, coordinator §11.4: a marker is acknowledged only once it is durable and its transaction's
 /// offsets are visible. Until then a fetch with `require_stable` gets UNSTABLE_OFFSET_COMMIT.
 /// Covers: groups/marker-response
 #[test]

@@ -107,7 +107,7 @@ fn a_commit_without_a_member_is_let_into_a_new_group() {
 }
 
 /// Unknown topics and partitions get their own errors next to the committed ones, in request order, by name
-/// or by topic id (`coordinator §11.1`, wire-apis §3).
+/// or by topic id (coordinator §11.1, wire-apis §3).
 /// Covers: groups/unknown-topic-ids
 #[test]
 fn what_does_not_exist_is_told_beside_what_is_committed() {

@@ -113,7 +113,7 @@ fn the_gate_opens_on_every_path() {
     assert_eq!(code(&last), 0);
 }
 
-/// Acks and internal topics are validated after the coordinator call (`producer-state §2`). An older client
+/// Acks and internal topics are validated after the coordinator call (producer-state §2). An older client
 /// gets the verification error first, and a version 2 client's partition stays added.
 #[test]
 fn the_coordinator_is_asked_before_acks_and_internal_topics() {
@@ -195,7 +195,7 @@ fn transactional_and_plain_batches_mix() {
     assert_eq!(committed_values(&client, "t", 0), ["a"]);
 }
 
-/// `producer-state §2`: a transactional batch without a transactional id fails the whole request.
+/// producer-state §2: a transactional batch without a transactional id fails the whole request.
 #[test]
 fn a_transactional_batch_needs_a_transactional_id() {
     let world = World::new();

@@ -95,7 +95,7 @@ fn assert_fenced_and_aborted(world: &Rc<World>, producer: &Producer, is_version_
 }
 
 /// Expects PRODUCER_FENCED. Below version 2, a rotated producer id gets INVALID_PRODUCER_ID_MAPPING instead
-/// (`coordinator §9.2`).
+/// (coordinator §9.2).
 fn assert_told(answer: &EndTxnResponse, is_version_2: bool, what: &str) {
     let is_replaced = !is_version_2 && answer.error_code == ErrorCode::InvalidProducerIdMapping.code();
     assert!(is_replaced || answer.error_code == ErrorCode::ProducerFenced.code(), "{what}: {answer:?}");

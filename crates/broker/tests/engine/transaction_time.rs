@@ -91,7 +91,7 @@ fn a_restart_after_a_step_keeps_no_transaction_for_ever() {
     assert_aborted(&world, "set right again, then restarted");
 }
 
-/// `coordinator §14`: an unused id expires by the wall clock. A forward jump is noticed within minutes, even
+/// coordinator §14: an unused id expires by the wall clock. A forward jump is noticed within minutes, even
 /// on an idle broker. A backward jump delays the expiry.
 #[test]
 fn ids_expire_by_the_wall_clock_wherever_it_goes() {

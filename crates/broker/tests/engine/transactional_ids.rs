@@ -101,7 +101,7 @@ fn waiting_for_a_producer_id_takes_no_room() {
     assert_eq!(world.broker().transactional_ids(), 2);
 }
 
-/// `coordinator §14`: more ids expire at once than fit in one batch, by count and by size. Their tombstones
+/// coordinator §14: more ids expire at once than fit in one batch, by count and by size. Their tombstones
 /// are written one batch per round, and requests are served in between. An id that was used is kept, and a
 /// restart finds the same state.
 #[test]

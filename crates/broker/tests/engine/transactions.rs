@@ -73,7 +73,7 @@ fn half_a_producer_is_refused() {
 }
 
 /// Coordinator trap 22: in a batched AddPartitionsToTxn, a bad partition fails only its own transaction,
-/// whose other partitions are not attempted. The response waits for every transaction. `coordinator §7.1`: an
+/// whose other partitions are not attempted. The response waits for every transaction. coordinator §7.1: an
 /// empty batch gets a response, and two entries for one id are processed separately.
 /// Covers: coordinator trap 22
 #[test]
@@ -256,7 +256,7 @@ fn markers_are_counted_one_by_one() {
 }
 
 /// Two markers for one producer in a request are processed in order and share one response entry, in which
-/// the later result wins (`producer-state §7.4`).
+/// the later result wins (producer-state §7.4).
 #[test]
 fn two_markers_of_one_producer_are_merged() {
     let world = World::new();

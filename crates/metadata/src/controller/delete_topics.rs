@@ -52,7 +52,7 @@ pub enum DeleteTopicRefusal {
     #[error("Duplicate topic name.")]
     Duplicate,
     /// The topic holds a coordinator's log. If it were recreated, its leader epoch would restart at 0, below
-    /// the coordinator epochs that data partitions have recorded (`coordinator trap 33`).
+    /// the coordinator epochs that data partitions have recorded (coordinator trap 33).
     #[error("The log of a coordinator cannot be deleted.")]
     Internal,
     /// No topic has that name.
@@ -75,7 +75,7 @@ impl Refusal for DeleteTopicRefusal {
 }
 
 impl Controller {
-    /// Differs from Kafka: the coordinators' topics cannot be deleted (docs/decisions/0033).
+    /// Differs from Kafka: the coordinators' topics cannot be deleted (decision 33).
     pub(super) fn delete_topics(&self, topics: &[TopicRef]) -> Planned<Vec<DeletedTopic>> {
         let found: Vec<Result<Arc<Topic>, DeleteTopicRefusal>> =
             topics.iter().map(|topic| self.find_topic(topic)).collect();

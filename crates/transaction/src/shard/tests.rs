@@ -1,4 +1,4 @@
-//! Random requests, failures and restarts, against the invariants of the crate page and of `coordinator §17`.
+//! Random requests, failures and restarts, against the invariants of the crate page and of coordinator §17.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

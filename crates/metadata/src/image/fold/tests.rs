@@ -1,4 +1,4 @@
-//! Replay rules of cluster §7.2, and metadata transactions (§5.6).
+//! Replay rules of cluster §7.2, and metadata transactions (cluster §5.6).
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
