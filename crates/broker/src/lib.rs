@@ -1,72 +1,48 @@
-//! The engine: request handlers, coordinator runtime, delayed operations. Synchronous: it reaches the world through the
-//! [`Disk`](fencepost_storage::Disk), the [`Edge`] and its arguments (`now`), and runs unchanged in the simulator.
+//! The Kafka broker on top of [`fencepost_engine`]: request handlers, the hosts of the coordinators, and the cluster
+//! metadata. It is synchronous and runs unchanged in the simulator.
+//!
+//! Each layer names only those below it:
 //!
 //! ```text
-//! frame ─► dispatch.rs ─► handlers/… ─► partition.rs (one lock: stage, append, replay)
-//!                            │             │
-//!                            ▼             ▼ dirty
-//!                         runtime.rs     sync.rs ─► high watermark ─► waiting.rs ─► answer
-//!                         (shards: decide, append, replay, park)
+//! life/  observe/    startup, chores, shutdown; metrics, lag, checks
+//! broker.rs          owns all parts; the edge's way in
+//! api/               the table of APIs, and their handlers by family
+//! transactions/      the transaction coordinator's host, markers, producer ids
+//! groups/            the group coordinator's host
+//! cluster/           the metadata image and its appliers, the controller, the metadata log
 //! ```
 //!
-//! Invariants
-//! - B1: a request is answered once: by a frame, by nothing (acks 0), or by the end of its connection.
-//! - B2: no lock is held over a sync, a parked request, or foreign code; whatever is woken goes through [`Cx`]. The
-//!   exceptions: [`Edge`] is told under locks (it must not call back), and the publication of an image, which opens logs,
-//!   has a lock of its own. To write checkpoints takes the log directory's turn, for which no request waits. What a
-//!   write that failed has left is cut off durably under its partition's lock.
-//! - B3: an answer never precedes what it promises: it waits for the high watermark to pass what it wrote, or for the
-//!   checkpoint that holds a log start.
-//! - B4: nothing polls and nothing sleeps: conditions wake, and deadlines sit in two queues: one for clients, one for
-//!   chores.
-//! - B5: lock order: publication, shard, partition; the table of fetch sessions, a session. Every other lock is a leaf.
-//! - B6: what is kept for clients (parked requests, sessions, watchers) has a limit, and goes when it is answered.
-//! - B7: what is heavy by its declared size is never done on the thread that hands a request in, but by way of [`Edge::work`].
+//! Invariants, in addition to the engine's
+//! - B1: a request has exactly one outcome: a response, nothing (acks 0), or the end of its connection.
+//! - B2: no lock is held over a sync or a continuation, except the publisher's, under which logs are opened.
+//! - B3: a response never precedes what it promises. It waits for the high watermark, or for the checkpoint of a log start
+//!   offset.
+//! - B4: the Produce requests of a connection are appended in the order in which they arrived.
+//! - B5: locks are taken in the order publisher, shard, replica; and table of fetch sessions, session. All others are leaves.
+//! - B6: whatever is kept for clients (parked requests, sessions, watches) has a limit and is freed with the response.
+//! - B7: a request that is heavy by its declared sizes runs through [`Edge::work`], never on the thread that read it.
 
 mod api;
 mod broker;
-mod cleaning;
 mod cluster;
-mod connection;
-mod cx;
-mod damaged;
-mod deadlines;
-mod edge;
-mod fetch_wait;
-mod flush_rule;
-mod gather;
 mod groups;
 mod life;
-mod log_limit;
-mod log_starts;
 mod observe;
-mod once;
-mod partition;
-mod partitions;
-mod producer_budget;
-mod runtime;
 mod settings;
-mod shard_log;
-mod sync;
+mod start_error;
 #[cfg(test)]
 mod testing;
 mod transactions;
-mod waiting;
-mod work;
 
-pub(crate) use api::exchange::Exchange;
-pub use api::exchange::{Outcome, Respond};
+pub use api::exchange::{Connection, Outcome, Respond, WORKS_OF_A_CONNECTION_MAX};
 pub use api::frame::{Chunk, Frame};
 pub use broker::Broker;
-pub use connection::{Connection, ConnectionId, Listener};
-pub use cx::Cx;
-pub use deadlines::Lane;
-pub use edge::Edge;
+pub use cluster::listeners::{Listener, Listeners};
+pub use fencepost_config::Durability;
+pub use fencepost_engine::{Allowed, ConnectionId, Edge, Lane, LogLimit, Span, SyncRound, Work};
 pub use life::reload::Reloaded;
-pub use life::start::StartError;
-pub use log_limit::{Allowed, LogLimit};
 pub use observe::lag::{GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft};
-pub use observe::verify::{KnownWindows, Standing};
+pub use observe::readings::Standing;
+pub use observe::verify::KnownWindows;
 pub use settings::{BrokerSettings, ConnectionLimits, SocketOptions};
-pub use sync::{Durability, SyncRound};
-pub use work::{Span, WORKS_OF_A_CONNECTION_MAX, Work};
+pub use start_error::StartError;

@@ -3,12 +3,11 @@
 use core::net::IpAddr;
 
 use fencepost_config::keys::CompressionChoice;
-use fencepost_config::{Durability as ConfiguredDurability, StaticConfig, TopicConfig};
+use fencepost_config::{BrokerConfig, Durability, StaticConfig, TopicConfig};
+use fencepost_engine::{HighWatermarkRule, ReplicaConfig};
 use fencepost_records::{AppendRules, Compression, CompressionType, TimestampType};
-use fencepost_storage::{CleanupPolicy, LogConfig};
+use fencepost_storage::{CleanerConfig, CleanupPolicy, LogConfig};
 use fencepost_types::BrokerId;
-
-use crate::sync::Durability;
 
 /// Everything the engine is told at its start. What it finds on the disk goes before.
 #[derive(Clone, Debug)]
@@ -26,12 +25,8 @@ pub struct BrokerSettings {
 impl BrokerSettings {
     /// The settings that `statics` ask for.
     pub fn new(statics: StaticConfig, log_dir_path: String) -> Self {
-        let config = fencepost_config::BrokerConfig::from_static(&statics);
-        let durability = match config.durability {
-            ConfiguredDurability::Fsync => Durability::Fsync,
-            ConfiguredDurability::PageCache => Durability::PageCache,
-        };
-        Self { node_id: BrokerId(config.node_id), statics, durability, log_dir_path }
+        let config = BrokerConfig::from_static(&statics);
+        Self { node_id: BrokerId(config.node_id), statics, durability: config.durability, log_dir_path }
     }
 }
 
@@ -67,8 +62,40 @@ pub struct SocketOptions {
     pub receive_buffer_bytes: Option<u32>,
 }
 
+/// The settings of a topic's replicas.
+pub(crate) fn replica_config(
+    broker: &BrokerConfig,
+    topic: &TopicConfig,
+    durability: Durability,
+) -> ReplicaConfig {
+    let high_watermark_rule = match durability {
+        Durability::Fsync => HighWatermarkRule::OwnDisk,
+        Durability::PageCache => {
+            HighWatermarkRule::PageCache { flush_messages: topic.flush_messages, flush_ms: topic.flush_ms }
+        }
+    };
+    ReplicaConfig {
+        high_watermark_rule,
+        rules: append_rules(topic),
+        verifies_transactions: broker.transaction_partition_verification_enable,
+        cleaner: cleaner_config(broker, topic),
+        file_delete_delay_ms: topic.file_delete_delay_ms,
+    }
+}
+
+fn cleaner_config(broker: &BrokerConfig, topic: &TopicConfig) -> CleanerConfig {
+    CleanerConfig {
+        delete_retention_ms: topic.delete_retention_ms,
+        min_compaction_lag_ms: topic.min_compaction_lag_ms,
+        min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,
+        dedupe_buffer_bytes: broker.log_cleaner_dedupe_buffer_size.max(0) as u64,
+        load_factor: broker.log_cleaner_io_buffer_load_factor,
+        io_buffer_bytes: broker.log_cleaner_io_buffer_size.max(0) as usize,
+    }
+}
+
 /// What a leader asks of a produced batch under these settings.
-pub(crate) fn append_rules(config: &TopicConfig) -> AppendRules {
+fn append_rules(config: &TopicConfig) -> AppendRules {
     AppendRules {
         message_bytes_max: config.max_message_bytes,
         segment_bytes: config.segment_size_bytes(),

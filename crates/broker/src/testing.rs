@@ -4,16 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use fencepost_config::StaticConfig;
+use fencepost_engine::{Edge, Replica};
 use fencepost_metadata::controller::NewTopic;
-use fencepost_metadata::{Reply, Request};
 use fencepost_storage::MemoryDisk;
 use fencepost_types::{Millis, Nanos, Now, TopicPartition, Uuid};
 
-use crate::connection::Listener;
-use crate::edge::Edge;
-use crate::partition::Partition;
-use crate::settings::BrokerSettings;
-use crate::{Broker, Durability};
+use crate::cluster::controller::asks::CreateTopics;
+use crate::{Broker, BrokerSettings, Durability, Listener};
 
 /// When everything happens.
 pub(crate) const NOW: Now = Now { wall: Millis(1_700_000_000_000), mono: Nanos(1_000_000_000) };
@@ -56,19 +53,16 @@ pub(crate) fn broker() -> Arc<Broker> {
 }
 
 /// Creates a topic of one partition, and answers that.
-pub(crate) fn create_topic(broker: &Arc<Broker>, name: &str) -> Arc<Partition> {
+pub(crate) fn create_topic(broker: &Arc<Broker>, name: &str) -> Arc<Replica> {
     let topic = NewTopic {
         name: name.to_owned(),
-        id: Uuid::from_random(broker.edge.random()),
+        id: Uuid::from_random(broker.kernel.edge.random()),
         num_partitions: 1,
         replication_factor: 1,
         assignments: Vec::new(),
         configs: Vec::new(),
     };
-    let request = Request::CreateTopics { topics: vec![topic], validate_only: false };
-    match broker.drive(request, &|| NOW).unwrap() {
-        Reply::CreateTopics(results) => assert!(results[0].1.is_ok(), "{results:?}"),
-        other => panic!("{other:?}"),
-    }
-    broker.partitions.get(&TopicPartition::new(name, 0)).unwrap()
+    let results = broker.drive(CreateTopics { topics: vec![topic], validate_only: false }, &|| NOW).unwrap();
+    assert!(results[0].1.is_ok(), "{results:?}");
+    broker.node.replicas.get(&TopicPartition::new(name, 0)).unwrap()
 }

@@ -1,260 +1,267 @@
-//! From a frame to the handler of its API.
+//! From a frame to its handler, by the table of APIs at the end of this file.
+//!
+//! ```text
+//! frame ─► header ─► version served? ─► the connection's gate ─► handler, here or on a worker thread
+//! ```
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use fencepost_engine::{Cx, Span};
 use fencepost_protocol::{ApiKey, RequestBody, RequestHeader};
-use fencepost_types::Now;
 use fencepost_types::wire::Reader;
 
-use super::cluster;
-use super::cluster::api_versions;
-use super::cluster::configs;
-use super::cluster::find_coordinator;
-use super::cluster::log_dirs;
-use super::cluster::membership;
-use super::cluster::metadata;
-use super::cluster::telemetry;
-use super::exchange::{Exchange, Outcome, Respond};
-use super::fetch;
-use super::fetch::list_offsets;
-use super::groups::admin as group_admin;
-use super::groups::classic as groups;
-use super::groups::consumer as consumer_groups;
-use super::groups::offset_fetch;
-use super::groups::offsets;
-use super::groups::share_state;
-use super::groups::switched_off;
+use super::cluster::{
+    self, api_versions, configs, find_coordinator, log_dirs, membership, metadata, telemetry,
+};
+use super::exchange::{Connection, Exchange, Outcome, Respond};
+use super::fetch::{self, list_offsets};
+use super::groups::{self, classic, consumer, offset_fetch, offsets, share_state, switched_off};
 use super::produce;
-use super::produce::TakeTurn;
-use super::security::acls;
-use super::security::quotas;
-use super::security::sasl;
-use super::security::scram;
-use super::security::tokens;
-use super::topics;
-use super::topics::placement;
-use super::topics::records;
-use super::transactions;
-use super::transactions::add_partitions;
-use super::transactions::admin as txn_admin;
-use super::transactions::offset_commit as txn_offsets;
-use super::transactions::write_markers as txn_markers;
-use super::weight::{is_heavy as is_heavy_request, is_heavy_frame, span_of_frame};
-use crate::Broker;
-use crate::connection::Connection;
-use crate::cx::Cx;
-use crate::work::Span;
+use super::rights::{Operation, Right};
+use super::row::{Advertised, Gate, Row};
+use super::security::{acls, quotas, sasl, scram, tokens};
+use super::topics::{self, placement, records};
+use super::transactions::{self, add_partitions, offset_commit, write_markers};
+use super::{Node, weight};
 
-impl Broker {
-    /// Takes one frame (without its length). `respond` is called once, perhaps much later, perhaps on another thread.
-    ///
-    /// A frame that cannot be read, or asks for what is not served, closes the connection: no answer could be
-    /// decoded (wire-apis §2).
-    pub fn handle(self: &Arc<Self>, now: Now, connection: &Arc<Connection>, frame: Bytes, respond: Respond) {
-        self.enter(now, |broker, cx| dispatch(broker, cx, connection, frame, respond));
-    }
-}
-
-fn dispatch(broker: &Arc<Broker>, cx: &mut Cx, connection: &Arc<Connection>, frame: Bytes, respond: Respond) {
+/// Takes one frame. If it cannot be decoded, or its version is not served, the connection is closed: the client could not
+/// decode any response (wire-apis §2).
+pub(crate) fn dispatch(
+    node: &Arc<Node>,
+    cx: &mut Cx,
+    connection: &Arc<Connection>,
+    frame: Bytes,
+    respond: Respond,
+) {
     let frame_bytes = frame.len();
     let mut reader = Reader::new(frame);
     let Ok(header) = RequestHeader::decode(&mut reader) else {
-        return close(broker, cx, connection, respond, format_args!("a request header cannot be read"));
+        log_close(node, cx, connection, format_args!("a request header cannot be read"));
+        return respond(Outcome::Close);
     };
-    let (version, code) = (header.api_version, header.api_key_code);
     let Some(api_key) = header.api_key() else {
-        return close(broker, cx, connection, respond, format_args!("there is no API {code}"));
+        log_close(node, cx, connection, format_args!("there is no API {}", header.api_key_code));
+        return respond(Outcome::Close);
     };
-    let is_served = broker.apis.is_served(api_key, version);
-    let is_heavy = is_served && is_heavy_frame(api_key, frame_bytes);
-    if api_key == ApiKey::ApiVersions && !is_served {
-        let exchange = Exchange::new(Arc::clone(connection), header, api_key, respond);
-        return api_versions::unknown_version(broker, exchange);
-    }
-    if !is_served {
-        let why = format_args!("version {version} of {} is not served", api_key.name());
-        return close(broker, cx, connection, respond, why);
-    }
     let exchange = Exchange::new(Arc::clone(connection), header, api_key, respond);
-    if is_heavy {
-        return dispatch_heavy(broker, cx, exchange, reader);
-    }
-    let Some((exchange, body)) = read(broker, cx, exchange, &mut reader) else { return };
-    if api_key == ApiKey::Produce {
-        return route(broker, cx, exchange, body);
-    }
-    let request = Box::new(move |broker: &Arc<Broker>, cx: &mut Cx| {
-        if is_heavy_request(broker, &body) {
-            let connection = Arc::clone(&exchange.connection);
-            let task = Box::new(move |broker: &Arc<Broker>, cx: &mut Cx| route(broker, cx, exchange, body));
-            return broker.work(cx.now, &connection, Span::Short, task);
+    let (api, version, Row { gate, rights, .. }) = (api_key.name(), exchange.version(), row(api_key));
+    tracing::trace!(api, version, listener = exchange.listener().name, principal = %exchange.principal(), ?rights, "request");
+    if !node.versions.is_served(api_key, version) {
+        if api_key == ApiKey::ApiVersions {
+            return api_versions::unknown_version(node, exchange);
         }
-        route(broker, cx, exchange, body);
-    });
-    connection.enter_other(broker, cx, request);
-}
-
-/// A request that is too large even to be read here. It takes its turn among those of its connection first.
-fn dispatch_heavy(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange, mut reader: Reader) {
-    let connection = Arc::clone(&exchange.connection);
-    let worker = Arc::clone(&connection);
-    if exchange.api_key == ApiKey::Produce {
-        let enter: TakeTurn = Box::new(move |broker, cx, left| {
-            let task = Box::new(move |broker: &Arc<Broker>, cx: &mut Cx| {
-                match read(broker, cx, exchange, &mut reader) {
-                    Some((exchange, RequestBody::Produce(request))) => {
-                        produce::begin(broker, cx, exchange, request, left);
-                    }
-                    Some(_) | None => left.leave(cx),
-                }
-            });
-            // The records are weighed, and checked, piece by piece after it.
-            broker.work(cx.now, &worker, Span::Short, task);
-        });
-        return produce::take_turn(broker, cx, &connection, enter);
+        log_close(node, cx, connection, format_args!("version {version} of {api} is not served"));
+        return exchange.close();
     }
-    let span = span_of_frame(reader.remaining());
-    let request = Box::new(move |broker: &Arc<Broker>, cx: &mut Cx| {
-        let task = Box::new(move |broker: &Arc<Broker>, cx: &mut Cx| {
-            if let Some((exchange, body)) = read(broker, cx, exchange, &mut reader) {
-                route(broker, cx, exchange, body);
-            }
-        });
-        broker.work(cx.now, &worker, span, task);
-    });
-    connection.enter_other(broker, cx, request);
+    let body = if weight::is_heavy_frame(api_key, frame_bytes) {
+        Body::Encoded(reader)
+    } else {
+        let Some(body) = decode(node, cx, &exchange, reader) else { return exchange.close() };
+        Body::Decoded(body)
+    };
+    let mut request = Admitted { node: Arc::downgrade(node), gate, exchange, body };
+    match gate {
+        Gate::InTurn => connection.enter_produce(cx, |cx, turn| {
+            request.exchange.hold_turn(turn);
+            request.start(cx);
+        }),
+        Gate::Light | Gate::Heavy | Gate::HeavyIf(_) => connection.enter_other(cx, |cx| request.start(cx)),
+    }
 }
 
-/// Reads the body; one that cannot be read closes the connection.
-fn read(
-    broker: &Broker,
-    cx: &Cx,
+/// A request between its connection's gate and its handler.
+struct Admitted {
+    /// Weak, because the request may wait in a connection that outlives the broker.
+    node: Weak<Node>,
+    gate: Gate,
     exchange: Exchange,
-    reader: &mut Reader,
-) -> Option<(Exchange, RequestBody)> {
-    let (api_key, version) = (exchange.api_key, exchange.version());
-    match RequestBody::decode(api_key, version, reader) {
-        Ok(body) => Some((exchange, body)),
-        Err(error) => {
-            let why = format_args!("{} of version {version} cannot be read: {error}", api_key.name());
-            log_close(broker, cx, &exchange.connection, why);
-            exchange.close();
-            None
+    body: Body,
+}
+
+enum Body {
+    Decoded(RequestBody),
+    /// Too large even to decode on the thread that read it.
+    Encoded(Reader),
+}
+
+impl Admitted {
+    /// Runs the handler on this thread, or on a worker thread if the request is heavy.
+    fn start(self, cx: &mut Cx) {
+        let Some(node) = self.node.upgrade() else { return };
+        let span = match (&self.body, self.gate) {
+            (Body::Decoded(body), gate) => gate.is_heavy(&node, body).then_some(Span::Short),
+            // Decoding skips over records, and the handler weighs them itself.
+            (Body::Encoded(_), Gate::InTurn) => Some(Span::Short),
+            (Body::Encoded(reader), _) => Some(weight::span_of_frame(reader.remaining())),
+        };
+        match span {
+            None => self.run(&node, cx),
+            Some(span) => Arc::clone(&self.exchange.connection).work(cx, span, move |cx| self.run(&node, cx)),
+        }
+    }
+
+    fn run(self, node: &Arc<Node>, cx: &mut Cx) {
+        let body = match self.body {
+            Body::Decoded(body) => Some(body),
+            Body::Encoded(reader) => decode(node, cx, &self.exchange, reader),
+        };
+        match body {
+            Some(body) => handle(node, cx, self.exchange, body),
+            None => self.exchange.close(),
         }
     }
 }
 
-/// Closes a connection and says why.
-fn close(broker: &Broker, cx: &Cx, connection: &Connection, respond: Respond, why: fmt::Arguments<'_>) {
-    log_close(broker, cx, connection, why);
-    respond(Outcome::Close);
+/// Decodes the body, or logs why it cannot.
+fn decode(node: &Node, cx: &Cx, exchange: &Exchange, mut reader: Reader) -> Option<RequestBody> {
+    let (api, version) = (exchange.api_key.name(), exchange.version());
+    let log = |error| {
+        let why = format_args!("{api} of version {version} cannot be read: {error}");
+        log_close(node, cx, &exchange.connection, why);
+    };
+    RequestBody::decode(exchange.api_key, version, &mut reader).map_err(log).ok()
 }
 
-/// A stranger decides how often that happens, so it is logged within limits.
-fn log_close(broker: &Broker, cx: &Cx, connection: &Connection, why: fmt::Arguments<'_>) {
-    if let Some(allowed) = broker.log_limits.bad_request.allow(cx.now.mono) {
+/// Any client can cause this line, so it is rate-limited.
+fn log_close(node: &Node, cx: &Cx, connection: &Connection, why: fmt::Arguments<'_>) {
+    if let Some(allowed) = node.bad_requests.allow(cx.now.mono) {
         let suppressed = allowed.suppressed;
         tracing::warn!(peer = connection.client_host, suppressed, "closing a connection: {why}");
     }
 }
 
-/// One arm for each API and no catch-all: an API that is new has no answer until it stands here, and the code does not compile.
-/// It is a list because it grows with the APIs, as no function should.
-macro_rules! routes {
-    (|$broker:ident, $cx:ident, $exchange:ident| $($api:ident($request:pat) => $answer:expr,)*) => {
-        fn route($broker: &Arc<Broker>, $cx: &mut Cx, $exchange: Exchange, body: RequestBody) {
+/// Turns the table into two exhaustive matches, so an API without a row does not compile.
+macro_rules! apis {
+    ($(
+        $key:ident: $versions:ident $(($max:literal))?, $gate:ident $(($test:path))?,
+        [$($resource:ident($operation:ident)),*] => $handler:path;
+    )*) => {
+        /// The row of an API.
+        pub(crate) fn row(api_key: ApiKey) -> Row {
+            match api_key {
+                $(ApiKey::$key => Row {
+                    versions: Advertised::$versions $(($max))?,
+                    gate: Gate::$gate $(($test))?,
+                    rights: &[$(Right::$resource(Operation::$operation)),*],
+                },)*
+            }
+        }
+
+        fn handle(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, body: RequestBody) {
             match body {
-                $(RequestBody::$api($request) => $answer,)*
+                $(RequestBody::$key(request) => $handler(node, cx, exchange, request),)*
             }
         }
     };
 }
 
-routes! {
-    |broker, cx, exchange|
-    Produce(request) => produce::produce(broker, cx, exchange, request),
-    Fetch(request) => fetch::fetch(broker, cx, exchange, request),
-    ListOffsets(request) => list_offsets::list_offsets(broker, exchange, request),
-    OffsetForLeaderEpoch(request) => records::offset_for_leader_epoch(broker, exchange, request),
-    DeleteRecords(request) => records::delete_records(broker, cx, exchange, request),
-    ApiVersions(request) => api_versions::api_versions(broker, exchange, request),
-    Metadata(request) => metadata::metadata(broker, cx, exchange, request),
-    DescribeCluster(request) => cluster::describe_cluster(broker, exchange, request),
-    DescribeTopicPartitions(request) => metadata::describe_topic_partitions(broker, exchange, request),
-    DescribeQuorum(request) => cluster::describe_quorum(broker, cx, exchange, request),
-    UpdateFeatures(request) => cluster::update_features(broker, cx, exchange, request),
-    CreateTopics(request) => topics::create_topics(broker, cx, exchange, request),
-    DeleteTopics(request) => topics::delete_topics(broker, cx, exchange, request),
-    CreatePartitions(request) => topics::create_partitions(broker, cx, exchange, request),
-    ElectLeaders(request) => placement::elect_leaders(broker, cx, exchange, request),
-    AlterPartitionReassignments(request) =>
-        placement::alter_reassignments(broker, cx, exchange, request),
-    ListPartitionReassignments(request) => placement::list_reassignments(broker, exchange, request),
-    DescribeConfigs(request) => configs::describe_configs(broker, exchange, request),
-    AlterConfigs(request) => configs::alter_configs(broker, cx, exchange, request),
-    IncrementalAlterConfigs(request) =>
-        configs::incremental_alter_configs(broker, cx, exchange, request),
-    ListConfigResources(request) => configs::list_config_resources(broker, exchange, request),
-    DescribeLogDirs(request) => log_dirs::describe_log_dirs(broker, exchange, request),
-    AlterReplicaLogDirs(request) => log_dirs::alter_replica_log_dirs(broker, exchange, request),
-    DescribeClientQuotas(request) => quotas::describe_client_quotas(broker, exchange, request),
-    AlterClientQuotas(request) => quotas::alter_client_quotas(broker, cx, exchange, request),
-    DescribeUserScramCredentials(request) => scram::describe_credentials(broker, exchange, request),
-    AlterUserScramCredentials(request) => scram::alter_credentials(broker, cx, exchange, request),
-    DescribeAcls(request) => acls::describe_acls(exchange, request),
-    CreateAcls(request) => acls::create_acls(exchange, request),
-    DeleteAcls(request) => acls::delete_acls(exchange, request),
-    GetTelemetrySubscriptions(request) => telemetry::get_subscriptions(broker, exchange, request),
-    FindCoordinator(request) => find_coordinator::find_coordinator(broker, exchange, request),
-    JoinGroup(request) => groups::join_group(broker, cx, exchange, request),
-    SyncGroup(request) => groups::sync_group(broker, cx, exchange, request),
-    Heartbeat(request) => groups::heartbeat(broker, cx, exchange, request),
-    LeaveGroup(request) => groups::leave_group(broker, cx, exchange, request),
-    ConsumerGroupHeartbeat(request) => consumer_groups::heartbeat(broker, cx, exchange, request),
-    ConsumerGroupDescribe(request) => consumer_groups::describe(broker, cx, exchange, request),
-    DescribeGroups(request) => group_admin::describe_groups(broker, cx, exchange, request),
-    ListGroups(request) => group_admin::list_groups(broker, cx, exchange, request),
-    DeleteGroups(request) => group_admin::delete_groups(broker, cx, exchange, request),
-    OffsetCommit(request) => offsets::offset_commit(broker, cx, exchange, request),
-    OffsetFetch(request) => offset_fetch::offset_fetch(broker, cx, exchange, request),
-    OffsetDelete(request) => offsets::offset_delete(broker, cx, exchange, request),
-    InitProducerId(request) => transactions::init_producer_id(broker, cx, exchange, request),
-    AddPartitionsToTxn(request) =>
-        add_partitions::add_partitions_to_txn(broker, cx, exchange, request),
-    AddOffsetsToTxn(request) => transactions::add_offsets_to_txn(broker, cx, exchange, request),
-    EndTxn(request) => transactions::end_txn(broker, cx, exchange, request),
-    WriteTxnMarkers(request) => txn_markers::write_txn_markers(broker, cx, exchange, request),
-    TxnOffsetCommit(request) => txn_offsets::txn_offset_commit(broker, cx, exchange, request),
-    DescribeProducers(request) => txn_admin::describe_producers(broker, exchange, request),
-    DescribeTransactions(request) => txn_admin::describe_transactions(broker, cx, exchange, request),
-    ListTransactions(request) => txn_admin::list_transactions(broker, cx, exchange, request),
-    SaslHandshake(_) => sasl::handshake(exchange),
-    SaslAuthenticate(_) => sasl::authenticate(exchange),
-    // APIs that are shown for those who look at the list, and that one node with these features has little use for.
-    CreateDelegationToken(request) => tokens::create(exchange, request),
-    RenewDelegationToken(_) => tokens::renew(exchange),
-    ExpireDelegationToken(_) => tokens::expire(exchange),
-    DescribeDelegationToken(_) => tokens::describe(exchange),
-    UnregisterBroker(request) => membership::unregister_broker(broker, cx, exchange, request),
-    UnregisterController(request) => membership::unregister_controller(broker, exchange, request),
-    AddRaftVoter(request) => membership::add_voter(broker, exchange, request),
-    RemoveRaftVoter(request) => membership::remove_voter(broker, exchange, request),
-    ShareGroupHeartbeat(_) => switched_off::share_group_heartbeat(exchange),
-    ShareGroupDescribe(request) => switched_off::share_group_describe(exchange, request),
-    ShareFetch(_) => switched_off::share_fetch(exchange),
-    ShareAcknowledge(_) => switched_off::share_acknowledge(exchange),
-    DescribeShareGroupOffsets(request) =>
-        switched_off::describe_share_group_offsets(exchange, request),
-    AlterShareGroupOffsets(_) => switched_off::alter_share_group_offsets(exchange),
-    DeleteShareGroupOffsets(_) => switched_off::delete_share_group_offsets(exchange),
-    InitializeShareGroupState(request) => share_state::initialize(exchange, request),
-    ReadShareGroupState(request) => share_state::read(exchange, request),
-    WriteShareGroupState(request) => share_state::write(exchange, request),
-    DeleteShareGroupState(request) => share_state::delete(exchange, request),
-    ReadShareGroupStateSummary(request) => share_state::read_summary(exchange, request),
-    StreamsGroupHeartbeat(_) => switched_off::streams_group_heartbeat(exchange),
-    StreamsGroupDescribe(request) => switched_off::streams_group_describe(exchange, request),
-    StreamsGroupTopologyDescriptionUpdate(_) => switched_off::streams_group_topology(exchange),
+// Key: advertised versions, gate, [rights] => handler;
+apis! {
+    // Records
+    Produce: FromZero, InTurn, [TransactionalId(Write), Topic(Write)] => produce::produce;
+    Fetch: All, Light, [Topic(Read), Cluster(ClusterAction)] => fetch::fetch;
+    ListOffsets: All, Light, [Topic(Describe)] => list_offsets::list_offsets;
+    OffsetForLeaderEpoch: All, Light, [Topic(Describe), Cluster(ClusterAction)]
+        => records::offset_for_leader_epoch;
+    DeleteRecords: All, Light, [Topic(Delete)] => records::delete_records;
+
+    // Transactions
+    InitProducerId: All, Light, [TransactionalId(Write), Cluster(IdempotentWrite), Topic(Write)]
+        => transactions::init_producer_id;
+    AddPartitionsToTxn: UpTo(3), Light, [TransactionalId(Write), Topic(Write), Cluster(ClusterAction)]
+        => add_partitions::add_partitions_to_txn;
+    AddOffsetsToTxn: All, Light, [TransactionalId(Write), Group(Read)] => transactions::add_offsets_to_txn;
+    TxnOffsetCommit: All, Light, [TransactionalId(Write), Group(Read), Topic(Read)]
+        => offset_commit::txn_offset_commit;
+    EndTxn: All, Light, [TransactionalId(Write)] => transactions::end_txn;
+    WriteTxnMarkers: All, Light, [Cluster(Alter), Cluster(ClusterAction)] => write_markers::write_txn_markers;
+    DescribeProducers: All, Heavy, [Topic(Read)] => transactions::admin::describe_producers;
+    DescribeTransactions: All, Heavy, [TransactionalId(Describe), Topic(Describe)]
+        => transactions::admin::describe_transactions;
+    ListTransactions: All, Heavy, [TransactionalId(Describe)] => transactions::admin::list_transactions;
+
+    // Groups
+    JoinGroup: All, Light, [Group(Read)] => classic::join_group;
+    SyncGroup: All, Light, [Group(Read)] => classic::sync_group;
+    Heartbeat: All, Light, [Group(Read)] => classic::heartbeat;
+    LeaveGroup: All, Light, [Group(Read)] => classic::leave_group;
+    ConsumerGroupHeartbeat: All, HeavyIf(weight::has_pattern), [Group(Read), Topic(Describe)]
+        => consumer::heartbeat;
+    ConsumerGroupDescribe: All, Heavy, [Group(Describe)] => consumer::describe;
+    DescribeGroups: All, Heavy, [Group(Describe)] => groups::admin::describe_groups;
+    ListGroups: All, Heavy, [Cluster(Describe), Group(Describe)] => groups::admin::list_groups;
+    DeleteGroups: All, Light, [Group(Delete)] => groups::admin::delete_groups;
+    OffsetCommit: All, Light, [Group(Read), Topic(Read)] => offsets::offset_commit;
+    OffsetFetch: All, HeavyIf(weight::all_offsets), [Group(Describe), Topic(Describe)]
+        => offset_fetch::offset_fetch;
+    OffsetDelete: All, Light, [Group(Delete), Topic(Read)] => offsets::offset_delete;
+
+    // Topics
+    CreateTopics: All, Light, [Cluster(Create), Topic(Create), Topic(DescribeConfigs)]
+        => topics::create_topics;
+    DeleteTopics: All, Light, [Cluster(Delete), Topic(Delete), Topic(Describe)] => topics::delete_topics;
+    CreatePartitions: All, Light, [Topic(Alter)] => topics::create_partitions;
+    ElectLeaders: All, Light, [Cluster(Alter)] => placement::elect_leaders;
+    AlterPartitionReassignments: All, Light, [Cluster(Alter)] => placement::alter_reassignments;
+    ListPartitionReassignments: All, Heavy, [Cluster(Describe)] => placement::list_reassignments;
+
+    // Cluster
+    ApiVersions: All, Light, [] => api_versions::api_versions;
+    DescribeCluster: All, Light, [] => cluster::describe_cluster;
+    Metadata: All, HeavyIf(weight::many_partitions), [Topic(Describe), Cluster(Create), Topic(Create)]
+        => metadata::metadata;
+    DescribeTopicPartitions: All, Heavy, [Topic(Describe)] => metadata::describe_topic_partitions;
+    FindCoordinator: All, Light, [Group(Describe), TransactionalId(Describe)]
+        => find_coordinator::find_coordinator;
+    DescribeQuorum: All, Light, [Cluster(Describe)] => cluster::describe_quorum;
+    UpdateFeatures: All, Light, [Cluster(Alter)] => cluster::update_features;
+    UnregisterBroker: All, Light, [Cluster(Alter)] => membership::unregister_broker;
+    UnregisterController: All, Light, [Cluster(Alter)] => membership::unregister_controller;
+    AddRaftVoter: All, Light, [Cluster(Alter)] => membership::add_voter;
+    RemoveRaftVoter: All, Light, [Cluster(Alter)] => membership::remove_voter;
+    AlterReplicaLogDirs: All, Light, [Cluster(Alter)] => log_dirs::alter_replica_log_dirs;
+    DescribeLogDirs: All, Heavy, [Cluster(Describe)] => log_dirs::describe_log_dirs;
+    DescribeConfigs: All, HeavyIf(weight::many_resources),
+        [Topic(DescribeConfigs), Group(DescribeConfigs), Cluster(DescribeConfigs)]
+        => configs::describe_configs;
+    AlterConfigs: All, Light, [Topic(AlterConfigs), Group(AlterConfigs), Cluster(AlterConfigs)]
+        => configs::alter_configs;
+    IncrementalAlterConfigs: All, Light, [Topic(AlterConfigs), Group(AlterConfigs), Cluster(AlterConfigs)]
+        => configs::incremental_alter_configs;
+    ListConfigResources: All, Heavy, [Cluster(DescribeConfigs)] => configs::list_config_resources;
+    GetTelemetrySubscriptions: Hidden, Light, [] => telemetry::get_subscriptions;
+
+    // Security
+    SaslHandshake: All, Light, [] => sasl::handshake;
+    SaslAuthenticate: All, Light, [] => sasl::authenticate;
+    DescribeAcls: All, Light, [Cluster(Describe)] => acls::describe_acls;
+    CreateAcls: All, Light, [Cluster(Alter)] => acls::create_acls;
+    DeleteAcls: All, Light, [Cluster(Alter)] => acls::delete_acls;
+    AlterUserScramCredentials: All, Light, [Cluster(Alter)] => scram::alter_credentials;
+    DescribeUserScramCredentials: All, Heavy, [Cluster(Describe)] => scram::describe_credentials;
+    DescribeClientQuotas: All, Heavy, [Cluster(DescribeConfigs)] => quotas::describe_client_quotas;
+    AlterClientQuotas: All, Light, [Cluster(AlterConfigs)] => quotas::alter_client_quotas;
+
+    // Features that are off. They are advertised because tools infer the Kafka release from the list, and always refused.
+    CreateDelegationToken: All, Light, [] => tokens::create;
+    RenewDelegationToken: All, Light, [] => tokens::renew;
+    ExpireDelegationToken: All, Light, [] => tokens::expire;
+    DescribeDelegationToken: All, Light, [] => tokens::describe;
+    ShareGroupHeartbeat: All, Light, [] => switched_off::share_group_heartbeat;
+    ShareGroupDescribe: All, Light, [] => switched_off::share_group_describe;
+    ShareFetch: All, Light, [] => switched_off::share_fetch;
+    ShareAcknowledge: All, Light, [] => switched_off::share_acknowledge;
+    DescribeShareGroupOffsets: All, Light, [] => switched_off::describe_share_group_offsets;
+    AlterShareGroupOffsets: All, Light, [] => switched_off::alter_share_group_offsets;
+    DeleteShareGroupOffsets: All, Light, [] => switched_off::delete_share_group_offsets;
+    InitializeShareGroupState: All, Light, [] => share_state::initialize;
+    ReadShareGroupState: All, Light, [] => share_state::read;
+    WriteShareGroupState: All, Light, [] => share_state::write;
+    DeleteShareGroupState: All, Light, [] => share_state::delete;
+    ReadShareGroupStateSummary: All, Light, [] => share_state::read_summary;
+    StreamsGroupHeartbeat: All, Light, [] => switched_off::streams_group_heartbeat;
+    StreamsGroupDescribe: All, Light, [] => switched_off::streams_group_describe;
+    StreamsGroupTopologyDescriptionUpdate: All, Light, [] => switched_off::streams_group_topology;
 }

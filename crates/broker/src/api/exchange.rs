@@ -1,87 +1,300 @@
-//! How a request is answered.
+//! A request in progress, and the connection that keeps its requests in order.
+//!
+//! - Produce requests take turns: the next one starts when the previous one has been appended or rejected. An idempotent
+//!   producer has up to five in flight, and their order is the order of their sequences.
+//! - Any other request waits while the connection has heavy work, or batches of acks 0 that are not yet acknowledged.
 
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::task::{Poll, Waker};
 
+use fencepost_engine::{ConnectionId, Cx, Kernel, Lane, Lock, Span, Task};
 use fencepost_protocol::{ApiKey, RequestHeader, ResponseBody, encode_response};
 use fencepost_storage::FilePart;
+use fencepost_types::Nanos;
 
 use super::frame::Frame;
-use crate::connection::Connection;
+use super::rights::Principal;
+use crate::cluster::listeners::Listener;
 
-/// What the edge does for one request, in the order of the requests of its connection.
+/// The most unfinished pieces of heavy work of one connection: a batch that has its turn, a Produce that is being decoded,
+/// and one other request.
+pub const WORKS_OF_A_CONNECTION_MAX: usize = 3;
+
+/// What the edge does for one request, in the order of its connection's requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Sends these chunks as one frame (the length goes before them).
+    /// Sends this frame, preceded by its length.
     Frame(Frame),
-    /// Sends nothing: Produce with acks 0.
+    /// Sends nothing: a Produce with acks 0.
     Nothing,
-    /// Closes the connection: there is no answer that the client could read.
+    /// Closes the connection, because there is no response that the client could decode.
     Close,
 }
 
-/// Takes the outcome of one request, once.
+/// Takes the outcome of one request.
 pub type Respond = Box<dyn FnOnce(Outcome) + Send>;
 
-/// A request that has been decoded: who sent it, and how to answer.
-pub struct Exchange {
-    /// The connection it came on.
-    pub connection: Arc<Connection>,
-    /// Its header.
-    pub header: RequestHeader,
-    /// Its API.
-    pub api_key: ApiKey,
+/// One request in progress: who sent it, through which listener, and how to respond.
+pub(crate) struct Exchange {
+    pub(crate) connection: Arc<Connection>,
+    pub(crate) api_key: ApiKey,
+    header: RequestHeader,
     respond: Respond,
+    turn: Option<ProduceTurn>,
 }
 
 impl Exchange {
-    pub(crate) fn new(
+    pub(super) fn new(
         connection: Arc<Connection>,
         header: RequestHeader,
         api_key: ApiKey,
         respond: Respond,
     ) -> Self {
-        Self { connection, header, api_key, respond }
+        Self { connection, api_key, header, respond, turn: None }
     }
 
-    /// The version that the request was sent in, and the answer goes in.
-    pub fn version(&self) -> i16 {
+    /// The version of the request and of its response.
+    pub(crate) fn version(&self) -> i16 {
         self.header.api_version
     }
 
-    /// The client id, "" where there is none.
-    pub fn client_id(&self) -> &str {
+    /// The client id; empty if there is none.
+    pub(crate) fn client_id(&self) -> &str {
         self.header.client_id.as_deref().unwrap_or("")
     }
 
-    /// Answers.
-    pub fn reply(self, response: impl Into<ResponseBody>) {
-        let version = self.version();
-        self.reply_in_version(version, response);
+    /// The listener that the request came through. Addresses in the response are those of this listener.
+    pub(crate) fn listener(&self) -> &Listener {
+        &self.connection.listener
     }
 
-    /// Answers in another version than the request's (ApiVersions of an unknown version alone).
-    pub fn reply_in_version(self, version: i16, response: impl Into<ResponseBody>) {
+    /// On whose behalf the request is made.
+    pub(crate) fn principal(&self) -> &Principal {
+        &self.connection.principal
+    }
+
+    /// Keeps `turn` until [`Self::pass_turn`], or at the latest until the exchange ends.
+    pub(super) fn hold_turn(&mut self, turn: ProduceTurn) {
+        self.turn = Some(turn);
+    }
+
+    /// Lets the connection's next Produce start on this thread, while this one still waits for its sync.
+    pub(crate) fn pass_turn(&mut self, cx: &mut Cx) {
+        if let Some(turn) = self.turn.take() {
+            turn.pass(cx);
+        }
+    }
+
+    /// Sends the response.
+    pub(crate) fn respond(self, response: impl Into<ResponseBody>) {
+        self.respond_with_files(response, Vec::new());
+    }
+
+    /// Sends a response whose records are still in files. `parts` are in the order in which the response omits them.
+    pub(crate) fn respond_with_files(self, response: impl Into<ResponseBody>, parts: Vec<FilePart>) {
+        let version = self.version();
+        self.send(version, &response.into(), parts);
+    }
+
+    /// Responds in another version than the request's. Only ApiVersions does that.
+    pub(crate) fn respond_in_version(self, version: i16, response: impl Into<ResponseBody>) {
         self.send(version, &response.into(), Vec::new());
     }
 
-    /// Answers with records that lie in files, in the order in which the response leaves them out.
-    pub fn reply_with_files(self, response: impl Into<ResponseBody>, parts: Vec<FilePart>) {
-        let version = self.version();
-        self.send(version, &response.into(), parts);
+    /// Ends the exchange without a response.
+    pub(crate) fn respond_nothing(self) {
+        (self.respond)(Outcome::Nothing);
+    }
+
+    /// Closes the connection.
+    pub(crate) fn close(self) {
+        (self.respond)(Outcome::Close);
     }
 
     fn send(self, version: i16, response: &ResponseBody, parts: Vec<FilePart>) {
         let body = encode_response(self.header.correlation_id, self.api_key, version, response);
         (self.respond)(Outcome::Frame(Frame::new(body.into_pieces(), parts)));
     }
+}
 
-    /// Answers nothing.
-    pub fn reply_nothing(self) {
-        (self.respond)(Outcome::Nothing);
+/// The right of one Produce to append. Dropping it releases it, so no path through a handler can block the connection.
+pub(super) struct ProduceTurn(Option<Arc<Connection>>);
+
+impl ProduceTurn {
+    /// Releases the turn, and starts the next Produce within this entry.
+    fn pass(mut self, cx: &mut Cx) {
+        if let Some(next) = self.release() {
+            cx.push_boxed(next.start);
+        }
     }
 
-    /// Closes the connection.
-    pub fn close(self) {
-        (self.respond)(Outcome::Close);
+    fn release(&mut self) -> Option<QueuedProduce> {
+        let connection = self.0.take()?;
+        let mut order = connection.order.lock();
+        let next = order.produces.pop_front();
+        order.is_turn_taken = next.is_some();
+        next
     }
 }
+
+impl Drop for ProduceTurn {
+    /// A destructor has no [`Cx`] and may run under a lock, so the next Produce starts from a deadline that is already due.
+    fn drop(&mut self) {
+        if let Some(next) = self.release()
+            && let Some(kernel) = next.kernel.upgrade()
+        {
+            kernel.at(Lane::Prompt, Nanos(0), next.start);
+        }
+    }
+}
+
+/// One client connection.
+pub struct Connection {
+    /// Its id.
+    pub id: ConnectionId,
+    /// The peer's address, as groups show it: `/127.0.0.1`.
+    pub client_host: String,
+    listener: Listener,
+    principal: Principal,
+    order: Lock<Order>,
+    /// Whether `order.works` is above 0, readable without the lock.
+    is_at_work: AtomicBool,
+}
+
+#[derive(Default)]
+struct Order {
+    is_turn_taken: bool,
+    produces: VecDeque<QueuedProduce>,
+    /// Other requests that wait for `holds` and `works` to reach 0.
+    others: VecDeque<Task>,
+    /// Whether a task is about to start `others`. New requests queue behind them.
+    is_draining: bool,
+    /// Batches of acks 0 that are not yet acknowledged.
+    holds: usize,
+    /// Unfinished pieces of heavy work.
+    works: usize,
+    /// The edge's reader, waiting for `works` to reach 0.
+    reader: Option<Waker>,
+}
+
+struct QueuedProduce {
+    start: Task,
+    kernel: Weak<Kernel>,
+}
+
+impl Connection {
+    /// A new, anonymous connection that came through `listener`.
+    pub fn new(id: ConnectionId, client_host: String, listener: Listener) -> Arc<Self> {
+        let (principal, is_at_work) = (Principal::ANONYMOUS, AtomicBool::new(false));
+        Arc::new(Self { id, client_host, listener, principal, order: Lock::default(), is_at_work })
+    }
+
+    /// Ready when the connection has no heavy work. The edge should not read from it until then. Only the last waker is kept.
+    pub fn poll_rest(&self, waker: &Waker) -> Poll<()> {
+        if !self.is_at_work.load(Ordering::Acquire) {
+            return Poll::Ready(());
+        }
+        let mut order = self.order.lock();
+        if order.works == 0 {
+            return Poll::Ready(());
+        }
+        order.reader = Some(waker.clone());
+        Poll::Pending
+    }
+
+    /// Starts a Produce when it is its turn.
+    pub(super) fn enter_produce(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        produce: impl FnOnce(&mut Cx, ProduceTurn) + Send + 'static,
+    ) {
+        let connection = Arc::clone(self);
+        let start = move |cx: &mut Cx| produce(cx, ProduceTurn(Some(connection)));
+        let mut order = self.order.lock();
+        if std::mem::replace(&mut order.is_turn_taken, true) {
+            let kernel = Arc::downgrade(cx.kernel);
+            return order.produces.push_back(QueuedProduce { start: Box::new(start), kernel });
+        }
+        drop(order);
+        start(cx);
+    }
+
+    /// Starts any other request once nothing holds it back.
+    pub(super) fn enter_other(&self, cx: &mut Cx, start: impl FnOnce(&mut Cx) + Send + 'static) {
+        let mut order = self.order.lock();
+        if !order.is_clear() || order.is_draining {
+            return order.others.push_back(Box::new(start));
+        }
+        drop(order);
+        start(cx);
+    }
+
+    /// Holds back requests other than Produce until the returned function is called.
+    pub(crate) fn hold(self: Arc<Self>) -> impl FnOnce(&mut Cx) + Send {
+        self.order.lock().holds += 1;
+        move |cx| {
+            let mut order = self.order.lock();
+            order.holds -= 1;
+            self.drain_if_clear(cx, &mut order);
+        }
+    }
+
+    /// Runs `task` on a worker thread. Until it ends, the connection is not read and requests other than Produce wait.
+    pub(crate) fn work(self: Arc<Self>, cx: &Cx, span: Span, task: impl FnOnce(&mut Cx) + Send + 'static) {
+        let mut order = self.order.lock();
+        order.works += 1;
+        assert!(order.works <= WORKS_OF_A_CONNECTION_MAX, "one connection has {} works", order.works);
+        self.is_at_work.store(true, Ordering::Release);
+        drop(order);
+        cx.work(self.id, span, move |cx| {
+            task(cx);
+            self.end_work(cx);
+        });
+    }
+
+    fn end_work(self: &Arc<Self>, cx: &mut Cx) {
+        let mut order = self.order.lock();
+        order.works -= 1;
+        if order.works > 0 {
+            return;
+        }
+        self.is_at_work.store(false, Ordering::Release);
+        self.drain_if_clear(cx, &mut order);
+        let reader = order.reader.take();
+        drop(order);
+        if let Some(reader) = reader {
+            reader.wake();
+        }
+    }
+
+    fn drain_if_clear(self: &Arc<Self>, cx: &mut Cx, order: &mut Order) {
+        if order.is_clear() && !order.others.is_empty() && !order.is_draining {
+            order.is_draining = true;
+            let connection = Arc::clone(self);
+            cx.push(move |cx| {
+                while let Some(start) = connection.next_other() {
+                    start(cx);
+                }
+            });
+        }
+    }
+
+    fn next_other(&self) -> Option<Task> {
+        let mut order = self.order.lock();
+        // A new hold or work may have begun meanwhile. Its end resumes the draining.
+        let next = if order.is_clear() { order.others.pop_front() } else { None };
+        order.is_draining = next.is_some();
+        next
+    }
+}
+
+impl Order {
+    fn is_clear(&self) -> bool {
+        self.holds == 0 && self.works == 0
+    }
+}
+
+#[cfg(test)]
+mod tests;

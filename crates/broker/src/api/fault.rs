@@ -1,14 +1,12 @@
-//! How a handler asks the controller.
+//! Errors with their messages, and calls to the controller that end in one.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use fencepost_metadata::{Reply, Request};
+use fencepost_engine::{Ask, AskError, Cx};
 use fencepost_types::ErrorCode;
 
-use crate::Broker;
-use crate::cx::Cx;
-use crate::runtime::AskError;
+use super::Node;
+use crate::cluster::controller::host::ControllerHost;
 
 /// Why something was not done: the code, and a sentence for whoever reads it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,21 +94,21 @@ impl Patience {
     }
 }
 
-/// [`ask_controller`] for a request with a timeout: where the client leaves no time nothing is done, and all of it is
+/// [`call_controller`] for a request with a timeout: where the client leaves no time nothing is done, and all of it is
 /// refused. Here a request has its turn when it comes, so that any time at all is enough; what has begun ends.
 ///
 /// Source: Kafka KafkaEventQueue, which looks whether an event is too late when its turn comes.
-pub(crate) fn ask_controller_within(
-    broker: &Arc<Broker>,
+pub(crate) fn call_controller_within<A: Ask<ControllerHost>>(
+    node: &Node,
     cx: &mut Cx,
     patience: Patience,
-    request: Request,
-    then: impl FnOnce(&Arc<Broker>, &mut Cx, Result<Reply, Fault>) + Send + 'static,
+    ask: A,
+    then: impl FnOnce(&mut Cx, Result<A::Reply, Fault>) + Send + 'static,
 ) {
     if patience.is_over() {
-        return then(broker, cx, Err(ErrorCode::RequestTimedOut.into()));
+        return then(cx, Err(ErrorCode::RequestTimedOut.into()));
     }
-    ask_controller(broker, cx, request, then);
+    call_controller(node, cx, ask, then);
 }
 
 /// Whether one of the keys comes once. Those that come twice are refused for that.
@@ -121,21 +119,17 @@ pub(crate) fn has_single<K: Ord>(keys: impl Iterator<Item = K>) -> bool {
 }
 
 /// Asks the controller. `then` runs once the change is durable and this broker has taken it in, or has failed.
-pub(crate) fn ask_controller(
-    broker: &Arc<Broker>,
+pub(crate) fn call_controller<A: Ask<ControllerHost>>(
+    node: &Node,
     cx: &mut Cx,
-    request: Request,
-    then: impl FnOnce(&Arc<Broker>, &mut Cx, Result<Reply, Fault>) + Send + 'static,
+    ask: A,
+    then: impl FnOnce(&mut Cx, Result<A::Reply, Fault>) + Send + 'static,
 ) {
-    broker.ask_controller(
-        cx,
-        request,
-        Box::new(move |broker, cx, answer| {
-            let answer = answer.map_err(|error| match error {
-                AskError::Refused(refusal) => Fault::of(&refusal),
-                AskError::Failed(code) => code.into(),
-            });
-            then(broker, cx, answer);
-        }),
-    );
+    node.controller.call(cx, ask, move |cx, reply| {
+        let reply = reply.map_err(|error| match error {
+            AskError::Refused(refusal) => Fault::of(&refusal),
+            AskError::Failed(code) => code.into(),
+        });
+        then(cx, reply);
+    });
 }

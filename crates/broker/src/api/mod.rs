@@ -1,18 +1,71 @@
-//! One file per family of APIs: wire messages to the core's requests, and back. Rules live in the core crates; what
-//! depends on the version of an API lives here.
+//! The Kafka APIs. `dispatch.rs` has one row for each; the folders hold their handlers by family. A handler translates between
+//! wire messages and the core's types. The rules are in the core, and what depends on an API's version is here.
 
-pub(crate) mod cluster;
+mod cluster;
 pub(crate) mod dispatch;
 pub(crate) mod exchange;
 mod fault;
 pub(crate) mod fetch;
 pub(crate) mod frame;
-pub(crate) mod groups;
-pub(crate) mod produce;
+mod groups;
+mod produce;
 mod repeats;
 mod rights;
-pub(crate) mod security;
-pub(crate) mod topics;
-pub(crate) mod transactions;
+mod row;
+mod security;
+mod topics;
+mod transactions;
 pub(crate) mod versions;
-pub(crate) mod weight;
+mod weight;
+
+use std::sync::Arc;
+
+use fencepost_engine::{LogLimit, LogStarts, Replica, Replicas};
+use fencepost_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition, Uuid};
+
+use crate::cluster::controller::ControllerClient;
+use crate::cluster::view::ClusterView;
+use crate::groups::GroupCoordinator;
+use crate::transactions::TransactionCoordinator;
+use crate::transactions::markers::LocalMarkers;
+use crate::transactions::peers::TxnPeers;
+use fetch::FetchSessions;
+use versions::ServedVersions;
+
+/// The parts of this broker that request handlers use. None of them refers back to it.
+pub(crate) struct Node {
+    pub(crate) cluster: Arc<ClusterView>,
+    pub(crate) controller: Arc<dyn ControllerClient>,
+    pub(crate) replicas: Arc<Replicas>,
+    pub(crate) log_starts: Arc<LogStarts>,
+    pub(crate) groups: Arc<GroupCoordinator>,
+    /// For requests that a client sends to its transaction coordinator.
+    pub(crate) transactions: Arc<TransactionCoordinator>,
+    /// For requests that a client sends to a partition leader, which need not be its coordinator.
+    pub(crate) txn_peers: Arc<dyn TxnPeers>,
+    pub(crate) markers: Arc<LocalMarkers>,
+    pub(crate) fetch_sessions: FetchSessions,
+    pub(crate) versions: ServedVersions,
+    /// The path of the log directory, as DescribeLogDirs shows it.
+    pub(crate) log_dir_path: String,
+    /// Limits the log lines about requests that close their connection.
+    pub(crate) bad_requests: LogLimit,
+}
+
+impl Node {
+    /// The replica of a partition that a request names by topic name.
+    fn replica_by_name(&self, topic: &str, index: PartitionIndex) -> Result<Arc<Replica>, ErrorCode> {
+        // The image's name is shared, so the lookup allocates nothing.
+        let known = self.cluster.image().topic_by_name(topic).map(|topic| topic.name.clone());
+        self.replica(known.ok_or(ErrorCode::UnknownTopicOrPartition)?, index)
+    }
+
+    /// The replica of a partition that a request names by topic id.
+    fn replica_by_id(&self, id: Uuid, index: PartitionIndex) -> Result<Arc<Replica>, ErrorCode> {
+        self.replica(self.cluster.image().topic_name(id).ok_or(ErrorCode::UnknownTopicId)?, index)
+    }
+
+    fn replica(&self, topic: TopicName, partition: PartitionIndex) -> Result<Arc<Replica>, ErrorCode> {
+        self.replicas.get(&TopicPartition { topic, partition }).ok_or(ErrorCode::UnknownTopicOrPartition)
+    }
+}

@@ -1,31 +1,78 @@
-//! What anybody may do where nothing is forbidden, as the bit sets of `authorizedOperations`.
-//!
-//! Source: KIP-430, Kafka AclEntry.supportedOperations. Bit n is operation n of Kafka's AclOperation.
+//! Principals and rights. There are no logins and no authorizer: every client is anonymous and may do everything.
 
-/// "Not asked for."
+use std::borrow::Cow;
+use std::fmt;
+
+use Operation::{
+    Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
+    Write,
+};
+
+/// On whose behalf a request is made.
+///
+/// Source: Kafka KafkaPrincipal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Principal {
+    pub(crate) kind: Cow<'static, str>,
+    pub(crate) name: Cow<'static, str>,
+}
+
+impl Principal {
+    /// A client that has not authenticated.
+    pub(crate) const ANONYMOUS: Self = Self { kind: Cow::Borrowed("User"), name: Cow::Borrowed("ANONYMOUS") };
+}
+
+impl fmt::Display for Principal {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}:{}", self.kind, self.name)
+    }
+}
+
+/// An operation on a type of resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Right {
+    Topic(Operation),
+    Group(Operation),
+    TransactionalId(Operation),
+    Cluster(Operation),
+}
+
+/// An ACL operation, with its wire code.
+///
+/// Source: Kafka AclOperation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Operation {
+    Read = 3,
+    Write = 4,
+    Create = 5,
+    Delete = 6,
+    Alter = 7,
+    Describe = 8,
+    ClusterAction = 9,
+    DescribeConfigs = 10,
+    AlterConfigs = 11,
+    IdempotentWrite = 12,
+}
+
+/// The value of `authorizedOperations` when the client has not requested it (KIP-430).
 pub(crate) const OPERATIONS_UNKNOWN: i32 = i32::MIN;
-
-const READ: i32 = 1 << 3;
-const WRITE: i32 = 1 << 4;
-const CREATE: i32 = 1 << 5;
-const DELETE: i32 = 1 << 6;
-const ALTER: i32 = 1 << 7;
-const DESCRIBE: i32 = 1 << 8;
-const CLUSTER_ACTION: i32 = 1 << 9;
-const DESCRIBE_CONFIGS: i32 = 1 << 10;
-const ALTER_CONFIGS: i32 = 1 << 11;
-const IDEMPOTENT_WRITE: i32 = 1 << 12;
-
-/// On a topic.
+/// All operations on a topic. Source: Kafka AclEntry.supportedOperations.
 pub(crate) const OPERATIONS_OF_TOPIC: i32 =
-    READ | WRITE | CREATE | DELETE | ALTER | DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS;
-/// On a group.
-pub(crate) const OPERATIONS_OF_GROUP: i32 = READ | DELETE | DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS;
-/// On the cluster.
+    bits(&[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]);
+/// All operations on a group.
+pub(crate) const OPERATIONS_OF_GROUP: i32 = bits(&[Read, Delete, Describe, DescribeConfigs, AlterConfigs]);
+/// All operations on the cluster.
 pub(crate) const OPERATIONS_OF_CLUSTER: i32 =
-    CREATE | ALTER | DESCRIBE | CLUSTER_ACTION | DESCRIBE_CONFIGS | ALTER_CONFIGS | IDEMPOTENT_WRITE;
+    bits(&[Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite]);
 
-/// The bits if they were asked for.
-pub(crate) fn if_asked(asked: bool, operations: i32) -> i32 {
-    if asked { operations } else { OPERATIONS_UNKNOWN }
+/// The value of `authorizedOperations`.
+pub(crate) fn if_requested(is_requested: bool, operations: i32) -> i32 {
+    if is_requested { operations } else { OPERATIONS_UNKNOWN }
+}
+
+const fn bits(operations: &[Operation]) -> i32 {
+    match operations {
+        [] => 0,
+        [first, rest @ ..] => 1 << *first as i32 | bits(rest),
+    }
 }

@@ -1,5 +1,12 @@
-//! The cluster metadata.
+//! The cluster metadata: where it comes from, and how this broker follows it.
+//!
+//! ```text
+//! ControllerClient ─► controller ─► metadata log ─► image ─► Publisher ─► ClusterView, then the appliers in order
+//! ```
 
 pub(crate) mod appliers;
 pub(crate) mod controller;
+pub(crate) mod listeners;
 pub(crate) mod metadata_log;
+pub(crate) mod replicas;
+pub(crate) mod view;

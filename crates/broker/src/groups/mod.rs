@@ -1,104 +1,37 @@
-//! The group coordinator's side of the engine: its shards by partition of the offsets topic.
+//! The group coordinator's host: one shard for each partition of `__consumer_offsets` that this broker leads.
 
+mod asks;
 pub(crate) mod config;
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, RwLock};
+use std::cell::LazyCell;
+use std::sync::Arc;
 
-use fencepost_group::{GroupRecord, GroupShard, Request};
-use fencepost_types::{ErrorCode, PartitionIndex, Sequence, TopicName, TopicPartition, partition_for};
+use fencepost_config::ResourceType;
+use fencepost_engine::{Cx, Replicas, ShardCell, ShardHost, ShardLog, Shards};
+use fencepost_group::{GroupShard, Request, TopicsDeleted};
+use fencepost_storage::StorageError;
+use fencepost_types::{ErrorCode, Sequence};
 
-use crate::cx::{Cx, Task};
-use crate::runtime::{HostedShard, Respond, ShardCell};
-use crate::{Broker, Exchange};
+use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
+use crate::cluster::view::ClusterView;
+use config::group_config;
 
-/// Name of the topic that holds the coordinator's log.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// All group shards of this broker.
+pub(crate) type GroupCoordinator = Shards<GroupHost>;
+/// One group shard with its log.
+pub(crate) type GroupCell = ShardCell<GroupHost>;
 
-/// A shard of the group coordinator with its log.
-pub type GroupCell = ShardCell<GroupShard>;
-
-/// All shards that this broker coordinates.
-#[derive(Default)]
-pub(crate) struct GroupCoordinator {
-    cells: RwLock<Cells>,
+/// What the group shards share.
+pub(crate) struct GroupHost {
+    pub(crate) cluster: Arc<ClusterView>,
+    pub(crate) replicas: Arc<Replicas>,
 }
 
-#[derive(Default)]
-struct Cells {
-    partition_count: i32,
-    by_partition: BTreeMap<PartitionIndex, Arc<GroupCell>>,
-}
+impl ShardLog for GroupHost {
+    type Shard = GroupShard;
 
-impl GroupCoordinator {
-    /// Installs the loaded shards. The partition count is fixed from then on.
-    pub(crate) fn install(&self, partition_count: i32, cells: BTreeMap<PartitionIndex, Arc<GroupCell>>) {
-        *self.cells.write().expect("no holder of this lock panics") =
-            Cells { partition_count, by_partition: cells };
-    }
-
-    /// The shard of a group.
-    pub(crate) fn cell_for(&self, group: &str) -> Result<Arc<GroupCell>, ErrorCode> {
-        let cells = self.cells.read().expect("no holder of this lock panics");
-        if cells.partition_count == 0 {
-            return Err(ErrorCode::CoordinatorNotAvailable);
-        }
-        let partition = partition_for(group, cells.partition_count);
-        cells.by_partition.get(&partition).cloned().ok_or(ErrorCode::NotCoordinator)
-    }
-
-    /// The partition that holds a group's offsets; `None` before the topic is there.
-    pub(crate) fn offsets_partition(&self, group: &str) -> Option<TopicPartition> {
-        let count = self.cells.read().expect("no holder of this lock panics").partition_count;
-        (count > 0).then(|| TopicPartition {
-            topic: TopicName::from(OFFSETS_TOPIC),
-            partition: partition_for(group, count),
-        })
-    }
-
-    /// The shard over a partition, if that is one of the offsets topic.
-    pub(crate) fn cell_of(&self, partition: &TopicPartition) -> Option<Arc<GroupCell>> {
-        if &*partition.topic != OFFSETS_TOPIC {
-            return None;
-        }
-        let cells = self.cells.read().expect("no holder of this lock panics");
-        cells.by_partition.get(&partition.partition).cloned()
-    }
-
-    /// Every shard, in order of the partitions.
-    pub(crate) fn all(&self) -> Vec<Arc<GroupCell>> {
-        self.cells.read().expect("no holder of this lock panics").by_partition.values().cloned().collect()
-    }
-
-    /// Asks the shard of one group; `respond` gets an error too when there is no such shard.
-    pub(crate) fn ask(
-        &self,
-        broker: &Arc<Broker>,
-        cx: &mut Cx,
-        group: &str,
-        request: Request,
-        respond: Respond<GroupShard>,
-    ) {
-        match self.cell_for(group) {
-            Ok(cell) => cell.ask(broker, cx, request, respond),
-            Err(code) => respond(broker, cx, Err(crate::runtime::AskError::Failed(code))),
-        }
-    }
-}
-
-impl HostedShard for GroupShard {
-    // Kafka's builder leaves 0 here for plain and transactional batches alike (storage-formats §13, trap 17).
+    // Kafka writes 0 in plain and transactional batches alike (storage-formats §13, storage-formats trap 17).
     const BASE_SEQUENCE: Sequence = Sequence(0);
-
-    fn refresh(broker: &Broker, request: &mut Request) {
-        if let Some(topics) = request.existing_topics_mut() {
-            *topics = broker.topic_facts();
-        }
-    }
-
-    fn stepped(&mut self, _: &Arc<GroupCell>, _: &mut Cx, _: &[GroupRecord]) -> Option<Task> {
-        None
-    }
 
     /// Source: Kafka GroupCoordinatorService's mapping of append errors (`coordinator §11.2`).
     fn append_error(code: ErrorCode) -> ErrorCode {
@@ -115,10 +48,58 @@ impl HostedShard for GroupShard {
     }
 }
 
-/// The client of a request, as groups keep it.
-pub(crate) fn client_of(exchange: &Exchange) -> fencepost_group::Client {
-    fencepost_group::Client {
-        id: exchange.client_id().into(),
-        host: exchange.connection.client_host.as_str().into(),
+impl ShardHost for GroupHost {
+    /// A crash may have come between the deletion of a topic and the tombstones of its offsets.
+    fn activated(cell: &Arc<GroupCell>, cx: &mut Cx) {
+        let cell = Arc::clone(cell);
+        cx.push(move |cx| delete_stale_offsets(cx, cell, TopicsDeleted::default()));
     }
+
+    fn refresh(&self, request: &mut Request) {
+        if let Some(topics) = request.existing_topics_mut() {
+            *topics = self.cluster.topic_facts();
+        }
+    }
+}
+
+impl Applier for GroupCoordinator {
+    fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
+        let config = LazyCell::new(|| group_config(&self.host.cluster));
+        change.move_shards(cx, self, &self.host.replicas, || GroupShard::new(Arc::clone(&config)));
+        if !change.delta.topics_deleted.is_empty() {
+            for cell in self.all() {
+                let names = change.delta.topics_deleted.iter().map(|topic| topic.name.clone()).collect();
+                let ask = TopicsDeleted { names, ..TopicsDeleted::default() };
+                cx.push(move |cx| delete_stale_offsets(cx, cell, ask));
+            }
+        }
+        Ok(())
+    }
+
+    fn configure(&self, changed: ChangedConfigs) {
+        if changed.touches(ResourceType::GROUP) {
+            let config = group_config(&self.host.cluster);
+            self.all().iter().for_each(|cell| cell.configure(|shard| shard.configure(Arc::clone(&config))));
+        }
+    }
+
+    fn activate(self: Arc<Self>, cx: &mut Cx) {
+        Shards::activate(&self, cx);
+    }
+}
+
+/// Deletes one shard's offsets of topics that no longer exist, a batch at a time. After a failure they stay in the log,
+/// invisible to clients, until the next topic deletion or load.
+fn delete_stale_offsets(cx: &mut Cx, cell: Arc<GroupCell>, ask: TopicsDeleted) {
+    let names = ask.names.clone();
+    Arc::clone(&cell).call(cx, ask, move |cx, reply| match reply {
+        Ok(None) => {}
+        Ok(after) => {
+            delete_stale_offsets(cx, cell, TopicsDeleted { names, after, ..TopicsDeleted::default() })
+        }
+        Err(error) => {
+            let partition = &cell.replica.name;
+            tracing::warn!(%partition, code = %error.code(), "offsets of a deleted topic stay in the log");
+        }
+    });
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fencepost_config::keys::{Scope, Update};
 use fencepost_config::{ConfigError, LISTENERS, StaticConfig};
 
-use crate::Broker;
+use crate::broker::Broker;
 
 /// What became of the settings that had changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,38 +18,39 @@ pub struct Reloaded {
 }
 
 impl Broker {
-    /// The settings that were given at the start, or at the last reload.
-    pub(crate) fn statics(&self) -> Arc<StaticConfig> {
-        self.statics.load_full()
-    }
-
     /// Compares `given` with the settings in force and takes over what can change while the broker runs.
     ///
     /// Errors: the mixture of old and new settings is none that the broker could have been started with; nothing changes.
-    pub fn reload(self: &Arc<Self>, given: &StaticConfig) -> Result<Reloaded, ConfigError> {
-        let _turn = self.publishing.lock().expect("no holder of this lock panics");
-        let old = self.statics();
-        let names: BTreeSet<&str> = old.iter().chain(given.iter()).map(|(name, _)| name).collect();
-        let (mut reloaded, mut pairs) = (Reloaded::default(), Vec::new());
-        for name in names {
-            let (was, is) = (old.get(name), given.get(name));
-            let applies = was == is || can_change(name);
-            if was != is {
-                let list = if applies { &mut reloaded.applied } else { &mut reloaded.needs_restart };
-                list.push(name.to_owned());
+    pub fn reload(&self, given: &StaticConfig) -> Result<Reloaded, ConfigError> {
+        let mut reloaded = Reloaded::default();
+        self.publisher.reload(|old| {
+            let pairs = merge(old, given, &mut reloaded);
+            if reloaded.applied.is_empty() {
+                return Ok(None);
             }
-            let value = if applies { is } else { was };
-            pairs.extend(value.map(|value| (name.to_owned(), value.to_owned())));
-        }
-        if reloaded.applied.is_empty() {
-            return Ok(reloaded);
-        }
-        let statics = Arc::new(StaticConfig::new(pairs)?);
-        self.statics.store(Arc::clone(&statics));
-        self.controller.configure(|controller| controller.set_statics(statics));
-        self.apply_all_configs(&self.image());
+            let statics = Arc::new(StaticConfig::new(pairs)?);
+            self.controller.cell.configure(|controller| controller.set_statics(Arc::clone(&statics)));
+            Ok(Some(statics))
+        })?;
         Ok(reloaded)
     }
+}
+
+/// The `given` value of each key that can change at run time, and the `old` value of every other. Lists the differences.
+fn merge(old: &StaticConfig, given: &StaticConfig, reloaded: &mut Reloaded) -> Vec<(String, String)> {
+    let names: BTreeSet<&str> = old.iter().chain(given.iter()).map(|(name, _)| name).collect();
+    let mut pairs = Vec::new();
+    for name in names {
+        let (was, is) = (old.get(name), given.get(name));
+        let applies = was == is || can_change(name);
+        if was != is {
+            let list = if applies { &mut reloaded.applied } else { &mut reloaded.needs_restart };
+            list.push(name.to_owned());
+        }
+        let value = if applies { is } else { was };
+        pairs.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+    }
+    pairs
 }
 
 fn can_change(name: &str) -> bool {

@@ -1,84 +1,60 @@
-//! From a disk to a broker that serves: the metadata log, the controller's first words, the partitions, the
-//! coordinators.
-//!
-//! Nothing is served meanwhile. What waits for a sync is driven here, in the calling thread; afterwards the edge does.
+//! Startup: from a disk to a broker that serves. This is also the one place where the parts are wired together.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, OnceLock};
 
-use arc_swap::ArcSwap;
 use fencepost_config::{
-    BrokerConfig, InternalTopic, check_dynamic_broker_configs, offsets_topic, transaction_state_topic,
+    BrokerConfig, Durability, OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, check_dynamic_broker_configs,
+    offsets_topic, transaction_state_topic,
 };
-use fencepost_group::{GroupShard, Topics};
+use fencepost_engine::{
+    Cleaner, CleanerPace, Edge, Kernel, LogLimit, LogStarts, ProducerBudget, Replicas, Shards,
+};
+use fencepost_metadata::Controller;
 use fencepost_metadata::controller::{NewTopic, RegisterBroker, RegisterController};
-use fencepost_metadata::image::{BrokerEpoch, Endpoint};
-use fencepost_metadata::{Controller, Image, Reply, Request};
-use fencepost_storage::{Disk, LogDir, MetaProperties, StorageError};
-use fencepost_transaction::TransactionShard;
-use fencepost_types::{ErrorCode, Now, TopicPartition, Uuid};
+use fencepost_metadata::image::BrokerEpoch;
+use fencepost_protocol::ApiKey;
+use fencepost_storage::{Checkpoint, Disk, LogDir, MetaProperties, StorageError};
+use fencepost_types::{Now, Uuid};
 
-use crate::Broker;
+use super::chores;
+use crate::api::Node;
+use crate::api::dispatch;
 use crate::api::fetch::FetchSessions;
-use crate::api::versions::Apis;
-use crate::cluster::metadata_log::{
-    CONTROLLER_LISTENER, CONTROLLER_PORT_STEP, Judged, METADATA_TOPIC, MetadataLog,
-};
-use crate::connection::Listener;
-use crate::edge::Edge;
-use crate::groups::config::transaction_config;
-use crate::groups::{GroupCell, OFFSETS_TOPIC};
-use crate::producer_budget::ProducerBudget;
-use crate::runtime::{Answer, ShardCell};
+use crate::api::versions::ServedVersions;
+use crate::broker::Broker;
+use crate::cluster::appliers::{Applier, Publisher};
+use crate::cluster::controller::ControllerClient;
+use crate::cluster::controller::asks::{Bootstrap, CreateTopics, UnfenceBroker};
+use crate::cluster::listeners::Listeners;
+use crate::cluster::metadata_log::{Judged, METADATA_TOPIC, MetadataLog};
+use crate::cluster::replicas::ReplicaApplier;
+use crate::cluster::view::ClusterView;
+use crate::groups::GroupHost;
 use crate::settings::BrokerSettings;
-use crate::transactions::{TRANSACTION_STATE_TOPIC, TransactionCell};
-
-/// Security protocol PLAINTEXT in a registration.
-const PLAINTEXT: i16 = 0;
-
-/// Why a broker did not start.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// The log directory, or a log in it, cannot be used.
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    /// A setting is wrong.
-    #[error("{0}")]
-    Setting(String),
-    /// The metadata log does not say what it must.
-    #[error("the metadata log: {0}")]
-    Metadata(String),
-    /// A coordinator's log cannot be loaded.
-    #[error("loading {partition}: {code}")]
-    Load {
-        /// Which partition.
-        partition: TopicPartition,
-        /// What is wrong.
-        code: ErrorCode,
-    },
-}
+use crate::start_error::StartError;
+use crate::transactions::TransactionHost;
+use crate::transactions::markers::LocalMarkers;
 
 impl Broker {
-    /// Recovers what is on the disk and becomes ready to serve: when this returns, the first request of every kind
-    /// succeeds. `clock` is read as time goes by.
+    /// Recovers what is on `disk`. When this returns, the first request of every kind succeeds. `clock` is read repeatedly.
+    ///
+    /// Errors: a setting is wrong, the metadata log is damaged or another node's, or the disk fails. Nothing is written before
+    /// the settings and the metadata log have been checked.
     pub fn start(
         disk: Arc<dyn Disk>,
         edge: Arc<dyn Edge>,
         settings: BrokerSettings,
-        listener: Listener,
+        listeners: impl Into<Listeners>,
         clock: &dyn Fn() -> Now,
     ) -> Result<Arc<Self>, StartError> {
-        let new = MetaProperties {
+        let if_unformatted = MetaProperties {
             cluster_id: Uuid::from_random(edge.random()).to_text(),
             node_id: settings.node_id,
             directory_id: Some(Uuid::from_random(edge.random())),
         };
-        // Nothing is written before everything has been read that may keep us from starting.
         let config = BrokerConfig::from_static(&settings.statics);
-        let apis = Apis::limited(&config.api_versions_max, config.unstable_api_versions_enable)
-            .map_err(StartError::Setting)?;
-        let log_dir = LogDir::look(Arc::clone(&disk), new)?;
+        let versions = ServedVersions::new(dispatch::row, &config).map_err(StartError::Setting)?;
+        let log_dir = LogDir::look(disk, if_unformatted)?;
         let judged = Judged::of(&log_dir, &settings)?;
         check_dynamic_broker_configs(judged.image().configs(), settings.node_id)
             .map_err(|error| StartError::Setting(error.to_string()))?;
@@ -86,95 +62,81 @@ impl Broker {
             tracing::warn!(file, "a checkpoint cannot be read and counts as missing: {}", lost_with(file));
         }
         log_dir.take_over()?;
-        let (metadata_log, metadata_snapshots) = MetadataLog::open(&log_dir, judged, &settings, clock())?;
-        let is_suspect = metadata_log.is_suspect;
-        let broker = Arc::new(Self {
-            node_id: settings.node_id,
-            cluster_id: log_dir.meta().cluster_id.clone(),
-            directory_id: log_dir.directory_id(),
-            listener,
-            disk,
-            log_dir,
-            edge,
-            statics: ArcSwap::from_pointee(settings.statics.clone()),
-            settings,
-            log_limits: Default::default(),
-            apis,
-            deadlines: Default::default(),
-            chores: Default::default(),
-            turns: Default::default(),
-            sync_queue: Default::default(),
-            log_starts: Default::default(),
-            partitions: Default::default(),
-            producer_budget: ProducerBudget::new(&config),
-            cleaner: Default::default(),
-            transactions: Default::default(),
-            producer_ids: Default::default(),
-            groups: Default::default(),
-            fetch_sessions: FetchSessions::new(&config),
+
+        let (is_suspect, budget) = (judged.is_suspect(), producer_budget(&config));
+        let cluster = ClusterView::new(&settings, config, &log_dir, listeners.into());
+        let replicas = Replicas::new(log_dir, budget);
+        let publisher = Publisher::new(Arc::clone(&cluster), Arc::clone(&replicas));
+        let metadata_log = MetadataLog::open(&cluster, &replicas, &publisher, judged, clock())?;
+        let broker = Self {
+            kernel: Kernel::new(edge),
+            cleaner: cleaner(Arc::clone(&cluster), Arc::clone(&replicas)),
+            node: node(cluster, replicas, metadata_log.controller.clone(), versions, settings.log_dir_path),
+            publisher,
             controller: Arc::clone(&metadata_log.controller),
-            controller_turns: Default::default(),
-            metadata_snapshots,
-            image: ArcSwap::from_pointee(Image::default()),
-            topics: ArcSwap::from_pointee(Topics::default()),
-            config: ArcSwap::from_pointee(config),
-            open: AtomicBool::new(false),
-            publishing: Mutex::new(()),
-            stopping: AtomicBool::new(false),
-            log_dir_is_offline: AtomicBool::new(false),
-            broker_epoch: Mutex::new(BrokerEpoch::NONE),
-        });
+            snapshots: Arc::clone(&metadata_log.snapshots),
+            epoch: OnceLock::new(),
+        };
+
         broker.lead_metadata(metadata_log, clock)?;
         broker.register(clock)?;
+        broker.create_internal_topics(clock)?;
         broker.set_aside_strays(is_suspect)?;
-        broker.open_partitions(clock)?;
-        broker.load_coordinators(clock)?;
-        broker.enter(clock(), |broker, cx| broker.start_housekeeping(cx));
-        Ok(broker)
+        let (appliers, image) = (broker.appliers(settings.durability), Arc::new(broker.controller.image()));
+        broker.publisher.open(&broker.kernel, clock, appliers, image)?;
+        broker.kernel.enter(clock(), |cx| chores::start(&broker, cx));
+        Ok(Arc::new(broker))
     }
 
-    /// Registers this node, makes the internal topics if they are missing, and takes the leaderships.
-    fn register(self: &Arc<Self>, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
-        let incarnation_id = Uuid::from_random(self.edge.random());
-        let endpoint = |listener: &str, port: u16| Endpoint {
-            listener: listener.to_owned(),
-            host: self.listener.host.clone(),
-            port,
-            security_protocol: PLAINTEXT,
-        };
-        let controller_port = self.listener.port.wrapping_add(CONTROLLER_PORT_STEP);
-        let controller = RegisterController {
-            incarnation_id,
-            endpoints: vec![endpoint(CONTROLLER_LISTENER, controller_port)],
-        };
-        self.drive(Request::RegisterController(controller), clock)?;
-        let broker = RegisterBroker {
-            incarnation_id,
-            endpoints: vec![endpoint(&self.listener.name, self.listener.port)],
-            rack: self.rack(),
-            directories: vec![self.directory_id],
-            previous_epoch: self.log_dir.clean_broker_epoch().map_or(BrokerEpoch::NONE, BrokerEpoch),
-        };
-        let Reply::Registered { epoch } = self.drive(Request::RegisterBroker(broker), clock)? else {
-            return Err(StartError::Metadata("a registration was answered with something else".to_owned()));
-        };
-        *self.broker_epoch.lock().expect("no holder of this lock panics") = epoch;
-        self.drive(Request::UnfenceBroker, clock)?;
-        self.create_internal_topics(clock)
+    /// The appliers in their order. Shards need their replicas, and markers need the group shards.
+    fn appliers(&self, durability: Durability) -> Vec<Arc<dyn Applier>> {
+        let Node { cluster, replicas, groups, transactions, .. } = &*self.node;
+        let replicas =
+            ReplicaApplier { cluster: Arc::clone(cluster), replicas: Arc::clone(replicas), durability };
+        vec![Arc::new(replicas), groups.clone(), transactions.clone(), self.snapshots.clone()]
     }
 
-    fn create_internal_topics(self: &Arc<Self>, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
-        let config = self.config();
-        let missing = |topic: &InternalTopic| {
-            self.controller().read(|controller| controller.image().topic_by_name(topic.name).is_none())
+    /// Becomes the leader of the metadata log, and writes the first records of an empty one.
+    fn lead_metadata(&self, log: MetadataLog, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
+        let Node { cluster, replicas, .. } = &*self.node;
+        self.kernel.enter(clock(), |cx| log.begin_leadership(cx, cluster, &**replicas.log_dir.disk()))?;
+        // The metadata log has at most one unsynced write.
+        while self.sync_next(clock) {}
+        if !self.controller.cell.read(Controller::is_bootstrapped) {
+            self.drive(Bootstrap(log.bootstrap.map(Box::new)), clock)?;
+            // These files show a later startup that the directory has been in use.
+            let in_use = [Checkpoint::RecoveryPoint, Checkpoint::HighWatermark];
+            self.kernel.enter(clock(), |cx| replicas.write_checkpoints(cx, &in_use))?;
+        }
+        Ok(())
+    }
+
+    /// Registers this node as controller and as broker. Unfencing gives it its leaderships.
+    pub(crate) fn register(&self, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
+        let Node { cluster, replicas, .. } = &*self.node;
+        let incarnation_id = Uuid::from_random(self.kernel.edge.random());
+        let endpoints = vec![cluster.listeners.controller_endpoint()];
+        self.drive(RegisterController { incarnation_id, endpoints }, clock)?;
+        let registration = RegisterBroker {
+            incarnation_id,
+            endpoints: cluster.listeners.endpoints(),
+            rack: cluster.statics().get("broker.rack").map(str::to_owned),
+            directories: vec![cluster.directory_id],
+            previous_epoch: replicas.log_dir.clean_broker_epoch().map_or(BrokerEpoch::NONE, BrokerEpoch),
         };
-        let topics = [offsets_topic(&config), transaction_state_topic(&config)];
-        let topics: Vec<NewTopic> = topics
+        let epoch = self.drive(registration, clock)?;
+        self.epoch.get_or_init(|| epoch);
+        self.drive(UnfenceBroker, clock)
+    }
+
+    fn create_internal_topics(&self, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
+        let (config, image) = (self.node.cluster.config(), self.controller.image());
+        let topics: Vec<NewTopic> = [offsets_topic(&config), transaction_state_topic(&config)]
             .into_iter()
-            .filter(missing)
+            .filter(|topic| image.topic_by_name(topic.name).is_none())
             .map(|topic| NewTopic {
                 name: topic.name.to_owned(),
-                id: Uuid::from_random(self.edge.random()),
+                id: Uuid::from_random(self.kernel.edge.random()),
                 num_partitions: topic.partitions,
                 replication_factor: topic.replication_factor,
                 assignments: Vec::new(),
@@ -184,84 +146,19 @@ impl Broker {
         if topics.is_empty() {
             return Ok(());
         }
-        match self.drive(Request::CreateTopics { topics, validate_only: false }, clock)? {
-            Reply::CreateTopics(results) => {
-                let failed = results.into_iter().find_map(|(name, result)| Some((name, result.err()?)));
-                match failed {
-                    None => Ok(()),
-                    Some((name, refusal)) => {
-                        Err(StartError::Metadata(format!("{name} cannot be created: {refusal:?}")))
-                    }
-                }
-            }
-            other => Err(StartError::Metadata(format!("CreateTopics was answered {other:?}"))),
+        for (name, created) in self.drive(CreateTopics { topics, validate_only: false }, clock)? {
+            created
+                .map_err(|refusal| StartError::Metadata(format!("{name} cannot be created: {refusal:?}")))?;
         }
-    }
-
-    /// Publishes what the metadata log says: opens the log of every partition that is ours.
-    fn open_partitions(self: &Arc<Self>, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
-        let image = Arc::new(self.controller().read(|controller| controller.image().clone()));
-        self.enter(clock(), |broker, cx| broker.publish_first(cx, image))?;
-        self.forget_strangers()?;
-        self.open.store(true, std::sync::atomic::Ordering::Release);
         Ok(())
     }
 
-    /// Replays the logs of both coordinators, and lets what is owed go out.
-    fn load_coordinators(self: &Arc<Self>, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
-        let (image, config) = (self.image(), self.config());
-        let group_config = Arc::new(self.group_config(&image, &config));
-        let transaction_config = transaction_config(&image, &config);
-        let mut groups: BTreeMap<_, Arc<GroupCell>> = BTreeMap::new();
-        let mut transactions: BTreeMap<_, Arc<TransactionCell>> = BTreeMap::new();
-        let damaged = self.damaged_partitions();
-        for partition in self.partitions.all() {
-            let name = partition.name.clone();
-            if damaged.contains(&name) {
-                continue;
-            }
-            let load = Arc::clone(&partition);
-            let failed = match &*name.topic {
-                OFFSETS_TOPIC => {
-                    let shard = GroupShard::new(Arc::clone(&group_config));
-                    ShardCell::load(load, shard).map(|cell| groups.insert(name.partition, cell)).err()
-                }
-                TRANSACTION_STATE_TOPIC => {
-                    let shard = TransactionShard::new(transaction_config.clone());
-                    ShardCell::load(load, shard).map(|cell| transactions.insert(name.partition, cell)).err()
-                }
-                _ => None,
-            };
-            if let Some(code) = failed {
-                // A part of its state is worse than none: this shard is not there, the others are.
-                let problem = format!("the coordinator's state cannot be loaded from it: {code}");
-                self.enter(clock(), |broker, cx| broker.partition_damaged(cx, &partition, &problem));
-            }
-        }
-        let count = |topic: &str| image.topic_by_name(topic).map_or(0, |topic| topic.partitions.len() as i32);
-        self.groups.install(count(OFFSETS_TOPIC), groups);
-        self.transactions.install(count(TRANSACTION_STATE_TOPIC), transactions);
-        self.enter(clock(), |broker, cx| {
-            for cell in broker.groups.all() {
-                cell.start(broker, cx.now);
-            }
-            // A crash may have come between the deletion of a topic and the tombstones of its offsets.
-            broker.forget_offsets(cx, Vec::new());
-            for cell in broker.transactions.all() {
-                cell.start(broker, cx.now);
-                cell.send_all_markers(broker, cx);
-            }
-        });
-        Ok(())
-    }
-
-    /// Directories that the metadata does not know are put aside, so that nothing is served from them: a topic that is not
-    /// there, or not by that id. Where the directory does not say whose it is (storage-formats §7.7) it is ours only as
-    /// long as there is nothing in it. Where the metadata may have lost something (`is_suspect`) such a directory stays where
-    /// it is.
+    /// Renames the partition directories whose topic or topic id the metadata does not know, so that nothing is served from
+    /// them. A directory without a topic id (storage-formats §7.7) is kept only if it holds no records. If the metadata may
+    /// have lost records (`is_suspect`), nothing is renamed.
     fn set_aside_strays(&self, is_suspect: bool) -> Result<(), StartError> {
-        let image = self.controller().read(|controller| controller.image().clone());
-        for directory in self.log_dir.partitions()? {
+        let (image, log_dir) = (self.controller.image(), &self.node.replicas.log_dir);
+        for directory in log_dir.partitions()? {
             let name = &directory.partition;
             if &*name.topic == METADATA_TOPIC {
                 continue;
@@ -270,54 +167,72 @@ impl Broker {
             let topic = topic.filter(|topic| topic.partitions.contains_key(&name.partition));
             let is_ours = match (topic, directory.topic_id) {
                 (Some(topic), Some(topic_id)) => topic.id == topic_id,
-                (Some(_), None) => !self.has_data(&name.to_string())?,
+                (Some(_), None) => !has_data(log_dir, &name.to_string())?,
                 (None, _) => false,
             };
-            if topic.is_some() && !is_ours && self.log_dir.remembers_data(name) {
+            if topic.is_some() && !is_ours && log_dir.remembers_data(name) {
                 // What says whose it is was damaged: opening the log says so.
                 continue;
             }
             if !is_ours && is_suspect {
                 tracing::warn!(partition = %name, "the metadata do not know this directory, and may have lost its topic: it stays");
             } else if !is_ours {
-                let aside = self.log_dir.set_aside(name, self.edge.random())?;
+                let aside = log_dir.set_aside(name, self.kernel.edge.random())?;
                 tracing::warn!(partition = %name, directory = aside, "a stray directory was put aside");
             }
         }
         Ok(())
     }
+}
 
-    fn has_data(&self, directory: &str) -> Result<bool, StorageError> {
-        let entries = self.disk.list(directory)?;
-        Ok(entries.iter().any(|entry| entry.name.ends_with(".log") && entry.bytes > 0))
-    }
+/// Wires up a standalone node: the controller, every coordinator and every leader are in this process.
+fn node(
+    cluster: Arc<ClusterView>,
+    replicas: Arc<Replicas>,
+    controller: Arc<dyn ControllerClient>,
+    versions: ServedVersions,
+    log_dir_path: String,
+) -> Arc<Node> {
+    let groups =
+        Shards::new(OFFSETS_TOPIC, GroupHost { cluster: cluster.clone(), replicas: replicas.clone() });
+    let marker_versions = versions.advertised_range(ApiKey::WriteTxnMarkers);
+    let markers = LocalMarkers::new(cluster.node_id, marker_versions, replicas.clone(), groups.clone());
+    let host = TransactionHost::new(cluster.clone(), replicas.clone(), controller.clone(), markers.clone());
+    let transactions = Shards::new(TRANSACTION_STATE_TOPIC, host);
+    Arc::new(Node {
+        txn_peers: transactions.clone(),
+        log_starts: LogStarts::new(replicas.clone()),
+        fetch_sessions: FetchSessions::new(&cluster.config()),
+        bad_requests: LogLimit::default(),
+        cluster,
+        replicas,
+        controller,
+        groups,
+        transactions,
+        markers,
+        versions,
+        log_dir_path,
+    })
+}
 
-    /// Asks the controller, and syncs until it has answered.
-    pub(crate) fn drive(
-        self: &Arc<Self>,
-        request: Request,
-        clock: &dyn Fn() -> Now,
-    ) -> Result<Reply, StartError> {
-        let answered: Arc<Mutex<Option<Answer<Controller>>>> = Arc::default();
-        let slot = Arc::clone(&answered);
-        self.enter(clock(), |broker, cx| {
-            let respond = Box::new(move |_: &Arc<Self>, _: &mut crate::Cx, answer| {
-                *slot.lock().expect("no holder of this lock panics") = Some(answer);
-            });
-            broker.ask_controller(cx, request, respond);
-        });
-        loop {
-            let answer = answered.lock().expect("no holder of this lock panics").take();
-            match answer {
-                Some(Ok(reply)) => return Ok(reply),
-                Some(Err(error)) => return Err(StartError::Metadata(format!("{error:?}"))),
-                None if self.sync_next(clock) => {}
-                None => {
-                    return Err(StartError::Metadata("a record is not durable after all syncs".to_owned()));
-                }
-            }
+fn cleaner(cluster: Arc<ClusterView>, replicas: Arc<Replicas>) -> Arc<Cleaner> {
+    Cleaner::new(replicas, move || {
+        let config = cluster.config();
+        CleanerPace {
+            backoff_ms: config.log_cleaner_backoff_ms,
+            bytes_per_second_max: config.log_cleaner_io_max_bytes_per_second,
         }
-    }
+    })
+}
+
+fn producer_budget(config: &BrokerConfig) -> ProducerBudget {
+    let limit = |value: i64| usize::try_from(value).unwrap_or(usize::MAX);
+    ProducerBudget::new(limit(config.producer_entries_max), limit(config.producer_entries_partition_max))
+}
+
+fn has_data(log_dir: &LogDir, directory: &str) -> Result<bool, StorageError> {
+    let entries = log_dir.disk().list(directory)?;
+    Ok(entries.iter().any(|entry| entry.name.ends_with(".log") && entry.bytes > 0))
 }
 
 /// What is lost with a checkpoint that cannot be read.

@@ -3,13 +3,12 @@
 //! Everything is read off the state and the logs when somebody asks. No lock is held longer than it takes to look at one
 //! group or at [`BATCHES_AT_ONCE`] batches. Committed offsets are those appended, perhaps a moment before they are durable.
 
-use std::sync::Arc;
-
+use fencepost_engine::Replica;
 use fencepost_types::{ErrorCode, Offset, TopicPartition};
 
-use super::verify::{Standing, standing};
-use crate::Broker;
-use crate::partition::Partition;
+use super::readings::{Standing, standing};
+use crate::api::Node;
+use crate::broker::Broker;
 
 /// So many batches are looked at under a partition's lock before others get it.
 const BATCHES_AT_ONCE: usize = 256;
@@ -100,36 +99,36 @@ impl PartitionLag {
 impl Broker {
     /// How far `group` is behind, or every group that has offsets. Reads files: not for a thread that must not wait.
     pub fn lag(&self, group: Option<&str>, limits: LagLimits) -> LagReport {
-        let mut asking = Asking { broker: self, limits, is_complete: true };
+        let mut query = Query { node: &self.node, limits, is_complete: true };
         let mut groups = Vec::new();
         match group {
-            Some(group) => groups.extend(asking.group(group)),
+            Some(group) => groups.extend(query.group(group)),
             None => {
-                for cell in self.groups.all() {
+                for cell in self.node.groups.all() {
                     let names = cell.read(|shard| {
                         shard.durable().offsets.groups().take(limits.rows).cloned().collect::<Vec<_>>()
                     });
-                    groups.extend(names.iter().filter_map(|name| asking.group(name)));
+                    groups.extend(names.iter().filter_map(|name| query.group(name)));
                 }
             }
         }
-        LagReport { groups, is_complete: asking.is_complete }
+        LagReport { groups, is_complete: query.is_complete }
     }
 }
 
 /// One question, and what it may still cost.
-struct Asking<'a> {
-    broker: &'a Broker,
+struct Query<'a> {
+    node: &'a Node,
     limits: LagLimits,
     is_complete: bool,
 }
 
-impl Asking<'_> {
+impl Query<'_> {
     /// The lag of a group; `None` if it has no offsets, or none that may be answered.
     fn group(&mut self, group: &str) -> Option<GroupLag> {
-        let cell = self.broker.groups.cell_for(group).ok()?;
+        let cell = self.node.groups.cell_for(group).ok()?;
         let rows_max = self.limits.rows;
-        let topics = self.broker.topic_facts();
+        let topics = self.node.cluster.topic_facts();
         let mut rows = cell.read(|shard| {
             let offsets = shard.durable().offsets.of_group(group).take(rows_max.saturating_add(1));
             let row = offsets.map(|(partition, offsets)| {
@@ -151,14 +150,12 @@ impl Asking<'_> {
         &mut self,
         (name, committed, pending): (TopicPartition, Option<Offset>, usize),
     ) -> PartitionLag {
-        let partition = self.broker.partitions.get(&name).ok_or(ErrorCode::UnknownTopicOrPartition);
-        let found = partition.and_then(|partition| Ok((standing(&partition)?, partition)));
+        let replica = self.node.replicas.get(&name).ok_or(ErrorCode::UnknownTopicOrPartition);
+        let found = replica.and_then(|replica| Ok((standing(&replica)?, replica)));
         let records = match (&found, committed) {
             (Err(code), _) => RecordsLeft::Unreadable(*code),
             (Ok(_), None) => RecordsLeft::NothingCommitted,
-            (Ok((standing, partition)), Some(from)) => {
-                self.count(partition, from, standing.last_stable_offset)
-            }
+            (Ok((standing, replica)), Some(from)) => self.count(replica, from, standing.last_stable_offset),
         };
         PartitionLag {
             partition: name,
@@ -170,7 +167,7 @@ impl Asking<'_> {
     }
 
     /// Counts from `from`, or from the log start if that is later, up to `end`.
-    fn count(&mut self, partition: &Arc<Partition>, from: Offset, end: Offset) -> RecordsLeft {
+    fn count(&mut self, replica: &Replica, from: Offset, end: Offset) -> RecordsLeft {
         let (mut at, mut records) = (from, 0);
         let mut left = self.limits.batches_per_partition;
         while at < end {
@@ -178,7 +175,7 @@ impl Asking<'_> {
             if batches_max == 0 {
                 return RecordsLeft::BeyondLimit;
             }
-            let counted = partition.with(|state| {
+            let counted = replica.with(|state| {
                 let from = at.max(state.log.log_start_offset());
                 // Records may have been deleted up to the end, and beyond it, meanwhile.
                 (from < end).then(|| state.log.count_records(from, end, batches_max)).transpose()

@@ -1,5 +1,6 @@
 //! Looking into a running broker: metrics, lag, a report for operators, and checks for tests.
 
 pub(crate) mod lag;
-pub(crate) mod report;
+pub(crate) mod readings;
+mod report;
 pub(crate) mod verify;

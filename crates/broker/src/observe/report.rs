@@ -1,17 +1,15 @@
 //! The state of the broker as lines of text, for an operator who asks a running process (SIGUSR1, SIGQUIT).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use fencepost_coordinator::{Shard, Token};
+use fencepost_engine::{Lane, Replica};
 use fencepost_group::{ListGroups, Reply, Request};
 use fencepost_transaction::TransactionState;
 use fencepost_types::Now;
 
-use super::verify::standing;
-use crate::Broker;
-use crate::partition::Partition;
+use super::readings::standing;
+use crate::broker::Broker;
 
 /// The most rows of one kind: the worst come first.
 const ROWS_MAX: usize = 20;
@@ -29,34 +27,34 @@ impl Broker {
     fn report_queues(&self) -> String {
         format!(
             "broker {}: epoch {}, metadata offset {}, log directory {}, {} deadlines, {} chores, {} partitions to sync, {} producers",
-            self.node_id,
-            self.broker_epoch.lock().expect("no holder of this lock panics").0,
-            self.image().offset(),
-            if self.log_dir_is_offline.load(Ordering::Acquire) { "offline" } else { "online" },
-            self.deadlines.len(),
-            self.chores.len(),
-            self.sync_queue.len(),
+            self.node.cluster.node_id,
+            self.epoch().0,
+            self.node.cluster.image().offset(),
+            if self.kernel.health.has_log_dir_failed() { "offline" } else { "online" },
+            self.kernel.deadline_count(Lane::Prompt),
+            self.kernel.deadline_count(Lane::Chores),
+            self.node.replicas.dirty_count(),
             self.producer_entries(),
         )
     }
 
     fn report_partitions(&self, now: Now, lines: &mut Vec<String>) {
-        let partitions = self.partitions.all();
+        let replicas = self.node.replicas.all();
         let mut held: Vec<(i64, String)> = Vec::new();
         let mut offline = 0;
-        for partition in &partitions {
-            match standing(partition) {
+        for replica in &replicas {
+            match standing(replica) {
                 Err(_) => offline += 1,
                 Ok(at) if at.open_transactions > 0 => {
                     let lag = at.high_watermark.0 - at.last_stable_offset.0;
-                    held.push((lag, open_transaction_line(partition, now, lag, at.open_transactions)));
+                    held.push((lag, open_transaction_line(replica, now, lag, at.open_transactions)));
                 }
                 Ok(_) => {}
             }
         }
         lines.push(format!(
             "partitions: {}, of them {offline} offline, {} with open transactions",
-            partitions.len(),
+            replicas.len(),
             held.len()
         ));
         held.sort_by_key(|(lag, _)| -lag);
@@ -66,8 +64,8 @@ impl Broker {
     fn report_transactions(&self, now: Now, lines: &mut Vec<String>) {
         let mut by_state: BTreeMap<&'static str, usize> = BTreeMap::new();
         let (mut rows, mut parked) = (Vec::new(), 0);
-        for cell in self.transactions.all() {
-            parked += cell.parked_requests();
+        for cell in self.node.transactions.all() {
+            parked += cell.parked_count();
             cell.read(|shard| {
                 for (id, txn) in shard.transactions() {
                     *by_state.entry(txn.state.name()).or_default() += 1;
@@ -90,8 +88,8 @@ impl Broker {
     fn report_groups(&self, now: Now, lines: &mut Vec<String>) {
         let mut by_state: BTreeMap<&'static str, usize> = BTreeMap::new();
         let (mut rows, mut parked) = (Vec::new(), 0);
-        for cell in self.groups.all() {
-            parked += cell.parked_requests();
+        for cell in self.node.groups.all() {
+            parked += cell.parked_count();
             let listed = cell.read(|shard| {
                 let request = Request::ListGroups(ListGroups::default());
                 shard.decide(now, Token(0), &request).ok().and_then(|mut decision| decision.replies.pop())
@@ -116,8 +114,8 @@ fn is_open(state: TransactionState) -> bool {
     }
 }
 
-fn open_transaction_line(partition: &Arc<Partition>, now: Now, lag: i64, open: usize) -> String {
-    let oldest = partition.with(|state| state.log.producer_states().oldest_open_transaction());
+fn open_transaction_line(replica: &Replica, now: Now, lag: i64, open: usize) -> String {
+    let oldest = replica.with(|state| state.log.producer_states().oldest_open_transaction());
     let oldest = oldest.ok().flatten().map_or_else(String::new, |oldest| {
         format!(
             ", the oldest of producer {} from offset {}, {} ms since its last batch",
@@ -126,7 +124,7 @@ fn open_transaction_line(partition: &Arc<Partition>, now: Now, lag: i64, open: u
             now.wall.since(oldest.last_timestamp)
         )
     });
-    format!("partition {}: {open} open transactions hold {lag} offsets back{oldest}", partition.name)
+    format!("partition {}: {open} open transactions hold {lag} offsets back{oldest}", replica.name)
 }
 
 fn counted(by_state: &BTreeMap<&'static str, usize>) -> String {

@@ -1,16 +1,17 @@
-//! Looking into a running broker from outside: what metrics show, and what the simulator compares and asserts.
+//! Checks of a running broker, for tests and the simulator.
 
+use fencepost_coordinator::Shard;
+use fencepost_engine::{Replica, ShardCell, ShardHost, load};
 use fencepost_group::{ClassicMetadata, Durable, Group, GroupShard};
-use fencepost_metadata::Controller;
 use fencepost_partition::{BatchFacts, DescribedProducer, Marker, ProducerStates};
 use fencepost_records::{Batch, EndTxnMarker};
 use fencepost_storage::batch_facts;
 use fencepost_transaction::TransactionShard;
-use fencepost_types::{CoordinatorEpoch, ErrorCode, Millis, Offset, TopicPartition};
+use fencepost_types::{CoordinatorEpoch, ErrorCode, Millis, Offset};
 
-use crate::Broker;
-use crate::partition::Partition;
-use crate::runtime::{HostedShard, ShardCell};
+use crate::broker::Broker;
+use crate::cluster::metadata_log::replay_from_disk;
+use crate::groups::config::group_config;
 
 /// What is known of the windows of producers since the broker started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,87 +22,50 @@ pub enum KnownWindows {
     Newest,
 }
 
-/// Where a partition stands.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
-    /// Which one.
-    pub partition: TopicPartition,
-    /// The first offset that may be read.
-    pub log_start_offset: Offset,
-    /// Records below it are decided and acknowledged.
-    pub last_stable_offset: Offset,
-    /// Records below it are acknowledged.
-    pub high_watermark: Offset,
-    /// The offset after the last record.
-    pub log_end_offset: Offset,
-    /// Open transactions.
-    pub open_transactions: usize,
-}
-
 impl Broker {
-    /// Where every partition stands, in order of their names; the metadata log is left out.
-    pub fn standings(&self) -> Vec<Standing> {
-        self.partitions.all().iter().filter_map(|partition| standing(partition).ok()).collect()
-    }
-
-    /// How many transactional ids the coordinators of this broker know.
-    pub fn transactional_ids(&self) -> usize {
-        self.transactions.ids()
+    /// Panics if an invariant of a shard is broken.
+    pub fn check(&self) {
+        self.node.transactions.all().iter().for_each(|cell| cell.read(Shard::check));
+        self.node.groups.all().iter().for_each(|cell| cell.read(Shard::check));
     }
 
     /// Panics unless the live state of every partition, every coordinator and the metadata is what a replay of its log
     /// gives. Reads every log from its start: for tests and simulation. Nothing else may call into the broker
     /// meanwhile.
     pub fn verify_replay(&self, windows: KnownWindows) {
-        for partition in self.partitions.all() {
-            verify_producers(&partition, windows, self.producers_evicted() > 0);
+        for replica in self.node.replicas.all() {
+            verify_producers(&replica, windows, self.producers_evicted() > 0);
         }
-        for cell in self.transactions.all() {
+        for cell in self.node.transactions.all() {
             verify_shard(&cell, TransactionShard::new(cell.read(|shard| shard.config().clone())), |shard| {
                 shard.as_loaded().map(|(id, txn)| (id.clone(), txn)).collect::<Vec<_>>()
             });
         }
-        let group_config = self.group_config(&self.image(), &self.config());
-        for cell in self.groups.all() {
-            let fresh = GroupShard::new(group_config.clone().into());
-            verify_shard(&cell, fresh, written);
+        let config = group_config(&self.node.cluster);
+        for cell in self.node.groups.all() {
+            verify_shard(&cell, GroupShard::new(config.clone()), written);
         }
-        match self.reload_controller() {
-            Ok(loaded) => {
-                let image = |controller: &Controller| controller.image().clone();
-                assert_eq!(
-                    self.controller.read(image),
-                    loaded.read(image),
-                    "the live and the replayed metadata"
-                );
+        let log = &self.controller.cell.replica;
+        match replay_from_disk(&self.node.cluster, &**self.node.replicas.log_dir.disk(), log) {
+            Ok(replayed) => {
+                assert_eq!(self.controller.image(), replayed, "the live and the replayed metadata")
             }
-            Err(error) => assert!(self.controller.partition().with(|_| ()).is_err(), "{error}"),
+            Err(error) => assert!(log.is_offline(), "{error}"),
         }
     }
 }
 
-pub(crate) fn standing(partition: &Partition) -> Result<Standing, ErrorCode> {
-    partition.with(|state| Standing {
-        partition: partition.name.clone(),
-        log_start_offset: state.log.log_start_offset(),
-        last_stable_offset: state.log.last_stable_offset(),
-        high_watermark: state.log.high_watermark(),
-        log_end_offset: state.log.log_end_offset(),
-        open_transactions: state.log.producer_states().open_transaction_count(),
-    })
-}
-
 /// P8: what the live table says of the log is what the log says, and so is the last stable offset. Where records have been
 /// deleted, the table knows more than what is left of them: producers and open transactions outlive their data.
-fn verify_producers(partition: &Partition, windows: KnownWindows, some_evicted: bool) {
+fn verify_producers(replica: &Replica, windows: KnownWindows, some_evicted: bool) {
     let mut replayed = ProducerStates::new(Offset(0));
-    let read = partition.for_each_batch(Offset(0), |batch| {
+    let read = replica.for_each_batch(Offset(0), |batch| {
         replayed.replay(None, &facts(batch)?);
         Ok(())
     });
     let compared = read.and_then(|()| {
-        partition.with(|state| {
-            let (log, name) = (&state.log, &partition.name);
+        replica.with(|state| {
+            let (log, name) = (&state.log, &replica.name);
             let live = log.producer_states();
             live.check();
             // Batches need not reach the end: records may have been deleted beyond the last.
@@ -142,7 +106,7 @@ fn verify_producers(partition: &Partition, windows: KnownWindows, some_evicted: 
         })
     });
     if let Err(code) = compared {
-        assert_ne!(code, ErrorCode::CorruptMessage, "the log of {} cannot be read", partition.name);
+        assert_ne!(code, ErrorCode::CorruptMessage, "the log of {} cannot be read", replica.name);
     }
 }
 
@@ -168,19 +132,20 @@ fn written(shard: &GroupShard) -> Durable {
 }
 
 /// C2: what is kept of the log is what a load of the log gives.
-fn verify_shard<S: HostedShard, T: PartialEq + std::fmt::Debug>(
-    cell: &ShardCell<S>,
-    fresh: S,
-    durable: impl Fn(&S) -> T,
+fn verify_shard<H: ShardHost, T: PartialEq + std::fmt::Debug>(
+    cell: &ShardCell<H>,
+    fresh: H::Shard,
+    durable: impl Fn(&H::Shard) -> T,
 ) {
-    let name = &cell.partition().name;
-    match ShardCell::load(cell.partition().clone(), fresh) {
+    let name = &cell.replica.name;
+    match load::<H>(&cell.replica, fresh, Offset(0)) {
         Ok(loaded) => {
             let live = cell.read(|shard| {
                 shard.check();
                 durable(shard)
             });
-            assert_eq!(live, loaded.read(durable), "the live and the replayed state of {name}");
+            loaded.check();
+            assert_eq!(live, durable(&loaded), "the live and the replayed state of {name}");
         }
         Err(code) => assert_ne!(code, ErrorCode::CorruptMessage, "the log of {name} cannot be read"),
     }

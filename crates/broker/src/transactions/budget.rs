@@ -1,67 +1,70 @@
-//! How many transactional ids the coordinators remember together: clients choose how many they use, and each takes
-//! memory until it expires.
+//! The limit on transactional ids in all shards. Clients choose how many they use, and each takes memory until it expires.
 //!
-//! At the limit an id that is not known is refused with POLICY_VIOLATION, whoever asks; known ones go on, and ids that
-//! expire give room. There is no early expiry, unlike that of producers: an id that is forgotten no longer fences its
-//! older instances, so it must have been unused for as long as the operator said.
+//! At the limit a new id is rejected, and known ids keep working. Unlike producer state, an id is never evicted early: once
+//! forgotten, it would no longer fence its older instances.
 //!
-//! The code says that a limit of the operator's is in the way and that nothing is wrong with the request's form. The Java
-//! client ends with it, where a retriable one would be asked again until the client gives up with a timeout that names
-//! no reason; librdkafka asks again twice a second until the application's own deadline.
+//! The code is `POLICY_VIOLATION`, which tells the user that an operator's limit is in the way. The Java client fails with
+//! it, whereas a retriable code would end in a timeout that names no reason. librdkafka retries twice a second until the
+//! application's deadline.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use fencepost_transaction::Request;
-use fencepost_types::ErrorCode;
+use fencepost_engine::Lock;
+use fencepost_types::{ErrorCode, PartitionIndex};
 
 use super::TransactionCell;
-use crate::Broker;
 
-/// What became of the limit.
+/// Counts transactional ids and rejections.
 #[derive(Debug, Default)]
 pub(crate) struct IdBudget {
+    by_shard: Lock<BTreeMap<PartitionIndex, usize>>,
     refused: AtomicU64,
-    /// Whether the log says that there is no room.
+    /// Whether the last line logged said that there is no room.
     is_announced: AtomicBool,
 }
 
-impl Broker {
-    /// Whether the request may go on: unless it brings a transactional id that there is no room for.
-    ///
-    /// Requests that are decided in the same moment may go over the limit together, by as many as there are threads.
-    pub(crate) fn admit_id(&self, cell: &Arc<TransactionCell>, request: &Request) -> Result<(), ErrorCode> {
-        let Request::InitProducerId(init) = request else { return Ok(()) };
-        let budget = &self.transactions.id_budget;
-        let (ids, ids_max) = (self.transactional_ids(), self.transactional_ids_max());
+impl IdBudget {
+    /// The number of transactional ids in all shards.
+    pub(crate) fn ids(&self) -> usize {
+        self.by_shard.lock().values().sum()
+    }
+
+    /// The number of requests rejected since startup.
+    pub(crate) fn refused(&self) -> u64 {
+        self.refused.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_count(&self, cell: &TransactionCell, ids: usize) {
+        self.by_shard.lock().insert(cell.replica.name.partition, ids);
+    }
+
+    /// Fails if `transactional_id` is new and `ids_max` is reached. Concurrent requests can exceed the limit by one per thread.
+    pub(super) fn admit(
+        &self,
+        cell: &TransactionCell,
+        transactional_id: &str,
+        ids_max: i64,
+    ) -> Result<(), ErrorCode> {
+        let ids = self.ids();
         if i64::try_from(ids).is_ok_and(|ids| ids < ids_max) {
-            if budget.is_announced.swap(false, Ordering::Relaxed) {
+            if self.is_announced.swap(false, Ordering::Relaxed) {
                 tracing::info!(ids, ids_max, "there is room for transactional ids again");
             }
             return Ok(());
         }
-        if cell.read(|shard| shard.get(&init.transactional_id).is_some()) {
+        if cell.read(|shard| shard.get(transactional_id).is_some()) {
             return Ok(());
         }
-        budget.refused.fetch_add(1, Ordering::Relaxed);
-        if !budget.is_announced.swap(true, Ordering::Relaxed) {
+        self.refused.fetch_add(1, Ordering::Relaxed);
+        if !self.is_announced.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 ids,
                 ids_max,
-                transactional_id = %init.transactional_id,
+                %transactional_id,
                 "new transactional ids are refused until some expire or fencepost.transactional.ids.max is raised"
             );
         }
         Err(ErrorCode::PolicyViolation)
-    }
-
-    /// `fencepost.transactional.ids.max`.
-    pub fn transactional_ids_max(&self) -> i64 {
-        self.config().transactional_ids_max
-    }
-
-    /// How many requests for new transactional ids were refused because there was no room, since the start.
-    pub fn transactional_ids_refused(&self) -> u64 {
-        self.transactions.id_budget.refused.load(Ordering::Relaxed)
     }
 }

@@ -1,108 +1,94 @@
-//! Requests that met a transaction which is completing. They are parked until it has completed, and asked again.
+//! Requests that arrive while their transaction is completing. They are parked until it has completed, then submitted again.
 //!
-//! Differs from Kafka: there the client gets `CONCURRENT_TRANSACTIONS` and comes back after 20 ms.
+//! Differs from Kafka, where the client gets `CONCURRENT_TRANSACTIONS` and retries after 20 ms.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 
-use fencepost_transaction::{TransactionShard, TransactionalId};
-use fencepost_types::Nanos;
+use fencepost_engine::{Cx, DeadlineKey, Lane, Lock, Submission};
+use fencepost_transaction::{Refusal, TransactionShard, TransactionalId};
 
-use crate::Broker;
-use crate::cx::{Cx, Task};
-use crate::deadlines::DeadlineKey;
-use crate::runtime::Asked;
+use super::TransactionCell;
 
-/// A request is parked for at most this long in all, then answered `CONCURRENT_TRANSACTIONS`.
-pub(crate) const COMPLETING_WAIT_MS_MAX: i64 = 1_000;
-/// Requests parked for one transactional id; further ones are answered at once.
+/// The longest a request stays parked in all. It then gets `CONCURRENT_TRANSACTIONS`.
+const PARKED_MS_MAX: i64 = 1_000;
+/// The most requests parked for one transactional id. Further ones get that code at once.
 const PARKED_PER_ID_MAX: usize = 64;
 
-/// Parked requests by transactional id. An id without any has no entry.
+/// The parked requests of all shards.
 #[derive(Default)]
-pub(crate) struct Completing {
-    state: Mutex<State>,
-}
+pub(super) struct Completing(Lock<State>);
 
 #[derive(Default)]
 struct State {
-    parked: BTreeMap<TransactionalId, BTreeMap<u64, Parked>>,
-    next_number: u64,
+    parked: BTreeMap<Key, Parked>,
+    added: u64,
 }
 
-/// Whoever takes it out of the map answers it: the completion or the deadline.
+/// The transactional id, then the order of arrival.
+type Key = (TransactionalId, u64);
+
+/// The completion and the deadline race for an entry. The one that removes it from the map continues the request.
 struct Parked {
-    asked: Asked<TransactionShard>,
-    again: Box<dyn FnOnce(&Arc<Broker>, &mut Cx, Asked<TransactionShard>) + Send>,
-    deadline: Option<DeadlineKey>,
+    cell: Arc<TransactionCell>,
+    submission: Submission<TransactionShard>,
+    deadline: DeadlineKey,
 }
 
 impl Completing {
-    /// Parks a request: `again` takes it when the transaction has completed, `give_up` when `until` has come. Gives it
-    /// back where too many are parked already.
-    pub(crate) fn park(
+    /// Parks a request that `cell` has refused because the transaction of `id` is completing.
+    pub(super) fn park(
         &self,
-        broker: &Arc<Broker>,
-        transactional_id: &TransactionalId,
-        until: Nanos,
-        asked: Asked<TransactionShard>,
-        again: impl FnOnce(&Arc<Broker>, &mut Cx, Asked<TransactionShard>) + Send + 'static,
-        give_up: impl FnOnce(&Arc<Broker>, &mut Cx, Asked<TransactionShard>) + Send + 'static,
-    ) -> Result<(), Box<Asked<TransactionShard>>> {
-        let number = {
-            let mut state = self.lock();
-            state.next_number += 1;
-            let number = state.next_number;
-            let waiting = state.parked.entry(Arc::clone(transactional_id)).or_default();
-            if waiting.len() >= PARKED_PER_ID_MAX {
-                return Err(Box::new(asked));
-            }
-            waiting.insert(number, Parked { asked, again: Box::new(again), deadline: None });
-            number
-        };
-        let id = Arc::clone(transactional_id);
-        let due: Task = Box::new(move |broker, cx| {
-            if let Some(parked) = broker.transactions.completing.take(&id, number) {
-                give_up(broker, cx, parked.asked);
+        cx: &mut Cx,
+        cell: &Arc<TransactionCell>,
+        id: &TransactionalId,
+        mut submission: Submission<TransactionShard>,
+    ) {
+        let refusal = Refusal::Completing { transactional_id: Arc::clone(id), is_given_up: false };
+        let until = *submission.parked_until.get_or_insert(cx.now.mono.plus_ms(PARKED_MS_MAX));
+        let mut state = self.0.lock();
+        if until <= cx.now.mono || state.parked.range(keys_of(id)).count() >= PARKED_PER_ID_MAX {
+            drop(state);
+            return submission.refuse(cx, refusal);
+        }
+        state.added += 1;
+        let key = (Arc::clone(id), state.added);
+        let (host, expired) = (Arc::clone(&cell.host), key.clone());
+        let deadline = cx.kernel.at(Lane::Prompt, until, move |cx| {
+            let parked = host.completing.0.lock().parked.remove(&expired);
+            if let Some(parked) = parked {
+                parked.submission.refuse(cx, refusal);
             }
         });
-        let key = broker.add_deadline(until, due);
-        let mut state = self.lock();
-        match state.parked.get_mut(transactional_id).and_then(|waiting| waiting.get_mut(&number)) {
-            Some(parked) => parked.deadline = Some(key),
-            // It is answered already.
-            None => {
-                drop(state);
-                broker.deadlines.cancel(key);
-            }
-        }
-        Ok(())
-    }
-
-    /// A transaction has completed, or never will before a restart: everyone who waits for it asks again, in the order of
-    /// coming.
-    pub(crate) fn completed(&self, broker: &Arc<Broker>, cx: &mut Cx, transactional_id: &str) {
-        let waiting = self.lock().parked.remove(transactional_id);
-        for parked in waiting.into_iter().flat_map(BTreeMap::into_values) {
-            if let Some(key) = parked.deadline {
-                broker.deadlines.cancel(key);
-            }
-            let Parked { asked, again, .. } = parked;
-            cx.push(Box::new(move |broker, cx| again(broker, cx, asked)));
+        state.parked.insert(key, Parked { cell: Arc::clone(cell), submission, deadline });
+        drop(state);
+        // Another thread may have completed the transaction, or given it up, since the refusal.
+        if !cell.read(|shard| shard.is_completing(id) && !shard.is_given_up(id)) {
+            self.resume(cx, id);
         }
     }
 
-    fn take(&self, transactional_id: &str, number: u64) -> Option<Parked> {
-        let mut state = self.lock();
-        let waiting = state.parked.get_mut(transactional_id)?;
-        let parked = waiting.remove(&number);
-        if waiting.is_empty() {
-            state.parked.remove(transactional_id);
-        }
-        parked
+    /// Submits the requests of `id` again, in their order of arrival.
+    pub(super) fn resume(&self, cx: &mut Cx, id: &TransactionalId) {
+        self.0.lock().parked.extract_if(keys_of(id), |_, _| true).for_each(|(_, parked)| parked.resume(cx));
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of this lock panics")
+    /// Submits all requests of `cell` again, so that they learn that it has resigned.
+    pub(super) fn resume_all_of(&self, cx: &mut Cx, cell: &Arc<TransactionCell>) {
+        let mut state = self.0.lock();
+        let of_cell = state.parked.extract_if(.., |_, parked| Arc::ptr_eq(&parked.cell, cell));
+        of_cell.for_each(|(_, parked)| parked.resume(cx));
     }
+}
+
+impl Parked {
+    fn resume(self, cx: &mut Cx) {
+        cx.kernel.cancel(self.deadline);
+        cx.push(move |cx| self.cell.submit(cx, self.submission));
+    }
+}
+
+fn keys_of(id: &TransactionalId) -> RangeInclusive<Key> {
+    (Arc::clone(id), 0)..=(Arc::clone(id), u64::MAX)
 }

@@ -1,28 +1,158 @@
-//! Writing transaction markers to partitions that this broker leads: what a WriteTxnMarkers asks for, and the entry by
-//! which each marker comes, whether it is the own coordinator's or came over the wire.
+//! The way of a marker from its coordinator into a partition's log. It always travels as a WriteTxnMarkers request; a leader
+//! in this process gets the request unencoded, through the same function as one from the wire.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use fencepost_engine::{Cx, Gather, Replica, Replicas, Tenure};
 use fencepost_protocol::messages::WriteTxnMarkersRequest;
+use fencepost_protocol::messages::write_txn_markers_request::{Markers, Topics};
 use fencepost_storage::MarkerAppend;
-use fencepost_transaction::{MarkerAction, marker_action};
+use fencepost_transaction::MarkersOwed;
 use fencepost_types::{
-    CoordinatorEpoch, ErrorCode, ProducerEpoch, ProducerId, TopicName, TopicPartition, TransactionResult,
+    BrokerId, CoordinatorEpoch, ErrorCode, Offset, ProducerEpoch, ProducerId, TopicName, TopicPartition,
+    TransactionResult,
 };
 
-use crate::Broker;
-use crate::cx::Cx;
-use crate::waiting::Waited;
+use crate::groups::GroupCoordinator;
 
-/// Gets the code once the marker is durable, or was refused.
-pub(crate) type MarkerWritten = Box<dyn FnOnce(&Arc<Broker>, &mut Cx, ErrorCode) + Send>;
+/// From this version on a marker carries its transaction version (KIP-1228).
+const TRANSACTION_VERSION_FROM: i16 = 2;
 
-/// The marker for each partition that a request names, in its order. Where its version says nothing of the transaction's
-/// version, that is 0, and the older rule holds.
-pub(crate) fn marker_appends(request: &WriteTxnMarkersRequest) -> Vec<(TopicPartition, MarkerAppend)> {
-    let mut appends = Vec::new();
-    for marker in &request.markers {
+/// The way from a coordinator to the partition leaders, wherever they run.
+///
+/// Source: Kafka TransactionMarkerChannelManager.
+pub(crate) trait MarkerPeers: Send + Sync {
+    /// The version of WriteTxnMarkers to use with `leader`; `None` if it cannot be reached.
+    fn version(&self, leader: BrokerId) -> Option<i16>;
+
+    /// Sends `request`. The code of each partition goes into `codes`, in the request's order from `first_slot` on, once its
+    /// marker is acknowledged or has failed.
+    fn write(
+        &self,
+        cx: &mut Cx,
+        leader: BrokerId,
+        request: &WriteTxnMarkersRequest,
+        codes: &Arc<Gather<ErrorCode>>,
+        first_slot: usize,
+    );
+}
+
+/// Writes markers to the partitions that this broker leads. On a standalone node there are no others.
+pub(crate) struct LocalMarkers {
+    node_id: BrokerId,
+    /// The versions of WriteTxnMarkers that this broker advertises.
+    versions: RangeInclusive<i16>,
+    replicas: Arc<Replicas>,
+    groups: Arc<GroupCoordinator>,
+    written: AtomicU64,
+}
+
+impl MarkerPeers for LocalMarkers {
+    fn version(&self, leader: BrokerId) -> Option<i16> {
+        version_for(&self.versions).filter(|_| leader == self.node_id)
+    }
+
+    fn write(
+        &self,
+        cx: &mut Cx,
+        _: BrokerId,
+        request: &WriteTxnMarkersRequest,
+        codes: &Arc<Gather<ErrorCode>>,
+        first_slot: usize,
+    ) {
+        for (slot, (name, marker)) in (first_slot..).zip(marker_appends(request)) {
+            match self.append(cx, &name, marker) {
+                Err(code) => codes.put(cx, slot, code),
+                Ok((replica, tenure, offset)) => {
+                    self.written.fetch_add(1, Ordering::Relaxed);
+                    let codes = Arc::clone(codes);
+                    replica.wait(cx, offset.next(), tenure, move |cx, acknowledged| {
+                        codes.put(cx, slot, acknowledged.err().unwrap_or(ErrorCode::None));
+                    });
+                }
+            }
+        }
+    }
+}
+
+impl LocalMarkers {
+    pub(crate) fn new(
+        node_id: BrokerId,
+        versions: RangeInclusive<i16>,
+        replicas: Arc<Replicas>,
+        groups: Arc<GroupCoordinator>,
+    ) -> Arc<Self> {
+        Arc::new(Self { node_id, versions, replicas, groups, written: AtomicU64::new(0) })
+    }
+
+    /// The number of markers appended since startup.
+    pub(crate) fn written(&self) -> u64 {
+        self.written.load(Ordering::Relaxed)
+    }
+
+    fn append(
+        &self,
+        cx: &mut Cx,
+        name: &TopicPartition,
+        marker: MarkerAppend,
+    ) -> Result<(Arc<Replica>, Tenure, Offset), ErrorCode> {
+        let replica = self.replicas.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let tenure = replica.tenure()?;
+        let offset = if name.topic == self.groups.topic {
+            // The group shard must replay the marker with the append (coordinator §11.4). While it loads, the sender retries.
+            let cell = self.groups.cell_at(name.partition).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+            cell.append_marker(cx, marker)?
+        } else {
+            replica.append_marker(cx, tenure, marker)?
+        };
+        Ok((replica, tenure, offset))
+    }
+}
+
+/// The highest version that we share with a leader that advertises `spoken`.
+///
+/// Source: KAFKA-20322: a request of a version that the leader does not know never gets a response.
+fn version_for(spoken: &RangeInclusive<i16>) -> Option<i16> {
+    let ours = WriteTxnMarkersRequest::VERSION_MIN..=WriteTxnMarkersRequest::VERSION_MAX;
+    ours.rev().find(|version| spoken.contains(version))
+}
+
+/// The request for some `partitions` of a transaction. Version 1 has no transaction version, so its leader applies the older
+/// epoch rule, which also accepts the bumped epoch of a version 2 marker.
+pub(super) fn request<'a>(
+    owed: &MarkersOwed,
+    partitions: impl Iterator<Item = &'a TopicPartition>,
+    coordinator_epoch: CoordinatorEpoch,
+    version: i16,
+) -> WriteTxnMarkersRequest {
+    let says_version = version >= TRANSACTION_VERSION_FROM;
+    let mut topics: Vec<Topics> = Vec::new();
+    for name in partitions {
+        if topics.last().is_none_or(|topic| *topic.name != *name.topic) {
+            topics.push(Topics { name: name.topic.to_string(), partition_indexes: Vec::new() });
+        }
+        if let Some(topic) = topics.last_mut() {
+            topic.partition_indexes.push(name.partition.0);
+        }
+    }
+    let marker = Markers {
+        producer_id: owed.producer_id.0,
+        producer_epoch: owed.producer_epoch.0,
+        transaction_result: owed.result == TransactionResult::Commit,
+        topics,
+        coordinator_epoch: coordinator_epoch.0,
+        transaction_version: if says_version { owed.transaction_version.level() as i8 } else { 0 },
+    };
+    WriteTxnMarkersRequest { markers: vec![marker] }
+}
+
+/// The marker for each partition of a request, in its order. In a version 1 request the transaction version reads as 0.
+pub(crate) fn marker_appends(
+    request: &WriteTxnMarkersRequest,
+) -> impl Iterator<Item = (TopicPartition, MarkerAppend)> {
+    request.markers.iter().flat_map(|marker| {
         let append = MarkerAppend {
             producer_id: ProducerId(marker.producer_id),
             producer_epoch: ProducerEpoch(marker.producer_epoch),
@@ -30,156 +160,88 @@ pub(crate) fn marker_appends(request: &WriteTxnMarkersRequest) -> Vec<(TopicPart
             coordinator_epoch: CoordinatorEpoch(marker.coordinator_epoch),
             transaction_version: Some(marker.transaction_version),
         };
-        for topic in &marker.topics {
-            let topic_name = TopicName::from(topic.name.as_str());
-            let names = topic.partition_indexes.iter().map(|at| TopicPartition::new(topic_name.clone(), *at));
-            appends.extend(names.map(|name| (name, append)));
-        }
-    }
-    appends
-}
-
-impl Broker {
-    /// How many markers have been appended since the start: each of them by the one function below.
-    pub fn markers_written(&self) -> u64 {
-        self.transactions.markers_written.load(Ordering::Relaxed)
-    }
-
-    /// Writes a marker; `written` gets the code when it is durable. A partition of the offsets topic goes through its
-    /// group shard, which takes the marker in with the append (`coordinator §11.4`).
-    pub(crate) fn write_marker(
-        self: &Arc<Self>,
-        cx: &mut Cx,
-        name: &TopicPartition,
-        marker: MarkerAppend,
-        written: MarkerWritten,
-    ) {
-        let appended = if let Some(cell) = self.groups.cell_of(name) {
-            let partition = Arc::clone(cell.partition());
-            cell.append_marker(self, cx, marker).map(|offset| (partition, offset))
-        } else if let Some(partition) = self.partitions.get(name) {
-            partition.append_marker(self, cx, marker).map(|offset| (partition, offset))
-        } else {
-            Err(ErrorCode::UnknownTopicOrPartition)
-        };
-        match appended {
-            Err(code) => written(self, cx, code),
-            Ok((partition, offset)) => {
-                self.transactions.markers_written.fetch_add(1, Ordering::Relaxed);
-                partition.when_high_watermark(
-                    cx,
-                    offset.next(),
-                    Box::new(move |broker, cx, waited| match waited {
-                        Waited::Reached => written(broker, cx, ErrorCode::None),
-                        Waited::Gone(code) => written(broker, cx, code),
-                    }),
-                );
-            }
-        }
-    }
-
-    /// What to do about a partition after the answer to its marker. Only a topic that the metadata has seen deleted
-    /// lets a marker go (`coordinator traps 34, 35`): alone, this node's metadata is the newest there is.
-    pub(crate) fn marker_action(&self, name: &TopicPartition, code: ErrorCode) -> MarkerAction {
-        if code == ErrorCode::UnknownTopicOrPartition
-            && self.image().partition(&name.topic, name.partition.0).is_none()
-        {
-            return MarkerAction::NothingOwed;
-        }
-        marker_action(code)
-    }
+        marker.topics.iter().flat_map(move |topic| {
+            let name = TopicName::from(topic.name.as_str());
+            topic
+                .partition_indexes
+                .iter()
+                .map(move |index| (TopicPartition::new(name.clone(), *index), append))
+        })
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use fencepost_transaction::{AddPartitions, EndTxn, InitProducerId, Request, TransactionalId};
-    use fencepost_types::{Now, Offset, TransactionVersion};
+    use fencepost_protocol::encode_request;
+    use fencepost_protocol::{ApiKey, RequestBody, RequestHeader};
+    use fencepost_types::TransactionVersion;
+    use fencepost_types::wire::Reader;
 
     use super::*;
-    use crate::testing::{NOW, broker, create_topic, later};
 
-    /// Coordinator traps 34 and 35: only a topic that the metadata does not know lets a marker go. A partition that it
-    /// knows and nobody serves just now is owed its marker still.
-    /// Covers: coordinator trap 34, coordinator trap 35
-    #[test]
-    fn only_a_deleted_topic_lets_a_marker_go() {
-        let broker = broker();
-        let partition = create_topic(&broker, "t");
-        let (unknown, name) = (ErrorCode::UnknownTopicOrPartition, TopicPartition::new("t", 0));
-        assert_eq!(broker.marker_action(&TopicPartition::new("gone", 0), unknown), MarkerAction::NothingOwed);
-        assert_eq!(broker.marker_action(&TopicPartition::new("t", 1), unknown), MarkerAction::NothingOwed);
-        assert_eq!(broker.marker_action(&name, unknown), MarkerAction::Retry);
-        broker.partitions.remove_if(&name, partition.topic_id);
-        assert_eq!(broker.marker_action(&name, unknown), MarkerAction::Retry);
-    }
-
-    /// Coordinator trap 17: whatever else a partition answers, the marker is owed until it is written.
-    /// Covers: coordinator trap 17
-    #[test]
-    fn an_unexpected_answer_is_tried_again() {
-        let (broker, name) = (broker(), TopicPartition::new("t", 0));
-        for code in [ErrorCode::CorruptMessage, ErrorCode::UnknownServerError, ErrorCode::KafkaStorageError] {
-            assert_eq!(broker.marker_action(&name, code), MarkerAction::Retry, "{code}");
-        }
-    }
-
-    /// What a producer asks to commit a transaction of one partition: its id, the partition, the end.
-    fn commit_of(name: &TopicPartition, producer_id: ProducerId) -> [Request; 2] {
-        let transactional_id = TransactionalId::from("x");
-        let producer_epoch = ProducerEpoch(0);
-        let add = AddPartitions {
-            transactional_id: transactional_id.clone(),
-            producer_id,
-            producer_epoch,
-            partitions: vec![name.clone()],
-            transaction_version: TransactionVersion::V2,
-        };
-        let end = EndTxn {
-            transactional_id,
-            producer_id,
-            producer_epoch,
-            result: TransactionResult::Commit,
-            transaction_version: TransactionVersion::V2,
-            fresh_producer_id: None,
-        };
-        [Request::AddPartitions(add), Request::EndTxn(end)]
-    }
-
-    /// Coordinator trap 35: a commit meets a partition that is there and that nobody serves. However long that lasts, its marker
-    /// is owed; once the partition is served again, it gets it, and only then is the transaction complete.
-    /// Covers: coordinator trap 35
-    #[test]
-    fn a_marker_waits_until_its_partition_is_served() {
-        let broker = broker();
-        let partition = create_topic(&broker, "t");
-        let cell = broker.transactions.cell_for("x").unwrap();
-        let ask = |now: Now, request: Request| {
-            broker.enter(now, |broker, cx| {
-                cell.ask(broker, cx, request, Box::new(|_, _, answer| assert!(answer.is_ok())));
-            });
-        };
-        let init = InitProducerId {
+    fn owed(transaction_version: TransactionVersion) -> MarkersOwed {
+        MarkersOwed {
             transactional_id: "x".into(),
-            timeout_ms: 60_000,
-            expected: None,
-            enable_two_phase_commit: false,
-            keep_prepared_txn: false,
-            fresh_producer_id: Some(ProducerId(70_000)),
-        };
-        ask(NOW, Request::InitProducerId(init));
-        let [add, end] = commit_of(&partition.name, ProducerId(70_000));
-        ask(NOW, add);
-        broker.partitions.remove_if(&partition.name, partition.topic_id);
-        ask(NOW, end);
-        let hour_ms = 3_600_000;
-        for span_ms in [0, 10, 1_000, hour_ms] {
-            broker.tick(later(span_ms));
-            let owed = cell.read(|shard| shard.markers_owed_by("x")).expect("the marker is owed");
-            assert_eq!(owed.partitions, std::slice::from_ref(&partition.name), "after {span_ms} ms");
+            decided_at: Offset(5),
+            producer_id: ProducerId(7),
+            producer_epoch: ProducerEpoch(3),
+            result: TransactionResult::Abort,
+            transaction_version,
+            partitions: vec![
+                TopicPartition::new("t", 0),
+                TopicPartition::new("t", 4),
+                TopicPartition::new("u", 1),
+            ],
         }
-        broker.partitions.insert(Arc::clone(&partition));
-        broker.tick(later(hour_ms + 1_000));
-        assert_eq!(partition.log_end_offset(), Offset(1), "the marker");
-        assert!(!cell.read(|shard| shard.is_completing("x")));
+    }
+
+    /// Coordinator trap 20, KAFKA-20322: the highest version that both speak, whatever else the leader has; none where they have none.
+    /// Covers: coordinator trap 20
+    #[test]
+    fn the_version_is_the_leaders() {
+        for (spoken, version) in [
+            (1..=2, Some(2)),
+            (0..=1, Some(1)),
+            (1..=1, Some(1)),
+            (2..=2, Some(2)),
+            (2..=7, Some(2)),
+            (0..=0, None),
+            (3..=4, None),
+        ] {
+            assert_eq!(version_for(&spoken), version, "{spoken:?}");
+        }
+    }
+
+    /// Coordinator trap 20: what a leader of either version reads in the frame. Only version 2 says by which rule; at
+    /// version 1 the marker of a version 2 transaction has its raised epoch and no version, so the older rule judges it.
+    /// Covers: coordinator trap 20
+    #[test]
+    fn what_a_leader_reads() {
+        for transaction_version in [TransactionVersion::V0, TransactionVersion::V2] {
+            for version in [1, 2] {
+                let owed = owed(transaction_version);
+                let sent = request(&owed, owed.partitions.iter(), CoordinatorEpoch(9), version);
+                let frame = encode_request(1, Some("broker"), version, &sent).into_bytes();
+                let mut reader = Reader::new(frame);
+                let header = RequestHeader::decode(&mut reader).unwrap();
+                assert_eq!(header.api_key(), Some(ApiKey::WriteTxnMarkers));
+                let body = RequestBody::decode(ApiKey::WriteTxnMarkers, header.api_version, &mut reader);
+                let Ok(RequestBody::WriteTxnMarkers(read)) = body else { panic!("{body:?}") };
+                assert_eq!(read, sent, "a field that the version lacks was filled");
+                let level = if version == 1 { 0 } else { transaction_version.level() as i8 };
+                let appends: Vec<_> = marker_appends(&read).collect();
+                let names: Vec<_> = appends.iter().map(|(name, _)| name.clone()).collect();
+                assert_eq!(names, owed.partitions);
+                for (_, append) in appends {
+                    assert_eq!(append.transaction_version, Some(level), "{transaction_version:?}, {version}");
+                    assert_eq!(
+                        (append.producer_id, append.producer_epoch),
+                        (ProducerId(7), ProducerEpoch(3))
+                    );
+                    assert_eq!(append.coordinator_epoch, CoordinatorEpoch(9));
+                    assert_eq!(append.result, TransactionResult::Abort);
+                }
+            }
+        }
     }
 }

@@ -1,73 +1,43 @@
-//! Whether a request of an older client may have been under way since an earlier transaction (KAFKA-17754).
+//! Detects requests of older clients that may have been delayed since an earlier transaction (KAFKA-17754).
 
-use std::sync::{Mutex, MutexGuard};
-
+use fencepost_engine::{ConnectionId, Lock};
 use fencepost_transaction::{Arrival, Arrivals, ConnectionNumber, ProducerName, Step};
-use fencepost_types::ProducerId;
 
-use crate::Broker;
-use crate::connection::Connection;
-
-/// So many locks share the producers: batches of different ones seldom meet.
+/// The number of locks that the producers are spread over, so that batches of different producers rarely contend.
 const STRIPES: usize = 64;
 
-/// The order in which requests of producers below version 2 have come, by their ids, which are handed out one after the
-/// other. Leaves among the locks.
-pub(crate) struct RequestOrder([Mutex<Arrivals>; STRIPES]);
+/// The order in which the requests of producers below transaction version 2 have arrived.
+pub(super) struct RequestOrder([Lock<Arrivals>; STRIPES]);
 
 impl Default for RequestOrder {
     fn default() -> Self {
-        Self(std::array::from_fn(|_| Mutex::default()))
+        Self(std::array::from_fn(|_| Lock::default()))
     }
 }
 
 impl RequestOrder {
-    fn lock(&self, producer_id: ProducerId) -> MutexGuard<'_, Arrivals> {
-        let stripe = producer_id.0 as u64 % STRIPES as u64;
-        self.0[stripe as usize].lock().expect("no holder of this lock panics")
-    }
-}
-
-impl Broker {
-    /// Whether a request of a producer below version 2 comes on a connection that the producer has left for a newer one:
-    /// then it has to come again. A pair that is not in force is left to the coordinator, which refuses it.
-    ///
-    /// Switched off by `transaction.partition.verification.enable`, as all that looks after older clients.
-    pub(crate) fn is_doubtful(
+    /// Records a request, and returns whether it came on a connection that its producer has left for a newer one.
+    /// `is_current` says whether the producer id and epoch are the coordinator's; if not, the coordinator rejects the request
+    /// anyway.
+    pub(super) fn is_doubtful(
         &self,
-        connection: &Connection,
+        connection: ConnectionId,
         producer: ProducerName<'_>,
         step: &Step,
+        is_current: impl FnOnce() -> bool,
     ) -> bool {
-        if !self.verifies_transactions() {
-            return false;
-        }
-        let number = ConnectionNumber(connection.id.0);
-        let order = &self.transactions.order;
-        let known = order.lock(producer.producer_id).arrive(producer, number, step);
-        match known {
+        let number = ConnectionNumber(connection.0);
+        let stripe = &self.0[(producer.producer_id.0 as u64 % STRIPES as u64) as usize];
+        let arrival = stripe.lock().arrive(producer, number, step);
+        match arrival {
             Some(Arrival::InOrder) => false,
-            Some(Arrival::Doubtful) => {
-                let is_in_force = self.is_in_force(producer);
-                if is_in_force {
-                    tracing::debug!(peer = connection.client_host, ?producer, ?step, "told to come again");
-                }
-                is_in_force
-            }
+            Some(Arrival::Doubtful) => is_current(),
             None => {
-                if self.is_in_force(producer) {
-                    order.lock(producer.producer_id).begin(producer, number, step);
+                if is_current() {
+                    stripe.lock().begin(producer, number, step);
                 }
                 false
             }
         }
-    }
-
-    fn is_in_force(&self, producer: ProducerName<'_>) -> bool {
-        let Ok(cell) = self.transactions.cell_for(producer.transactional_id) else { return false };
-        let pair = cell.read(|shard| {
-            shard.get(producer.transactional_id).map(|txn| (txn.producer_id, txn.producer_epoch))
-        });
-        pair == Some((producer.producer_id, producer.producer_epoch))
     }
 }

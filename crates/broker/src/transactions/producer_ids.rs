@@ -1,100 +1,88 @@
-//! Producer ids, handed out from blocks of the controller.
+//! Producer ids, handed out from blocks that the controller allocates.
 //!
-//! Differs from Kafka: no prefetched second block. The embedded controller is in the same process, so a block is one
-//! append away; those who come meanwhile wait for it instead of being sent away.
+//! Differs from Kafka: no second block is prefetched. A block costs the embedded controller one append, so requests wait for
+//! it instead of being told to retry.
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use fencepost_metadata as metadata;
-use fencepost_types::ProducerId;
+use fencepost_engine::{Cx, Lock};
+use fencepost_types::{ErrorCode, ProducerId};
 
-use crate::Broker;
-use crate::cx::Cx;
+use crate::cluster::controller::ControllerClient;
+use crate::cluster::controller::asks::AllocateProducerIds;
 
-/// Gets a producer id; `None` when no block could be had.
-pub(crate) type TakeProducerId = Box<dyn FnOnce(&Arc<Broker>, &mut Cx, Option<ProducerId>) + Send>;
-
-/// Requests that may wait for a block; the next one gets none.
+/// The most requests that wait for a block.
 const WAITING_MAX: usize = 10_000;
+/// What a request gets if there is no id for it now. Every client retries it.
+const NO_ID: ErrorCode = ErrorCode::CoordinatorLoadInProgress;
 
-/// The current block, and who waits for the next one.
-#[derive(Default)]
+/// The current block, and the requests that wait for the next.
 pub(crate) struct ProducerIds {
-    state: Mutex<State>,
+    controller: Arc<dyn ControllerClient>,
+    state: Lock<State>,
 }
 
 #[derive(Default)]
 struct State {
     block: Range<i64>,
-    waiting: VecDeque<TakeProducerId>,
-    is_asking: bool,
+    /// An allocation is under way exactly while this is not empty.
+    waiting: VecDeque<Box<dyn FnOnce(&mut Cx, Result<ProducerId, ErrorCode>) + Send>>,
 }
 
 impl ProducerIds {
-    /// Hands one id to `take`, at once or when the controller has given a new block.
-    pub(crate) fn take(&self, broker: &Arc<Broker>, cx: &mut Cx, take: TakeProducerId) {
-        let mut state = self.state.lock().expect("no holder of this lock panics");
-        if let Some(id) = state.block.next() {
+    pub(super) fn new(controller: Arc<dyn ControllerClient>) -> Arc<Self> {
+        Arc::new(Self { controller, state: Lock::default() })
+    }
+
+    /// Passes one id to `then`, at once or when the next block arrives.
+    pub(crate) fn take(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        then: impl FnOnce(&mut Cx, Result<ProducerId, ErrorCode>) + Send + 'static,
+    ) {
+        let mut state = self.state.lock();
+        let id = state.block.next().map(ProducerId);
+        if id.is_some() || state.waiting.len() >= WAITING_MAX {
             drop(state);
-            take(broker, cx, Some(ProducerId(id)));
-            return;
+            return then(cx, id.ok_or(NO_ID));
         }
-        if state.waiting.len() >= WAITING_MAX {
+        state.waiting.push_back(Box::new(then));
+        if state.waiting.len() == 1 {
             drop(state);
-            take(broker, cx, None);
-            return;
+            self.allocate(cx);
         }
-        state.waiting.push_back(take);
-        let asks = !std::mem::replace(&mut state.is_asking, true);
+    }
+
+    /// Drops the waiting requests without a reply.
+    pub(crate) fn clear(&self) {
+        self.state.lock().waiting.clear();
+    }
+
+    fn allocate(self: &Arc<Self>, cx: &mut Cx) {
+        let ids = Arc::clone(self);
+        self.controller.call(cx, AllocateProducerIds, move |cx, block| {
+            let block =
+                block.inspect_err(|error| tracing::warn!(code = %error.code(), "no block of producer ids"));
+            ids.serve(cx, block.unwrap_or(0..0));
+        });
+    }
+
+    /// Serves the waiting requests in order from `block`, and allocates another if it runs out. An empty block fails them all.
+    fn serve(self: &Arc<Self>, cx: &mut Cx, mut block: Range<i64>) {
+        let mut state = self.state.lock();
+        let count = if block.is_empty() { usize::MAX } else { (block.end - block.start) as usize };
+        let count = count.min(state.waiting.len());
+        let served: Vec<_> = state.waiting.drain(..count).map(|then| (then, block.next())).collect();
+        state.block = block;
+        let needs_more = !state.waiting.is_empty();
         drop(state);
-        if asks {
-            ask(broker, cx);
+        if needs_more {
+            self.allocate(cx);
+        }
+        for (then, id) in served {
+            then(cx, id.map(ProducerId).ok_or(NO_ID));
         }
     }
-
-    /// Serves who waits, in the order of coming. If there are more than the block holds, the next one is asked for; if
-    /// there was none to be had, nobody gets anything.
-    fn got_block(&self, broker: &Arc<Broker>, cx: &mut Cx, block: Range<i64>) {
-        let (served, asks) = {
-            let mut state = self.state.lock().expect("no holder of this lock panics");
-            let failed = block.is_empty();
-            state.block = block;
-            let mut served = Vec::new();
-            while !state.waiting.is_empty() {
-                let id = state.block.next();
-                if id.is_none() && !failed {
-                    break;
-                }
-                served.extend(state.waiting.pop_front().map(|take| (take, id.map(ProducerId))));
-            }
-            state.is_asking = !state.waiting.is_empty();
-            (served, state.is_asking)
-        };
-        if asks {
-            ask(broker, cx);
-        }
-        for (take, id) in served {
-            take(broker, cx, id);
-        }
-    }
-}
-
-fn ask(broker: &Arc<Broker>, cx: &mut Cx) {
-    broker.ask_controller(
-        cx,
-        metadata::Request::AllocateProducerIds,
-        Box::new(|broker, cx, answer| {
-            let block = match answer {
-                Ok(metadata::Reply::ProducerIds { first, count }) => first.0..first.0 + i64::from(count),
-                Ok(other) => unreachable!("the controller answered AllocateProducerIds with {other:?}"),
-                Err(error) => {
-                    tracing::warn!(code = %error.code(), "no block of producer ids");
-                    0..0
-                }
-            };
-            broker.producer_ids.got_block(broker, cx, block);
-        }),
-    );
 }

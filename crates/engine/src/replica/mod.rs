@@ -28,7 +28,9 @@ use fencepost_records::{Batch, ValidatedBatch};
 use fencepost_storage::{
     AppendError, AppendOutcome, FlushScope, FlushTicket, Log, LogConfig, MarkerAppend, Shortage, StorageError,
 };
-use fencepost_types::{ErrorCode, LeaderEpoch, Offset, ProducerId, TopicPartition, Uuid};
+use fencepost_types::{
+    ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid,
+};
 
 use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
@@ -148,6 +150,31 @@ impl Replica {
     /// The offset below which records are acknowledged.
     pub fn high_watermark(&self) -> Offset {
         self.state.lock().log.high_watermark()
+    }
+
+    /// The first half of a transactional append. Returns a guard if the coordinator must first add (`adds`) or verify this
+    /// partition; the append then presents the guard. `None`: the transaction is already open here, or verification is off.
+    ///
+    /// Errors: this replica is not the leader, or the producer is fenced.
+    ///
+    /// Source: KIP-890, producer-state §6.
+    pub fn start_verification(
+        &self,
+        cx: &Cx,
+        producer_id: ProducerId,
+        producer_epoch: ProducerEpoch,
+        base_sequence: Sequence,
+        adds: bool,
+    ) -> Result<Option<VerificationGuard>, ErrorCode> {
+        let mut state = self.state.lock();
+        if !adds && !state.config.verifies_transactions {
+            return Ok(None);
+        }
+        state.tenure()?;
+        let producers = state.log.producer_states_mut();
+        let started =
+            producers.start_verification(cx.now.wall, producer_id, producer_epoch, base_sequence, adds);
+        started.map_err(|refusal| refusal.code())
     }
 
     /// Appends a produced batch.

@@ -121,6 +121,11 @@ impl Replica {
 }
 
 impl ReplicaState {
+    /// See [`Replica::tenure`].
+    pub fn tenure(&self) -> Result<Tenure, ErrorCode> {
+        self.role.tenure()
+    }
+
     pub(super) fn take_offline(&mut self, cx: &mut Cx, code: ErrorCode) {
         self.role = Role::Offline(code);
         self.end_waits(cx, code);

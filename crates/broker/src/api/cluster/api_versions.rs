@@ -1,14 +1,13 @@
 //! ApiVersions: what this broker can do, and the features of the cluster.
 
-use std::sync::Arc;
-
+use fencepost_engine::Cx;
 use fencepost_metadata::features;
 use fencepost_protocol::ApiKey;
 use fencepost_protocol::messages::api_versions_response::{ApiKeys, FinalizedFeatures, SupportedFeatures};
 use fencepost_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use fencepost_types::ErrorCode;
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 
 /// From this version on the client says who it is.
@@ -19,19 +18,19 @@ const LEVEL_0_FROM: i16 = 4;
 const EXPECTED_NODE_FROM: i16 = 5;
 
 /// Answers with the versions of every API that is served, and the features.
-pub(crate) fn api_versions(broker: &Arc<Broker>, exchange: Exchange, request: ApiVersionsRequest) {
+pub(crate) fn api_versions(node: &Node, _: &mut Cx, exchange: Exchange, request: ApiVersionsRequest) {
     let version = exchange.version();
-    if let Err(code) = check(broker, version, &request) {
-        return exchange.reply(ApiVersionsResponse { error_code: code.code(), ..no_features() });
+    if let Err(code) = check(node, version, &request) {
+        return exchange.respond(ApiVersionsResponse { error_code: code.code(), ..no_features() });
     }
-    let image = broker.image();
+    let image = node.cluster.image();
     let shown = |name: &str, lowest: i16| version >= LEVEL_0_FROM || (lowest > 0 && !name.is_empty());
     // Only what can be finalized: what a registration claims beyond that would be offered in vain.
     let supported = features::SUPPORTED.iter().filter(|(name, range)| shown(name, range.min));
     let finalized = image.finalized_features().into_iter().filter(|(_, level)| *level > 0);
-    exchange.reply(ApiVersionsResponse {
-        api_keys: broker
-            .apis
+    exchange.respond(ApiVersionsResponse {
+        api_keys: node
+            .versions
             .advertised()
             .map(|(key, range)| row(key, *range.start(), *range.end()))
             .collect(),
@@ -56,9 +55,9 @@ pub(crate) fn api_versions(broker: &Arc<Broker>, exchange: Exchange, request: Ap
 
 /// A version that is not known here is answered in version 0, with the versions of this one API: the client then asks
 /// again (wire-apis §2, trap 2).
-pub(crate) fn unknown_version(broker: &Broker, exchange: Exchange) {
-    let range = broker.apis.advertised_versions(ApiKey::ApiVersions);
-    exchange.reply_in_version(
+pub(crate) fn unknown_version(node: &Node, exchange: Exchange) {
+    let range = node.versions.advertised_range(ApiKey::ApiVersions);
+    exchange.respond_in_version(
         0,
         ApiVersionsResponse {
             error_code: ErrorCode::UnsupportedVersion.code(),
@@ -77,7 +76,7 @@ fn no_features() -> ApiVersionsResponse {
     ApiVersionsResponse { finalized_features_epoch: -1, ..Default::default() }
 }
 
-fn check(broker: &Broker, version: i16, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
+fn check(node: &Node, version: i16, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
     if version >= SOFTWARE_NAME_FROM
         && !(is_software_name(&request.client_software_name)
             && is_software_name(&request.client_software_version))
@@ -90,7 +89,7 @@ fn check(broker: &Broker, version: i16, request: &ApiVersionsRequest) -> Result<
     match (&request.cluster_id, request.node_id) {
         (None, -1) => Ok(()),
         (Some(cluster_id), node_id) if node_id != -1 => {
-            let is_us = *cluster_id == broker.cluster_id && node_id == broker.node_id.0;
+            let is_us = *cluster_id == node.cluster.cluster_id && node_id == node.cluster.node_id.0;
             if is_us { Ok(()) } else { Err(ErrorCode::RebootstrapRequired) }
         }
         (None | Some(_), _) => Err(ErrorCode::InvalidRequest),

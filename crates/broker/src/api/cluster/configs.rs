@@ -1,12 +1,12 @@
 //! Configurations: DescribeConfigs, AlterConfigs, IncrementalAlterConfigs, ListConfigResources.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use fencepost_config::{ConfigResource, ResourceType};
+use fencepost_engine::Cx;
 use fencepost_metadata::controller::{AlterConfigs, AlterMode, ConfigChange, ConfigChanges};
 use fencepost_metadata::describe::{SynonymEntry, describe};
-use fencepost_metadata::{ConfigEntry, Image, Reply, Request};
+use fencepost_metadata::{ConfigEntry, Image};
 use fencepost_protocol::messages::describe_configs_response::{Configs, Results, Synonyms};
 use fencepost_protocol::messages::list_config_resources_response::ConfigResources;
 use fencepost_protocol::messages::{
@@ -16,10 +16,9 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::ErrorCode;
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
-use crate::api::fault::{Fault, ask_controller, code_and_message};
-use crate::cx::Cx;
+use crate::api::fault::{Fault, call_controller, code_and_message};
 
 /// Resources that one request may describe: an answer is many times larger than what asks for it.
 const RESOURCES_DESCRIBED_MAX: usize = 20_000;
@@ -27,19 +26,19 @@ const RESOURCES_DESCRIBED_MAX: usize = 20_000;
 /// Answers each resource in order, once.
 ///
 /// Source: KIP-133, KIP-226, KIP-569.
-pub(crate) fn describe_configs(broker: &Arc<Broker>, exchange: Exchange, request: DescribeConfigsRequest) {
-    let (statics, image) = (broker.statics(), broker.image());
+pub(crate) fn describe_configs(node: &Node, _: &mut Cx, exchange: Exchange, request: DescribeConfigsRequest) {
+    let (statics, image) = (node.cluster.statics(), node.cluster.image());
     let shown = Shown { synonyms: request.include_synonyms, documentation: request.include_documentation };
     let mut seen = BTreeSet::new();
     let mut results = Vec::new();
-    for asked in request.resources {
-        let resource = ConfigResource::new(ResourceType(asked.resource_type), asked.resource_name);
+    for requested in request.resources {
+        let resource = ConfigResource::new(ResourceType(requested.resource_type), requested.resource_name);
         if !seen.insert(resource.clone()) {
             continue;
         }
         let described = if results.len() < RESOURCES_DESCRIBED_MAX {
-            let keys = asked.configuration_keys.as_deref();
-            describe(&image, broker.view(&statics, &image), &resource, keys)
+            let keys = requested.configuration_keys.as_deref();
+            describe(&image, node.cluster.config_view(&statics, &image), &resource, keys)
                 .map_err(|refusal| Fault::of(&refusal))
         } else {
             let message = format!("One request may describe at most {RESOURCES_DESCRIBED_MAX} resources.");
@@ -47,7 +46,7 @@ pub(crate) fn describe_configs(broker: &Arc<Broker>, exchange: Exchange, request
         };
         results.push(row(resource, described, shown));
     }
-    exchange.reply(DescribeConfigsResponse { results, ..Default::default() });
+    exchange.respond(DescribeConfigsResponse { results, ..Default::default() });
 }
 
 /// What is told about a key beside its value.
@@ -94,16 +93,11 @@ fn synonym(synonym: SynonymEntry) -> Synonyms {
 /// AlterConfigs, the older form: what a request does not name goes back to its default.
 ///
 /// Source: KIP-133.
-pub(crate) fn alter_configs(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    exchange: Exchange,
-    request: AlterConfigsRequest,
-) {
+pub(crate) fn alter_configs(node: &Node, cx: &mut Cx, exchange: Exchange, request: AlterConfigsRequest) {
     use alter_configs_response::Responses;
-    let resources = request.resources.into_iter().map(|asked| ConfigChanges {
-        resource: ConfigResource::new(ResourceType(asked.resource_type), asked.resource_name),
-        changes: asked
+    let resources = request.resources.into_iter().map(|requested| ConfigChanges {
+        resource: ConfigResource::new(ResourceType(requested.resource_type), requested.resource_name),
+        changes: requested
             .configs
             .into_iter()
             .map(|config| ConfigChange {
@@ -118,14 +112,14 @@ pub(crate) fn alter_configs(
         mode: AlterMode::ReplaceAll,
         validate_only: request.validate_only,
     };
-    alter(broker, cx, request, move |rows| {
+    alter(node, cx, request, move |rows| {
         let responses = rows.into_iter().map(|row| Responses {
             error_code: row.error_code,
             error_message: row.error_message,
             resource_type: row.resource.kind.0,
             resource_name: row.resource.name,
         });
-        exchange.reply(AlterConfigsResponse { responses: responses.collect(), ..Default::default() });
+        exchange.respond(AlterConfigsResponse { responses: responses.collect(), ..Default::default() });
     });
 }
 
@@ -133,15 +127,15 @@ pub(crate) fn alter_configs(
 ///
 /// Source: KIP-339.
 pub(crate) fn incremental_alter_configs(
-    broker: &Arc<Broker>,
+    node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
     request: IncrementalAlterConfigsRequest,
 ) {
     use incremental_alter_configs_response::Responses;
-    let resources = request.resources.into_iter().map(|asked| ConfigChanges {
-        resource: ConfigResource::new(ResourceType(asked.resource_type), asked.resource_name),
-        changes: asked
+    let resources = request.resources.into_iter().map(|requested| ConfigChanges {
+        resource: ConfigResource::new(ResourceType(requested.resource_type), requested.resource_name),
+        changes: requested
             .configs
             .into_iter()
             .map(|config| ConfigChange {
@@ -156,15 +150,17 @@ pub(crate) fn incremental_alter_configs(
         mode: AlterMode::Incremental,
         validate_only: request.validate_only,
     };
-    alter(broker, cx, request, move |rows| {
+    alter(node, cx, request, move |rows| {
         let responses = rows.into_iter().map(|row| Responses {
             error_code: row.error_code,
             error_message: row.error_message,
             resource_type: row.resource.kind.0,
             resource_name: row.resource.name,
         });
-        exchange
-            .reply(IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() });
+        exchange.respond(IncrementalAlterConfigsResponse {
+            responses: responses.collect(),
+            ..Default::default()
+        });
     });
 }
 
@@ -175,21 +171,15 @@ struct Altered {
     error_message: Option<String>,
 }
 
-fn alter(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    request: AlterConfigs,
-    then: impl FnOnce(Vec<Altered>) + Send + 'static,
-) {
+fn alter(node: &Node, cx: &mut Cx, request: AlterConfigs, then: impl FnOnce(Vec<Altered>) + Send + 'static) {
     let named: Vec<ConfigResource> =
         request.resources.iter().map(|changes| changes.resource.clone()).collect();
-    ask_controller(broker, cx, Request::AlterConfigs(request), move |_, _, reply| {
+    call_controller(node, cx, request, move |_, reply| {
         let results: Vec<(ConfigResource, Result<(), Fault>)> = match reply {
-            Ok(Reply::AlterConfigs(results)) => results
+            Ok(results) => results
                 .into_iter()
                 .map(|(resource, result)| (resource, result.map_err(|refusal| Fault::of(&refusal))))
                 .collect(),
-            Ok(other) => unreachable!("AlterConfigs was answered {other:?}"),
             Err(fault) => named.into_iter().map(|resource| (resource, Err(fault.clone()))).collect(),
         };
         let rows = results.into_iter().map(|(resource, result)| {
@@ -215,7 +205,8 @@ const LISTED_KINDS: [ResourceType; 5] = [
 ///
 /// Source: KIP-1142.
 pub(crate) fn list_config_resources(
-    broker: &Arc<Broker>,
+    node: &Node,
+    _: &mut Cx,
     exchange: Exchange,
     request: ListConfigResourcesRequest,
 ) {
@@ -224,28 +215,28 @@ pub(crate) fn list_config_resources(
         Ok(kinds) => (kinds, ErrorCode::None),
         Err(code) => (BTreeSet::new(), code),
     };
-    let image = broker.image();
+    let image = node.cluster.image();
     let found = kinds.into_iter().flat_map(|kind| {
         let names = resource_names(&image, kind).into_iter();
         names.map(move |resource_name| ConfigResources { resource_name, resource_type: kind.0 })
     });
-    exchange.reply(ListConfigResourcesResponse {
+    exchange.respond(ListConfigResourcesResponse {
         error_code: code.code(),
         config_resources: found.collect(),
         ..Default::default()
     });
 }
 
-fn kinds(version: i16, asked: &[i8]) -> Result<BTreeSet<ResourceType>, ErrorCode> {
+fn kinds(version: i16, requested: &[i8]) -> Result<BTreeSet<ResourceType>, ErrorCode> {
     if version < KINDS_FROM {
         return Ok(BTreeSet::from([ResourceType::CLIENT_METRICS]));
     }
-    if asked.is_empty() {
+    if requested.is_empty() {
         return Ok(LISTED_KINDS.into());
     }
-    let asked: BTreeSet<ResourceType> = asked.iter().copied().map(ResourceType).collect();
-    if asked.iter().all(|kind| LISTED_KINDS.contains(kind)) {
-        Ok(asked)
+    let requested: BTreeSet<ResourceType> = requested.iter().copied().map(ResourceType).collect();
+    if requested.iter().all(|kind| LISTED_KINDS.contains(kind)) {
+        Ok(requested)
     } else {
         Err(ErrorCode::UnsupportedVersion)
     }

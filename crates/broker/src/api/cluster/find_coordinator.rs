@@ -1,12 +1,11 @@
-//! FindCoordinator: which broker coordinates a group or a transactional id. Alone, that is always this one.
+//! FindCoordinator: which broker coordinates a group or a transactional id. That is the leader of its partition.
 
-use std::sync::Arc;
-
+use fencepost_engine::{Cx, ShardHost, Shards};
 use fencepost_protocol::messages::find_coordinator_response::Coordinators;
 use fencepost_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
-use fencepost_types::ErrorCode;
+use fencepost_types::{BrokerId, ErrorCode};
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::repeats::without_repeats;
 
@@ -23,7 +22,8 @@ const NO_ERROR: &str = "NONE";
 
 /// Answers each key in order, a few repeats included. An unknown kind of key is refused for each.
 pub(crate) fn find_coordinator(
-    broker: &Arc<Broker>,
+    node: &Node,
+    _: &mut Cx,
     exchange: Exchange,
     mut request: FindCoordinatorRequest,
 ) {
@@ -32,12 +32,12 @@ pub(crate) fn find_coordinator(
     if version >= BATCH_FROM {
         without_repeats(&mut request.coordinator_keys);
         let keys = request.coordinator_keys.into_iter();
-        let coordinators = keys.map(|key| find(broker, &exchange, key_type, key)).collect();
-        return exchange.reply(FindCoordinatorResponse { coordinators, ..Default::default() });
+        let coordinators = keys.map(|key| find(node, &exchange, key_type, key)).collect();
+        return exchange.respond(FindCoordinatorResponse { coordinators, ..Default::default() });
     }
-    let found = find(broker, &exchange, key_type, request.key);
+    let found = find(node, &exchange, key_type, request.key);
     let error_message = if found.error_code == 0 { Some(NO_ERROR.to_owned()) } else { found.error_message };
-    exchange.reply(FindCoordinatorResponse {
+    exchange.respond(FindCoordinatorResponse {
         error_code: found.error_code,
         error_message,
         node_id: found.node_id,
@@ -47,29 +47,23 @@ pub(crate) fn find_coordinator(
     });
 }
 
-fn find(broker: &Arc<Broker>, exchange: &Exchange, key_type: i8, key: String) -> Coordinators {
-    let found = match key_type {
-        KEY_TYPE_GROUP => broker.groups.cell_for(&key).map(|_| ()),
-        KEY_TYPE_TRANSACTION => broker.transactions.cell_for(&key).map(|_| ()),
+fn find(node: &Node, exchange: &Exchange, key_type: i8, key: String) -> Coordinators {
+    let leader = match key_type {
+        KEY_TYPE_GROUP => coordinator_of(node, &node.groups, &key),
+        KEY_TYPE_TRANSACTION => coordinator_of(node, &node.transactions, &key),
         _ => Err(ErrorCode::InvalidRequest),
     };
-    // Each is ours, but for one whose log is damaged: nobody leads that.
-    let found = found.map_err(|code| match code {
-        ErrorCode::NotCoordinator => ErrorCode::CoordinatorNotAvailable,
-        code => code,
-    });
-    match found {
-        Ok(()) => {
-            let listener = &exchange.connection.listener;
-            Coordinators {
-                key,
-                node_id: broker.node_id.0,
-                host: listener.host.clone(),
-                port: i32::from(listener.port),
-                error_code: 0,
-                error_message: Some(String::new()),
-            }
-        }
+    let address =
+        |id| node.cluster.address_of(id, exchange.listener()).ok_or(ErrorCode::CoordinatorNotAvailable);
+    match leader.and_then(address) {
+        Ok(address) => Coordinators {
+            key,
+            node_id: address.id,
+            host: address.host,
+            port: address.port,
+            error_code: 0,
+            error_message: Some(String::new()),
+        },
         Err(code) => {
             // Kafka says nothing about the keys of share groups, which it takes from version 4 on.
             let is_told = key_type != KEY_TYPE_SHARE || exchange.version() < BATCH_FROM;
@@ -83,4 +77,12 @@ fn find(broker: &Arc<Broker>, exchange: &Exchange, key_type: i8, key: String) ->
             }
         }
     }
+}
+
+fn coordinator_of<H: ShardHost>(node: &Node, shards: &Shards<H>, key: &str) -> Result<BrokerId, ErrorCode> {
+    let name = shards.partition_for(key)?;
+    // The metadata also names this broker as the leader of a damaged log, which has no shard.
+    let serves =
+        |leader: &BrokerId| *leader != node.cluster.node_id || shards.cell_at(name.partition).is_ok();
+    node.cluster.leader_of(&name).filter(serves).ok_or(ErrorCode::CoordinatorNotAvailable)
 }

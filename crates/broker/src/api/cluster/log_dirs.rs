@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use fencepost_engine::{Cx, Replica};
 use fencepost_protocol::messages::describe_log_dirs_response::{Partitions, Results, Topics};
 use fencepost_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
     alter_replica_log_dirs_response, describe_log_dirs_request,
 };
-use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
+use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition};
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
-use crate::partition::Partition;
 
 /// Bytes that are not known.
 const BYTES_UNKNOWN: i64 = -1;
@@ -20,12 +20,17 @@ const BYTES_UNKNOWN: i64 = -1;
 /// What lies in the log directory: partitions with their sizes, and the space that is left.
 ///
 /// Source: KIP-113, KIP-827, KIP-1066.
-pub(crate) fn describe_log_dirs(broker: &Arc<Broker>, exchange: Exchange, request: DescribeLogDirsRequest) {
-    let partitions = match request.topics {
-        None => broker.partitions.all(),
-        Some(topics) => named(broker, topics),
+pub(crate) fn describe_log_dirs(
+    node: &Node,
+    _: &mut Cx,
+    exchange: Exchange,
+    request: DescribeLogDirsRequest,
+) {
+    let replicas = match request.topics {
+        None => node.replicas.all(),
+        Some(topics) => named(node, topics),
     };
-    let space = broker.disk.space();
+    let space = node.replicas.log_dir.disk().space();
     let (total_bytes, usable_bytes) = match &space {
         Ok(Some(space)) => (bytes(space.total_bytes), bytes(space.usable_bytes)),
         Ok(None) | Err(_) => (BYTES_UNKNOWN, BYTES_UNKNOWN),
@@ -35,13 +40,13 @@ pub(crate) fn describe_log_dirs(broker: &Arc<Broker>, exchange: Exchange, reques
     }
     let result = Results {
         error_code: 0,
-        log_dir: broker.settings.log_dir_path.clone(),
-        topics: sizes(&partitions),
+        log_dir: node.log_dir_path.clone(),
+        topics: sizes(&replicas),
         total_bytes,
         usable_bytes,
-        is_cordoned: is_cordoned(broker),
+        is_cordoned: is_cordoned(node),
     };
-    exchange.reply(DescribeLogDirsResponse { results: vec![result], ..Default::default() });
+    exchange.respond(DescribeLogDirsResponse { results: vec![result], ..Default::default() });
 }
 
 fn bytes(bytes: u64) -> i64 {
@@ -49,7 +54,7 @@ fn bytes(bytes: u64) -> i64 {
 }
 
 /// The hosted ones of the partitions asked for, each once.
-fn named(broker: &Broker, topics: Vec<describe_log_dirs_request::Topics>) -> Vec<Arc<Partition>> {
+fn named(node: &Node, topics: Vec<describe_log_dirs_request::Topics>) -> Vec<Arc<Replica>> {
     let names: BTreeSet<TopicPartition> = topics
         .into_iter()
         .flat_map(|topic| {
@@ -59,53 +64,54 @@ fn named(broker: &Broker, topics: Vec<describe_log_dirs_request::Topics>) -> Vec
                 .map(move |index| TopicPartition { topic: name.clone(), partition: PartitionIndex(index) })
         })
         .collect();
-    names.iter().filter_map(|name| broker.partitions.get(name)).collect()
+    names.iter().filter_map(|name| node.replicas.get(name)).collect()
 }
 
 /// A partition that is being deleted is left out.
-fn sizes(partitions: &[Arc<Partition>]) -> Vec<Topics> {
+fn sizes(replicas: &[Arc<Replica>]) -> Vec<Topics> {
     let mut topics: Vec<Topics> = Vec::new();
-    for partition in partitions {
-        let Ok(size_bytes) = partition.with(|state| state.log.size_bytes()) else { continue };
+    for replica in replicas {
+        let Ok(size_bytes) = replica.with(|state| state.log.size_bytes()) else { continue };
         let row = Partitions {
-            partition_index: partition.name.partition.0,
+            partition_index: replica.name.partition.0,
             partition_size: bytes(size_bytes),
             // A leader lags behind nobody, and there is no second directory to move to.
             offset_lag: 0,
             is_future_key: false,
         };
         match topics.last_mut() {
-            Some(topic) if *topic.name == *partition.name.topic => topic.partitions.push(row),
+            Some(topic) if *topic.name == *replica.name.topic => topic.partitions.push(row),
             Some(_) | None => {
-                topics.push(Topics { name: partition.name.topic.to_string(), partitions: vec![row] });
+                topics.push(Topics { name: replica.name.topic.to_string(), partitions: vec![row] });
             }
         }
     }
     topics
 }
 
-fn is_cordoned(broker: &Broker) -> bool {
-    let image = broker.image();
-    let registered = image.broker(broker.node_id);
-    registered.is_some_and(|registered| registered.cordoned_directories.contains(&broker.directory_id))
+fn is_cordoned(node: &Node) -> bool {
+    let image = node.cluster.image();
+    let registered = image.broker(node.cluster.node_id);
+    registered.is_some_and(|registered| registered.cordoned_directories.contains(&node.cluster.directory_id))
 }
 
 /// Moves replicas between log directories: there is one, so either they are there already or it is another's.
 ///
 /// Source: KIP-113.
 pub(crate) fn alter_replica_log_dirs(
-    broker: &Arc<Broker>,
+    node: &Node,
+    _: &mut Cx,
     exchange: Exchange,
     request: AlterReplicaLogDirsRequest,
 ) {
     use alter_replica_log_dirs_response::{Partitions, Results};
     let mut topics: BTreeMap<String, Vec<Partitions>> = BTreeMap::new();
     for dir in request.dirs {
-        let is_ours = dir.path == broker.settings.log_dir_path;
+        let is_ours = dir.path == node.log_dir_path;
         for topic in dir.topics {
             let rows = topic.partitions.iter().map(|index| {
                 let moved = if is_ours {
-                    broker.resolve(false, &topic.name, Uuid::ZERO, PartitionIndex(*index)).map(|_| ())
+                    node.replica_by_name(&topic.name, PartitionIndex(*index)).map(|_| ())
                 } else {
                     Err(ErrorCode::LogDirNotFound)
                 };
@@ -119,5 +125,5 @@ pub(crate) fn alter_replica_log_dirs(
         }
     }
     let results = topics.into_iter().map(|(topic_name, partitions)| Results { topic_name, partitions });
-    exchange.reply(AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() });
+    exchange.respond(AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() });
 }

@@ -2,9 +2,7 @@
 //!
 //! One node is its own quorum, written down in its settings: `kraft.version` is 0, no voter comes or goes.
 
-use std::sync::Arc;
-
-use fencepost_metadata::{Reply, Request};
+use fencepost_engine::Cx;
 use fencepost_protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
     UnregisterBrokerRequest, UnregisterBrokerResponse, UnregisterControllerRequest,
@@ -12,13 +10,11 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::{BrokerId, ErrorCode, Uuid};
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
-use crate::api::fault::{Fault, ask_controller};
-use crate::cx::Cx;
-
-/// The listener of controllers, by which a new voter would be reached.
-const CONTROLLER_LISTENER: &str = "CONTROLLER";
+use crate::api::fault::{Fault, call_controller};
+use crate::cluster::controller::asks::UnregisterBroker;
+use crate::cluster::listeners::CONTROLLER_LISTENER;
 
 /// Forgets a broker that will not come back.
 ///
@@ -26,20 +22,19 @@ const CONTROLLER_LISTENER: &str = "CONTROLLER";
 ///
 /// Source: KIP-746; Kafka ClusterControlManager.unregisterBroker.
 pub(crate) fn unregister_broker(
-    broker: &Arc<Broker>,
+    node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
     request: UnregisterBrokerRequest,
 ) {
-    let unregister = Request::UnregisterBroker(BrokerId(request.broker_id));
-    ask_controller(broker, cx, unregister, move |_, _, reply| {
+    let unregister = UnregisterBroker(BrokerId(request.broker_id));
+    call_controller(node, cx, unregister, move |_, reply| {
         let (error_code, error_message) = match reply {
-            Ok(Reply::Done) => (ErrorCode::None, Some(String::new())),
-            Ok(other) => unreachable!("UnregisterBroker was answered {other:?}"),
+            Ok(()) => (ErrorCode::None, Some(String::new())),
             Err(fault) => (fault.code, fault.message),
         };
         let error_code = error_code.code();
-        exchange.reply(UnregisterBrokerResponse { error_code, error_message, ..Default::default() });
+        exchange.respond(UnregisterBrokerResponse { error_code, error_message, ..Default::default() });
     });
 }
 
@@ -47,18 +42,19 @@ pub(crate) fn unregister_broker(
 ///
 /// Source: Kafka ClusterControlManager.unregisterController.
 pub(crate) fn unregister_controller(
-    broker: &Broker,
+    node: &Node,
+    _: &mut Cx,
     exchange: Exchange,
     request: UnregisterControllerRequest,
 ) {
     let id = request.controller_id;
-    let (code, text) = if id == broker.node_id.0 {
+    let (code, text) = if id == node.cluster.node_id.0 {
         (ErrorCode::InvalidRequest, "Controller cannot unregister itself while it is active.".to_owned())
     } else {
         let text = format!("Controller ID {id} is not currently registered.");
         (ErrorCode::ControllerIdNotRegistered, text)
     };
-    exchange.reply(UnregisterControllerResponse {
+    exchange.respond(UnregisterControllerResponse {
         error_code: code.code(),
         error_message: Some(text),
         ..Default::default()
@@ -68,10 +64,10 @@ pub(crate) fn unregister_controller(
 /// Refuses.
 ///
 /// Source: KIP-853; Kafka KafkaRaftClient.handleAddVoterRequest and AddVoterHandler, in their order.
-pub(crate) fn add_voter(broker: &Broker, exchange: Exchange, request: AddRaftVoterRequest) {
+pub(crate) fn add_voter(node: &Node, _: &mut Cx, exchange: Exchange, request: AddRaftVoterRequest) {
     let valid = request.voter_id >= 0 && request.voter_directory_id != Uuid::ZERO;
     let is_reachable = request.listeners.iter().any(|listener| listener.name == CONTROLLER_LISTENER);
-    let fault = if let Some(fault) = foreign_cluster(broker, request.cluster_id.as_deref()) {
+    let fault = if let Some(fault) = foreign_cluster(node, request.cluster_id.as_deref()) {
         fault
     } else if !valid {
         Fault::new(ErrorCode::InvalidRequest, "Add voter request didn't include a valid voter")
@@ -83,7 +79,7 @@ pub(crate) fn add_voter(broker: &Broker, exchange: Exchange, request: AddRaftVot
     } else {
         unchangeable("adding")
     };
-    exchange.reply(AddRaftVoterResponse {
+    exchange.respond(AddRaftVoterResponse {
         error_code: fault.code.code(),
         error_message: fault.message,
         ..Default::default()
@@ -93,24 +89,24 @@ pub(crate) fn add_voter(broker: &Broker, exchange: Exchange, request: AddRaftVot
 /// Refuses.
 ///
 /// Source: KIP-853; Kafka KafkaRaftClient.handleRemoveVoterRequest and RemoveVoterHandler, in their order.
-pub(crate) fn remove_voter(broker: &Broker, exchange: Exchange, request: RemoveRaftVoterRequest) {
+pub(crate) fn remove_voter(node: &Node, _: &mut Cx, exchange: Exchange, request: RemoveRaftVoterRequest) {
     let valid = request.voter_id >= 0 && request.voter_directory_id != Uuid::ZERO;
-    let fault = if let Some(fault) = foreign_cluster(broker, request.cluster_id.as_deref()) {
+    let fault = if let Some(fault) = foreign_cluster(node, request.cluster_id.as_deref()) {
         fault
     } else if !valid {
         Fault::new(ErrorCode::InvalidRequest, "Remove voter request didn't include a valid voter")
     } else {
         unchangeable("removing")
     };
-    exchange.reply(RemoveRaftVoterResponse {
+    exchange.respond(RemoveRaftVoterResponse {
         error_code: fault.code.code(),
         error_message: fault.message,
         ..Default::default()
     });
 }
 
-fn foreign_cluster(broker: &Broker, named: Option<&str>) -> Option<Fault> {
-    let own = &broker.cluster_id;
+fn foreign_cluster(node: &Node, named: Option<&str>) -> Option<Fault> {
+    let own = &node.cluster.cluster_id;
     let named = named.filter(|named| named != own)?;
     let text = format!("The given id \"{named}\" doesn't match the cluster id \"{own}\"");
     Some(Fault::new(ErrorCode::InconsistentClusterId, text))

@@ -8,10 +8,9 @@ pub(crate) mod membership;
 pub(crate) mod metadata;
 pub(crate) mod telemetry;
 
-use std::sync::Arc;
-
+use fencepost_engine::Cx;
+use fencepost_metadata::Image;
 use fencepost_metadata::controller::FeatureUpdate;
-use fencepost_metadata::{Image, Reply, Request};
 use fencepost_protocol::messages::describe_cluster_response::Brokers;
 use fencepost_protocol::messages::describe_quorum_response::{
     CurrentVoters, Listeners, Nodes, Partitions, Topics,
@@ -23,12 +22,12 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::{ErrorCode, Uuid};
 
-use super::cluster::metadata::addresses;
+use super::Node;
 use super::exchange::Exchange;
-use super::fault::{Fault, ask_controller, code_and_message};
-use super::rights::{OPERATIONS_OF_CLUSTER, if_asked};
-use crate::Broker;
-use crate::cx::Cx;
+use super::fault::{Fault, call_controller, code_and_message};
+use super::rights::{OPERATIONS_OF_CLUSTER, if_requested};
+use crate::cluster::controller::asks::UpdateFeatures;
+use crate::cluster::metadata_log::METADATA_TOPIC;
 
 /// Kinds of endpoints (KIP-919).
 const ENDPOINTS_OF_BROKERS: i8 = 1;
@@ -37,37 +36,38 @@ const ENDPOINTS_OF_CONTROLLERS: i8 = 2;
 /// The cluster's brokers with their addresses on the listener that the client came to.
 ///
 /// Source: KIP-700, KIP-919, KIP-1073.
-pub(crate) fn describe_cluster(broker: &Arc<Broker>, exchange: Exchange, request: DescribeClusterRequest) {
+pub(crate) fn describe_cluster(node: &Node, _: &mut Cx, exchange: Exchange, request: DescribeClusterRequest) {
     if let Err(fault) = check_endpoint_type(request.endpoint_type) {
-        return exchange.reply(DescribeClusterResponse {
+        return exchange.respond(DescribeClusterResponse {
             error_code: fault.code.code(),
             error_message: fault.message,
             endpoint_type: request.endpoint_type,
             ..Default::default()
         });
     }
-    let image = broker.image();
-    let listener = &exchange.connection.listener;
+    let addresses = node.cluster.addresses(exchange.listener()).into_iter();
     let brokers =
-        addresses(broker, &image, listener, request.include_fenced_brokers).map(|address| Brokers {
-            broker_id: address.id,
-            host: address.host,
-            port: address.port,
-            rack: address.rack,
-            is_fenced: address.is_fenced,
+        addresses.filter(|address| request.include_fenced_brokers || !address.is_fenced).map(|address| {
+            Brokers {
+                broker_id: address.id,
+                host: address.host,
+                port: address.port,
+                rack: address.rack,
+                is_fenced: address.is_fenced,
+            }
         });
     let response = DescribeClusterResponse {
         endpoint_type: request.endpoint_type,
-        cluster_id: broker.cluster_id.clone(),
-        controller_id: broker.node_id.0,
+        cluster_id: node.cluster.cluster_id.clone(),
+        controller_id: node.cluster.node_id.0,
         brokers: brokers.collect(),
-        cluster_authorized_operations: if_asked(
+        cluster_authorized_operations: if_requested(
             request.include_cluster_authorized_operations,
             OPERATIONS_OF_CLUSTER,
         ),
         ..Default::default()
     };
-    exchange.reply(response);
+    exchange.respond(response);
 }
 
 fn check_endpoint_type(endpoint_type: i8) -> Result<(), Fault> {
@@ -86,23 +86,15 @@ fn check_endpoint_type(endpoint_type: i8) -> Result<(), Fault> {
 /// The quorum of the metadata log: alone, this node.
 ///
 /// Source: KIP-595, KIP-836, KIP-853.
-pub(crate) fn describe_quorum(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    exchange: Exchange,
-    request: DescribeQuorumRequest,
-) {
-    let image = broker.image();
+pub(crate) fn describe_quorum(node: &Node, cx: &mut Cx, exchange: Exchange, request: DescribeQuorumRequest) {
+    let image = node.cluster.image();
     let topics = request.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|asked| {
-            let metadata_log = &broker.controller().partition().name;
-            let is_metadata =
-                *topic.topic_name == *metadata_log.topic && asked.partition_index == metadata_log.partition.0;
-            if is_metadata {
-                metadata_partition(broker, &image, cx)
+        let partitions = topic.partitions.iter().map(|requested| {
+            if topic.topic_name == METADATA_TOPIC && requested.partition_index == 0 {
+                metadata_partition(node, &image, cx)
             } else {
                 Partitions {
-                    partition_index: asked.partition_index,
+                    partition_index: requested.partition_index,
                     error_code: ErrorCode::UnknownTopicOrPartition.code(),
                     error_message: Some(ErrorCode::UnknownTopicOrPartition.sentence().to_owned()),
                     ..Default::default()
@@ -111,26 +103,26 @@ pub(crate) fn describe_quorum(
         });
         Topics { partitions: partitions.collect(), topic_name: topic.topic_name }
     });
-    exchange.reply(DescribeQuorumResponse {
+    exchange.respond(DescribeQuorumResponse {
         topics: topics.collect(),
         nodes: nodes(&image),
         ..Default::default()
     });
 }
 
-fn metadata_partition(broker: &Broker, image: &Image, cx: &Cx) -> Partitions {
-    let log = broker.controller().partition();
-    let voter = image.voters().iter().find(|voter| voter.id == broker.node_id);
+fn metadata_partition(node: &Node, image: &Image, cx: &Cx) -> Partitions {
+    let quorum = node.controller.quorum();
+    let voter = image.voters().iter().find(|voter| voter.id == quorum.leader);
     Partitions {
         partition_index: 0,
-        leader_id: broker.node_id.0,
+        leader_id: quorum.leader.0,
         leader_epoch: image.epoch().0,
-        high_watermark: log.high_watermark().0,
+        high_watermark: quorum.high_watermark.0,
         current_voters: vec![CurrentVoters {
-            replica_id: broker.node_id.0,
+            replica_id: quorum.leader.0,
             // A quorum of static voters knows no directories.
             replica_directory_id: voter.map_or(Uuid::ZERO, |voter| voter.directory_id),
-            log_end_offset: log.log_end_offset().0,
+            log_end_offset: quorum.log_end_offset.0,
             // The leader has always just caught up with itself.
             last_fetch_timestamp: cx.now.wall.0,
             last_caught_up_timestamp: cx.now.wall.0,
@@ -159,26 +151,17 @@ const RESULTS_UNTIL: i16 = 1;
 /// Finalizes levels of features, all or none.
 ///
 /// Source: KIP-584, KIP-778.
-pub(crate) fn update_features(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    exchange: Exchange,
-    request: UpdateFeaturesRequest,
-) {
+pub(crate) fn update_features(node: &Node, cx: &mut Cx, exchange: Exchange, request: UpdateFeaturesRequest) {
     let version = exchange.version();
     let names: Vec<String> = request.feature_updates.iter().map(|update| update.feature.clone()).collect();
     let updates = request.feature_updates.into_iter().map(feature_update);
-    let update = Request::UpdateFeatures { updates: updates.collect(), validate_only: request.validate_only };
-    ask_controller(broker, cx, update, move |_, _, reply| {
-        let result = match reply {
-            Ok(Reply::UpdateFeatures(result)) => result.map_err(|refusal| Fault::of(&refusal)),
-            Ok(other) => unreachable!("UpdateFeatures was answered {other:?}"),
-            Err(fault) => Err(fault),
-        };
+    let update = UpdateFeatures { updates: updates.collect(), validate_only: request.validate_only };
+    call_controller(node, cx, update, move |_, reply| {
+        let result = reply.and_then(|updated| updated.map_err(|refusal| Fault::of(&refusal)));
         let is_told = version <= RESULTS_UNTIL && result.is_ok();
         let results = names.into_iter().filter(|_| is_told);
         let (error_code, error_message) = code_and_message(result);
-        exchange.reply(UpdateFeaturesResponse {
+        exchange.respond(UpdateFeaturesResponse {
             error_code,
             error_message,
             results: results.map(updated).collect(),

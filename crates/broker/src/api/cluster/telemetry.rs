@@ -1,11 +1,10 @@
 //! GetTelemetrySubscriptions: not advertised, but answered to who asks, with no subscription (wire-apis §7).
 
-use std::sync::Arc;
-
+use fencepost_engine::Cx;
 use fencepost_protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 use fencepost_types::Uuid;
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 
 /// Kafka's default of how often a client would push.
@@ -17,13 +16,14 @@ const COMPRESSION_TYPES: [i8; 4] = [4, 3, 1, 2];
 
 /// Gives the client an id, where it has none, and asks for no metric.
 pub(crate) fn get_subscriptions(
-    broker: &Arc<Broker>,
+    _: &Node,
+    cx: &mut Cx,
     exchange: Exchange,
     request: GetTelemetrySubscriptionsRequest,
 ) {
-    let asked = request.client_instance_id;
-    let client_instance_id = if asked.is_zero() { Uuid::from_random(broker.edge.random()) } else { asked };
-    exchange.reply(GetTelemetrySubscriptionsResponse {
+    let requested = request.client_instance_id;
+    let client_instance_id = if requested.is_zero() { Uuid::from_random(cx.random()) } else { requested };
+    exchange.respond(GetTelemetrySubscriptionsResponse {
         client_instance_id,
         accepted_compression_types: COMPRESSION_TYPES.to_vec(),
         push_interval_ms: PUSH_INTERVAL_MS,

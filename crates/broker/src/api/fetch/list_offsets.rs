@@ -1,17 +1,16 @@
 //! ListOffsets: offsets by time, and the special ones.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use fencepost_engine::{Cx, ReplicaState};
 use fencepost_protocol::messages::list_offsets_response::{Partitions, Topics};
 use fencepost_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, list_offsets_request};
 use fencepost_storage::FoundTimestamp;
-use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Offset, PartitionIndex, Uuid};
+use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Offset, PartitionIndex};
 
 use super::check_epoch;
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
-use crate::partition::State;
 
 /// Special timestamps, and the versions from which they are known.
 const LATEST: i64 = -1;
@@ -42,7 +41,7 @@ enum Bound {
 /// Answers each partition; one that is named twice is answered once, with an error.
 ///
 /// Source: wire-apis §7, `producer-state §9` and trap 31.
-pub(crate) fn list_offsets(broker: &Arc<Broker>, exchange: Exchange, request: ListOffsetsRequest) {
+pub(crate) fn list_offsets(node: &Node, _: &mut Cx, exchange: Exchange, request: ListOffsetsRequest) {
     let version = exchange.version();
     let bound = match (request.replica_id, request.isolation_level) {
         (CLIENT, 0) => Ok(Bound::HighWatermark),
@@ -61,23 +60,23 @@ pub(crate) fn list_offsets(broker: &Arc<Broker>, exchange: Exchange, request: Li
     let mut topics = Vec::new();
     for topic in &request.topics {
         let mut rows = Vec::new();
-        for asked in &topic.partitions {
-            let key = (topic.name.as_str(), asked.partition_index);
+        for requested in &topic.partitions {
+            let key = (topic.name.as_str(), requested.partition_index);
             if counts.get(&key).is_some_and(|count| *count > 1) {
                 if answered.insert(key) {
-                    rows.push(refused(asked.partition_index, ErrorCode::InvalidRequest));
+                    rows.push(refused(requested.partition_index, ErrorCode::InvalidRequest));
                 }
                 continue;
             }
-            let found = bound.and_then(|bound| look_up(broker, version, bound, &topic.name, asked));
+            let found = bound.and_then(|bound| look_up(node, version, bound, &topic.name, requested));
             rows.push(match found {
-                Ok(found) => row(version, asked.partition_index, found),
-                Err(code) => refused(asked.partition_index, code),
+                Ok(found) => row(version, requested.partition_index, found),
+                Err(code) => refused(requested.partition_index, code),
             });
         }
         topics.push(Topics { name: topic.name.clone(), partitions: rows });
     }
-    exchange.reply(ListOffsetsResponse { topics, ..Default::default() });
+    exchange.respond(ListOffsetsResponse { topics, ..Default::default() });
 }
 
 fn refused(partition_index: i32, code: ErrorCode) -> Partitions {
@@ -99,25 +98,30 @@ const NOTHING: FoundTimestamp =
     FoundTimestamp { timestamp: Millis::NONE, offset: Offset::NONE, leader_epoch: LeaderEpoch::NONE };
 
 fn look_up(
-    broker: &Arc<Broker>,
+    node: &Node,
     version: i16,
     bound: Bound,
     topic: &str,
-    asked: &list_offsets_request::Partitions,
+    requested: &list_offsets_request::Partitions,
 ) -> Result<FoundTimestamp, ErrorCode> {
-    let partition = broker.resolve(false, topic, Uuid::ZERO, PartitionIndex(asked.partition_index))?;
-    partition.with(|state| {
+    let replica = node.replica_by_name(topic, PartitionIndex(requested.partition_index))?;
+    replica.as_leader(|state| {
         // Only −1 is "none" here; any other negative epoch is an old one.
-        match asked.current_leader_epoch {
+        match requested.current_leader_epoch {
             NO_EPOCH => {}
             ..0 => return Err(ErrorCode::FencedLeaderEpoch),
             epoch => check_epoch(state, epoch)?,
         }
-        find(state, version, bound, asked.timestamp)
+        find(state, version, bound, requested.timestamp)
     })?
 }
 
-fn find(state: &State, version: i16, bound: Bound, timestamp: i64) -> Result<FoundTimestamp, ErrorCode> {
+fn find(
+    state: &ReplicaState,
+    version: i16,
+    bound: Bound,
+    timestamp: i64,
+) -> Result<FoundTimestamp, ErrorCode> {
     let log = &state.log;
     let end = match bound {
         Bound::LogEnd => log.log_end_offset(),

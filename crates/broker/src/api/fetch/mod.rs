@@ -1,7 +1,7 @@
 //! Fetch: plan (sessions), count what is there, and read it, or park until there is enough.
 //!
 //! ```text
-//! request ─► session.rs: which partitions ─► counted: enough? ──► read.rs ─► answer.rs
+//! request ─► session.rs: which partitions ─► counted: enough? ──► read.rs ─► response.rs
 //!                                              ▲          │ no      ▲
 //!                                              └── more ──┴─ parked ┴ enough, or the deadline
 //!
@@ -17,16 +17,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use fencepost_engine::{Available, Cx, DeadlineKey, FetchPoint, FetchWait, FetchWatch, Lane, Lock, Replica};
 use fencepost_protocol::messages::{FetchRequest, FetchResponse};
-use fencepost_types::{ErrorCode, Offset, PartitionIndex, TopicName, Uuid};
+use fencepost_types::{ErrorCode, Offset, PartitionIndex, TopicName};
 
+use super::Node;
 use super::exchange::Exchange;
-use crate::Broker;
-use crate::cx::Cx;
-use crate::deadlines::DeadlineKey;
-use crate::fetch_wait::{Available, FetchPoint, FetchWait, FetchWatch};
-use crate::once::Once;
-use crate::partition::Partition;
+use crate::cluster::view::ClusterView;
 
 pub(crate) use read::check_epoch;
 pub(crate) use session::FetchSessions;
@@ -56,37 +53,38 @@ pub(crate) struct Wanted {
     key: FetchKey,
     params: FetchParams,
     /// The partition, or what is wrong with its name.
-    found: Result<Arc<Partition>, ErrorCode>,
+    found: Result<Arc<Replica>, ErrorCode>,
 }
 
 /// Takes a Fetch request.
 ///
 /// Source: wire-apis §6, `producer-state §9`, KIP-227.
-pub(crate) fn fetch(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange, request: FetchRequest) {
+pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: FetchRequest) {
     let version = exchange.version();
     let replica_id =
         if version >= REPLICA_STATE_FROM { request.replica_state.replica_id } else { request.replica_id };
     let (wanted, forgotten) = named(&request);
     let claim = SessionClaim { id: request.session_id, epoch: request.session_epoch };
     let by_id = version >= TOPIC_IDS_FROM;
-    let random = broker.edge.random();
-    let plan = broker.fetch_sessions.plan(cx.now, random, claim, by_id, &wanted, &forgotten);
+    let random = cx.random();
+    let plan = node.fetch_sessions.plan(cx.now, random, claim, by_id, &wanted, &forgotten);
     let plan = match plan {
         Ok(plan) => plan,
         Err(code) => {
-            return exchange.reply(FetchResponse { error_code: code.code(), ..Default::default() });
+            return exchange.respond(FetchResponse { error_code: code.code(), ..Default::default() });
         }
     };
     let partitions = match &plan {
         Plan::Sessionless => wanted,
-        Plan::Session { session, .. } => session.lock().expect("no holder of this lock panics").partitions(),
+        Plan::Session { session, .. } => session.lock().partitions(),
     };
     let mut wanted: Vec<Wanted> =
-        partitions.into_iter().map(|(key, params)| find(broker, by_id, replica_id, key, params)).collect();
+        partitions.into_iter().map(|(key, params)| find(node, by_id, replica_id, key, params)).collect();
     if let (Plan::Session { session, .. }, true) = (&plan, by_id) {
-        name_topics(broker, session, &mut wanted);
+        name_topics(node, session, &mut wanted);
     }
-    let bytes_max = (request.max_bytes.max(0) as usize).min(broker.config().fetch_max_bytes.max(0) as usize);
+    let bytes_max =
+        (request.max_bytes.max(0) as usize).min(node.cluster.config().fetch_max_bytes.max(0) as usize);
     let reading = Reading {
         read_committed: request.isolation_level == READ_COMMITTED,
         bytes_max,
@@ -94,13 +92,14 @@ pub(crate) fn fetch(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange, reque
         max_wait_ms: i64::from(request.max_wait_ms),
     };
     let parked = Arc::new(Parked {
+        cluster: Arc::clone(&node.cluster),
         reading,
         wanted,
         available: AtomicU64::new(0),
-        pending: Once::new(Pending { exchange, plan }),
-        deadline: std::sync::Mutex::new(None),
+        pending: Lock::new(Some(Pending { exchange, plan })),
+        deadline: Lock::new(None),
     });
-    parked.begin(broker, cx);
+    parked.begin(cx);
 }
 
 /// The partitions that a request wants and forgets. One that is named twice keeps its place and takes the later wish.
@@ -144,8 +143,12 @@ fn named(request: &FetchRequest) -> (Vec<(FetchKey, FetchParams)>, Vec<FetchKey>
     (wanted, forgotten.collect())
 }
 
-fn find(broker: &Arc<Broker>, by_id: bool, replica_id: i32, key: FetchKey, params: FetchParams) -> Wanted {
-    let found = broker.resolve(by_id, &key.topic, key.topic_id, key.partition);
+fn find(node: &Node, by_id: bool, replica_id: i32, key: FetchKey, params: FetchParams) -> Wanted {
+    let found = if by_id {
+        node.replica_by_id(key.topic_id, key.partition)
+    } else {
+        node.replica_by_name(&key.topic, key.partition)
+    };
     // Alone, no other replica is part of any partition.
     let found = match found {
         Ok(_) if replica_id >= 0 => Err(ErrorCode::NotLeaderOrFollower),
@@ -155,9 +158,9 @@ fn find(broker: &Arc<Broker>, by_id: bool, replica_id: i32, key: FetchKey, param
 }
 
 /// Within a session a topic that has been deleted and made again under its name is told from one that is not known.
-fn name_topics(broker: &Arc<Broker>, session: &Arc<std::sync::Mutex<Session>>, wanted: &mut [Wanted]) {
-    let image = broker.image();
-    let mut session = session.lock().expect("no holder of this lock panics");
+fn name_topics(node: &Node, session: &Arc<Lock<Session>>, wanted: &mut [Wanted]) {
+    let image = node.cluster.image();
+    let mut session = session.lock();
     for one in wanted {
         let id = one.key.topic_id;
         let name = session.name_of(id, image.topic_name(id));
@@ -170,12 +173,13 @@ fn name_topics(broker: &Arc<Broker>, session: &Arc<std::sync::Mutex<Session>>, w
 
 /// A Fetch that has not been answered yet.
 struct Parked {
+    cluster: Arc<ClusterView>,
     reading: Reading,
     wanted: Vec<Wanted>,
     /// Bytes that its partitions have for it, as far as they have been counted while it waits.
     available: AtomicU64,
-    pending: Once<Pending>,
-    deadline: std::sync::Mutex<Option<DeadlineKey>>,
+    pending: Lock<Option<Pending>>,
+    deadline: Lock<Option<DeadlineKey>>,
 }
 
 struct Pending {
@@ -185,26 +189,25 @@ struct Pending {
 
 impl Parked {
     /// Answers at once if there is enough, or nothing to wait for; parks otherwise.
-    fn begin(self: Arc<Self>, broker: &Arc<Broker>, cx: &mut Cx) {
+    fn begin(self: Arc<Self>, cx: &mut Cx) {
         let waits = self.reading.max_wait_ms > 0 && self.wanted.iter().any(|wanted| wanted.found.is_ok());
         if !waits || self.has_enough() {
-            return self.answer(broker);
+            return self.respond(cx);
         }
         let due = Arc::clone(&self);
-        let at = cx.now.mono.plus_ms(self.reading.max_wait_ms);
-        let key = broker.add_deadline(at, Box::new(move |broker, _| due.answer(broker)));
-        *self.deadline.lock().expect("no holder of this lock panics") = Some(key);
+        let key = cx.after(Lane::Prompt, self.reading.max_wait_ms, move |cx| due.respond(cx));
+        *self.deadline.lock() = Some(key);
         for wanted in &self.wanted {
-            if let Ok(partition) = &wanted.found {
+            if let Ok(replica) = &wanted.found {
                 let watch = FetchWatch::new(Arc::clone(&self) as Arc<dyn FetchWait>, self.point(wanted));
-                if partition.add_fetch(watch) {
-                    return self.answer(broker);
+                if replica.add_fetch(watch) {
+                    return self.respond(cx);
                 }
             }
         }
         // A stop wakes those whom it finds waiting.
-        if broker.is_stopping() {
-            self.answer(broker);
+        if cx.kernel.health.is_stopping() {
+            self.respond(cx);
         }
     }
 
@@ -223,11 +226,11 @@ impl Parked {
         let mut available = 0;
         self.reading.bytes_min == 0
             || self.wanted.iter().any(|wanted| {
-                let partition = match &wanted.found {
-                    Ok(partition) => partition,
+                let replica = match &wanted.found {
+                    Ok(replica) => replica,
                     Err(code) => return *code == ErrorCode::InconsistentTopicId,
                 };
-                let counted = partition.with(|state| match read::look(state, &wanted.params) {
+                let counted = replica.as_leader(|state| match read::look(state, &wanted.params) {
                     Ok(_) => self.point(wanted).available(&mut state.log),
                     Err(_) => Available::AnswerNow,
                 });
@@ -240,12 +243,13 @@ impl Parked {
     }
 
     /// Reads what there is and answers, unless it has been answered before.
-    fn answer(&self, broker: &Arc<Broker>) {
-        if let Some(Pending { exchange, plan }) = self.pending.take() {
-            if let Some(key) = self.deadline.lock().expect("no holder of this lock panics").take() {
-                broker.deadlines.cancel(key);
+    fn respond(&self, cx: &Cx) {
+        let pending = self.pending.lock().take();
+        if let Some(Pending { exchange, plan }) = pending {
+            if let Some(key) = self.deadline.lock().take() {
+                cx.kernel.cancel(key);
             }
-            response::reply(broker, exchange, plan, read::read_all(&self.reading, &self.wanted));
+            response::respond(&self.cluster, exchange, plan, read::read_all(&self.reading, &self.wanted));
         }
     }
 }
@@ -255,31 +259,11 @@ impl FetchWait for Parked {
         self.available.fetch_add(more, Ordering::AcqRel) + more >= self.reading.bytes_min
     }
 
-    fn wake(self: Arc<Self>, broker: &Arc<Broker>, _: &mut Cx) {
-        self.answer(broker);
+    fn wake(self: Arc<Self>, cx: &mut Cx) {
+        self.respond(cx);
     }
 
     fn is_done(&self) -> bool {
-        self.pending.is_taken()
-    }
-}
-
-impl Broker {
-    /// The hosted partition that a request names, by topic id or by name.
-    pub(crate) fn resolve(
-        &self,
-        by_id: bool,
-        topic: &str,
-        topic_id: Uuid,
-        partition: PartitionIndex,
-    ) -> Result<Arc<Partition>, ErrorCode> {
-        let name = if by_id {
-            let image = self.image();
-            image.topics().by_id(topic_id).map(|topic| topic.name.clone()).ok_or(ErrorCode::UnknownTopicId)?
-        } else {
-            TopicName::from(topic)
-        };
-        let found = self.partitions.get(&fencepost_types::TopicPartition { topic: name, partition });
-        found.ok_or(ErrorCode::UnknownTopicOrPartition)
+        self.pending.lock().is_none()
     }
 }

@@ -1,12 +1,12 @@
 //! What a Fetch reads of its partitions.
 
+use fencepost_engine::ReplicaState;
 use fencepost_partition::AbortedTxn;
 use fencepost_storage::LogRecords;
 use fencepost_types::{ErrorCode, LeaderEpoch, Offset};
 
 use super::session::{FetchKey, FetchParams};
 use super::{Reading, Wanted};
-use crate::partition::State;
 
 /// What an answer may hold of all its records. More stays in the files until the client takes it, so that one who never does
 /// costs no memory; below this a copy is cheaper than a second call to the disk.
@@ -61,10 +61,10 @@ pub(crate) fn read_all(reading: &Reading, wanted: &[Wanted]) -> Vec<Part> {
         let refused = |code| Outcome::Refused { code, leader_epoch: LeaderEpoch::NONE, by_log };
         let outcome = match &one.found {
             Err(code) => refused(*code),
-            Ok(partition) => {
+            Ok(replica) => {
                 let at_least_one = !found_records && one.params.bytes_max >= 0;
                 let read =
-                    partition.with(|state| read_one(reading, state, &one.params, limits, at_least_one));
+                    replica.as_leader(|state| read_one(reading, state, &one.params, limits, at_least_one));
                 read.unwrap_or_else(|code| Outcome::Refused {
                     code,
                     leader_epoch: LeaderEpoch::NONE,
@@ -99,7 +99,7 @@ impl Limits {
 }
 
 /// What of a log can be said before anything is read: where it stands, or what is wrong with the request.
-pub(crate) fn look(state: &State, params: &FetchParams) -> Result<Watermarks, Outcome> {
+pub(crate) fn look(state: &ReplicaState, params: &FetchParams) -> Result<Watermarks, Outcome> {
     let refused = |code| Outcome::Refused { code, leader_epoch: state.leader_epoch, by_log: true };
     check_epoch(state, params.current_leader_epoch).map_err(refused)?;
     let log = &state.log;
@@ -123,7 +123,7 @@ pub(crate) fn look(state: &State, params: &FetchParams) -> Result<Watermarks, Ou
 
 fn read_one(
     reading: &Reading,
-    state: &State,
+    state: &ReplicaState,
     params: &FetchParams,
     limits: Limits,
     at_least_one: bool,
@@ -149,7 +149,7 @@ fn read_one(
 }
 
 /// The client's leader epoch must be ours; negative is none.
-pub(crate) fn check_epoch(state: &State, current_leader_epoch: i32) -> Result<(), ErrorCode> {
+pub(crate) fn check_epoch(state: &ReplicaState, current_leader_epoch: i32) -> Result<(), ErrorCode> {
     match current_leader_epoch {
         ..0 => Ok(()),
         epoch if epoch < state.leader_epoch.0 => Err(ErrorCode::FencedLeaderEpoch),

@@ -1,53 +1,48 @@
 //! The answer to a Fetch.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use fencepost_protocol::messages::FetchResponse;
 use fencepost_protocol::messages::fetch_response::{
     AbortedTransactions, CurrentLeader, DivergingEpoch, NodeEndpoints, Partitions, Responses,
 };
 use fencepost_storage::{FilePart, LogRecords};
-use fencepost_types::ErrorCode;
 use fencepost_types::wire::Pieces;
+use fencepost_types::{BrokerId, ErrorCode, TopicPartition};
 
 use super::CURRENT_LEADER_FROM;
 use super::read::{Outcome, Part, Watermarks};
 use super::session::{FetchKey, Plan, Told};
-use crate::Broker;
 use crate::api::exchange::Exchange;
+use crate::cluster::view::{BrokerAddress, ClusterView};
 
 /// Answers with every part, or within a session with those that have news.
-pub(crate) fn reply(broker: &Arc<Broker>, exchange: Exchange, plan: Plan, parts: Vec<Part>) {
+pub(crate) fn respond(cluster: &ClusterView, exchange: Exchange, plan: Plan, parts: Vec<Part>) {
     let version = exchange.version();
     let mut response = FetchResponse::default();
-    let (mut names_leader, mut files) = (false, Vec::new());
+    let (mut leaders, mut files) = (BTreeSet::new(), Vec::new());
     for part in parts {
-        let (key, row, file, told) = row(broker, version, part);
+        let (key, row, file, told) = row(cluster, version, part);
         if let Plan::Session { session, is_full, id } = &plan {
             response.session_id = *id;
-            let mut session = session.lock().expect("no holder of this lock panics");
+            let mut session = session.lock();
             let must = session.must_tell(&key, told, *is_full);
             if !(must || *is_full) {
                 continue;
             }
         }
-        names_leader |= row.current_leader.leader_id >= 0;
+        leaders.extend(Some(BrokerId(row.current_leader.leader_id)).filter(|id| *id != BrokerId::NONE));
         files.extend(file);
         push(&mut response.responses, key, row);
     }
     if let Plan::Session { id, .. } = &plan {
         response.session_id = *id;
     }
-    if names_leader {
-        let listener = &exchange.connection.listener;
-        response.node_endpoints.push(NodeEndpoints {
-            node_id: broker.node_id.0,
-            host: listener.host.clone(),
-            port: i32::from(listener.port),
-            rack: broker.rack(),
-        });
+    for leader in leaders.into_iter().filter_map(|id| cluster.address_of(id, exchange.listener())) {
+        let BrokerAddress { id, host, port, rack, .. } = leader;
+        response.node_endpoints.push(NodeEndpoints { node_id: id, host, port, rack });
     }
-    exchange.reply_with_files(response, files);
+    exchange.respond_with_files(response, files);
 }
 
 fn push(responses: &mut Vec<Responses>, key: FetchKey, row: Partitions) {
@@ -62,7 +57,7 @@ fn push(responses: &mut Vec<Responses>, key: FetchKey, row: Partitions) {
     }
 }
 
-fn row(broker: &Arc<Broker>, version: i16, part: Part) -> (FetchKey, Partitions, Option<FilePart>, Told) {
+fn row(cluster: &ClusterView, version: i16, part: Part) -> (FetchKey, Partitions, Option<FilePart>, Told) {
     let partition_index = part.key.partition.0;
     let (has_records, mut file) = (part.bytes() > 0, None);
     let (row, told) = match part.outcome {
@@ -102,11 +97,9 @@ fn row(broker: &Arc<Broker>, version: i16, part: Part) -> (FetchKey, Partitions,
             };
             let names_leader = version >= CURRENT_LEADER_FROM
                 && matches!(code, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
-            let current_leader = if names_leader {
-                CurrentLeader { leader_id: broker.node_id.0, leader_epoch: leader_epoch.0 }
-            } else {
-                CurrentLeader::default()
-            };
+            let leader = names_leader.then(|| leader_of(cluster, &part.key)).flatten();
+            let hint = |leader: BrokerId| CurrentLeader { leader_id: leader.0, leader_epoch: leader_epoch.0 };
+            let current_leader = leader.map(hint).unwrap_or_default();
             let row = Partitions {
                 error_code: code.code(),
                 current_leader,
@@ -149,4 +142,12 @@ fn told(at: Watermarks) -> Told {
         has_error: false,
         must_show: false,
     }
+}
+
+/// The leader of a partition that is named by topic id, as all are in the versions that have leader hints.
+fn leader_of(cluster: &ClusterView, key: &FetchKey) -> Option<BrokerId> {
+    cluster.leader_of(&TopicPartition {
+        topic: cluster.image().topic_name(key.topic_id)?,
+        partition: key.partition,
+    })
 }

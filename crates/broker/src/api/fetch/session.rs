@@ -1,10 +1,11 @@
 //! Fetch sessions (KIP-227): the broker remembers which partitions a client fetches, and both say only what changed.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
 use fencepost_config::BrokerConfig;
+use fencepost_engine::Lock;
 use fencepost_types::{ErrorCode, Nanos, Now, Offset, PartitionIndex, TopicName, Uuid};
 
 /// What a client says of a partition that it fetches.
@@ -46,7 +47,7 @@ pub(crate) enum Plan {
     /// What is in the request, and nothing is remembered.
     Sessionless,
     /// What is in the session; `is_full` answers name every partition.
-    Session { session: Arc<Mutex<Session>>, id: i32, is_full: bool },
+    Session { session: Arc<Lock<Session>>, id: i32, is_full: bool },
 }
 
 /// One client's partitions, in the order in which they get their turn.
@@ -74,7 +75,7 @@ struct Cached {
 pub(crate) struct FetchSessions {
     /// The most sessions.
     slots: usize,
-    state: Mutex<Sessions>,
+    state: Lock<Sessions>,
     remembered: Arc<Remembered>,
 }
 
@@ -100,7 +101,7 @@ impl Remembered {
 
 #[derive(Default)]
 struct Sessions {
-    by_id: BTreeMap<i32, Arc<Mutex<Session>>>,
+    by_id: BTreeMap<i32, Arc<Lock<Session>>>,
 }
 
 /// A session that has not been used for so long may make room for another.
@@ -118,7 +119,7 @@ impl FetchSessions {
 
     fn remembering(slots: usize, max: usize) -> Self {
         let remembered = Arc::new(Remembered { count: AtomicUsize::new(0), max });
-        Self { slots, state: Mutex::new(Sessions::default()), remembered }
+        Self { slots, state: Lock::new(Sessions::default()), remembered }
     }
 
     /// Finds or makes the session of a request, and takes in what the request changes.
@@ -177,7 +178,7 @@ impl FetchSessions {
         uses_topic_ids: bool,
         wanted: &[(FetchKey, FetchParams)],
     ) -> Plan {
-        let mut sessions = self.state.lock().expect("no holder of this lock panics");
+        let mut sessions = self.state.lock();
         if !sessions.make_room(self.slots, now) {
             return Plan::Sessionless;
         }
@@ -198,22 +199,22 @@ impl FetchSessions {
         if session.update(wanted, &[]).is_err() {
             return Plan::Sessionless;
         }
-        let session = Arc::new(Mutex::new(session));
+        let session = Arc::new(Lock::new(session));
         sessions.by_id.insert(id, Arc::clone(&session));
         Plan::Session { session, id, is_full: true }
     }
 
-    fn get(&self, id: i32) -> Option<Arc<Mutex<Session>>> {
-        self.state.lock().expect("no holder of this lock panics").by_id.get(&id).cloned()
+    fn get(&self, id: i32) -> Option<Arc<Lock<Session>>> {
+        self.state.lock().by_id.get(&id).cloned()
     }
 
     fn remove(&self, id: i32) {
-        self.state.lock().expect("no holder of this lock panics").by_id.remove(&id);
+        self.state.lock().by_id.remove(&id);
     }
 }
 
-fn lock(session: &Arc<Mutex<Session>>) -> std::sync::MutexGuard<'_, Session> {
-    session.lock().expect("no holder of this lock panics")
+fn lock(session: &Arc<Lock<Session>>) -> std::sync::MutexGuard<'_, Session> {
+    session.lock()
 }
 
 impl Sessions {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use fencepost_engine::{Cx, Gather};
 use fencepost_group as group;
-use fencepost_group::{GroupShard, Reply, Request};
 use fencepost_protocol::messages::delete_groups_response::Results;
 use fencepost_protocol::messages::describe_groups_response::{Groups, Members};
 use fencepost_protocol::messages::list_groups_response::Groups as ListedGroups;
@@ -14,43 +14,35 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::ErrorCode;
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::repeats::without_repeats;
-use crate::api::rights::{OPERATIONS_OF_GROUP, OPERATIONS_UNKNOWN, if_asked};
-use crate::cx::Cx;
-use crate::gather::Gather;
-use crate::runtime::Answer;
+use crate::api::rights::{OPERATIONS_OF_GROUP, OPERATIONS_UNKNOWN, if_requested};
 
 /// One row for each group asked for, in that order. Each is asked of its own shard.
 pub(crate) fn describe_groups(
-    broker: &Arc<Broker>,
+    node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
     mut request: DescribeGroupsRequest,
 ) {
     without_repeats(&mut request.groups);
     let version = exchange.version();
-    let operations = if_asked(request.include_authorized_operations, OPERATIONS_OF_GROUP);
-    let gather = Gather::new(broker, cx, request.groups.len(), move |_, _, groups: Vec<Groups>| {
-        exchange.reply(DescribeGroupsResponse { groups, ..Default::default() });
+    let operations = if_requested(request.include_authorized_operations, OPERATIONS_OF_GROUP);
+    let gather = Gather::new(cx, request.groups.len(), move |_, groups: Vec<Groups>| {
+        exchange.respond(DescribeGroupsResponse { groups, ..Default::default() });
     });
     for (at, id) in request.groups.into_iter().enumerate() {
         let gather = Arc::clone(&gather);
-        let ask = Request::DescribeGroups(group::DescribeGroups {
-            api_version: version,
-            groups: vec![id.as_str().into()],
-        });
+        let ask = group::DescribeGroups { api_version: version, groups: vec![id.as_str().into()] };
         let group_id = id.clone();
-        let respond = Box::new(move |broker: &Arc<Broker>, cx: &mut Cx, answer: Answer<GroupShard>| {
-            let row = match answer {
-                Ok(Reply::Describe(mut rows)) => rows.pop().map(|row| described(row, operations)),
-                Ok(other) => unreachable!("DescribeGroups was answered {other:?}"),
+        node.groups.call(cx, &group_id, ask, move |cx, reply| {
+            let row = match reply {
+                Ok(mut rows) => rows.pop().map(|row| described(row, operations)),
                 Err(error) => Some(not_described(id, error.code())),
             };
-            gather.put(broker, cx, at, row.unwrap_or_default());
+            gather.put(cx, at, row.unwrap_or_default());
         });
-        broker.groups.ask(broker, cx, &group_id, ask, respond);
     }
 }
 
@@ -87,13 +79,13 @@ fn described(row: group::DescribedGroup, operations: i32) -> Groups {
 }
 
 /// All groups that this broker coordinates and that pass the filters.
-pub(crate) fn list_groups(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange, request: ListGroupsRequest) {
+pub(crate) fn list_groups(node: &Node, cx: &mut Cx, exchange: Exchange, request: ListGroupsRequest) {
     let names = |names: Vec<String>| names.into_iter().map(Into::into).collect();
     let filter =
         group::ListGroups { states: names(request.states_filter), types: names(request.types_filter) };
-    let cells = broker.groups.all();
+    let cells = node.groups.all();
     type Rows = Result<Vec<group::ListedGroup>, ErrorCode>;
-    let gather = Gather::new(broker, cx, cells.len(), move |_, _, answers: Vec<Rows>| {
+    let gather = Gather::new(cx, cells.len(), move |_, answers: Vec<Rows>| {
         let response = match answers.into_iter().collect::<Result<Vec<_>, _>>() {
             Err(code) => ListGroupsResponse { error_code: code.code(), ..Default::default() },
             Ok(rows) => ListGroupsResponse {
@@ -101,23 +93,11 @@ pub(crate) fn list_groups(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange,
                 ..Default::default()
             },
         };
-        exchange.reply(response);
+        exchange.respond(response);
     });
     for (at, cell) in cells.into_iter().enumerate() {
         let gather = Arc::clone(&gather);
-        cell.ask(
-            broker,
-            cx,
-            Request::ListGroups(filter.clone()),
-            Box::new(move |broker, cx, answer| {
-                let rows = match answer {
-                    Ok(Reply::List(rows)) => Ok(rows),
-                    Ok(other) => unreachable!("ListGroups was answered {other:?}"),
-                    Err(error) => Err(error.code()),
-                };
-                gather.put(broker, cx, at, rows);
-            }),
-        );
+        cell.call(cx, filter.clone(), move |cx, rows| gather.put(cx, at, rows.map_err(|error| error.code())));
     }
 }
 
@@ -131,31 +111,24 @@ fn listed(row: group::ListedGroup) -> ListedGroups {
 }
 
 /// Deletes groups, each in its own shard; a group named twice is deleted and answered once.
-pub(crate) fn delete_groups(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    exchange: Exchange,
-    request: DeleteGroupsRequest,
-) {
+pub(crate) fn delete_groups(node: &Node, cx: &mut Cx, exchange: Exchange, request: DeleteGroupsRequest) {
     let mut seen = BTreeMap::new();
     let names: Vec<String> =
         request.groups_names.into_iter().filter(|name| seen.insert(name.clone(), ()).is_none()).collect();
-    let gather = Gather::new(broker, cx, names.len(), move |_, _, results: Vec<Results>| {
-        exchange.reply(DeleteGroupsResponse { results, ..Default::default() });
+    let gather = Gather::new(cx, names.len(), move |_, results: Vec<Results>| {
+        exchange.respond(DeleteGroupsResponse { results, ..Default::default() });
     });
     for (at, id) in names.into_iter().enumerate() {
         let gather = Arc::clone(&gather);
-        let ask = Request::DeleteGroups(group::DeleteGroups { groups: vec![id.as_str().into()] });
+        let ask = group::DeleteGroups { groups: vec![id.as_str().into()] };
         let group_id = id.clone();
-        let respond = Box::new(move |broker: &Arc<Broker>, cx: &mut Cx, answer: Answer<GroupShard>| {
-            let code = match answer {
-                Ok(Reply::Delete(rows)) => rows.first().map_or(ErrorCode::None, |(_, code)| *code),
-                Ok(other) => unreachable!("DeleteGroups was answered {other:?}"),
+        node.groups.call(cx, &group_id, ask, move |cx, reply| {
+            let code = match reply {
+                Ok(rows) => rows.first().map_or(ErrorCode::None, |(_, code)| *code),
                 Err(error) => error.code(),
             };
             let row = Results { group_id: id, error_code: code.code(), ..Default::default() };
-            gather.put(broker, cx, at, row);
+            gather.put(cx, at, row);
         });
-        broker.groups.ask(broker, cx, &group_id, ask, respond);
     }
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use fencepost_engine::Cx;
 use fencepost_group as group;
-use fencepost_group::{GroupShard, Reply, Request};
 use fencepost_protocol::messages::join_group_response::Members;
 use fencepost_protocol::messages::leave_group_response::Members as LeftMembers;
 use fencepost_protocol::messages::{
@@ -12,11 +12,9 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::{ErrorCode, KeptBytes, Uuid};
 
-use crate::Broker;
+use super::client_of;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
-use crate::cx::Cx;
-use crate::groups::client_of;
-use crate::runtime::Answer;
 
 /// From this version on protocol type and name may be null in the answer.
 const NULLABLE_PROTOCOL_FROM: i16 = 7;
@@ -28,17 +26,17 @@ fn text(value: Option<Arc<str>>) -> Option<String> {
 }
 
 /// JoinGroup. Answered when the generation is complete.
-pub(crate) fn join_group(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange, request: JoinGroupRequest) {
+pub(crate) fn join_group(node: &Node, cx: &mut Cx, exchange: Exchange, request: JoinGroupRequest) {
     let version = exchange.version();
     let member_id = request.member_id.clone();
     let group_id = request.group_id.clone();
     let rebalance_timeout_ms =
         if version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms };
     let protocols = request.protocols.into_iter();
-    let ask = Request::JoinGroup(group::JoinGroup {
+    let ask = group::JoinGroup {
         api_version: version,
         client: client_of(&exchange),
-        fresh_member_suffix: Uuid::from_random(broker.edge.random()),
+        fresh_member_suffix: Uuid::from_random(cx.random()),
         group: request.group_id.into(),
         member_id: request.member_id.into(),
         instance_id: request.group_instance_id.map(Into::into),
@@ -48,12 +46,11 @@ pub(crate) fn join_group(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange, 
         protocols: protocols
             .map(|protocol| (protocol.name.into(), KeptBytes::copy_of(&protocol.metadata)))
             .collect(),
-        topics: broker.topic_facts(),
-    });
-    let respond = Box::new(move |_: &Arc<Broker>, _: &mut Cx, answer: Answer<GroupShard>| match answer {
-        Ok(Reply::Join(reply)) => exchange.reply(join_response(reply, version)),
-        Ok(other) => unreachable!("JoinGroup was answered {other:?}"),
-        Err(error) => exchange.reply(JoinGroupResponse {
+        topics: node.cluster.topic_facts(),
+    };
+    node.groups.call(cx, &group_id, ask, move |_, reply| match reply {
+        Ok(reply) => exchange.respond(join_response(reply, version)),
+        Err(error) => exchange.respond(JoinGroupResponse {
             error_code: error.code().code(),
             generation_id: -1,
             protocol_name: (version < NULLABLE_PROTOCOL_FROM).then(String::new),
@@ -61,7 +58,6 @@ pub(crate) fn join_group(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange, 
             ..Default::default()
         }),
     });
-    broker.groups.ask(broker, cx, &group_id, ask, respond);
 }
 
 fn join_response(reply: group::JoinReply, version: i16) -> JoinGroupResponse {
@@ -91,10 +87,10 @@ fn join_response(reply: group::JoinReply, version: i16) -> JoinGroupResponse {
 }
 
 /// SyncGroup. Answered when the leader has brought the assignments.
-pub(crate) fn sync_group(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange, request: SyncGroupRequest) {
+pub(crate) fn sync_group(node: &Node, cx: &mut Cx, exchange: Exchange, request: SyncGroupRequest) {
     let group_id = request.group_id.clone();
     let assignments = request.assignments.into_iter();
-    let ask = Request::SyncGroup(group::SyncGroup {
+    let ask = group::SyncGroup {
         api_version: exchange.version(),
         group: request.group_id.into(),
         generation: request.generation_id,
@@ -105,47 +101,43 @@ pub(crate) fn sync_group(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange, 
         assignments: assignments
             .map(|given| (given.member_id.into(), KeptBytes::copy_of(&given.assignment)))
             .collect(),
-    });
-    let respond = Box::new(move |_: &Arc<Broker>, _: &mut Cx, answer: Answer<GroupShard>| match answer {
-        Ok(Reply::Sync(reply)) => exchange.reply(SyncGroupResponse {
+    };
+    node.groups.call(cx, &group_id, ask, move |_, reply| match reply {
+        Ok(reply) => exchange.respond(SyncGroupResponse {
             error_code: reply.error.code(),
             protocol_type: text(reply.protocol_type),
             protocol_name: text(reply.protocol_name),
             assignment: reply.assignment.share(),
             ..Default::default()
         }),
-        Ok(other) => unreachable!("SyncGroup was answered {other:?}"),
         Err(error) => {
-            exchange.reply(SyncGroupResponse { error_code: error.code().code(), ..Default::default() });
+            exchange.respond(SyncGroupResponse { error_code: error.code().code(), ..Default::default() });
         }
     });
-    broker.groups.ask(broker, cx, &group_id, ask, respond);
 }
 
 /// Heartbeat.
-pub(crate) fn heartbeat(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange, request: HeartbeatRequest) {
+pub(crate) fn heartbeat(node: &Node, cx: &mut Cx, exchange: Exchange, request: HeartbeatRequest) {
     let group_id = request.group_id.clone();
-    let ask = Request::Heartbeat(group::Heartbeat {
+    let ask = group::Heartbeat {
         group: request.group_id.into(),
         generation: request.generation_id,
         member_id: request.member_id.into(),
         instance_id: request.group_instance_id.map(Into::into),
-    });
-    let respond = Box::new(move |_: &Arc<Broker>, _: &mut Cx, answer: Answer<GroupShard>| {
-        let code = match answer {
-            Ok(Reply::Heartbeat(code)) => code,
-            Ok(other) => unreachable!("Heartbeat was answered {other:?}"),
+    };
+    node.groups.call(cx, &group_id, ask, move |_, reply| {
+        let code = match reply {
+            Ok(code) => code,
             // A member of a group that is being loaded is not to be put out (Kafka answers the same).
             Err(error) if error.code() == ErrorCode::CoordinatorLoadInProgress => ErrorCode::None,
             Err(error) => error.code(),
         };
-        exchange.reply(HeartbeatResponse { error_code: code.code(), ..Default::default() });
+        exchange.respond(HeartbeatResponse { error_code: code.code(), ..Default::default() });
     });
-    broker.groups.ask(broker, cx, &group_id, ask, respond);
 }
 
 /// LeaveGroup: one member up to version 2, several from version 3 on.
-pub(crate) fn leave_group(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange, request: LeaveGroupRequest) {
+pub(crate) fn leave_group(node: &Node, cx: &mut Cx, exchange: Exchange, request: LeaveGroupRequest) {
     let version = exchange.version();
     let group_id = request.group_id.clone();
     let members = if version < LEAVE_BATCH_FROM {
@@ -159,15 +151,11 @@ pub(crate) fn leave_group(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange,
             })
             .collect()
     };
-    let ask = Request::LeaveGroup(group::LeaveGroup {
-        api_version: version,
-        group: request.group_id.into(),
-        members,
-    });
-    let respond = Box::new(move |_: &Arc<Broker>, _: &mut Cx, answer: Answer<GroupShard>| match answer {
-        Ok(Reply::Leave(reply)) => {
+    let ask = group::LeaveGroup { api_version: version, group: request.group_id.into(), members };
+    node.groups.call(cx, &group_id, ask, move |_, reply| match reply {
+        Ok(reply) => {
             let members = reply.members.into_iter();
-            exchange.reply(LeaveGroupResponse {
+            exchange.respond(LeaveGroupResponse {
                 error_code: reply.error.code(),
                 members: members
                     .map(|member| LeftMembers {
@@ -179,10 +167,8 @@ pub(crate) fn leave_group(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange,
                 ..Default::default()
             });
         }
-        Ok(other) => unreachable!("LeaveGroup was answered {other:?}"),
         Err(error) => {
-            exchange.reply(LeaveGroupResponse { error_code: error.code().code(), ..Default::default() });
+            exchange.respond(LeaveGroupResponse { error_code: error.code().code(), ..Default::default() });
         }
     });
-    broker.groups.ask(broker, cx, &group_id, ask, respond);
 }

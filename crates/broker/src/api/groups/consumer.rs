@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use fencepost_config::keys::GroupProtocol;
+use fencepost_engine::{AskError, Cx, Gather};
 use fencepost_group as group;
-use fencepost_group::{GroupShard, Reply, Request};
 use fencepost_metadata::features::GROUP_VERSION;
 use fencepost_protocol::messages::consumer_group_describe_response as described;
 use fencepost_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
@@ -14,14 +14,11 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::{ErrorCode, PartitionIndex, Uuid};
 
-use crate::Broker;
+use super::client_of;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::repeats::without_repeats;
-use crate::api::rights::{OPERATIONS_OF_GROUP, OPERATIONS_UNKNOWN, if_asked};
-use crate::cx::Cx;
-use crate::gather::Gather;
-use crate::groups::client_of;
-use crate::runtime::{Answer, AskError};
+use crate::api::rights::{OPERATIONS_OF_GROUP, OPERATIONS_UNKNOWN, if_requested};
 
 /// The least level of `group.version` at which there are consumer groups.
 const CONSUMER_GROUPS_FROM: i16 = 1;
@@ -30,9 +27,9 @@ const CONSUMER_GROUPS_FROM: i16 = 1;
 /// level. Groups that are there already stay, and nobody can speak of them by this protocol.
 ///
 /// Source: Kafka KafkaApis.isConsumerGroupProtocolEnabled.
-fn is_enabled(broker: &Broker) -> bool {
-    broker.image().feature_level(GROUP_VERSION) >= CONSUMER_GROUPS_FROM
-        && broker.config().group_coordinator_rebalance_protocols.contains(&GroupProtocol::Consumer)
+fn is_enabled(node: &Node) -> bool {
+    node.cluster.image().feature_level(GROUP_VERSION) >= CONSUMER_GROUPS_FROM
+        && node.cluster.config().group_coordinator_rebalance_protocols.contains(&GroupProtocol::Consumer)
 }
 
 fn indexes(partitions: Vec<i32>) -> Vec<PartitionIndex> {
@@ -45,13 +42,13 @@ fn numbers(partitions: Vec<PartitionIndex>) -> Vec<i32> {
 
 /// A member joins, is alive, or leaves.
 pub(crate) fn heartbeat(
-    broker: &Arc<Broker>,
+    node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
     request: ConsumerGroupHeartbeatRequest,
 ) {
-    if !is_enabled(broker) {
-        return exchange.reply(ConsumerGroupHeartbeatResponse {
+    if !is_enabled(node) {
+        return exchange.respond(ConsumerGroupHeartbeatResponse {
             error_code: ErrorCode::UnsupportedVersion.code(),
             ..Default::default()
         });
@@ -61,10 +58,10 @@ pub(crate) fn heartbeat(
     let owned = request
         .topic_partitions
         .map(|owned| owned.into_iter().map(|topic| (topic.topic_id, indexes(topic.partitions))).collect());
-    let ask = Request::ConsumerGroupHeartbeat(group::ConsumerGroupHeartbeat {
+    let ask = group::ConsumerGroupHeartbeat {
         api_version: exchange.version(),
         client: client_of(&exchange),
-        fresh_member_id: Uuid::from_random(broker.edge.random()),
+        fresh_member_id: Uuid::from_random(cx.random()),
         group: request.group_id.into(),
         member_id: request.member_id.into(),
         member_epoch: request.member_epoch,
@@ -75,24 +72,22 @@ pub(crate) fn heartbeat(
         subscribed_topic_regex: request.subscribed_topic_regex.map(Into::into),
         server_assignor: request.server_assignor.map(Into::into),
         owned_partitions: owned,
-        topics: broker.topic_facts(),
-    });
-    let respond = Box::new(move |_: &Arc<Broker>, _: &mut Cx, answer: Answer<GroupShard>| match answer {
-        Ok(Reply::ConsumerHeartbeat(reply)) => exchange.reply(heartbeat_response(reply)),
-        Ok(other) => unreachable!("ConsumerGroupHeartbeat was answered {other:?}"),
+        topics: node.cluster.topic_facts(),
+    };
+    node.groups.call(cx, &group_id, ask, move |_, reply| match reply {
+        Ok(reply) => exchange.respond(heartbeat_response(reply)),
         Err(error) => {
             let error_message = match &error {
                 AskError::Refused(refusal) => refusal.message(),
                 AskError::Failed(_) => None,
             };
-            exchange.reply(ConsumerGroupHeartbeatResponse {
+            exchange.respond(ConsumerGroupHeartbeatResponse {
                 error_code: error.code().code(),
                 error_message,
                 ..Default::default()
             });
         }
     });
-    broker.groups.ask(broker, cx, &group_id, ask, respond);
 }
 
 fn heartbeat_response(reply: group::ConsumerHeartbeatReply) -> ConsumerGroupHeartbeatResponse {
@@ -113,41 +108,37 @@ fn heartbeat_response(reply: group::ConsumerHeartbeatReply) -> ConsumerGroupHear
 
 /// One row for each group asked for, in that order.
 pub(crate) fn describe(
-    broker: &Arc<Broker>,
+    node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
     mut request: ConsumerGroupDescribeRequest,
 ) {
     without_repeats(&mut request.group_ids);
-    if !is_enabled(broker) {
+    if !is_enabled(node) {
         let refused = |id| failed_row(id, ErrorCode::UnsupportedVersion);
         let groups = request.group_ids.into_iter().map(refused).collect();
-        return exchange.reply(ConsumerGroupDescribeResponse { groups, ..Default::default() });
+        return exchange.respond(ConsumerGroupDescribeResponse { groups, ..Default::default() });
     }
-    let operations = if_asked(request.include_authorized_operations, OPERATIONS_OF_GROUP);
+    let operations = if_requested(request.include_authorized_operations, OPERATIONS_OF_GROUP);
     let version = exchange.version();
     let count = request.group_ids.len();
-    let gather = Gather::new(broker, cx, count, move |_, _, groups: Vec<described::Groups>| {
-        exchange.reply(ConsumerGroupDescribeResponse { groups, ..Default::default() });
+    let gather = Gather::new(cx, count, move |_, groups: Vec<described::Groups>| {
+        exchange.respond(ConsumerGroupDescribeResponse { groups, ..Default::default() });
     });
     for (at, id) in request.group_ids.into_iter().enumerate() {
         let gather = Arc::clone(&gather);
-        let ask = Request::ConsumerGroupDescribe(group::ConsumerGroupDescribe {
+        let ask = group::ConsumerGroupDescribe {
             groups: vec![id.as_str().into()],
-            topics: broker.topic_facts(),
-        });
+            topics: node.cluster.topic_facts(),
+        };
         let group_id = id.clone();
-        let respond = Box::new(move |broker: &Arc<Broker>, cx: &mut Cx, answer: Answer<GroupShard>| {
-            let row = match answer {
-                Ok(Reply::ConsumerDescribe(mut rows)) => {
-                    rows.pop().map(|row| group_row(row, operations, version)).unwrap_or_default()
-                }
-                Ok(other) => unreachable!("ConsumerGroupDescribe was answered {other:?}"),
+        node.groups.call(cx, &group_id, ask, move |cx, reply| {
+            let row = match reply {
+                Ok(mut rows) => rows.pop().map(|row| group_row(row, operations, version)).unwrap_or_default(),
                 Err(error) => failed_row(id, error.code()),
             };
-            gather.put(broker, cx, at, row);
+            gather.put(cx, at, row);
         });
-        broker.groups.ask(broker, cx, &group_id, ask, respond);
     }
 }
 

@@ -8,3 +8,13 @@ pub(crate) mod offset_places;
 pub(crate) mod offsets;
 pub(crate) mod share_state;
 pub(crate) mod switched_off;
+
+use super::exchange::Exchange;
+
+/// The client of a request, as a group records it.
+fn client_of(exchange: &Exchange) -> fencepost_group::Client {
+    fencepost_group::Client {
+        id: exchange.client_id().into(),
+        host: exchange.connection.client_host.as_str().into(),
+    }
+}

@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
+use fencepost_engine::{Cx, Gather};
 use fencepost_group as group;
-use fencepost_group::{GroupShard, PartitionFetched, Reply, Request, TopicFetched};
-use fencepost_protocol::messages::offset_fetch_request as asked;
+use fencepost_group::{PartitionFetched, TopicFetched};
+use fencepost_protocol::messages::offset_fetch_request as requested;
 use fencepost_protocol::messages::offset_fetch_response::{Groups, GroupsTopics, Partitions, Topics};
 use fencepost_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use fencepost_types::{ErrorCode, PartitionIndex, Uuid};
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::repeats::Repeats;
-use crate::cx::Cx;
-use crate::gather::Gather;
-use crate::runtime::Answer;
+use crate::cluster::view::ClusterView;
 
 /// From this version on a request names several groups.
 const GROUPS_FROM: i16 = 8;
@@ -24,12 +23,7 @@ const TOPIC_IDS_FROM: i16 = 10;
 const TOP_LEVEL_ERROR_FROM: i16 = 2;
 
 /// Reads committed offsets.
-pub(crate) fn offset_fetch(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    exchange: Exchange,
-    request: OffsetFetchRequest,
-) {
+pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: OffsetFetchRequest) {
     let version = exchange.version();
     let require_stable = request.require_stable;
     let mut groups = if version >= GROUPS_FROM { request.groups } else { vec![single(request)] };
@@ -37,133 +31,113 @@ pub(crate) fn offset_fetch(
     groups.retain(|group| repeats.allow(group.group_id.clone()));
     groups.iter_mut().for_each(name_partitions_once);
     let count = groups.len();
-    let gather = Gather::new(broker, cx, count, move |_, _, groups: Vec<Groups>| {
-        exchange.reply(response(version, groups));
+    let gather = Gather::new(cx, count, move |_, groups: Vec<Groups>| {
+        exchange.respond(response(version, groups));
     });
     for (at, wanted) in groups.into_iter().enumerate() {
         let gather = Arc::clone(&gather);
-        let done =
-            Box::new(move |broker: &Arc<Broker>, cx: &mut Cx, groups| gather.put(broker, cx, at, groups));
-        one_group(broker, cx, version, wanted, require_stable, done);
+        let (job, ask) = GroupFetch::resolve(&node.cluster, version, wanted, require_stable);
+        node.groups.call(cx, &Arc::clone(&ask.group), ask, move |cx, reply| match reply {
+            Ok(topics) => gather.put(cx, at, job.fetched(topics)),
+            Err(error) => gather.put(cx, at, job.failed(error.code())),
+        });
     }
 }
 
 /// A request of one group in the form of the later versions.
-fn single(request: OffsetFetchRequest) -> asked::Groups {
+fn single(request: OffsetFetchRequest) -> requested::Groups {
     let topics = request.topics.map(|topics| {
         let topics = topics.into_iter();
         topics
-            .map(|topic| asked::GroupsTopics {
+            .map(|topic| requested::GroupsTopics {
                 topic_id: Uuid::ZERO,
                 name: topic.name,
                 partition_indexes: topic.partition_indexes,
             })
             .collect()
     });
-    asked::Groups { group_id: request.group_id, member_id: None, member_epoch: -1, topics }
+    requested::Groups { group_id: request.group_id, member_id: None, member_epoch: -1, topics }
 }
 
 /// Leaves out the partitions that a group repeats too often: each row may hold as much as a client has said beside its offset.
-fn name_partitions_once(wanted: &mut asked::Groups) {
+fn name_partitions_once(wanted: &mut requested::Groups) {
     let mut repeats = Repeats::new();
-    for asked::GroupsTopics { topic_id, name, partition_indexes } in wanted.topics.iter_mut().flatten() {
+    for requested::GroupsTopics { topic_id, name, partition_indexes } in wanted.topics.iter_mut().flatten() {
         let (topic_id, name) = (*topic_id, name.as_str());
         partition_indexes.retain(|index| repeats.allow((name, topic_id, *index)));
     }
 }
 
-type Done = Box<dyn FnOnce(&Arc<Broker>, &mut Cx, Groups) + Send>;
-
-fn one_group(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
+/// The part of a request that concerns one group.
+struct GroupFetch {
+    cluster: Arc<ClusterView>,
     version: i16,
-    wanted: asked::Groups,
-    require_stable: bool,
-    done: Done,
-) {
-    let image = broker.image();
-    // Topics whose id is not known are answered here; the place of each is kept.
-    let mut places: Option<Vec<Place>> = None;
-    let topics = wanted.topics.as_ref().map(|topics| {
-        let mut known = Vec::new();
-        let mut all = Vec::new();
-        for topic in topics {
-            let partitions: Vec<_> = topic.partition_indexes.iter().map(|at| PartitionIndex(*at)).collect();
-            let name = if version >= TOPIC_IDS_FROM {
-                image.topics().by_id(topic.topic_id).map(|found| found.name.clone())
-            } else {
-                Some(topic.name.as_str().into())
-            };
-            match name {
-                Some(name) => {
-                    known.push(group::TopicPartitions { topic: name, topic_id: topic.topic_id, partitions });
-                    all.push(Place::Asked);
-                }
-                None => all.push(Place::Unknown(topic.clone())),
-            }
-        }
-        places = Some(all);
-        known
-    });
-    let group_id = wanted.group_id.clone();
-    let ask = Request::OffsetFetch(group::OffsetFetch {
-        group: wanted.group_id.as_str().into(),
-        member_id: wanted.member_id.as_deref().map(Into::into),
-        member_epoch: wanted.member_epoch,
-        topics,
-        require_stable,
-        existing: broker.topic_facts(),
-    });
-    let respond = Box::new(move |broker: &Arc<Broker>, cx: &mut Cx, answer: Answer<GroupShard>| {
-        let group = match answer {
-            Ok(Reply::Fetch(topics)) => fetched(broker, version, wanted.group_id, topics, places),
-            Ok(other) => unreachable!("OffsetFetch was answered {other:?}"),
-            Err(error) => failed(version, wanted, error.code()),
+    wanted: requested::Groups,
+    /// For each wanted topic, whether the shard is asked about it. It is not if the topic id is unknown.
+    is_resolved: Vec<bool>,
+}
+
+impl GroupFetch {
+    /// Step 1: resolves topic ids to names, and builds the ask for the group's shard.
+    fn resolve(
+        cluster: &Arc<ClusterView>,
+        version: i16,
+        wanted: requested::Groups,
+        require_stable: bool,
+    ) -> (Self, group::OffsetFetch) {
+        let (image, mut is_resolved) = (cluster.image(), Vec::new());
+        let resolve = |topic: &requested::GroupsTopics| {
+            let by_id = version >= TOPIC_IDS_FROM;
+            let name =
+                if by_id { image.topic_name(topic.topic_id) } else { Some(topic.name.as_str().into()) };
+            is_resolved.push(name.is_some());
+            let partitions = topic.partition_indexes.iter().copied().map(PartitionIndex);
+            Some(group::TopicPartitions {
+                topic: name?,
+                topic_id: topic.topic_id,
+                partitions: partitions.collect(),
+            })
         };
-        done(broker, cx, group);
-    });
-    broker.groups.ask(broker, cx, &group_id, ask, respond);
-}
-
-/// Where a topic of the request is answered from.
-enum Place {
-    Asked,
-    Unknown(asked::GroupsTopics),
-}
-
-fn fetched(
-    broker: &Arc<Broker>,
-    version: i16,
-    group_id: String,
-    topics: Vec<TopicFetched>,
-    places: Option<Vec<Place>>,
-) -> Groups {
-    let image = broker.image();
-    let mut answered = topics.into_iter();
-    let mut rows = Vec::new();
-    match places {
-        Some(places) => {
-            for place in places {
-                match place {
-                    Place::Asked => rows.extend(answered.next().map(topic_row)),
-                    Place::Unknown(topic) => rows.push(refused(&topic, ErrorCode::UnknownTopicId)),
-                }
-            }
-        }
-        // Everything committed: by id only what has one still (wire-apis §3, rule 5).
-        None => {
-            for topic in answered {
-                let mut row = topic_row(topic);
-                if version >= TOPIC_IDS_FROM {
-                    let Some(found) = image.topics().by_name(&row.name) else { continue };
-                    row.topic_id = found.id;
-                }
-                rows.push(row);
-            }
-        }
+        let ask = group::OffsetFetch {
+            group: wanted.group_id.as_str().into(),
+            member_id: wanted.member_id.as_deref().map(Into::into),
+            member_epoch: wanted.member_epoch,
+            topics: wanted.topics.as_ref().map(|topics| topics.iter().filter_map(resolve).collect()),
+            require_stable,
+            existing: cluster.topic_facts(),
+        };
+        (Self { cluster: Arc::clone(cluster), version, wanted, is_resolved }, ask)
     }
-    Groups { group_id, topics: rows, error_code: 0 }
+
+    /// Step 2: merges the shard's reply with the unknown topics, in the order of the request.
+    fn fetched(self, topics: Vec<TopicFetched>) -> Groups {
+        let mut rows = topics.into_iter().map(topic_row);
+        let topics = match &self.wanted.topics {
+            Some(wanted) => {
+                let row = |(topic, is_resolved)| {
+                    if is_resolved { rows.next() } else { Some(refused(topic, ErrorCode::UnknownTopicId)) }
+                };
+                wanted.iter().zip(self.is_resolved).filter_map(row).collect()
+            }
+            // All committed offsets, by id: a topic that no longer has one is left out (wire-apis §3, rule 5).
+            None if self.version >= TOPIC_IDS_FROM => {
+                let image = self.cluster.image();
+                rows.filter_map(|row| {
+                    Some(GroupsTopics { topic_id: image.topic_by_name(&row.name)?.id, ..row })
+                })
+                .collect()
+            }
+            None => rows.collect(),
+        };
+        Groups { group_id: self.wanted.group_id, topics, error_code: 0 }
+    }
+
+    /// Step 2 after an error of the whole group. The oldest versions can report it only in the partitions.
+    fn failed(self, code: ErrorCode) -> Groups {
+        let topics = self.wanted.topics.iter().flatten().filter(|_| self.version < TOP_LEVEL_ERROR_FROM);
+        let topics = topics.map(|topic| refused(topic, code)).collect();
+        Groups { group_id: self.wanted.group_id, topics, error_code: code.code() }
+    }
 }
 
 fn topic_row(topic: TopicFetched) -> GroupsTopics {
@@ -181,7 +155,7 @@ fn partition_row(fetched: PartitionFetched) -> Partitions {
     }
 }
 
-fn refused(topic: &asked::GroupsTopics, code: ErrorCode) -> GroupsTopics {
+fn refused(topic: &requested::GroupsTopics, code: ErrorCode) -> GroupsTopics {
     let partitions = topic.partition_indexes.iter();
     let nothing = |at: &i32| partition_row(PartitionFetched::nothing(PartitionIndex(*at), code));
     GroupsTopics {
@@ -189,16 +163,6 @@ fn refused(topic: &asked::GroupsTopics, code: ErrorCode) -> GroupsTopics {
         name: topic.name.clone(),
         partitions: partitions.map(nothing).collect(),
     }
-}
-
-/// An error of the whole group; the oldest versions have no place for it but the partitions.
-fn failed(version: i16, wanted: asked::Groups, code: ErrorCode) -> Groups {
-    let topics = if version < TOP_LEVEL_ERROR_FROM {
-        wanted.topics.iter().flatten().map(|topic| refused(topic, code)).collect()
-    } else {
-        Vec::new()
-    };
-    Groups { group_id: wanted.group_id, topics, error_code: code.code() }
 }
 
 fn response(version: i16, mut groups: Vec<Groups>) -> OffsetFetchResponse {

@@ -41,7 +41,11 @@ pub(crate) struct Places {
 }
 
 /// Splits a request into what the group is asked, and the places of the answer with the codes of what does not exist.
-pub(crate) fn sort_out(image: &Image, by_id: bool, named: Vec<Named>) -> (Vec<group::TopicOffsets>, Places) {
+pub(crate) fn split_by_existence(
+    image: &Image,
+    by_id: bool,
+    named: Vec<Named>,
+) -> (Vec<group::TopicOffsets>, Places) {
     let unknown_topic = if by_id { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
     let (mut known, mut places) = (Vec::new(), Vec::with_capacity(named.len()));
     for Named { topic_id, name, offsets } in named {
@@ -52,9 +56,10 @@ pub(crate) fn sort_out(image: &Image, by_id: bool, named: Vec<Named>) -> (Vec<gr
             Some(found) if found.partitions.contains_key(&partition) => ErrorCode::None,
             Some(_) => ErrorCode::UnknownTopicOrPartition,
         };
-        let codes: Vec<_> = offsets.iter().map(|asked| (asked.partition, code(asked.partition))).collect();
+        let codes: Vec<_> =
+            offsets.iter().map(|requested| (requested.partition, code(requested.partition))).collect();
         let exist = offsets.into_iter().zip(&codes).filter(|(_, (_, code))| code.is_none());
-        let partitions: Vec<_> = exist.map(|(asked, _)| asked).collect();
+        let partitions: Vec<_> = exist.map(|(requested, _)| requested).collect();
         if let Some(found) = found.filter(|_| !partitions.is_empty()) {
             let topic = group::TopicOffsets { topic: found.name.clone(), topic_id: found.id, partitions };
             known.push(topic);
@@ -71,16 +76,16 @@ impl Places {
         result: Result<Vec<group::TopicErrors>, ErrorCode>,
     ) -> impl Iterator<Item = Place> {
         let unknown_topic = self.unknown_topic;
-        let asked =
+        let requested =
             self.places.iter_mut().flat_map(|place| &mut place.codes).filter(|(_, code)| code.is_none());
         match result {
             Ok(answered) => {
                 let codes = answered.into_iter().flat_map(|topic| topic.partitions);
-                asked.zip(codes).for_each(|((_, place), (_, code))| {
+                requested.zip(codes).for_each(|((_, place), (_, code))| {
                     *place = if code == ErrorCode::UnknownTopicId { unknown_topic } else { code };
                 });
             }
-            Err(code) => asked.for_each(|(_, place)| *place = code),
+            Err(code) => requested.for_each(|(_, place)| *place = code),
         }
         self.places.into_iter()
     }

@@ -1,9 +1,7 @@
 //! OffsetCommit and OffsetDelete.
 
-use std::sync::Arc;
-
+use fencepost_engine::Cx;
 use fencepost_group as group;
-use fencepost_group::{GroupShard, Reply, Request};
 use fencepost_protocol::messages::offset_commit_response::{Partitions, Topics};
 use fencepost_protocol::messages::offset_delete_response as deleted;
 use fencepost_protocol::messages::{
@@ -12,35 +10,29 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::{ErrorCode, PartitionIndex, Uuid};
 
-use super::offset_places::{Named, Place, offset, sort_out};
-use crate::Broker;
+use super::offset_places::{Named, Place, offset, split_by_existence};
+use crate::api::Node;
 use crate::api::exchange::Exchange;
-use crate::cx::Cx;
-use crate::runtime::Answer;
 
 /// From this version on topics are named by id.
 const TOPIC_IDS_FROM: i16 = 10;
 
 /// Offsets of topics and partitions that exist go to the group; the others are answered at once, and so is a request
 /// with nothing else.
-pub(crate) fn offset_commit(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    exchange: Exchange,
-    request: OffsetCommitRequest,
-) {
+pub(crate) fn offset_commit(node: &Node, cx: &mut Cx, exchange: Exchange, request: OffsetCommitRequest) {
     let version = exchange.version();
     let named = request.topics.into_iter().map(|topic| Named {
         topic_id: topic.topic_id,
         name: topic.name,
-        offsets: topic.partitions.into_iter().map(asked_offset).collect(),
+        offsets: topic.partitions.into_iter().map(requested_offset).collect(),
     });
-    let (known, places) = sort_out(&broker.image(), version >= TOPIC_IDS_FROM, named.collect());
+    let (known, places) =
+        split_by_existence(&node.cluster.image(), version >= TOPIC_IDS_FROM, named.collect());
     if known.is_empty() {
-        return exchange.reply(committed(places.filled(Ok(Vec::new()))));
+        return exchange.respond(committed(places.filled(Ok(Vec::new()))));
     }
     let group_id = request.group_id.clone();
-    let ask = Request::OffsetCommit(group::OffsetCommit {
+    let ask = group::OffsetCommit {
         api_version: version,
         group: request.group_id.into(),
         committer: group::Committer {
@@ -50,22 +42,17 @@ pub(crate) fn offset_commit(
         },
         retention_ms: request.retention_time_ms,
         topics: known,
-        existing: broker.topic_facts(),
+        existing: node.cluster.topic_facts(),
+    };
+    node.groups.call(cx, &group_id, ask, move |_, reply| {
+        let result = reply.map_err(|error| error.code());
+        exchange.respond(committed(places.filled(result)));
     });
-    let respond = Box::new(move |_: &Arc<Broker>, _: &mut Cx, answer: Answer<GroupShard>| {
-        let result = match answer {
-            Ok(Reply::Commit(topics)) => Ok(topics),
-            Ok(other) => unreachable!("OffsetCommit was answered {other:?}"),
-            Err(error) => Err(error.code()),
-        };
-        exchange.reply(committed(places.filled(result)));
-    });
-    broker.groups.ask(broker, cx, &group_id, ask, respond);
 }
 
-fn asked_offset(asked: offset_commit_request::Partitions) -> group::PartitionOffset {
-    let (index, epoch) = (asked.partition_index, asked.committed_leader_epoch);
-    offset(index, asked.committed_offset, epoch, asked.committed_metadata)
+fn requested_offset(requested: offset_commit_request::Partitions) -> group::PartitionOffset {
+    let (index, epoch) = (requested.partition_index, requested.committed_leader_epoch);
+    offset(index, requested.committed_offset, epoch, requested.committed_metadata)
 }
 
 fn committed(places: impl Iterator<Item = Place>) -> OffsetCommitResponse {
@@ -82,13 +69,8 @@ fn committed(places: impl Iterator<Item = Place>) -> OffsetCommitResponse {
 }
 
 /// OffsetDelete: topics and partitions that exist go to the group.
-pub(crate) fn offset_delete(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    exchange: Exchange,
-    request: OffsetDeleteRequest,
-) {
-    let image = broker.image();
+pub(crate) fn offset_delete(node: &Node, cx: &mut Cx, exchange: Exchange, request: OffsetDeleteRequest) {
+    let image = node.cluster.image();
     let (mut known, mut topics) = (Vec::new(), Vec::new());
     for topic in &request.topics {
         let found = image.topics().by_name(&topic.name);
@@ -113,19 +95,17 @@ pub(crate) fn offset_delete(
         }
     }
     let group_id = request.group_id.clone();
-    let ask = Request::OffsetDelete(group::OffsetDelete { group: request.group_id.into(), topics: known });
-    let respond = Box::new(move |_: &Arc<Broker>, _: &mut Cx, answer: Answer<GroupShard>| match answer {
-        Ok(Reply::OffsetDelete(answered)) => {
-            let asked = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-            let asked = asked.filter(|partition| partition.error_code == 0);
+    let ask = group::OffsetDelete { group: request.group_id.into(), topics: known };
+    node.groups.call(cx, &group_id, ask, move |_, reply| match reply {
+        Ok(answered) => {
+            let requested = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+            let requested = requested.filter(|partition| partition.error_code == 0);
             let codes = answered.into_iter().flat_map(|topic| topic.partitions);
-            asked.zip(codes).for_each(|(partition, (_, code))| partition.error_code = code.code());
-            exchange.reply(OffsetDeleteResponse { topics, ..Default::default() });
+            requested.zip(codes).for_each(|(partition, (_, code))| partition.error_code = code.code());
+            exchange.respond(OffsetDeleteResponse { topics, ..Default::default() });
         }
-        Ok(other) => unreachable!("OffsetDelete was answered {other:?}"),
         Err(error) => {
-            exchange.reply(OffsetDeleteResponse { error_code: error.code().code(), ..Default::default() });
+            exchange.respond(OffsetDeleteResponse { error_code: error.code().code(), ..Default::default() });
         }
     });
-    broker.groups.ask(broker, cx, &group_id, ask, respond);
 }

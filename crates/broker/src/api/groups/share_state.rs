@@ -2,6 +2,7 @@
 //!
 //! Source: KIP-932; Kafka ShareCoordinatorService while it is not active.
 
+use fencepost_engine::Cx;
 use fencepost_protocol::messages::{
     DeleteShareGroupStateRequest, DeleteShareGroupStateResponse, InitializeShareGroupStateRequest,
     InitializeShareGroupStateResponse, ReadShareGroupStateRequest, ReadShareGroupStateResponse,
@@ -12,6 +13,7 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::ErrorCode;
 
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 
 const REFUSED: i16 = ErrorCode::NotCoordinator.code();
@@ -24,17 +26,17 @@ fn text(what: &str) -> Option<String> {
 macro_rules! refuse {
     ($name:ident, $request:ty, $response:ident, $module:ident, $what:literal $(, $rest:expr)?) => {
         /// Refuses each partition.
-        pub(crate) fn $name(exchange: Exchange, request: $request) {
+        pub(crate) fn $name(_: &Node, _: &mut Cx, exchange: Exchange, request: $request) {
             let results = request.topics.into_iter().map(|topic| {
-                let partitions = topic.partitions.iter().map(|asked| $module::Partitions {
-                    partition: asked.partition,
+                let partitions = topic.partitions.iter().map(|requested| $module::Partitions {
+                    partition: requested.partition,
                     error_code: REFUSED,
                     error_message: text($what),
                     $(..$rest)?
                 });
                 $module::Results { topic_id: topic.topic_id, partitions: partitions.collect() }
             });
-            exchange.reply($response { results: results.collect() });
+            exchange.respond($response { results: results.collect() });
         }
     };
 }

@@ -4,16 +4,20 @@
 
 use std::collections::BTreeSet;
 
+use fencepost_engine::Cx;
 use fencepost_protocol::messages::{
-    AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest,
-    DescribeShareGroupOffsetsResponse, ShareAcknowledgeResponse, ShareFetchResponse,
-    ShareGroupDescribeRequest, ShareGroupDescribeResponse, ShareGroupHeartbeatResponse,
-    StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse,
-    StreamsGroupTopologyDescriptionUpdateResponse, describe_share_group_offsets_response,
-    share_group_describe_response, streams_group_describe_response,
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+    ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
+    ShareGroupDescribeRequest, ShareGroupDescribeResponse, ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
+    describe_share_group_offsets_response, share_group_describe_response, streams_group_describe_response,
 };
 use fencepost_types::ErrorCode;
 
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 
 const REFUSED: i16 = ErrorCode::UnsupportedVersion.code();
@@ -21,44 +25,59 @@ const REFUSED: i16 = ErrorCode::UnsupportedVersion.code();
 const TEXT: &str = "The version of API is not supported.";
 
 /// Refuses.
-pub(crate) fn share_group_heartbeat(exchange: Exchange) {
-    exchange.reply(ShareGroupHeartbeatResponse { error_code: REFUSED, ..Default::default() });
+pub(crate) fn share_group_heartbeat(_: &Node, _: &mut Cx, exchange: Exchange, _: ShareGroupHeartbeatRequest) {
+    exchange.respond(ShareGroupHeartbeatResponse { error_code: REFUSED, ..Default::default() });
 }
 
 /// Refuses each group, once.
-pub(crate) fn share_group_describe(exchange: Exchange, request: ShareGroupDescribeRequest) {
+pub(crate) fn share_group_describe(
+    _: &Node,
+    _: &mut Cx,
+    exchange: Exchange,
+    request: ShareGroupDescribeRequest,
+) {
     let groups = once(request.group_ids).map(|group_id| share_group_describe_response::Groups {
         error_code: REFUSED,
         group_id,
         ..Default::default()
     });
-    exchange.reply(ShareGroupDescribeResponse { groups: groups.collect(), ..Default::default() });
+    exchange.respond(ShareGroupDescribeResponse { groups: groups.collect(), ..Default::default() });
 }
 
 /// Refuses.
-pub(crate) fn share_fetch(exchange: Exchange) {
-    exchange.reply(ShareFetchResponse { error_code: REFUSED, ..Default::default() });
+pub(crate) fn share_fetch(_: &Node, _: &mut Cx, exchange: Exchange, _: ShareFetchRequest) {
+    exchange.respond(ShareFetchResponse { error_code: REFUSED, ..Default::default() });
 }
 
 /// Refuses.
-pub(crate) fn share_acknowledge(exchange: Exchange) {
-    exchange.reply(ShareAcknowledgeResponse { error_code: REFUSED, ..Default::default() });
+pub(crate) fn share_acknowledge(_: &Node, _: &mut Cx, exchange: Exchange, _: ShareAcknowledgeRequest) {
+    exchange.respond(ShareAcknowledgeResponse { error_code: REFUSED, ..Default::default() });
 }
 
 /// Refuses each group, once.
-pub(crate) fn describe_share_group_offsets(exchange: Exchange, request: DescribeShareGroupOffsetsRequest) {
+pub(crate) fn describe_share_group_offsets(
+    _: &Node,
+    _: &mut Cx,
+    exchange: Exchange,
+    request: DescribeShareGroupOffsetsRequest,
+) {
     let group_ids = request.groups.into_iter().map(|group| group.group_id);
     let groups = once(group_ids).map(|group_id| describe_share_group_offsets_response::Groups {
         error_code: REFUSED,
         group_id,
         ..Default::default()
     });
-    exchange.reply(DescribeShareGroupOffsetsResponse { groups: groups.collect(), ..Default::default() });
+    exchange.respond(DescribeShareGroupOffsetsResponse { groups: groups.collect(), ..Default::default() });
 }
 
 /// Refuses.
-pub(crate) fn alter_share_group_offsets(exchange: Exchange) {
-    exchange.reply(AlterShareGroupOffsetsResponse {
+pub(crate) fn alter_share_group_offsets(
+    _: &Node,
+    _: &mut Cx,
+    exchange: Exchange,
+    _: AlterShareGroupOffsetsRequest,
+) {
+    exchange.respond(AlterShareGroupOffsetsResponse {
         error_code: REFUSED,
         error_message: Some(TEXT.to_owned()),
         ..Default::default()
@@ -66,8 +85,13 @@ pub(crate) fn alter_share_group_offsets(exchange: Exchange) {
 }
 
 /// Refuses.
-pub(crate) fn delete_share_group_offsets(exchange: Exchange) {
-    exchange.reply(DeleteShareGroupOffsetsResponse {
+pub(crate) fn delete_share_group_offsets(
+    _: &Node,
+    _: &mut Cx,
+    exchange: Exchange,
+    _: DeleteShareGroupOffsetsRequest,
+) {
+    exchange.respond(DeleteShareGroupOffsetsResponse {
         error_code: REFUSED,
         error_message: Some(TEXT.to_owned()),
         ..Default::default()
@@ -75,24 +99,39 @@ pub(crate) fn delete_share_group_offsets(exchange: Exchange) {
 }
 
 /// Refuses.
-pub(crate) fn streams_group_heartbeat(exchange: Exchange) {
-    exchange.reply(StreamsGroupHeartbeatResponse { error_code: REFUSED, ..Default::default() });
+pub(crate) fn streams_group_heartbeat(
+    _: &Node,
+    _: &mut Cx,
+    exchange: Exchange,
+    _: StreamsGroupHeartbeatRequest,
+) {
+    exchange.respond(StreamsGroupHeartbeatResponse { error_code: REFUSED, ..Default::default() });
 }
 
 /// Refuses each group, once.
-pub(crate) fn streams_group_describe(exchange: Exchange, request: StreamsGroupDescribeRequest) {
+pub(crate) fn streams_group_describe(
+    _: &Node,
+    _: &mut Cx,
+    exchange: Exchange,
+    request: StreamsGroupDescribeRequest,
+) {
     let groups = once(request.group_ids).map(|group_id| streams_group_describe_response::Groups {
         error_code: REFUSED,
         group_id,
         ..Default::default()
     });
-    exchange.reply(StreamsGroupDescribeResponse { groups: groups.collect(), ..Default::default() });
+    exchange.respond(StreamsGroupDescribeResponse { groups: groups.collect(), ..Default::default() });
 }
 
 /// Refuses.
-pub(crate) fn streams_group_topology(exchange: Exchange) {
+pub(crate) fn streams_group_topology(
+    _: &Node,
+    _: &mut Cx,
+    exchange: Exchange,
+    _: StreamsGroupTopologyDescriptionUpdateRequest,
+) {
     exchange
-        .reply(StreamsGroupTopologyDescriptionUpdateResponse { error_code: REFUSED, ..Default::default() });
+        .respond(StreamsGroupTopologyDescriptionUpdateResponse { error_code: REFUSED, ..Default::default() });
 }
 
 /// Each id as it comes first: one that is repeated costs no memory.

@@ -1,130 +1,301 @@
-//! Produce: resolve, verify or add the partitions of a transaction, append, wait until durable, answer.
+//! Produce, in the steps of [`ProduceJob`].
 //!
 //! ```text
-//! sort_out ─► (gate: in the connection's order) ─► verify.rs: guards ─► append.rs ─► high watermark ─► answer.rs
+//! resolve ─► verify ─► (coordinator ─► verified) ─► append ─► pass the turn ─► wait ─► response
 //! ```
+//!
+//! Source: wire-apis §5, producer-state §2, KIP-890.
 
-mod append;
 mod response;
-mod verify;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fencepost_engine::{Cx, Gather, Replica, Tenure};
+use fencepost_partition::VerificationGuard;
 use fencepost_protocol::messages::ProduceRequest;
-use fencepost_records::BatchHeader;
-use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, Uuid};
+use fencepost_protocol::messages::produce_request::TopicData;
+use fencepost_records::compression::inflated_bytes_max;
+use fencepost_records::{AppendOrigin, Batch, BatchHeader, CompressionType, HEADER_BYTES, validate};
+use fencepost_storage::AppendOutcome;
+use fencepost_transaction::{ProducerName, Step, produce_code};
+use fencepost_types::{ErrorCode, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
 
+use super::Node;
 use super::exchange::Exchange;
-use crate::Broker;
-use crate::cx::Cx;
-use crate::partition::Partition;
-
-use response::{Answers, PartitionAnswer};
+use super::weight::{COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records};
+use crate::cluster::view::is_internal;
+use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
+use response::{PartitionResult, Results};
 
 /// From this version on topics are named by id.
 const TOPIC_IDS_FROM: i16 = 13;
-/// From this version on the leader adds partitions to the transaction by itself (KIP-890).
+/// From this version on the leader adds partitions to the transaction (KIP-890).
 const IMPLICIT_ADD_FROM: i16 = 12;
-/// The one client that may write to internal topics.
+/// From this version on batches may be compressed with zstd (KIP-110).
+const ZSTD_FROM: i16 = 7;
+/// The only client that may write to internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
+/// The least time that a request waits for the high watermark. Its own timeout is meant for replication, and cutting a local
+/// sync short would tell the producer nothing.
+const WAIT_MS_MIN: i64 = 30_000;
 
-/// The records of one partition on their way to its log.
-pub(crate) struct Part {
-    /// Where its answer goes.
-    at: usize,
-    partition: Arc<Partition>,
-    records: Option<Bytes>,
-    /// The transactional producer of its first batch.
-    transactional: Option<(ProducerId, ProducerEpoch, Sequence)>,
-}
-
-/// What all partitions of a request share.
-pub(crate) struct Job {
-    version: i16,
-    transactional_id: Option<String>,
-    timeout_ms: i64,
-    acks: i16,
-    may_write_internal: bool,
-}
-
-/// Takes a Produce request.
-///
-/// Source: wire-apis §5, `producer-state §2`.
-pub(crate) fn produce(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange, request: ProduceRequest) {
-    let connection = Arc::clone(&exchange.connection);
-    let leave = Arc::clone(&connection);
-    connection.enter_produce(
-        broker,
-        cx,
-        Box::new(move |broker, cx| begin(broker, cx, exchange, request, Left(Some(leave)))),
-    );
-}
-
-/// Gets the turn of a Produce that is still to be read; it must end in [`Left::leave`].
-pub(crate) type TakeTurn = Box<dyn FnOnce(&Arc<Broker>, &mut Cx, Left) + Send>;
-
-/// Runs `enter` when it is its turn among the Produce requests of the connection.
-pub(crate) fn take_turn(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    connection: &Arc<crate::connection::Connection>,
-    enter: TakeTurn,
-) {
-    let leave = Arc::clone(connection);
-    connection.enter_produce(broker, cx, Box::new(move |broker, cx| enter(broker, cx, Left(Some(leave)))));
-}
-
-/// Lets the connection's next Produce in; whoever ends the append stage calls [`Left::leave`].
-pub(crate) struct Left(Option<Arc<crate::connection::Connection>>);
-
-impl Left {
-    pub(crate) fn leave(mut self, cx: &mut Cx) {
-        if let Some(connection) = self.0.take() {
-            connection.leave_produce(cx);
-        }
-    }
-}
-
-/// Takes a Produce whose turn it is.
-pub(crate) fn begin(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    exchange: Exchange,
-    request: ProduceRequest,
-    left: Left,
-) {
-    let mut answers = Answers::of(&request);
-    if let Err(code) = check_request(&request) {
-        answers.all(code);
-        left.leave(cx);
-        return answers.reply(exchange, request.acks);
-    }
-    let job = Job {
-        version: exchange.version(),
-        transactional_id: request.transactional_id,
-        timeout_ms: i64::from(request.timeout_ms),
+/// Handles a Produce whose turn it is.
+pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: ProduceRequest) {
+    let mut job = ProduceJob {
+        exchange,
         acks: request.acks,
-        may_write_internal: exchange.client_id() == ADMIN_CLIENT_ID,
+        timeout_ms: i64::from(request.timeout_ms),
+        results: Results::of(&request),
+        ready: VecDeque::new(),
+        appended: Vec::new(),
     };
-    let mut parts = Vec::new();
-    let mut at = 0;
-    for topic in request.topic_data {
-        for data in topic.partition_data {
-            match resolve(broker, job.version, &topic.name, topic.topic_id, data.index) {
-                Ok(partition) => {
-                    let transactional = transactional_producer(data.records.as_ref());
-                    parts.push(Part { at, partition, records: data.records, transactional });
-                }
-                Err(code) => answers.put(at, PartitionAnswer::refused(code)),
-            }
-            at += 1;
-        }
+    if let Err(code) = check_request(&request) {
+        job.results.all(code);
+        return job.wait(cx);
     }
-    verify::verify(broker, cx, job, exchange, answers, parts, left);
+    let parts = job.resolve(node, request.topic_data);
+    job.verify(cx, &node.txn_peers, request.transactional_id.unwrap_or_default(), parts);
 }
 
-/// What refuses the whole request.
+/// One Produce request on its way into the logs. A partition that fails gets its result at once and takes no further step.
+struct ProduceJob {
+    exchange: Exchange,
+    acks: i16,
+    timeout_ms: i64,
+    results: Results,
+    /// The parts that may be appended.
+    ready: VecDeque<Part>,
+    appended: Vec<Appended>,
+}
+
+/// The records for one partition.
+struct Part {
+    /// Its place among the results.
+    slot: usize,
+    replica: Arc<Replica>,
+    records: Option<Bytes>,
+    /// The producer and base sequence of its first batch, if that is transactional.
+    transactional: Option<(ProducerId, ProducerEpoch, Sequence)>,
+    guard: Option<VerificationGuard>,
+}
+
+/// A part that is in the log. Its result holds once the high watermark reaches `end_offset` within `tenure`.
+struct Appended {
+    slot: usize,
+    replica: Arc<Replica>,
+    tenure: Tenure,
+    end_offset: Offset,
+    result: PartitionResult,
+}
+
+impl ProduceJob {
+    /// Step 1: finds the replica of each partition.
+    fn resolve(&mut self, node: &Node, topics: Vec<TopicData>) -> Vec<Part> {
+        let (mut parts, mut slots) = (Vec::new(), 0..);
+        for topic in topics {
+            for (data, slot) in topic.partition_data.into_iter().zip(&mut slots) {
+                let found = if self.exchange.version() >= TOPIC_IDS_FROM {
+                    node.replica_by_id(topic.topic_id, PartitionIndex(data.index))
+                } else {
+                    node.replica_by_name(&topic.name, PartitionIndex(data.index))
+                };
+                let (transactional, records) = (transactional_producer(data.records.as_ref()), data.records);
+                match found {
+                    Ok(replica) => parts.push(Part { slot, replica, records, transactional, guard: None }),
+                    Err(code) => self.results.put(slot, PartitionResult::refused(code)),
+                }
+            }
+        }
+        parts
+    }
+
+    /// Step 2: asks the coordinator about the partitions in which the producer's transaction is not yet open.
+    fn verify(mut self, cx: &mut Cx, peers: &Arc<dyn TxnPeers>, transactional_id: String, parts: Vec<Part>) {
+        let version = self.exchange.version();
+        let mut guarded = Vec::new();
+        for part in parts {
+            match part.start_verification(cx, version) {
+                Err(code) => self.results.put(part.slot, PartitionResult::refused(code)),
+                Ok(None) => self.verified(&**peers, &transactional_id, part, Ok(())),
+                Ok(guard) => guarded.push(Part { guard, ..part }),
+            }
+        }
+        let Some((producer_id, producer_epoch, _)) = guarded.first().and_then(|part| part.transactional)
+        else {
+            return self.append(cx);
+        };
+        let producer =
+            ProducerName { transactional_id: &transactional_id.clone(), producer_id, producer_epoch };
+        let partitions = guarded.iter().map(|part| part.replica.name.clone()).collect();
+        let (mode, asked) = (AddOrVerify::before_append(version >= IMPLICIT_ADD_FROM), Arc::clone(peers));
+        let resume = move |cx: &mut Cx, verdict: Verdict| {
+            for part in guarded {
+                let verdict = verdict.of(&part.replica.name);
+                self.verified(&*asked, &transactional_id, part, verdict);
+            }
+            self.append(cx);
+        };
+        peers.add_or_verify(cx, producer, partitions, mode, Box::new(resume));
+    }
+
+    /// Step 3: makes a part ready, unless the coordinator objects or the batch may belong to an earlier transaction.
+    fn verified(
+        &mut self,
+        peers: &dyn TxnPeers,
+        transactional_id: &str,
+        part: Part,
+        verdict: Result<(), ErrorCode>,
+    ) {
+        let version = self.exchange.version();
+        let is_doubtful = |(producer_id, producer_epoch, sequence)| {
+            let producer = ProducerName { transactional_id, producer_id, producer_epoch };
+            let step = Step::Produce(part.replica.name.clone(), sequence);
+            peers.is_doubtful(self.exchange.connection.id, producer, &step)
+        };
+        match verdict {
+            Ok(()) if version < IMPLICIT_ADD_FROM && part.transactional.is_some_and(is_doubtful) => {
+                self.results.put(part.slot, unverified(version, ErrorCode::ConcurrentTransactions));
+            }
+            Ok(()) => self.ready.push_back(part),
+            Err(code) => self.results.put(part.slot, unverified(version, code)),
+        }
+    }
+
+    /// Step 4: validates and appends the ready parts.
+    fn append(mut self, cx: &mut Cx) {
+        let total = |weigh: fn(&Part) -> usize| self.ready.iter().map(weigh).fold(0, usize::saturating_add);
+        // The first test takes no lock, and settles all small requests.
+        if total(Part::plain_bytes_max).saturating_mul(COMPRESSION_WEIGHT) > PLAIN_BYTES_LIGHT_MAX
+            && total(Part::weight) > PLAIN_BYTES_LIGHT_MAX
+        {
+            return self.append_on_worker(cx);
+        }
+        while self.append_next(cx) {}
+        self.wait(cx);
+    }
+
+    /// Step 4 for heavy records: a few parts in each piece of work, so that other connections get the workers in between.
+    fn append_on_worker(mut self, cx: &Cx) {
+        let span = span_of_records(self.ready.front().map_or(0, Part::weight));
+        Arc::clone(&self.exchange.connection).work(cx, span, move |cx| {
+            let mut weight = 0_usize;
+            while self.append_next(cx) {
+                weight = weight.saturating_add(self.ready.front().map_or(0, Part::weight));
+                if weight > PLAIN_BYTES_LIGHT_MAX {
+                    return self.append_on_worker(cx);
+                }
+            }
+            self.wait(cx);
+        });
+    }
+
+    /// Appends one ready part. Returns false if there was none.
+    fn append_next(&mut self, cx: &mut Cx) -> bool {
+        let Some(part) = self.ready.pop_front() else { return false };
+        let slot = part.slot;
+        // As in Kafka these checks follow the verification, so a partition that was added stays in its transaction.
+        let appended = if !matches!(self.acks, -1..=1) {
+            Err(PartitionResult::refused(ErrorCode::InvalidRequiredAcks))
+        } else if is_internal(&part.replica.name.topic) && self.exchange.client_id() != ADMIN_CLIENT_ID {
+            Err(PartitionResult::refused(ErrorCode::InvalidTopicException))
+        } else {
+            part.append(cx, self.exchange.version())
+        };
+        match appended {
+            Ok(appended) => self.appended.push(appended),
+            Err(result) => self.results.put(slot, result),
+        }
+        true
+    }
+
+    /// Step 5: lets the connection's next Produce start, and responds when every appended part is acknowledged.
+    fn wait(self, cx: &mut Cx) {
+        let Self { mut exchange, acks, timeout_ms, mut results, appended, .. } = self;
+        exchange.pass_turn(cx);
+        if acks == 0 {
+            // There is no response, but as in Kafka the connection's next request must see these records.
+            for Appended { replica, tenure, end_offset, .. } in appended {
+                let release = Arc::clone(&exchange.connection).hold();
+                replica.wait(cx, end_offset, tenure, |cx, _| release(cx));
+            }
+            return results.respond(exchange, acks);
+        }
+        let slots: Vec<usize> = appended.iter().map(|part| part.slot).collect();
+        let gather = Gather::new(cx, slots.len(), move |_, waited| {
+            slots.into_iter().zip(waited).for_each(|(slot, result)| results.put(slot, result));
+            results.respond(exchange, acks);
+        });
+        for (at, Appended { replica, tenure, end_offset, result, .. }) in appended.into_iter().enumerate() {
+            let gather = Arc::clone(&gather);
+            replica.wait(cx, end_offset, tenure, move |cx, acknowledged| {
+                gather.put(cx, at, acknowledged.map_or_else(PartitionResult::refused, |()| result));
+            });
+        }
+        gather.fill_after(cx, timeout_ms.max(WAIT_MS_MIN), |_| {
+            PartitionResult::refused(ErrorCode::RequestTimedOut)
+        });
+    }
+}
+
+impl Part {
+    /// See [`Replica::start_verification`]. Malformed records join no transaction; the append rejects them.
+    fn start_verification(&self, cx: &Cx, version: i16) -> Result<Option<VerificationGuard>, ErrorCode> {
+        match self.transactional.filter(|_| self.is_single_batch(version)) {
+            None => Ok(None),
+            Some((id, epoch, sequence)) => {
+                self.replica.start_verification(cx, id, epoch, sequence, version >= IMPLICIT_ADD_FROM)
+            }
+        }
+    }
+
+    /// Validates the records without a lock, then appends them.
+    fn append(self, cx: &mut Cx, produce_version: i16) -> Result<Appended, PartitionResult> {
+        let Self { slot, replica, records, guard, .. } = self;
+        let current =
+            replica.with(|state| Ok((state.tenure()?, state.config.rules, state.log.log_start_offset())));
+        let (tenure, rules, log_start_offset) = current.flatten().map_err(PartitionResult::refused)?;
+        let result = |code| PartitionResult { log_start_offset, ..PartitionResult::refused(code) };
+        let batch = validate(records, &rules, AppendOrigin::Client { produce_version }, cx.now.wall)
+            .map_err(|refusal| PartitionResult::content(&refusal, &replica.name, log_start_offset))?;
+        let outcome = replica.append_as_leader(cx, tenure, &batch, guard).map_err(result)?;
+        let (base_offset, last_offset, log_append_time) = match outcome {
+            AppendOutcome::Appended(new) => (new.base_offset, new.last_offset, new.log_append_time),
+            AppendOutcome::Duplicate { base_offset, last_offset, log_append_time } => {
+                (base_offset, last_offset, log_append_time)
+            }
+        };
+        let result = PartitionResult { base_offset, log_append_time, ..result(ErrorCode::None) };
+        Ok(Appended { slot, replica, tenure, end_offset: last_offset.next(), result })
+    }
+
+    fn is_single_batch(&self, version: i16) -> bool {
+        let Some(mut rest) = self.records.clone() else { return false };
+        let Ok(Some(batch)) = Batch::split_first(&mut rest) else { return false };
+        let knows_codec = batch.header().compression() != Some(CompressionType::Zstd) || version >= ZSTD_FROM;
+        knows_codec && !matches!(Batch::split_first(&mut rest), Ok(Some(_)))
+    }
+
+    /// The cost of the append in uncompressed bytes; higher if the topic requires another codec.
+    fn weight(&self) -> usize {
+        let target = self.replica.with(|state| state.config.rules.compression).ok().flatten();
+        let is_recompressed = target.is_some_and(|target| Some(target.codec) != self.codec());
+        self.plain_bytes_max().saturating_mul(if is_recompressed { COMPRESSION_WEIGHT } else { 1 })
+    }
+
+    /// An upper bound of the uncompressed size, from what the records declare.
+    fn plain_bytes_max(&self) -> usize {
+        let Some(records) = &self.records else { return 0 };
+        inflated_bytes_max(self.codec().unwrap_or_default(), records.get(HEADER_BYTES..).unwrap_or_default())
+    }
+
+    fn codec(&self) -> Option<CompressionType> {
+        BatchHeader::parse(self.records.as_ref()?).ok()?.compression()
+    }
+}
+
+/// The checks that fail the whole request. After them, transactional batches have one producer and a transactional id.
 fn check_request(request: &ProduceRequest) -> Result<(), ErrorCode> {
     let batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let mut producers = batches
@@ -154,21 +325,13 @@ fn transactional_producer(records: Option<&Bytes>) -> Option<(ProducerId, Produc
     ))
 }
 
-fn resolve(
-    broker: &Arc<Broker>,
-    version: i16,
-    name: &str,
-    id: Uuid,
-    index: i32,
-) -> Result<Arc<Partition>, ErrorCode> {
-    let image = broker.image();
-    let (name, unknown) = if version >= TOPIC_IDS_FROM {
-        (image.topic_name(id), ErrorCode::UnknownTopicId)
+/// The result of a partition that could not be verified or added.
+fn unverified(version: i16, code: ErrorCode) -> PartitionResult {
+    let mapped = produce_code(version, code);
+    if mapped == code {
+        PartitionResult::refused(mapped)
     } else {
-        (image.topic_by_name(name).map(|topic| topic.name.clone()), ErrorCode::UnknownTopicOrPartition)
-    };
-    let name = name.ok_or(unknown)?;
-    let name =
-        fencepost_types::TopicPartition { topic: name, partition: fencepost_types::PartitionIndex(index) };
-    broker.partitions.get(&name).ok_or(ErrorCode::UnknownTopicOrPartition)
+        let message = format!("the transaction coordinator answered {code}");
+        PartitionResult::explained(mapped, message)
+    }
 }

@@ -9,7 +9,7 @@ use crate::api::exchange::Exchange;
 
 /// What one partition is answered.
 #[derive(Clone, Debug)]
-pub(crate) struct PartitionAnswer {
+pub(crate) struct PartitionResult {
     pub(crate) code: ErrorCode,
     pub(crate) base_offset: Offset,
     pub(crate) log_append_time: Millis,
@@ -18,7 +18,7 @@ pub(crate) struct PartitionAnswer {
     pub(crate) message: Option<String>,
 }
 
-impl PartitionAnswer {
+impl PartitionResult {
     /// A refusal before the log was looked at.
     pub(crate) fn refused(code: ErrorCode) -> Self {
         Self {
@@ -57,12 +57,12 @@ impl PartitionAnswer {
 }
 
 /// The places of an answer, in the order of the request.
-pub(crate) struct Answers {
+pub(crate) struct Results {
     topics: Vec<(String, Uuid, Vec<i32>)>,
-    filled: Vec<Option<PartitionAnswer>>,
+    filled: Vec<Option<PartitionResult>>,
 }
 
-impl Answers {
+impl Results {
     /// One empty place for each partition of the request.
     pub(crate) fn of(request: &ProduceRequest) -> Self {
         let topics: Vec<_> = request
@@ -77,22 +77,22 @@ impl Answers {
         Self { topics, filled: vec![None; places] }
     }
 
-    pub(crate) fn put(&mut self, at: usize, answer: PartitionAnswer) {
-        self.filled[at] = Some(answer);
+    pub(crate) fn put(&mut self, at: usize, result: PartitionResult) {
+        self.filled[at] = Some(result);
     }
 
     /// The same refusal for every partition.
     pub(crate) fn all(&mut self, code: ErrorCode) {
-        self.filled.fill(Some(PartitionAnswer::refused(code)));
+        self.filled.fill(Some(PartitionResult::refused(code)));
     }
 
-    /// Answers. With acks 0 nothing is sent, and an error closes the connection.
-    pub(crate) fn reply(self, exchange: Exchange, acks: i16) {
-        let failed = self.filled.iter().flatten().any(|answer| !answer.code.is_none());
+    /// Results. With acks 0 nothing is sent, and an error closes the connection.
+    pub(crate) fn respond(self, exchange: Exchange, acks: i16) {
+        let failed = self.filled.iter().flatten().any(|result| !result.code.is_none());
         if acks == 0 {
-            return if failed { exchange.close() } else { exchange.reply_nothing() };
+            return if failed { exchange.close() } else { exchange.respond_nothing() };
         }
-        exchange.reply(self.into_response());
+        exchange.respond(self.into_response());
     }
 
     fn into_response(self) -> ProduceResponse {
@@ -105,10 +105,10 @@ impl Answers {
                 partition_responses: indexes
                     .into_iter()
                     .map(|index| {
-                        let answer = filled.next().flatten();
-                        let answer =
-                            answer.unwrap_or_else(|| PartitionAnswer::refused(ErrorCode::UnknownServerError));
-                        partition_response(index, answer)
+                        let result = filled.next().flatten();
+                        let result =
+                            result.unwrap_or_else(|| PartitionResult::refused(ErrorCode::UnknownServerError));
+                        partition_response(index, result)
                     })
                     .collect(),
             })
@@ -117,21 +117,21 @@ impl Answers {
     }
 }
 
-fn partition_response(index: i32, answer: PartitionAnswer) -> PartitionResponses {
-    let record_errors = answer.record_errors.into_iter();
+fn partition_response(index: i32, result: PartitionResult) -> PartitionResponses {
+    let record_errors = result.record_errors.into_iter();
     PartitionResponses {
         index,
-        error_code: answer.code.code(),
-        base_offset: answer.base_offset.0,
-        log_append_time_ms: answer.log_append_time.0,
-        log_start_offset: answer.log_start_offset.0,
+        error_code: result.code.code(),
+        base_offset: result.base_offset.0,
+        log_append_time_ms: result.log_append_time.0,
+        log_start_offset: result.log_start_offset.0,
         record_errors: record_errors
             .map(|(batch_index, message)| RecordErrors {
                 batch_index,
                 batch_index_error_message: Some(message),
             })
             .collect(),
-        error_message: answer.message,
+        error_message: result.message,
         ..Default::default()
     }
 }

@@ -1,5 +1,6 @@
 //! DescribeAcls, CreateAcls, DeleteAcls: without an authorizer each of them says so.
 
+use fencepost_engine::Cx;
 use fencepost_protocol::messages::create_acls_response::Results;
 use fencepost_protocol::messages::delete_acls_response::FilterResults;
 use fencepost_protocol::messages::{
@@ -8,6 +9,7 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::ErrorCode;
 
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 
 const DISABLED: &str = "No Authorizer is configured.";
@@ -15,8 +17,8 @@ const DISABLED: &str = "No Authorizer is configured.";
 const DISABLED_ON_BROKER: &str = "No Authorizer is configured on the broker";
 
 /// Refuses.
-pub(crate) fn describe_acls(exchange: Exchange, _: DescribeAclsRequest) {
-    exchange.reply(DescribeAclsResponse {
+pub(crate) fn describe_acls(_: &Node, _: &mut Cx, exchange: Exchange, _: DescribeAclsRequest) {
+    exchange.respond(DescribeAclsResponse {
         error_code: ErrorCode::SecurityDisabled.code(),
         error_message: Some(DISABLED_ON_BROKER.to_owned()),
         ..Default::default()
@@ -24,20 +26,20 @@ pub(crate) fn describe_acls(exchange: Exchange, _: DescribeAclsRequest) {
 }
 
 /// Refuses each.
-pub(crate) fn create_acls(exchange: Exchange, request: CreateAclsRequest) {
+pub(crate) fn create_acls(_: &Node, _: &mut Cx, exchange: Exchange, request: CreateAclsRequest) {
     let refused =
         Results { error_code: ErrorCode::SecurityDisabled.code(), error_message: Some(DISABLED.to_owned()) };
     let results = vec![refused; request.creations.len()];
-    exchange.reply(CreateAclsResponse { results, ..Default::default() });
+    exchange.respond(CreateAclsResponse { results, ..Default::default() });
 }
 
 /// Refuses each.
-pub(crate) fn delete_acls(exchange: Exchange, request: DeleteAclsRequest) {
+pub(crate) fn delete_acls(_: &Node, _: &mut Cx, exchange: Exchange, request: DeleteAclsRequest) {
     let refused = FilterResults {
         error_code: ErrorCode::SecurityDisabled.code(),
         error_message: Some(DISABLED.to_owned()),
         matching_acls: Vec::new(),
     };
     let filter_results = vec![refused; request.filters.len()];
-    exchange.reply(DeleteAclsResponse { filter_results, ..Default::default() });
+    exchange.respond(DeleteAclsResponse { filter_results, ..Default::default() });
 }

@@ -1,11 +1,10 @@
 //! Client quotas: DescribeClientQuotas, AlterClientQuotas.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
+use fencepost_engine::Cx;
 use fencepost_metadata::controller::{QuotaChange, QuotaChanges};
 use fencepost_metadata::image::{QuotaEntity, QuotaValue};
-use fencepost_metadata::{Reply, Request};
 use fencepost_protocol::messages::describe_client_quotas_request::Components;
 use fencepost_protocol::messages::describe_client_quotas_response::{Entity, Entries, Values};
 use fencepost_protocol::messages::{
@@ -14,10 +13,10 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::ErrorCode;
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
-use crate::api::fault::{Fault, ask_controller, code_and_message};
-use crate::cx::Cx;
+use crate::api::fault::{Fault, call_controller, code_and_message};
+use crate::cluster::controller::asks::AlterClientQuotas;
 
 const IP: &str = "ip";
 /// The types of entities that have quotas.
@@ -32,14 +31,15 @@ const MATCH_ANY: i8 = 2;
 ///
 /// Source: KIP-546, Kafka ClientQuotasImage.describe.
 pub(crate) fn describe_client_quotas(
-    broker: &Arc<Broker>,
+    node: &Node,
+    _: &mut Cx,
     exchange: Exchange,
     request: DescribeClientQuotasRequest,
 ) {
     let filter = match Filter::new(request.components, request.strict) {
         Ok(filter) => filter,
         Err(fault) => {
-            return exchange.reply(DescribeClientQuotasResponse {
+            return exchange.respond(DescribeClientQuotasResponse {
                 error_code: fault.code.code(),
                 error_message: fault.message,
                 entries: None,
@@ -47,9 +47,9 @@ pub(crate) fn describe_client_quotas(
             });
         }
     };
-    let image = broker.image();
+    let image = node.cluster.image();
     let matching = image.client_quotas().iter().filter(|(entity, _)| filter.matches(entity));
-    exchange.reply(DescribeClientQuotasResponse {
+    exchange.respond(DescribeClientQuotasResponse {
         entries: Some(matching.map(|(entity, quotas)| entry(entity, quotas)).collect()),
         ..Default::default()
     });
@@ -140,7 +140,7 @@ impl Filter {
 ///
 /// Source: KIP-546.
 pub(crate) fn alter_client_quotas(
-    broker: &Arc<Broker>,
+    node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
     request: AlterClientQuotasRequest,
@@ -155,17 +155,16 @@ pub(crate) fn alter_client_quotas(
     });
     let entries: Vec<QuotaChanges> = entries.collect();
     let entities: Vec<_> = entries.iter().map(|entry| entry.entity.clone()).collect();
-    let alter = Request::AlterClientQuotas { entries, validate_only: request.validate_only };
-    ask_controller(broker, cx, alter, move |_, _, reply| {
+    let alter = AlterClientQuotas { entries, validate_only: request.validate_only };
+    call_controller(node, cx, alter, move |_, reply| {
         let results: Vec<_> = match reply {
-            Ok(Reply::AlterClientQuotas(results)) => results
+            Ok(results) => results
                 .into_iter()
                 .map(|(entity, result)| altered(entity, result.map_err(|refusal| Fault::of(&refusal))))
                 .collect(),
-            Ok(other) => unreachable!("AlterClientQuotas was answered {other:?}"),
             Err(fault) => entities.into_iter().map(|entity| altered(entity, Err(fault.clone()))).collect(),
         };
-        exchange.reply(AlterClientQuotasResponse { entries: results, ..Default::default() });
+        exchange.respond(AlterClientQuotasResponse { entries: results, ..Default::default() });
     });
 }
 

@@ -1,19 +1,23 @@
 //! SaslHandshake and SaslAuthenticate on a listener without SASL: each is out of place there, and says so.
 
-use fencepost_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
+use fencepost_engine::Cx;
+use fencepost_protocol::messages::{
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
 use fencepost_types::ErrorCode;
 
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 
 /// Refuses, and names no mechanism.
-pub(crate) fn handshake(exchange: Exchange) {
+pub(crate) fn handshake(_: &Node, _: &mut Cx, exchange: Exchange, _: SaslHandshakeRequest) {
     let error_code = ErrorCode::IllegalSaslState.code();
-    exchange.reply(SaslHandshakeResponse { error_code, ..Default::default() });
+    exchange.respond(SaslHandshakeResponse { error_code, ..Default::default() });
 }
 
 /// Refuses.
-pub(crate) fn authenticate(exchange: Exchange) {
-    exchange.reply(SaslAuthenticateResponse {
+pub(crate) fn authenticate(_: &Node, _: &mut Cx, exchange: Exchange, _: SaslAuthenticateRequest) {
+    exchange.respond(SaslAuthenticateResponse {
         error_code: ErrorCode::IllegalSaslState.code(),
         error_message: Some("this listener has no SASL".to_owned()),
         ..Default::default()

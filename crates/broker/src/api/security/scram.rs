@@ -1,11 +1,10 @@
 //! SCRAM credentials: DescribeUserScramCredentials, AlterUserScramCredentials.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use fencepost_engine::Cx;
 use fencepost_metadata::controller::{ScramChanges, ScramDeletion, ScramUpsertion};
 use fencepost_metadata::image::{ScramCredentials, ScramMechanism};
-use fencepost_metadata::{Reply, Request};
 use fencepost_protocol::messages::describe_user_scram_credentials_response::{CredentialInfos, Results};
 use fencepost_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
@@ -16,37 +15,37 @@ use fencepost_types::{ErrorCode, KeptBytes};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256, Sha512};
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
-use crate::api::fault::{Fault, ask_controller, code_and_message};
-use crate::cx::Cx;
+use crate::api::fault::{Fault, call_controller, code_and_message};
 
 /// The mechanisms and iterations of users; null and empty mean all users. Nothing of a password is told.
 ///
 /// Source: KIP-554.
 pub(crate) fn describe_credentials(
-    broker: &Arc<Broker>,
+    node: &Node,
+    _: &mut Cx,
     exchange: Exchange,
     request: DescribeUserScramCredentialsRequest,
 ) {
-    let image = broker.image();
+    let image = node.cluster.image();
     let users = request.users.unwrap_or_default().into_iter().map(|user| user.name);
     let results = describe(image.scram(), users.collect());
-    exchange.reply(DescribeUserScramCredentialsResponse { results, ..Default::default() });
+    exchange.respond(DescribeUserScramCredentialsResponse { results, ..Default::default() });
 }
 
-fn describe(credentials: &ScramCredentials, asked: Vec<String>) -> Vec<Results> {
+fn describe(credentials: &ScramCredentials, requested: Vec<String>) -> Vec<Results> {
     let mut by_user: BTreeMap<&str, Vec<CredentialInfos>> = BTreeMap::new();
     for ((mechanism, user), credential) in credentials.iter() {
         let row = CredentialInfos { mechanism: mechanism.0, iterations: credential.iterations };
         by_user.entry(user).or_default().push(row);
     }
-    if asked.is_empty() {
+    if requested.is_empty() {
         let all = by_user.into_iter();
         return all.map(|(user, credentials)| row(user.to_owned(), Ok(credentials))).collect();
     }
     let mut times: BTreeMap<String, usize> = BTreeMap::new();
-    for user in asked {
+    for user in requested {
         *times.entry(user).or_default() += 1;
     }
     let described = times.into_iter().map(|(user, times)| {
@@ -83,7 +82,7 @@ fn row(user: String, result: Result<Vec<CredentialInfos>, Fault>) -> Results {
 ///
 /// Source: KIP-554, RFC 5802.
 pub(crate) fn alter_credentials(
-    broker: &Arc<Broker>,
+    node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
     request: AlterUserScramCredentialsRequest,
@@ -102,16 +101,15 @@ pub(crate) fn alter_credentials(
     let users = changes.deletions.iter().map(|deletion| &deletion.user);
     let users = users.chain(changes.upsertions.iter().map(|upsertion| &upsertion.user));
     let users: Vec<String> = users.cloned().collect();
-    ask_controller(broker, cx, Request::AlterScramCredentials(changes), move |_, _, reply| {
+    call_controller(node, cx, changes, move |_, reply| {
         let results = match reply {
-            Ok(Reply::AlterScramCredentials(results)) => results
+            Ok(results) => results
                 .into_iter()
                 .map(|(user, result)| altered(user, result.map_err(|refusal| Fault::of(&refusal))))
                 .collect(),
-            Ok(other) => unreachable!("AlterScramCredentials was answered {other:?}"),
             Err(fault) => users.into_iter().map(|user| altered(user, Err(fault.clone()))).collect(),
         };
-        exchange.reply(AlterUserScramCredentialsResponse { results, ..Default::default() });
+        exchange.respond(AlterUserScramCredentialsResponse { results, ..Default::default() });
     });
 }
 
@@ -120,14 +118,14 @@ fn altered(user: String, result: Result<(), Fault>) -> alter_user_scram_credenti
     alter_user_scram_credentials_response::Results { user, error_code, error_message }
 }
 
-fn upsertion(asked: alter_user_scram_credentials_request::Upsertions) -> ScramUpsertion {
-    let mechanism = ScramMechanism(asked.mechanism);
-    let keys = ScramKeys::derive(mechanism, &asked.salted_password);
+fn upsertion(requested: alter_user_scram_credentials_request::Upsertions) -> ScramUpsertion {
+    let mechanism = ScramMechanism(requested.mechanism);
+    let keys = ScramKeys::derive(mechanism, &requested.salted_password);
     ScramUpsertion {
-        user: asked.name,
+        user: requested.name,
         mechanism,
-        iterations: asked.iterations,
-        salt: KeptBytes::copy_of(&asked.salt),
+        iterations: requested.iterations,
+        salt: KeptBytes::copy_of(&requested.salt),
         stored_key: keys.stored_key,
         server_key: keys.server_key,
     }
@@ -198,8 +196,8 @@ mod tests {
         ]
         .into_iter()
         .collect();
-        let brief = |asked: &[&str]| -> Vec<(String, i16, Vec<(i8, i32)>)> {
-            let rows = describe(&credentials, asked.iter().map(|user| (*user).to_owned()).collect());
+        let brief = |requested: &[&str]| -> Vec<(String, i16, Vec<(i8, i32)>)> {
+            let rows = describe(&credentials, requested.iter().map(|user| (*user).to_owned()).collect());
             let infos = |row: &Results| {
                 row.credential_infos.iter().map(|info| (info.mechanism, info.iterations)).collect()
             };

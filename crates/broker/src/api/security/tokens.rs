@@ -2,32 +2,33 @@
 //!
 //! Source: Kafka KafkaApis.allowTokenRequests and DelegationTokenManager, asked of version 4.4.0.
 
+use fencepost_engine::Cx;
 use fencepost_protocol::messages::{
-    CreateDelegationTokenRequest, CreateDelegationTokenResponse, DescribeDelegationTokenResponse,
-    ExpireDelegationTokenResponse, RenewDelegationTokenResponse,
+    CreateDelegationTokenRequest, CreateDelegationTokenResponse, DescribeDelegationTokenRequest,
+    DescribeDelegationTokenResponse, ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,
+    RenewDelegationTokenRequest, RenewDelegationTokenResponse,
 };
 use fencepost_types::ErrorCode;
 
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 
 /// Tokens are given to principals that have shown who they are in another way.
 const REFUSED: i16 = ErrorCode::DelegationTokenRequestNotAllowed.code();
-/// The principal of a client that has not authenticated.
-const PRINCIPAL_TYPE: &str = "User";
-const PRINCIPAL_NAME: &str = "ANONYMOUS";
 /// A time that was never set.
 const NO_TIMESTAMP: i64 = -1;
 
 /// Refuses. The owner is the one that the request names, or else who asks.
-pub(crate) fn create(exchange: Exchange, request: CreateDelegationTokenRequest) {
+pub(crate) fn create(_: &Node, _: &mut Cx, exchange: Exchange, request: CreateDelegationTokenRequest) {
+    let requester = exchange.principal().clone();
     let named =
         |given: Option<String>, own: &str| given.filter(|name| !name.is_empty()).unwrap_or(own.to_owned());
-    exchange.reply(CreateDelegationTokenResponse {
+    exchange.respond(CreateDelegationTokenResponse {
         error_code: REFUSED,
-        principal_type: named(request.owner_principal_type, PRINCIPAL_TYPE),
-        principal_name: named(request.owner_principal_name, PRINCIPAL_NAME),
-        token_requester_principal_type: PRINCIPAL_TYPE.to_owned(),
-        token_requester_principal_name: PRINCIPAL_NAME.to_owned(),
+        principal_type: named(request.owner_principal_type, &requester.kind),
+        principal_name: named(request.owner_principal_name, &requester.name),
+        token_requester_principal_type: requester.kind.into_owned(),
+        token_requester_principal_name: requester.name.into_owned(),
         issue_timestamp_ms: NO_TIMESTAMP,
         expiry_timestamp_ms: NO_TIMESTAMP,
         max_timestamp_ms: NO_TIMESTAMP,
@@ -36,8 +37,8 @@ pub(crate) fn create(exchange: Exchange, request: CreateDelegationTokenRequest) 
 }
 
 /// Refuses.
-pub(crate) fn renew(exchange: Exchange) {
-    exchange.reply(RenewDelegationTokenResponse {
+pub(crate) fn renew(_: &Node, _: &mut Cx, exchange: Exchange, _: RenewDelegationTokenRequest) {
+    exchange.respond(RenewDelegationTokenResponse {
         error_code: REFUSED,
         expiry_timestamp_ms: NO_TIMESTAMP,
         ..Default::default()
@@ -45,8 +46,8 @@ pub(crate) fn renew(exchange: Exchange) {
 }
 
 /// Refuses.
-pub(crate) fn expire(exchange: Exchange) {
-    exchange.reply(ExpireDelegationTokenResponse {
+pub(crate) fn expire(_: &Node, _: &mut Cx, exchange: Exchange, _: ExpireDelegationTokenRequest) {
+    exchange.respond(ExpireDelegationTokenResponse {
         error_code: REFUSED,
         expiry_timestamp_ms: NO_TIMESTAMP,
         ..Default::default()
@@ -54,6 +55,6 @@ pub(crate) fn expire(exchange: Exchange) {
 }
 
 /// Refuses.
-pub(crate) fn describe(exchange: Exchange) {
-    exchange.reply(DescribeDelegationTokenResponse { error_code: REFUSED, ..Default::default() });
+pub(crate) fn describe(_: &Node, _: &mut Cx, exchange: Exchange, _: DescribeDelegationTokenRequest) {
+    exchange.respond(DescribeDelegationTokenResponse { error_code: REFUSED, ..Default::default() });
 }

@@ -3,10 +3,9 @@
 pub(crate) mod placement;
 pub(crate) mod records;
 
-use std::sync::Arc;
-
+use fencepost_engine::Cx;
+use fencepost_metadata::ConfigEntry;
 use fencepost_metadata::controller::{CreatedTopic, DeletedTopic, MorePartitions, NewTopic, TopicRef};
-use fencepost_metadata::{ConfigEntry, Reply, Request};
 use fencepost_protocol::messages::create_topics_response::{Configs, Topics};
 use fencepost_protocol::messages::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
@@ -15,47 +14,41 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, Uuid};
 
+use super::Node;
 use super::exchange::Exchange;
-use super::fault::{Fault, Patience, ask_controller_within, code_and_message, has_single};
-use crate::Broker;
+use super::fault::{Fault, Patience, call_controller_within, code_and_message, has_single};
+use crate::cluster::controller::asks::{CreatePartitions, CreateTopics, DeleteTopics};
 use crate::cluster::metadata_log::METADATA_TOPIC;
-use crate::cx::Cx;
 
 /// Creates topics, each by itself.
 ///
 /// Source: KIP-4, KIP-464, KIP-525, KIP-516.
-pub(crate) fn create_topics(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    exchange: Exchange,
-    request: CreateTopicsRequest,
-) {
+pub(crate) fn create_topics(node: &Node, cx: &mut Cx, exchange: Exchange, request: CreateTopicsRequest) {
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let may_be_created = names.iter().filter(|name| *name != METADATA_TOPIC);
     let patience = Patience { timeout_ms: request.timeout_ms, is_needed: has_single(may_be_created) };
-    let topics = request.topics.into_iter().map(|topic| new_topic(broker, topic));
-    let create = Request::CreateTopics { topics: topics.collect(), validate_only: request.validate_only };
-    ask_controller_within(broker, cx, patience, create, move |_, _, reply| {
+    let topics = request.topics.into_iter().map(|topic| new_topic(cx, topic));
+    let create = CreateTopics { topics: topics.collect(), validate_only: request.validate_only };
+    call_controller_within(node, cx, patience, create, move |_, reply| {
         let topics = match reply {
-            Ok(Reply::CreateTopics(results)) => results
+            Ok(results) => results
                 .into_iter()
                 .map(|(name, result)| match result {
                     Ok(topic) => created(name, topic),
                     Err(refusal) => not_created(name, Fault::of(&refusal)),
                 })
                 .collect(),
-            Ok(other) => unreachable!("CreateTopics was answered {other:?}"),
             Err(fault) => names.into_iter().map(|name| not_created(name, fault.clone())).collect(),
         };
-        exchange.reply(CreateTopicsResponse { topics, ..Default::default() });
+        exchange.respond(CreateTopicsResponse { topics, ..Default::default() });
     });
 }
 
-fn new_topic(broker: &Broker, topic: create_topics_request::Topics) -> NewTopic {
+fn new_topic(cx: &Cx, topic: create_topics_request::Topics) -> NewTopic {
     let assignments = topic.assignments.into_iter();
     NewTopic {
         name: topic.name,
-        id: Uuid::from_random(broker.edge.random()),
+        id: Uuid::from_random(cx.random()),
         num_partitions: topic.num_partitions,
         replication_factor: topic.replication_factor,
         assignments: assignments
@@ -104,32 +97,26 @@ const DELETION_DISABLED_FROM: i16 = 3;
 /// Deletes topics, each by itself.
 ///
 /// Source: KIP-4, KIP-516.
-pub(crate) fn delete_topics(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    exchange: Exchange,
-    request: DeleteTopicsRequest,
-) {
+pub(crate) fn delete_topics(node: &Node, cx: &mut Cx, exchange: Exchange, request: DeleteTopicsRequest) {
     let (version, timeout_ms) = (exchange.version(), request.timeout_ms);
     let topics = named(version, request);
     let well_named = topics.iter().filter(|topic| topic.name.is_some() == (topic.id == Uuid::ZERO));
     let patience = Patience { timeout_ms, is_needed: has_single(well_named) };
-    let asked = topics.clone();
-    ask_controller_within(broker, cx, patience, Request::DeleteTopics(topics), move |_, _, reply| {
+    let requested = topics.clone();
+    call_controller_within(node, cx, patience, DeleteTopics(topics), move |_, reply| {
         let responses = match reply {
-            Ok(Reply::DeleteTopics(results)) => results
+            Ok(results) => results
                 .into_iter()
                 .map(|DeletedTopic { name, id, result }| {
                     deleted(version, name, id, result.map_err(|refusal| Fault::of(&refusal)))
                 })
                 .collect(),
-            Ok(other) => unreachable!("DeleteTopics was answered {other:?}"),
-            Err(fault) => asked
+            Err(fault) => requested
                 .into_iter()
                 .map(|topic| deleted(version, topic.name, topic.id, Err(fault.clone())))
                 .collect(),
         };
-        exchange.reply(DeleteTopicsResponse { responses, ..Default::default() });
+        exchange.respond(DeleteTopicsResponse { responses, ..Default::default() });
     });
 }
 
@@ -161,7 +148,7 @@ fn deleted(
 ///
 /// Source: KIP-195.
 pub(crate) fn create_partitions(
-    broker: &Arc<Broker>,
+    node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
     request: CreatePartitionsRequest,
@@ -175,17 +162,16 @@ pub(crate) fn create_partitions(
             .assignments
             .map(|given| given.into_iter().map(|replicas| brokers(replicas.broker_ids)).collect()),
     });
-    let create = Request::CreatePartitions { topics: topics.collect(), validate_only: request.validate_only };
-    ask_controller_within(broker, cx, patience, create, move |_, _, reply| {
+    let create = CreatePartitions { topics: topics.collect(), validate_only: request.validate_only };
+    call_controller_within(node, cx, patience, create, move |_, reply| {
         let results = match reply {
-            Ok(Reply::CreatePartitions(results)) => results
+            Ok(results) => results
                 .into_iter()
                 .map(|(name, result)| grown(name, result.map_err(|refusal| Fault::unless_plain(&refusal))))
                 .collect(),
-            Ok(other) => unreachable!("CreatePartitions was answered {other:?}"),
             Err(fault) => names.into_iter().map(|name| grown(name, Err(fault.clone()))).collect(),
         };
-        exchange.reply(CreatePartitionsResponse { results, ..Default::default() });
+        exchange.respond(CreatePartitionsResponse { results, ..Default::default() });
     });
 }
 

@@ -1,10 +1,8 @@
 //! Who leads and who holds what: ElectLeaders, AlterPartitionReassignments, ListPartitionReassignments.
 
-use std::sync::Arc;
-
+use fencepost_engine::Cx;
 use fencepost_metadata::controller::{ElectionOutcome, ElectionType, Reassignment};
 use fencepost_metadata::image::Partition;
-use fencepost_metadata::{Reply, Request};
 use fencepost_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResults};
 use fencepost_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ElectLeadersRequest,
@@ -13,36 +11,31 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::{BrokerId, PartitionIndex, TopicName};
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::cluster::metadata::numbers;
 use crate::api::exchange::Exchange;
-use crate::api::fault::{Fault, Patience, Sentences, ask_controller_within, code_and_message};
-use crate::cx::Cx;
+use crate::api::fault::{Fault, Patience, Sentences, call_controller_within, code_and_message};
+use crate::cluster::controller::asks::{AlterPartitionReassignments, ElectLeaders};
 
-type Asked = Vec<(String, Vec<PartitionIndex>)>;
+type Requested = Vec<(String, Vec<PartitionIndex>)>;
 
-/// Elects leaders. Asked for all partitions, it names every topic, but only the partitions that needed an election.
+/// Elects leaders. Requested for all partitions, it names every topic, but only the partitions that needed an election.
 ///
 /// Source: KIP-183, KIP-460.
-pub(crate) fn elect_leaders(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    exchange: Exchange,
-    request: ElectLeadersRequest,
-) {
+pub(crate) fn elect_leaders(node: &Node, cx: &mut Cx, exchange: Exchange, request: ElectLeadersRequest) {
     let election = ElectionType(request.election_type);
     let is_needed = request.topic_partitions.as_ref().is_none_or(|topics| !topics.is_empty());
     let patience = Patience { timeout_ms: request.timeout_ms, is_needed };
-    let partitions: Option<Asked> = request.topic_partitions.map(|topics| {
+    let partitions: Option<Requested> = request.topic_partitions.map(|topics| {
         let topics = topics.into_iter();
         topics
             .map(|topic| (topic.topic, topic.partitions.into_iter().map(PartitionIndex).collect()))
             .collect()
     });
-    let asked = partitions.clone().unwrap_or_default();
-    let elect = Request::ElectLeaders { election, partitions };
-    ask_controller_within(broker, cx, patience, elect, move |_, _, reply| match reply {
-        Ok(Reply::ElectLeaders(ElectionOutcome { result, topics })) => {
+    let requested = partitions.clone().unwrap_or_default();
+    let elect = ElectLeaders { election, partitions };
+    call_controller_within(node, cx, patience, elect, move |_, reply| match reply {
+        Ok(ElectionOutcome { result, topics }) => {
             let mut sentences = Sentences::new();
             let (error_code, _) = code_and_message(result.map_err(|refusal| Fault::of(&refusal)));
             let results = topics.into_iter().map(|(topic, partitions)| {
@@ -51,19 +44,18 @@ pub(crate) fn elect_leaders(
                     partitions.into_iter().map(|(index, result)| elected(index, result.map_err(&mut told)));
                 ReplicaElectionResults { topic, partition_result: rows.collect() }
             });
-            exchange.reply(ElectLeadersResponse {
+            exchange.respond(ElectLeadersResponse {
                 error_code,
                 replica_election_results: results.collect(),
                 ..Default::default()
             });
         }
-        Ok(other) => unreachable!("ElectLeaders was answered {other:?}"),
         Err(fault) => {
-            let results = asked.into_iter().map(|(topic, partitions)| {
+            let results = requested.into_iter().map(|(topic, partitions)| {
                 let rows = partitions.into_iter().map(|index| elected(index, Err(fault.clone())));
                 ReplicaElectionResults { topic, partition_result: rows.collect() }
             });
-            exchange.reply(ElectLeadersResponse {
+            exchange.respond(ElectLeadersResponse {
                 error_code: fault.code.code(),
                 replica_election_results: results.collect(),
                 ..Default::default()
@@ -81,7 +73,7 @@ fn elected(index: PartitionIndex, result: Result<(), Fault>) -> PartitionResult 
 ///
 /// Source: KIP-455, KIP-860.
 pub(crate) fn alter_reassignments(
-    broker: &Arc<Broker>,
+    node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
     request: AlterPartitionReassignmentsRequest,
@@ -101,24 +93,24 @@ pub(crate) fn alter_reassignments(
             });
         }
     }
-    let asked: Vec<_> = reassignments.iter().map(|asked| (asked.topic.clone(), asked.partition)).collect();
-    let alter = Request::AlterPartitionReassignments(reassignments);
-    ask_controller_within(broker, cx, patience, alter, move |_, _, reply| {
+    let requested: Vec<_> =
+        reassignments.iter().map(|requested| (requested.topic.clone(), requested.partition)).collect();
+    let alter = AlterPartitionReassignments(reassignments);
+    call_controller_within(node, cx, patience, alter, move |_, reply| {
         let (results, code) = match reply {
-            Ok(Reply::AlterPartitionReassignments(results)) => {
+            Ok(results) => {
                 let results = results.into_iter();
                 let mut sentences = Sentences::new();
                 let mut told = |refusal| sentences.tell(Fault::unless_plain(&refusal));
                 let rows = results.map(|(at, result)| (at, result.map_err(&mut told)));
                 (rows.collect(), 0)
             }
-            Ok(other) => unreachable!("AlterPartitionReassignments was answered {other:?}"),
             Err(fault) => {
                 let code = fault.code.code();
-                (asked.into_iter().map(|at| (at, Err(fault.clone()))).collect(), code)
+                (requested.into_iter().map(|at| (at, Err(fault.clone()))).collect(), code)
             }
         };
-        exchange.reply(AlterPartitionReassignmentsResponse {
+        exchange.respond(AlterPartitionReassignmentsResponse {
             allow_replication_factor_change,
             error_code: code,
             error_message: None,
@@ -149,27 +141,28 @@ fn by_topic(moved: Moved) -> Vec<alter_partition_reassignments_response::Respons
 ///
 /// Source: KIP-455.
 pub(crate) fn list_reassignments(
-    broker: &Arc<Broker>,
+    node: &Node,
+    _: &mut Cx,
     exchange: Exchange,
     request: ListPartitionReassignmentsRequest,
 ) {
-    let image = broker.image();
-    let is_asked = |name: &str, index: PartitionIndex| match &request.topics {
+    let image = node.cluster.image();
+    let is_requested = |name: &str, index: PartitionIndex| match &request.topics {
         None => true,
-        Some(asked) => {
-            asked.iter().any(|topic| topic.name == name && topic.partition_indexes.contains(&index.0))
+        Some(requested) => {
+            requested.iter().any(|topic| topic.name == name && topic.partition_indexes.contains(&index.0))
         }
     };
     let topics = image.topics().iter().filter_map(|topic| {
         let partitions = topic
             .partitions
             .iter()
-            .filter(|(index, partition)| partition.is_reassigning() && is_asked(&topic.name, **index));
+            .filter(|(index, partition)| partition.is_reassigning() && is_requested(&topic.name, **index));
         let partitions: Vec<_> = partitions.map(|(index, partition)| moving(*index, partition)).collect();
         let name = topic.name.to_string();
         (!partitions.is_empty()).then_some(list_partition_reassignments_response::Topics { name, partitions })
     });
-    exchange.reply(ListPartitionReassignmentsResponse {
+    exchange.respond(ListPartitionReassignmentsResponse {
         error_message: None,
         topics: topics.collect(),
         ..Default::default()

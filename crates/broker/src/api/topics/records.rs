@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use fencepost_engine::{Cx, Replica};
 use fencepost_protocol::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     delete_records_response, offset_for_leader_epoch_response,
 };
-use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Uuid};
+use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::fetch::check_epoch;
-use crate::cx::Cx;
-use crate::partition::Partition;
+use crate::cluster::view::is_internal;
 
 /// In DeleteRecords: up to the high watermark.
 const UP_TO_HIGH_WATERMARK: i64 = -1;
@@ -22,22 +22,17 @@ const UP_TO_HIGH_WATERMARK: i64 = -1;
 /// Differs from Kafka, which forgets them when it is killed before the next checkpoint.
 ///
 /// Source: KIP-107, wire-apis §7.
-pub(crate) fn delete_records(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    exchange: Exchange,
-    request: DeleteRecordsRequest,
-) {
-    let (mut topics, mut unremembered) = (Vec::new(), Vec::new());
+pub(crate) fn delete_records(node: &Node, cx: &mut Cx, exchange: Exchange, request: DeleteRecordsRequest) {
+    let (mut topics, mut pending) = (Vec::new(), Vec::new());
     for topic in request.topics {
         let mut partitions = Vec::new();
-        for asked in topic.partitions {
-            let moved = delete_one(broker, cx, &topic.name, asked.partition_index, asked.offset);
-            if let Ok(Moved { partition, log_start, is_remembered: false }) = &moved {
-                unremembered.push((Arc::clone(partition), *log_start));
+        for requested in topic.partitions {
+            let moved = delete_one(node, cx, &topic.name, requested.partition_index, requested.offset);
+            if let Ok(Moved { replica, log_start, is_checkpointed: false }) = &moved {
+                pending.push((Arc::clone(replica), *log_start));
             }
             partitions.push(delete_records_response::Partitions {
-                partition_index: asked.partition_index,
+                partition_index: requested.partition_index,
                 low_watermark: moved.as_ref().map_or(-1, |moved| moved.log_start.0),
                 error_code: moved.err().map_or(0, |code| code.code()),
             });
@@ -45,17 +40,14 @@ pub(crate) fn delete_records(
         topics.push(delete_records_response::Topics { name: topic.name, partitions });
     }
     let response = DeleteRecordsResponse { topics, ..Default::default() };
-    if unremembered.is_empty() {
-        exchange.reply(response);
+    if pending.is_empty() {
+        exchange.respond(response);
         return;
     }
-    let answer = move |_: &Arc<Broker>, _: &mut Cx, remembered: Result<(), ErrorCode>| {
-        exchange.reply(match remembered {
-            Ok(()) => response,
-            Err(code) => refused(response, code),
-        });
-    };
-    broker.remember_log_starts(cx, unremembered, Box::new(answer));
+    node.log_starts.checkpoint(cx, pending, move |_, written| match written {
+        Ok(()) => exchange.respond(response),
+        Err(code) => exchange.respond(refused(response, code)),
+    });
 }
 
 /// The same answer with `code` instead of every success.
@@ -69,26 +61,20 @@ fn refused(mut response: DeleteRecordsResponse, code: ErrorCode) -> DeleteRecord
 
 /// A partition whose log start is where it was asked for, or further on.
 struct Moved {
-    partition: Arc<Partition>,
+    replica: Arc<Replica>,
     log_start: Offset,
     /// Whether a restart would find it there already.
-    is_remembered: bool,
+    is_checkpointed: bool,
 }
 
-fn delete_one(
-    broker: &Arc<Broker>,
-    cx: &mut Cx,
-    topic: &str,
-    index: i32,
-    offset: i64,
-) -> Result<Moved, ErrorCode> {
-    let partition = broker.resolve(false, topic, Uuid::ZERO, PartitionIndex(index))?;
-    if broker.is_internal(topic) {
+fn delete_one(node: &Node, cx: &mut Cx, topic: &str, index: i32, offset: i64) -> Result<Moved, ErrorCode> {
+    let replica = node.replica_by_name(topic, PartitionIndex(index))?;
+    if is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    let (high_watermark, is_compacted_only) =
-        partition.with(|state| (state.log.high_watermark(), state.is_compacted_only))?;
-    if is_compacted_only {
+    let (high_watermark, policy) =
+        replica.as_leader(|state| (state.log.high_watermark(), state.log.config().cleanup_policy))?;
+    if policy.compact && !policy.delete {
         return Err(ErrorCode::PolicyViolation);
     }
     let target = match offset {
@@ -96,50 +82,51 @@ fn delete_one(
         ..0 => return Err(ErrorCode::OffsetOutOfRange),
         offset => Offset(offset),
     };
-    let log_start = partition.delete_records(cx, target)?;
-    let is_remembered = partition.with(|state| state.is_log_start_remembered())?;
-    Ok(Moved { partition, log_start, is_remembered })
+    let log_start = replica.delete_records(cx, target)?;
+    let is_checkpointed = replica.as_leader(|state| state.is_log_start_checkpointed())?;
+    Ok(Moved { replica, log_start, is_checkpointed })
 }
 
 /// Where leader epochs end.
 ///
 /// Source: KIP-101, KIP-320, storage-formats §7.6.
 pub(crate) fn offset_for_leader_epoch(
-    broker: &Arc<Broker>,
+    node: &Node,
+    _: &mut Cx,
     exchange: Exchange,
     request: OffsetForLeaderEpochRequest,
 ) {
     use offset_for_leader_epoch_response::{Partitions, Topics};
     let topics = request.topics.into_iter().map(|topic| {
-        let rows = topic.partitions.iter().map(|asked| {
+        let rows = topic.partitions.iter().map(|requested| {
             let found = epoch_end(
-                broker,
+                node,
                 &topic.topic,
-                asked.partition,
-                asked.current_leader_epoch,
-                LeaderEpoch(asked.leader_epoch),
+                requested.partition,
+                requested.current_leader_epoch,
+                LeaderEpoch(requested.leader_epoch),
             );
             let (code, leader_epoch, end_offset) = match found {
                 Ok(Some((epoch, offset))) => (ErrorCode::None, epoch.0, offset.0),
                 Ok(None) => (ErrorCode::None, -1, -1),
                 Err(code) => (code, -1, -1),
             };
-            Partitions { error_code: code.code(), partition: asked.partition, leader_epoch, end_offset }
+            Partitions { error_code: code.code(), partition: requested.partition, leader_epoch, end_offset }
         });
         Topics { partitions: rows.collect(), topic: topic.topic }
     });
-    exchange.reply(OffsetForLeaderEpochResponse { topics: topics.collect(), ..Default::default() });
+    exchange.respond(OffsetForLeaderEpochResponse { topics: topics.collect(), ..Default::default() });
 }
 
 fn epoch_end(
-    broker: &Arc<Broker>,
+    node: &Node,
     topic: &str,
     index: i32,
     current_leader_epoch: i32,
     leader_epoch: LeaderEpoch,
 ) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
-    let partition = broker.resolve(false, topic, Uuid::ZERO, PartitionIndex(index))?;
-    partition.with(|state| {
+    let replica = node.replica_by_name(topic, PartitionIndex(index))?;
+    replica.as_leader(|state| {
         check_epoch(state, current_leader_epoch)?;
         Ok(state.log.end_offset_for_epoch(leader_epoch))
     })?

@@ -3,20 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use fencepost_engine::{ConnectionId, Cx, Gather};
 use fencepost_protocol::messages::AddPartitionsToTxnRequest;
 use fencepost_protocol::messages::add_partitions_to_txn_request::Transactions;
 use fencepost_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnResponse, ResultsByPartition, ResultsByTransaction, TopicResults,
 };
-use fencepost_transaction::{CoordinatorApi, Step, code_for_version};
+use fencepost_transaction::{CoordinatorApi, ProducerName, Step, code_for_version};
 use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, TopicName, TopicPartition, TransactionVersion};
 
-use super::Add;
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
-use crate::connection::Connection;
-use crate::cx::Cx;
-use crate::gather::Gather;
+use crate::cluster::view::is_internal;
+use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 
 /// Versions below this carry one transaction, of a client.
 const BATCH_FROM: i16 = 4;
@@ -29,7 +28,7 @@ type Codes = Vec<(String, Vec<(i32, ErrorCode)>)>;
 /// Source: KIP-98, KIP-890. Differs from Kafka: each entry of a batch is treated by itself, and an empty batch is
 /// answered (`coordinator §7.1`).
 pub(crate) fn add_partitions_to_txn(
-    broker: &Arc<Broker>,
+    node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
     request: AddPartitionsToTxnRequest,
@@ -37,21 +36,10 @@ pub(crate) fn add_partitions_to_txn(
     let version = exchange.version();
     let transactions = if version >= BATCH_FROM { request.transactions } else { vec![single(request)] };
     let ids: Vec<String> = transactions.iter().map(|entry| entry.transactional_id.clone()).collect();
-    let connection = Arc::clone(&exchange.connection);
-    let gather = Gather::new(broker, cx, transactions.len(), move |_, _, results: Vec<Codes>| {
-        reply(exchange, ids, results);
-    });
-    // Between brokers there is nobody who could leave a connection.
-    let client = (version < BATCH_FROM).then_some(connection);
-    for (at, entry) in transactions.into_iter().enumerate() {
-        let gather = Arc::clone(&gather);
-        one(
-            broker,
-            cx,
-            entry,
-            client.as_deref(),
-            Box::new(move |broker, cx, codes| gather.put(broker, cx, at, codes)),
-        );
+    let client = (version < BATCH_FROM).then_some(exchange.connection.id);
+    let results = Gather::new(cx, transactions.len(), move |_, results| respond(exchange, ids, results));
+    for (slot, entry) in transactions.into_iter().enumerate() {
+        AddPartitionsJob { entry, client, results: Arc::clone(&results), slot }.check(node, cx);
     }
 }
 
@@ -68,71 +56,70 @@ fn single(request: AddPartitionsToTxnRequest) -> Transactions {
     }
 }
 
-type Done = Box<dyn FnOnce(&Arc<Broker>, &mut Cx, Codes) + Send>;
+/// One transaction of a request.
+struct AddPartitionsJob {
+    entry: Transactions,
+    /// The connection of the producer; `None` if another broker sent the request.
+    client: Option<ConnectionId>,
+    results: Arc<Gather<Codes>>,
+    slot: usize,
+}
 
-/// One transaction: of a client on its connection, or of another broker.
-fn one(broker: &Arc<Broker>, cx: &mut Cx, entry: Transactions, client: Option<&Connection>, done: Done) {
-    let image = broker.image();
-    let mut partitions = Vec::new();
-    let mut refused = BTreeMap::new();
-    for topic in &entry.topics {
-        let topic_name = TopicName::from(topic.name.as_str());
-        for partition in &topic.partitions {
-            let name = TopicPartition::new(topic_name.clone(), *partition);
-            if client.is_some() && broker.is_internal(&topic.name) {
-                // Clients add offsets through AddOffsetsToTxn; internal topics count as unauthorized.
-                refused.insert(name.clone(), ErrorCode::TopicAuthorizationFailed);
-            } else if image.partition(&topic.name, *partition).is_none() {
-                refused.insert(name.clone(), ErrorCode::UnknownTopicOrPartition);
-            }
-            partitions.push(name);
-        }
-    }
-    if !refused.is_empty() {
-        let codes =
-            codes(&entry, |name| refused.get(name).copied().unwrap_or(ErrorCode::OperationNotAttempted));
-        return done(broker, cx, each_once(codes));
-    }
-    let add = Add {
-        transactional_id: entry.transactional_id.clone(),
-        producer_id: ProducerId(entry.producer_id),
-        producer_epoch: ProducerEpoch(entry.producer_epoch),
-        partitions,
-        transaction_version: if client.is_some() { TransactionVersion::V0 } else { TransactionVersion::V2 },
-    };
-    // An answer without partitions has no place for the doubt.
-    let doubted = client.filter(|_| !add.partitions.is_empty());
-    if doubted.is_some_and(|connection| broker.is_doubtful(connection, add.producer(), &Step::Add)) {
-        let codes = codes(&entry, |_| ErrorCode::ConcurrentTransactions);
-        return done(broker, cx, codes);
-    }
-    if entry.verify_only {
-        let verified = move |broker: &Arc<Broker>,
-                             cx: &mut Cx,
-                             result: Result<Vec<(TopicPartition, bool)>, ErrorCode>| {
-            let codes = match result {
-                Err(code) => codes(&entry, |_| code),
-                Ok(partitions) => {
-                    let known: BTreeMap<_, _> = partitions.into_iter().collect();
-                    codes(&entry, |name| match known.get(name) {
-                        Some(true) => ErrorCode::None,
-                        Some(false) | None => ErrorCode::TransactionAbortable,
-                    })
+impl AddPartitionsJob {
+    /// Step 1: checks the partitions against the metadata. If one fails, none is added.
+    fn check(self, node: &Node, cx: &mut Cx) {
+        let image = node.cluster.image();
+        let (mut partitions, mut refused) = (Vec::new(), BTreeMap::new());
+        for topic in &self.entry.topics {
+            let topic_name = TopicName::from(topic.name.as_str());
+            for partition in &topic.partitions {
+                let name = TopicPartition::new(topic_name.clone(), *partition);
+                if self.client.is_some() && is_internal(&topic.name) {
+                    // Clients add offsets through AddOffsetsToTxn; internal topics count as unauthorized.
+                    refused.insert(name.clone(), ErrorCode::TopicAuthorizationFailed);
+                } else if image.partition(&topic.name, *partition).is_none() {
+                    refused.insert(name.clone(), ErrorCode::UnknownTopicOrPartition);
                 }
-            };
-            done(broker, cx, each_once(codes));
-        };
-        return add.verify(broker, cx, Box::new(verified));
+                partitions.push(name);
+            }
+        }
+        if refused.is_empty() {
+            return self.submit(node, cx, partitions);
+        }
+        let code = |name: &_| refused.get(name).copied().unwrap_or(ErrorCode::OperationNotAttempted);
+        self.results.put(cx, self.slot, each_once(codes(&self.entry, code)));
     }
-    add.add(
-        broker,
-        cx,
-        Box::new(move |broker, cx, result| {
-            let code = result.err().unwrap_or(ErrorCode::None);
-            let codes = codes(&entry, |_| code);
-            done(broker, cx, codes);
-        }),
-    );
+
+    /// Step 2: asks the shard of the transactional id.
+    fn submit(mut self, node: &Node, cx: &mut Cx, partitions: Vec<TopicPartition>) {
+        let producer = ProducerName {
+            transactional_id: &std::mem::take(&mut self.entry.transactional_id),
+            producer_id: ProducerId(self.entry.producer_id),
+            producer_epoch: ProducerEpoch(self.entry.producer_epoch),
+        };
+        // A response without partitions has no place for an error code.
+        if let Some(connection) = self.client.filter(|_| !partitions.is_empty())
+            && node.transactions.is_doubtful(connection, producer, &Step::Add)
+        {
+            return self.results.put(
+                cx,
+                self.slot,
+                codes(&self.entry, |_| ErrorCode::ConcurrentTransactions),
+            );
+        }
+        let mode = match self.client {
+            Some(_) => AddOrVerify::Add(TransactionVersion::V0),
+            None => AddOrVerify::before_append(!self.entry.verify_only),
+        };
+        let finish = Box::new(|cx: &mut Cx, verdict| self.finish(cx, &verdict));
+        node.transactions.add_or_verify(cx, producer, partitions, mode, finish);
+    }
+
+    /// Step 3: turns the verdict into a code for each partition.
+    fn finish(self, cx: &mut Cx, verdict: &Verdict) {
+        let codes = codes(&self.entry, |name| verdict.of(name).err().unwrap_or(ErrorCode::None));
+        self.results.put(cx, self.slot, if self.entry.verify_only { each_once(codes) } else { codes });
+    }
 }
 
 fn codes(entry: &Transactions, code: impl Fn(&TopicPartition) -> ErrorCode) -> Codes {
@@ -158,7 +145,7 @@ fn each_once(codes: Codes) -> Codes {
     topics.into_iter().map(|(name, rows)| (name, rows.into_iter().collect())).collect()
 }
 
-fn reply(exchange: Exchange, ids: Vec<String>, results: Vec<Codes>) {
+fn respond(exchange: Exchange, ids: Vec<String>, results: Vec<Codes>) {
     use fencepost_protocol::messages::add_partitions_to_txn_response as wire;
     let version = exchange.version();
     let partitions = |rows: Vec<(i32, ErrorCode)>| -> Vec<ResultsByPartition> {
@@ -186,5 +173,5 @@ fn reply(exchange: Exchange, ids: Vec<String>, results: Vec<Codes>) {
                 .push(wire::ResultsByTopicV3AndBelow { name, results_by_partition: partitions(rows) });
         }
     }
-    exchange.reply(response);
+    exchange.respond(response);
 }

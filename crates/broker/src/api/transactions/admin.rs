@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use fencepost_engine::{Cx, Gather};
 use fencepost_protocol::messages::describe_producers_response::{ActiveProducers, Partitions, Topics};
 use fencepost_protocol::messages::describe_transactions_response::{
     Topics as DescribedTopics, TransactionStates as DescribedStates,
@@ -13,16 +14,14 @@ use fencepost_protocol::messages::{
     DescribeTransactionsResponse, ListTransactionsRequest, ListTransactionsResponse,
 };
 use fencepost_re2::{Alphabet, NamePattern};
-use fencepost_transaction::{
-    ListFilter, Reply, Request, StateFilter, TransactionDescription, TransactionListing,
-};
+use fencepost_transaction::{ListFilter, StateFilter, TransactionDescription, TransactionListing};
 use fencepost_types::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition};
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::repeats::{Repeats, without_repeats};
-use crate::cx::Cx;
-use crate::gather::Gather;
+use crate::transactions::asks::Describe;
+use crate::transactions::cell_for_id;
 
 /// Producers that one answer describes, some 20 MB of it: partitions that come after them are to be asked for in another
 /// request.
@@ -32,7 +31,8 @@ const PRODUCERS_DESCRIBED_MAX: usize = 500_000;
 ///
 /// Source: KIP-664, `producer-state §15`.
 pub(crate) fn describe_producers(
-    broker: &Arc<Broker>,
+    node: &Node,
+    _: &mut Cx,
     exchange: Exchange,
     request: DescribeProducersRequest,
 ) {
@@ -42,37 +42,37 @@ pub(crate) fn describe_producers(
         let topic_name = TopicName::from(topic.name.as_str());
         let partitions = topic.partition_indexes.iter().filter_map(|index| {
             let name = TopicPartition { topic: topic_name.clone(), partition: PartitionIndex(*index) };
-            let is_asked = repeats.allow(name.clone());
-            if is_asked && rows >= PRODUCERS_DESCRIBED_MAX {
+            let is_requested = repeats.allow(name.clone());
+            if is_requested && rows >= PRODUCERS_DESCRIBED_MAX {
                 return Some(producers_refused(&name, ErrorCode::InvalidRequest));
             }
-            let row = is_asked.then(|| producers_of(broker, &name))?;
+            let row = is_requested.then(|| producers_of(node, &name))?;
             rows += row.active_producers.len();
             Some(row)
         });
         topics.push(Topics { partitions: partitions.collect(), name: topic.name });
     }
-    exchange.reply(DescribeProducersResponse { topics, ..Default::default() });
+    exchange.respond(DescribeProducersResponse { topics, ..Default::default() });
 }
 
 fn producers_refused(name: &TopicPartition, code: ErrorCode) -> Partitions {
     Partitions { partition_index: name.partition.0, error_code: code.code(), ..Default::default() }
 }
 
-fn producers_of(broker: &Arc<Broker>, name: &TopicPartition) -> Partitions {
+fn producers_of(node: &Node, name: &TopicPartition) -> Partitions {
     let refused = |code: ErrorCode| producers_refused(name, code);
     if let Err(fault) = fencepost_metadata::check_topic_name(&name.topic) {
         let error_message = Some(fault.to_string());
         return Partitions { error_message, ..refused(ErrorCode::InvalidTopicException) };
     }
-    let Some(partition) = broker.partitions.get(name) else {
+    let Some(replica) = node.replicas.get(name) else {
         let code = ErrorCode::UnknownTopicOrPartition;
         // As in Kafka a topic that is not there has a sentence, and a partition that its topic does not have has none.
-        let is_topic = broker.image().topic_by_name(&name.topic).is_some();
+        let is_topic = node.cluster.image().topic_by_name(&name.topic).is_some();
         let error_message = (!is_topic).then(|| code.sentence().to_owned());
         return Partitions { error_message, ..refused(code) };
     };
-    let described = partition.with(|state| {
+    let described = replica.as_leader(|state| {
         let producers = state.log.producer_states().describe_producers();
         producers
             .map(|producer| ActiveProducers {
@@ -97,41 +97,24 @@ fn producers_of(broker: &Arc<Broker>, name: &TopicPartition) -> Partitions {
 ///
 /// Source: KIP-664, `coordinator §13`.
 pub(crate) fn describe_transactions(
-    broker: &Arc<Broker>,
+    node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
     request: DescribeTransactionsRequest,
 ) {
     let mut ids = request.transactional_ids;
     without_repeats(&mut ids);
-    let gather = Gather::new(broker, cx, ids.len(), move |_, _, transaction_states: Vec<DescribedStates>| {
-        exchange.reply(DescribeTransactionsResponse { transaction_states, ..Default::default() });
+    let gather = Gather::new(cx, ids.len(), move |_, transaction_states: Vec<DescribedStates>| {
+        exchange.respond(DescribeTransactionsResponse { transaction_states, ..Default::default() });
     });
     for (at, id) in ids.into_iter().enumerate() {
-        let cell =
-            if id.is_empty() { Err(ErrorCode::InvalidRequest) } else { broker.transactions.cell_for(&id) };
-        let cell = match cell {
-            Ok(cell) => cell,
-            Err(code) => {
-                gather.put(broker, cx, at, not_described(id, code));
-                continue;
-            }
-        };
         let gather = Arc::clone(&gather);
-        let request = Request::Describe { transactional_id: id.as_str().into() };
-        cell.ask(
-            broker,
-            cx,
-            request,
-            Box::new(move |broker, cx, answer| {
-                let row = match answer {
-                    Ok(Reply::Described(description)) => described(description),
-                    Ok(other) => unreachable!("Describe was answered {other:?}"),
-                    Err(error) => not_described(id, error.code()),
-                };
-                gather.put(broker, cx, at, row);
+        match cell_for_id(&node.transactions, &id) {
+            Err(code) => gather.put(cx, at, not_described(id, code)),
+            Ok(cell) => cell.call(cx, Describe(id.as_str().into()), move |cx, reply| {
+                gather.put(cx, at, reply.map_or_else(|error| not_described(id, error.code()), described));
             }),
-        );
+        }
     }
 }
 
@@ -173,13 +156,13 @@ fn described(description: TransactionDescription) -> DescribedStates {
 ///
 /// Source: KIP-664, KIP-994, KIP-1152.
 pub(crate) fn list_transactions(
-    broker: &Arc<Broker>,
+    node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
     request: ListTransactionsRequest,
 ) {
     let refuse = |exchange: Exchange, code: ErrorCode| {
-        exchange.reply(ListTransactionsResponse { error_code: code.code(), ..Default::default() });
+        exchange.respond(ListTransactionsResponse { error_code: code.code(), ..Default::default() });
     };
     let pattern = match id_pattern(request.transactional_id_pattern.as_deref()) {
         Ok(pattern) => pattern,
@@ -191,10 +174,10 @@ pub(crate) fn list_transactions(
         states,
         duration_ms: request.duration_filter,
     };
-    let cells = broker.transactions.all();
+    let cells = node.transactions.all();
     let count = cells.len();
     type Rows = Result<Vec<TransactionListing>, ErrorCode>;
-    let gather = Gather::new(broker, cx, count, move |_, _, answers: Vec<Rows>| {
+    let gather = Gather::new(cx, count, move |_, answers: Vec<Rows>| {
         let rows = answers.into_iter().collect::<Result<Vec<_>, _>>();
         match rows {
             Err(code) => refuse(exchange, code),
@@ -203,7 +186,7 @@ pub(crate) fn list_transactions(
                 let matching = rows.filter(|row| {
                     pattern.as_ref().is_none_or(|pattern| pattern.matches(&row.transactional_id))
                 });
-                exchange.reply(ListTransactionsResponse {
+                exchange.respond(ListTransactionsResponse {
                     unknown_state_filters: unknown.into_iter().collect(),
                     transaction_states: matching.map(listed).collect(),
                     ..Default::default()
@@ -213,19 +196,7 @@ pub(crate) fn list_transactions(
     });
     for (at, cell) in cells.into_iter().enumerate() {
         let gather = Arc::clone(&gather);
-        cell.ask(
-            broker,
-            cx,
-            Request::List(filter.clone()),
-            Box::new(move |broker, cx, answer| {
-                let rows = match answer {
-                    Ok(Reply::Listed(rows)) => Ok(rows),
-                    Ok(other) => unreachable!("List was answered {other:?}"),
-                    Err(error) => Err(error.code()),
-                };
-                gather.put(broker, cx, at, rows);
-            }),
-        );
+        cell.call(cx, filter.clone(), move |cx, rows| gather.put(cx, at, rows.map_err(|error| error.code())));
     }
 }
 

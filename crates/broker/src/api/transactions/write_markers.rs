@@ -1,41 +1,31 @@
 //! WriteTxnMarkers: what a coordinator, or an operator who ends a hanging transaction, asks of a partition leader.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use fencepost_engine::{Cx, Gather};
 use fencepost_protocol::messages::write_txn_markers_response::{Markers, Partitions, Topics};
 use fencepost_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use fencepost_types::{ErrorCode, ProducerId, TopicPartition};
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
-use crate::cx::Cx;
-use crate::gather::Gather;
-use crate::transactions::markers::marker_appends;
+use crate::transactions::markers::{MarkerPeers, marker_appends};
 
 /// Writes each marker to each of its partitions, in the order of the request, and answers once all of them are durable.
 ///
 /// Results of two markers of one producer are merged, the later one standing (`producer-state §7.4`, trap 38).
 /// Source: KIP-98, KIP-664, KIP-1228.
 pub(crate) fn write_txn_markers(
-    broker: &Arc<Broker>,
+    node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
     request: WriteTxnMarkersRequest,
 ) {
-    let writes = marker_appends(&request);
-    let named: Vec<_> = writes.iter().map(|(name, append)| (append.producer_id, name.clone())).collect();
-    let gather = Gather::new(broker, cx, writes.len(), move |_, _, codes: Vec<ErrorCode>| {
-        exchange.reply(response(named, codes));
-    });
-    for (at, (name, append)) in writes.into_iter().enumerate() {
-        let gather = Arc::clone(&gather);
-        let written =
-            Box::new(move |broker: &Arc<Broker>, cx: &mut Cx, code| gather.put(broker, cx, at, code));
-        broker.write_marker(cx, &name, append, written);
-    }
-    let timeout_ms = i64::from(broker.config().request_timeout_ms);
-    gather.fill_after(broker, cx, timeout_ms, |_| ErrorCode::RequestTimedOut);
+    let named: Vec<_> = marker_appends(&request).map(|(name, marker)| (marker.producer_id, name)).collect();
+    let codes = Gather::new(cx, named.len(), move |_, codes| exchange.respond(response(named, codes)));
+    node.markers.write(cx, node.cluster.node_id, &request, &codes, 0);
+    let timeout_ms = i64::from(node.cluster.config().request_timeout_ms);
+    codes.fill_after(cx, timeout_ms, |_| ErrorCode::RequestTimedOut);
 }
 
 fn response(named: Vec<(ProducerId, TopicPartition)>, codes: Vec<ErrorCode>) -> WriteTxnMarkersResponse {

@@ -9,7 +9,7 @@ use fencepost_records::Batches;
 use fencepost_storage::{Disk, DiskErrorKind, StorageError};
 use fencepost_types::{LeaderEpoch, Millis, Offset};
 
-use crate::life::start::StartError;
+use crate::start_error::StartError;
 
 /// What Kafka's format tool left in the log directory up to version 4.3; later ones leave a snapshot that ends at 0.
 const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! What a crash can have torn is one write: appends to this log take turns, each waits until the one before it is durable
-//! (see [`super::turns`]). So a batch that is not whole is damage where a whole one follows, where all its bytes are there,
+//! (see `controller/embedded.rs`). So a batch that is not whole is damage where a whole one follows, where all its bytes are there,
 //! below what was noted as durable, and after a clean stop anywhere.
 //!
 //! Differs from Kafka, which cuts the log at the first batch that is not whole, wherever that is: see decision 16.
@@ -23,8 +23,8 @@ use fencepost_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, Uuid};
 
 use super::files::{Formatted, Newest, SnapshotId, newest_snapshot, read_bootstrap, read_state, snapshots};
 use super::{METADATA_TOPIC, has_records};
-use crate::life::start::StartError;
 use crate::settings::BrokerSettings;
+use crate::start_error::StartError;
 
 /// What an operator can do.
 const ADVICE: &str = "no file was changed: put a backup in its place, or start with an empty log directory";
@@ -110,7 +110,7 @@ impl Judged {
     }
 
     /// Whether something is missing of what was once written. What the metadata do not know is left where it is then.
-    pub(super) fn is_suspect(&self) -> bool {
+    pub(crate) fn is_suspect(&self) -> bool {
         self.torn.is_some() || self.has_unreadable_snapshots
     }
 

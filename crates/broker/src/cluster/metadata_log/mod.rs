@@ -6,65 +6,58 @@
 mod files;
 mod judge;
 mod snapshots;
-mod turns;
 
 use std::sync::Arc;
 
-use fencepost_config::{BrokerConfig, StaticConfig, TopicConfig};
-use fencepost_metadata::quorum::{QUORUM_STATE_FILE, QuorumState, Voter, VoterEndpoint};
-use fencepost_metadata::{Controller, Image, Request, features};
-use fencepost_records::AppendRules;
+use fencepost_config::{BrokerConfig, Durability};
+use fencepost_engine::{Cx, Replica, Replicas, ShardCell, load};
+use fencepost_metadata::quorum::{self, QUORUM_STATE_FILE, QuorumState, Voter, VoterEndpoint};
+use fencepost_metadata::{Controller, Image, QuorumRecord, control_batch, features};
 use fencepost_storage::{
-    Checkpoint, DiskErrorKind, Log, LogConfig, LogDir, Recovery, StorageError, write_atomically,
+    Checkpoint, Disk, DiskErrorKind, Log, LogConfig, LogDir, Recovery, StorageError, write_atomically,
 };
-use fencepost_types::{BrokerId, LeaderEpoch, Now, Offset, TopicPartition, Uuid};
+use fencepost_types::{LeaderEpoch, Now, Offset, TopicPartition, Uuid};
 
-use super::controller::host::{ControllerCell, FirstLeadership};
-use crate::Broker;
-use crate::life::start::StartError;
-use crate::partition::Partition;
-use crate::runtime::ShardCell;
-use crate::settings::BrokerSettings;
+use super::appliers::Publisher;
+use super::controller::embedded::EmbeddedController;
+use super::controller::host::ControllerHost;
+use super::view::ClusterView;
+use crate::settings::replica_config;
+use crate::start_error::StartError;
 
 pub(crate) use judge::Judged;
 pub(crate) use snapshots::MetadataSnapshots;
-pub(crate) use turns::ControllerTurns;
 
 /// Name of the topic that holds the metadata log.
 pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
-/// The name of a controller's listener.
-pub(crate) const CONTROLLER_LISTENER: &str = "CONTROLLER";
-/// The controller's port beside the broker's, as Kafka's examples have it.
-pub(crate) const CONTROLLER_PORT_STEP: u16 = 1;
-/// The metadata log of a node that has not begun to lead it.
+
+/// The opened metadata log, before this node has begun to lead it.
 pub(crate) struct MetadataLog {
-    /// The controller over it, with everything replayed.
-    pub(crate) controller: Arc<ControllerCell>,
-    /// The epoch in which we lead it.
-    epoch: LeaderEpoch,
+    /// The controller, with the whole log replayed.
+    pub(crate) controller: Arc<EmbeddedController>,
+    pub(crate) snapshots: Arc<MetadataSnapshots>,
     /// What a format tool has left for an empty log to begin with.
-    bootstrap: Option<Image>,
-    /// Whether records may be missing that were once written, see [`Judged::is_suspect`].
-    pub(crate) is_suspect: bool,
+    pub(crate) bootstrap: Option<Image>,
+    /// The epoch in which this node leads.
+    epoch: LeaderEpoch,
 }
 
 impl MetadataLog {
-    /// Opens the log that was judged, and cuts off what is torn. From here on the disk is written to. Says also when the next
-    /// snapshot is due.
+    /// Opens the log that was judged, and truncates a torn tail.
     ///
-    /// Errors: the disk; or the log is not what it was a moment ago.
+    /// Errors: the disk fails, or the log has changed since it was judged.
     pub(crate) fn open(
-        log_dir: &LogDir,
+        cluster: &Arc<ClusterView>,
+        replicas: &Arc<Replicas>,
+        publisher: &Arc<Publisher>,
         judged: Judged,
-        settings: &BrokerSettings,
         now: Now,
-    ) -> Result<(Self, MetadataSnapshots), StartError> {
-        let is_suspect = judged.is_suspect();
-        files::remove_unfinished(&**log_dir.disk(), &TopicPartition::new(METADATA_TOPIC, 0).to_string())?;
-        let log = open_log(log_dir, &judged, settings, now)?;
+    ) -> Result<Self, StartError> {
+        let (log_dir, name) = (&replicas.log_dir, TopicPartition::new(METADATA_TOPIC, 0));
+        files::remove_unfinished(&**log_dir.disk(), &name.to_string())?;
+        let log = open_log(log_dir, &judged, &cluster.config(), now)?;
         let Judged { controller, epoch, bootstrap, end_offset, torn, .. } = judged;
         let bytes_below = log.size_bytes().saturating_sub(judged.bytes_since_snapshot);
-        let snapshots = MetadataSnapshots::new(judged.snapshot_end, bytes_below, now.mono);
         if let Some(torn) = torn {
             tracing::warn!(
                 file = torn.path, position = torn.position, bytes = torn.bytes, batches = 1, offset = %torn.offset,
@@ -76,79 +69,58 @@ impl MetadataLog {
             let sentence = format!("the log was read to offset {end_offset}, and opened to {found}");
             return Err(StartError::Metadata(sentence));
         }
-        let (rules, topic_config) = (AppendRules::default(), TopicConfig::default());
-        let name = TopicPartition::new(METADATA_TOPIC, 0);
-        let partition = Partition::new(name.clone(), Uuid::METADATA_TOPIC, epoch, log, rules, &topic_config);
-        // Everything up to its end is in it already.
-        let controller = ShardCell::load_from(partition, controller, end_offset)
-            .map_err(|code| StartError::Load { partition: name, code })?;
-        Ok((Self { controller, epoch, bootstrap, is_suspect }, snapshots))
+        // Like Kafka's quorum, the controller always syncs before it replies.
+        let config =
+            replica_config(&cluster.config(), &cluster.topic_config(METADATA_TOPIC), Durability::Fsync);
+        let replica = replicas.add_unlisted(Uuid::METADATA_TOPIC, epoch, log, config);
+        let tenure = replica.tenure().map_err(|code| StartError::Load { partition: name, code })?;
+        let snapshots =
+            MetadataSnapshots::new(cluster, replicas, &replica, judged.snapshot_end, bytes_below, now.mono);
+        let host = Arc::new(ControllerHost { publisher: Arc::clone(publisher) });
+        let controller =
+            EmbeddedController::new(cluster.node_id, ShardCell::new(host, replica, tenure, controller));
+        Ok(Self { controller, snapshots, bootstrap, epoch })
     }
 
-    /// How an empty log begins: as a format tool has said, or as a new node of ours does.
-    fn first_leadership(&self, voter: Voter) -> FirstLeadership {
-        match &self.bootstrap {
-            Some(image) => {
-                FirstLeadership { kraft_version: image.kraft_version(), voters: image.voters().to_vec() }
+    /// Writes `quorum-state`, so that no epoch is led twice, and then the control batch that begins the epoch. In an empty log
+    /// that batch also names the quorum's version and voters.
+    ///
+    /// Source: KIP-595, KIP-853, storage-formats §3.
+    pub(crate) fn begin_leadership(
+        &self,
+        cx: &mut Cx,
+        cluster: &ClusterView,
+        disk: &dyn Disk,
+    ) -> Result<(), StartError> {
+        let (node_id, cell, time) = (cluster.node_id, &self.controller.cell, cx.now.wall);
+        let (first_version, first_voters) = match &self.bootstrap {
+            Some(image) => (image.kraft_version(), image.voters().to_vec()),
+            None => (features::BOOTSTRAP_KRAFT_VERSION, vec![own_voter(cluster)]),
+        };
+        let logged = self.controller.image();
+        let kraft_version = if has_records(&logged) { logged.kraft_version() } else { first_version };
+        let static_voters = (kraft_version == 0).then(|| vec![node_id]);
+        let state = QuorumState { leader_id: node_id, leader_epoch: self.epoch, static_voters };
+        let directory = cell.replica.name.to_string();
+        disk.create_dir(&directory).map_err(StorageError::from)?;
+        let path = format!("{directory}/{QUORUM_STATE_FILE}");
+        write_atomically(disk, &path, state.to_json().as_bytes()).map_err(StorageError::from)?;
+        let written = cell.append_control(cx, |base_offset| {
+            let mut records = vec![QuorumRecord::LeaderChange(quorum::leader_change(node_id, &[node_id]))];
+            if base_offset == Offset(0) && first_version > 0 {
+                records.push(QuorumRecord::KRaftVersion(quorum::kraft_version(first_version)));
+                records.push(QuorumRecord::Voters(quorum::voters(&first_voters)));
             }
-            None => FirstLeadership { kraft_version: features::BOOTSTRAP_KRAFT_VERSION, voters: vec![voter] },
-        }
+            control_batch(base_offset, self.epoch, time, &records)
+        });
+        written.map_err(|code| StartError::Metadata(format!("our leadership cannot be written: {code}")))
     }
 }
 
-impl Broker {
-    /// Begins our leadership of the metadata log; in an empty one also its first records. The epoch is on the disk before
-    /// anything is written in it, so that no epoch is led twice.
-    pub(crate) fn lead_metadata(
-        self: &Arc<Self>,
-        opened: MetadataLog,
-        clock: &dyn Fn() -> Now,
-    ) -> Result<(), StartError> {
-        let epoch = opened.epoch;
-        let first = opened.first_leadership(self.voter());
-        let logged = self.controller().read(|controller| controller.image().clone());
-        let kraft_version = if has_records(&logged) { logged.kraft_version() } else { first.kraft_version };
-        let static_voters = (kraft_version == 0).then(|| vec![self.node_id]);
-        let state = QuorumState { leader_id: self.node_id, leader_epoch: epoch, static_voters };
-        let directory = self.controller().partition().name.to_string();
-        self.disk.create_dir(&directory).map_err(StorageError::from)?;
-        let path = format!("{directory}/{QUORUM_STATE_FILE}");
-        write_atomically(&*self.disk, &path, state.to_json().as_bytes()).map_err(StorageError::from)?;
-        let written =
-            self.enter(clock(), |broker, cx| broker.controller().begin_leadership(broker, cx, epoch, &first));
-        written.map_err(|code| StartError::Metadata(format!("our leadership cannot be written: {code}")))?;
-        // One write after the other, as the controller's requests do.
-        while self.sync_next(clock) {}
-        if !self.controller().read(Controller::is_bootstrapped) {
-            let request = match opened.bootstrap {
-                Some(image) => Request::BootstrapFrom(Box::new(image)),
-                None => Request::Bootstrap,
-            };
-            self.drive(request, clock)?;
-            // From here on the directory is in use, and says so.
-            let noted = [Checkpoint::RecoveryPoint, Checkpoint::HighWatermark];
-            self.log_dir.write_checkpoints(&noted, || self.log_offsets())?;
-        }
-        Ok(())
-    }
-
-    fn voter(&self) -> Voter {
-        let endpoint = VoterEndpoint {
-            listener: CONTROLLER_LISTENER.to_owned(),
-            host: self.listener.host.clone(),
-            port: self.listener.port.wrapping_add(CONTROLLER_PORT_STEP),
-        };
-        Voter { id: self.node_id, directory_id: self.directory_id, endpoints: vec![endpoint] }
-    }
-
-    /// A controller whose state is what the disk says of the metadata, apart from the running one.
-    pub(crate) fn reload_controller(&self) -> Result<Arc<ControllerCell>, StartError> {
-        let partition = self.controller().partition().clone();
-        let directory = partition.name.to_string();
-        let ids = files::snapshots(&*self.disk, &directory)?;
-        let snapshot = files::newest_snapshot(&*self.disk, &directory, &ids)?.image;
-        load(partition, self.node_id, self.statics(), snapshot)
-    }
+fn own_voter(cluster: &ClusterView) -> Voter {
+    let own = cluster.listeners.controller_endpoint();
+    let endpoint = VoterEndpoint { listener: own.listener, host: own.host, port: own.port };
+    Voter { id: cluster.node_id, directory_id: cluster.directory_id, endpoints: vec![endpoint] }
 }
 
 /// Whether an image has taken in anything at all.
@@ -159,14 +131,8 @@ fn has_records(image: &Image) -> bool {
 /// Opens the log with what is known of it: nothing in the checkpoints makes it lose what was judged to be whole.
 ///
 /// Source: Kafka KafkaMetadataLog.apply.
-fn open_log(
-    log_dir: &LogDir,
-    judged: &Judged,
-    settings: &BrokerSettings,
-    now: Now,
-) -> Result<Log, StartError> {
+fn open_log(log_dir: &LogDir, judged: &Judged, config: &BrokerConfig, now: Now) -> Result<Log, StartError> {
     let name = TopicPartition::new(METADATA_TOPIC, 0);
-    let config = BrokerConfig::from_static(&settings.statics);
     let log_config = LogConfig {
         segment_bytes: config.metadata_log_segment_bytes.max(0) as u64,
         segment_ms: config.metadata_log_segment_ms,
@@ -213,18 +179,18 @@ fn make_anew(log_dir: &LogDir, name: &TopicPartition, file: &str) -> Result<(), 
     }
 }
 
-/// Replays the log into a controller, from where the snapshot ends.
-fn load(
-    partition: Arc<Partition>,
-    node_id: BrokerId,
-    statics: Arc<StaticConfig>,
-    snapshot: Option<Image>,
-) -> Result<Arc<ControllerCell>, StartError> {
-    let name = partition.name.clone();
-    let (start, end) = partition
+/// The image that the newest snapshot and the log after it give, to compare with the running controller's.
+pub(crate) fn replay_from_disk(
+    cluster: &ClusterView,
+    disk: &dyn Disk,
+    replica: &Replica,
+) -> Result<Image, StartError> {
+    let (name, directory) = (replica.name.clone(), replica.name.to_string());
+    let snapshot = files::newest_snapshot(disk, &directory, &files::snapshots(disk, &directory)?)?.image;
+    let (start, end) = replica
         .with(|state| (state.log.log_start_offset(), state.log.log_end_offset()))
         .map_err(|code| StartError::Load { partition: name.clone(), code })?;
-    let mut controller = Controller::new(node_id, statics);
+    let mut controller = Controller::new(cluster.node_id, cluster.statics());
     let from = match snapshot {
         Some(image) => {
             let from = image.offset().next();
@@ -237,15 +203,15 @@ fn load(
         let sentence = format!("the log begins at offset {start}, and no snapshot reaches from 0 to there");
         return Err(StartError::Metadata(sentence));
     }
-    let cell = ShardCell::load_from(partition, controller, from)
+    let controller = load::<ControllerHost>(replica, controller, from)
         .map_err(|code| StartError::Load { partition: name, code })?;
-    if let Some(failure) = cell.read(|controller| controller.failure().cloned()) {
+    if let Some(failure) = controller.failure() {
         return Err(StartError::Metadata(failure.to_string()));
     }
-    let next = cell.read(Controller::next_offset);
+    let next = controller.next_offset();
     if next != end {
         let sentence = format!("the log was replayed to offset {next}, and ends at {end}");
         return Err(StartError::Metadata(sentence));
     }
-    Ok(cell)
+    Ok(controller.image().clone())
 }

@@ -10,28 +10,32 @@
 //!
 //! Source: KIP-630, Kafka SnapshotGenerator, KafkaMetadataLog.maybeClean.
 
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use fencepost_engine::{Cx, Lane, Lock, Replica, Replicas};
 use fencepost_metadata::{Image, SnapshotWriter};
 use fencepost_records::Batches;
-use fencepost_storage::{DiskFile, StorageError};
+use fencepost_storage::{Disk, DiskFile, StorageError};
 use fencepost_types::{Millis, Nanos, Offset};
 
 use super::METADATA_TOPIC;
 use super::files::{PART_SUFFIX, SnapshotId, snapshot_path, snapshots, time_and_bytes};
-use crate::Broker;
-use crate::cx::Cx;
-use crate::life::chores::chore_failed;
+use crate::cluster::appliers::Applier;
+use crate::cluster::view::ClusterView;
 
 /// A chore writes so much of a snapshot, and then others have their turn.
 const PIECE_BYTES: usize = 1 << 20;
 /// After a snapshot that did not fit the disk the next one is tried no sooner.
 const AGAIN_MS: i64 = 60_000;
 
-/// When the next snapshot is due.
+/// Writes snapshots of the published image, and removes what they make unnecessary.
 pub(crate) struct MetadataSnapshots {
-    state: Mutex<Due>,
+    cluster: Arc<ClusterView>,
+    replicas: Arc<Replicas>,
+    disk: Arc<dyn Disk>,
+    /// The metadata log.
+    log: Arc<Replica>,
+    due: Lock<Due>,
 }
 
 #[derive(Default)]
@@ -61,33 +65,46 @@ struct Writing {
     bytes_below: u64,
 }
 
-impl MetadataSnapshots {
-    /// The newest snapshot ends at `end_offset`, and the log has `bytes_below` bytes of records below that.
-    pub(super) fn new(end_offset: Offset, bytes_below: u64, now: Nanos) -> Self {
-        Self { state: Mutex::new(Due { end_offset, bytes_below, at: now, ..Due::default() }) }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Due> {
-        self.state.lock().expect("no holder of this lock panics")
+impl Applier for MetadataSnapshots {
+    fn activate(self: Arc<Self>, cx: &mut Cx) {
+        self.schedule(cx);
     }
 }
 
-impl Broker {
-    fn metadata_log_bytes(&self) -> u64 {
+impl MetadataSnapshots {
+    /// The newest snapshot ends at `end_offset`, and the log has `bytes_below` bytes of records below that.
+    pub(super) fn new(
+        cluster: &Arc<ClusterView>,
+        replicas: &Arc<Replicas>,
+        log: &Arc<Replica>,
+        end_offset: Offset,
+        bytes_below: u64,
+        now: Nanos,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            replicas: Arc::clone(replicas),
+            disk: Arc::clone(replicas.log_dir.disk()),
+            log: Arc::clone(log),
+            due: Lock::new(Due { end_offset, bytes_below, at: now, ..Due::default() }),
+        })
+    }
+
+    fn log_bytes(&self) -> u64 {
         // Of a log that is gone nothing is due.
-        self.controller().partition().with(|state| state.log.size_bytes()).unwrap_or(0)
+        self.log.with(|state| state.log.size_bytes()).unwrap_or(0)
     }
 
     /// Begins a snapshot if one is due, or sees to it that somebody looks again when one will be. Called when an image has been
     /// published.
-    pub(crate) fn look_at_metadata_snapshots(self: &Arc<Self>, cx: &mut Cx) {
-        let config = self.config();
+    fn schedule(self: &Arc<Self>, cx: &mut Cx) {
+        let config = self.cluster.config();
         let bytes_max = config.metadata_log_max_record_bytes_between_snapshots.max(1) as u64;
         let interval_ms = config.metadata_log_max_snapshot_interval_ms;
-        let bytes = self.metadata_log_bytes();
-        let end_offset = self.image().offset().next();
+        let bytes = self.log_bytes();
+        let end_offset = self.cluster.image().offset().next();
         let next = {
-            let mut due = self.metadata_snapshots.lock();
+            let mut due = self.due.lock();
             if due.is_running || end_offset <= due.end_offset {
                 return;
             }
@@ -104,22 +121,20 @@ impl Broker {
                 Some(at)
             }
         };
+        let snapshots = Arc::clone(self);
         match next {
-            None => self.add_chore(cx.now.mono, Box::new(|broker, cx| broker.begin_metadata_snapshot(cx))),
-            Some(at) => self.add_chore(
-                at,
-                Box::new(|broker, cx| {
-                    broker.metadata_snapshots.lock().is_armed = false;
-                    broker.look_at_metadata_snapshots(cx);
-                }),
-            ),
-        }
+            None => cx.after(Lane::Chores, 0, move |cx| snapshots.begin(cx)),
+            Some(at) => cx.kernel.at(Lane::Chores, at, move |cx| {
+                snapshots.due.lock().is_armed = false;
+                snapshots.schedule(cx);
+            }),
+        };
     }
 
-    fn begin_metadata_snapshot(self: &Arc<Self>, cx: &mut Cx) {
-        match self.open_metadata_snapshot(cx) {
-            Ok(writing) => self.write_metadata_snapshot(cx, writing),
-            Err(error) => self.metadata_snapshot_failed(cx, &error, None),
+    fn begin(self: &Arc<Self>, cx: &mut Cx) {
+        match self.create_file(cx) {
+            Ok(writing) => self.write(cx, writing),
+            Err(error) => self.failed(cx, &error, None),
         }
     }
 
@@ -128,25 +143,23 @@ impl Broker {
     ///
     /// Differs from Kafka, whose segments end by their own size and time alone: with its default of 1 GiB nothing is ever deleted
     /// of a log below that.
-    fn open_metadata_snapshot(self: &Arc<Self>, cx: &mut Cx) -> Result<Writing, StorageError> {
-        let image: Image = (*self.image()).clone();
-        let partition = self.controller().partition();
-        let at = self.time_of_metadata(image.offset())?.unwrap_or(cx.now.wall);
-        let rolled = partition.with(|state| {
+    fn create_file(self: &Arc<Self>, cx: &mut Cx) -> Result<Writing, StorageError> {
+        let image: Image = (*self.cluster.image()).clone();
+        let at = self.time_of(image.offset())?.unwrap_or(cx.now.wall);
+        let rolled = self.log.with(|state| {
             state.log.begin_segment(cx.now)?;
             Ok(state.log.size_bytes())
         });
         let bytes_below = rolled.unwrap_or_else(|code| Err(offline(code)))?;
-        partition.queue_sync(self);
-        let path = snapshot_path(&partition.name.to_string(), (image.offset().next(), image.epoch()));
+        self.log.queue_sync(cx);
+        let path = snapshot_path(&self.log.name.to_string(), (image.offset().next(), image.epoch()));
         let file = self.disk.create(&format!("{path}{PART_SUFFIX}"))?;
         Ok(Writing { writer: SnapshotWriter::new(image, at), file, position: 0, path, bytes_below })
     }
 
     /// When the record at `offset` was written; `None` where the log no longer has it.
-    fn time_of_metadata(&self, offset: Offset) -> Result<Option<Millis>, StorageError> {
-        let partition = self.controller().partition();
-        let read = partition.with(|state| {
+    fn time_of(&self, offset: Offset) -> Result<Option<Millis>, StorageError> {
+        let read = self.log.with(|state| {
             let end = state.log.log_end_offset();
             state.log.read(offset, 1, end, true).ok()
         });
@@ -156,18 +169,18 @@ impl Broker {
     }
 
     /// Writes a piece, and makes it durable; then the next one, or what comes after the last.
-    fn write_metadata_snapshot(self: &Arc<Self>, cx: &mut Cx, mut writing: Writing) {
+    fn write(self: &Arc<Self>, cx: &mut Cx, mut writing: Writing) {
         let part = format!("{}{PART_SUFFIX}", writing.path);
         match self.write_piece(&mut writing) {
-            Ok(true) => match self.end_metadata_snapshot(cx, &part, &writing) {
+            Ok(true) => match self.finish(cx, &part, &writing) {
                 Ok(()) => {}
-                Err(error) => self.metadata_snapshot_failed(cx, &error, Some(&part)),
+                Err(error) => self.failed(cx, &error, Some(&part)),
             },
-            Ok(false) => self.add_chore(
-                cx.now.mono,
-                Box::new(move |broker, cx| broker.write_metadata_snapshot(cx, writing)),
-            ),
-            Err(error) => self.metadata_snapshot_failed(cx, &error, Some(&part)),
+            Ok(false) => {
+                let snapshots = Arc::clone(self);
+                cx.after(Lane::Chores, 0, move |cx| snapshots.write(cx, writing));
+            }
+            Err(error) => self.failed(cx, &error, Some(&part)),
         }
     }
 
@@ -188,56 +201,55 @@ impl Broker {
     }
 
     /// The name comes last: a snapshot that has one is whole.
-    fn end_metadata_snapshot(
-        self: &Arc<Self>,
-        cx: &mut Cx,
-        part: &str,
-        writing: &Writing,
-    ) -> Result<(), StorageError> {
+    fn finish(self: &Arc<Self>, cx: &mut Cx, part: &str, writing: &Writing) -> Result<(), StorageError> {
         self.disk.rename(part, &writing.path)?;
-        self.disk.sync_dir(&self.controller().partition().name.to_string())?;
+        self.disk.sync_dir(&self.log.name.to_string())?;
         let end_offset = writing.writer.image().offset().next();
         tracing::info!(file = writing.path, bytes = writing.position, offset = %end_offset, "the metadata have a new snapshot");
         {
-            let mut due = self.metadata_snapshots.lock();
+            let mut due = self.due.lock();
             (due.end_offset, due.bytes_below) = (end_offset, writing.bytes_below);
             (due.at, due.is_running) = (cx.now.mono, false);
         }
-        if let Err(error) = self.clean_metadata_log(cx) {
-            chore_failed(self, cx, &error);
-        }
-        self.look_at_metadata_snapshots(cx);
+        self.apply_retention(cx);
+        self.schedule(cx);
         Ok(())
     }
 
-    fn metadata_snapshot_failed(self: &Arc<Self>, cx: &mut Cx, error: &StorageError, part: Option<&str>) {
+    fn failed(self: &Arc<Self>, cx: &mut Cx, error: &StorageError, part: Option<&str>) {
         {
-            let mut due = self.metadata_snapshots.lock();
+            let mut due = self.due.lock();
             (due.is_running, due.not_before) = (false, cx.now.mono.plus_ms(AGAIN_MS));
         }
-        if self.log_dir_is_offline.load(Ordering::SeqCst) {
+        if cx.kernel.health.has_log_dir_failed() {
             return;
         }
         let Some(shortage) = error.shortage() else {
-            self.log_dir_failed(cx, error);
+            self.replicas.fail(cx, error);
             return;
         };
         tracing::warn!(%error, "the snapshot of the metadata is put off: {shortage}");
         if let Some(Err(error)) = part.map(|part| self.disk.remove(part)) {
             tracing::warn!(%error, "an unfinished snapshot of the metadata stays");
         }
-        self.look_at_metadata_snapshots(cx);
+        self.schedule(cx);
     }
 
     /// Lets old snapshots go, oldest first, while log and snapshots are larger than `metadata.max.retention.bytes` or the oldest
     /// one is older than `metadata.max.retention.ms`. The log then begins where the next one ends; the newest always stays.
-    pub(crate) fn clean_metadata_log(self: &Arc<Self>, cx: &mut Cx) -> Result<(), StorageError> {
-        if self.log_dir_is_offline.load(Ordering::SeqCst) {
+    pub(crate) fn apply_retention(&self, cx: &mut Cx) {
+        if let Err(error) = self.remove_old(cx) {
+            self.replicas.chore_failed(cx, &error);
+        }
+    }
+
+    fn remove_old(&self, cx: &mut Cx) -> Result<(), StorageError> {
+        if cx.kernel.health.has_log_dir_failed() {
             return Ok(());
         }
-        let config = self.config();
+        let config = self.cluster.config();
         let (bytes_max, ms_max) = (config.metadata_max_retention_bytes, config.metadata_max_retention_ms);
-        let directory = self.controller().partition().name.to_string();
+        let directory = self.log.name.to_string();
         let mut kept = Vec::new();
         for id in snapshots(&*self.disk, &directory)? {
             let (time, bytes) = time_and_bytes(&*self.disk, &snapshot_path(&directory, id))?;
@@ -245,12 +257,12 @@ impl Broker {
         }
         while let [(oldest, time, _), (next, _, _), ..] = kept[..] {
             let snapshot_bytes: u64 = kept.iter().map(|(_, _, bytes)| bytes).sum();
-            let bytes = i64::try_from(self.metadata_log_bytes() + snapshot_bytes).unwrap_or(i64::MAX);
+            let bytes = i64::try_from(self.log_bytes() + snapshot_bytes).unwrap_or(i64::MAX);
             let is_old = ms_max >= 0 && time.is_some_and(|time| cx.now.wall.since(time) > ms_max);
             if !is_old && (bytes_max < 0 || bytes <= bytes_max) {
                 break;
             }
-            self.begin_metadata_log_at(cx, next)?;
+            self.move_log_start(cx, next)?;
             self.disk.remove(&snapshot_path(&directory, oldest))?;
             kept.remove(0);
         }
@@ -258,24 +270,15 @@ impl Broker {
     }
 
     /// The log begins where this snapshot ends. Segments wholly below go.
-    fn begin_metadata_log_at(
-        self: &Arc<Self>,
-        cx: &mut Cx,
-        (end_offset, _): SnapshotId,
-    ) -> Result<(), StorageError> {
-        let partition = self.controller().partition();
-        let before = self.metadata_log_bytes();
-        partition.delete_records(cx, end_offset).map_err(offline)?;
-        let files = partition.apply_retention(cx)?;
-        let gone = before.saturating_sub(self.metadata_log_bytes());
-        {
-            let mut due = self.metadata_snapshots.lock();
-            due.bytes_below = due.bytes_below.saturating_sub(gone);
-        }
-        if !files.is_empty() {
-            partition.queue_sync(self);
-            self.unlink_later(cx.now, METADATA_TOPIC, files);
-        }
+    fn move_log_start(&self, cx: &mut Cx, (end_offset, _): SnapshotId) -> Result<(), StorageError> {
+        let before = self.log_bytes();
+        self.log.delete_records(cx, end_offset).map_err(offline)?;
+        let delay_ms = self.cluster.topic_config(METADATA_TOPIC).file_delete_delay_ms;
+        self.log.with(|state| state.config.file_delete_delay_ms = delay_ms).map_err(offline)?;
+        self.log.apply_retention(cx)?;
+        let removed = before.saturating_sub(self.log_bytes());
+        let mut due = self.due.lock();
+        due.bytes_below = due.bytes_below.saturating_sub(removed);
         Ok(())
     }
 }

@@ -3,8 +3,8 @@
 //! Source: KIP-966, wire-apis §7.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
+use fencepost_engine::Cx;
 use fencepost_metadata::image::Topic;
 use fencepost_metadata::{Image, is_valid_topic_name};
 use fencepost_protocol::messages::describe_topic_partitions_request::Cursor;
@@ -13,36 +13,36 @@ use fencepost_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopic
 use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition};
 
 use super::rows::{numbers, partition_facts};
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::rights::OPERATIONS_OF_TOPIC;
+use crate::cluster::view::is_internal;
 
 /// `max.request.partition.size.limit` is 2000 by default; a request may ask for fewer.
 const PARTITIONS_MIN: usize = 1;
 
 /// Answers with a page of partitions, and where the next one begins.
 pub(crate) fn describe_topic_partitions(
-    broker: &Arc<Broker>,
+    node: &Node,
+    _: &mut Cx,
     exchange: Exchange,
     request: DescribeTopicPartitionsRequest,
 ) {
-    let image = broker.image();
-    let is_internal = |name: &str| broker.is_internal(name);
-    let configured = usize::try_from(broker.config().max_request_partition_size_limit).unwrap_or(0);
+    let image = node.cluster.image();
+    let configured = usize::try_from(node.cluster.config().max_request_partition_size_limit).unwrap_or(0);
     let limit = page_limit(request.response_partition_limit, configured);
-    let response = page(&image, &request, limit, is_internal, &broker.damaged_partitions());
-    exchange.reply(response);
+    let response = page(&image, &request, limit, &node.replicas.damaged());
+    exchange.respond(response);
 }
 
-fn page_limit(asked: i32, configured: usize) -> usize {
-    usize::try_from(asked).unwrap_or(0).min(configured).max(PARTITIONS_MIN)
+fn page_limit(requested: i32, configured: usize) -> usize {
+    usize::try_from(requested).unwrap_or(0).min(configured).max(PARTITIONS_MIN)
 }
 
 fn page(
     image: &Image,
     request: &DescribeTopicPartitionsRequest,
     limit: usize,
-    is_internal: impl Fn(&str) -> bool,
     damaged: &BTreeSet<TopicPartition>,
 ) -> DescribeTopicPartitionsResponse {
     let names: BTreeSet<&str> = if request.topics.is_empty() {

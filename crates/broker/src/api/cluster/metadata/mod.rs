@@ -6,22 +6,24 @@ mod rows;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use fencepost_engine::Cx;
 use fencepost_metadata::controller::NewTopic;
 use fencepost_metadata::image::Topic;
-use fencepost_metadata::{Image, Request, is_valid_topic_name};
+use fencepost_metadata::{Image, is_valid_topic_name};
 use fencepost_protocol::messages::metadata_request;
 use fencepost_protocol::messages::metadata_response::{Brokers, Topics};
 use fencepost_protocol::messages::{MetadataRequest, MetadataResponse};
 use fencepost_types::{ErrorCode, Uuid};
 
-use crate::Broker;
+use crate::api::Node;
 use crate::api::exchange::Exchange;
-use crate::api::fault::ask_controller;
-use crate::api::rights::{OPERATIONS_OF_CLUSTER, OPERATIONS_OF_TOPIC, if_asked};
-use crate::connection::Listener;
-use crate::cx::Cx;
+use crate::api::fault::call_controller;
+use crate::api::rights::{OPERATIONS_OF_CLUSTER, OPERATIONS_OF_TOPIC, if_requested};
+use crate::cluster::controller::asks::CreateTopics;
+use crate::cluster::listeners::Listener;
+use crate::cluster::view::is_internal;
 pub(crate) use describe::describe_topic_partitions;
-pub(crate) use rows::{addresses, numbers};
+pub(crate) use rows::numbers;
 
 /// Below this version an empty list of topics means all of them, as null does later.
 const NULL_IS_ALL_FROM: i16 = 1;
@@ -49,28 +51,32 @@ enum Named {
 /// Answers with brokers and topics. An unknown topic that may be created is, and the client finds it when it asks again.
 ///
 /// Source: wire-apis §7, KIP-516.
-pub(crate) fn metadata(broker: &Arc<Broker>, cx: &mut Cx, exchange: Exchange, request: MetadataRequest) {
+pub(crate) fn metadata(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, request: MetadataRequest) {
     let wanted = wanted(exchange.version(), request.topics);
-    let asked = Asked {
-        topic_operations: if_asked(request.include_topic_authorized_operations, OPERATIONS_OF_TOPIC),
-        cluster_operations: if_asked(request.include_cluster_authorized_operations, OPERATIONS_OF_CLUSTER),
+    let requested = Requested {
+        topic_operations: if_requested(request.include_topic_authorized_operations, OPERATIONS_OF_TOPIC),
+        cluster_operations: if_requested(
+            request.include_cluster_authorized_operations,
+            OPERATIONS_OF_CLUSTER,
+        ),
         wanted,
     };
-    let may_create = request.allow_auto_topic_creation && broker.config().auto_create_topics_enable;
-    let missing = if may_create { missing(&broker.image(), &asked.wanted) } else { Vec::new() };
+    let may_create = request.allow_auto_topic_creation && node.cluster.config().auto_create_topics_enable;
+    let missing = if may_create { missing(&node.cluster.image(), &requested.wanted) } else { Vec::new() };
     if missing.is_empty() {
-        return answer(broker, exchange, &asked, &BTreeSet::new());
+        return respond(node, exchange, &requested, &BTreeSet::new());
     }
     let created: BTreeSet<String> = missing.iter().cloned().collect();
-    let topics = missing.into_iter().map(|name| auto_created(broker, name)).collect();
-    let create = Request::CreateTopics { topics, validate_only: false };
+    let topics = missing.into_iter().map(|name| auto_created(cx, name)).collect();
+    let create = CreateTopics { topics, validate_only: false };
     // As in Kafka the topics stay unknown in this answer, whether or not they could be created; the next request finds those
     // that could for certain.
-    ask_controller(broker, cx, create, move |broker, _, _| answer(broker, exchange, &asked, &created));
+    let responder = Arc::clone(node);
+    call_controller(node, cx, create, move |_, _| respond(&responder, exchange, &requested, &created));
 }
 
 /// What a request asks for.
-struct Asked {
+struct Requested {
     wanted: Wanted,
     topic_operations: i32,
     cluster_operations: i32,
@@ -102,10 +108,10 @@ fn missing(image: &Image, wanted: &Wanted) -> Vec<String> {
     names.filter(|name| image.topic_by_name(name).is_none() && is_valid_topic_name(name)).cloned().collect()
 }
 
-fn auto_created(broker: &Broker, name: String) -> NewTopic {
+fn auto_created(cx: &Cx, name: String) -> NewTopic {
     NewTopic {
         name,
-        id: Uuid::from_random(broker.edge.random()),
+        id: Uuid::from_random(cx.random()),
         num_partitions: DEFAULT_COUNT,
         replication_factor: DEFAULT_COUNT as i16,
         assignments: Vec::new(),
@@ -114,11 +120,11 @@ fn auto_created(broker: &Broker, name: String) -> NewTopic {
 }
 
 /// Answers; the topics of `created` are not told.
-fn answer(broker: &Arc<Broker>, exchange: Exchange, asked: &Asked, created: &BTreeSet<String>) {
-    let image = broker.image();
+fn respond(node: &Node, exchange: Exchange, requested: &Requested, created: &BTreeSet<String>) {
+    let image = node.cluster.image();
     let version = exchange.version();
-    let known = |topic| rows::topic_row(broker, &image, topic, asked.topic_operations);
-    let topics = match &asked.wanted {
+    let known = |topic| rows::topic_row(node, &image, topic, requested.topic_operations);
+    let topics = match &requested.wanted {
         Wanted::All => image.topics().iter().map(known).collect(),
         Wanted::These(named) => {
             let mut told = BTreeSet::new();
@@ -126,20 +132,20 @@ fn answer(broker: &Arc<Broker>, exchange: Exchange, asked: &Asked, created: &BTr
                 // Named by id and by name, a topic is told once.
                 Ok(topic) => told.insert(topic.id).then(|| known(topic)),
                 Err(row) => {
-                    let is_internal = row.name.as_deref().is_some_and(|name| broker.is_internal(name));
+                    let is_internal = row.name.as_deref().is_some_and(|name| is_internal(name));
                     Some(Topics { is_internal, ..row })
                 }
             });
             rows.collect()
         }
     };
-    let brokers = alive_brokers(broker, &image, &exchange.connection.listener);
-    exchange.reply(MetadataResponse {
+    let brokers = alive_brokers(node, exchange.listener());
+    exchange.respond(MetadataResponse {
         brokers,
-        cluster_id: Some(broker.cluster_id.clone()),
-        controller_id: broker.node_id.0,
+        cluster_id: Some(node.cluster.cluster_id.clone()),
+        controller_id: node.cluster.node_id.0,
         topics,
-        cluster_authorized_operations: asked.cluster_operations,
+        cluster_authorized_operations: requested.cluster_operations,
         ..Default::default()
     });
 }
@@ -178,8 +184,10 @@ fn named_wrongly(version: i16, name: Option<String>, topic_id: Uuid) -> Topics {
 }
 
 /// Live brokers with their addresses on the listener that the client came to (wire-apis trap 33).
-fn alive_brokers(broker: &Broker, image: &Image, listener: &Listener) -> Vec<Brokers> {
-    rows::addresses(broker, image, listener, false)
+fn alive_brokers(node: &Node, listener: &Listener) -> Vec<Brokers> {
+    let addresses = node.cluster.addresses(listener).into_iter();
+    addresses
+        .filter(|address| !address.is_fenced)
         .map(|address| Brokers {
             node_id: address.id,
             host: address.host,

@@ -7,43 +7,8 @@ use fencepost_metadata::image::{Partition, Topic};
 use fencepost_protocol::messages::metadata_response::{Partitions, Topics};
 use fencepost_types::{BrokerId, ErrorCode, TopicPartition};
 
-use crate::Broker;
-use crate::connection::Listener;
-
-/// Where a broker can be reached.
-pub(crate) struct BrokerAddress {
-    pub(crate) id: i32,
-    pub(crate) host: String,
-    pub(crate) port: i32,
-    pub(crate) rack: Option<String>,
-    pub(crate) is_fenced: bool,
-}
-
-/// The registered brokers, fenced ones only if wanted. A broker without that listener is left out.
-pub(crate) fn addresses<'a>(
-    broker: &'a Broker,
-    image: &'a Image,
-    listener: &'a Listener,
-    with_fenced: bool,
-) -> impl Iterator<Item = BrokerAddress> + 'a {
-    let registered = image.brokers().values().filter(move |registered| with_fenced || registered.is_alive());
-    registered.filter_map(move |registered| {
-        // The edge may know better than the registration where this broker is reached: a port of 0 is picked there.
-        let (host, port) = if registered.id == broker.node_id {
-            (listener.host.clone(), listener.port)
-        } else {
-            let endpoint = registered.endpoint(&listener.name)?;
-            (endpoint.host.clone(), endpoint.port)
-        };
-        Some(BrokerAddress {
-            id: registered.id.0,
-            host,
-            port: i32::from(port),
-            rack: registered.rack.clone(),
-            is_fenced: registered.fenced,
-        })
-    })
-}
+use crate::api::Node;
+use crate::cluster::view::is_internal;
 
 /// A partition as clients see it: leaders that are not alive do not show.
 pub(crate) struct PartitionFacts {
@@ -74,8 +39,8 @@ pub(crate) fn numbers(brokers: &[BrokerId]) -> Vec<i32> {
 }
 
 /// A topic in an answer to Metadata.
-pub(super) fn topic_row(broker: &Broker, image: &Image, topic: &Arc<Topic>, operations: i32) -> Topics {
-    let damaged = broker.damaged_partitions();
+pub(super) fn topic_row(node: &Node, image: &Image, topic: &Arc<Topic>, operations: i32) -> Topics {
+    let damaged = node.replicas.damaged();
     let is_damaged = |partition| damaged.contains(&TopicPartition { topic: topic.name.clone(), partition });
     let partitions = topic.partitions.iter().map(|(index, partition)| {
         let facts = partition_facts(image, partition, !damaged.is_empty() && is_damaged(*index));
@@ -93,7 +58,7 @@ pub(super) fn topic_row(broker: &Broker, image: &Image, topic: &Arc<Topic>, oper
         error_code: 0,
         name: Some(topic.name.to_string()),
         topic_id: topic.id,
-        is_internal: broker.is_internal(&topic.name),
+        is_internal: is_internal(&topic.name),
         partitions: partitions.collect(),
         topic_authorized_operations: operations,
     }

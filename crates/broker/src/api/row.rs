@@ -1,0 +1,51 @@
+//! The columns of the table of APIs in `dispatch.rs`.
+
+use fencepost_protocol::RequestBody;
+
+use super::Node;
+use super::rights::Right;
+
+/// What the table says about one API, apart from its handler.
+#[derive(Clone, Copy)]
+pub(crate) struct Row {
+    pub(super) versions: Advertised,
+    pub(super) gate: Gate,
+    /// Every right that Kafka may check for a request of this API. There is no authorizer, so each principal has them all.
+    pub(super) rights: &'static [Right],
+}
+
+/// Which versions ApiVersions lists. All versions of the schema are served, whatever is listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Advertised {
+    /// Those that are served.
+    All,
+    /// Also the retired ones. Old librdkafka disables compression unless Produce starts at version 0 (KAFKA-18659).
+    FromZero,
+    /// None above this one. Later versions are for brokers, and a client would need cluster rights for them (wire-apis §3).
+    UpTo(i16),
+    /// The API is not listed, so that clients do not start to use it.
+    Hidden,
+}
+
+/// When and on which thread a request starts. A large frame always goes to a worker thread.
+#[derive(Clone, Copy)]
+pub(super) enum Gate {
+    /// After the connection's earlier Produce requests have been appended.
+    InTurn,
+    /// On the thread that read it: its cost is proportional to its size.
+    Light,
+    /// On a worker thread: its cost depends on what the broker holds.
+    Heavy,
+    /// Heavy if this test says so, otherwise light.
+    HeavyIf(fn(&Node, &RequestBody) -> bool),
+}
+
+impl Gate {
+    pub(super) fn is_heavy(self, node: &Node, body: &RequestBody) -> bool {
+        match self {
+            Self::InTurn | Self::Light => false,
+            Self::Heavy => true,
+            Self::HeavyIf(test) => test(node, body),
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! What the broker asks of the controller, each with the type of its reply. [`Request`] documents them.
+
+use std::ops::Range;
+
+use fencepost_config::ConfigResource;
+use fencepost_engine::asks;
+use fencepost_metadata::controller::{
+    AlterConfigs, AlterConfigsRefusal, CreatePartitionsRefusal, CreateTopicRefusal, CreatedTopic,
+    DeletedTopic, ElectionOutcome, ElectionType, FeatureUpdate, ItemResult, MorePartitions, NewTopic,
+    QuotaChanges, QuotaRefusal, Reassignment, ReassignmentRefusal, RegisterBroker, RegisterController,
+    ScramChanges, ScramRefusal, TopicRef, UpdateFeaturesRefusal,
+};
+use fencepost_metadata::image::BrokerEpoch;
+use fencepost_metadata::{Image, Reply, Request};
+use fencepost_types::{BrokerId, PartitionIndex, TopicName};
+
+use super::host::ControllerHost;
+
+/// Writes the first records: those that a format tool has left, or else our defaults.
+pub(crate) struct Bootstrap(pub(crate) Option<Box<Image>>);
+pub(crate) struct UnfenceBroker;
+pub(crate) struct ShutDownBroker;
+pub(crate) struct UnregisterBroker(pub(crate) BrokerId);
+pub(crate) struct AllocateProducerIds;
+pub(crate) struct DeleteTopics(pub(crate) Vec<TopicRef>);
+pub(crate) struct AlterPartitionReassignments(pub(crate) Vec<Reassignment>);
+
+pub(crate) struct CreateTopics {
+    pub(crate) topics: Vec<NewTopic>,
+    pub(crate) validate_only: bool,
+}
+
+pub(crate) struct CreatePartitions {
+    pub(crate) topics: Vec<MorePartitions>,
+    pub(crate) validate_only: bool,
+}
+
+pub(crate) struct UpdateFeatures {
+    pub(crate) updates: Vec<FeatureUpdate>,
+    pub(crate) validate_only: bool,
+}
+
+pub(crate) struct AlterClientQuotas {
+    pub(crate) entries: Vec<QuotaChanges>,
+    pub(crate) validate_only: bool,
+}
+
+pub(crate) struct ElectLeaders {
+    pub(crate) election: ElectionType,
+    pub(crate) partitions: Option<Vec<(String, Vec<PartitionIndex>)>>,
+}
+
+asks! {
+    ControllerHost, Request => Reply;
+
+    Bootstrap => () { |ask| ask.0.map_or(Request::Bootstrap, Request::BootstrapFrom), Reply::Done => () }
+    RegisterController => () { |ask| Request::RegisterController(ask), Reply::Done => () }
+    RegisterBroker => BrokerEpoch { |ask| Request::RegisterBroker(ask), Reply::Registered { epoch } => epoch }
+    UnfenceBroker => () { |_| Request::UnfenceBroker, Reply::Done => () }
+    ShutDownBroker => () { |_| Request::ShutDownBroker, Reply::Done => () }
+    UnregisterBroker => () { |ask| Request::UnregisterBroker(ask.0), Reply::Done => () }
+    AllocateProducerIds => Range<i64> {
+        |_| Request::AllocateProducerIds,
+        Reply::ProducerIds { first, count } => first.0..first.0 + i64::from(count),
+    }
+    CreateTopics => Vec<ItemResult<String, CreatedTopic, CreateTopicRefusal>> {
+        |ask| Request::CreateTopics { topics: ask.topics, validate_only: ask.validate_only },
+        Reply::CreateTopics(results) => results,
+    }
+    DeleteTopics => Vec<DeletedTopic> {
+        |ask| Request::DeleteTopics(ask.0),
+        Reply::DeleteTopics(results) => results,
+    }
+    CreatePartitions => Vec<ItemResult<String, (), CreatePartitionsRefusal>> {
+        |ask| Request::CreatePartitions { topics: ask.topics, validate_only: ask.validate_only },
+        Reply::CreatePartitions(results) => results,
+    }
+    AlterConfigs => Vec<ItemResult<ConfigResource, (), AlterConfigsRefusal>> {
+        |ask| Request::AlterConfigs(ask),
+        Reply::AlterConfigs(results) => results,
+    }
+    UpdateFeatures => Result<(), UpdateFeaturesRefusal> {
+        |ask| Request::UpdateFeatures { updates: ask.updates, validate_only: ask.validate_only },
+        Reply::UpdateFeatures(result) => result,
+    }
+    AlterClientQuotas => Vec<ItemResult<Vec<(String, Option<String>)>, (), QuotaRefusal>> {
+        |ask| Request::AlterClientQuotas { entries: ask.entries, validate_only: ask.validate_only },
+        Reply::AlterClientQuotas(results) => results,
+    }
+    ScramChanges => Vec<ItemResult<String, (), ScramRefusal>> {
+        |ask| Request::AlterScramCredentials(ask),
+        Reply::AlterScramCredentials(results) => results,
+    }
+    ElectLeaders => ElectionOutcome {
+        |ask| Request::ElectLeaders { election: ask.election, partitions: ask.partitions },
+        Reply::ElectLeaders(outcome) => outcome,
+    }
+    AlterPartitionReassignments => Vec<ItemResult<(TopicName, PartitionIndex), (), ReassignmentRefusal>> {
+        |ask| Request::AlterPartitionReassignments(ask.0),
+        Reply::AlterPartitionReassignments(results) => results,
+    }
+}

@@ -1,0 +1,92 @@
+//! The controller of a standalone node, in the same process.
+//!
+//! It decides a request only when the records of the previous one are durable. A crash can therefore tear at most one write
+//! of the metadata log, and any other broken batch is known to be damage.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use fencepost_engine::{Cx, Lock, ShardCell, Submission};
+use fencepost_metadata::{Controller, Image};
+use fencepost_types::{BrokerId, ErrorCode};
+
+use super::host::ControllerHost;
+use super::{ControllerClient, Quorum};
+
+/// The most requests that wait for their turn. The next one gets `COORDINATOR_LOAD_IN_PROGRESS`.
+const WAITING_MAX: usize = 100_000;
+
+/// The controller's shard, and the requests that wait for it.
+pub(crate) struct EmbeddedController {
+    pub(crate) cell: Arc<ShardCell<ControllerHost>>,
+    node_id: BrokerId,
+    queue: Lock<Queue>,
+}
+
+#[derive(Default)]
+struct Queue {
+    is_busy: bool,
+    waiting: VecDeque<Submission<Controller>>,
+}
+
+impl ControllerClient for EmbeddedController {
+    fn submit(self: Arc<Self>, cx: &mut Cx, submission: Submission<Controller>) {
+        let mut queue = self.queue.lock();
+        if queue.waiting.len() >= WAITING_MAX {
+            drop(queue);
+            return submission.fail(cx, ErrorCode::CoordinatorLoadInProgress);
+        }
+        if std::mem::replace(&mut queue.is_busy, true) {
+            return queue.waiting.push_back(submission);
+        }
+        drop(queue);
+        self.take_turn(cx, submission);
+    }
+
+    fn quorum(&self) -> Quorum {
+        let log = &self.cell.replica;
+        Quorum {
+            leader: self.node_id,
+            high_watermark: log.high_watermark(),
+            log_end_offset: log.log_end_offset(),
+        }
+    }
+}
+
+impl EmbeddedController {
+    pub(crate) fn new(node_id: BrokerId, cell: Arc<ShardCell<ControllerHost>>) -> Arc<Self> {
+        Arc::new(Self { cell, node_id, queue: Lock::default() })
+    }
+
+    /// The image at the end of the log, which may be ahead of the published one.
+    pub(crate) fn image(&self) -> Image {
+        self.cell.read(|controller| controller.image().clone())
+    }
+
+    /// Drops the waiting requests without a reply.
+    pub(crate) fn clear(&self) {
+        self.queue.lock().waiting.clear();
+    }
+
+    fn take_turn(self: Arc<Self>, cx: &mut Cx, submission: Submission<Controller>) {
+        let cell = Arc::clone(&self.cell);
+        cell.submit(cx, submission);
+        let end = cell.replica.log_end_offset();
+        cell.replica.wait(cx, end, cell.tenure, move |cx, durable| self.pass_turn(cx, durable));
+    }
+
+    fn pass_turn(self: Arc<Self>, cx: &mut Cx, durable: Result<(), ErrorCode>) {
+        let mut queue = self.queue.lock();
+        let next = queue.waiting.pop_front();
+        queue.is_busy = next.is_some();
+        drop(queue);
+        let Some(submission) = next else { return };
+        match durable {
+            Ok(()) => self.take_turn(cx, submission),
+            Err(code) => {
+                submission.fail(cx, code);
+                cx.push(move |cx| self.pass_turn(cx, durable));
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The first applier: deletes, leads and follows replicas as the metadata says.
+//!
+//! Source: Kafka ReplicaManager.applyDelta.
+
+use std::sync::Arc;
+
+use fencepost_config::{Durability, ResourceType};
+use fencepost_engine::{Cx, NewReplica, Replica, ReplicaConfig, Replicas};
+use fencepost_metadata::LocalChange;
+use fencepost_storage::{Checkpoint, LogConfig, StorageError};
+use fencepost_types::TopicPartition;
+
+use super::appliers::{Applier, Change, ChangedConfigs, name_of};
+use super::view::ClusterView;
+use crate::settings::{log_config, replica_config};
+
+/// Keeps the replicas in step with the metadata.
+pub(crate) struct ReplicaApplier {
+    pub(crate) cluster: Arc<ClusterView>,
+    pub(crate) replicas: Arc<Replicas>,
+    pub(crate) durability: Durability,
+}
+
+impl Applier for ReplicaApplier {
+    fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
+        for (topic, index) in &change.local.deleted {
+            let name = TopicPartition { topic: topic.name.clone(), partition: *index };
+            self.replicas.delete(
+                cx,
+                &name,
+                topic.id,
+                self.cluster.topic_config(&topic.name).file_delete_delay_ms,
+            );
+        }
+        if !change.local.deleted.is_empty() {
+            // A later topic of the same name must not inherit the recovery point or the log start offset.
+            self.replicas.checkpoint(cx, &Checkpoint::ALL);
+        }
+        // Before the leaders, because opening their logs can fail.
+        for followed in &change.local.followers {
+            if let Some(replica) = self.open_replica(followed) {
+                replica.follow(cx, followed.partition.new.leader_epoch);
+            }
+        }
+        for of_topic in change.local.leaders.chunk_by(|a, b| a.partition.topic.id == b.partition.topic.id) {
+            self.lead(cx, of_topic, change.is_first)?;
+        }
+        if change.is_first { self.replicas.prune_checkpoints(cx) } else { Ok(()) }
+    }
+
+    fn configure(&self, changed: ChangedConfigs) {
+        let replicas = match changed {
+            ChangedConfigs::All => self.replicas.all(),
+            ChangedConfigs::Of(delta) => {
+                let topics = delta.configs.iter().filter(|resource| resource.kind == ResourceType::TOPIC);
+                topics.flat_map(|topic| self.replicas.of_topic(&topic.name.as_str().into())).collect()
+            }
+        };
+        for of_topic in replicas.chunk_by(|a, b| a.topic_id == b.topic_id) {
+            let (log_config, config) = self.configs_of(&of_topic[0].name.topic);
+            of_topic.iter().for_each(|replica| replica.configure(log_config.clone(), config));
+        }
+    }
+}
+
+impl ReplicaApplier {
+    /// Leads partitions of one topic, and opens those that are not open yet.
+    fn lead(&self, cx: &mut Cx, of_topic: &[LocalChange], predates_start: bool) -> Result<(), StorageError> {
+        let topic = &of_topic[0].partition.topic;
+        let (log_config, config) = self.configs_of(&topic.name);
+        for led in of_topic {
+            let leader_epoch = led.partition.new.leader_epoch;
+            if let Some(replica) = self.open_replica(led) {
+                replica.lead(cx, leader_epoch);
+                continue;
+            }
+            let (name, topic_id, log_config) = (name_of(led), topic.id, log_config.clone());
+            self.replicas
+                .open(cx, &NewReplica { name, topic_id, leader_epoch, log_config, config, predates_start })?;
+        }
+        Ok(())
+    }
+
+    fn open_replica(&self, change: &LocalChange) -> Option<Arc<Replica>> {
+        self.replicas.get(&name_of(change)).filter(|replica| replica.topic_id == change.partition.topic.id)
+    }
+
+    fn configs_of(&self, topic: &str) -> (LogConfig, ReplicaConfig) {
+        let (broker, topic) = (self.cluster.config(), self.cluster.topic_config(topic));
+        let expiration_ms = i64::from(broker.producer_id_expiration_ms);
+        (log_config(&topic, expiration_ms), replica_config(&broker, &topic, self.durability))
+    }
+}

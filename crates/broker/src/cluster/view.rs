@@ -1,0 +1,148 @@
+//! What this broker knows of the cluster: who it is, the current image, and the current settings. Reading takes no lock.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use fencepost_config::{
+    BrokerConfig, ConfigView, OFFSETS_TOPIC, StaticConfig, TRANSACTION_STATE_TOPIC, TopicConfig,
+};
+use fencepost_group::{TopicFacts, Topics};
+use fencepost_metadata::{Delta, Image};
+use fencepost_storage::LogDir;
+use fencepost_types::{BrokerId, TopicPartition, Uuid};
+
+use super::listeners::{Listener, Listeners};
+use crate::settings::BrokerSettings;
+
+/// This broker's view of the cluster. Only the publisher changes it.
+pub(crate) struct ClusterView {
+    pub(crate) node_id: BrokerId,
+    pub(crate) cluster_id: String,
+    pub(crate) directory_id: Uuid,
+    pub(crate) listeners: Listeners,
+    image: ArcSwap<Image>,
+    topic_facts: ArcSwap<Topics>,
+    statics: ArcSwap<StaticConfig>,
+    config: ArcSwap<BrokerConfig>,
+}
+
+/// Where a client can reach a broker.
+pub(crate) struct BrokerAddress {
+    pub(crate) id: i32,
+    pub(crate) host: String,
+    pub(crate) port: i32,
+    pub(crate) rack: Option<String>,
+    pub(crate) is_fenced: bool,
+}
+
+impl ClusterView {
+    /// A view with an empty image. `config` is what the static settings alone resolve to.
+    pub(crate) fn new(
+        settings: &BrokerSettings,
+        config: BrokerConfig,
+        log_dir: &LogDir,
+        listeners: Listeners,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node_id: settings.node_id,
+            cluster_id: log_dir.meta().cluster_id.clone(),
+            directory_id: log_dir.directory_id(),
+            listeners,
+            image: ArcSwap::default(),
+            topic_facts: ArcSwap::default(),
+            statics: ArcSwap::from_pointee(settings.statics.clone()),
+            config: ArcSwap::from_pointee(config),
+        })
+    }
+
+    /// The metadata, as far as its log is durable.
+    pub(crate) fn image(&self) -> Arc<Image> {
+        self.image.load_full()
+    }
+
+    /// The topics of the image, in the form that the group coordinator takes.
+    pub(crate) fn topic_facts(&self) -> Arc<Topics> {
+        self.topic_facts.load_full()
+    }
+
+    /// The settings given at startup or at the last reload.
+    pub(crate) fn statics(&self) -> Arc<StaticConfig> {
+        self.statics.load_full()
+    }
+
+    /// The broker's current settings. The guard is cheaper than a reference count; do not keep it in a continuation.
+    pub(crate) fn config(&self) -> arc_swap::Guard<Arc<BrokerConfig>> {
+        self.config.load()
+    }
+
+    /// A topic's current settings.
+    pub(crate) fn topic_config(&self, topic: &str) -> TopicConfig {
+        TopicConfig::resolve(self.config_view(&self.statics(), &self.image()), topic)
+    }
+
+    /// Every source of settings.
+    pub(crate) fn config_view<'a>(&self, statics: &'a StaticConfig, image: &'a Image) -> ConfigView<'a> {
+        ConfigView { statics, configs: image.configs(), node_id: self.node_id }
+    }
+
+    /// The leader of a partition; `None` if it has none or does not exist.
+    pub(crate) fn leader_of(&self, name: &TopicPartition) -> Option<BrokerId> {
+        let image = self.image.load();
+        let partition = image.partition(&name.topic, name.partition)?;
+        partition.has_leader().then_some(partition.leader)
+    }
+
+    /// The address of a broker for a client that came through `listener`; `None` if the broker has no such listener.
+    pub(crate) fn address_of(&self, id: BrokerId, listener: &Listener) -> Option<BrokerAddress> {
+        let image = self.image.load();
+        let registered = image.broker(id)?;
+        // The edge knows best how this client reaches this broker.
+        let (host, port) = if id == self.node_id {
+            (listener.host.clone(), listener.port)
+        } else {
+            let endpoint = registered.endpoint(&listener.name)?;
+            (endpoint.host.clone(), endpoint.port)
+        };
+        let (rack, is_fenced) = (registered.rack.clone(), registered.fenced);
+        Some(BrokerAddress { id: id.0, host, port: i32::from(port), rack, is_fenced })
+    }
+
+    /// [`Self::address_of`] every registered broker, fenced or not.
+    pub(crate) fn addresses(&self, listener: &Listener) -> Vec<BrokerAddress> {
+        self.image().brokers().keys().filter_map(|id| self.address_of(*id, listener)).collect()
+    }
+
+    pub(super) fn set_image(&self, image: Arc<Image>, delta: &Delta) {
+        // In this order, a request that finds a topic in the image also finds it among the facts.
+        self.topic_facts.store(topic_facts(&self.topic_facts(), &image, delta));
+        self.image.store(image);
+    }
+
+    pub(super) fn set_statics(&self, statics: Arc<StaticConfig>) {
+        self.statics.store(statics);
+    }
+
+    /// Resolves the broker's settings again, after a change of one of their sources.
+    pub(super) fn resolve_config(&self) {
+        self.config.store(Arc::new(BrokerConfig::resolve(self.config_view(&self.statics(), &self.image()))));
+    }
+}
+
+/// Whether a topic holds a coordinator's log. Clients may not write to it.
+pub(crate) fn is_internal(topic: &str) -> bool {
+    topic == OFFSETS_TOPIC || topic == TRANSACTION_STATE_TOPIC
+}
+
+/// The facts of `image`; `before` itself if `delta` touches no topic.
+fn topic_facts(before: &Arc<Topics>, image: &Image, delta: &Delta) -> Arc<Topics> {
+    if delta.topics_created.is_empty() && delta.topics_deleted.is_empty() && delta.partitions.is_empty() {
+        return Arc::clone(before);
+    }
+    let gone = delta.topics_deleted.iter().map(|topic| topic.id);
+    let grown = delta.partitions.iter().map(|partition| &partition.topic);
+    let put = delta.topics_created.iter().chain(grown).map(|topic| {
+        let facts = TopicFacts { id: topic.id, partition_count: topic.partitions.len() as i32 };
+        (topic.name.clone(), facts)
+    });
+    Arc::new(before.changed(image.offset().0, gone, put))
+}

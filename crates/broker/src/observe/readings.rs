@@ -1,0 +1,76 @@
+//! The numbers that metrics show.
+
+use fencepost_engine::Replica;
+use fencepost_types::{ErrorCode, Offset, TopicPartition};
+
+use crate::broker::Broker;
+
+/// Where a partition stands.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Standing {
+    /// Which one.
+    pub partition: TopicPartition,
+    /// The first offset that may be read.
+    pub log_start_offset: Offset,
+    /// Records below it are decided and acknowledged.
+    pub last_stable_offset: Offset,
+    /// Records below it are acknowledged.
+    pub high_watermark: Offset,
+    /// The offset after the last record.
+    pub log_end_offset: Offset,
+    /// Open transactions.
+    pub open_transactions: usize,
+}
+
+impl Broker {
+    /// The offsets of every online partition, ordered by name, without the metadata log.
+    pub fn standings(&self) -> Vec<Standing> {
+        self.node.replicas.all().iter().filter_map(|replica| standing(replica).ok()).collect()
+    }
+
+    /// The number of producer entries in all partitions.
+    pub fn producer_entries(&self) -> usize {
+        self.node.replicas.producer_budget.entries()
+    }
+
+    /// The number of producers evicted before their expiry, since startup.
+    pub fn producers_evicted(&self) -> u64 {
+        self.node.replicas.producer_budget.evicted()
+    }
+
+    /// The number of batches rejected because there was no room for their producer, since startup.
+    pub fn producers_refused(&self) -> u64 {
+        self.node.replicas.producer_budget.refused()
+    }
+
+    /// The number of transactional ids that this broker coordinates.
+    pub fn transactional_ids(&self) -> usize {
+        self.node.transactions.host.id_budget.ids()
+    }
+
+    /// `fencepost.transactional.ids.max`.
+    pub fn transactional_ids_max(&self) -> i64 {
+        self.node.cluster.config().transactional_ids_max
+    }
+
+    /// The number of new transactional ids rejected because of that limit, since startup.
+    pub fn transactional_ids_refused(&self) -> u64 {
+        self.node.transactions.host.id_budget.refused()
+    }
+
+    /// The number of markers appended since startup.
+    pub fn markers_written(&self) -> u64 {
+        self.node.markers.written()
+    }
+}
+
+pub(super) fn standing(replica: &Replica) -> Result<Standing, ErrorCode> {
+    replica.with(|state| Standing {
+        partition: replica.name.clone(),
+        log_start_offset: state.log.log_start_offset(),
+        last_stable_offset: state.log.last_stable_offset(),
+        high_watermark: state.log.high_watermark(),
+        log_end_offset: state.log.log_end_offset(),
+        open_transactions: state.log.producer_states().open_transaction_count(),
+    })
+}

@@ -1,0 +1,26 @@
+//! The errors of startup and shutdown.
+
+use fencepost_storage::StorageError;
+use fencepost_types::{ErrorCode, TopicPartition};
+
+/// Why a broker did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The log directory, or a log in it, cannot be used.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// A setting is wrong.
+    #[error("{0}")]
+    Setting(String),
+    /// The metadata log does not say what it must.
+    #[error("the metadata log: {0}")]
+    Metadata(String),
+    /// A coordinator's log cannot be loaded.
+    #[error("loading {partition}: {code}")]
+    Load {
+        /// Which partition.
+        partition: TopicPartition,
+        /// What is wrong.
+        code: ErrorCode,
+    },
+}

@@ -1,0 +1,123 @@
+//! What a partition leader asks of a transaction's coordinator before it appends.
+
+use std::collections::BTreeSet;
+
+use fencepost_engine::{ConnectionId, Cx};
+use fencepost_transaction::{AddPartitions, ProducerName, Step, VerifyPartitions};
+use fencepost_types::{ErrorCode, TopicPartition, TransactionVersion};
+
+use super::{TransactionCoordinator, cell_for_id};
+
+/// The way from a leader to the coordinators, wherever they run.
+///
+/// Source: KIP-890, Kafka AddPartitionsToTxnManager.
+pub(crate) trait TxnPeers: Send + Sync {
+    /// Adds `partitions` to the open transaction of `producer`, or checks that they are in it.
+    fn add_or_verify(
+        &self,
+        cx: &mut Cx,
+        producer: ProducerName<'_>,
+        partitions: Vec<TopicPartition>,
+        mode: AddOrVerify,
+        then: Box<dyn FnOnce(&mut Cx, Verdict) + Send>,
+    );
+
+    /// Whether a request of a producer below transaction version 2 came on a connection that the producer has left for a newer
+    /// one. It may then belong to an earlier transaction, and must be rejected with a retriable code. Always false without
+    /// `transaction.partition.verification.enable`.
+    fn is_doubtful(&self, connection: ConnectionId, producer: ProducerName<'_>, step: &Step) -> bool;
+}
+
+/// What [`TxnPeers::add_or_verify`] does with a partition that is not in the transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AddOrVerify {
+    /// Adds it, on behalf of a client of this transaction version.
+    Add(TransactionVersion),
+    /// Reports it.
+    Verify,
+}
+
+impl AddOrVerify {
+    /// What a leader does before an append: from transaction version 2 on, clients leave the adding to it.
+    pub(crate) fn before_append(is_version_2: bool) -> Self {
+        if is_version_2 { Self::Add(TransactionVersion::V2) } else { Self::Verify }
+    }
+}
+
+/// The coordinator's reply: the partitions that are missing from the transaction, or an error for all.
+pub(crate) struct Verdict(Result<BTreeSet<TopicPartition>, ErrorCode>);
+
+impl Verdict {
+    /// Succeeds if `partition`, one of those asked about, is in the transaction.
+    pub(crate) fn of(&self, partition: &TopicPartition) -> Result<(), ErrorCode> {
+        match &self.0 {
+            Ok(missing) if missing.contains(partition) => Err(ErrorCode::TransactionAbortable),
+            Ok(_) => Ok(()),
+            Err(code) => Err(*code),
+        }
+    }
+}
+
+/// The coordinators of this process. On a standalone node there are no others.
+impl TxnPeers for TransactionCoordinator {
+    fn add_or_verify(
+        &self,
+        cx: &mut Cx,
+        producer: ProducerName<'_>,
+        partitions: Vec<TopicPartition>,
+        mode: AddOrVerify,
+        then: Box<dyn FnOnce(&mut Cx, Verdict) + Send>,
+    ) {
+        let ProducerName { transactional_id, producer_id, producer_epoch } = producer;
+        let cell = match cell_for_id(self, transactional_id) {
+            Ok(cell) => cell,
+            Err(code) => return then(cx, Verdict(Err(code))),
+        };
+        let transactional_id = transactional_id.into();
+        match mode {
+            AddOrVerify::Add(transaction_version) => {
+                let add = AddPartitions {
+                    transactional_id,
+                    producer_id,
+                    producer_epoch,
+                    partitions,
+                    transaction_version,
+                };
+                cell.call(cx, add, |cx, added| {
+                    then(cx, Verdict(added.map(|()| BTreeSet::new()).map_err(|error| error.code())));
+                });
+            }
+            AddOrVerify::Verify => {
+                let verify = VerifyPartitions { transactional_id, producer_id, producer_epoch, partitions };
+                cell.call(cx, verify, |cx, rows| {
+                    then(cx, Verdict(rows.map(missing).map_err(|error| error.code())))
+                });
+            }
+        }
+    }
+
+    fn is_doubtful(&self, connection: ConnectionId, producer: ProducerName<'_>, step: &Step) -> bool {
+        let ProducerName { transactional_id, producer_id, producer_epoch } = producer;
+        let is_current = || {
+            let Ok(cell) = self.cell_for(transactional_id) else { return false };
+            let current = cell
+                .read(|shard| shard.get(transactional_id).map(|txn| (txn.producer_id, txn.producer_epoch)));
+            current == Some((producer_id, producer_epoch))
+        };
+        let is_doubtful = self.host.cluster.config().transaction_partition_verification_enable
+            && self.host.order.is_doubtful(connection, producer, step, is_current);
+        if is_doubtful {
+            tracing::debug!(
+                connection = connection.0,
+                ?producer,
+                ?step,
+                "a doubtful request must be retried"
+            );
+        }
+        is_doubtful
+    }
+}
+
+fn missing(rows: Vec<(TopicPartition, bool)>) -> BTreeSet<TopicPartition> {
+    rows.into_iter().filter(|(_, is_member)| !is_member).map(|(name, _)| name).collect()
+}
