@@ -157,7 +157,7 @@ mod tests {
         (log_config(&topic, 86_400_000), append_rules(&topic))
     }
 
-    /// Issue 12, C17: each of the broker's keys for logs changes how a topic's log is kept, each in its own unit; what each
+    /// Each of the broker's keys for logs changes how a topic's log is kept, each in its own unit; what each
     /// setting of a log does is for the tests of the log to see.
     #[test]
     fn keys_of_the_broker_reach_the_log() {
@@ -192,7 +192,7 @@ mod tests {
         });
     }
 
-    /// Issue 12, C17: each of the broker's keys about produced batches changes what a leader asks of them.
+    /// Each of the broker's keys about produced batches changes what a leader asks of them.
     #[test]
     fn keys_of_the_broker_reach_the_validation() {
         let (_, before) = with(&[]);

@@ -128,7 +128,7 @@ mod tests {
         SourceFile { path: path.to_string(), bytes: text.len() as u64, text: Some(text.to_string()) }
     }
 
-    /// Issue 12, C17: a typed field that only its declaration or a test names, and a key that no literal names, are told.
+    /// A typed field that only its declaration or a test names, and a key that no literal names, are told.
     #[test]
     fn unread_keys_are_told() {
         let table = "[\n    key(\"a.b\", x).used(),\n    key(\"c.d\", x).used(),\n    key(\"e.f\", x),\n    key(\"g.h\", x).used(),\n]";

@@ -30,7 +30,7 @@ fn exists(tests: &[Test], path: &str, name: &str) -> bool {
 pub fn mutations(files: &[SourceFile], tests: &[Test]) -> Result<Vec<String>> {
     let (mut found, mut listed) = (Vec::new(), BTreeSet::new());
     for file in files.iter().filter(|file| file.path.starts_with("testing/mutations/")) {
-        let text = &file.text.as_deref().unwrap_or_default().replace("== trap", "== coordinator trap");
+        let text = file.text.as_deref().unwrap_or_default();
         for mutation in list::parse(text).with_context(|| file.path.clone())? {
             let place = format!("{}: {}", file.path, mutation.title);
             for change in &mutation.changes {

@@ -33,7 +33,7 @@ impl ShardLog for GroupHost {
     // Kafka writes 0 in plain and transactional batches alike (storage-formats §13, storage-formats trap 17).
     const BASE_SEQUENCE: Sequence = Sequence(0);
 
-    /// Source: Kafka GroupCoordinatorService's mapping of append errors (`coordinator §11.2`).
+    /// Source: Kafka GroupCoordinatorService's mapping of append errors (coordinator §11.2).
     fn append_error(code: ErrorCode) -> ErrorCode {
         match code {
             ErrorCode::UnknownTopicOrPartition

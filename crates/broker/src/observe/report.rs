@@ -146,7 +146,7 @@ mod tests {
     use super::*;
     use crate::testing::{NOW, broker, create_topic};
 
-    /// Issue 12, B14: the report says what there is, and of many rows the first.
+    /// The report says what there is, and of many rows the first.
     #[test]
     fn a_report_is_bounded() {
         let broker = broker();

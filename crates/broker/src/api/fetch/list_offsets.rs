@@ -40,7 +40,7 @@ enum Bound {
 
 /// Answers each partition; one that is named twice is answered once, with an error.
 ///
-/// Source: wire-apis §7, `producer-state §9` and trap 31.
+/// Source: wire-apis §7, producer-state §9 and trap 31.
 pub(crate) fn list_offsets(node: &Node, _: &mut Cx, exchange: Exchange, request: ListOffsetsRequest) {
     let version = exchange.version();
     let bound = match (request.replica_id, request.isolation_level) {

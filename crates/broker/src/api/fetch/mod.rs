@@ -58,7 +58,7 @@ pub(crate) struct Wanted {
 
 /// Takes a Fetch request.
 ///
-/// Source: wire-apis §6, `producer-state §9`, KIP-227.
+/// Source: wire-apis §6, producer-state §9, KIP-227.
 pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: FetchRequest) {
     let version = exchange.version();
     let replica_id =

@@ -36,7 +36,7 @@ pub(crate) struct Watermarks {
 pub(crate) struct Read {
     pub(crate) at: Watermarks,
     pub(crate) records: LogRecords,
-    /// `None` for read_uncommitted, which differs from an empty list (`producer-state trap 30`).
+    /// `None` for read_uncommitted, which differs from an empty list (producer-state trap 30).
     pub(crate) aborted: Option<Vec<AbortedTxn>>,
 }
 

@@ -26,7 +26,7 @@ type Codes = Vec<(String, Vec<(i32, ErrorCode)>)>;
 /// Adds (or verifies) partitions.
 ///
 /// Source: KIP-98, KIP-890. Differs from Kafka: each entry of a batch is treated by itself, and an empty batch is
-/// answered (`coordinator §7.1`).
+/// answered (coordinator §7.1).
 pub(crate) fn add_partitions_to_txn(
     node: &Node,
     cx: &mut Cx,

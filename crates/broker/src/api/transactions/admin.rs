@@ -29,7 +29,7 @@ const PRODUCERS_DESCRIBED_MAX: usize = 500_000;
 
 /// The producers that a partition knows. Needs nothing from a coordinator.
 ///
-/// Source: KIP-664, `producer-state §15`.
+/// Source: KIP-664, producer-state §15.
 pub(crate) fn describe_producers(
     node: &Node,
     _: &mut Cx,
@@ -95,7 +95,7 @@ fn producers_of(node: &Node, name: &TopicPartition) -> Partitions {
 
 /// Transactions in full, one row for each id asked for, in that order.
 ///
-/// Source: KIP-664, `coordinator §13`.
+/// Source: KIP-664, coordinator §13.
 pub(crate) fn describe_transactions(
     node: &Node,
     cx: &mut Cx,
@@ -118,7 +118,7 @@ pub(crate) fn describe_transactions(
     }
 }
 
-/// A row with an error has zeros, not −1 (`coordinator §13`).
+/// A row with an error has zeros, not −1 (coordinator §13).
 fn not_described(transactional_id: String, code: ErrorCode) -> DescribedStates {
     DescribedStates {
         error_code: code.code(),

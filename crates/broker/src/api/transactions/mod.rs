@@ -23,7 +23,7 @@ use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 
 /// A producer asks for its id and epoch.
 ///
-/// Source: KIP-98, KIP-360. Checks in the order of `coordinator §6`.
+/// Source: KIP-98, KIP-360. Checks in the order of coordinator §6.
 pub(crate) fn init_producer_id(node: &Node, cx: &mut Cx, exchange: Exchange, request: InitProducerIdRequest) {
     let expected =
         ExpectedProducer::from_wire(ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));

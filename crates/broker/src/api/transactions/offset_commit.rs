@@ -25,7 +25,7 @@ const TOPIC_IDS_FROM: i16 = 6;
 
 /// Verifies (or adds) the group's offsets partition, then commits in one step with the group's own checks.
 ///
-/// Source: KIP-98, KIP-447, KIP-890, `coordinator §11`.
+/// Source: KIP-98, KIP-447, KIP-890, coordinator §11.
 pub(crate) fn txn_offset_commit(
     node: &Node,
     cx: &mut Cx,

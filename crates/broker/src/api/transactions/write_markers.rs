@@ -13,7 +13,7 @@ use crate::transactions::markers::{MarkerPeers, marker_appends};
 
 /// Writes each marker to each of its partitions, in the order of the request, and answers once all of them are durable.
 ///
-/// Results of two markers of one producer are merged, the later one standing (`producer-state §7.4`, trap 38).
+/// Results of two markers of one producer are merged, the later one standing (producer-state §7.4, trap 38).
 /// Source: KIP-98, KIP-664, KIP-1228.
 pub(crate) fn write_txn_markers(
     node: &Node,
