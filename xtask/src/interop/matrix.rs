@@ -1,22 +1,21 @@
-//! `cargo xtask interop matrix`: what every client that people use can do with the broker, shown by doing it.
+//! `cargo xtask interop matrix`: tests each capability with each client.
 //!
-//! Each client has a program in `testing/interop/matrix` that takes an address, a prefix for its names, and capabilities; it
-//! does the real thing, compares what came of it by content, and prints one line of JSON for each capability. Each runs on a
-//! broker of its own. The lines are kept in `testing/interop/matrix/results`, one file for each client and broker, and
-//! `docs/clients.md` is written from all of them: also from those that other tasks leave there.
+//! One driver (`testing/interop/matrix/python/main.py`) holds the scenarios and reaches a client through a small adapter. Each client
+//! gets its own broker. The results are kept in `testing/interop/matrix/results`, one file per client and broker, and the table in
+//! `docs/clients.md` is generated from all of those files.
 
 mod clients;
 mod page;
 mod results;
 
 use std::fs::{self, File};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use self::clients::{CLIENTS, Client};
+use self::clients::{Adapter, CLIENTS, Client};
 use self::results::{Line, Outcome};
 use super::Checks;
 use crate::broker::{Broker, Program, Setup, tail};
@@ -34,7 +33,7 @@ const TOGETHER: usize = 4;
 const SETTINGS: [&str; 2] =
     ["group.consumer.heartbeat.interval.ms=300", "group.consumer.min.heartbeat.interval.ms=300"];
 
-/// Runs the chosen clients; the page is written where the part was asked for by name.
+/// Runs the chosen clients. The full matrix also writes the page.
 pub fn run(setup: &Setup, against: Program, chosen: &[String], quick: bool) -> Result<Checks> {
     for name in chosen {
         let known = CLIENTS.iter().any(|client| client.name == name);
@@ -49,12 +48,12 @@ pub fn run(setup: &Setup, against: Program, chosen: &[String], quick: bool) -> R
     let mut checks = Checks::new();
     for some in clients.chunks(if quick { TOGETHER } else { 1 }) {
         // Building is not done at the same time: two clients may share what is built.
-        let built: Vec<_> = some.iter().map(|client| (*client, (client.command)())).collect();
+        let built: Vec<_> = some.iter().map(|client| (*client, (client.adapter)())).collect();
         checks.extend(thread::scope(|scope| {
             let running: Vec<_> = built
                 .into_iter()
-                .map(|(client, command)| {
-                    (client, scope.spawn(move || shown(setup, against, client, command, quick)))
+                .map(|(client, adapter)| {
+                    (client, scope.spawn(move || shown(setup, against, client, adapter, quick)))
                 })
                 .collect();
             let ended = |(client, run): (&Client, thread::ScopedJoinHandle<'_, Result<()>>)| {
@@ -75,10 +74,10 @@ fn shown(
     setup: &Setup,
     against: Program,
     client: &Client,
-    command: Result<Command>,
+    adapter: Result<Adapter>,
     quick: bool,
 ) -> Result<()> {
-    let lines = one(setup, against, client, command)?;
+    let lines = one(setup, against, client, adapter)?;
     let text: String = lines.iter().map(|line| format!("{}: {line}\n", against.name())).collect();
     print!("{text}");
     if !quick {
@@ -87,7 +86,7 @@ fn shown(
     verdict(against, client.name, &lines)
 }
 
-/// Fails where a capability fails that Apache Kafka gives the same client.
+/// Fails if a capability failed, unless it also fails with that client on Apache Kafka.
 fn verdict(against: Program, client: &str, lines: &[Line]) -> Result<()> {
     let peer = results::of(Program::Kafka, client)?;
     let own = |line: &&Line| {
@@ -99,17 +98,17 @@ fn verdict(against: Program, client: &str, lines: &[Line]) -> Result<()> {
     Ok(())
 }
 
-/// One client on a broker of its own: a line for each capability, and one for what the broker had to say.
-fn one(setup: &Setup, against: Program, client: &Client, command: Result<Command>) -> Result<Vec<Line>> {
+/// Runs one client on its own broker and returns one line per capability.
+fn one(setup: &Setup, against: Program, client: &Client, adapter: Result<Adapter>) -> Result<Vec<Line>> {
     let mut setup = setup.clone();
     setup.data = setup.data.join(client.name);
     setup.log = setup.log.with_file_name(format!("matrix-{}.log", client.name));
     setup.settings.extend(SETTINGS.map(String::from));
     fs::create_dir_all(&setup.data)?;
-    let mut lines = match command {
-        Ok(command) => {
+    let mut lines = match adapter {
+        Ok(adapter) => {
             let mut broker = Broker::start(setup.clone())?;
-            let lines = ask(command, &broker, &setup, client.capabilities)?;
+            let lines = ask(&adapter, &broker, &setup, client.capabilities)?;
             ensure!(broker.alive(), "the broker is gone; the end of its log:\n{}", tail(&setup.log, 20));
             lines
         }
@@ -128,9 +127,9 @@ fn one(setup: &Setup, against: Program, client: &Client, command: Result<Command
     Ok(lines)
 }
 
-fn ask(mut command: Command, broker: &Broker, setup: &Setup, capabilities: &[&str]) -> Result<Vec<Line>> {
+fn ask(adapter: &Adapter, broker: &Broker, setup: &Setup, capabilities: &[&str]) -> Result<Vec<Line>> {
     let (said, errors) = (setup.log.with_extension("said"), setup.log.with_extension("err"));
-    command.args([&broker.address().to_string(), "matrix"]).args(capabilities);
+    let mut command = adapter.driver(&broker.address().to_string(), capabilities)?;
     command.stdin(Stdio::null()).stdout(File::create(&said)?).stderr(File::create(&errors)?);
     let mut child = Guarded(command.spawn().with_context(|| format!("{:?}", command.get_program()))?);
     let ended = process::wait(&mut child, CLIENT_MAX);
@@ -138,16 +137,16 @@ fn ask(mut command: Command, broker: &Broker, setup: &Setup, capabilities: &[&st
     let lines = text.lines().map(Line::parse).collect::<Result<Vec<_>>>()?;
     match ended {
         Ok(status) if status.success() => {}
-        Ok(status) => println!("{status}; the end of what it said:\n{}", tail(&errors, 20)),
-        Err(error) => println!("{error:#}; the end of what it said:\n{}", tail(&errors, 20)),
+        Ok(status) => println!("{status}; the end of its stderr:\n{}", tail(&errors, 20)),
+        Err(error) => println!("{error:#}; the end of its stderr:\n{}", tail(&errors, 20)),
     }
     if lines.is_empty() {
-        bail!("the program printed nothing; the end of what it said:\n{}", tail(&errors, 20));
+        bail!("the program printed nothing; the end of its stderr:\n{}", tail(&errors, 20));
     }
     Ok(lines)
 }
 
-/// Shows what the broker had to complain about: none of these clients does anything that it should warn of.
+/// Prints the broker's warnings. These clients should cause none.
 fn warnings(setup: &Setup, client: &str) {
     let text = fs::read_to_string(&setup.log).unwrap_or_default();
     let complaints = text.lines().filter(|line| line.contains(" WARN ") || line.contains(" ERROR "));

@@ -1,15 +1,8 @@
-// What every Node.js client of the matrix has in common.
-//
-// A client: codecs; topic(name, partitions); producer({codec, idempotent, txn}) -> {send(topic, records), begin, commit, abort, close};
-// read(topic, partitions, committed) -> for each partition what is before the record END; member(group, topic, protocol) ->
-// {poll() -> records, assigned() -> partitions, commit, close}; etl(group, source, txn) -> {step(target, commits) -> number, close};
-// committed(group, topic, partitions) -> {partition: offset}; fenced(error); admin(topic) -> the calls that were made; close().
-// A record is {partition, offset, key, value, header}. What a client cannot do throws Lacks.
+// Shared by the Node.js adapters. They implement the interface described in ../python/contract.py.
 import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 export const END = 'end'
-export const PATIENCE_MS = 40_000
 export const PAUSE_MS = 200
 const SETTLING_MS = 10_000
 

@@ -118,10 +118,6 @@ class Client {
     this.inner = this.kafka.admin()
   }
 
-  async close () {
-    await this.inner.disconnect()
-  }
-
   fenced (error) {
     const types = ['PRODUCER_FENCED', 'INVALID_PRODUCER_EPOCH']
     return types.includes(error.type) || (error.cause !== undefined && this.fenced(error.cause))

@@ -118,10 +118,6 @@ class Client {
     this.inner = new Admin(this.conf)
   }
 
-  async close () {
-    await this.inner.close()
-  }
-
   fenced (error) {
     const ids = ['PRODUCER_FENCED', 'INVALID_PRODUCER_EPOCH']
     return ids.includes(error.apiId) || [error.cause, ...(error.errors ?? [])].some(e => e !== undefined && this.fenced(e))

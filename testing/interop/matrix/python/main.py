@@ -1,9 +1,8 @@
 #!/usr/bin/env python3
-"""The programs of the Python clients, and of kcat.
+"""The driver of the client matrix: runs the scenarios with one client and prints one line of JSON per capability.
 
-  main.py CLIENT BOOTSTRAP SCOPE CAPABILITY...
-
-CLIENT is confluent, aiokafka, kafka-python or kcat. Prints one line of JSON for each capability.
+  main.py BOOTSTRAP CAPABILITY,... module NAME          a Python adapter: confluent, aiokafka, kafka-python or kcat
+  main.py BOOTSTRAP CAPABILITY,... process COMMAND...   an adapter in another language (see remote.py)
 """
 import asyncio
 import importlib
@@ -12,35 +11,38 @@ import signal
 import sys
 
 import contract
+import remote
 import scenarios
 
 
 def expired(_signal, _frame):
-    raise contract.Broken('no end in %d s' % contract.PATIENCE_S)
+    raise contract.Broken('timed out after %d s' % contract.PATIENCE_S)
 
 
-async def one(module, bootstrap, scope, capability):
-    client = await module.connect(bootstrap)
+async def run(adapter, bootstrap, capability):
+    client = await adapter.connect(bootstrap)
     try:
-        return await scenarios.run(client, '%s-%s' % (scope, capability), capability)
+        return await scenarios.run(client, 'matrix-' + capability, capability)
     finally:
         await client.close()
 
 
 def main():
-    name, bootstrap, scope, *capabilities = sys.argv[1:]
-    module = importlib.import_module(name.replace('-', '_') + '_client')
+    bootstrap, capabilities, kind, *rest = sys.argv[1:]
+    adapter = remote.Process(rest) if kind == 'process' else importlib.import_module(rest[0].replace('-', '_') + '_client')
     signal.signal(signal.SIGALRM, expired)
-    for capability in capabilities:
+    for capability in capabilities.split(','):
         signal.alarm(contract.PATIENCE_S)
         try:
-            result, detail = 'pass', asyncio.run(one(module, bootstrap, scope, capability)) or ''
+            result, detail = 'pass', asyncio.run(run(adapter, bootstrap, capability)) or ''
         except contract.Lacks as e:
             result, detail = 'none', str(e)
-        except Exception as e:  # noqa: BLE001 - whatever goes wrong is the result
+        except contract.Broken as e:
+            result, detail = 'fail', str(e)
+        except Exception as e:  # Any error of the client is a result.
             result, detail = 'fail', '%s: %s' % (type(e).__name__, e)
         signal.alarm(0)
-        print(json.dumps({'client': module.NAME, 'version': module.version(), 'capability': capability, 'result': result, 'detail': detail}), flush=True)
+        print(json.dumps({'client': adapter.NAME, 'version': adapter.version(), 'capability': capability, 'result': result, 'detail': detail}), flush=True)
 
 
 if __name__ == '__main__':

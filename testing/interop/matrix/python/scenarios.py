@@ -1,4 +1,4 @@
-"""What is asked of every client, and how the outcome is judged."""
+"""The scenarios of the client matrix. Every client in every language runs these."""
 import asyncio
 import time
 
@@ -42,7 +42,7 @@ def short(records):
 
 async def holds(client, topic, partitions, committed, sent):
     read = await client.read(topic, partitions, committed)
-    for p, records in enumerate(read):
+    for p, records in zip(range(partitions), read, strict=True):
         wanted = [r for r in sent if r.partition == p]
         places = [r.offset for r in records]
         if places != sorted(set(places)):

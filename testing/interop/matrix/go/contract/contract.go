@@ -1,25 +1,19 @@
-// Package contract is what every Go client of the matrix has in common: what a client must be able to do, how that is
-// shown, and how the outcome is printed.
+// Package contract defines what an adapter for a Go client implements, and connects it to the driver of the matrix.
 package contract
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"os"
 	"runtime/debug"
-	"time"
 )
 
-// Patience is how long one capability may take.
-const Patience = 40 * time.Second
-
-// Record is one record, on its way in or out.
+// Record is a record that is sent or was read.
 type Record struct {
-	Partition          int32
-	Offset             int64
-	Key, Value, Header string
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+	Key       string `json:"key"`
+	Value     string `json:"value"`
+	Header    string `json:"header"`
 }
 
 // ProducerOptions chooses what kind of producer is made.
@@ -81,7 +75,7 @@ type None string
 
 func (n None) Error() string { return string(n) }
 
-// Refused is the outcome where something was otherwise than it has to be.
+// Refused reports an unexpected result.
 func Refused(format string, values ...any) error { return fmt.Errorf(format, values...) }
 
 // ModuleVersion is the version of a module in this program.
@@ -93,60 +87,4 @@ func ModuleVersion(path string) string {
 		}
 	}
 	return "unknown"
-}
-
-type line struct {
-	Client     string `json:"client"`
-	Version    string `json:"version"`
-	Capability string `json:"capability"`
-	Result     string `json:"result"`
-	Detail     string `json:"detail"`
-}
-
-// Main runs the capabilities named on the command line: BOOTSTRAP SCOPE CAPABILITY…
-func Main(name, version string, connect func(bootstrap string) (Client, error)) {
-	if len(os.Args) < 4 {
-		fmt.Fprintln(os.Stderr, "arguments: BOOTSTRAP SCOPE CAPABILITY…")
-		os.Exit(2)
-	}
-	out := json.NewEncoder(os.Stdout)
-	out.SetEscapeHTML(false)
-	for _, capability := range os.Args[3:] {
-		result, detail := one(connect, os.Args[1], os.Args[2], capability)
-		if err := out.Encode(line{name, version, capability, result, detail}); err != nil {
-			panic(err)
-		}
-	}
-}
-
-func one(connect func(string) (Client, error), bootstrap, scope, capability string) (result, detail string) {
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
-	defer cancel()
-	type outcome struct {
-		detail string
-		err    error
-	}
-	done := make(chan outcome, 1)
-	go func() {
-		client, err := connect(bootstrap)
-		if err != nil {
-			done <- outcome{"", err}
-			return
-		}
-		detail, err := run(ctx, client, scope, capability)
-		done <- outcome{detail, err}
-	}()
-	select {
-	case o := <-done:
-		var none None
-		switch {
-		case errors.As(o.err, &none):
-			return "none", none.Error()
-		case o.err != nil:
-			return "fail", o.err.Error()
-		}
-		return "pass", o.detail
-	case <-time.After(Patience + 5*time.Second):
-		return "fail", "no end in time"
-	}
 }

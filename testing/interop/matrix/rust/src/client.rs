@@ -19,9 +19,10 @@ pub const PAUSE: Duration = Duration::from_millis(200);
 /// The value of the last record of a partition.
 pub const END: &str = "end";
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(serde::Deserialize, serde::Serialize)]
 pub struct Item {
     pub partition: i32,
+    pub offset: i64,
     pub key: String,
     pub value: String,
     pub header: String,
@@ -32,6 +33,7 @@ pub fn made(prefix: &str, count: i32, partitions: i32) -> Vec<Item> {
     (0..count)
         .map(|i| Item {
             partition: i % partitions,
+            offset: -1,
             key: format!("k{i}"),
             value: format!("{prefix}{i}"),
             header: format!("h{i}"),
@@ -45,6 +47,7 @@ fn arrived(message: &impl Message) -> Result<Item> {
     ensure!(headers.count() == 1 && headers.get(0).key == "h", "other headers");
     Ok(Item {
         partition: message.partition(),
+        offset: message.offset(),
         key: text(message.key()),
         value: text(message.payload()),
         header: text(headers.get(0).value),
@@ -136,13 +139,6 @@ impl Client {
         self.producer(settings)?.send(topic, items)
     }
 
-    /// Puts the last record on every partition.
-    pub fn seal(&self, topic: &str, partitions: i32) -> Result<()> {
-        let mut ends = made("", partitions, partitions);
-        ends.iter_mut().for_each(|item| item.value = END.into());
-        self.send(&[], topic, &ends)
-    }
-
     fn consumer(&self, group: &str, settings: &[(&str, &str)]) -> Result<BaseConsumer> {
         let mut config = config(&self.bootstrap);
         config.set("group.id", group).set("enable.auto.commit", "false").set("auto.offset.reset", "earliest");
@@ -189,16 +185,6 @@ impl Client {
             }
         }
         Ok(read)
-    }
-
-    /// Compares a sealed topic with what was sent, each partition in order.
-    pub fn holds(&self, topic: &str, partitions: i32, committed: bool, sent: &[Item]) -> Result<()> {
-        for (partition, items) in self.read(topic, partitions, committed)? {
-            let wanted: Vec<Item> = sent.iter().filter(|item| item.partition == partition).cloned().collect();
-            let level = if committed { " read_committed" } else { "" };
-            ensure!(items == wanted, "{topic}-{partition}{level}: wanted {wanted:?}, read {items:?}");
-        }
-        Ok(())
     }
 
     pub fn committed(&self, group: &str, topic: &str, partitions: i32) -> Result<BTreeMap<i32, i64>> {

@@ -1,41 +1,118 @@
-//! The program of the Rust crate rdkafka: `BOOTSTRAP SCOPE CAPABILITY…`; prints one line of JSON for each capability.
+//! The adapter process for the rdkafka crate: `matrix-rdkafka BOOTSTRAP`. The driver's remote.py describes the protocol.
 
 mod admin;
 mod client;
-mod scenarios;
 
-use std::sync::mpsc;
-use std::thread;
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use anyhow::anyhow;
-use serde_json::json;
+use anyhow::{Context, Result, bail};
+use rdkafka::consumer::Consumer;
+use rdkafka::error::KafkaError;
+use rdkafka::error::RDKafkaErrorCode::{Fenced, InvalidProducerEpoch, ProducerFenced};
+use rdkafka::producer::Producer;
+use rdkafka::{Offset, TopicPartitionList};
+use serde::Deserialize;
+use serde_json::{Value, json};
 
-const PATIENCE: Duration = Duration::from_secs(40);
+use client::{CALL, Client, Item, Member, Sender};
 
-fn main() {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [bootstrap, scope, capabilities @ ..] = arguments.as_slice() else {
-        panic!("arguments: BOOTSTRAP SCOPE CAPABILITY…");
-    };
+const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
+
+/// The arguments of every call.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Request {
+    call: String,
+    id: u32,
+    topic: String,
+    partitions: i32,
+    group: String,
+    protocol: String,
+    codec: String,
+    idempotent: bool,
+    txn: String,
+    committed: bool,
+    commits: bool,
+    records: Vec<Item>,
+}
+
+/// The objects that the driver has created. An etl is a producer and a member with the same id.
+#[derive(Default)]
+struct Objects {
+    producers: BTreeMap<u32, Sender>,
+    members: BTreeMap<u32, Member>,
+}
+
+fn main() -> Result<()> {
+    let client = Client::new(&std::env::args().nth(1).context("arguments: BOOTSTRAP")?)?;
     let version = format!("0.39.0 (librdkafka {})", rdkafka::util::get_rdkafka_version().1);
-    for capability in capabilities {
-        let (told, tells) = mpsc::channel();
-        let (bootstrap, scope, name) =
-            (bootstrap.clone(), format!("{scope}-{capability}"), capability.clone());
-        thread::spawn(move || told.send(scenarios::run(&bootstrap, &scope, &name)));
-        let outcome = tells
-            .recv_timeout(PATIENCE)
-            .unwrap_or_else(|_| Err(anyhow!("no end in {} s", PATIENCE.as_secs())));
-        let (result, detail) = match outcome {
-            Ok(detail) => ("pass", detail),
-            Err(error) => ("fail", format!("{error:#}")),
+    println!("{}", json!({ "name": "rdkafka (Rust)", "version": version, "codecs": CODECS }));
+    let mut objects = Objects::default();
+    for line in std::io::stdin().lines() {
+        let response = match call(&client, &mut objects, &serde_json::from_str(&line?)?) {
+            Ok(value) => json!({ "value": value }),
+            Err(error) => {
+                let code = error.downcast_ref().and_then(KafkaError::rdkafka_error_code);
+                let fenced = matches!(code, Some(Fenced | ProducerFenced | InvalidProducerEpoch));
+                json!({ "error": format!("{error:#}"), "fenced": fenced })
+            }
         };
-        let line = json!({
-            "client": "rdkafka (Rust)", "version": version, "capability": capability, "result": result, "detail": detail,
-        });
-        println!("{line}");
+        println!("{response}");
     }
-    // What did not end in time is not waited for.
-    std::process::exit(0);
+    Ok(())
+}
+
+fn call(client: &Client, Objects { producers, members }: &mut Objects, r: &Request) -> Result<Value> {
+    match r.call.as_str() {
+        "read" => {
+            let read = client.read(&r.topic, r.partitions, r.committed)?;
+            return Ok(read.values().map(|items| json!(items)).collect());
+        }
+        "committed" => return Ok(json!(client.committed(&r.group, &r.topic, r.partitions)?)),
+        "admin" => return Ok(json!(admin::run(client, &r.topic)?)),
+        "poll" => return Ok(json!(members[&r.id].poll()?)),
+        "assigned" => return Ok(json!(members[&r.id].assigned()?)),
+        "step" => return Ok(json!(step(&members[&r.id], &producers[&r.id], &r.topic, r.commits)?)),
+        "topic" => client.create(r.partitions, &[&r.topic])?,
+        "producer" if r.txn.is_empty() => {
+            let settings =
+                [("compression.type", r.codec.as_str()), ("enable.idempotence", &r.idempotent.to_string())];
+            producers.insert(r.id, client.producer(&settings)?);
+        }
+        "producer" => drop(producers.insert(r.id, client.transactional(&r.txn)?)),
+        "member" => drop(members.insert(r.id, client.member(&r.group, &r.topic, &r.protocol)?)),
+        "etl" => {
+            members.insert(r.id, client.member(&r.group, &r.topic, "classic")?);
+            producers.insert(r.id, client.transactional(&r.txn)?);
+        }
+        "send" => producers[&r.id].send(&r.topic, &r.records)?,
+        "begin" => producers[&r.id].inner.begin_transaction()?,
+        "commit" => producers[&r.id].inner.commit_transaction(CALL)?,
+        "abort" => producers[&r.id].inner.abort_transaction(CALL)?,
+        "commitOffsets" => members[&r.id].commit()?,
+        "close" => drop((producers.remove(&r.id), members.remove(&r.id))),
+        other => bail!("no call named {other}"),
+    }
+    Ok(Value::Null)
+}
+
+/// Copies the records of one poll in a transaction that includes their offsets, and returns their number.
+fn step(member: &Member, producer: &Sender, target: &str, commits: bool) -> Result<usize> {
+    let items = member.poll()?;
+    if items.is_empty() {
+        return Ok(0);
+    }
+    producer.inner.begin_transaction()?;
+    producer.send(target, &items)?;
+    let mut offsets = TopicPartitionList::new();
+    for position in member.inner.position()?.elements().iter().filter(|e| e.offset() != Offset::Invalid) {
+        offsets.add_partition_offset(position.topic(), position.partition(), position.offset())?;
+    }
+    let metadata = member.inner.group_metadata().context("no group metadata")?;
+    producer.inner.send_offsets_to_transaction(&offsets, &metadata, CALL)?;
+    match commits {
+        true => producer.inner.commit_transaction(CALL)?,
+        false => producer.inner.abort_transaction(CALL)?,
+    }
+    Ok(items.len())
 }

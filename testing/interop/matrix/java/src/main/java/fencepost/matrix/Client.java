@@ -19,7 +19,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /** Makes producers and consumers, and reads whole topics. */
-final class Client implements AutoCloseable {
+final class Client {
     static final Duration PAUSE = Duration.ofMillis(200);
 
     final Admin admin;
@@ -28,11 +28,6 @@ final class Client implements AutoCloseable {
     Client(String bootstrap) {
         this.bootstrap = bootstrap;
         admin = Admin.create(Map.of("bootstrap.servers", bootstrap));
-    }
-
-    @Override
-    public void close() {
-        admin.close(Duration.ofSeconds(2));
     }
 
     /** Makes topics and waits a moment: with Apache Kafka a broker hears of them later than the controller answers. */
@@ -94,15 +89,6 @@ final class Client implements AutoCloseable {
         }
     }
 
-    /** Puts the last record on every partition. */
-    void seal(String topic, int partitions) throws Exception {
-        List<Item> ends = new ArrayList<>();
-        for (int p = 0; p < partitions; p++) {
-            ends.add(new Item(p, "k", Item.END, "h"));
-        }
-        send(Map.of(), topic, ends);
-    }
-
     /** What each partition of a sealed topic holds before its last record. */
     Map<Integer, List<Item>> read(String topic, int partitions, boolean committed) {
         Map<Integer, List<Item>> read = new TreeMap<>();
@@ -126,14 +112,6 @@ final class Client implements AutoCloseable {
             }
         }
         return read;
-    }
-
-    /** Compares a sealed topic with what was sent, each partition in order. */
-    void holds(String topic, int partitions, boolean committed, List<Item> sent) {
-        read(topic, partitions, committed).forEach((p, items) -> {
-            List<Item> wanted = sent.stream().filter(item -> item.partition() == p).toList();
-            Check.that(items.equals(wanted), "%s-%d%s: wanted %s, read %s", topic, p, committed ? " read_committed" : "", wanted, items);
-        });
     }
 
     Map<Integer, Long> committed(String group, String topic) throws Exception {
