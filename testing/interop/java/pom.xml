@@ -30,6 +30,10 @@
         <artifactId>maven-compiler-plugin</artifactId>
         <version>3.14.0</version>
         <configuration>
+          <compileSourceRoots>
+            <root>${project.basedir}/src/main/java</root>
+            <root>${project.basedir}/../java-common</root>
+          </compileSourceRoots>
           <compilerArgs>
             <arg>-Xlint:all</arg>
             <arg>-Werror</arg>

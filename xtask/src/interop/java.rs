@@ -41,7 +41,7 @@ pub fn classpath(project: &str, version: &str) -> Result<String> {
     let below = format!("testing/interop/{project}/");
     let source: String = workspace::files()?
         .into_iter()
-        .filter(|file| file.path.starts_with(&below))
+        .filter(|file| file.path.starts_with(&below) || file.path.starts_with("testing/interop/java-common/"))
         .map(|file| file.path + "\n" + &file.text.unwrap_or_default())
         .collect();
     let _building = workspace::lock("maven")?;

@@ -1,5 +1,7 @@
 package fencepost.interop;
 
+import fencepost.common.Failure;
+import fencepost.common.Options;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;

@@ -1,5 +1,6 @@
 package fencepost.interop;
 
+import fencepost.common.Failure;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;

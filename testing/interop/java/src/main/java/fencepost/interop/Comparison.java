@@ -1,5 +1,6 @@
 package fencepost.interop;
 
+import fencepost.common.Failure;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;

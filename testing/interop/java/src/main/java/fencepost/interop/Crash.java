@@ -1,5 +1,7 @@
 package fencepost.interop;
 
+import fencepost.common.Failure;
+import fencepost.common.Options;
 import java.util.HashMap;
 import java.util.Map;
 import org.apache.kafka.clients.consumer.ConsumerRecords;

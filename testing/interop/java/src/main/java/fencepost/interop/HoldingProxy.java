@@ -1,5 +1,6 @@
 package fencepost.interop;
 
+import fencepost.common.Failure;
 import java.io.DataInputStream;
 import java.io.DataOutputStream;
 import java.io.IOException;

@@ -1,5 +1,6 @@
 package fencepost.interop;
 
+import fencepost.common.Options;
 import java.util.Arrays;
 import java.util.Map;
 import java.util.UUID;

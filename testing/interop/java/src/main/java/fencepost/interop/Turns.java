@@ -1,5 +1,6 @@
 package fencepost.interop;
 
+import fencepost.common.Options;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;

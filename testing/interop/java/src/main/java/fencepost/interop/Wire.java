@@ -1,5 +1,6 @@
 package fencepost.interop;
 
+import fencepost.common.Failure;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.logging.Handler;

@@ -1,5 +1,7 @@
 package fencepost.streams;
 
+import fencepost.common.Failure;
+import fencepost.common.Options;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.Arrays;

@@ -1,5 +1,6 @@
 package fencepost.streams;
 
+import fencepost.common.Failure;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;

@@ -1,5 +1,6 @@
 package fencepost.streams;
 
+import fencepost.common.Options;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;

@@ -1,5 +1,6 @@
 package fencepost.streams;
 
+import fencepost.common.Failure;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HashMap;

@@ -1,5 +1,6 @@
 package fencepost.streams;
 
+import fencepost.common.Options;
 import java.io.IOException;
 import java.util.logging.ConsoleHandler;
 import java.util.logging.Handler;

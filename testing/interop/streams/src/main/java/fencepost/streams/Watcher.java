@@ -1,5 +1,7 @@
 package fencepost.streams;
 
+import fencepost.common.Failure;
+import fencepost.common.Options;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;

@@ -1,13 +1,13 @@
-package fencepost.interop;
+package fencepost.common;
 
 import java.util.HashMap;
 import java.util.Map;
 
 /** Command-line options of the form {@code --name value}. */
-final class Options {
+public final class Options {
     private final Map<String, String> values = new HashMap<>();
 
-    Options(String[] arguments, int from) {
+    public Options(String[] arguments, int from) {
         for (int i = from; i < arguments.length; i += 2) {
             if (!arguments[i].startsWith("--") || i + 1 == arguments.length) {
                 throw new IllegalArgumentException("expected --name value, got " + arguments[i]);
@@ -16,7 +16,7 @@ final class Options {
         }
     }
 
-    String text(String name) {
+    public String text(String name) {
         String value = values.get(name);
         if (value == null) {
             throw new IllegalArgumentException("--" + name + " is missing");
@@ -24,11 +24,15 @@ final class Options {
         return value;
     }
 
-    String text(String name, String otherwise) {
+    public String text(String name, String otherwise) {
         return values.getOrDefault(name, otherwise);
     }
 
-    int number(String name, int otherwise) {
+    public long number(String name) {
+        return Long.parseLong(text(name));
+    }
+
+    public int number(String name, int otherwise) {
         return Integer.parseInt(values.getOrDefault(name, Integer.toString(otherwise)));
     }
 }

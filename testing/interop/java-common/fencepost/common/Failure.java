@@ -1,10 +1,10 @@
-package fencepost.streams;
+package fencepost.common;
 
 /** A guarantee was broken, or a step did not end in time. */
-final class Failure extends RuntimeException {
+public final class Failure extends RuntimeException {
     private static final long serialVersionUID = 1;
 
-    Failure(String message) {
+    public Failure(String message) {
         super(message);
     }
 }
