@@ -8,34 +8,32 @@ Then both serve a copy of it in turn, and the same client reads it several times
 Prints the best and the median seconds of each broker, and the ratio, as JSON. Needs Java and Kafka's jars (testing/interop/kafka.sh).
 """
 import argparse
+import contextlib
 import json
 import pathlib
 import shutil
-import signal
 import statistics
 import subprocess
+import sys
 import tempfile
 
 HERE = pathlib.Path(__file__).resolve().parent
-KAFKA = HERE.parent / 'interop' / 'kafka.sh'
+sys.path.insert(0, str(HERE.parent / 'interop'))
+
+from process import KAFKA, Node  # noqa: E402
+
 TOPIC, PRODUCERS, RECORDS = 'aborted', 40, 5
-START_S, WRITE_S, READ_S = 180, 1800, 600
+WRITE_S, READ_S = 1800, 600
 
 
-class Broker:
-    """A process that prints `fencepost ready HOST:PORT`."""
-
-    def __init__(self, command, log):
-        self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, text=True)
-        line = self.process.stdout.readline().split()
-        if line[:2] != ['fencepost', 'ready']:
-            raise SystemExit('the broker did not start: see %s' % log.name)
-        self.address = line[2]
-
-    def stop(self):
-        self.process.send_signal(signal.SIGTERM)
-        if self.process.wait(START_S) not in (0, 143):
-            raise SystemExit('the broker did not stop cleanly')
+@contextlib.contextmanager
+def serving(executable, directory, *settings):
+    """Runs a broker, yields its address, and shuts it down cleanly."""
+    with Node(executable, directory, *settings) as node:
+        node.spawn()
+        node.wait_for_ready_line()
+        yield node.bootstrap
+        node.stop()
 
 
 def client(*arguments, timeout):
@@ -45,17 +43,15 @@ def client(*arguments, timeout):
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, timeout=timeout).stdout
 
 
-def kafka(directory, log):
-    return Broker([str(KAFKA), 'serve', '--data', str(directory), '--listen', '127.0.0.1:0', '-X', 'offsets.topic.num.partitions=5',
-                   '-X', 'transaction.state.log.num.partitions=8'], log)
+def kafka(directory):
+    return serving(KAFKA, directory, 'offsets.topic.num.partitions=5', 'transaction.state.log.num.partitions=8')
 
 
-def write(directory, aborted, log):
-    broker = kafka(directory, log)
-    subprocess.run([str(KAFKA), 'tool', 'topics', '--bootstrap-server', broker.address, '--create', '--topic', TOPIC, '--partitions', '1',
-                    '--config', 'retention.ms=-1'], check=True, stdout=log, stderr=log)
-    client('write', broker.address, TOPIC, aborted, PRODUCERS, RECORDS, timeout=WRITE_S)
-    broker.stop()
+def write(directory, aborted):
+    with kafka(directory) as address:
+        subprocess.run([str(KAFKA), 'tool', 'topics', '--bootstrap-server', address, '--create', '--topic', TOPIC, '--partitions', '1',
+                        '--config', 'retention.ms=-1'], check=True, stdout=sys.stderr)
+        client('write', address, TOPIC, aborted, PRODUCERS, RECORDS, timeout=WRITE_S)
 
 
 def fresh_copy(source, target):
@@ -75,20 +71,17 @@ def main():
     directory = pathlib.Path(given.directory or tempfile.mkdtemp(prefix='aborted-fetch-'))
     directory.mkdir(parents=True, exist_ok=True)
     seconds, records = {'kafka': [], 'fencepost': []}, set()
-    with open(directory / 'brokers.log', 'a') as log:
-        if not (directory / 'kafka').exists():
-            write(directory / 'kafka', given.aborted, log)
-        ours = fresh_copy(directory / 'kafka' / 'logs', directory / 'fencepost')
-        serve = [given.fencepost, 'serve', '--data', str(ours), '--listen', '127.0.0.1:0', '-X', 'node.id=1']
-        for _ in range(given.rounds):
-            for name in ('kafka', 'fencepost'):
-                broker = kafka(directory / 'kafka', log) if name == 'kafka' else Broker(serve, log)
-                lines = client('read', broker.address, TOPIC, given.readings, timeout=READ_S).split('\n')
-                broker.stop()
-                # The first reading warms the client up.
-                for line in [line.split() for line in lines if line][1:]:
-                    records.add(int(line[0]))
-                    seconds[name].append(float(line[1]))
+    if not (directory / 'kafka').exists():
+        write(directory / 'kafka', given.aborted)
+    ours = fresh_copy(directory / 'kafka' / 'logs', directory / 'fencepost')
+    for _ in range(given.rounds):
+        for name in ('kafka', 'fencepost'):
+            with kafka(directory / 'kafka') if name == 'kafka' else serving(given.fencepost, ours, 'node.id=1') as address:
+                lines = client('read', address, TOPIC, given.readings, timeout=READ_S).split('\n')
+            # The first reading warms the client up.
+            for line in [line.split() for line in lines if line][1:]:
+                records.add(int(line[0]))
+                seconds[name].append(float(line[1]))
     index = sum(path.stat().st_size for path in ours.glob(TOPIC + '-0/*.txnindex'))
     data = sum(path.stat().st_size for path in ours.glob(TOPIC + '-0/*.log'))
     report = {'aborted_transactions': index // 34, 'log_bytes': data, 'records_read': sorted(records)}

@@ -1,37 +1,24 @@
 #!/usr/bin/env python3
 """From the start of a broker's process to its first committed transaction.
 
-  first_commit.py EXECUTABLE serve --data DIR --listen HOST:PORT [ARGUMENT]…
+  first_commit.py EXECUTABLE serve --data DIR --listen 127.0.0.1:PORT [-X KEY=VALUE]…
 
-Starts the command, knocks at the port every millisecond, creates a topic, commits a transaction of one record, and stops the broker.
+Starts the command, polls the port every millisecond, creates a topic, commits a transaction of one record, and stops the broker.
 This process is up before the clock starts, so that no client's start is counted. Prints the milliseconds until the port answers
 (`port_ms`) and until the commit is answered (`commit_ms`), as JSON. The conversation is that of the conformance suite's probe.
 """
+import argparse
 import json
 import pathlib
-import signal
-import socket
-import subprocess
 import sys
-import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
+sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ('conformance', 'interop')]
 
 import kprobe as k  # noqa: E402
+from process import Node  # noqa: E402
 
 PATIENCE_S = 60
 TOPIC, TXN = 'first', 'first-txn'
-
-
-def knock(host, port, deadline):
-    while True:
-        try:
-            socket.create_connection((host, port), 1).close()
-            return
-        except OSError:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.001)
 
 
 def commit(host, port):
@@ -52,27 +39,27 @@ def commit(host, port):
         raise k.Closed(error)
 
 
-def main():
-    command = sys.argv[1:]
-    host, _, port = command[command.index('--listen') + 1].rpartition(':')
-    began = time.monotonic()
-    broker = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+def commits(port):
     try:
-        deadline = began + PATIENCE_S
-        knock(host, int(port), deadline)
-        port_s = time.monotonic() - began
-        while True:
-            try:
-                commit(host, int(port))
-                break
-            except (OSError, k.Closed):
-                if time.monotonic() > deadline:
-                    raise
-                time.sleep(0.001)
-        commit_s = time.monotonic() - began
-    finally:
-        broker.send_signal(signal.SIGTERM)
-        broker.wait(PATIENCE_S)
+        commit('127.0.0.1', port)
+    except (OSError, k.Closed):
+        return False
+    return True
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument('executable')
+    parser.add_argument('verb', choices=['serve'])
+    parser.add_argument('--data', required=True)
+    parser.add_argument('--listen', required=True)
+    parser.add_argument('-X', dest='settings', action='append', default=[])
+    options = parser.parse_args()
+    with Node(options.executable, options.data, *options.settings, port=int(options.listen.rpartition(':')[2])) as node:
+        node.spawn()
+        port_s = node.wait_for_port(PATIENCE_S, poll_s=0.001)
+        commit_s = node.wait_until(lambda: commits(node.port), PATIENCE_S, poll_s=0.001)
+        node.stop()
     print(json.dumps({'port_ms': round(port_s * 1000, 1), 'commit_ms': round(commit_s * 1000, 1)}))
 
 

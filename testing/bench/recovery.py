@@ -65,13 +65,13 @@ def write(partition, size, records):
 def make(folder, fencepost, size, records):
     """The directory that both brokers begin with, and where its log ends."""
     with Node(folder, fencepost) as node:
-        node.start('fencepost')
+        node.take_over('fencepost')
         probe = node.probe()
         assert probe.create_topic(TOPIC, 1, retention_ms=-1) == 'NONE'
         assert probe.wait_topic(TOPIC, 1)
         # The first record makes the directory.
         assert probe.produce(TOPIC, k.batch([b'first']))[0] == 'NONE'
-        node.end()
+        node.release()
         (node.logs / '.kafka_cleanshutdown').unlink()
         checkpoint = node.logs / 'recovery-point-offset-checkpoint'
         lines = ['%s 0' % line.rpartition(' ')[0] if line.startswith(TOPIC + ' ') else line for line in checkpoint.read_text().split('\n')]
@@ -86,15 +86,9 @@ def seconds(folder, fencepost, logs, program, end):
     with Node(folder, fencepost) as node:
         shutil.copytree(logs, node.logs)
         subprocess.run(['sync', '-f', str(folder)], check=True)
-        with open(folder / (program + '.log'), 'ab') as log:
-            began = time.monotonic()
-            node.program = program
-            node.process = subprocess.Popen(node.command(program), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        while not answers(node):
-            assert node.process.poll() is None, node.tail(program)
-            assert time.monotonic() < began + RECOVERED_S, node.tail(program)
-            time.sleep(0.005)
-        took = time.monotonic() - began
+        node.choose(program)
+        node.spawn()
+        took = node.wait_until(lambda: answers(node), RECOVERED_S, poll_s=0.005)
         found = node.probe().hw(TOPIC)
         assert found == end, '%s recovered to offset %d, not %d' % (program, found, end)
     shutil.rmtree(folder)

@@ -21,14 +21,14 @@ import pathlib
 import random
 import socket
 import struct
-import subprocess
 import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
+sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ('conformance', 'interop')]
 
 import kprobe as k  # noqa: E402
+import process  # noqa: E402
 
 TOPIC, STATE_TOPIC, STATE_PARTITIONS, OTHER = 'ids', '__transaction_state', 50, 'other'
 UNDER_WAY, PATIENCE_S, SAMPLE = 200, 600, 200
@@ -78,28 +78,18 @@ def make_all(port, prefix, count, connections):
     return time.monotonic() - began
 
 
-class Node:
-    """A broker that was started just now."""
+class Node(process.Node):
+    """A broker that starts when it is created, with readings of its memory and processor time."""
 
     def __init__(self, options, settings=()):
-        command = [options.executable, 'serve', '--data', options.data, '--listen', f'127.0.0.1:{options.port}']
-        command += [word for setting in [*options.settings, *settings] for word in ('-X', setting)]
+        super().__init__(options.executable, options.data, *options.settings, *settings, port=options.port)
         properties = pathlib.Path(options.data, 'server.properties')
         if properties.exists():
-            # kafka.sh reads its arguments at the first start alone.
+            # kafka.sh reads its arguments only at the first start.
             with properties.open('a', encoding='utf-8') as file:
                 file.writelines(f'{setting}\n' for setting in settings)
-        self.port, self.began = options.port, time.monotonic()
-        log = open(f'{options.data}.log', 'a', encoding='utf-8')  # pylint: disable=consider-using-with
-        self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=log)
-        while True:
-            try:
-                socket.create_connection(('127.0.0.1', self.port), 1).close()
-                break
-            except OSError:
-                if self.process.poll() is not None or time.monotonic() - self.began > PATIENCE_S:
-                    raise
-                time.sleep(0.001)
+        self.spawn()
+        self.wait_for_port(PATIENCE_S, poll_s=0.001)
         self.port_ms = self.lived_ms()
 
     def lived_ms(self):
@@ -115,10 +105,6 @@ class Node:
     def cpu_ms(self):
         fields = pathlib.Path(f'/proc/{self.process.pid}/stat').read_text(encoding='ascii').rpartition(')')[2].split()
         return round((int(fields[11]) + int(fields[12])) * 1000 / os.sysconf('SC_CLK_TCK'))
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
 
 
 class Committer:
@@ -239,13 +225,9 @@ def main():
     parser.add_argument('--ids', type=int, default=1_000_000)
     parser.add_argument('--connections', type=int, default=4)
     parser.add_argument('--commits', type=float, default=10, help='seconds of transactions of another id, twice')
-    parser.add_argument('--port', type=int, default=0)
+    parser.add_argument('--port', type=int, default=process.free_port())
     parser.add_argument('-X', dest='settings', action='append', default=[])
     options = parser.parse_args()
-    if not options.port:
-        with socket.socket() as free:
-            free.bind(('127.0.0.1', 0))
-            options.port = free.getsockname()[1]
     print(json.dumps(measure(options)))
 
 

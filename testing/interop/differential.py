@@ -160,8 +160,7 @@ def main():
                 failed += [run.seed] if run.failed else []
     finally:
         for node in nodes.values():
-            if node.process:
-                node.end()
+            node.kill()
     for known in KNOWN:
         print(f'{sums[known.name]} times {known.name}: {known.said}')
     print(f'{"FAIL" if failed else "OK"} differential: {len(seeds)} sequences, {asked} answers; different: {failed or "none"}')

@@ -14,7 +14,6 @@ import json
 import os
 import pathlib
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -23,7 +22,9 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
 
 import kprobe as k  # noqa: E402
+from process import Node  # noqa: E402
 
+SETTINGS = 'log.segment.bytes=1048576', 'offsets.topic.num.partitions=1', 'transaction.state.log.num.partitions=1'
 SIZE, BALLAST_BYTES, PADDING = '12m', 4 << 20, b'.' * 16_000
 TOPIC, PATIENCE_S, REFUSALS_WANTED, TRANSACTIONS_MAX = 'full', 30, 20, 5_000
 # All of them are retried by every client; none says that a record is in the log.
@@ -38,34 +39,6 @@ class Failure(Exception):
 def wanted(condition, what):
     if not condition:
         raise Failure(what)
-
-
-class Node:
-    """The broker's process on the mounted directory."""
-
-    def __init__(self, executable, root):
-        self.executable, self.root = executable, root
-        with socket.socket() as free:
-            free.bind(('127.0.0.1', 0))
-            self.port = free.getsockname()[1]
-        self.process = None
-
-    def start(self):
-        self.process = subprocess.Popen(
-            [self.executable, 'serve', '--data', str(self.root / 'data'), '--listen', f'127.0.0.1:{self.port}', '-X',
-             'log.segment.bytes=1048576', '-X', 'offsets.topic.num.partitions=1', '-X', 'transaction.state.log.num.partitions=1'],
-            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
-        deadline = time.monotonic() + PATIENCE_S
-        while True:
-            try:
-                return k.Probe('127.0.0.1', self.port)
-            except OSError:
-                wanted(self.process.poll() is None and time.monotonic() < deadline, 'the broker does not start')
-                time.sleep(0.01)
-
-    def end(self, how):
-        self.process.send_signal(how)
-        self.process.wait(PATIENCE_S)
 
 
 class Writer:
@@ -157,9 +130,10 @@ def fill(writers, probe):
 def run(executable, root):
     ballast = root / 'ballast'
     ballast.write_bytes(bytes(BALLAST_BYTES))
-    node = Node(executable, root)
+    # The broker logs to our stderr, because a log file would be on the full disk.
+    node = Node(executable, root / 'data', *SETTINGS, log=os.devnull)
     try:
-        probe = node.start()
+        probe = node.start(stderr=sys.stderr)
         wanted(probe.create_topic(TOPIC) == 'NONE' and probe.wait_topic(TOPIC), 'no topic')
         writers = [Writer(probe, 'first'), Writer(probe, 'second')]
         fill(writers, probe)
@@ -178,14 +152,12 @@ def run(executable, root):
         check_promises(writers, before)
         for how in (signal.SIGTERM, signal.SIGKILL):
             node.end(how)
-            probe = node.start()
+            probe = node.start(stderr=sys.stderr)
             wanted(probe.wait_topic(TOPIC), 'no leader')
             wanted(view(probe) == before, f'something else is there after {how.name}')
         node.end(signal.SIGTERM)
     finally:
-        if node.process and node.process.poll() is None:
-            node.process.kill()
-            node.process.wait()
+        node.kill()
     print(json.dumps({
         'free_bytes_when_full': free.f_bavail * free.f_frsize, 'acknowledged': sum(len(w.acknowledged) for w in writers),
         'refused': dict(sum((w.refused for w in writers), collections.Counter())),

@@ -5,7 +5,6 @@ import socket
 import struct
 import sys
 import time
-import uuid as uuidlib
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'conformance'))
 

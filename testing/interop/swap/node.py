@@ -1,106 +1,60 @@
-"""One directory, and whichever program runs on it."""
+"""A data directory on which Fencepost and Apache Kafka take turns."""
 import os
 import pathlib
-import random
-import signal
-import socket
-import subprocess
-import threading
+import sys
 import time
 
-import kprobe
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-KAFKA = pathlib.Path(__file__).resolve().parents[1] / 'kafka.sh'
-READY_S = 90
-STOP_S = 60
-# What both programs are told, with what one node is told besides.
+import process  # noqa: E402
+
+# Both brokers get these settings.
 SETTINGS = {'offsets.topic.num.partitions': 3, 'offsets.topic.replication.factor': 1, 'transaction.state.log.num.partitions': 3,
             'transaction.state.log.replication.factor': 1, 'transaction.state.log.min.isr': 1, 'group.initial.rebalance.delay.ms': 0,
             'auto.create.topics.enable': 'false', 'log.cleaner.backoff.ms': 1000, 'transaction.max.timeout.ms': 900000,
-            # A member that could not say goodbye must be forgotten before the next swap.
+            # A member that could not leave its group must expire before the next swap.
             'group.min.session.timeout.ms': 1000}
 
 
-def two_free_ports():
-    """A port whose neighbour is free too: the controller's. Below those that the system gives to clients, so that they stay free."""
-    for port in random.sample(range(20000, 32000, 2), 100):
-        with socket.socket() as one, socket.socket() as two:
-            try:
-                one.bind(('127.0.0.1', port))
-                two.bind(('127.0.0.1', port + 1))
-                return port
-            except OSError:
-                continue
-    raise AssertionError('no free ports')
-
-
-class Node:
-    """The directory; `program` runs on it, or ran last, and `other` comes next."""
+class Node(process.Node):
+    """`program` is running on the directory or ran last; `other` comes next."""
 
     def __init__(self, folder, fencepost, settings=()):
-        self.settings = {**SETTINGS, **dict(settings)}
+        self.settings = ['%s=%s' % pair for pair in (SETTINGS | dict(settings)).items()]
         self.folder, self.logs = folder, folder / 'logs'
-        self.executables = {'fencepost': fencepost.resolve(), 'kafka': KAFKA}
-        self.port, self.program, self.other, self.process = two_free_ports(), None, 'kafka', None
+        self.executables = {'fencepost': fencepost.resolve(), 'kafka': process.KAFKA}
+        self.program, self.other = None, 'kafka'
+        super().__init__(fencepost, self.logs)
+        controller = next(port for port in iter(process.free_port, None) if port != self.port)
         folder.mkdir(parents=True, exist_ok=True)
         assert not self.logs.exists(), '%s is there already' % self.logs
         (folder / 'server.properties').write_text('\n'.join([
             'process.roles=broker,controller', 'node.id=1', 'log.dirs=%s' % self.logs,
-            'listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d' % (self.port, self.port + 1),
+            'listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d' % (self.port, controller),
             'advertised.listeners=PLAINTEXT://127.0.0.1:%d' % self.port, 'controller.listener.names=CONTROLLER',
-            'controller.quorum.bootstrap.servers=127.0.0.1:%d' % (self.port + 1),
+            'controller.quorum.bootstrap.servers=127.0.0.1:%d' % controller,
             'listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT', 'initial.broker.registration.timeout.ms=60000',
-            *('%s=%s' % pair for pair in self.settings.items())]) + '\n')
+            *self.settings]) + '\n')
 
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        if self.process and self.process.poll() is None:
-            self.process.kill()
-            self.process.wait()
-
-    @property
-    def bootstrap(self):
-        return '127.0.0.1:%d' % self.port
-
-    def command(self, program):
-        if program == 'kafka':
-            return [str(KAFKA), 'serve', '--data', str(self.folder)]
-        settings = [part for pair in self.settings.items() for part in ('-X', '%s=%s' % pair)]
-        return [str(self.executables['fencepost']), 'serve', '--data', str(self.logs), '--listen', self.bootstrap, *settings]
-
-    def start(self, program):
-        """Starts a program; answers how many seconds it took to be ready."""
-        began = time.time()
+    def choose(self, program):
+        """Selects the program of the next start."""
         self.other, self.program = ('kafka' if program == 'fencepost' else 'fencepost'), program
-        with open(self.folder / (program + '.log'), 'ab') as log:
-            env = dict(os.environ, KAFKA_HEAP=os.environ.get('KAFKA_HEAP', '512m'))
-            self.process = subprocess.Popen(self.command(program), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, env=env)
-        line = []
-        reader = threading.Thread(target=lambda: line.append(self.process.stdout.readline().decode()), daemon=True)
-        reader.start()
-        while not line and self.process.poll() is None and time.time() < began + READY_S:
-            reader.join(0.05)
-        assert line and line[0].startswith('fencepost ready '), '%s did not start: %s' % (program, self.tail(program))
-        return time.time() - began
+        data = self.folder if program == 'kafka' else self.logs
+        self.configure(self.executables[program], data, *self.settings, log=self.folder / (program + '.log'))
 
-    def end(self, kill=False):
-        """Ends the program; answers how many seconds it took."""
-        began = time.time()
-        assert self.process.poll() is None, '%s is gone: %s' % (self.program, self.tail(self.program))
-        self.process.send_signal(signal.SIGKILL if kill else signal.SIGTERM)
-        status = self.process.wait(STOP_S)
-        self.process.stdout.close()
-        # A JVM that has ended by SIGTERM says so in its status.
-        assert kill or status in (0, 128 + signal.SIGTERM, -signal.SIGTERM), '%s ended with %d: %s' % (self.program, status, self.tail(self.program))
-        assert kill or (self.logs / '.kafka_cleanshutdown').exists(), '%s did not stop cleanly: %s' % (self.program, self.tail(self.program))
-        return time.time() - began
+    def take_over(self, program):
+        """Starts a program and returns the seconds until it was ready."""
+        self.choose(program)
+        self.spawn(env={'KAFKA_HEAP': '512m', **os.environ})
+        return self.wait_for_ready_line()
 
-    def probe(self):
-        """A raw client on a connection of its own."""
-        return kprobe.Probe(port=self.port)
-
-    def tail(self, program):
-        lines = (self.folder / (program + '.log')).read_text(errors='replace').split('\n')
-        return '\n'.join(lines[-25:])
+    def release(self, kill=False):
+        """Stops or kills the running program and returns the seconds that took."""
+        began = time.monotonic()
+        assert self.alive(), '%s has exited: %s' % (self.program, self.tail())
+        if kill:
+            self.kill()
+        else:
+            self.stop()
+            assert (self.logs / '.kafka_cleanshutdown').exists(), '%s did not stop cleanly: %s' % (self.program, self.tail())
+        return time.monotonic() - began

@@ -16,7 +16,6 @@ HERE = pathlib.Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent), str(HERE.parents[1] / 'conformance')]
 
 import kprobe as k  # noqa: E402
-import process  # noqa: E402
 from node import Node  # noqa: E402
 
 TOPIC, ID = 'own', 'own'
@@ -50,26 +49,19 @@ def windows(node):
 
 
 def restart(node, program):
-    node.end()
-    node.start(program)
+    node.release()
+    node.take_over(program)
     probe = node.probe()
     if not probe.wait_topic(TOPIC, 1):
         raise Wrong('%s does not show the topic' % program)
     return probe
 
 
-def lower(node):
-    """transaction.version goes to 0."""
-    raising = process.Node('', node.logs)
-    raising.port = node.port
-    raising.set_level(0)
-
-
 def go(node):
-    node.start('fencepost')
+    node.take_over('fencepost')
     probe = node.probe()
     wanted('the topic', probe.create_topic(TOPIC, 1), 'NONE')
-    lower(node)
+    node.set_level(0)
     producer = Producer(probe)
     for sequence in range(BATCHES):
         wanted('batch %d' % sequence, producer.send(probe, sequence), ('NONE', sequence))
@@ -94,7 +86,7 @@ def go(node):
     wanted('afterwards, the newest batch', producer.send(probe, BATCHES), ('NONE', BATCHES))
     wanted('afterwards, the next batch', producer.send(probe, BATCHES + 1), ('NONE', BATCHES + 1))
     wanted('afterwards, the current pair', probe.init_pid(ID, pid=pid, epoch=first + 2), ('NONE', pid, first + 3))
-    node.end()
+    node.release()
     snapshots = {path.with_suffix('').name for path in node.logs.glob(TOPIC + '-0/*.snapshot')}
     stray = [name for name in windows(node) if name.startswith(TOPIC) and pathlib.Path(name).stem not in snapshots]
     wanted('windows without a snapshot', stray, [])

@@ -77,12 +77,12 @@ def take_the_log_away(node):
 
 
 def go(node):
-    node.start('fencepost')
+    node.take_over('fencepost')
     fill(node)
     before = seen(node)
-    node.end()
+    node.release()
     take_the_log_away(node)
-    node.start('kafka')
+    node.take_over('kafka')
     probe = node.probe()
     assert probe.wait_topic('snapshot-0', 1), 'Kafka does not show the topic'
     after = seen(node)
@@ -90,11 +90,11 @@ def go(node):
     for number in range(TOPICS):
         answer = probe.produce('snapshot-%d' % number, k.batch([b'again']))
         assert answer[:2] == ('NONE', 1), 'snapshot-%d: %s' % (number, answer)
-    node.end()
-    node.start('fencepost')
+    node.release()
+    node.take_over('fencepost')
     assert node.probe().wait_topic('snapshot-0', 1), 'Fencepost does not show the topic'
     assert seen(node) == before, 'and Fencepost found %s, not %s' % (seen(node), before)
-    node.end()
+    node.release()
 
 
 def main():

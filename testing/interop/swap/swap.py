@@ -39,7 +39,7 @@ SEGMENT_BYTES = 100_000
 
 def turns(options, node, random_):
     """Swaps under load; answers how long each took."""
-    node.start('fencepost')
+    node.take_over('fencepost')
     probe = node.probe()
     for topic, partitions in TOPICS.items():
         error = probe.create_topic(topic, partitions, internal_segment_bytes=SEGMENT_BYTES, index_interval_bytes=1000)
@@ -56,8 +56,8 @@ def turns(options, node, random_):
             transactions.open(node.probe(), swap)
             load.hold(node.probe())
             before, counts = transactions.view(node.probe()), load.counts()
-            stopped = node.end(kill=options.kill)
-            started = node.start(node.other)
+            stopped = node.release(kill=options.kill)
+            started = node.take_over(node.other)
             answered = transactions.until_view(node, before)
             load.gate.open()
             transactions.go_on(node.probe(), swap)
@@ -78,18 +78,18 @@ def run(options):
     with tempfile.TemporaryDirectory() as scratch, Node(pathlib.Path(options.data or scratch), options.fencepost) as node:
         load, transactions, figures = turns(options, node, random_)
         told = verify(node, load, transactions)
-        node.end()
+        node.release()
         if node.program == 'kafka':
-            node.start('fencepost')
+            node.take_over('fencepost')
             again = verify(node, load, transactions)
-            node.end()
+            node.release()
         else:
-            node.start('kafka')
+            node.take_over('kafka')
             again = verify(node, load, transactions)
-            node.end()
+            node.release()
             # What is looked at last is what Fencepost left.
-            node.start('fencepost')
-            node.end()
+            node.take_over('fencepost')
+            node.release()
         if told != again:
             raise Failure('%s and %s do not read the same' % (node.program, node.other))
         files = check_files(node)
