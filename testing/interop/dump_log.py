@@ -58,7 +58,7 @@ def wrong(partition, suffix, options, fencepost):
     said += [line for line in aside.split('\n') if not FINE.match(line)]
     found += ['complaint: ' + line for line in said if COMPLAINTS.search(line)]
     if ours != theirs:
-        pairs = zip(theirs.split(b'\n'), ours.split(b'\n'))
+        pairs = zip(theirs.split(b'\n'), ours.split(b'\n'), strict=False)
         first = next(((a, b) for a, b in pairs if a != b), (b'(longer or shorter)', b''))
         found.append('not alike:\n  kafka:     %r\n  fencepost: %r' % first)
     return ['%s %s: %s' % (suffix, ' '.join(options), what) for what in found]

@@ -131,7 +131,7 @@ def main():
     wanted = [('$ ' + lines).splitlines() for lines in wanted]
     assert [lines[0] for lines in wanted] == [lines[0] for lines in told], 'other commands were recorded'
     different = 0
-    for before, now in zip(wanted, told):
+    for before, now in zip(wanted, told, strict=False):
         if before != now:
             different += 1
             print('FAIL %s\n  Kafka 4.4.0:\n    %s\n  here:\n    %s' % (now[0][2:], '\n    '.join(before[1:]), '\n    '.join(now[1:])))

@@ -39,7 +39,7 @@ def comparable(printed, tag):
         return []
     header, rows = lines[0], []
     for line in lines[1:]:
-        rows.append(['*' if name in VARYING and cell != '-1' else cell for name, cell in zip(header, line)] + line[len(header):])
+        rows.append(['*' if name in VARYING and cell != '-1' else cell for name, cell in zip(header, line, strict=False)] + line[len(header):])
     return ['  ' + ' '.join(line) for line in [header, *sorted(rows)]]
 
 
@@ -68,7 +68,7 @@ class Bench:
     def tool(self, *arguments, **wanted):
         printed = self.steps.run(*arguments, **wanted)
         words = ['PID' if before == '--producer-id' else 'NODE' if before == '--broker-id' else word
-                 for before, word in zip(('', *arguments), arguments)]
+                 for before, word in zip(('', *arguments), arguments, strict=False)]
         self.transcript += [f'$ {" ".join(words)}'.replace(self.tag, 'TAG'), *comparable(printed, self.tag)]
         return printed
 

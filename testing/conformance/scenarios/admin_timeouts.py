@@ -1,7 +1,7 @@
 """Requests of administrators that give the broker no time: `timeout_ms` of 0 and below."""
 import kprobe as k
 from scenario import scenario
-from _ask import ask, errors_in
+from _ask import ask
 from admin import create, metadata, new_topic, node
 
 TIMES = (0, -1, -2**31)

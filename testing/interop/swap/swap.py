@@ -93,7 +93,7 @@ def run(options):
         if told != again:
             raise Failure('%s and %s do not read the same' % (node.program, node.other))
         files = check_files(node)
-    longest = ['%.1f' % max(column) for column in zip(*figures)]
+    longest = ['%.1f' % max(column) for column in zip(*figures, strict=False)]
     return '%d swaps: %s; %s; %d files read by Kafka\'s tool; the longest stop %s s, start %s s, first answers %s s; %d s' % (
         options.swaps, load.summary(), transactions.summary(), files, *longest, time.time() - began)
 
