@@ -1,21 +1,21 @@
-//! `cargo xtask check`: format, compiler warnings, documentation, arrows, ban list, tidy, licences, generated files.
+//! `cargo xtask check`: the static checks of code, dependencies and documents. [`STEPS`] lists them.
 
 mod arrows;
 mod ban;
-mod catch_all;
 mod circles;
 mod citations;
+mod dependencies;
 mod keys;
-mod licences;
+mod linters;
 mod rust_text;
 mod tidy;
 
 use std::fs;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
 use crate::summary::Summary;
-use crate::{codegen, register, workspace};
+use crate::{codegen, register, tools, workspace};
 
 type Step = (&'static str, fn() -> Result<()>);
 
@@ -28,7 +28,13 @@ const STEPS: &[Step] = &[
     ("keys", keys),
     ("citations", citations),
     ("covers", covers),
-    ("licences", licences),
+    ("deny", dependencies::deny),
+    ("advisories", dependencies::advisories),
+    ("unused", dependencies::unused),
+    ("python", linters::python),
+    ("javascript", linters::javascript),
+    ("java", linters::java),
+    ("go", linters::go),
     ("format", format),
     ("generated", generated_code),
     ("clippy", clippy),
@@ -36,32 +42,34 @@ const STEPS: &[Step] = &[
     ("config", configuration_page),
 ];
 
-/// Runs the named steps, all where none is named, and each also after one has failed.
+/// Runs the named steps, or all of them. A failure does not stop the others.
 pub fn run(names: &[String]) -> Result<Summary> {
     let known: Vec<&str> = STEPS.iter().map(|(name, _)| *name).collect();
     for name in names {
         ensure!(known.contains(&name.as_str()), "no step named {name}; there are {}", known.join(", "));
     }
-    let (mut passed, mut failed) = (0, Vec::new());
+    let (mut passed, mut failed, mut unchecked) = (0, 0, String::new());
+    let mut failures = String::new();
     for (name, step) in STEPS.iter().filter(|(name, _)| names.is_empty() || names.iter().any(|n| n == name)) {
-        match step() {
-            Ok(()) => passed += 1,
-            Err(error) => {
-                println!("check {name}:\n{error:#}\n");
-                failed.push(*name);
-            }
+        let Err(error) = step() else {
+            passed += 1;
+            continue;
+        };
+        println!("check {name}:\n{error:#}\n");
+        let is_unchecked = error.is::<dependencies::NotChecked>();
+        if is_unchecked {
+            unchecked += &format!("; {name} NOT CHECKED");
+        }
+        if !is_unchecked || !names.is_empty() {
+            failed += 1;
+            failures += &format!("{} {name}", if failed == 1 { ":" } else { "," });
         }
     }
-    let line = match failed.is_empty() {
-        true => format!("check: {passed} steps, none complains"),
-        false => format!(
-            "check: {} of {} steps complain: {}",
-            failed.len(),
-            passed + failed.len(),
-            failed.join(", ")
-        ),
-    };
-    Ok(Summary { line, passed, failed: failed.len() })
+    Ok(Summary {
+        line: format!("check: {passed} steps passed, {failed} failed{failures}{unchecked}"),
+        passed,
+        failed,
+    })
 }
 
 fn none(violations: &[String]) -> Result<()> {
@@ -82,10 +90,7 @@ fn ban_list() -> Result<()> {
 }
 
 fn tidy() -> Result<()> {
-    let files = workspace::files()?;
-    let mut found = tidy::violations(&files);
-    found.extend(catch_all::violations(&files));
-    none(&found)
+    none(&tidy::violations(&workspace::files()?))
 }
 
 fn citations() -> Result<()> {
@@ -100,14 +105,9 @@ fn keys() -> Result<()> {
     none(&keys::violations(&workspace::files()?))
 }
 
-fn licences() -> Result<()> {
-    let deny = fs::read_to_string(workspace::root().join("deny.toml")).context("deny.toml")?;
-    none(&licences::violations(&workspace::metadata()?, &licences::allow_list(&deny)?))
-}
-
 fn cargo(arguments: &[&str], environment: &[(&str, &str)]) -> Result<()> {
     let status = workspace::cargo().args(arguments).envs(environment.iter().copied()).status()?;
-    ensure!(status.success(), "`cargo {}` complains", arguments.join(" "));
+    ensure!(status.success(), "`cargo {}` failed", arguments.join(" "));
     Ok(())
 }
 
@@ -116,7 +116,20 @@ fn format() -> Result<()> {
 }
 
 fn clippy() -> Result<()> {
-    cargo(&["clippy", "--quiet", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"], &[])
+    cargo(
+        &[
+            "clippy",
+            "--quiet",
+            "--workspace",
+            "--all-targets",
+            "--locked",
+            "--keep-going",
+            "--",
+            "-D",
+            "warnings",
+        ],
+        &[],
+    )
 }
 
 fn documentation() -> Result<()> {
@@ -144,11 +157,9 @@ pub fn write_configuration_page() -> Result<()> {
 }
 
 fn render_configuration_page() -> Result<String> {
-    let out = workspace::cargo()
-        .args(["run", "--quiet", "--locked", "--package", "fencepost", "--", "config-doc"])
-        .output()?;
-    if !out.status.success() {
-        bail!("`fencepost config-doc`: {}", String::from_utf8_lossy(&out.stderr));
-    }
+    // Selecting a test makes cargo resolve features as `cargo test` does, so the two share one build.
+    cargo(&["build", "--quiet", "--locked", "--bin", "fencepost", "--test", "dump_log"], &[])?;
+    let out = tools::command(workspace::target_dir().join("debug/fencepost")).arg("config-doc").output()?;
+    ensure!(out.status.success(), "`fencepost config-doc`: {}", String::from_utf8_lossy(&out.stderr));
     Ok(String::from_utf8(out.stdout)?)
 }

@@ -31,9 +31,9 @@ mod workspace;
 #[derive(Parser)]
 #[command(name = "cargo xtask", about = "Builds, checks, tests and measures Fencepost")]
 enum Task {
-    /// Format, clippy as errors, documentation, arrows between crates, ban list, tidy, licences, generated files.
+    /// Static checks: formatting, linters, dependencies, layering, documents, generated files.
     Check {
-        /// arrows, circles, ban, tidy, citations, covers, licences, format, generated, clippy, docs, config; all where none is named.
+        /// The steps to run, such as clippy, deny or python; all by default. An unknown name prints the list.
         steps: Vec<String>,
     },
     /// The tests of the default members.

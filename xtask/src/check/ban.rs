@@ -1,8 +1,11 @@
-//! What the inner rings may not name: clocks, threads, files, randomness, the runtime.
+//! Names that the core and the engine may not use: files, sockets, randomness, the async runtime.
+//!
+//! Clocks and threads are banned in `clippy.toml`. The bans here cover whole modules, or differ by ring or between tests and shipped
+//! code, which clippy's lists cannot express.
 
 use regex::Regex;
 
-use super::rust_text::{allowed, blanked, is_generated, is_test_path, line_of, without_tests};
+use super::rust_text::{Code, allowed, is_generated, is_test_path, line_of};
 use crate::workspace::SourceFile;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,29 +22,14 @@ struct Ban {
     /// The word in `// allow(RULE): reason`.
     rule: &'static str,
     pattern: &'static str,
-    /// Holds in this ring and those further in.
+    /// Applies to this ring and those further in.
     outermost: Ring,
-    /// Whether it holds in test code as well.
+    /// Whether it applies to test code as well.
     in_tests: bool,
     instead: &'static str,
 }
 
-const BANS: [Ban; 12] = [
-    ban("clock", r"\b(Instant|SystemTime)::now\b", Ring::Testing, true, "take `now: Now` as an argument"),
-    ban(
-        "thread",
-        r"\bthread::(spawn|Builder|scope)\b",
-        Ring::Testing,
-        true,
-        "the edge starts threads and drives the engine",
-    ),
-    ban(
-        "sleep",
-        r"\b(thread::sleep|sleep_ms|park_timeout)\b",
-        Ring::Testing,
-        true,
-        "park on a named condition or a deadline",
-    ),
+const BANS: &[Ban] = &[
     ban(
         "disk",
         r"\bstd::fs\b|\bfs::File\b|\bFile::(open|create)\b",
@@ -81,7 +69,7 @@ const fn ban(
     Ban { rule, pattern, outermost, in_tests, instead }
 }
 
-/// The ring of a source file; none where no ring holds it.
+/// The ring of a source file, if it belongs to one.
 fn ring(path: &str) -> Option<Ring> {
     let mut parts = path.split('/');
     match (parts.next()?, parts.next()?) {
@@ -95,23 +83,26 @@ fn ring(path: &str) -> Option<Ring> {
     }
 }
 
-/// One sentence for each banned name in a Rust file of the inner rings.
+/// One message for each banned name in a Rust file of the inner rings.
 pub fn violations(files: &[SourceFile]) -> Vec<String> {
     let rules: Vec<(Regex, &Ban)> =
         BANS.iter().map(|ban| (Regex::new(ban.pattern).expect("a pattern of ours"), ban)).collect();
     let mut found = Vec::new();
     for file in files.iter().filter(|f| f.path.ends_with(".rs")) {
         let (Some(ring), Some(text)) = (ring(&file.path), &file.text) else { continue };
-        let all = blanked(text);
-        let lasting = if is_test_path(&file.path) && !file.path.starts_with("testing/") {
-            String::new()
-        } else {
-            without_tests(&all)
+        let code = match Code::parse(text) {
+            Ok(code) => code,
+            Err(error) => {
+                found.push(format!("{}: {error}", file.path));
+                continue;
+            }
         };
+        let is_test = is_test_path(&file.path) && !file.path.starts_with("testing/");
+        let shipped = if is_test { "" } else { &code.shipped };
         for (pattern, ban) in rules.iter().filter(|(_, ban)| ring <= ban.outermost) {
-            let scanned = if ban.in_tests { &all } else { &lasting };
+            let scanned = if ban.in_tests { &code.all } else { shipped };
             for hit in pattern.find_iter(scanned) {
-                let line = line_of(&all, hit.start());
+                let line = line_of(text, hit.start());
                 if !allowed(text, line, ban.rule) {
                     found.push(format!(
                         "{}:{line}: `{}` is banned here: {}",
@@ -123,12 +114,12 @@ pub fn violations(files: &[SourceFile]) -> Vec<String> {
             }
         }
         no_std(file, text, ring, &mut found);
-        kept(file, text, &without_tests(&all), &mut found);
+        kept(file, text, &code, &mut found);
     }
     found
 }
 
-/// The core cannot even name the world: its crates are `no_std`.
+/// Core crates must be `no_std`.
 fn no_std(file: &SourceFile, text: &str, ring: Ring, found: &mut Vec<String>) {
     let is_crate_root = file.path.ends_with("/src/lib.rs");
     if ring == Ring::Core
@@ -144,24 +135,17 @@ fn no_std(file: &SourceFile, text: &str, ring: Ring, found: &mut Vec<String>) {
 /// Crates whose types live as long as the broker, in their folders.
 const STATE_CRATES: [&str; 6] = ["config", "coordinator", "group", "metadata", "partition", "transaction"];
 
-/// What lives on does not hold the frame or the file that it was read from: in types of state `Bytes` is no field.
-fn kept(file: &SourceFile, text: &str, lasting: &str, found: &mut Vec<String>) {
+/// Long-lived state must not have a `Bytes` field, which would keep the whole frame or file buffer in memory.
+fn kept(file: &SourceFile, text: &str, code: &Code, found: &mut Vec<String>) {
     let is_state = STATE_CRATES.iter().any(|name| file.path.starts_with(&format!("crates/{name}/src/")));
     if !is_state || is_test_path(&file.path) {
         return;
     }
-    let types = r"(?ms)\b(?:struct|enum)\b[^;{}()]*(?:\{.*?^\s*\}|\([^;]*\);)";
-    let types = Regex::new(types).expect("a pattern of ours");
-    let bytes = Regex::new(r"\bBytes\b").expect("a pattern of ours");
-    for body in types.find_iter(lasting) {
-        for hit in bytes.find_iter(body.as_str()) {
-            let line = line_of(lasting, body.start() + hit.start());
-            if !allowed(text, line, "kept") {
-                found.push(format!(
-                    "{}:{line}: `Bytes` is banned here: what is kept is `KeptBytes`",
-                    file.path
-                ));
-            }
+    for range in &code.field_types {
+        let mut words = code.shipped[range.clone()].split(|c: char| !c.is_alphanumeric());
+        let line = line_of(text, range.start);
+        if words.any(|word| word == "Bytes") && !allowed(text, line, "kept") {
+            found.push(format!("{}:{line}: long-lived state must use `KeptBytes`, not `Bytes`", file.path));
         }
     }
 }
@@ -199,14 +183,10 @@ mod tests {
         violations(&[SourceFile { path: path.into(), bytes: 0, text: Some(text.into()) }])
     }
 
-    // Every ban finds its bad line in the innermost ring that it holds for, and only there.
+    // Each ban applies to its own rings and no others.
     #[test]
     fn each_ban_finds_its_bad_line() {
         let bad = [
-            "let t = Instant::now();",
-            "let t = std::time::SystemTime::now();",
-            "std::thread::spawn(|| ());",
-            "thread::sleep(d);",
             "use std::fs;",
             "use std::net::TcpStream;",
             "std::env::var(\"X\");",
@@ -217,6 +197,7 @@ mod tests {
             "unsafe { x() }",
         ];
         for line in bad {
+            let line = &format!("fn f() {{ {line} }}");
             assert_eq!(scan("crates/broker/src/x.rs", line).len(), 1, "{line}");
             assert_eq!(scan("crates/group/src/x.rs", line).len(), 1, "{line}");
             let of_engine = ["env::", ".await", "println"].iter().any(|word| line.contains(word));
@@ -227,23 +208,22 @@ mod tests {
         assert!(scan("crates/broker/src/x.rs", "use std::collections::HashMap;").is_empty());
     }
 
-    // Test code may read files, and still may not sleep or look at a clock.
+    // Tests may read files but may not use randomness.
     #[test]
-    fn tests_move_their_own_clock() {
-        let text = "#[cfg(test)]\nmod tests { fn f() { std::fs::read(\"x\"); Instant::now(); } }";
+    fn some_bans_apply_to_tests() {
+        let text = "#[cfg(test)]\nmod tests { fn f() { std::fs::read(p); rand::rng(); } }";
         let found = scan("crates/storage/src/x.rs", text);
         assert_eq!(found.len(), 1, "{found:?}");
-        assert!(found[0].starts_with("crates/storage/src/x.rs:2: `Instant::now`"));
-        assert_eq!(scan("crates/storage/tests/x.rs", "std::fs::read(p); thread::sleep(d);").len(), 1);
+        assert!(found[0].starts_with("crates/storage/src/x.rs:2: `rand::`"));
+        assert_eq!(scan("crates/storage/tests/x.rs", "use std::fs; use rand::rng;").len(), 1);
     }
 
-    // Comments are not code, and an exception with a reason is heard.
+    // Comments are ignored, and an exception must name the right rule.
     #[test]
     fn comments_and_exceptions() {
-        assert!(scan("crates/broker/src/x.rs", "// Instant::now() is banned\n").is_empty());
-        let sleep = "thread::sleep(d);";
-        assert!(scan("crates/broker/src/x.rs", &format!("// allow(sleep): the reason\n{sleep}")).is_empty());
-        assert_eq!(scan("crates/broker/src/x.rs", &format!("// allow(clock): wrong rule\n{sleep}")).len(), 1);
+        assert!(scan("crates/broker/src/x.rs", "// std::fs is banned\n").is_empty());
+        assert!(scan("crates/broker/src/x.rs", "// allow(disk): the reason\nuse std::fs;").is_empty());
+        assert_eq!(scan("crates/broker/src/x.rs", "// allow(network): wrong rule\nuse std::fs;").len(), 1);
     }
 
     // A core crate that forgets `no_std` is found.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use regex::Regex;
 
-use super::rust_text::{blanked, is_test_path, without_tests};
+use super::rust_text::{Code, is_test_path};
 use crate::workspace::SourceFile;
 
 const TABLES: &str = "crates/config/src/keys/";
@@ -91,7 +91,7 @@ impl Source {
             && !file.path.starts_with(TABLES)
             && !is_test_path(&file.path);
         let text = file.text.clone().filter(|_| is_shipped)?;
-        let mut code = without_tests(&blanked(&text));
+        let mut code = Code::parse(&text).ok()?.shipped;
         if DECLARATIONS.iter().any(|(path, _)| *path == file.path) {
             // The declarations themselves read nothing.
             let (Some(from), Some(to)) = (code.find("typed_config! {"), code.find("\n}\n")) else {

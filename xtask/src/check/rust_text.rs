@@ -1,135 +1,83 @@
-//! Just enough of Rust's grammar to scan its text: comments and literals, test code, matching brackets.
+//! Views of a Rust file, parsed by `syn`, for the checks that clippy cannot do.
 
-/// The text with the inside of comments and literals turned to spaces. Lines and byte positions stay.
-pub fn blanked(source: &str) -> String {
-    let bytes = source.as_bytes();
-    let mut out = bytes.to_vec();
-    let mut at = 0;
-    while at < bytes.len() {
-        let end = match bytes[at] {
-            b'/' if bytes.get(at + 1) == Some(&b'/') => end_of_line(bytes, at),
-            b'/' if bytes.get(at + 1) == Some(&b'*') => end_of_block_comment(bytes, at),
-            b'"' => end_of_string(bytes, at + 1),
-            b'r' if !is_word(bytes, at.wrapping_sub(1)) => match end_of_raw_string(bytes, at) {
-                Some(end) => end,
-                None => at,
-            },
-            b'\'' => end_of_character(bytes, at),
-            _ => at,
-        };
-        if end == at {
-            at += 1;
+use proc_macro2::{TokenStream, TokenTree};
+use syn::spanned::Spanned;
+use syn::visit::{self, Visit};
+
+/// The code of a file with comments and literals replaced by spaces. Lines and byte positions are unchanged.
+pub struct Code {
+    /// All of it.
+    pub all: String,
+    /// Without what is marked `#[cfg(test)]`.
+    pub shipped: String,
+    /// The byte ranges of the types of struct and enum fields.
+    pub field_types: Vec<std::ops::Range<usize>>,
+}
+
+impl Code {
+    /// Fails if the text is not a valid Rust file.
+    pub fn parse(text: &str) -> syn::Result<Code> {
+        let tokens: TokenStream = text.parse()?;
+        let mut all = blank(text);
+        copy_code(tokens.clone(), text, &mut all);
+        let mut code = Code { shipped: all.clone(), all, field_types: Vec::new() };
+        code.visit_file(&syn::parse2(tokens)?);
+        Ok(code)
+    }
+
+    fn remove_if_test(&mut self, item: &impl Spanned) {
+        let range = item.span().byte_range();
+        let text = &self.all[range.clone()];
+        if text.trim_start().starts_with("#[cfg(test)]") {
+            self.shipped.replace_range(range, &blank(text));
+        }
+    }
+}
+
+impl Visit<'_> for Code {
+    fn visit_item(&mut self, item: &syn::Item) {
+        self.remove_if_test(item);
+        visit::visit_item(self, item);
+    }
+
+    fn visit_impl_item(&mut self, item: &syn::ImplItem) {
+        self.remove_if_test(item);
+        visit::visit_impl_item(self, item);
+    }
+
+    fn visit_field(&mut self, field: &syn::Field) {
+        self.field_types.push(field.ty.span().byte_range());
+    }
+}
+
+fn blank(text: &str) -> String {
+    text.bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }).collect()
+}
+
+fn copy_code(tokens: TokenStream, text: &str, out: &mut String) {
+    for token in tokens {
+        // A doc comment arrives as the tokens of an attribute, each with the span of the whole comment.
+        let source = &text[token.span().byte_range()];
+        if source.starts_with("//") || source.starts_with("/*") {
             continue;
         }
-        out[at..end].iter_mut().filter(|b| **b != b'\n').for_each(|b| *b = b' ');
-        at = end;
-    }
-    String::from_utf8(out).expect("whole characters are replaced by spaces")
-}
-
-fn is_word(bytes: &[u8], at: usize) -> bool {
-    bytes.get(at).is_some_and(|b| b.is_ascii_alphanumeric() || *b == b'_')
-}
-
-fn end_of_line(bytes: &[u8], at: usize) -> usize {
-    bytes[at..].iter().position(|b| *b == b'\n').map_or(bytes.len(), |n| at + n)
-}
-
-fn end_of_block_comment(bytes: &[u8], start: usize) -> usize {
-    let (mut at, mut depth) = (start, 0usize);
-    while at < bytes.len() {
-        if bytes[at..].starts_with(b"/*") {
-            depth += 1;
-            at += 2;
-        } else if bytes[at..].starts_with(b"*/") {
-            depth -= 1;
-            at += 2;
-            if depth == 0 {
-                return at;
+        let mut copy =
+            |span: proc_macro2::Span| out.replace_range(span.byte_range(), &text[span.byte_range()]);
+        match &token {
+            TokenTree::Ident(_) | TokenTree::Punct(_) => copy(token.span()),
+            TokenTree::Literal(_) => {}
+            TokenTree::Group(group) => {
+                copy(group.span_open());
+                copy(group.span_close());
+                copy_code(group.stream(), text, out);
             }
-        } else {
-            at += 1;
         }
     }
-    bytes.len()
 }
 
-fn end_of_string(bytes: &[u8], mut at: usize) -> usize {
-    while at < bytes.len() {
-        match bytes[at] {
-            b'\\' => at += 2,
-            b'"' => return at + 1,
-            _ => at += 1,
-        }
-    }
-    bytes.len()
-}
-
-/// The end of `r"…"` or `r#"…"#`; none where the `r` is no such thing.
-fn end_of_raw_string(bytes: &[u8], at: usize) -> Option<usize> {
-    let hashes = bytes[at + 1..].iter().take_while(|b| **b == b'#').count();
-    let open = at + 1 + hashes;
-    if bytes.get(open) != Some(&b'"') {
-        return None;
-    }
-    let mut close = vec![b'"'];
-    close.resize(1 + hashes, b'#');
-    let found = bytes[open + 1..].windows(close.len()).position(|w| w == close);
-    Some(found.map_or(bytes.len(), |n| open + 1 + n + close.len()))
-}
-
-/// The end of a character literal; the start itself where the quote opens a lifetime.
-fn end_of_character(bytes: &[u8], at: usize) -> usize {
-    if bytes.get(at + 1) == Some(&b'\\') {
-        let close = bytes[at + 3..].iter().position(|b| *b == b'\'');
-        return close.map_or(at, |n| at + 3 + n + 1);
-    }
-    // One character of one to four bytes, then the closing quote; a lifetime has no such quote.
-    let wide = bytes.get(at + 1).map_or(1, |b| match b {
-        0..0xC0 => 1,
-        0xC0..0xE0 => 2,
-        0xE0..0xF0 => 3,
-        0xF0.. => 4,
-    });
-    if bytes.get(at + 1 + wide) == Some(&b'\'') { at + 2 + wide } else { at }
-}
-
-/// Where the bracket at `open` closes, in blanked text: the position of the closing one, or the end of the text.
-pub fn closing(blanked: &str, open: usize) -> usize {
-    let mut depth = 0usize;
-    for (at, byte) in blanked.bytes().enumerate().skip(open) {
-        match byte {
-            b'{' | b'(' | b'[' => depth += 1,
-            b'}' | b')' | b']' => {
-                depth = depth.saturating_sub(1);
-                if depth == 0 {
-                    return at;
-                }
-            }
-            _ => {}
-        }
-    }
-    blanked.len()
-}
-
-/// The number of a line, from 1, that a byte position lies on.
+/// The line, counted from 1, that contains a byte position.
 pub fn line_of(text: &str, at: usize) -> usize {
-    text.as_bytes()[..at].iter().filter(|b| **b == b'\n').count() + 1
-}
-
-/// Blanked text without its test code: what follows `#[cfg(test)]` becomes spaces as well.
-pub fn without_tests(blanked: &str) -> String {
-    let mut out = blanked.as_bytes().to_vec();
-    let mut from = 0;
-    while let Some(found) = blanked[from..].find("#[cfg(test)]") {
-        let start = from + found;
-        let body = blanked[start..].find(['{', ';']).map_or(blanked.len(), |n| start + n);
-        let end = if blanked.as_bytes().get(body) == Some(&b'{') { closing(blanked, body) } else { body };
-        let end = (end + 1).min(blanked.len());
-        out[start..end].iter_mut().filter(|b| **b != b'\n').for_each(|b| *b = b' ');
-        from = end;
-    }
-    String::from_utf8(out).expect("ASCII was replaced by spaces")
+    text[..at].matches('\n').count() + 1
 }
 
 /// Whether a path holds test code only.
@@ -159,27 +107,14 @@ pub fn allowed(source: &str, line: usize, rule: &str) -> bool {
 mod tests {
     use super::*;
 
-    // What looks like code inside comments and literals is gone; code, lifetimes and positions stay.
+    // Comments and literals disappear from both views, test items only from the shipped one.
     #[test]
-    fn comments_and_literals_are_blanked() {
-        let source = "let a = \"fn x {\"; // _ =>\n/* { /* } */ */ fn f<'a>(c: &'a u8) { b'}'; '\\''; 'é'; r#\"{\"#; }\n";
-        let plain = blanked(source);
-        assert_eq!(plain.len(), source.len());
-        assert_eq!(plain.lines().count(), 2);
-        assert!(!plain.contains("_ =>") && !plain.contains("fn x"));
-        assert!(plain.contains("fn f<'a>(c: &'a u8) {"));
-        let open = plain.find('{').unwrap();
-        assert_eq!(closing(&plain, open), source.rfind('}').unwrap());
-    }
-
-    // Test modules vanish, what follows them stays.
-    #[test]
-    fn test_code_is_left_out() {
-        let plain = without_tests(
-            "fn a() {}\n#[cfg(test)]\nmod tests { fn b() { {} } }\nfn c() {}\n#[cfg(test)]\nmod d;\nfn e() {}",
-        );
-        assert!(plain.contains("fn a") && plain.contains("fn c") && plain.contains("fn e"));
-        assert!(!plain.contains("fn b") && !plain.contains("mod d"));
+    fn views_keep_positions() {
+        let text = "/// é fn x\nfn a() { \"fn x\"; } // fn x\n/// Tests.\n#[cfg(test)]\nmod tests { fn b() {} }\nfn c() {}";
+        let Code { all, shipped, .. } = Code::parse(text).unwrap();
+        assert!(!all.contains("fn x") && all.contains("fn b") && !shipped.contains("fn b"));
+        assert_eq!(shipped.find("fn c() {}"), text.find("fn c() {}"));
+        assert!(Code::parse("fn {}").is_err());
     }
 
     // An exception needs its rule and a reason, on the line or the line above.

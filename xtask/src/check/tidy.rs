@@ -1,14 +1,13 @@
-//! House rules on text: sizes, unfinished work, paths of a machine, crate pages, names of files in the documents.
+//! House rules on text: sizes, unfinished work, machine-specific paths, crate pages, names of files in the documents.
 
 use std::collections::BTreeSet;
 
 use regex::Regex;
 
-use super::rust_text::{allowed, blanked, closing, is_generated, is_test_path, line_of, without_tests};
+use super::rust_text::{allowed, is_generated, is_test_path};
 use crate::workspace::SourceFile;
 
 const FILE_LINES_MAX: usize = 500;
-const FUNCTION_LINES_MAX: usize = 70;
 const FILE_BYTES_MAX: u64 = 1_000_000;
 const PAGE_LINES_MIN: usize = 8;
 
@@ -21,7 +20,7 @@ const FOREIGN: [&str; 5] = [
     "LICENSE",
 ];
 
-/// One sentence for each broken rule.
+/// One message for each broken rule.
 pub fn violations(files: &[SourceFile]) -> Vec<String> {
     let mut found = Vec::new();
     let paths: BTreeSet<&str> = files.iter().map(|f| f.path.as_str()).collect();
@@ -49,7 +48,8 @@ pub fn violations(files: &[SourceFile]) -> Vec<String> {
 }
 
 fn is_code(path: &str) -> bool {
-    [".rs", ".py", ".java", ".sh", ".toml"].iter().any(|end| path.ends_with(end)) || path == ".ci/run"
+    [".rs", ".py", ".java", ".go", ".js", ".sh", ".toml"].iter().any(|end| path.ends_with(end))
+        || path == ".ci/run"
 }
 
 /// A path that only one machine has. One that is Kafka's own default carries `// allow(path): reason`.
@@ -57,7 +57,7 @@ fn machine_paths(path: &str, text: &str, found: &mut Vec<String>) {
     let pattern = Regex::new(r"(^|[^A-Za-z0-9_.*])/(work|root|farm|home|tmp)/").expect("a pattern of ours");
     for (number, line) in text.lines().enumerate() {
         if pattern.is_match(line) && !allowed(text, number + 1, "path") {
-            found.push(format!("{path}:{}: a path of a machine", number + 1));
+            found.push(format!("{path}:{}: a machine-specific path", number + 1));
         }
     }
 }
@@ -82,27 +82,11 @@ fn unfinished(path: &str, text: &str, found: &mut Vec<String>) {
     }
 }
 
-/// Files below 500 lines, functions below 70.
+/// Limits the length of files. Clippy limits the length of functions.
 fn sizes(path: &str, text: &str, found: &mut Vec<String>) {
     let lines = text.lines().count();
     if lines > FILE_LINES_MAX {
         found.push(format!("{path}: {lines} lines, the limit is {FILE_LINES_MAX}: one idea per file"));
-    }
-    let code = without_tests(&blanked(text));
-    let pattern = Regex::new(r"\bfn\s+(\w+)").expect("a pattern of ours");
-    for hit in pattern.captures_iter(&code) {
-        let (start, name) = (hit.get(0).expect("the whole").start(), &hit[1]);
-        let Some(open) = code[start..].find(['{', ';']).map(|n| start + n) else { continue };
-        if code.as_bytes()[open] == b';' {
-            continue;
-        }
-        let first = line_of(&code, start);
-        let length = line_of(&code, closing(&code, open).min(code.len() - 1)) - first + 1;
-        if length > FUNCTION_LINES_MAX {
-            found.push(format!(
-                "{path}:{first}: fn {name} has {length} lines, the limit is {FUNCTION_LINES_MAX}"
-            ));
-        }
     }
 }
 
@@ -188,19 +172,6 @@ mod tests {
         assert!(scan("crates/group/src/x.rs", &"\n".repeat(FILE_LINES_MAX)).is_empty());
     }
 
-    // The limit on functions counts from `fn` to the closing bracket, and leaves tests alone.
-    #[test]
-    fn long_functions_are_found() {
-        let of = |lines: usize| {
-            format!("trait T {{ fn only(&self); }}\nfn f() {{\n{}}}\n", "    // }\n".repeat(lines - 2))
-        };
-        assert!(scan("xtask/src/x.rs", &of(FUNCTION_LINES_MAX)).is_empty());
-        let found = scan("xtask/src/x.rs", &of(FUNCTION_LINES_MAX + 1));
-        assert_eq!(found.len(), 1, "{found:?}");
-        assert!(found[0].starts_with("xtask/src/x.rs:2: fn f has 71 lines"));
-        assert!(scan("xtask/src/x.rs", &format!("#[cfg(test)]\nmod tests {{ {} }}", of(90))).is_empty());
-    }
-
     // Unfinished work is found in every language that we write.
     #[test]
     fn unfinished_work_is_found() {
@@ -218,7 +189,7 @@ mod tests {
         assert!(scan("docs/x.md", words[0]).is_empty());
     }
 
-    // Paths of a machine are found; paths that merely contain such a word are not.
+    // Machine-specific paths are found; paths that merely contain such a word are not.
     #[test]
     fn paths_of_a_machine_are_found() {
         for (head, tail) in [("wo", "rk"), ("ro", "ot"), ("t", "mp"), ("ho", "me")] {

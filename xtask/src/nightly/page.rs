@@ -72,6 +72,11 @@ pub fn figures(log: &str) -> String {
     let text = match last.strip_prefix("interop: ").and_then(|rest| rest.split_once(": ")?.1.rsplit_once(';'))
     {
         Some((checks, _duration)) => format!("{checks}. Last: {}", lines.next().unwrap_or_default()),
+        // The line before it gives the age of a local advisory database.
+        None if last.starts_with("check: ") => {
+            let note = lines.find(|line| line.starts_with("advisories: "));
+            note.map_or(last.to_owned(), |note| format!("{last}; {note}"))
+        }
         None => last.to_owned(),
     };
     let words = text.split_whitespace().map(|word| if word.matches('/').count() > 1 { "…" } else { word });
