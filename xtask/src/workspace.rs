@@ -84,7 +84,7 @@ fn walk(directory: &Path, prefix: &str, found: &mut Vec<SourceFile>) -> Result<(
             if !NOT_OURS.contains(&name.as_str()) {
                 walk(&entry.path(), &format!("{path}/"), found)?;
             }
-        } else if kind.is_file() {
+        } else if kind.is_file() && name != ".git" {
             let content = fs::read(entry.path()).with_context(|| path.clone())?;
             let bytes = content.len() as u64;
             found.push(SourceFile { path, bytes, text: String::from_utf8(content).ok() });

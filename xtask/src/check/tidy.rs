@@ -117,10 +117,9 @@ fn crate_pages(files: &[SourceFile], found: &mut Vec<String>) {
     }
 }
 
-/// Paths in backticks and relative links of a document lead to files that exist.
+/// Paths in backticks must exist. The citation check covers links.
 fn names_in_document(path: &str, text: &str, paths: &BTreeSet<&str>, found: &mut Vec<String>) {
     let named = Regex::new(r"`((?:crates|testing|xtask|docs)/[A-Za-z0-9_./-]+)`").expect("a pattern of ours");
-    let linked = Regex::new(r"\]\(([^)#:\s]+)(?:#[^)]*)?\)").expect("a pattern of ours");
     let exists = |name: &str| {
         let name = name.trim_end_matches('/');
         paths.contains(name)
@@ -130,24 +129,7 @@ fn names_in_document(path: &str, text: &str, paths: &BTreeSet<&str>, found: &mut
         for hit in named.captures_iter(line).filter(|hit| !exists(&hit[1])) {
             found.push(format!("{path}:{}: `{}` does not exist", number + 1, &hit[1]));
         }
-        for hit in linked.captures_iter(line).filter(|hit| !exists(&resolved(path, &hit[1]))) {
-            found.push(format!("{path}:{}: the link to {} leads nowhere", number + 1, &hit[1]));
-        }
     }
-}
-
-/// A link relative to the document, as a path below the root.
-fn resolved(document: &str, link: &str) -> String {
-    let mut parts: Vec<&str> = document.split('/').collect();
-    parts.pop();
-    for part in link.split('/') {
-        match part {
-            ".." => drop(parts.pop()),
-            "." => {}
-            part => parts.push(part),
-        }
-    }
-    parts.join("/")
 }
 
 #[cfg(test)]
@@ -219,14 +201,8 @@ mod tests {
             let files = [file("docs/a.md", text), file("crates/x/src/lib.rs", ""), file("README.md", "")];
             violations(&files)
         };
-        assert!(
-            found(
-                "`crates/x/src/lib.rs`, `crates/x/`, [home](../README.md), [there](#x), [far](https://a.b/c)"
-            )
-            .is_empty()
-        );
+        assert!(found("`crates/x/src/lib.rs`, `crates/x/`").is_empty());
         assert_eq!(found("`crates/x/src/gone.rs`").len(), 1);
-        assert_eq!(found("[gone](gone.md)").len(), 1);
     }
 
     // A large file is found, whatever it holds.

@@ -2,7 +2,7 @@ package fencepost.interop;
 
 import fencepost.common.Options;
 
-/** The programs: {@code pipeline}, {@code fill}, {@code work}, {@code verify}, {@code transactions}, {@code late-commit}, {@code held-commit}, {@code replaced}, {@code turns}, {@code bounce}. */
+/** Runs the program that the first argument names. */
 public final class Main {
     private Main() {
     }

@@ -28,7 +28,8 @@ final class Replaced {
         Clients clients = new Clients(options.text("bootstrap"));
         String topic = "replaced-" + UUID.randomUUID();
         clients.createTopics(topic);
-        List<String> ids = options.text("ids", "").isEmpty() ? DEEDS.stream().map(deed -> topic + "-" + deed).toList() : Arrays.asList(options.text("ids").split(","));
+        List<String> ids = options.text("ids", "").isEmpty() ? DEEDS.stream().map(deed -> topic + "-" + deed).toList()
+                : Arrays.asList(options.text("ids").split(","));
         StringBuilder table = new StringBuilder();
         for (int n = 0; n < DEEDS.size(); n++) {
             table.append("  ").append(DEEDS.get(n)).append(": ").append(told(clients, topic, ids.get(n), DEEDS.get(n))).append(System.lineSeparator());
