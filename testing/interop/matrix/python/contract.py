@@ -1,4 +1,4 @@
-"""What every Python client of the matrix has in common.
+"""The interface between the scenarios and a client. remote.py carries it to the clients in other languages.
 
 An adapter is a module `NAME_client` with NAME, version() and `async connect(bootstrap)`, which returns a client:
 
@@ -35,7 +35,7 @@ class Adapter:
 
 
 class Broken(Exception):
-    """Something is otherwise than it has to be."""
+    """A result is not the expected one."""
 
 
 class Lacks(Exception):
@@ -88,7 +88,7 @@ class Etl:
 
 
 class Reading:
-    """What came of each partition, up to the record END of each."""
+    """The records of each partition, up to the record END of each."""
 
     def __init__(self, partitions):
         self.read, self.left = [[] for _ in range(partitions)], partitions
@@ -108,14 +108,14 @@ def ensure(holds, found):
 
 
 async def steps(*calls):
-    """Runs (name, async function) in order. What is read may lag behind what was changed: the broker or the client may have it from before."""
+    """Runs (name, async function) in order. Reads are retried, because the broker or the client may have stale metadata."""
     for name, call in calls:
         deadline = time.monotonic() + (SETTLING_S if re.match('describe|list|metadata', name) else 0)
         while True:
             try:
                 await call()
                 break
-            except Exception as e:  # noqa: BLE001 - tried again, or told with its name
+            except Exception as e:  # Retried, or reported with the name of the step.
                 if time.monotonic() > deadline:
                     raise Broken('%s: %s: %s' % (name, type(e).__name__, e)) from e
             await asyncio.sleep(0.05)

@@ -72,7 +72,7 @@ class Process:
         status = self.inner.wait(CALL_S)
         if status and how is None:
             time.sleep(PAUSE_S)
-            raise Refused(' '.join(line.strip() for line in self.errors))
+            raise Refused(' '.join(line.strip() for line in self.errors if not line.startswith('%7|')))
 
 
 class Producer:
@@ -81,15 +81,18 @@ class Producer:
     def __init__(self, client, options, txn):
         self.client, self.options, self.txn, self.open = client, options, txn, None
 
-    def start(self, topic, partition, records):
-        process = Process('-P', *self.client.common, *self.options, '-t', topic, '-p', str(partition), '-K', '|', '-H', 'h=' + records[0].header)
+    def start(self, topic, partition, records, *more):
+        process = Process('-P', *self.client.common, *self.options, *more, '-t', topic, '-p', str(partition), '-K', '|', '-H', 'h=' + records[0].header)
         process.write(records)
         return process
 
     async def send(self, topic, records):
         if self.txn:
             if self.open is None:
-                self.open = self.start(topic, records[0].partition, records)
+                self.open = self.start(topic, records[0].partition, records, '-d', 'eos')
+                # Wait until the transaction has begun. Otherwise a process started later could get its epoch first and be fenced.
+                while self.open.inner.poll() is None and not any('-> InTransaction' in line for line in self.open.errors):
+                    await asyncio.sleep(0.01)
             else:
                 self.open.write(records)
             return

@@ -19,7 +19,7 @@ def made(client, prefix, count, partitions):
 
 
 async def create(client, partitions, *topics):
-    """Makes topics and waits a moment: with Apache Kafka a broker hears of them later than the controller answers."""
+    """Makes topics and waits a moment: a Kafka broker learns of them only after the controller has responded."""
     for topic in topics:
         await client.topic(topic, partitions)
     await asyncio.sleep(0.3)
@@ -32,7 +32,7 @@ async def send(client, topic, records, **options):
 
 
 async def seal(client, topic, partitions):
-    await send(client, topic, [Record(p, 'k', END, 'h') for p in range(partitions)])
+    await send(client, topic, [Record(p, 'k%d' % p, END, 'h') for p in range(partitions)])
 
 
 def short(records):
@@ -128,7 +128,7 @@ async def fencing(client, topic):
 
 
 async def etl_life(client, scope, count, commits):
-    """One life of a worker: transactions until so many records have gone through."""
+    """Runs one worker until it has copied `count` records."""
     etl = await client.etl(scope + '-group', scope + '-in', scope)
     done, deadline = 0, time.monotonic() + PATIENCE_S
     while done < count:
