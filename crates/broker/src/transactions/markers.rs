@@ -17,9 +17,6 @@ use fencepost_types::{
 
 use crate::groups::GroupCoordinator;
 
-/// From this version on a marker carries its transaction version (KIP-1228).
-const TRANSACTION_VERSION_FROM: i16 = 2;
-
 /// The way from a coordinator to the partition leaders, wherever they run.
 ///
 /// Source: Kafka TransactionMarkerChannelManager.
@@ -127,7 +124,7 @@ pub(super) fn request<'a>(
     coordinator_epoch: CoordinatorEpoch,
     version: i16,
 ) -> WriteTxnMarkersRequest {
-    let says_version = version >= TRANSACTION_VERSION_FROM;
+    let says_version = version >= Markers::TRANSACTION_VERSION_FROM;
     let mut topics: Vec<Topics> = Vec::new();
     for name in partitions {
         if topics.last().is_none_or(|topic| *topic.name != *name.topic) {

@@ -13,7 +13,7 @@ use crate::shard::Found;
 use crate::state::classic_group::{ClassicGroup, ClassicState};
 use crate::{DescribeGroups, DescribedGroup, DescribedMember, GroupId, GroupRefusal, GroupShard, Reply};
 
-/// From this version on an unknown group is an error and not just dead.
+/// From this version on an unknown group is an error and not just dead (KIP-1043).
 const UNKNOWN_IS_ERROR_FROM: i16 = 6;
 
 impl GroupShard {

@@ -12,7 +12,7 @@ use crate::refusal::code_of;
 use crate::state::classic_group::ClassicState;
 use crate::{GroupRefusal, LeaveGroup, LeaveReply, LeavingMember, LeftMember, Reply};
 
-/// From this version on there may be several members, each with an error of its own.
+/// From this version on there may be several members, each with an error of its own (KIP-345).
 const BATCHES_FROM: i16 = 3;
 
 impl Draft<'_> {

@@ -12,7 +12,7 @@ use crate::classic::draft::{Decided, Draft};
 use crate::state::classic_group::{ClassicGroup, ClassicState};
 use crate::{GroupRefusal, MemberId, Reply, SyncGroup, SyncReply};
 
-/// From this version on the request must name protocol type and protocol.
+/// From this version on the request must name protocol type and protocol (KIP-559).
 const PROTOCOL_REQUIRED_FROM: i16 = 5;
 
 /// Checks that the request has the protocol type and name, if its version requires them.

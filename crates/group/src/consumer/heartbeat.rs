@@ -26,7 +26,7 @@ pub const JOIN_EPOCH: i32 = 0;
 pub const LEAVE_EPOCH: i32 = -1;
 /// The epoch of a static member that leaves temporarily.
 pub const LEAVE_STATIC_EPOCH: i32 = -2;
-/// From this version on members generate their own ids.
+/// From this version on members generate their own ids (KIP-1082).
 const CLIENT_MADE_ID_FROM: i16 = 1;
 
 impl GroupShard {

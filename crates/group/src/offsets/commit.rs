@@ -19,7 +19,7 @@ use crate::{
     PartitionOffset, Reply, TopicErrors, TopicOffsets, Topics,
 };
 
-/// From this version on an unknown group is distinguished from a wrong generation, and member epochs are understood.
+/// From this version on an unknown group is distinguished from a wrong generation, and member epochs are understood (KIP-848).
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
 /// The retention time that selects the broker's default.
 const DEFAULT_RETENTION: i64 = -1;

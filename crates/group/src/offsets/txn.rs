@@ -11,7 +11,7 @@ use crate::shard::Found;
 use crate::state::classic_group::{ClassicGroup, ClassicState};
 use crate::{Committer, GroupRefusal, GroupShard, Reply, TxnOffsetCommit};
 
-/// From this version on an unknown group and an old member epoch are distinguished from a wrong generation.
+/// From this version on an unknown group and an old member epoch are distinguished from a wrong generation (KIP-1319).
 const PRECISE_ERRORS_FROM: i16 = 6;
 
 impl GroupShard {

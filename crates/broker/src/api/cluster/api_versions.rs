@@ -10,12 +10,8 @@ use fencepost_types::ErrorCode;
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 
-/// From this version on the client says who it is.
-const SOFTWARE_NAME_FROM: i16 = 3;
 /// Below this version features whose lowest level is 0 are left out: old clients choke on them (KAFKA-17011).
 const LEVEL_0_FROM: i16 = 4;
-/// From this version on the client may say whom it expects (KIP-1242).
-const EXPECTED_NODE_FROM: i16 = 5;
 
 /// Answers with the versions of every API that is served, and the features.
 pub(crate) fn api_versions(node: &Node, _: &mut Cx, exchange: Exchange, request: ApiVersionsRequest) {
@@ -77,13 +73,14 @@ fn no_features() -> ApiVersionsResponse {
 }
 
 fn check(node: &Node, version: i16, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
-    if version >= SOFTWARE_NAME_FROM
+    if version >= ApiVersionsRequest::CLIENT_SOFTWARE_NAME_FROM
         && !(is_software_name(&request.client_software_name)
             && is_software_name(&request.client_software_version))
     {
         return Err(ErrorCode::InvalidRequest);
     }
-    if version < EXPECTED_NODE_FROM {
+    // Newer clients may name the cluster and node that they expect (KIP-1242).
+    if version < ApiVersionsRequest::NODE_ID_FROM {
         return Ok(());
     }
     match (&request.cluster_id, request.node_id) {

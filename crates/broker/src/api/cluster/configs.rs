@@ -190,8 +190,6 @@ fn alter(node: &Node, cx: &mut Cx, request: AlterConfigs, then: impl FnOnce(Vec<
     });
 }
 
-/// From this version on a request names kinds of resources; before, it means client metrics subscriptions.
-const KINDS_FROM: i16 = 1;
 /// The kinds that can be listed.
 const LISTED_KINDS: [ResourceType; 5] = [
     ResourceType::TOPIC,
@@ -228,7 +226,8 @@ pub(crate) fn list_config_resources(
 }
 
 fn kinds(version: i16, requested: &[i8]) -> Result<BTreeSet<ResourceType>, ErrorCode> {
-    if version < KINDS_FROM {
+    // Version 0 lists only client metrics subscriptions.
+    if version < ListConfigResourcesRequest::RESOURCE_TYPES_FROM {
         return Ok(BTreeSet::from([ResourceType::CLIENT_METRICS]));
     }
     if requested.is_empty() {

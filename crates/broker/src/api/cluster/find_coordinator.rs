@@ -9,10 +9,6 @@ use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::repeats::without_repeats;
 
-/// From this version on a request names several keys.
-const BATCH_FROM: i16 = 4;
-/// From this version on the key has a kind.
-const KEY_TYPE_FROM: i16 = 1;
 const KEY_TYPE_GROUP: i8 = 0;
 const KEY_TYPE_TRANSACTION: i8 = 1;
 /// Share groups, which this broker does not serve.
@@ -28,8 +24,9 @@ pub(crate) fn find_coordinator(
     mut request: FindCoordinatorRequest,
 ) {
     let version = exchange.version();
-    let key_type = if version < KEY_TYPE_FROM { KEY_TYPE_GROUP } else { request.key_type };
-    if version >= BATCH_FROM {
+    let key_type =
+        if version < FindCoordinatorRequest::KEY_TYPE_FROM { KEY_TYPE_GROUP } else { request.key_type };
+    if version >= FindCoordinatorRequest::COORDINATOR_KEYS_FROM {
         without_repeats(&mut request.coordinator_keys);
         let keys = request.coordinator_keys.into_iter();
         let coordinators = keys.map(|key| find(node, &exchange, key_type, key)).collect();
@@ -66,7 +63,8 @@ fn find(node: &Node, exchange: &Exchange, key_type: i8, key: String) -> Coordina
         },
         Err(code) => {
             // Kafka says nothing about the keys of share groups, which it takes from version 4 on.
-            let is_told = key_type != KEY_TYPE_SHARE || exchange.version() < BATCH_FROM;
+            let is_told = key_type != KEY_TYPE_SHARE
+                || exchange.version() < FindCoordinatorRequest::COORDINATOR_KEYS_FROM;
             Coordinators {
                 key,
                 node_id: -1,

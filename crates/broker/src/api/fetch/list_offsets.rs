@@ -15,20 +15,22 @@ use crate::api::exchange::Exchange;
 /// Special timestamps, and the versions from which they are known.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
+/// The record with the largest timestamp (KIP-734).
 const MAX_TIMESTAMP: i64 = -3;
 const MAX_TIMESTAMP_FROM: i16 = 7;
+/// The first offset on local disk (KIP-405).
 const EARLIEST_LOCAL: i64 = -4;
 const EARLIEST_LOCAL_FROM: i16 = 8;
+/// The last offset in remote storage (KIP-1005).
 const LATEST_TIERED: i64 = -5;
 const LATEST_TIERED_FROM: i16 = 9;
+/// The first offset not yet in remote storage (KIP-1023).
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 const EARLIEST_PENDING_UPLOAD_FROM: i16 = 11;
 /// Replica id of a client.
 const CLIENT: i32 = -1;
 /// The one negative leader epoch that means "none" here.
 const NO_EPOCH: i32 = -1;
-/// From this version on the answer carries a leader epoch.
-const LEADER_EPOCH_FROM: i16 = 4;
 
 /// Up to where the asker may see.
 #[derive(Clone, Copy, Debug)]
@@ -89,7 +91,7 @@ fn row(version: i16, partition_index: i32, found: FoundTimestamp) -> Partitions 
         error_code: 0,
         timestamp: found.timestamp.0,
         offset: found.offset.0,
-        leader_epoch: if version >= LEADER_EPOCH_FROM { found.leader_epoch.0 } else { -1 },
+        leader_epoch: if version >= Partitions::LEADER_EPOCH_FROM { found.leader_epoch.0 } else { -1 },
     }
 }
 

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use fencepost_engine::{Available, Cx, DeadlineKey, FetchPoint, FetchWait, FetchWatch, Lane, Lock, Replica};
-use fencepost_protocol::messages::{FetchRequest, FetchResponse};
+use fencepost_protocol::messages::{FetchRequest, FetchResponse, fetch_request};
 use fencepost_types::{ErrorCode, Offset, PartitionIndex, TopicName};
 
 use super::Node;
@@ -29,12 +29,8 @@ pub(crate) use read::check_epoch;
 pub(crate) use session::FetchSessions;
 use session::{FetchKey, FetchParams, Plan, Session, SessionClaim};
 
-/// From this version on topics are named by id.
-const TOPIC_IDS_FROM: i16 = 13;
 /// From this version on an error can name the current leader (KIP-951).
-const CURRENT_LEADER_FROM: i16 = 16;
-/// From this version on a replica says so in a tagged field.
-const REPLICA_STATE_FROM: i16 = 15;
+const CURRENT_LEADER_FROM: i16 = FetchResponse::NODE_ENDPOINTS_FROM;
 /// The isolation level of read_committed.
 const READ_COMMITTED: i8 = 1;
 
@@ -61,11 +57,14 @@ pub(crate) struct Wanted {
 /// Source: wire-apis §6, producer-state §9, KIP-227.
 pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: FetchRequest) {
     let version = exchange.version();
-    let replica_id =
-        if version >= REPLICA_STATE_FROM { request.replica_state.replica_id } else { request.replica_id };
+    let replica_id = if version >= FetchRequest::REPLICA_STATE_FROM {
+        request.replica_state.replica_id
+    } else {
+        request.replica_id
+    };
     let (wanted, forgotten) = named(&request);
     let claim = SessionClaim { id: request.session_id, epoch: request.session_epoch };
-    let by_id = version >= TOPIC_IDS_FROM;
+    let by_id = version >= fetch_request::Topics::TOPIC_ID_FROM;
     let random = cx.random();
     let plan = node.fetch_sessions.plan(cx.now, random, claim, by_id, &wanted, &forgotten);
     let plan = match plan {

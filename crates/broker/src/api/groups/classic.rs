@@ -16,11 +16,6 @@ use super::client_of;
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 
-/// From this version on protocol type and name may be null in the answer.
-const NULLABLE_PROTOCOL_FROM: i16 = 7;
-/// From this version on several members leave at once.
-const LEAVE_BATCH_FROM: i16 = 3;
-
 fn text(value: Option<Arc<str>>) -> Option<String> {
     value.map(|text| text.to_string())
 }
@@ -53,7 +48,7 @@ pub(crate) fn join_group(node: &Node, cx: &mut Cx, exchange: Exchange, request: 
         Err(error) => exchange.respond(JoinGroupResponse {
             error_code: error.code().code(),
             generation_id: -1,
-            protocol_name: (version < NULLABLE_PROTOCOL_FROM).then(String::new),
+            protocol_name: (version < JoinGroupResponse::PROTOCOL_NAME_NULLABLE_FROM).then(String::new),
             member_id,
             ..Default::default()
         }),
@@ -67,7 +62,7 @@ fn join_response(reply: group::JoinReply, version: i16) -> JoinGroupResponse {
         error_code: reply.error.code(),
         generation_id: reply.generation,
         protocol_type: text(reply.protocol_type),
-        protocol_name: if version < NULLABLE_PROTOCOL_FROM {
+        protocol_name: if version < JoinGroupResponse::PROTOCOL_NAME_NULLABLE_FROM {
             Some(protocol_name.unwrap_or_default())
         } else {
             protocol_name
@@ -140,7 +135,7 @@ pub(crate) fn heartbeat(node: &Node, cx: &mut Cx, exchange: Exchange, request: H
 pub(crate) fn leave_group(node: &Node, cx: &mut Cx, exchange: Exchange, request: LeaveGroupRequest) {
     let version = exchange.version();
     let group_id = request.group_id.clone();
-    let members = if version < LEAVE_BATCH_FROM {
+    let members = if version < LeaveGroupRequest::MEMBERS_FROM {
         vec![group::LeavingMember { member_id: request.member_id.into(), instance_id: None }]
     } else {
         let leaving = request.members.into_iter();

@@ -20,7 +20,7 @@ use crate::api::exchange::Exchange;
 use crate::api::repeats::without_repeats;
 use crate::api::rights::{OPERATIONS_OF_GROUP, OPERATIONS_UNKNOWN, if_requested};
 
-/// The least level of `group.version` at which there are consumer groups.
+/// The least level of `group.version` at which there are consumer groups (KIP-848).
 const CONSUMER_GROUPS_FROM: i16 = 1;
 
 /// Whether there are consumer groups here: the operator may take them out by the setting, and the cluster by the feature's

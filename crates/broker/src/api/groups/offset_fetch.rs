@@ -15,18 +15,12 @@ use crate::api::exchange::Exchange;
 use crate::api::repeats::Repeats;
 use crate::cluster::view::ClusterView;
 
-/// From this version on a request names several groups.
-const GROUPS_FROM: i16 = 8;
-/// From this version on topics are named by id.
-const TOPIC_IDS_FROM: i16 = 10;
-/// From this version on an error of the whole group has a place of its own.
-const TOP_LEVEL_ERROR_FROM: i16 = 2;
-
 /// Reads committed offsets.
 pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: OffsetFetchRequest) {
     let version = exchange.version();
     let require_stable = request.require_stable;
-    let mut groups = if version >= GROUPS_FROM { request.groups } else { vec![single(request)] };
+    let mut groups =
+        if version >= OffsetFetchRequest::GROUPS_FROM { request.groups } else { vec![single(request)] };
     let mut repeats = Repeats::new();
     groups.retain(|group| repeats.allow(group.group_id.clone()));
     groups.iter_mut().for_each(name_partitions_once);
@@ -87,7 +81,7 @@ impl GroupFetch {
     ) -> (Self, group::OffsetFetch) {
         let (image, mut is_resolved) = (cluster.image(), Vec::new());
         let resolve = |topic: &requested::GroupsTopics| {
-            let by_id = version >= TOPIC_IDS_FROM;
+            let by_id = version >= requested::GroupsTopics::TOPIC_ID_FROM;
             let name =
                 if by_id { image.topic_name(topic.topic_id) } else { Some(topic.name.as_str().into()) };
             is_resolved.push(name.is_some());
@@ -120,7 +114,7 @@ impl GroupFetch {
                 wanted.iter().zip(self.is_resolved).filter_map(row).collect()
             }
             // All committed offsets, by id: a topic that no longer has one is left out (wire-apis §3, rule 5).
-            None if self.version >= TOPIC_IDS_FROM => {
+            None if self.version >= requested::GroupsTopics::TOPIC_ID_FROM => {
                 let image = self.cluster.image();
                 rows.filter_map(|row| {
                     Some(GroupsTopics { topic_id: image.topic_by_name(&row.name)?.id, ..row })
@@ -134,7 +128,12 @@ impl GroupFetch {
 
     /// Step 2 after an error of the whole group. The oldest versions can report it only in the partitions.
     fn failed(self, code: ErrorCode) -> Groups {
-        let topics = self.wanted.topics.iter().flatten().filter(|_| self.version < TOP_LEVEL_ERROR_FROM);
+        let topics = self
+            .wanted
+            .topics
+            .iter()
+            .flatten()
+            .filter(|_| self.version < OffsetFetchResponse::ERROR_CODE_FROM);
         let topics = topics.map(|topic| refused(topic, code)).collect();
         Groups { group_id: self.wanted.group_id, topics, error_code: code.code() }
     }
@@ -166,7 +165,7 @@ fn refused(topic: &requested::GroupsTopics, code: ErrorCode) -> GroupsTopics {
 }
 
 fn response(version: i16, mut groups: Vec<Groups>) -> OffsetFetchResponse {
-    if version >= GROUPS_FROM {
+    if version >= OffsetFetchRequest::GROUPS_FROM {
         return OffsetFetchResponse { groups, ..Default::default() };
     }
     let Some(group) = groups.pop() else { return OffsetFetchResponse::default() };

@@ -14,9 +14,6 @@ use super::offset_places::{Named, Place, offset, split_by_existence};
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 
-/// From this version on topics are named by id.
-const TOPIC_IDS_FROM: i16 = 10;
-
 /// Offsets of topics and partitions that exist go to the group; the others are answered at once, and so is a request
 /// with nothing else.
 pub(crate) fn offset_commit(node: &Node, cx: &mut Cx, exchange: Exchange, request: OffsetCommitRequest) {
@@ -26,8 +23,11 @@ pub(crate) fn offset_commit(node: &Node, cx: &mut Cx, exchange: Exchange, reques
         name: topic.name,
         offsets: topic.partitions.into_iter().map(requested_offset).collect(),
     });
-    let (known, places) =
-        split_by_existence(&node.cluster.image(), version >= TOPIC_IDS_FROM, named.collect());
+    let (known, places) = split_by_existence(
+        &node.cluster.image(),
+        version >= offset_commit_request::Topics::TOPIC_ID_FROM,
+        named.collect(),
+    );
     if known.is_empty() {
         return exchange.respond(committed(places.filled(Ok(Vec::new()))));
     }

@@ -29,8 +29,6 @@ use crate::cluster::view::is_internal;
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 use response::{PartitionResult, Results};
 
-/// From this version on topics are named by id.
-const TOPIC_IDS_FROM: i16 = 13;
 /// From this version on the leader adds partitions to the transaction (KIP-890).
 const IMPLICIT_ADD_FROM: i16 = 12;
 /// From this version on batches may be compressed with zstd (KIP-110).
@@ -96,7 +94,7 @@ impl ProduceJob {
         let (mut parts, mut slots) = (Vec::new(), 0..);
         for topic in topics {
             for (data, slot) in topic.partition_data.into_iter().zip(&mut slots) {
-                let found = if self.exchange.version() >= TOPIC_IDS_FROM {
+                let found = if self.exchange.version() >= TopicData::TOPIC_ID_FROM {
                     node.replica_by_id(topic.topic_id, PartitionIndex(data.index))
                 } else {
                     node.replica_by_name(&topic.name, PartitionIndex(data.index))

@@ -89,9 +89,7 @@ fn not_created(name: String, fault: Fault) -> Topics {
     Topics { name, error_code: fault.code.code(), error_message: fault.message, ..Default::default() }
 }
 
-/// From this version on topics are named by name or id.
-const TOPIC_IDS_FROM: i16 = 6;
-/// From this version on a client knows that topics may not be deleted.
+/// From this version on a client knows that topics may not be deleted (KIP-322).
 const DELETION_DISABLED_FROM: i16 = 3;
 
 /// Deletes topics, each by itself.
@@ -121,7 +119,7 @@ pub(crate) fn delete_topics(node: &Node, cx: &mut Cx, exchange: Exchange, reques
 }
 
 fn named(version: i16, request: DeleteTopicsRequest) -> Vec<TopicRef> {
-    if version < TOPIC_IDS_FROM {
+    if version < DeleteTopicsRequest::TOPICS_FROM {
         let names = request.topic_names.into_iter();
         return names.map(|name| TopicRef { name: Some(name), id: Uuid::ZERO }).collect();
     }

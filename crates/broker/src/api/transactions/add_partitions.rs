@@ -17,9 +17,6 @@ use crate::api::exchange::Exchange;
 use crate::cluster::view::is_internal;
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 
-/// Versions below this carry one transaction, of a client.
-const BATCH_FROM: i16 = 4;
-
 /// Topics with the code of each partition.
 type Codes = Vec<(String, Vec<(i32, ErrorCode)>)>;
 
@@ -34,9 +31,14 @@ pub(crate) fn add_partitions_to_txn(
     request: AddPartitionsToTxnRequest,
 ) {
     let version = exchange.version();
-    let transactions = if version >= BATCH_FROM { request.transactions } else { vec![single(request)] };
+    let transactions = if version >= AddPartitionsToTxnRequest::TRANSACTIONS_FROM {
+        request.transactions
+    } else {
+        vec![single(request)]
+    };
     let ids: Vec<String> = transactions.iter().map(|entry| entry.transactional_id.clone()).collect();
-    let client = (version < BATCH_FROM).then_some(exchange.connection.id);
+    // The batched versions are sent by brokers, the older ones by clients.
+    let client = (version < AddPartitionsToTxnRequest::TRANSACTIONS_FROM).then_some(exchange.connection.id);
     let results = Gather::new(cx, transactions.len(), move |_, results| respond(exchange, ids, results));
     for (slot, entry) in transactions.into_iter().enumerate() {
         AddPartitionsJob { entry, client, results: Arc::clone(&results), slot }.check(node, cx);
@@ -158,7 +160,7 @@ fn respond(exchange: Exchange, ids: Vec<String>, results: Vec<Codes>) {
             .collect()
     };
     let mut response = AddPartitionsToTxnResponse::default();
-    if version >= BATCH_FROM {
+    if version >= AddPartitionsToTxnRequest::TRANSACTIONS_FROM {
         for (transactional_id, codes) in ids.into_iter().zip(results) {
             let topic_results = codes
                 .into_iter()

@@ -20,8 +20,6 @@ use crate::transactions::peers::{AddOrVerify, Verdict};
 
 /// From this version on the coordinator adds the offsets partition to the transaction by itself (KIP-890).
 const IMPLICIT_ADD_FROM: i16 = 5;
-/// From this version on topics are named by id (KIP-1319).
-const TOPIC_IDS_FROM: i16 = 6;
 
 /// Verifies (or adds) the group's offsets partition, then commits in one step with the group's own checks.
 ///
@@ -38,8 +36,11 @@ pub(crate) fn txn_offset_commit(
         name: topic.name,
         offsets: topic.partitions.into_iter().map(requested_offset).collect(),
     });
-    let (known, places) =
-        split_by_existence(&node.cluster.image(), version >= TOPIC_IDS_FROM, named.collect());
+    let (known, places) = split_by_existence(
+        &node.cluster.image(),
+        version >= txn_offset_commit_request::Topics::TOPIC_ID_FROM,
+        named.collect(),
+    );
     if request.group_id.is_empty() {
         return respond(exchange, places, Err(ErrorCode::InvalidGroupId));
     }

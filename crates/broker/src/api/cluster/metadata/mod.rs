@@ -25,9 +25,7 @@ use crate::cluster::view::is_internal;
 pub(crate) use describe::describe_topic_partitions;
 pub(crate) use rows::numbers;
 
-/// Below this version an empty list of topics means all of them, as null does later.
-const NULL_IS_ALL_FROM: i16 = 1;
-/// From this version on topics can be named by id.
+/// The first version that looks topics up by id (KIP-516). Versions 10 and 11 have the field but do not support it.
 const TOPIC_IDS_FROM: i16 = 12;
 /// In place of a count: the broker's default.
 const DEFAULT_COUNT: i32 = -1;
@@ -85,7 +83,8 @@ struct Requested {
 /// The topics that a request names, each once, in its order.
 fn wanted(version: i16, topics: Option<Vec<metadata_request::Topics>>) -> Wanted {
     let Some(topics) = topics else { return Wanted::All };
-    if version < NULL_IS_ALL_FROM && topics.is_empty() {
+    // Before the list could be null, an empty list meant all topics.
+    if version < MetadataRequest::TOPICS_NULLABLE_FROM && topics.is_empty() {
         return Wanted::All;
     }
     let mut seen = BTreeSet::new();
