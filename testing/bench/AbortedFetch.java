@@ -11,12 +11,12 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * The client of aborted_fetch.py, on Kafka's own client library.
+ * The Java client for aborted_fetch.py.
  *
- *   write BOOTSTRAP TOPIC ABORTED PRODUCERS RECORDS   aborts that many transactions, commits one for every ten aborted, and a last one
- *   read BOOTSTRAP TOPIC TIMES                        reads partition 0 as read_committed up to that last record
+ *   write BOOTSTRAP TOPIC ABORTED PRODUCERS RECORDS   aborts ABORTED transactions; commits one per ten, and a final one
+ *   read BOOTSTRAP TOPIC TIMES                        reads partition 0 as read_committed up to the final record
  *
- * Each reading prints `records seconds`.
+ * Each pass prints `records seconds`.
  */
 public final class AbortedFetch {
   private static final int RECORD_BYTES = 100;

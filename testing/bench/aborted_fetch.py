@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Reading a log with many aborted transactions as read_committed: Fencepost beside Apache Kafka, on the same files.
+"""Times a read_committed consumer on a log with many aborted transactions, on Fencepost and Apache Kafka.
 
   aborted_fetch.py --fencepost BINARY [--directory DIR] [--aborted N] [--rounds N] [--readings N]
 
-Kafka writes the log (AbortedFetch.java, its own client) and is stopped cleanly; a directory that holds one already is used as it is.
-Then both serve a copy of it in turn, and the same client reads it several times in one process, so that its own start does not count.
-Prints the best and the median seconds of each broker, and the ratio, as JSON. Needs Java and Kafka's jars (testing/interop/kafka.sh).
+AbortedFetch.java writes the log through Kafka, which is then shut down cleanly. An existing log in DIR is reused. Each broker serves
+a copy, and one client process reads it several times so that JVM startup is excluded. Prints each broker's best and median seconds,
+and the ratio, as JSON. Needs Java and Kafka's jars (testing/interop/kafka.sh).
 """
 import argparse
 import contextlib
@@ -78,7 +78,7 @@ def main():
         for name in ('kafka', 'fencepost'):
             with kafka(directory / 'kafka') if name == 'kafka' else serving(given.fencepost, ours, 'node.id=1') as address:
                 lines = client('read', address, TOPIC, given.readings, timeout=READ_S).split('\n')
-            # The first reading warms the client up.
+            # The first pass warms up the client.
             for line in [line.split() for line in lines if line][1:]:
                 records.add(int(line[0]))
                 seconds[name].append(float(line[1]))

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Back-to-back transactions of one record each by one producer of librdkafka, timed.
+"""Times back-to-back one-record transactions from one librdkafka producer.
 
   back_to_back.py HOST:PORT TOPIC SECONDS [read]
 
-Makes the topic. Prints the figures as JSON; with SECONDS 0 nothing but the topic. With `read` each transaction answers one record
-that a consumer of a group has read from TOPIC-in, which is filled beforehand, and commits its offset too.
+Creates the topic and prints the results as JSON. With SECONDS 0 it only creates the topic. With `read`, each transaction also
+consumes one record from the prefilled TOPIC-in and commits its offset.
 """
 import json
 import sys
@@ -14,12 +14,12 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 WARM_UP = 50
-# Records to read for each second: more than any broker makes of them.
+# Input records to prepare per second of the run. No broker gets through this many.
 INPUT_A_SECOND = 1500
 
 
 class Source:
-    """What there is to read, and the consumer that reads it."""
+    """The input topic and its consumer."""
 
     def __init__(self, address, topic, records):
         self.topic = topic

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""From the start of a broker's process to its first committed transaction.
+"""Measures the time from launching a broker to its first committed transaction.
 
   first_commit.py EXECUTABLE serve --data DIR --listen 127.0.0.1:PORT [-X KEY=VALUE]…
 
-Starts the command, polls the port every millisecond, creates a topic, commits a transaction of one record, and stops the broker.
-This process is up before the clock starts, so that no client's start is counted. Prints the milliseconds until the port answers
-(`port_ms`) and until the commit is answered (`commit_ms`), as JSON. The conversation is that of the conformance suite's probe.
+Launches the command, tries to connect every millisecond, creates a topic, commits one record and stops the broker. The client, the
+conformance suite's probe, is already running, so its startup is not counted. Prints the milliseconds until the port opens
+(`port_ms`) and until the commit is acknowledged (`commit_ms`) as JSON.
 """
 import argparse
 import json
@@ -22,7 +22,7 @@ TOPIC, TXN = 'first', 'first-txn'
 
 
 def commit(host, port):
-    """One transaction, start to end; any refusal is an error."""
+    """Runs one whole transaction. Fails on any error code."""
     probe = k.Probe(host, port)
     if probe.create_topic(TOPIC) not in ('NONE', 'TOPIC_ALREADY_EXISTS'):
         raise k.Closed('the topic is refused')

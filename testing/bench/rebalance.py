@@ -1,17 +1,18 @@
 #!/usr/bin/env python3
-"""How long large groups take to settle: a classic group, a KIP-848 group, and many small groups.
+"""Measures rebalance times for a large classic group, a large KIP-848 group and many small groups.
 
   rebalance.py HOST:PORT PID [--members N] [--groups N] [--heartbeat-ms MS] [classic | consumer | small]…
 
-Raw connections, one to a member, of one process with one thread; PID is the broker's, whose memory and processor time are told.
-Prints as JSON, times in seconds:
-`classic`: N members join one group by JoinGroup 5 and SyncGroup 3. `join`: from the first request until each has its assignment in
-one and the same generation; `leave`: from one member's LeaveGroup until all others have theirs again. Whoever is settled sends heartbeats
-every MS milliseconds; in the second part all send one as soon as the member has left.
-`consumer`: N members join one group by ConsumerGroupHeartbeat 1, each for one partition of a topic of N; heartbeats as often as
-the broker asks. `join`: until every partition has its one owner and all are in one epoch; `leave`: until the one's partition has another.
-`small`: groups of two members, 200 at a time: both join, then one leaves and the other is alone again.
-`client`: processor time of this process, a lower bound of what it measures.
+One thread drives a raw connection per member. PID is the broker's, for reporting memory and CPU time. Prints JSON, with times in
+seconds:
+
+- `classic`: N members use JoinGroup v5 and SyncGroup v3. `join` lasts until all have an assignment in the same generation. `leave`
+  lasts from one LeaveGroup until all others are reassigned. Assigned members heartbeat every MS milliseconds, and immediately after
+  the leave.
+- `consumer`: N members share N partitions, using ConsumerGroupHeartbeat v1 at the broker's interval. `join` lasts until every
+  partition has one owner and all members share an epoch. `leave` lasts until the leaver's partition is reassigned.
+- `small`: groups of two, 200 at a time. Both members join, one leaves, and the other rebalances.
+- `client`: this process's CPU time, a lower bound on the times it measures.
 """
 import argparse
 import asyncio
@@ -48,7 +49,7 @@ def uvarint(number):
 
 
 class Connection(asyncio.Protocol):
-    """One request at a time; its answer without length and correlation id."""
+    """Sends one request at a time and returns the response without its size and correlation id."""
 
     def __init__(self):
         self.buffer, self.waiting = bytearray(), None
@@ -121,7 +122,7 @@ class Classic:
         self.connection, self.group, self.id, self.generation = connection, group, b'', 0
 
     async def join(self, rounds=50):
-        """JoinGroup and SyncGroup until this generation's assignment is there; tells how many members there are, as the leader."""
+        """Repeats JoinGroup and SyncGroup until assigned. The leader returns the number of members."""
         for _ in range(rounds):
             body = (string(self.group) + struct.pack('>ii', SESSION_MS, 60_000) + string(self.id) + string(None)
                     + string(b'consumer') + struct.pack('>i', 1) + string(b'range') + struct.pack('>i', 20) + b'm' * 20)
@@ -170,7 +171,7 @@ class Classic:
             await asyncio.sleep(0.1)
 
     async def heartbeat(self):
-        """Whether the group rests."""
+        """Returns whether the group is stable."""
         body = string(self.group) + struct.pack('>i', self.generation) + string(self.id) + string(None)
         answer = Reader(await self.connection.ask(HEARTBEAT, 3, body))
         answer.take('i')
@@ -186,7 +187,7 @@ class Classic:
 
 
 class Settling:
-    """How many members have settled in which generation."""
+    """Counts the assigned members per generation."""
 
     def __init__(self, wanted):
         self.wanted, self.counts, self.done = wanted, {}, asyncio.Event()
@@ -198,7 +199,7 @@ class Settling:
 
 
 async def settle(options, member, settling, knows):
-    """The life of a member until all have settled: `knows` says that it has its assignment."""
+    """Runs a member until all are assigned. `knows` means that it already has its assignment."""
     while not settling.done.is_set():
         if not knows:
             await member.join()
@@ -243,7 +244,7 @@ class Consumer:
         self.id, self.epoch, self.owned, self.interval_ms = uuid.uuid4().hex.encode(), 0, {}, 0
 
     async def heartbeat(self, says_all, leaves=False):
-        """Sends one; tells whether there is a new assignment, which is taken over at once."""
+        """Sends a heartbeat, applies any new assignment and returns whether there was one."""
         owned = b'\0'
         if says_all:
             rows = b''.join(topic + uvarint(len(parts) + 1) + b''.join(struct.pack('>i', part) for part in parts) + b'\0'
@@ -374,7 +375,7 @@ def create_topic(address, name, partitions):
 
 
 def broker_use(pid):
-    """Resident memory in MiB, and processor seconds so far."""
+    """Returns resident memory in MiB and CPU seconds so far."""
     status = pathlib.Path(f'/proc/{pid}/status').read_text()
     resident, = [int(line.split()[1]) for line in status.splitlines() if line.startswith('VmRSS')]
     fields = pathlib.Path(f'/proc/{pid}/stat').read_text().rsplit(')', 1)[1].split()
@@ -390,7 +391,7 @@ async def main():
     parser.add_argument('--groups', type=int, default=2000)
     parser.add_argument('--heartbeat-ms', type=int, default=200)
     options = parser.parse_args()
-    # Kafka makes the topic of the offsets when somebody asks for a coordinator.
+    # Kafka creates the offsets topic on the first FindCoordinator.
     while probe_of(options.address).find_coordinator('any', 0)[0] != 'NONE':
         await asyncio.sleep(0.1)
     for what in options.what:

@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Recovery of a large log that nobody closed: Fencepost beside Apache Kafka, on the same files.
+"""Times crash recovery of a large log on Fencepost and Apache Kafka.
 
   recovery.py --fencepost BINARY [--directory DIR] [--gib N] [--records N] [--rounds N]
 
-Fencepost makes a topic of one partition and is stopped. Its log is then replaced by N GiB of idempotent batches of N records of 1,000
-bytes from 20 producers, in segments of 1 GiB, with indexes that are still empty; the recovery point is 0, the mark of a clean stop is
-gone, and the last batch is torn. Each broker starts on a copy of that. The clock runs from the start of the process to the first fetch
-that answers with records of offset 0; it must then tell where the log ends, too. Prints JSON. Needs twice the room for the log.
+Fencepost creates a one-partition topic and stops. The log is then replaced with --gib GiB of idempotent batches from 20 producers,
+each of --records 1,000-byte records, in 1 GiB segments. The indexes are empty, the recovery point is 0, there is no clean-shutdown
+marker, and the last batch is torn. Each broker starts on a copy. The time runs from launch to the first fetch that returns offset 0,
+and the log end offset must then be correct. Prints JSON. Needs disk space for twice the log.
 """
 import argparse
 import json
@@ -28,12 +28,12 @@ from node import Node  # noqa: E402
 TOPIC, PRODUCERS, RECORD_BYTES = 'large', 20, 1000
 SEGMENT_BYTES = 1 << 30
 RECOVERED_S = 1800
-# Where a batch has its base offset, checksum, what the checksum begins with, producer id and base sequence.
+# Byte positions in a batch: checksum, start of the checksummed part, producer id, base sequence.
 CRC_AT, SUMMED_AT, PRODUCER_AT, SEQUENCE_AT = 17, 21, 43, 53
 
 
 def numbered(template, number, records):
-    """The batch with that number: producers take turns, each counts its own records."""
+    """Builds batch `number`. Producers alternate, each with its own sequence."""
     batch = bytearray(template)
     producer, turn = number % PRODUCERS, number // PRODUCERS
     struct.pack_into('>q', batch, 0, number * records)
@@ -44,7 +44,7 @@ def numbered(template, number, records):
 
 
 def write(partition, size, records):
-    """Fills the partition's directory; answers where the log ends after recovery."""
+    """Fills the partition directory and returns the log end offset expected after recovery."""
     for path in partition.iterdir():
         if path.suffix in ('.log', '.index', '.timeindex', '.txnindex', '.snapshot'):
             path.unlink()
@@ -63,13 +63,13 @@ def write(partition, size, records):
 
 
 def make(folder, fencepost, size, records):
-    """The directory that both brokers begin with, and where its log ends."""
+    """Builds the directory that both brokers start from. Returns it and its log end offset."""
     with Node(folder, fencepost) as node:
         node.take_over('fencepost')
         probe = node.probe()
         assert probe.create_topic(TOPIC, 1, retention_ms=-1) == 'NONE'
         assert probe.wait_topic(TOPIC, 1)
-        # The first record makes the directory.
+        # The first record creates the directory.
         assert probe.produce(TOPIC, k.batch([b'first']))[0] == 'NONE'
         node.release()
         (node.logs / '.kafka_cleanshutdown').unlink()
@@ -82,7 +82,7 @@ def make(folder, fencepost, size, records):
 
 
 def seconds(folder, fencepost, logs, program, end):
-    """From the start of the process on a copy to the first fetch that answers."""
+    """Returns the seconds from launching the broker on a copy to the first successful fetch."""
     with Node(folder, fencepost) as node:
         shutil.copytree(logs, node.logs)
         subprocess.run(['sync', '-f', str(folder)], check=True)

@@ -1,14 +1,17 @@
 #!/usr/bin/env python3
-"""How late transactions are aborted that outlive their timeout, under load.
+"""Measures how late timed-out transactions are aborted under load.
 
-  timeouts.py HOST:PORT [--transactions N] [--load PROCESSES] [--shortest MS] [--longest MS] [--seed NUMBER] [--metrics HOST:PORT]
+  timeouts.py HOST:PORT [--transactions N] [--load PROCESSES] [--shortest MS] [--longest MS] [--seed NUMBER]
+              [--metrics HOST:PORT]
 
-Opens transactions with random timeouts, one to a partition, and leaves them. A consumer of another process waits at each partition
-with a read_committed fetch, which is answered when the abort has moved the last stable offset. Meanwhile other processes commit
-transactions of one record back to back. Prints as JSON, in milliseconds after start + timeout (both as the broker has them):
-`decision` for the time in the record that decides the abort, `marker` for the time in the abort marker, `reader` for the moment in which
-the consumer has the answer in its hands. The clocks of broker and reader are taken to be one: run both on one machine. With --metrics
-also `timer`, of all deadlines that the broker had meanwhile: how many it met within how many milliseconds, by its own account.
+Leaves one transaction with a random timeout open on each partition. Another process waits on each partition with a read_committed
+fetch, which returns when the abort advances the last stable offset. Further processes commit one-record transactions back to back.
+Prints JSON, in milliseconds after the broker's start time + timeout:
+
+- `decision`: the timestamp of the PrepareAbort record.
+- `marker`: the timestamp of the abort marker.
+- `reader`: when the consumer received the response. Run on the broker's machine so that the clocks agree.
+- `timer` (with --metrics): the broker's own lateness histogram for all deadlines during the run.
 """
 import argparse
 import json
@@ -41,7 +44,7 @@ def fetch_request(partition, isolation, max_wait_ms, name=TOPIC, offset=0):
 
 
 def marker_time(probe, partition):
-    """The time in the last batch of a partition, which is the marker."""
+    """Returns the timestamp of the partition's last batch, which is the marker."""
     answer = probe.conn.call(fetch_request(partition, k.READ_UNCOMMITTED, 0))
     log, at, newest = bytes(answer.responses[0].partitions[0].records), 0, None
     while at < len(log):
@@ -53,7 +56,7 @@ def marker_time(probe, partition):
 
 
 def coordinator_partition(name, partitions):
-    """Where the coordinator keeps an id: Java's hash of the string."""
+    """Returns the coordinator partition of a transactional id, using Java's string hash."""
     code = 0
     for char in name:
         code = (31 * code + ord(char)) & 0xFFFFFFFF
@@ -76,7 +79,7 @@ def first_record(log, at):
 
 
 def decision_times(probe, names, partitions=50):
-    """When each id's abort was decided: the time of its record of that state, which is alone in its batch."""
+    """Returns the timestamp of each id's PrepareAbort record, which is alone in its batch."""
     times = {}
     for partition in {coordinator_partition(name, partitions) for name in names}:
         offset, end = 0, probe.list_offset(STATE_TOPIC, partition=partition)[1]
@@ -96,7 +99,7 @@ def decision_times(probe, names, partitions=50):
 
 
 def timer_counts(address):
-    """Upper bounds in milliseconds, and how many deadlines were met within them, from the broker's page of metrics."""
+    """Reads the lateness histogram from the broker's metrics: upper bounds in milliseconds, and counts."""
     if not address:
         return {}
     counts = {}
@@ -109,7 +112,7 @@ def timer_counts(address):
 
 
 def watch(host, port, partitions, ready, arrived):
-    """One parked fetch to a partition; puts (partition, wall clock in seconds) when each is answered."""
+    """Parks one fetch per partition and queues (partition, wall-clock seconds) as each returns."""
     selector = selectors.DefaultSelector()
     for partition in range(partitions):
         connection = k.Conn(host, port, 120)
@@ -129,7 +132,7 @@ def watch(host, port, partitions, ready, arrived):
 
 
 def load(host, port, number, stop, committed):
-    """Transactions of one record, back to back."""
+    """Commits one-record transactions back to back."""
     probe, name = k.Probe(host, port), f'timeouts-load-{number}'
     error, pid, epoch = probe.init_pid(name)
     count = 0
@@ -150,7 +153,7 @@ def start_of(probe, name):
 
 
 def open_transactions(probe, timeouts):
-    """Opens one transaction to a partition; the due time of each, in milliseconds of the broker's clock."""
+    """Opens one transaction per partition and returns their deadlines in milliseconds on the broker's clock."""
     due = []
     for partition, timeout_ms in enumerate(timeouts):
         name = f'timeouts-{partition}'
@@ -209,7 +212,7 @@ def main():
     decided = decision_times(probe, [f'timeouts-{partition}' for partition in range(options.transactions)])
     decisions, markers, readers = [], [], []
     for partition, due_ms in enumerate(due):
-        # Its first moment beyond the timeout is a millisecond later.
+        # The timeout is first exceeded one millisecond later.
         decisions.append(decided[f'timeouts-{partition}'] - (due_ms + 1))
         readers.append(times[partition] * 1000 - (due_ms + 1))
         markers.append(marker_time(probe, partition) - (due_ms + 1))

@@ -1,18 +1,17 @@
 #!/usr/bin/env python3
-"""Many transactional ids: made, the broker killed, started again, the ids left to expire.
+"""Measures creating, reloading and expiring many transactional ids.
 
   transactional_ids.py EXECUTABLE DIR [--ids N] [--connections N] [--commits SECONDS] [--port PORT] [-X KEY=VALUE]…
 
-EXECUTABLE knows `serve` (Fencepost's, or kafka.sh for Apache Kafka). Each id is made by one InitProducerId; many are under way at once
-over some connections. Then SIGKILL, and a new start on the same directory; then SIGKILL again, and a start with so short a
-`transactional.id.expiration.ms` that all ids are due to expire at once. Prints as JSON:
+EXECUTABLE is fencepost or kafka.sh. Ids are created by pipelined InitProducerId requests on several connections. The broker is
+killed and restarted, then killed and restarted with a `transactional.id.expiration.ms` so short that all ids expire at once. Prints
+as JSON:
 
-- ids a second while they were made; memory of the process before the first id and after the last one, and the difference per id;
-- after the restart the milliseconds until the port answers and until an old id has committed a transaction, the processor time of
-  the process by then, its memory and the most it ever had;
-- milliseconds of transactions of one record of another id, back to back: without ids, with all of them, and while they expire;
-- seconds until every id (of a sample) is unknown, counted from the port's answer; records that this wrote to
-  __transaction_state beside those of that other id, which are the tombstones; memory then, and after half as many ids again.
+- ids created per second, memory before and after, and the difference per id;
+- after the restart, the milliseconds until the port opens and until an old id commits, with CPU time, memory and peak memory;
+- the latency of another id's back-to-back one-record transactions with no ids, with all ids, and during expiry;
+- seconds from the port opening until all sampled ids are gone, the tombstones written, and memory after expiry and after creating
+  half as many ids again.
 """
 import argparse
 import json
@@ -34,24 +33,24 @@ TOPIC, STATE_TOPIC, STATE_PARTITIONS, OTHER = 'ids', '__transaction_state', 50, 
 UNDER_WAY, PATIENCE_S, SAMPLE = 200, 600, 200
 NOT_YET = {14, 15, 16, 51}  # loading, no coordinator yet, not the coordinator, concurrent
 NOT_YET_NAMES = {k.error_name(code) for code in NOT_YET}
-# Kafka looks at its ids every so often; Fencepost needs no such setting.
+# Kafka scans for expired ids periodically. Fencepost needs no interval.
 EXPIRES = ['transactional.id.expiration.ms=1000', 'transaction.remove.expired.transaction.cleanup.interval.ms=10000']
 
 
 def request(number, name):
-    """InitProducerId version 1 of one id."""
+    """Encodes InitProducerId v1 for one id."""
     encoded = name.encode()
     body = struct.pack('>hhih', 22, 1, number, -1) + struct.pack('>h', len(encoded)) + encoded + struct.pack('>i', 60_000)
     return struct.pack('>i', len(body)) + body
 
 
 def make(port, prefix, numbers, failures):
-    """Makes the ids of `numbers`; an id that the broker has no time for is asked for again."""
+    """Creates the ids in `numbers`, retrying on retriable errors."""
     with socket.create_connection(('127.0.0.1', port), PATIENCE_S) as stream:
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         reader, left, under_way = stream.makefile('rb'), list(numbers)[::-1], 0
         while left or under_way:
-            # A window that slides: half of it is filled at a time.
+            # Refill the sliding window once it is half empty.
             if left and under_way <= UNDER_WAY // 2:
                 now, left = left[under_way - UNDER_WAY:], left[:under_way - UNDER_WAY]
                 stream.sendall(b''.join(request(number, f'{prefix}-{number}') for number in now))
@@ -66,7 +65,7 @@ def make(port, prefix, numbers, failures):
 
 
 def make_all(port, prefix, count, connections):
-    """Makes ids over some connections; answers the seconds."""
+    """Creates ids over several connections and returns the seconds taken."""
     failures, began = [], time.monotonic()
     makers = [threading.Thread(target=make, args=(port, prefix, range(n, count, connections), failures)) for n in range(connections)]
     for maker in makers:
@@ -96,7 +95,7 @@ class Node(process.Node):
         return round((time.monotonic() - self.began) * 1000)
 
     def mib(self, field='VmRSS'):
-        """Memory of the process, or of the one that it has become."""
+        """Returns the broker process's memory in MiB."""
         for line in pathlib.Path(f'/proc/{self.process.pid}/status').read_text(encoding='ascii').splitlines():
             if line.startswith(field):
                 return round(int(line.split()[1]) / 1024, 1)
@@ -112,7 +111,7 @@ class Committer:
 
     def __init__(self, port, name):
         self.name, self.probe, self.records = name, k.Probe('127.0.0.1', port, PATIENCE_S), 1
-        # Kafka makes the coordinator's topic when somebody looks for it.
+        # Kafka creates the coordinator's topic on the first FindCoordinator.
         self.probe.find_coordinator(name)
         while True:
             error, self.pid, self.epoch = self.probe.init_pid(name)
@@ -123,7 +122,7 @@ class Committer:
             time.sleep(0.005)
 
     def commit(self):
-        """One transaction; asks until the coordinator has time for it. Answers the milliseconds."""
+        """Commits one transaction, retrying until the coordinator is ready. Returns the milliseconds taken."""
         began, left = time.monotonic(), ['produce', 'end']
         while left:
             if left[0] == 'produce':
@@ -142,7 +141,7 @@ class Committer:
         return (time.monotonic() - began) * 1000
 
     def commit_until(self, done):
-        """Transactions back to back until `done`, which is asked between them; how long they took."""
+        """Commits back to back until `done()` is true and returns the latencies."""
         took = []
         while not done() or not took:
             took.append(self.commit())
@@ -160,12 +159,12 @@ def spread(took_ms):
 
 
 def log_ends(probe):
-    """Offsets of all partitions of the coordinator's log together."""
+    """Returns the sum of the log end offsets of the coordinator's partitions."""
     return sum(probe.list_offset(STATE_TOPIC, partition=partition)[1] for partition in range(STATE_PARTITIONS))
 
 
 class Expiry:
-    """Whether all ids of a sample are unknown; looked at now and then."""
+    """Polls whether all sampled ids have expired."""
 
     def __init__(self, port, sample):
         self.probe, self.left, self.next_look = k.Probe('127.0.0.1', port, PATIENCE_S), list(sample), 0
@@ -208,7 +207,7 @@ def measure(options):
         numbers = random.Random(1).sample(range(options.ids), min(SAMPLE, options.ids))
         found['commit_while_expiring_ms'] = other.commit_until(Expiry(node.port, [f'id-{number}' for number in numbers]).is_over)
         found |= {'expired_after_s': round(time.monotonic() - began, 1), 'expired_mib': node.mib()}
-        # The sample may be gone before the last of them.
+        # Other ids may outlast the sample.
         time.sleep(1)
         found['tombstones'] = log_ends(k.Probe('127.0.0.1', node.port)) - before - other.records
         make_all(node.port, 'again', options.ids // 2, options.connections)

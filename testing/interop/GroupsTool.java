@@ -3,10 +3,7 @@ import java.io.InputStreamReader;
 import java.io.PrintStream;
 import org.apache.kafka.tools.consumer.group.ConsumerGroupCommand;
 
-/**
- * Kafka's consumer-groups tool, many commands in one process: each line of the input is a command's arguments. What it prints
- * comes after a line of "$ " and the command.
- */
+/** Runs Kafka's consumer-groups tool in one process, once per input line of arguments. Each output is preceded by "$ " and the command. */
 public final class GroupsTool {
     public static void main(String[] arguments) throws Exception {
         System.setErr(System.out);

@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
-"""KAFKA-17754: requests of older clients (below transaction version 2) that arrive in the middle of the next transaction.
+"""KAFKA-17754: requests below transaction version 2 that arrive during the next transaction.
 
   delayed_requests.py --bootstrap HOST:PORT --harmed NAME,NAME…
 
-A proxy keeps one request back. Its sender gives up, closes the connection, asks again on a new one, is answered, and begins its next
-transaction; then the first copy arrives. Each schedule says what was answered and whether that did harm: the wrong transaction ended, or
-a record or an offset in a transaction that it does not belong to. `--harmed` names the schedules in which harm is expected; the exit
-status is 1 when it is otherwise.
+A proxy holds one request. The client closes the connection, retries on a new one and begins its next transaction. Then the first
+copy arrives. Each schedule reports the response and whether it did harm, by ending the wrong transaction or adding a record or
+offset to it. `--harmed` lists the schedules where harm is expected. Exits with 1 on any other outcome.
 """
 import argparse
 import pathlib
@@ -24,7 +23,7 @@ SCHEDULES = []
 
 
 class Failure(Exception):
-    """A step that should have worked did not."""
+    """A step failed unexpectedly."""
 
 
 def schedule(step):
@@ -33,7 +32,7 @@ def schedule(step):
 
 
 class Client:
-    """A producer that speaks the versions of Kafka 3.x, on one connection until it gives up on that."""
+    """A producer that uses the API versions of Kafka 3.x on one connection at a time."""
 
     def __init__(self, proxy, direct, produce_version):
         self.proxy, self.direct, self.produce_version = proxy, direct, produce_version
@@ -51,7 +50,7 @@ class Client:
         return k.Probe(self.proxy.host, self.proxy.port)
 
     def give_up(self):
-        """Leaves the connection, whatever is under way on it, for a new one."""
+        """Abandons the connection and its in-flight requests, and opens a new one."""
         left, self.probe = self.probe, self.connection()
         return left
 
@@ -81,7 +80,8 @@ class Client:
         self.direct.wait_txn(self.name, ['CompleteCommit', 'CompleteAbort'])
 
     def delayed(self, api_key, ask):
-        """Sends what `ask` does; it is kept back. Gives up, and returns what lets it go and answers."""
+        """Has the proxy hold the request that `ask` sends, then reconnects. Returns a function that releases it and returns the
+        response."""
         held, verb = self.proxy.hold(api_key), self.probe
         verb.conn.receive = lambda request: (_ for _ in ()).throw(Sent(request))
         try:
@@ -114,7 +114,7 @@ class Client:
 
 
 class Sent(Exception):
-    """A request has left, and its answer is not waited for."""
+    """The request was sent, and the caller does not wait for the response."""
 
 
 def done(what, *errors):
@@ -123,7 +123,7 @@ def done(what, *errors):
 
 
 def late_end(c, commit):
-    """An end arrives late, in a transaction that has written already; returns what it is answered."""
+    """Delivers a delayed EndTxn during a transaction that has written records, and returns the response."""
     c.add(0)
     c.produce(0, 0, b'first')
     late = c.delayed(END, lambda: c.end(commit))
@@ -135,7 +135,7 @@ def late_end(c, commit):
 
 @schedule
 def commit(c):
-    """a commit; the next transaction is to be aborted"""
+    """a commit, during a transaction that should abort"""
     told = late_end(c, commit=True)
     end = c.end(False)
     return told, f'the abort is answered {end}', c.committed() != ['first']
@@ -143,7 +143,7 @@ def commit(c):
 
 @schedule
 def abort(c):
-    """an abort; the next transaction is to be committed"""
+    """an abort, during a transaction that should commit"""
     told = late_end(c, commit=False)
     end = c.end(True)
     return told, f'the commit is answered {end}', c.committed() != ['second']
@@ -151,7 +151,7 @@ def abort(c):
 
 @schedule
 def torn(c):
-    """a commit between two records of the next transaction, which is to be aborted"""
+    """a commit, between two records of a transaction that should abort"""
     told = late_end(c, commit=True)
     c.direct.wait_txn(c.name, ['CompleteCommit', 'Ongoing'])
     c.add(1)
@@ -190,7 +190,7 @@ def batch_after_add(c):
 
 @schedule
 def batch_in_open(c):
-    """the second of two batches in flight, once the next transaction has written the first of its own"""
+    """the second of two in-flight batches, after the next transaction's first batch"""
     c.add(0)
     late = c.delayed(PRODUCE, lambda: c.produce(0, 1, b'late'))
     c.ends(False)
@@ -227,7 +227,7 @@ def add(c):
 
 
 def librdkafka(proxy, direct):
-    """the first schedule through confluent-kafka (librdkafka), which gives up after a second"""
+    """the first schedule with confluent-kafka (librdkafka), which times out after a second"""
     import confluent_kafka
     name = f'delayed-{uuid.uuid4().hex[:8]}'
     if direct.create_topic(name, 1) != 'NONE' or not direct.wait_topic(name):

@@ -1,7 +1,7 @@
-"""A TCP proxy before one broker that keeps a request back, and what its sender sends on that connection after it.
+"""A TCP proxy for one broker that holds a request and everything after it on that connection.
 
-The broker's own address in its answers becomes the proxy's, so that real clients stay on it. A connection that its client closes stays
-open towards the broker while something of it is kept back: that is what a slow network does.
+It rewrites the broker's address in responses so that real clients keep using the proxy. Like a slow network, it keeps the broker
+side of a connection open while a request is held, even if the client has closed its side.
 """
 import socket
 import struct
@@ -19,7 +19,7 @@ def read_exactly(sock, size):
 
 
 def read_frame(sock):
-    """One frame with its length, None at the end of the stream."""
+    """Reads one frame with its size prefix. Returns None at the end of the stream."""
     head = read_exactly(sock, 4)
     if head is None:
         return None
@@ -28,7 +28,7 @@ def read_frame(sock):
 
 
 class Held:
-    """A request that is kept back."""
+    """A held request."""
 
     def __init__(self):
         self.caught, self.let_go, self.answered = threading.Event(), threading.Event(), threading.Event()
@@ -43,7 +43,7 @@ class DelayingProxy:
         threading.Thread(target=self._accept, daemon=True).start()
 
     def hold(self, api_key):
-        """Keeps the next request of this API back."""
+        """Holds the next request of this API."""
         with self.lock:
             held = Held()
             self.wanted = (api_key, held)
@@ -72,7 +72,7 @@ class DelayingProxy:
                 if held is not None:
                     state.update(held=held, correlation=frame[8:12])
                     held.caught.set()
-                    # What its sender says meanwhile stays in the socket.
+                    # Later bytes from the client stay in the socket.
                     held.let_go.wait()
                 broker.sendall(frame)
         except OSError:

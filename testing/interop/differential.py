@@ -1,16 +1,17 @@
 #!/usr/bin/env python3
-"""Random conversations about transactions with Fencepost and with Apache Kafka 4.4.0, side by side: every answer is to be the same.
+"""Sends the same random transaction requests to Fencepost and Apache Kafka 4.4.0 and compares the responses.
 
   differential.py FENCEPOST KAFKA DIR [--rounds N] [--seed S]
 
-FENCEPOST and KAFKA are executables that know `serve`. There is one sequence of requests for each of the seeds S, S + 1, …, N in all
-(differential_steps.py). Fifty sequences stand in one group: in two of three groups all of them are begun, the brokers are stopped or killed and
-started again, and all are gone on with; one of four groups has `transaction.version` 1. After each request the states of the transactions are
-compared, now and then and at the end everything else that a client can see: producers, offsets of both isolations, records with their markers and
-the lists of aborted transactions, committed offsets.
+FENCEPOST and KAFKA are executables with a `serve` command. Each of N seeds, starting at S, yields one request sequence
+(differential_steps.py). Sequences run in groups of fifty. In two groups out of three, the brokers are stopped or killed and
+restarted midway. One group in four uses `transaction.version` 1.
 
-Where we differ on purpose is in differential_known.py, each with the place that says so; such a difference is counted, and ends its sequence if
-the brokers' states part. Any other fails the run: its sequence is printed, and `--seed` with `--rounds 1` repeats it.
+Transaction states are compared after every request. Everything else that a client can see is compared periodically and at the end:
+producers, offsets at both isolation levels, records, markers, aborted transactions and committed offsets.
+
+Intended differences (differential_known.py) are counted, and end their sequence if the states diverge. Any other difference fails
+the run and prints the sequence. Repeat it with `--seed` and `--rounds 1`.
 """
 import argparse
 import collections
@@ -25,21 +26,22 @@ from differential_steps import PARTITIONS, Sequence
 from exhaust_epochs import exhaust
 from process import Node
 
-# What lets InitProducerId 6 be asked; a busy machine must not cost Kafka its session with its own controller. (A killed one waits for its end.)
+# Enable InitProducerId v6, and keep Kafka's controller session alive on a busy machine. After a kill, Kafka waits for that session to
+# expire.
 SETTINGS = ('unstable.api.versions.enable=true', 'transaction.two.phase.commit.enable=true', 'group.initial.rebalance.delay.ms=0',
             'broker.session.timeout.ms=30000', 'initial.broker.registration.timeout.ms=180000')
 GROUP, VIEW_EVERY, RESTARTED = 50, 3, 'Both brokers start again'
-# How the groups are interrupted, and the level of transaction.version in them, by their number.
+# The restart signal and transaction.version level, indexed by group number.
 RESTARTS, LEVELS = (None, signal.SIGTERM, signal.SIGKILL), (2, 2, 2, 1)
 
 
 class Run(Sequence):
-    """A sequence and its two sides."""
+    """One sequence running against both brokers."""
 
     def __init__(self, seed, tag, nodes):
         super().__init__(seed, tag)
         self.sides = [Side(name, node, self.topic) for name, node in nodes.items()]
-        # `past` is what changes something; `trace` has what was looked at, too.
+        # `past` has the steps that change state. `trace` also has the read-only ones.
         self.past, self.trace, self.known = [], [], []
         self.restarted, self.over, self.failed = False, False, False
         for side in self.sides:
@@ -51,7 +53,7 @@ class Run(Sequence):
             side.probes[0].find_coordinator(self.group, 0)
 
     def steps(self, count):
-        """So many steps, unless the sequence is over."""
+        """Runs up to `count` steps."""
         for _ in range(count):
             if self.over:
                 return
@@ -63,7 +65,7 @@ class Run(Sequence):
                 self.view()
 
     def compare(self, step):
-        """Asks both; Kafka's answer is what the sequence goes on with."""
+        """Sends the step to both brokers. The sequence continues from Kafka's response."""
         kafka, fencepost = (side.ask(step.connection, step.api, step.version, step.fields) for side in self.sides)
         unexplained, reasons = explained(step, self, differences(kafka, fencepost))
         self.known += sorted(reason.name for reason in reasons)
@@ -74,7 +76,7 @@ class Run(Sequence):
             step.learn(kafka)
 
     def settle(self):
-        """Compares the states, once nothing is completing. One that stays so, as it does after some markers, is the end."""
+        """Compares states once no transaction is completing. Injected markers can leave one stuck, which ends the sequence."""
         step, deadline = self.states_of_all(), time.monotonic() + PATIENCE_S
         for side in () if self.over else self.sides:
             while 'Prepare' in repr(side.ask(0, step.api, step.version, step.fields)):
@@ -103,7 +105,7 @@ class Run(Sequence):
             side.close()
 
     def story(self):
-        """What was asked and what Kafka said, to the difference."""
+        """Formats the requests and Kafka's responses up to the difference."""
         yield f'seed {self.seed}, {self.mode} clients{", exhausted epochs" if self.exhausted else ""}'
         for step, kafka, unexplained in self.trace:
             if step in self.past or step == RESTARTED or unexplained:
@@ -114,7 +116,7 @@ class Run(Sequence):
 
 
 def group(nodes, tag, seeds, number):
-    """Runs some sequences, all of them interrupted in the midst or none."""
+    """Runs a group of sequences, with an optional restart in the middle of all of them."""
     how, level, runs = RESTARTS[number % len(RESTARTS)], LEVELS[number % len(LEVELS)], []
     for node in nodes.values():
         node.set_level(level)
@@ -150,7 +152,7 @@ def main():
     seeds, sums, asked, failed = range(options.seed, options.seed + options.rounds), collections.Counter(), 0, []
     try:
         for node in nodes.values():
-            # An answer with an error names producer id 0: nobody is to have that.
+            # Use up producer id 0, because error responses also carry that value.
             node.start().init_pid()
         for number in sorted({seed // GROUP for seed in seeds}):
             of_group = [seed for seed in seeds if seed // GROUP == number]

@@ -1,4 +1,4 @@
-"""Where Fencepost answers otherwise than Apache Kafka 4.4.0 on purpose, as a random conversation can meet it."""
+"""The intended differences from Apache Kafka 4.4.0 that a random sequence can encounter."""
 import dataclasses
 from collections.abc import Callable
 
@@ -8,7 +8,7 @@ REFUSED_SEQUENCE, WRITTEN = 'OUT_OF_ORDER_SEQUENCE_NUMBER', 'NONE'
 
 @dataclasses.dataclass(frozen=True)
 class Known:
-    """A difference that is meant: where that is said, when it is met, and whether the brokers' states differ from then on."""
+    """An intended difference: where it is documented, how to recognize it, and whether the states diverge afterwards."""
     name: str
     said: str
     met: Callable
@@ -17,7 +17,7 @@ class Known:
 
 @dataclasses.dataclass(frozen=True)
 class Case:
-    """Two error codes in the same place of two answers."""
+    """Two error codes at the same position in the two responses."""
     step: object
     path: tuple
     kafka: str
@@ -25,7 +25,7 @@ class Case:
     sequence: object
 
     def batch(self):
-        """The batch that a Produce was refused for; nothing where it is another request."""
+        """Returns the rejected batch if the request is a Produce."""
         return list(self.step.about.values())[self.path[3]] if self.step.api == 'Produce' else None
 
 
@@ -50,7 +50,7 @@ def no_producer_id(case):
 
 
 def lowest_sequence(case):
-    """The right batch, plain or not, which Kafka holds up for a transactional one that it has refused, or has had already, of whichever epoch."""
+    """Kafka blocks a valid batch because of an earlier rejected or duplicate transactional batch of any epoch."""
     batch = case.batch()
     if batch is None or (case.kafka, case.fencepost) != (REFUSED_SEQUENCE, WRITTEN):
         return False
@@ -62,7 +62,7 @@ def lowest_sequence(case):
 
 
 def older_duplicate(case):
-    """A batch that is written already, and not the newest: after a restart Kafka knows the newest alone."""
+    """A duplicate of a batch other than the newest, which is the only one Kafka knows after a restart."""
     batch = case.batch()
     if batch is None or not case.sequence.restarted or (case.kafka, case.fencepost) != (REFUSED_SEQUENCE, WRITTEN):
         return False
@@ -76,7 +76,7 @@ def exhausted(case):
 
 
 def replaced(case):
-    """A producer id that a rotation has replaced, named by a request of version 2."""
+    """A version 2 request with a producer id that a rotation replaced."""
     first = {'EndTxn': 5, 'Produce': 12, 'TxnOffsetCommit': 5, 'AddPartitionsToTxn': 4}
     if case.step.version < first.get(case.step.api, 100):
         return False
@@ -85,7 +85,7 @@ def replaced(case):
 
 
 def last_epoch(case):
-    """A retry after a restart; or one more of a rotation, which Kafka answers once."""
+    """A retry after a restart, or a second retry of a rotation. Kafka accepts only the first."""
     step = case.step
     is_again = case.sequence.restarted or case.sequence.exhausted
     return step.api == 'InitProducerId' and is_again and case.fencepost == 'NONE' and \
@@ -116,11 +116,11 @@ KNOWN = (
 
 
 def explained(step, sequence, found):
-    """(the differences that nothing explains, the known ones that explain the others)"""
+    """Returns (unexplained differences, known differences that explain the rest)."""
     reasons = {}
     for path, kafka, fencepost in found:
         if path and path[-1] in ('error_code', 'partition_error_code'):
             case = Case(step, path, kafka, fencepost, sequence)
             reasons |= {path[:-1]: known for known in KNOWN if known.met(case)}
-    # What stands beside a code goes with it.
+    # Explaining an error code also explains the fields next to it.
     return [one for one in found if one[0][:-1] not in reasons], set(reasons.values())

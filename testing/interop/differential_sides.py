@@ -1,8 +1,8 @@
-"""Two brokers that are told the same: a request with places for what each of them has of its own, and answers without it.
+"""Translates requests for each broker and normalizes their responses for comparison.
 
-A request is made of plain values; in it a `Pid`, a `Batch` and `TOPIC_ID` stand for a producer id, records and a topic id. In an answer producer ids
-are named by their order of appearance, and what may differ between two brokers (clocks, leader and coordinator epochs, the words of messages)
-is left out.
+In a request, `Pid`, `Batch` and `TOPIC_ID` are placeholders for a producer id, records and a topic id. In a response, producer ids
+are numbered by order of appearance, and fields that may differ are dropped: times, leader and coordinator epochs, and error
+messages.
 """
 import dataclasses
 import pathlib
@@ -18,7 +18,7 @@ from _ask import ask, topic_id  # noqa: E402
 
 COME_AGAIN = {'CONCURRENT_TRANSACTIONS', 'COORDINATOR_LOAD_IN_PROGRESS', 'COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR', 'NOT_ENOUGH_REPLICAS',
               'NOT_LEADER_OR_FOLLOWER'}
-# How long a request is sent again, and how long a transaction may take to complete.
+# How long to wait for retries or for a transaction to complete, and the pause between attempts.
 PATIENCE_S, AGAIN_S = 8, 0.005
 CLOSED, NO_ANSWER = 'the connection is closed', 'no answer'
 NOT_COMPARED = {'log_append_time_ms', 'leader_epoch', 'current_leader_epoch', 'committed_leader_epoch', 'transaction_start_time_ms', 'last_timestamp',
@@ -28,7 +28,7 @@ PRODUCER_IDS = {'producer_id', 'ongoing_txn_producer_id'}
 
 @dataclasses.dataclass(frozen=True, order=True)
 class Pid:
-    """The producer id that was the so many'th to appear; no broker has given out number -1."""
+    """The nth producer id to appear. Number -1 stands for an id that was never issued."""
     index: int
 
     def __repr__(self):
@@ -61,7 +61,7 @@ class Batch:
 
 
 class Side:
-    """A broker, for one sequence: its producer ids, its topic id, two connections."""
+    """One broker as a sequence sees it: producer ids, topic id and two connections."""
 
     def __init__(self, name, node, topic):
         self.name, self.node, self.topic = name, node, topic
@@ -69,7 +69,7 @@ class Side:
         self.connect()
 
     def connect(self):
-        """Opens the connections anew."""
+        """Reopens the connections."""
         self.probes = [self.node.probe() for _ in range(2)]
 
     def make_topic(self, partitions):
@@ -83,7 +83,7 @@ class Side:
             probe.conn.close()
 
     def ask(self, connection, api, version, fields):
-        """The answer, comparable; a request that is told to come again does so, for a while."""
+        """Returns the normalized response, retrying retriable errors for a limited time."""
         given, deadline = self.given(fields), time.monotonic() + PATIENCE_S
         while True:
             try:
@@ -96,7 +96,7 @@ class Side:
             time.sleep(AGAIN_S)
 
     def given(self, value):
-        """A request's values, as this broker is sent them."""
+        """Replaces the placeholders in a request with this broker's values."""
         match value:
             case Pid():
                 return self.pids[value.index] if value != UNKNOWN else UNKNOWN_ID
@@ -113,7 +113,7 @@ class Side:
                 return value
 
     def seen(self, value, name=''):
-        """An answer's values, as the other broker could have given them."""
+        """Normalizes the values of a response."""
         if name in PRODUCER_IDS:
             return self.named(value)
         if name == 'records' and not isinstance(value, list):
@@ -132,7 +132,7 @@ class Side:
                 return value
 
     def named(self, pid):
-        """A producer id by its order of appearance. 0 is what an answer with an error says, and no broker's id here."""
+        """Numbers a producer id by order of appearance. Id 0 occurs only in error responses here."""
         if pid in (-1, 0):
             return pid
         if pid == UNKNOWN_ID:
@@ -143,7 +143,7 @@ class Side:
 
 
 def errors(answer):
-    """Every error code of an answer."""
+    """All error codes in a response."""
     if isinstance(answer, dict):
         own = {v for n, v in answer.items() if n.endswith('error_code')}
         return own.union(*(errors(v) for v in answer.values()))
@@ -151,7 +151,7 @@ def errors(answer):
 
 
 def differences(one, other, path=()):
-    """Where two answers differ: (path, the one's value, the other's)."""
+    """The differences between two responses, as (path, first value, second value)."""
     if isinstance(one, dict) and isinstance(other, dict) and one.keys() == other.keys():
         return [found for name in one for found in differences(one[name], other[name], (*path, name))]
     if isinstance(one, list) and isinstance(other, list) and len(one) == len(other):

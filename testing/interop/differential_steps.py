@@ -1,17 +1,17 @@
-"""Random conversations about transactions: which request comes next, by a seed and by what Apache Kafka has answered so far.
+"""Generates random transaction requests from a seed and Apache Kafka's responses so far.
 
-One sequence has a topic and a group of its own, one or two transactional ids, and perhaps a producer without one. Its requests are those of older
-clients, of clients of version 2, or of both. Most fit the state the transaction is in; the others come with epochs, sequences, producer ids,
-partitions and versions that no client would send at that moment.
+A sequence has its own topic and group, one or two transactional ids, and sometimes an idempotent producer. It acts as older clients,
+version 2 clients or both. Most requests suit the transaction's state. The rest have epochs, sequences, producer ids, partitions or
+versions that no real client would send at that point.
 """
 import random
 import time
 
 from differential_sides import TOPIC_ID, UNKNOWN, Batch, Pid
 
-# Nothing times out: a group of sequences takes a minute or two.
+# The timeout never fires, since a group of sequences takes a minute or two.
 PARTITIONS, TIMEOUT_MS, MAX_EPOCH = 2, 900_000, 32_767
-# Of the batches: before every marker.
+# Batches are back-dated so that they are older than every marker.
 BEHIND_MS = 60_000
 OLD, NEW, MIXED = 'old', 'new', 'mixed'
 ENDS, PRODUCES, OFFSETS = (range(5), (5,)), (range(3, 12), (12, 13)), (range(5), (5,))
@@ -19,11 +19,11 @@ EXHAUSTED, SECOND_ID, CROSSING, FITTING, SECOND_CONNECTION = 0.02, 0.25, 0.1, 0.
 
 
 class Step:
-    """A request, and what is to be learnt from Kafka's answer to it."""
+    """A request, and how to update the sequence from Kafka's response."""
 
     def __init__(self, api, version, fields, name=None, connection=0, learn=None, about=()):
         self.api, self.version, self.fields, self.connection, self.about = api, version, fields, connection, about
-        # The transactional id it is about.
+        # `name` is the request's transactional id.
         self.name, self.learn = name, learn or (lambda answer: None)
 
     def __repr__(self):
@@ -55,7 +55,7 @@ class Sequence:
         return made
 
     def what(self, name):
-        """A verb that fits, or any."""
+        """Picks an action, usually one that suits the state."""
         chance, old = self.random.random(), self.mode == OLD or (self.mode == MIXED and self.random.random() < 0.5)
         if not self.pairs[name] and chance < 0.9:
             return 'init'
@@ -65,17 +65,17 @@ class Sequence:
             weights = dict(produce=6, offsets=2, end=4, verify=1, init=1) | (dict(add=3, add_offsets=2) if old else {})
         else:
             weights = dict(add=5, add_offsets=2, init=1, end=1) if old else dict(produce=5, offsets=2, init=1, end=2)
-        # Where the epochs end, they are to be raised.
+        # Near epoch exhaustion, prefer actions that bump the epoch.
         weights |= dict(init=4, end=4) if self.exhausted else {}
         return self.random.choices(list(weights), list(weights.values()))[0]
 
     def version(self, old, new):
-        """A version of the clients of this sequence, rarely of the others."""
+        """Picks an API version, usually one that this sequence's clients use."""
         of_new = self.random.random() < 0.5 if self.mode == MIXED else (self.mode == NEW) != (self.random.random() < CROSSING)
         return self.random.choice(new if of_new else old)
 
     def pair(self, name):
-        """A producer id and epoch: the newest of this transactional id, or another."""
+        """Picks a producer id and epoch: the current ones for this transactional id, or wrong ones."""
         known, chance = self.pairs[name], self.random.random()
         if not known:
             return UNKNOWN, 0
@@ -97,7 +97,7 @@ class Sequence:
         if isinstance(pid, Pid) and (pid, epoch) not in self.pairs[name][-1:]:
             self.pairs[name].append((pid, epoch))
 
-    # The coordinator's requests.
+    # Coordinator requests.
 
     def init(self, name):
         version = self.random.randint(0, 6)
@@ -133,7 +133,7 @@ class Sequence:
         return self.batch_of_adds(name, self.random.choice((4, 5)), verify=True)
 
     def batch_of_adds(self, name, version, verify):
-        # One id twice is left out: Kafka mixes the two up.
+        # Never send one id twice, because Kafka mixes up the two entries.
         names = self.names if len(self.names) > 1 and self.random.random() < 0.3 else [name]
         of_all = [dict(transactional_id=n, verify_only=verify, topics=self.partitions(), **self.producer(n)) for n in names]
         return Step('AddPartitionsToTxn', version, dict(transactions=of_all), name)
@@ -171,7 +171,7 @@ class Sequence:
         return [dict(name=topic, partitions=[partition(index) for index in indexes]) for topic, indexes in chosen]
 
     def plain_offsets(self, name):
-        """Offsets of no transaction."""
+        """A non-transactional offset commit."""
         version = self.random.randint(2, 9)
         fields = dict(group_id=self.group, generation_id_or_member_epoch=-1, member_id='', topics=self.committed())
         if version < 6:
@@ -180,7 +180,7 @@ class Sequence:
                     del partition['committed_leader_epoch']
         return Step('OffsetCommit', version, fields, name)
 
-    # What is written.
+    # Writes.
 
     def produce(self, name):
         """A transactional batch or two."""
@@ -193,7 +193,7 @@ class Sequence:
         return self.produced(name, given, self.version(*PRODUCES), batches)
 
     def plain(self, name):
-        """A plain batch of a transactional producer."""
+        """A non-transactional batch from a transactional producer."""
         index = self.random.choice((0, 1))
         given = self.random.choice((name, None))
         return self.produced(name, given, self.random.randint(3, 13), {index: self.batch(self.pair(name), index, transactional=False)})
@@ -215,7 +215,7 @@ class Sequence:
         return Batch(*pair, sequence, self.random.choice((1, 1, 2)), transactional, self.clock)
 
     def may_follow(self, batch, index):
-        """Whether a batch goes on where its producer was in that partition: after its last one, from 0 at a new epoch, anywhere if it is new."""
+        """Whether the batch's sequence is valid: the next one, 0 in a new epoch, or anything for a new producer."""
         expected = self.next.get((batch.pid, batch.epoch, index))
         is_new = not any((pid, at) == (batch.pid, index) for pid, _, at in self.next)
         return batch.sequence == expected if expected is not None else is_new or batch.sequence == 0
@@ -234,7 +234,7 @@ class Sequence:
         return Step('Produce', version, fields, name, learn=learn, about=batches)
 
     def markers(self, name):
-        """What an operator writes, or a coordinator that has been replaced. One partition twice is left out: Kafka does not answer."""
+        """Markers from an operator or a stale coordinator. Never lists a partition twice, because Kafka would not respond."""
         version, indexes = self.random.choice((1, 2)), self.random.choice(([0], [1], [0, 1], [0, 7], []))
         marker = dict(transaction_result=self.random.random() < 0.5, coordinator_epoch=self.random.choice((0, 0, 0, 1)),
                       topics=[dict(name=self.topic, partition_indexes=indexes)], **self.producer(name))
@@ -242,17 +242,17 @@ class Sequence:
             marker['transaction_version'] = self.random.choice((0, 1, 2, 2, 2, 3))
         return Step('WriteTxnMarkers', version, dict(markers=[marker]), name)
 
-    # What is looked at.
+    # Reads.
 
     def states_of_all(self):
-        """DescribeTransactions, which is asked after each step."""
+        """The DescribeTransactions request that follows each step."""
         def learn(answer):
             for state in answer['transaction_states']:
                 self.states[state['transactional_id']] = state['transaction_state']
         return Step('DescribeTransactions', 0, dict(transactional_ids=self.names), learn=learn)
 
     def views(self):
-        """All that a client can see, in versions of all ages."""
+        """Requests for everything a client can see, in old and new API versions."""
         choice, each = self.random.choice, [dict(partition_index=index) for index in range(PARTITIONS)]
         yield Step('DescribeProducers', 0, dict(topics=[dict(name=self.topic, partition_indexes=list(range(PARTITIONS)))]))
         version = choice((0, 1, 2))

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Makes a broker write every kind of file: for `dump_log.py`, once the broker has been stopped.
+"""Makes a broker write every kind of file, for dump_log.py to read after shutdown.
 
   dump_load.py --bootstrap HOST:PORT --data DIR
 
-Committed, aborted and open transactions, groups of both protocols with plain and transactional offsets, every codec, a compacted topic
-with transactions, all in segments so small that there are several; then it waits until the cleaner has been over the compacted
-topics, those of the coordinators too. The broker needs a cleaner that does not wait: `xtask/src/interop/dump.rs`.
+Writes committed, aborted and open transactions, groups of both protocols with plain and transactional offsets, every codec, and a
+compacted topic with transactions, all across several small segments. Then waits until the compacted topics, including the
+coordinators', are cleaned. The broker needs the eager cleaner settings in `xtask/src/interop/dump.rs`.
 """
 import argparse
 import pathlib
@@ -34,7 +34,7 @@ def make_topics(bootstrap):
         error = probe.create_topic(topic, 2, **small, **settings)
         assert error == 'NONE', (topic, error)
         assert probe.wait_topic(topic, 2), topic
-    # A broker's own setting may not be so small.
+    # The broker-level key does not allow such a small value.
     resources = [ConfigResource(ConfigResource.Type.TOPIC, topic, incremental_configs=[
         ConfigEntry('internal.segment.bytes', str(SEGMENT_BYTES), incremental_operation=AlterConfigOpType.SET)]) for topic in COORDINATORS]
     admin = AdminClient({'bootstrap.servers': bootstrap})
@@ -87,7 +87,7 @@ def groups(bootstrap):
 
 
 def wait_for_the_cleaner(data):
-    """Until its checkpoint names the compacted topic and one partition of each coordinator."""
+    """Waits until the cleaner checkpoint lists the compacted topic and one partition of each coordinator."""
     wanted, deadline = {'compacted', *COORDINATORS}, time.time() + PATIENCE_S
     while True:
         try:

@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
-"""Kafka's own dump tool over the directory of a broker that has stopped, and `fencepost dump-log` beside it.
+"""Compares Kafka's dump tool with `fencepost dump-log` on a stopped broker's directory.
 
   dump_log.py --fencepost EXECUTABLE DIR
 
-Every file of every partition is read by both (the files of one kind in one run, with each set of options that changes what
-is read), from a copy: Kafka's tool makes an index that it misses. It must have nothing to complain about, make no file, and
-print the same as ours. Prints a line for each directory, and at the end how many runs were alike; the exit status is 1 when
-one was not.
+Both tools read every file of every partition, in one run per file type and option set. They work on a copy, because Kafka's tool
+creates missing indexes. It must report no problem, create no file and print the same as Fencepost. Prints a line per directory and
+the number of matching runs. Exits with 1 on a mismatch.
 """
 import argparse
 import pathlib
@@ -44,7 +43,7 @@ def printed(command):
 
 
 def wrong(partition, suffix, options, fencepost):
-    """What is wrong with one run; None where there are no such files, an empty list where nothing is."""
+    """Returns the list of problems in one run, or None if there are no such files."""
     files = sorted(str(path) for path in partition.iterdir() if path.suffix == suffix)
     if not files:
         return None
@@ -52,7 +51,7 @@ def wrong(partition, suffix, options, fencepost):
     status, theirs, aside = printed([str(KAFKA), 'tool', 'dump-log', *arguments])
     _, ours, _ = printed([fencepost, 'dump-log', '--format', 'kafka', *arguments])
     found = ['exit status %d' % status] if status else []
-    # Contents of records are anybody's, unless a decoder had to make sense of them.
+    # Record contents are arbitrary, so check them for complaints only when a decoder is used.
     is_decoded = any(option.endswith('-decoder') for option in options)
     said = [line for line in theirs.decode(errors='replace').split('\n') if is_decoded or not line.startswith('|')]
     said += [line for line in aside.split('\n') if not FINE.match(line)]

@@ -1,13 +1,12 @@
 #!/usr/bin/env python3
-"""Real clients over the last producer epoch, with kills in between.
+"""Takes real clients past epoch exhaustion, with broker kills in between.
 
   epochs.py EXECUTABLE DIR --java CLASSPATH --old-java CLASSPATH
 
-EXECUTABLE is Fencepost's: `fencepost.test.initial.producer.epoch` lets new transactional ids begin shortly before the last epoch, so that
-each run goes over the overflow. For each client, at each level of `transaction.version`: transactions that commit and abort, producers
-that are opened anew (InitProducerId fences the one before, an open transaction of it included), and a transaction that times out at the
-last epoch. In one run the broker is killed in the midst of it all, again and again. No client may hear of an error, save the one whose
-transaction timed out; every confirmed record must be visible once, and the producer id must have changed.
+EXECUTABLE must be Fencepost, because `fencepost.test.initial.producer.epoch` starts new ids just below the highest epoch. Each
+client, at each level of `transaction.version`, exhausts its epochs by commits and aborts, by new instances that fence an open
+transaction, and by a timeout. One run also kills the broker repeatedly. Only the client that timed out may see an error, every
+committed record must be visible once, and the producer id must change.
 """
 import argparse
 import sys
@@ -41,7 +40,7 @@ class Run:
         return self.probe.describe_txn(self.topic)
 
     def by_ends(self, kill):
-        """Commits and aborts; a producer is opened anew where the level does not raise the epoch with each end."""
+        """Commits and aborts. Reopens the producer if EndTxn does not bump the epoch at this level."""
         self.client.open()
         first = self.described()['pid']
         for number in range(TRANSACTIONS):
@@ -53,7 +52,7 @@ class Run:
         self.rotated(first)
 
     def by_fencing(self, _):
-        """Each new producer finds an open transaction of the one before."""
+        """Each new producer fences its predecessor's open transaction."""
         self.client.open()
         first = self.described()['pid']
         for number in range(TRANSACTIONS // 2):
@@ -64,7 +63,7 @@ class Run:
         self.rotated(first)
 
     def by_timeout(self, _):
-        """The transaction at the last epoch is aborted by its timeout."""
+        """The transaction at the highest epoch times out."""
         self.client.open(SHORT_MS)
         first = self.described()['pid']
         while self.described()['epoch'] < LAST_EPOCH:

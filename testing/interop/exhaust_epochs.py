@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Brings transactional ids to the epoch before the last one that a client can hold, by a new instance again and again.
+"""Repeats InitProducerId until each transactional id is one epoch below the highest that a client can hold.
 
   exhaust_epochs.py --bootstrap HOST:PORT ID…
 """

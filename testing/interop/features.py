@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Kafka's `features` tool, each sub-command, against one broker; what it prints is what it printed about Apache Kafka 4.4.0.
+"""Runs each subcommand of Kafka's `features` tool and compares the output with that on Apache Kafka 4.4.0.
 
   features.py --bootstrap HOST:PORT [--record]
 
-The answers are in features.txt, which `--record` writes anew. Not compared: epochs of the metadata, levels of features that are no part of
-this run, and the words of the broker's own messages. Ends at the level it began with, transaction.version 2.
+`--record` rewrites the expected output, features.txt. Metadata epochs, unrelated features and the broker's error messages are
+ignored. The run starts and ends at transaction.version 2.
 """
 import argparse
 import pathlib
@@ -59,13 +59,13 @@ def comparable(line):
     if line.startswith('Feature: ') and line.split()[1] not in OURS:
         return None
     line = re.sub(r'Epoch: \d+', 'Epoch: …', line)
-    # "Could not upgrade x to 1. Why": the words of why are the broker's.
+    # In "Could not upgrade x to 1. Reason", the reason is the broker's own wording.
     line = re.sub(r'^((?:Could|Can) not \w+ [\w.]+(?: to \d+)?\.) .*', r'\1 …', line)
     return re.sub(r' +', ' ', line).rstrip()
 
 
 def answers(bootstrap):
-    """The comparable answer to each step."""
+    """The normalized output of each step."""
     done = subprocess.run([str(KAFKA), 'steps', 'features', '--bootstrap-server', bootstrap], input='\n'.join(STEPS), text=True,
                           stdout=subprocess.PIPE, timeout=PATIENCE_S)
     lines = (comparable(line) for line in done.stdout.splitlines())

@@ -1,13 +1,12 @@
 #!/usr/bin/env python3
-"""A broker on a file system that is really full.
+"""Runs a broker on a real file system that fills up.
 
   full_disk.py EXECUTABLE
 
-Mounts a tmpfs of a few MiB (as root, or in a namespace of its own), starts the broker on it, and commits and aborts transactions until
-nothing fits any more. Wanted: clients are refused with an error that they retry, readers go on reading, and nothing that was
-acknowledged is missing. Then room is made: the open transactions are ended and new ones work without a restart. After a clean stop and
-after a kill the last stable offset, the aborted transactions and all records are what they were.
-Prints what it saw as JSON; the exit status is 1 when something was otherwise.
+Mounts a small tmpfs (as root or in a private namespace) and runs transactions until it is full. Producers must get retriable errors,
+consumers must keep working, and nothing acknowledged may be lost. Once space is freed, open transactions must end and new ones must
+work without a restart. The last stable offset, aborted transactions and records must survive a clean shutdown and a kill. Prints
+JSON and exits with 1 on failure.
 """
 import collections
 import json
@@ -27,13 +26,13 @@ from process import Node  # noqa: E402
 SETTINGS = 'log.segment.bytes=1048576', 'offsets.topic.num.partitions=1', 'transaction.state.log.num.partitions=1'
 SIZE, BALLAST_BYTES, PADDING = '12m', 4 << 20, b'.' * 16_000
 TOPIC, PATIENCE_S, REFUSALS_WANTED, TRANSACTIONS_MAX = 'full', 30, 20, 5_000
-# All of them are retried by every client; none says that a record is in the log.
+# Every client retries these, and none implies that the record was appended.
 PRODUCE_REFUSALS = {'KAFKA_STORAGE_ERROR', 'NOT_ENOUGH_REPLICAS', 'NOT_LEADER_OR_FOLLOWER', 'COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR'}
 END_REFUSALS = {'COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR', 'CONCURRENT_TRANSACTIONS'}
 
 
 class Failure(Exception):
-    """Something is not as it should be."""
+    """A check failed."""
 
 
 def wanted(condition, what):
@@ -42,7 +41,7 @@ def wanted(condition, what):
 
 
 class Writer:
-    """One transaction after the other, and what it was told."""
+    """Runs transactions in sequence and records the responses."""
 
     def __init__(self, probe, name):
         self.probe, self.name, self.count, self.refused = probe, name, 0, collections.Counter()
@@ -117,7 +116,7 @@ def check_promises(writers, what):
 
 
 def fill(writers, probe):
-    """Until nothing fits; both writers keep a transaction open where they cannot end it."""
+    """Writes until the disk is full. A writer that cannot end its transaction leaves it open."""
     for number in range(TRANSACTIONS_MAX):
         for writer in writers:
             if writer.write():
@@ -142,7 +141,7 @@ def run(executable, root):
         free = os.statvfs(root)
         ballast.unlink()
         for writer in writers:
-            # An EndTxn that was refused may be decided all the same: the same question again is safe.
+            # A failed EndTxn may still have taken effect, but retrying the same one is safe.
             until(f'{writer.name}: the open transaction cannot be ended', lambda w=writer: w.end(True))
             until(f'{writer.name}: nothing can be written', writer.write)
             until(f'{writer.name}: nothing can be committed', lambda w=writer: w.end(True))

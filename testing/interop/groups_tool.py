@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
-"""Kafka's `consumer-groups` tool, each sub-command, against groups in every condition; what it prints is compared with what it
-prints on Apache Kafka 4.4.0.
+"""Runs each subcommand of Kafka's `consumer-groups` tool and compares the output with that on Apache Kafka 4.4.0.
 
   groups_tool.py --bootstrap HOST:PORT [--record FILE]
 
-`groups_tool.txt` is what Kafka's tool said there, after masking: member ids are M, blanks count once, the lines of a
-table are sorted, times and stack traces are left out. With --record what is said goes to a file instead.
-Prints a line for each command that differs; the exit status is 1 when one does.
+`groups_tool.txt` is the expected output for groups in various states. It is normalized: member ids become M, whitespace is
+collapsed, table rows are sorted, and times and stack traces are dropped. --record writes the output to FILE instead of comparing.
+Prints each command that differs and exits with 1 if there is one.
 """
 import argparse
 import pathlib
@@ -35,18 +34,18 @@ def string(text):
 
 
 def subscription(topic):
-    """ConsumerProtocolSubscription 0."""
+    """Encodes ConsumerProtocolSubscription v0."""
     return struct.pack('>hi', 0, 1) + string(topic) + struct.pack('>i', -1)
 
 
 def assignment(topic, partitions):
-    """ConsumerProtocolAssignment 0."""
+    """Encodes ConsumerProtocolAssignment v0."""
     return (struct.pack('>hi', 0, 1) + string(topic) + struct.pack('>i', len(partitions))
             + b''.join(struct.pack('>i', partition) for partition in partitions) + struct.pack('>i', -1))
 
 
 def live(run, epoch):
-    """The heartbeats of the one member that has no long session."""
+    """Sends heartbeats for the only member without a long session timeout."""
     groups = _groups.Groups(run)
     while True:
         groups.heartbeat848('consumer', 'm-consumer', epoch)
@@ -54,8 +53,7 @@ def live(run, epoch):
 
 
 def prepare(run, groups):
-    """A topic of ten records in each of three partitions, one that ends with an open transaction behind a committed one, and a
-    group of each kind."""
+    """Creates a topic with three partitions of ten records, a topic with a committed and an open transaction, and a group of each kind."""
     probe = run.p
     for topic, partitions in ((PLAIN, 3), (LATE, 1)):
         assert probe.create_topic(topic, partitions, 1) == 'NONE' and probe.wait_topic(topic, partitions)
@@ -98,13 +96,13 @@ COMMANDS = [
 
 
 def ask(bootstrap, commands):
-    """What the tool prints for each command, line by line, masked; tables in any order."""
+    """Returns the normalized output lines of each command."""
     classpath = subprocess.run([str(KAFKA), 'classpath'], check=True, capture_output=True, text=True).stdout.strip()
     told = subprocess.run(['java', '-cp', classpath, str(HERE / 'GroupsTool.java'), bootstrap], input='\n'.join(commands) + '\n', text=True,
                           stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, timeout=PATIENCE_S)
     text = re.sub(r'(kprobe|probe)?-?[0-9a-f]{8}-[0-9a-f-]{27}', 'M', told.stdout)
     text = text.replace(bootstrap, 'HOST:PORT').replace(bootstrap.split(':')[0], 'HOST')
-    # What the broker says is its own words.
+    # The error message is the broker's own wording.
     text = re.sub(r'(GroupIdNotFoundException:).*', r'\1 …', text)
     answers = []
     for answer in ('\n' + text).split('\n$ ')[1:]:

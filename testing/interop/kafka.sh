@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# Apache Kafka 4.4 from its Maven jars: a broker behind the command line of `fencepost serve`, and Kafka's own tools.
+# Runs Apache Kafka 4.4 from its Maven jars: a broker with the command line of `fencepost serve`, and Kafka's tools.
 #
 #   kafka.sh install                                          fetch the jars (once)
-#   kafka.sh format --data DIR [--listen HOST:PORT] [-X K=V]… write its settings and format its directory, where that is new
-#   kafka.sh serve --data DIR [--listen HOST:PORT] [-X K=V]…  format it, run one combined node; port 0 picks a free one
+#   kafka.sh format --data DIR [--listen HOST:PORT] [-X K=V]… write the settings and format DIR, if it is new
+#   kafka.sh serve --data DIR [--listen HOST:PORT] [-X K=V]…  format, then run one combined node; port 0 picks a free one
 #   kafka.sh tool NAME [ARGUMENT]…                            run one of Kafka's tools: topics, configs, …
-#   kafka.sh steps NAME [ARGUMENT]…                           run a tool once for each line of more arguments, in one process
+#   kafka.sh steps NAME [ARGUMENT]…                           run a tool once per input line of arguments, in one process
 #   kafka.sh classpath                                        print the class path
 #
-# `serve` keeps its process id, prints one line `fencepost ready HOST:PORT` once the port answers, and everything else on stderr.
-# KAFKA_HEAP sets the broker's heap (1g, the default of Kafka's start script); CARGO_TARGET_DIR moves the cache.
+# `serve` keeps its process id, prints `fencepost ready HOST:PORT` once the port is open, and logs to stderr. KAFKA_HEAP sets the heap
+# (default 1g, as in Kafka's start script). CARGO_TARGET_DIR moves the cache.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cache=${CARGO_TARGET_DIR:-$here/../../target}/xtask/kafka
@@ -21,7 +21,7 @@ install() {
   touch "$cache/installed"
 }
 
-# Below those that the system gives to clients, so that it is still free when the broker starts again.
+# Picks a port below the ephemeral range, so that it is still free when the broker restarts.
 free_port() {
   python3 - <<'P'
 import random, socket
@@ -36,7 +36,7 @@ for port in random.sample(range(20000, 32000), 100):
 P
 }
 
-# Reads the arguments of format and serve, and writes the directory where it is new.
+# Parses the arguments of format and serve, and formats the directory if it is new.
 format() {
   data='' host=127.0.0.1 port=9092
   local settings=()
@@ -73,7 +73,7 @@ share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 P
   for setting in "${settings[@]}"; do echo "$setting" >> "$properties"; done
-  # The last one counts; a setting may name another id.
+  # Use the last node.id, since a setting may override the default.
   echo "controller.quorum.voters=$(sed -n 's/^node.id=//p' "$properties" | tail -1)@$host:$controller" >> "$properties"
   java "$logging" -cp "$cache/jars/*" kafka.tools.StorageTool format -c "$properties" -t AAAAAAAAAAAAAAAAAAAAAQ > "$data/format.log" 2>&1 ||
     { cat "$data/format.log" >&2; exit 1; }
@@ -81,7 +81,7 @@ P
 
 serve() {
   format "$@"
-  # A child waits for the port and says so on stdout; this process becomes the broker.
+  # A child prints the ready line once the port is open. This process becomes the broker.
   (
     for _ in $(seq 1200); do
       if (exec 3<> "/dev/tcp/$host/$port") 2> /dev/null; then echo "fencepost ready $host:$port"; exit; fi

@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
-"""transaction.version raised and lowered under clients of both kinds.
+"""Raises and lowers transaction.version while old and new clients run.
 
   levels.py --bootstrap HOST:PORT --java CLASSPATH --old-java CLASSPATH [--without-raw]
 
-The level goes 2, 1, 0, 1, 2, by Kafka's features tool and by UpdateFeatures. A Java client that knows transactions of version 2, one
-that does not, and librdkafka take turns on one transactional id; each change of the level finds an open transaction of one of them.
-Meanwhile raw clients of both protocols run transactions back to back, the one of version 2 at level 0 too. Every confirmed commit must
-be visible once, nothing else, no transaction be left open, and no client hear of an error. `--without-raw` leaves out the raw client of
-version 2: Apache Kafka 4.4 cannot write its transactions at level 0 (coordinator trap 21).
+The level goes 2, 1, 0, 1, 2, through Kafka's features tool and UpdateFeatures. A version 2 Java client, an older one and librdkafka
+take turns on one transactional id, and one of them has a transaction open at each change. Raw clients of both protocols run
+transactions throughout.
+
+Exactly the committed records must be visible, no transaction may stay open, and no client may see an error. `--without-raw` omits
+the raw version 2 client, whose transactions Apache Kafka 4.4 cannot write at level 0 (coordinator trap 21).
 """
 import argparse
 import pathlib
@@ -27,7 +28,7 @@ LEVELS = (1, 0, 1, 2)
 
 
 class Raw(threading.Thread):
-    """Transactions back to back on a connection of its own, until it is stopped."""
+    """Runs back-to-back transactions on its own connection until stopped."""
 
     def __init__(self, address, topic, ledger, version):
         super().__init__(daemon=True)
@@ -96,7 +97,7 @@ class Changes:
 
 
 def in_turns(clients, ledger, level):
-    """Each client takes the id over from the one before, and speaks as its own version and the level say."""
+    """Each client takes over the id and must use the protocol that its version and the level imply."""
     for client in clients:
         client.open()
         for commit in (True, False, True):

@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
-"""A broker that is stopped and started again and again under load: is every confirmed commit still there?
+"""Restarts a broker repeatedly under load and checks that every acknowledged commit survives.
 
   restarts.py EXECUTABLE DIR [--rounds N] [--seed NUMBER]
 
-EXECUTABLE knows `serve` (Fencepost's, or kafka.sh for Apache Kafka). In each round some producers commit transactions over several
-partitions of a new topic, back to back; in the midst of it, as soon as one of them has had a commit confirmed and its markers are perhaps not written
-yet, the broker is killed or stopped cleanly, in turns, and started again. Then
-every transaction that was confirmed must be visible in all its partitions, each record once, and no transaction may be left open.
-Prints a line for each round in which that is not so, and the sums as JSON; the exit status is 1 when a round has failed.
+EXECUTABLE is fencepost or kafka.sh. In each round, several producers commit multi-partition transactions to a new topic. Right after
+one commit is acknowledged, when its markers may still be unwritten, the broker is alternately killed or shut down, and restarted.
+Every committed record must then be visible once, and no transaction may stay open. Prints each failed round and the totals as JSON.
+Exits with 1 if a round fails.
+
 Source: coordinator trap 35.
 """
 import argparse
@@ -30,7 +30,7 @@ DECIDED_S, STOPPED_S = 10, 20
 
 
 class Stop:
-    """Ends the process once, by the first writer that has a commit confirmed after the given time."""
+    """Stops the broker at the first commit acknowledged after the given time."""
 
     def __init__(self, process, how, after_s):
         self.process, self.how, self.when = process, how, time.monotonic() + after_s
@@ -60,7 +60,7 @@ class Writer(threading.Thread):
         try:
             self.write(k.Probe('127.0.0.1', self.port))
         except (OSError, k.Closed):
-            pass  # The broker has been stopped: what was not confirmed may be there or not.
+            pass  # The broker has stopped. An unacknowledged commit may or may not survive.
 
     def write(self, probe):
         error, pid, epoch = probe.init_pid(self.name_of_id)
@@ -100,7 +100,7 @@ def visible(probe, topic, partition):
 
 
 def check(probe, topic, confirmed):
-    """(partitions with an open transaction, records of confirmed transactions that nobody sees, records seen twice)"""
+    """Returns (partitions with an open transaction, committed records not visible, duplicated records)."""
     undecided, missing, twice = 0, 0, 0
     deadline = time.monotonic() + DECIDED_S
     for partition in range(PARTITIONS):
@@ -135,7 +135,7 @@ def main():
                 probe.find_coordinator(writer.name_of_id)
                 writer.start()
             stop.done.wait(STOPPED_S)
-            stop.now()  # Where no commit was confirmed any more.
+            stop.now()  # Stop the broker if no commit has triggered that yet.
             node.process.wait(START_S)
             for writer in writers:
                 writer.join(START_S)
@@ -143,7 +143,7 @@ def main():
             probe = node.start()
             probe.wait_topic(topic, PARTITIONS)
             for writer in writers:
-                # What was under way is aborted; what was decided is completed first.
+                # Open transactions are aborted. Decided ones complete first.
                 deadline = time.monotonic() + DECIDED_S
                 probe.find_coordinator(writer.name_of_id)
                 while (error := probe.init_pid(writer.name_of_id)[0]) in LOADING and time.monotonic() < deadline:

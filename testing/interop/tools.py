@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Kafka's own command-line tools against one broker.
+"""Runs Kafka's command-line tools against one broker.
 
   tools.py --bootstrap HOST:PORT [NAME…]
 
-Each step runs tools from Apache Kafka's jars (kafka.sh) and looks at what they print. Prints a line for each, and at the end how
-many passed; the exit status is 1 when one has failed.
+Each step runs tools through kafka.sh and checks their output. Prints a line per step and the number that passed. Exits with 1 if a
+step fails.
 """
 import argparse
 import pathlib
@@ -19,11 +19,11 @@ PATIENCE_S = 60
 
 
 class Failure(Exception):
-    """A tool printed something else than wanted."""
+    """A tool printed unexpected output."""
 
 
 class Tools:
-    """The tools against one broker, with names of this run alone."""
+    """Runs the tools against one broker, with names unique to this run."""
 
     def __init__(self, bootstrap):
         self.bootstrap = bootstrap
@@ -31,14 +31,14 @@ class Tools:
         self.topic, self.group = 'tools-' + self.tag, 'tools-group-' + self.tag
 
     def run(self, name, *arguments, said=(), unsaid=(), given=None, status=0):
-        """Runs a tool; every pattern of `said` must be in what it prints, none of `unsaid`."""
+        """Runs a tool. Its output must match every pattern in `said` and none in `unsaid`."""
         done = subprocess.run([str(KAFKA), 'tool', name, '--bootstrap-server', self.bootstrap, *arguments], input=given, text=True,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=PATIENCE_S)
         return looked_at('%s %s' % (name, ' '.join(arguments)), done.stdout, done.returncode, said, unsaid, status)
 
 
 class Steps:
-    """One tool in one process, run again and again."""
+    """Runs one tool repeatedly in one process."""
 
     def __init__(self, bootstrap, name):
         self.name = name
@@ -46,7 +46,7 @@ class Steps:
                                         stdout=subprocess.PIPE)
 
     def run(self, *arguments, said=(), unsaid=(), status=0):
-        """As of Tools."""
+        """Like Tools.run."""
         self.process.stdin.write(' '.join(arguments) + '\n')
         self.process.stdin.flush()
         self.process.stdout.readline()
@@ -59,7 +59,7 @@ class Steps:
 
 
 def looked_at(what, printed, ended, said, unsaid, status):
-    """What was printed, which is as it was wanted."""
+    """Checks the output and exit status, and returns the output."""
     shown = '%s printed:\n%s' % (what, printed)
     if ended != status:
         raise Failure('exit status %d; %s' % (ended, shown))

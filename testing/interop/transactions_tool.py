@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
-"""Kafka's `transactions` tool, each sub-command and filter, against one broker that lets transactions hang.
+"""Runs each subcommand and filter of Kafka's `transactions` tool on a broker with hanging transactions.
 
   transactions_tool.py --bootstrap HOST:PORT [--record]
 
-What the tool prints is looked at step by step, and compared as a whole with what it printed about Apache Kafka 4.4.0: transactions_tool.txt,
-which --record writes anew. Not compared: producer ids, times, nodes, and the words of the broker's own messages.
-The broker runs with `transaction.partition.verification.enable=false`: then a batch of a transaction that the coordinator does not know
-of is taken, and nobody will ever end it. Prints a line for each step; the exit status is 1 when one has failed.
+Each step's output is checked, and the whole is compared with transactions_tool.txt, recorded on Apache Kafka 4.4.0 with --record.
+Producer ids, times, nodes and the broker's error messages are ignored.
+
+The broker needs `transaction.partition.verification.enable=false`, so that it accepts a batch that the coordinator does not know
+about and will never end. Prints a line per step and exits with 1 if one fails.
 """
 import argparse
 import difflib
@@ -28,12 +29,12 @@ VARYING = {'Coordinator', 'CoordinatorId', 'ProducerId', 'LastTimestamp', 'Curre
 
 
 def comparable(printed, tag):
-    """What was printed, without what may differ; of an exception its name alone, rows in order."""
+    """Normalizes output: drops varying fields, keeps only the names of exceptions, and sorts rows."""
     exceptions = re.findall(r'org\.apache\.kafka[\w.]+Exception', printed)
     if exceptions:
         return [f'  {exceptions[-1]}']
     printed = re.sub(r'producerId=\d+', 'producerId=*', printed.replace(tag, 'TAG'))
-    # The tool's log has a time in front.
+    # The tool's log lines start with a timestamp.
     lines = [line.split() for line in printed.splitlines() if line.strip() and not re.match(r'\d\d:\d\d:', line)]
     if not lines:
         return []
@@ -73,7 +74,7 @@ class Bench:
         return printed
 
     def open(self, name, partition, version=12, age_ms=0):
-        """One record of `name` in a transaction; version 9 does not tell the coordinator."""
+        """Writes one transactional record for `name`. Produce v9 does not add the partition at the coordinator."""
         error, pid, epoch = self.probe.init_pid(name, timeout_ms=TIMEOUT_MS)
         if error == 'NONE':
             records = k.batch([b'open'], pid, epoch, 0, transactional=True, timestamp=int(time.time() * 1000) - age_ms)
@@ -89,7 +90,7 @@ class Bench:
 
 
 def list_filters(b):
-    """list: duration and pattern, alone and together; what is not a pattern"""
+    """list: by duration, by pattern, by both; an invalid pattern"""
     alpha, beta = f'alpha-{b.tag}', f'beta-{b.tag}'
     b.open(alpha, 0)
     error, pid, epoch = b.probe.init_pid(beta)
@@ -98,10 +99,10 @@ def list_filters(b):
     b.tool('list', said=[row % (alpha, 'Ongoing'), row % (beta, 'Empty')])
     b.tool('list', '--duration-filter', '-1', said=[row % (alpha, 'Ongoing'), row % (beta, 'Empty')])
     b.tool('list', '--transactional-id-pattern', 'alpha-.*', said=[row % (alpha, 'Ongoing')], unsaid=[beta])
-    # A pattern is of the whole id.
+    # A pattern must match the whole id.
     b.tool('list', '--transactional-id-pattern', 'alpha-', unsaid=[alpha, beta])
     b.tool('list', '--transactional-id-pattern', f'(alpha|beta)-{b.tag}', said=[alpha, beta])
-    # An id without a transaction has no start, and counts as older than anything.
+    # An id without a transaction has no start time and passes every duration filter.
     b.tool('list', '--duration-filter', str(HOUR_MS), said=[beta], unsaid=[alpha])
     b.tool('list', '--duration-filter', str(HOUR_MS), '--transactional-id-pattern', 'alpha-.*', unsaid=[alpha, beta])
     time.sleep(0.05)
@@ -111,7 +112,7 @@ def list_filters(b):
 
 
 def describe(b):
-    """describe: an open transaction, an id without one, an id that is not there"""
+    """describe: an open transaction, an idle id, an unknown id"""
     name = f'alpha-{b.tag}'
     b.tool('describe', '--transactional-id', name, said=[r'%s\s.*Ongoing.*%s-0' % (name, b.topic)])
     b.tool('describe', '--transactional-id', f'beta-{b.tag}', said=[r'beta-%s\s.*Empty' % b.tag])
@@ -119,7 +120,7 @@ def describe(b):
 
 
 def describe_producers(b):
-    """describe-producers: an open transaction, by node; of a partition without producers"""
+    """describe-producers: an open transaction, by node; a partition without producers"""
     place = '--topic', b.topic, '--partition'
     b.tool('describe-producers', *place, '0', said=[r'^\d+\s+0\s+-1\s+0\s+\d+\s+0\b'])
     b.tool('describe-producers', '--broker-id', b.broker, *place, '0', said=[r'^\d+\s+0\s+-1\s+0\s+\d+\s+0\b'])
@@ -127,13 +128,13 @@ def describe_producers(b):
 
 
 def force_terminate(b):
-    """forceTerminateTransaction: the open transaction of an id, an id without one; what the producer leaves in the partition"""
+    """forceTerminateTransaction: an open transaction, an idle id; the producer state afterwards"""
     name = f'alpha-{b.tag}'
     b.tool('forceTerminateTransaction', '--transactionalId', name)
     b.decided(0)
     b.probe.wait_txn(name, ['Empty'])
     b.tool('describe', '--transactional-id', name, said=[r'%s\s.*(CompleteAbort|Empty)' % name])
-    # Only a marker since: no sequence; the coordinator's epoch is known.
+    # The last write was a marker, so there is a coordinator epoch but no sequence.
     b.tool('describe-producers', '--topic', b.topic, '--partition', '0', said=[r'^\d+\s+\d+\s+0\s+-1\s+\d+\s+None'])
     b.tool('forceTerminateTransaction', '--transactionalId', f'beta-{b.tag}')
     b.tool('list', said=[r'^beta-%s\s+\d+\s+\d+\s+Empty' % b.tag])
@@ -148,7 +149,7 @@ def hanging(b, partition):
 
 
 def find_hanging(b):
-    """find-hanging: by broker, by topic, by partition, by age; abort by start offset; arguments that do not go together"""
+    """find-hanging: by broker, topic, partition and age; abort by start offset; conflicting arguments"""
     pid, _ = hanging(b, 1)
     row = r'^%s\s+1\s+%d\s+0\s' % (b.topic, pid)
     b.tool('find-hanging', '--broker-id', b.broker, said=[row])
@@ -168,10 +169,10 @@ def find_hanging(b):
 
 
 def abort_by_producer(b):
-    """abort by producer id, epoch and coordinator epoch; an epoch that is behind"""
+    """abort by producer id, epoch and coordinator epoch; a stale epoch"""
     hanging(b, 2)
     name = f'hanging-{b.tag}-2'
-    # The next instance has the next epoch, which the partition hears of with its first record.
+    # The partition learns the new instance's epoch from its first record.
     error, pid, epoch = b.probe.init_pid(name)
     assert error == 'NONE'
     of = '--topic', b.topic, '--partition', '2', '--producer-id', str(pid), '--coordinator-epoch', '0', '--producer-epoch'
@@ -185,7 +186,7 @@ STEPS = (list_filters, describe, describe_producers, force_terminate, find_hangi
 
 
 def compared(transcript):
-    """The lines that differ from what was printed about Apache Kafka."""
+    """Returns the lines that differ from the output recorded on Apache Kafka."""
     wanted = ANSWERS.read_text().splitlines()
     return [line for line in difflib.ndiff(wanted, transcript) if line[0] in '+-']
 

@@ -1,4 +1,4 @@
-"""Clients of several kinds that take turns on one transactional id, and what they have been told."""
+"""Different clients that take turns on one transactional id, and a ledger of their results."""
 import random
 import subprocess
 import sys
@@ -10,11 +10,11 @@ TIMEOUT_MS = 60_000
 
 
 class Trouble(Exception):
-    """A client was told something that it should not have been, or a guarantee was broken."""
+    """A client got an unexpected error, or a guarantee was broken."""
 
 
 class Java:
-    """The Java client: a process that does one step for each line."""
+    """The Java client, as a process that runs one command per input line."""
 
     def __init__(self, name, classpath, bootstrap, topic, txn):
         self.name = name
@@ -46,7 +46,7 @@ class Java:
         self.step('abort')
 
     def versions(self):
-        """Versions of Produce and EndTxn since this was last asked."""
+        """Returns the Produce and EndTxn versions used since the last call."""
         return tuple(int(word) for word in self.step('versions').split(' '))
 
     def close(self):
@@ -70,7 +70,7 @@ class Librdkafka:
             try:
                 return step(*arguments)
             except KafkaException as e:
-                # The documentation of the client asks for this.
+                # The client's documentation says to retry these errors.
                 if not e.args[0].retriable() or time.monotonic() > deadline:
                     raise Trouble(f'{self.name}: {what}: {e.args[0]}') from e
 
@@ -115,7 +115,7 @@ class Ledger:
             return f'{of.replace(" ", "-")}-{self.count}'
 
     def transaction(self, client, commit=True, between=lambda: None):
-        """One transaction over two partitions, with something done in its midst."""
+        """Runs one transaction over two partitions, calling `between` in the middle."""
         values = {partition: self.value(client.name) for partition in random.sample(range(self.partitions), 2)}
         client.begin()
         for number, (partition, value) in enumerate(values.items()):
@@ -131,7 +131,7 @@ class Ledger:
                 (self.confirmed if commit else self.aborted)[value] = partition
 
     def check(self, probe, bootstrap, topic):
-        """Every confirmed value once, no aborted one, nothing open."""
+        """Checks that every committed value appears once, no aborted one appears, and nothing is open."""
         deadline = time.monotonic() + 10
         while open_ones := probe.list_txns(states=['Ongoing', 'PrepareCommit', 'PrepareAbort'])[1]:
             if time.monotonic() > deadline:
@@ -150,7 +150,7 @@ class Ledger:
 
 
 def read_committed(bootstrap, topic, partitions):
-    """(partition, value) of all that a read_committed consumer gets."""
+    """Returns (partition, value) for every record that a read_committed consumer gets."""
     from confluent_kafka import Consumer, KafkaError, TopicPartition
     consumer = Consumer({'bootstrap.servers': bootstrap, 'group.id': 'turns', 'isolation.level': 'read_committed', 'log_level': 2,
                          'auto.offset.reset': 'earliest', 'enable.auto.commit': False, 'enable.partition.eof': True})

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Two-phase commit as far as Apache Kafka 4.4.0 has it (KIP-939): what InitProducerId 6 answers, and what follows.
+"""Checks InitProducerId v6 and two-phase commit (KIP-939), as far as Apache Kafka 4.4.0 supports them.
 
   two_phase.py --bootstrap HOST:PORT --enabled yes|no
 
-The broker runs with `unstable.api.versions.enable=true`, without which version 6 closes the connection, and `transaction.two.phase.commit.enable`
-as --enabled says. Each answer is compared with that of Apache Kafka 4.4.0; the exit status is 1 when one differs.
+The broker needs `unstable.api.versions.enable=true`, or v6 closes the connection. Its `transaction.two.phase.commit.enable` must
+match --enabled. Exits with 1 if a response differs from Kafka's.
 """
 import argparse
 import difflib
@@ -21,7 +21,7 @@ FOREVER, TOPIC = 2**31 - 1, 'two-phase'
 
 
 def init(probe, name, enable=False, keep=False, timeout_ms=60_000, pid=-1, epoch=-1):
-    """(error, whether there is a producer id, epoch, the pair of the open transaction, producer id)"""
+    """Returns (error, has a producer id, epoch, id and epoch of the open transaction, producer id)."""
     def step():
         told = probe.conn.call(InitProducerIdRequest[6](
             transactional_id=name, transaction_timeout_ms=timeout_ms, producer_id=pid, producer_epoch=epoch, enable2_pc=enable,
@@ -32,7 +32,7 @@ def init(probe, name, enable=False, keep=False, timeout_ms=60_000, pid=-1, epoch
 
 
 def answers(probe):
-    """What was asked: what was answered."""
+    """Maps each request's description to its response."""
     seen = {}
     for name, fields in (('plain', {}), ('enable', dict(enable=True)), ('keep', dict(keep=True)), ('both', dict(enable=True, keep=True)),
                          ('enable, no timeout', dict(enable=True, timeout_ms=0)), ('keep, no timeout', dict(keep=True, timeout_ms=0)),
@@ -53,7 +53,7 @@ def produce(probe, name, pid, epoch, value):
 
 
 def open_transactions(probe):
-    """An open transaction of a two-phase commit: kept, asked for again, ended."""
+    """Tries keeping, reinitializing and ending an open two-phase transaction."""
     seen, name = {}, 'open'
     error, _, epoch, _, pid = init(probe, name, enable=True)
     if error != 'NONE':
@@ -66,10 +66,10 @@ def open_transactions(probe):
     seen['committed'] = probe.wait_txn(name, ['CompleteCommit'])['state']
     error, _, epoch, _, pid = init(probe, name, enable=True)
     seen['again'] = error, produce(probe, name, pid, epoch, b'two')
-    # Without keepPreparedTxn the open transaction is aborted, as that of any other producer.
+    # Without keepPreparedTxn, the open transaction is aborted as usual.
     seen['over it'] = init(probe, name, enable=True)[:2]
     seen['aborted'] = probe.end_txn(name, pid, epoch, True, version=5)[0]
-    # A producer without two-phase commit takes the id over, with a timeout again.
+    # A producer without two-phase commit takes over the id, which restores the timeout.
     seen['plain over it'] = init(probe, name)[:2]
     seen['its timeout'] = probe.describe_txn(name)['timeout_ms']
     return seen

@@ -1,5 +1,7 @@
-"""What strangers and heavy users do to a broker; each case is a function of a port (and of the process where it says so) that returns what
-it holds open, and a few words. Counts are named: everything is bounded."""
+"""Attacks and heavy workloads, all bounded by the constants below.
+
+Each case takes a port, and in some cases the process. It returns the resources it holds open and a short note.
+"""
 import gzip
 import signal
 import socket
@@ -8,11 +10,11 @@ import time
 
 from wire import Client, batch, create, encode, fetch_value, framed, produce, record, simple
 
-# A fetch is answered with at most 57.7 MB: over less it waits, over more it is answered at once, as in Kafka.
+# A Fetch returns at most 57.7 MB. As in Kafka, it waits on a smaller log and returns immediately on a larger one.
 PIECE, WAITED_MB, FILLED_MB = 900_000, 54, 60
 PARKED, UNREAD, PINNED, PINNED_BYTES = 50, 40, 20, 20_000_000
 PRODUCERS, REPEATS = 500, 20_000
-# What costs the square of the pending members takes half a minute.
+# Code that is quadratic in the pending members would take half a minute.
 JOINS, JOIN_CONNECTIONS, JOINS_MAX_S = 30_000, 50, 10
 PARTITIONS, CONNECTIONS, NONSENSE = 400, 1_500, 3_000
 BOMBS, BOMB_PARTITIONS, BOMB_BYTES = 4, 4, 100_000_000
@@ -21,7 +23,7 @@ PATIENCE_S = 60
 
 
 class Hurt(Exception):
-    """What may not happen has happened."""
+    """The attack harmed the broker."""
 
 
 def created(port, topic, partitions=1):
@@ -43,7 +45,7 @@ def filled(port, megabytes=FILLED_MB, topic='large'):
 
 
 def parked(port):
-    """B6: fetches that wait for more than there will ever be, over much data; then other partitions and this one are written to."""
+    """B6: fetches with an unreachable min_bytes wait on a large log while it and other partitions are written."""
     client = filled(port, WAITED_MB)
     held = [Client(port) for _ in range(PARKED)]
     for one in held:
@@ -59,7 +61,7 @@ def parked(port):
 
 
 def asked(port, name, version, value):
-    """Sends a request, and waits for the size of the answer, not for the answer."""
+    """Sends a request and reads only the size of the response."""
     client, body, begin = Client(port, timeout=PATIENCE_S), encode(name, version, value), time.monotonic()
     client.socket.sendall(framed(body))
     size = struct.unpack('>i', client.receive(4))[0]
@@ -67,7 +69,7 @@ def asked(port, name, version, value):
 
 
 def describe_producers(port):
-    """B7: a partition with many producers, named again and again."""
+    """B7: repeats a partition that has many producers."""
     client = created(port, 'producers')
     for at in range(PRODUCERS):
         produce(client, 'producers', simple([b'x'], producer=(at, 0, 0)), acks=1)
@@ -75,7 +77,7 @@ def describe_producers(port):
 
 
 def describe_transactions(port):
-    """B7: a transaction over many partitions, named again and again."""
+    """B7: repeats a transaction that has many partitions."""
     client, wide = created(port, 'wide', PARTITIONS), 'v3_and_below_'
     for _ in range(200):
         got = client.call('InitProducerId', 4, {'transactional_id': 'described', 'transaction_timeout_ms': 600_000, 'producer_id': -1, 'producer_epoch': -1})
@@ -100,7 +102,7 @@ def coordinated(port, group):
 
 
 def offset_fetch(port):
-    """B7: the offsets of one group, asked for again and again."""
+    """B7: repeats one group in OffsetFetch."""
     created(port, 'committed', PARTITIONS)
     client = coordinated(port, 'offsets')
     offsets = [{'partition_index': at, 'committed_offset': 1, 'committed_leader_epoch': -1, 'committed_metadata': 'm' * 1000} for at in range(PARTITIONS)]
@@ -110,7 +112,7 @@ def offset_fetch(port):
 
 
 def consumer_group_describe(port):
-    """B7: a group with long subscriptions, named again and again."""
+    """B7: repeats a group that has long subscriptions."""
     client = coordinated(port, 'described-848')
     client.call('ConsumerGroupHeartbeat', 1, {
         'group_id': 'described-848', 'member_id': 'm1', 'member_epoch': 0, 'rebalance_timeout_ms': 60_000,
@@ -119,7 +121,7 @@ def consumer_group_describe(port):
 
 
 def joins(port):
-    """B11: members that are given an id and never come back."""
+    """B11: members get an id and never rejoin."""
     coordinated(port, 'pending')
     value = {'group_id': 'pending', 'session_timeout_ms': 300_000, 'rebalance_timeout_ms': 60_000, 'member_id': '',
              'protocol_type': 'consumer', 'protocols': [{'name': 'range', 'metadata': b'0123456789'}]}
@@ -136,7 +138,7 @@ def joins(port):
 
 
 def handles(port):
-    """B12, under a limit of handles: more partitions and then more connections than handles; those that are there go on."""
+    """B12: more partitions, then more connections, than file handles. Existing clients must keep working."""
     created(port, 'many', PARTITIONS)
     client = Client(port, timeout=PATIENCE_S)
     codes = {produce(client, 'many', simple([b'x']), partition=at)['error_code'] for at in range(PARTITIONS)}
@@ -160,7 +162,7 @@ def handles(port):
 
 
 def nonsense(port):
-    """B13, where nobody reads the log: each of many connections sends what is no request."""
+    """B13: many connections send garbage while the broker's stderr is blocked."""
     client = created(port, 'logged')
     for _ in range(NONSENSE):
         with socket.socket() as one:
@@ -177,7 +179,7 @@ def nonsense(port):
 
 
 def signals(port, process, names):
-    """B14: signals that are not the end."""
+    """B14: signals that must not stop the broker."""
     client = created(port, 'signalled')
     for name in names:
         process.send_signal(getattr(signal, name))
@@ -190,7 +192,7 @@ def signals(port, process, names):
 
 
 def unread(port):
-    """B8: fetches of all there is, by clients that do not read."""
+    """B8: clients fetch the whole log and never read the response."""
     filled(port)
     held = [Client(port, rcvbuf=4096) for _ in range(UNREAD)]
     for one in held:
@@ -200,7 +202,7 @@ def unread(port):
 
 
 def pinned(port):
-    """B9: members of ten bytes, each in a frame with an unknown tag of 20 MB. The figures are those two seconds after the last."""
+    """B9: ten-byte members, each in a frame with a 20 MB unknown tag. Measured two seconds after the last."""
     held = []
     for at in range(PINNED):
         held.append(one := coordinated(port, f'pinned-{at}'))
@@ -213,7 +215,7 @@ def pinned(port):
 
 
 def bombs(port):
-    """B10: requests whose small batches are large once they are decompressed."""
+    """B10: small batches that decompress to a large size."""
     client = created(port, 'bombs', BOMB_PARTITIONS)
     client.close()
     small = gzip.compress(record(None, bytes(BOMB_BYTES)), 6)
@@ -231,7 +233,7 @@ def bombs(port):
 
 
 def comes_back(port):
-    """B15: large answers, one after the other, that were read to the end; the memory two seconds after the last connection."""
+    """B15: a series of large responses, fully read. Memory is measured two seconds after the last connection."""
     filled(port)
     for _ in range(READERS):
         client = Client(port, timeout=PATIENCE_S)

@@ -1,6 +1,10 @@
 #!/usr/bin/env python3
-"""A well-behaved client: neighbour.py PORT. Produces a small record every 20 ms on a topic of its own, and on end of input prints as JSON
-how many it produced, the 99th percentile and the longest in milliseconds, and the errors."""
+"""The bystander: a well-behaved client that produces a small record to its own topic every 20 ms.
+
+  neighbour.py PORT
+
+When stdin closes, prints the count, the p99 and maximum latency in milliseconds, and the errors as JSON.
+"""
 import json
 import select
 import sys

@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
-"""Strangers and heavy users against a broker, with a well-behaved neighbour beside each.
+"""Runs hostile clients against a broker and measures the effect on a bystander.
 
   run.py EXECUTABLE DIR [--against fencepost|kafka] [--case NAME]
 
-EXECUTABLE knows `serve` (Fencepost's, or kafka.sh for Apache Kafka). Each case has a broker of its own, and prints a line of a table: resident
-memory before, its peak and its end, the most handles, and the 99th percentile and the longest of the neighbour's produces. A case fails
-where the broker ends, the neighbour is told of an error, or a figure is beyond the bound of the case.
-Kafka's figures are printed for comparison. The exit status is 1 when a case has failed. Source: issue 12, B6 to B15.
+EXECUTABLE is fencepost or kafka.sh. Each case gets a fresh broker and prints a table row: resident memory (initial, peak, final),
+peak file handles, and the bystander's p99 and maximum latency. A case fails if the broker dies, the bystander gets an error, or a
+figure exceeds its bound. Kafka's figures are for comparison only. Exits with 1 if a case fails.
 """
 import argparse
 import fcntl
@@ -27,14 +26,14 @@ sys.path.insert(0, str(HERE.parent))
 import cases  # noqa: E402
 from process import Node  # noqa: E402
 
-# A machine with other work on it writes a small record in less; the code before these bounds took 2 to 14 s.
+# Generous even for a busy machine. Without the broker's limits, a produce took 2 to 14 s.
 NEIGHBOUR_MAX_MS = 1_500
 LOOK_S, SETTLE_S, STOP_S = 0.05, 2, 20
 HANDLES_MAX, PIPE_BYTES = 1_024, 4_096
 # New groups start at once.
 NEW_GROUPS = 'group.initial.rebalance.delay.ms=0'
 SIGNALS = {'fencepost': ['SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'], 'kafka': ['SIGQUIT']}
-# Name, case, bound of the memory's growth in MB.
+# Name, case, maximum memory growth in MB.
 CASES = [
     ('B6 parked fetches', cases.parked, 400),
     ('B7 DescribeProducers', cases.describe_producers, 200),
@@ -57,7 +56,7 @@ def resident_mb(pid):
 
 
 class Watch(threading.Thread):
-    """Looks at the memory and the handles of a process again and again."""
+    """Samples the memory and file handles of a process."""
 
     def __init__(self, pid):
         super().__init__(daemon=True)
@@ -69,11 +68,11 @@ class Watch(threading.Thread):
                 self.peak_mb = max(self.peak_mb, resident_mb(self.pid))
                 self.handles = max(self.handles, len(os.listdir(f'/proc/{self.pid}/fd')))
             except (OSError, TypeError):
-                return  # The process is gone, which the case is told.
+                return  # The process has exited. The case reports that.
 
 
 class Neighbour:
-    """The well-behaved client, in a process of its own."""
+    """The bystander, in its own process."""
 
     def __init__(self, port):
         self.process = subprocess.Popen([sys.executable, '-B', HERE / 'neighbour.py', str(port)], stdin=subprocess.PIPE,
@@ -89,7 +88,7 @@ class Neighbour:
 
 
 def started(node, name):
-    """Starts the broker of a case; of one whose log nobody reads, the end of the pipe that nobody reads."""
+    """Starts the broker. If the case blocks stderr, returns the unread end of the pipe."""
     if name == 'B12 handles':
         node.command = ['bash', '-c', f'ulimit -n {HANDLES_MAX} && exec "$@"', 'bash', *node.command]
     if name != 'B13 log unread':
@@ -97,7 +96,7 @@ def started(node, name):
         return None
     reads, writes = os.pipe()
     fcntl.fcntl(writes, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
-    # Kafka fills a pipe before it serves: what it says at its start is read.
+    # Drain Kafka's startup output, which would fill the pipe before it is ready.
     threading.Thread(target=lambda: drain(reads, node), daemon=True).start()
     node.start(stderr=writes).conn.close()
     node.serving = True
@@ -115,7 +114,7 @@ def drain(reads, node):
 
 
 def judge(neighbour, grown_mb, bound_mb, node):
-    """What is wrong with the figures."""
+    """Checks the figures against their bounds."""
     if node.process.poll() is not None:
         return f'the process ended: {node.process.poll()}'
     if neighbour['errors']:
@@ -128,7 +127,7 @@ def judge(neighbour, grown_mb, bound_mb, node):
 
 
 def ended(node):
-    """Stops the broker; one that does not go is killed."""
+    """Stops the broker, and kills it if it does not exit."""
     node.process.send_signal(signal.SIGTERM)
     try:
         node.process.wait(STOP_S)
@@ -137,7 +136,7 @@ def ended(node):
 
 
 def run(options, name, case, bound_mb):
-    """The row of a case, and what is wrong or None."""
+    """Runs a case and returns its table row and its failure, if any."""
     node = Node(options.executable, f'{options.data}/{name.replace(" ", "-")}', NEW_GROUPS)
     unread, wrong, words, held = started(node, name), None, '', []
     pid = node.process.pid

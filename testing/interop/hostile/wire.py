@@ -1,4 +1,4 @@
-"""A small raw client: requests of every API and version, written from the schema of this tree, and record batches."""
+"""A small raw client that encodes record batches and, from the repository's schema, any request."""
 import pathlib
 import re
 import socket
@@ -112,7 +112,7 @@ FIXED = {'int8': '>b', 'int16': '>h', 'uint16': '>H', 'int32': '>i', 'uint32': '
 
 
 def write(fields, value, version, flexible, extra=()):
-    """value: dict by field name; what is missing is zero, empty or null where allowed. extra: (tag, bytes) at the end."""
+    """Encodes `value`, a dict by field name. Missing fields are zero, empty or null. `extra` adds (tag, bytes) fields."""
     out, tagged = [], []
     for field in fields:
         if not within(field.versions, version):

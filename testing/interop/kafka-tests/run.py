@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
-"""Apache Kafka's own integration tests, unmodified, against one broker process; compares what passed with the kept list.
+"""Runs Apache Kafka's unmodified integration tests on one broker and compares the results with the expected list.
 
   run.py --executable PATH --work DIR [--quick] [--methods REGEX] [--write] [CLASS…]
 
-The compiled tests come from the jars that Apache Kafka publishes (pom.xml), the adapter in `java` puts processes in the place of brokers in
-the JVM. Each class runs in a JVM of its own; CLASS is a name of `classes.tsv`, with or without its package, and all run where none is named.
-A test that is listed as passed and does not pass has one more try by itself, for many of these tests measure time; if it fails again the
-exit status is 1. A test that is listed as failing and passes is told. `--write` puts the outcomes into the list.
+The tests come from Kafka's published jars (pom.xml). The adapter in `java` replaces in-JVM brokers with processes. Each class runs
+in its own JVM. CLASS is a name from `classes.tsv`, with or without its package, and the default is all of them.
+
+Many tests are timing-sensitive, so an unexpected failure is retried alone. Exits with 1 if it fails again. Unexpected passes are
+reported. `--write` updates the list.
 """
 import argparse
 import collections
@@ -29,13 +30,13 @@ Outcome = collections.namedtuple('Outcome', 'verdict reason')
 
 
 def classes():
-    """The classes of the list: a name, and whether it is in the quick set."""
+    """Reads each class name and whether it is in the quick set."""
     rows = [line.split('\t') for line in (HERE / 'classes.tsv').read_text().splitlines()]
     return {row[0]: row[1:] == ['quick'] for row in rows}
 
 
 def chosen(names, quick):
-    """The classes to run, by their names or the ends of them."""
+    """Selects the classes to run by name or name suffix."""
     known = classes()
     if not names:
         return [name for name, is_quick in known.items() if is_quick or not quick]
@@ -49,19 +50,19 @@ def chosen(names, quick):
 
 
 def expected():
-    """The kept list."""
+    """Reads the expected results."""
     rows = [line.split('\t') for line in EXPECTED.read_text().splitlines()[1:]]
     return {Test(*row[:3]): Outcome(row[3], row[4]) for row in rows}
 
 
 def keep(listed):
-    """Writes the list."""
+    """Writes the expected results."""
     rows = ['\t'.join([*test, *outcome]) for test, outcome in sorted(listed.items())]
     EXPECTED.write_text('\n'.join(['class\tmethod\tcase\toutcome\treason', *rows]) + '\n')
 
 
 def prepare(work):
-    """Fetches the jars and compiles the adapter, where that has not been done for this source."""
+    """Fetches the jars and compiles the adapter, unless they are up to date."""
     source = ''.join(str(file.relative_to(HERE)) + '\n' + file.read_text() for file in sorted([HERE / 'pom.xml', *(HERE / 'java').rglob('*.java')]))
     mark, jars = work / 'source.txt', work / 'jars'
     if mark.exists() and mark.read_text() == source:
@@ -80,7 +81,7 @@ def prepare(work):
 
 
 def run(work, executable, name, methods):
-    """One class in a JVM of its own; what came of each test."""
+    """Runs one class in its own JVM and returns each test's result."""
     out, log = work / 'out' / (name + '.tsv'), work / 'logs' / (name + '.log')
     for folder in (out.parent, log.parent, work / 'tmp'):
         folder.mkdir(exist_ok=True)
@@ -90,7 +91,7 @@ def run(work, executable, name, methods):
         command = ['java', *JAVA, '-Djava.io.tmpdir=%s' % scratch, '-javaagent:%s' % (work / 'agent.jar'), '-Dfencepost.bin=%s' % executable,
                    '-Dfencepost.logs=%s' % (work / 'logs'), '-cp', path, 'org.fencepost.apache.Runner', out, log.with_suffix('.trace'), methods, name]
         try:
-            # Some tests write beside where they are started.
+            # Some tests write files relative to the working directory.
             subprocess.run(command, cwd=scratch, stdin=subprocess.DEVNULL, stdout=said, stderr=subprocess.STDOUT, timeout=CLASS_S, check=False)
         except subprocess.TimeoutExpired:
             print('%s: no end within %d s' % (name, CLASS_S), flush=True)
@@ -98,7 +99,7 @@ def run(work, executable, name, methods):
 
 
 def read(path):
-    """The lines of the runner. A case is the parameters, but for the time of the run, and which one of several alike."""
+    """Parses the runner's output. A case is identified by its parameters, without timestamps, and a counter for duplicates."""
     found, seen = {}, collections.Counter()
     for line in path.read_text(errors='replace').splitlines():
         fields = line.split('\t')
@@ -106,7 +107,7 @@ def read(path):
             continue
         case = re.sub(r'^\[\d+\] ', '', re.sub(r'^.*?Type=Raft-\w+, ', '', fields[2]))
         case = re.sub(r',BrokerListenerName=.*', '', case).replace(fields[1] + '()', '')
-        case = re.sub(r'(?<=Timestamp=)\d+', 'N', case)  # another in each run
+        case = re.sub(r'(?<=Timestamp=)\d+', 'N', case)  # differs in each run
         seen[fields[0], fields[1], case] += 1
         number = seen[fields[0], fields[1], case]
         found[Test(fields[0], fields[1], case + (' #%d' % number if number > 1 else ''))] = Outcome(fields[3], fields[5] if len(fields) > 5 else '')
@@ -114,7 +115,7 @@ def read(path):
 
 
 def examine(work, executable, name, methods, listed):
-    """Runs a class; a test that is listed as passed and has not passed has another try by itself."""
+    """Runs a class and retries each unexpected failure alone."""
     results = run(work, executable, name, methods)
     pattern = re.compile(methods)
     wanted = {test for test, outcome in listed.items() if test.type == name and outcome.verdict == 'pass' and pattern.search(test.method)}
@@ -127,7 +128,7 @@ def examine(work, executable, name, methods, listed):
 
 
 def one_class(arguments, name, listed):
-    """Runs a class and prints how it differs from the list; whether every test passed that is listed so."""
+    """Runs a class, prints the differences from the list, and returns whether all expected tests passed."""
     began = time.monotonic()
     results, wanted = examine(arguments.work, arguments.executable, name, arguments.methods, listed)
     count = collections.Counter(outcome.verdict for outcome in results.values())

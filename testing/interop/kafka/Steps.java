@@ -8,12 +8,12 @@ import java.util.Arrays;
 import java.util.List;
 import org.apache.kafka.common.utils.internals.Exit;
 
-/** Runs one of Kafka's tools once for each line of standard input, in one process: its arguments, what it prints, its exit status. */
+/** Runs a Kafka tool in one process, once per line of stdin, and prints the arguments, output and exit status. */
 final class Steps {
     private Steps() {
     }
 
-    /** The tool would end the process here. */
+    /** Thrown where the tool would exit the process. */
     private static final class Ended extends RuntimeException {
         private static final long serialVersionUID = 1;
         private final int status;

@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
-"""The Python worker that is killed, and what goes round it.
+"""The Python programs of the crash test.
 
   crash.py fill   --client C --bootstrap B --source T --target T --first N --count N
   crash.py work   --client C --bootstrap B --source T --target T --group G --txn ID [--instance ID]
   crash.py verify --client C --bootstrap B --source T --target T --group G
 
-`fill` adds numbered records to the source. `work` copies until the end of the source is reached, in transactions that carry the
-consumer's offsets, and says after each commit how many records this process has committed; any error ends it with status 1, and the
-next worker goes on from what was committed. `verify` compares what a read_committed reader sees with the source.
+`fill` adds numbered records to the source. `work`, which gets killed, copies the source in transactions that include the consumer's
+offsets, and prints its record count after each commit. It exits with 1 on any error, and the next worker resumes from the committed
+offsets. `verify` compares the read_committed output with the source.
 """
 import argparse
 import asyncio
@@ -20,9 +20,9 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'conformanc
 import python_eos as eos  # noqa: E402
 
 BATCH = 5
-WORK_S = 0.005  # the length of a transaction, so that a kill finds one open more often than not
+WORK_S = 0.005  # long enough that most kills interrupt an open transaction
 SESSION_MS = 6000
-CALL_S = 10  # librdkafka can wait for a long time after its broker was gone; the next worker is quicker
+CALL_S = 10  # librdkafka can stall after a broker outage; starting a new worker is faster
 
 
 async def fill(client, args):
@@ -40,7 +40,7 @@ class ConfluentWorker:
 
     def __init__(self, client, args):
         self.args = args
-        # With the default, librdkafka 2.16 throws away its handle of the coordinator when the only broker is gone, and can wait for it for ever.
+        # By default, librdkafka 2.16 drops its coordinator handle when the only broker is down, and may then wait forever.
         client.conf['metadata.recovery.strategy'] = 'none'
         settings = {**client.conf, 'group.id': args.group, 'enable.auto.commit': False, 'auto.offset.reset': 'earliest',
                     'isolation.level': 'read_committed', 'session.timeout.ms': SESSION_MS, 'heartbeat.interval.ms': 1000}

@@ -1,4 +1,4 @@
-"""The broker that a suite runs on: Fencepost, or Apache Kafka behind the same command line."""
+"""The broker for a suite: Fencepost, or Apache Kafka through kafka.sh."""
 import contextlib
 import pathlib
 import shutil

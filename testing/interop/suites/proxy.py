@@ -1,7 +1,7 @@
-"""The part of toxiproxy's HTTP interface that sarama's functional tests use, in front of one broker.
+"""The subset of toxiproxy's HTTP API that sarama's functional tests use.
 
-Five TCP proxies named kafka1 to kafka5 lead to the same broker. One can be closed and opened again (`enabled`), and be given two
-kinds of trouble: `latency`, which delays what comes from the broker, and `reset_peer`, which resets every connection.
+Five TCP proxies, kafka1 to kafka5, forward to the same broker. Each can be disabled and enabled, and supports two faults: `latency`
+delays responses, and `reset_peer` resets every connection.
 """
 import asyncio
 import contextlib
@@ -15,24 +15,24 @@ RESET = struct.pack('ii', 1, 0)
 
 
 class Proxy:
-    """One listening port that leads to the broker."""
+    """One listening port that forwards to the broker."""
 
     def __init__(self, name, port, upstream):
         self.name, self.port, self.upstream = name, port, upstream
         self.server, self.toxics, self.writers = None, [], set()
 
     def shown(self):
-        """The proxy as toxiproxy writes it."""
+        """Describes the proxy in toxiproxy's format."""
         return {'name': self.name, 'listen': '127.0.0.1:%d' % self.port, 'upstream': '%s:%d' % self.upstream,
                 'enabled': self.server is not None, 'toxics': self.toxics}
 
     async def enable(self):
-        """Listens, where it does not already."""
+        """Starts listening if necessary."""
         if self.server is None:
             self.server = await asyncio.start_server(self.accept, '127.0.0.1', self.port)
 
     async def disable(self):
-        """Stops listening and closes what is connected."""
+        """Stops listening and closes all connections."""
         if self.server is not None:
             self.server.close()
             self.server = None
@@ -47,11 +47,11 @@ class Proxy:
             writer.transport.abort()
 
     def delay(self):
-        """Seconds that an answer is held back."""
+        """The response delay in seconds."""
         return sum(t['attributes'].get('latency', 0) for t in self.toxics if t['type'] == 'latency') / 1000
 
     async def accept(self, reader, writer):
-        """Carries bytes both ways until one side ends."""
+        """Forwards bytes both ways until one side closes."""
         try:
             up_reader, up_writer = await asyncio.open_connection(*self.upstream)
         except OSError:
@@ -63,13 +63,13 @@ class Proxy:
         try:
             await asyncio.gather(self.carry(reader, up_writer, lambda: 0), self.carry(up_reader, writer, self.delay))
         except asyncio.CancelledError:
-            # The whole proxy ends.
+            # The proxy is shutting down.
             pass
         finally:
             self.writers -= {writer, up_writer}
 
     async def carry(self, reader, writer, delay):
-        """One direction; a chunk leaves `delay` after it came, whatever is on its way before it."""
+        """Forwards one direction. Each chunk is sent `delay` after it arrived, so delays do not accumulate."""
         clock = asyncio.get_running_loop().time
         chunks = asyncio.Queue(maxsize=64)
 
@@ -115,7 +115,7 @@ class Toxiproxy:
         self.thread.join(10)
 
     async def serve(self, ready):
-        """Opens every port and answers until it is over."""
+        """Opens all ports and serves until stopped."""
         self.loop, self.over = asyncio.get_running_loop(), asyncio.Event()
         for proxy in self.proxies.values():
             await proxy.enable()
@@ -143,7 +143,7 @@ class Toxiproxy:
         writer.close()
 
     async def act(self, method, path, body):
-        """What a request asks for; returns a status and what to tell."""
+        """Executes a request and returns the status and body."""
         parts = path.strip('/').split('/')
         if (method, parts) == ('POST', ['reset']):
             for proxy in self.proxies.values():

@@ -1,4 +1,4 @@
-"""The kept lists of what passed, and the section about them in docs/clients.md."""
+"""The lists of passing tests, and their section in docs/clients.md."""
 import fnmatch
 import pathlib
 
@@ -8,12 +8,12 @@ BEGIN, END = '<!-- suites: begin -->', '<!-- suites: end -->'
 
 
 def path(suite, program):
-    """Where a list is kept."""
+    """Returns the path of a list."""
     return HERE / ('%s.%s.txt' % (suite, program))
 
 
 def kept(suite, program):
-    """The names in a list; none where there is no list yet."""
+    """Returns the names in a list, or none if it does not exist."""
     file = path(suite, program)
     return set(file.read_text().split()) if file.exists() else set()
 
@@ -24,12 +24,12 @@ def keep(suite, program, passed):
 
 
 def explained():
-    """The lines of differences.txt: a suite, a pattern of names, and why such tests pass only on Apache Kafka, or on neither."""
+    """Reads differences.txt: a suite, a name pattern, and why those tests fail on Fencepost or on both brokers."""
     return [line.split(None, 2) for line in (HERE / 'differences.txt').read_text().splitlines()]
 
 
 def reason(suite, name):
-    """Why a test does not pass, where that is known beforehand. One that brings its own broker has no reason not to."""
+    """Returns the known reason why a test fails. Local and mock tests are always expected to pass."""
     if name.endswith(('_local', '_mock')):
         return None
     return next((why for of, pattern, why in explained() if of == suite and fnmatch.fnmatchcase(name, pattern)), None)

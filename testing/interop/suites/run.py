@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
-"""Other people's tests against one broker: those of franz-go, sarama and librdkafka.
+"""Runs the test suites of franz-go, sarama and librdkafka against one broker.
 
   run.py --against fencepost|kafka --executable PATH --work DIR [--write] [--only TEST…] [SUITE…]
 
-Fetches the pinned sources, builds them, and runs each suite on a new broker with settings that are the same for both programs. What
-passed is compared with the kept list SUITE.PROGRAM.txt; a test that did not pass runs up to twice more by itself before it counts as
-failed, for many of these tests measure time. `--write` writes the list instead, with `--only` into the one there is. `--document`
-writes the section of docs/clients.md from the kept lists, and runs nothing. The exit status is 1 when a listed test has not passed.
+Fetches and builds the pinned sources, and runs each suite on a fresh broker, with the same settings for Fencepost and Kafka. Exits
+with 1 if a test listed in SUITE.PROGRAM.txt does not pass. Many tests are timing-sensitive, so a failure is retried alone up to
+twice.
+
+`--write` rewrites the list, or updates it when combined with `--only`. `--document` only regenerates the section of docs/clients.md
+from the lists.
 """
 import argparse
 import pathlib
@@ -23,7 +25,7 @@ TRIES_ALONE = 2
 
 
 def examine(suite, wanted, only):
-    """Runs a suite; what failed, and what was wanted and is missing, has another try by itself."""
+    """Runs a suite and retries each failed or missing test alone."""
     results = suite.run(only)
     for _ in range(TRIES_ALONE):
         failed = {n for n, r in results.items() if r == 'fail'} | {n for n in wanted if results.get(n) != 'pass'}
@@ -35,7 +37,7 @@ def examine(suite, wanted, only):
 
 
 def one_suite(name, arguments):
-    """One suite on brokers of its own; whether it was as wanted."""
+    """Runs one suite on its own brokers and returns whether the results were as expected."""
     began = time.monotonic()
     scratch = arguments.work / ('%s.%s' % (name, arguments.against))
     shutil.rmtree(scratch, ignore_errors=True)

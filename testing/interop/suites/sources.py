@@ -1,4 +1,4 @@
-"""The pinned sources of the suites: fetched by the package clients, unpacked below the build directory, made fit for one broker."""
+"""Fetches the pinned suites with their package managers into the build directory and adapts them to one broker."""
 import json
 import os
 import pathlib
@@ -9,9 +9,9 @@ import tarfile
 
 FRANZ_GO = 'github.com/twmb/franz-go@v1.22.3'
 SARAMA = 'github.com/IBM/sarama@v1.61.1'
-# The makers' package for Node.js holds the C library whole, with its tests.
+# Confluent's Node.js package contains the whole C library, including its tests.
 LIBRDKAFKA, LIBRDKAFKA_IN = '@confluentinc/kafka-javascript@1.10.1', 'package/deps/librdkafka/'
-# What is changed: a file, what it says, what it is to say. Topics get one replica, for there is one broker.
+# Edits that set the replication factor to 1: file, old text, new text.
 EDITS = {
     'sarama': ('functional_test.go', r'ReplicationFactor: 3,', 'ReplicationFactor: 1,'),
     'librdkafka': ('tests/test.c', r'rd_kafka_NewTopic_new\(topicname, partition_cnt, replication_factor,',
@@ -19,12 +19,12 @@ EDITS = {
 }
 BUILD_S = 3600
 KAFKA = pathlib.Path(__file__).resolve().parents[1] / 'kafka.sh'
-# Debian: rapidjson-dev. Without it librdkafka leaves some tests out, those of transactions among them.
+# Debian package rapidjson-dev. Without it librdkafka omits some tests, including those for transactions.
 RAPIDJSON = pathlib.Path('/usr/include/rapidjson/schema.h')
 
 
 def run(command, folder, **environment):
-    """Runs a command to its end; its output goes to build.log beside the sources, and is shown when it fails."""
+    """Runs a command, logging to build.log next to the sources. Shows the output on failure."""
     log = folder / 'build.log'
     with open(log, 'ab') as out:
         done = subprocess.run(command, cwd=folder, stdin=subprocess.DEVNULL, stdout=out, stderr=out, timeout=BUILD_S,
@@ -34,7 +34,7 @@ def run(command, folder, **environment):
 
 
 def edit(name, folder):
-    """The change for one replica; it must find its place, or the pinned version is not what it was."""
+    """Applies the edits. Fails if the old text is missing, which means that the pinned source has changed."""
     file, pattern, text = EDITS[name]
     said, found = re.subn(pattern, text, (folder / file).read_text())
     assert found, '%s: nothing like %s in %s' % (name, pattern, file)
@@ -42,7 +42,7 @@ def edit(name, folder):
 
 
 def unpacked(work, name, what, unpack):
-    """The folder of a suite, made anew when another version is wanted; the mark is written last."""
+    """Returns a suite's directory, recreating it if the version changed. The version stamp is written last."""
     folder = work / name
     mark = folder / 'ready.txt'
     if not mark.exists() or mark.read_text() != what:
@@ -57,7 +57,7 @@ def unpacked(work, name, what, unpack):
 
 
 def go_module(module):
-    """Copies a module out of the module cache, where nothing may be written."""
+    """Copies a module out of the read-only module cache."""
     def unpack(folder):
         told = subprocess.run(['go', 'mod', 'download', '-json', module], stdout=subprocess.PIPE, check=True, cwd=folder).stdout
         shutil.copytree(json.loads(told)['Dir'], folder, dirs_exist_ok=True)
@@ -66,7 +66,7 @@ def go_module(module):
 
 
 def npm_package(folder):
-    """Takes librdkafka out of the package."""
+    """Extracts librdkafka from the package."""
     subprocess.run(['npm', 'pack', '--silent', LIBRDKAFKA], stdout=subprocess.DEVNULL, check=True, cwd=folder)
     archive = next(folder.glob('*.tgz'))
     with tarfile.open(archive) as tar:
@@ -89,7 +89,7 @@ def build(name, folder):
         run(['./configure'], folder)
         run(['make', '-j2', 'libs'], folder)
         run(['make', '-C', 'tests', '-j2', 'build'], folder)
-        # Peers in Java, of which some tests make use.
+        # Some tests use these Java clients.
         run(['javac', '-cp', kafka_jars(), *map(str, (folder / 'tests/java').glob('*.java'))], folder)
 
 
@@ -114,7 +114,7 @@ def librdkafka(work):
 
 
 def go_tests(folder, files, body=''):
-    """Names of the tests of Go files whose body has a match for a pattern."""
+    """Returns the names of the Go tests whose body matches a pattern."""
     names = []
     for path in sorted(pathlib.Path(folder).glob(files)):
         for test in re.finditer(r'^func (Test\w+)\(.*?^}', path.read_text(), re.M | re.S):

@@ -1,4 +1,4 @@
-"""How each suite is run, and what its output says. A result is pass, fail or skip, by the name of the test."""
+"""Runs each suite and parses its output into pass, fail or skip per test."""
 import concurrent.futures
 import os
 import pathlib
@@ -11,21 +11,21 @@ import report
 import sources
 
 KAFKA = pathlib.Path(__file__).resolve().parents[1] / 'kafka.sh'
-# franz-go's tests run beside one another; the whole of them, and one by itself.
+# Time limits for franz-go's whole parallel run and for a single test.
 FRANZ_GO_S, ONE_S = 2400, 900
 SARAMA_S, LIBRDKAFKA_S = 2400, 1200
-# Processes of librdkafka's tests beside one another.
+# The number of parallel librdkafka test processes.
 JOBS = 4
 GO_RESULT = re.compile(r'^\s*--- (PASS|FAIL|SKIP): (\S+) \(', re.M)
 GO_WORDS = {'PASS': 'pass', 'FAIL': 'fail', 'SKIP': 'skip'}
 COLOUR = re.compile(r'\x1b\[[0-9;]*m')
-# What librdkafka's runner says of a test at its end.
+# The result line of librdkafka's test runner.
 C_RESULT = re.compile(r'= Test (\d{4}_\w+) (PASSED|FAILED|SKIPPED) |^\| *(\d{4}_\w+) +\| +(\w+) \|', re.M)
 C_WORDS = {'PASSED': 'pass', 'SKIPPED': 'skip'}
 
 
 def output(command, folder, log, limit, **environment):
-    """Runs a command in a process group of its own and returns what it printed; past the limit the group is killed."""
+    """Runs a command in its own process group and returns its output. Kills the group at the time limit."""
     with open(log, 'wb') as out:
         process = subprocess.Popen(command, cwd=folder, stdin=subprocess.DEVNULL, stdout=out, stderr=subprocess.STDOUT,
                                    env=dict(os.environ, **environment), start_new_session=True)
@@ -38,7 +38,7 @@ def output(command, folder, log, limit, **environment):
 
 
 def go_results(names, said):
-    """What `go test -v` said; a test that was to run and has no result of its own has failed."""
+    """Parses `go test -v` output. An expected test without a result counts as failed."""
     results = dict.fromkeys(names, 'fail')
     results.update((name, GO_WORDS[word]) for word, name in GO_RESULT.findall(said))
     return results
@@ -56,24 +56,24 @@ class Suite:
 
 
 class FranzGo(Suite):
-    """franz-go's kgo tests that talk to a broker, in one process: they run beside one another."""
+    """franz-go's kgo tests that use a broker. They run in parallel in one process."""
 
     name, version = 'franz-go', sources.FRANZ_GO
     fetch = staticmethod(sources.franz_go)
-    # What franz-go's own runs against Kafka set.
+    # The settings that franz-go uses for its own runs against Kafka.
     settings = {'group_share_delivery_count_limit': '10', 'share_coordinator_state_topic_num_partitions': '5'}
 
     def known(self):
-        """The tests that use a broker: the helpers that every one of them begins with."""
+        """Finds the tests that use a broker by the helpers they call."""
         return sources.go_tests(self.folder / 'pkg/kgo', '*_test.go', r'\b(newTestClient|adm|testClientOpts|tmpTopic\w*)\(')
 
     def run(self, only):
-        """All of them."""
+        """Runs the whole suite."""
         names = [n for n in self.known() if not only or n in {o.split('/')[0] for o in only}]
         return self.process(names, 'all', FRANZ_GO_S)
 
     def alone(self, names):
-        """Each by itself; a part of a test with the test it is part of."""
+        """Runs each test alone. A subtest runs with its parent."""
         results = {}
         for name in sorted({n.split('/')[0] for n in names}):
             results.update(self.process([name], name, ONE_S))
@@ -90,33 +90,33 @@ class FranzGo(Suite):
 
 
 class Sarama(Suite):
-    """sarama's functional tests, one after the other in one process; what a panic took along, each in its own."""
+    """sarama's functional tests, run sequentially in one process. Tests lost to a panic are rerun separately."""
 
     name, version = 'sarama', sources.SARAMA
     fetch = staticmethod(sources.sarama)
-    # The tests know these ports, and where the proxy's HTTP interface is from their environment.
+    # The broker ports are fixed in the tests. The proxy's HTTP address comes from the environment.
     first, http = 29091, 29090
     # The newest version that these tests know.
     kafka = '4.3.1'
 
     def known(self):
-        """The tests of the files named so."""
+        """Lists the tests in the functional test files."""
         return sources.go_tests(self.folder, 'functional_*_test.go')
 
     def run(self, only):
-        """All of them."""
+        """Runs the whole suite."""
         names = sorted(n for n in self.known() if not only or n in only)
         results = self.processes(['|'.join(names)], SARAMA_S)
         unheard = [n for n in names if n not in results]
         return dict(results, **self.alone(unheard)) if unheard else results
 
     def alone(self, names):
-        """Each by itself; a part of a test with the test it is part of."""
+        """Runs each test alone. A subtest runs with its parent."""
         names = sorted({n.split('/')[0] for n in names})
         return dict(dict.fromkeys(names, 'fail'), **self.processes(names, ONE_S))
 
     def processes(self, patterns, limit):
-        """One process after the other on a new broker."""
+        """Runs the processes sequentially on a fresh broker."""
         results = {}
         advertised = 'PLAINTEXT://127.0.0.1:%d' % self.first
         with self.program.serve(advertised_listeners=advertised, auto_create_topics_enable='false') as port:
@@ -130,15 +130,15 @@ class Sarama(Suite):
 
 
 class Librdkafka(Suite):
-    """librdkafka's tests, whole (not `-Q`), each number in a process of its own, some beside one another."""
+    """librdkafka's tests in full mode (no `-Q`), with one process per test number and several in parallel."""
 
     name, version = 'librdkafka', 'librdkafka 2.15.1 of ' + sources.LIBRDKAFKA
     fetch = staticmethod(sources.librdkafka)
-    # The tests' scenarios, by what they need of a broker. All are for one that waits for the members of a new group.
+    # The broker setting for each test scenario. All scenarios assume an initial rebalance delay.
     scenarios = {'default': 'true', 'noautocreate': 'false'}
 
     def tests(self):
-        """The tests that are not for runs by hand, each with the scenarios it is for."""
+        """Lists the non-manual tests with their scenarios."""
         told = {}
         for entry in re.split(r'^    _TEST\(', (self.folder / 'tests/test.c').read_text(), flags=re.M)[1:]:
             if 'TEST_F_MANUAL' not in entry:
@@ -147,19 +147,19 @@ class Librdkafka(Suite):
         return told
 
     def known(self):
-        """Names are known only to the runner; those that failed are tried again in any case."""
+        """Only the runner knows the names. Failed tests are retried regardless."""
         return []
 
     def run(self, only):
-        """All of them, the ones for another scenario on a broker of their own."""
+        """Runs the whole suite, with a separate broker per scenario."""
         return self.pass_over({n[:4] for n in only or self.tests()}, JOBS)
 
     def alone(self, names):
-        """Each by itself."""
+        """Runs each test alone."""
         return self.pass_over({n[:4] for n in names}, 1)
 
     def pass_over(self, numbers, jobs):
-        """One run of some numbers, in each scenario that they have."""
+        """Runs the given test numbers once in each of their scenarios."""
         results = {}
         for scenario, create in self.scenarios.items():
             mine = sorted(numbers & {name[:4] for name, where in self.tests().items() if scenario in where})
@@ -173,7 +173,7 @@ class Librdkafka(Suite):
         return results
 
     def environment(self, scenario, port):
-        """Where the broker is, and a place with the names of Kafka's tools."""
+        """Provides the broker address and a directory of wrappers for Kafka's tools."""
         tools = self.scratch / 'kafka' / 'bin'
         tools.mkdir(parents=True, exist_ok=True)
         topics, run_class = tools / 'kafka-topics.sh', tools / 'kafka-run-class.sh'
@@ -187,8 +187,8 @@ class Librdkafka(Suite):
                 'TEST_KAFKA_VERSION': '4.4.0', 'LD_LIBRARY_PATH': '../src:../src-cpp'}
 
     def process(self, number, scenario, environment):
-        """The tests of one number; without a word about them they have failed."""
-        # Where a test has nothing to talk to, only those of its number that need no broker.
+        """Runs the tests of one number. No result counts as a failure."""
+        # If Fencepost lacks the feature, run only this number's tests that need no broker.
         local = self.program.name == 'fencepost' and any(
             (report.reason(self.name, name) or '').startswith('share groups') for name in self.tests() if name.startswith(number))
         command = ['./test-runner', '-p1', '-s', scenario, *(['-l'] if local else [])]

@@ -1,4 +1,4 @@
-"""Clients that go on while the broker is swapped under them."""
+"""Clients that keep running while the broker is swapped."""
 import random
 import threading
 import time
@@ -10,18 +10,18 @@ PATIENCE_S = 120
 LOAD_WRITERS, LOAD_PARTITIONS, STEADY_PARTITIONS = 2, 3, 2
 GROUP = 'pipeline'
 OFFSETS_S = 10
-# A stopping Kafka says for a moment that there are no brokers. librdkafka drops its only one then, and a consumer whose offset is being
-# validated may wait for it for ever.
+# During shutdown Kafka briefly reports no brokers. librdkafka then drops its only one, and a consumer that is validating its offset
+# may wait forever.
 STALLED_S = 5
 NOT_YET = {'NOT_LEADER_OR_FOLLOWER', 'UNKNOWN_TOPIC_OR_PARTITION', 'COORDINATOR_LOAD_IN_PROGRESS', 'COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR',
            'LEADER_NOT_AVAILABLE', 'REQUEST_TIMED_OUT'}
-# With its other recovery strategy librdkafka's send_offsets_to_transaction waits for the dropped broker until the next one is gone, too.
+# With the default recovery strategy, send_offsets_to_transaction waits for the dropped broker until the next one stops too.
 QUIET = {'log_level': 0, 'socket.keepalive.enable': True, 'reconnect.backoff.max.ms': 500, 'topic.metadata.refresh.interval.ms': 2000,
          'metadata.recovery.strategy': 'none'}
 
 
 class Gate:
-    """What decides a transaction goes through here. While it is shut nothing is being decided, and transactions stay open."""
+    """Guards every call that ends a transaction. While the gate is shut, transactions stay open."""
 
     def __init__(self):
         self.condition, self.is_open, self.inside = threading.Condition(), True, 0
@@ -48,7 +48,7 @@ class Gate:
 
 
 class LoadWriter:
-    """Transactions all the time. `outcome` says of each what it must have come to; None where nobody can know."""
+    """Runs transactions continuously. `outcome` has the expected result of each, or None if it is unknown."""
 
     def __init__(self, bootstrap, name, seed, stop, gate):
         self.conf = {**QUIET, 'bootstrap.servers': bootstrap, 'transactional.id': name, 'transaction.timeout.ms': 300000,
@@ -109,14 +109,14 @@ class LoadWriter:
             except KafkaException:
                 pass
         else:
-            # Whether the end has reached the broker is not known here; the next instance sees to it that it is decided.
+            # The EndTxn may or may not have reached the broker. The next instance forces a decision.
             self.outcome[number] = None if ending else False
         self.producer = None
 
 
 class SteadyWriter:
-    """Numbered records with idempotence alone, by a raw client: one producer id from the first swap to the last, and a batch whose
-    answer was lost is sent again as it was."""
+    """A raw idempotent producer of numbered records. It keeps one producer id across all swaps and resends unacknowledged batches
+    unchanged."""
 
     def __init__(self, bootstrap, seed, stop):
         self.port, self.random, self.stop = int(bootstrap.rpartition(':')[2]), random.Random(seed), stop
@@ -135,7 +135,7 @@ class SteadyWriter:
             time.sleep(0.004)
 
     def insist(self, call):
-        """Calls until there is an answer of a broker that is at work."""
+        """Retries until a ready broker responds."""
         deadline = time.time() + PATIENCE_S
         while True:
             try:
@@ -153,7 +153,7 @@ class SteadyWriter:
 
 
 class Pipeline:
-    """Copies `steady` to `copy` in transactions that carry the group's offsets; begins anew after every error, and when nothing comes any more."""
+    """Copies `steady` to `copy` in transactions with the group's offsets. Restarts after an error or a stall."""
 
     def __init__(self, bootstrap, stop, gate):
         self.bootstrap, self.stop, self.gate, self.commits, self.workers = bootstrap, stop, gate, 0, 0
@@ -200,7 +200,7 @@ class Pipeline:
         return message.error()
 
     def is_done(self):
-        """After the last record of `steady` it goes on until the group is at its end."""
+        """Whether `steady` has ended and the group has consumed all of it."""
         if self.end is None:
             return self.stop.is_set()
         if self.looker is None:
@@ -213,7 +213,7 @@ class Pipeline:
 
 
 class Clients:
-    """All of them, each in its thread."""
+    """All clients, each on its own thread."""
 
     def __init__(self, bootstrap, random_):
         self.stop_writing, self.stop_copying = threading.Event(), threading.Event()
@@ -238,7 +238,7 @@ class Clients:
         assert not self.failures, self.failures
 
     def finish(self):
-        """Lets everyone come to an end, the pipeline at the end of its source."""
+        """Stops the clients, letting the pipeline reach the end of its source."""
         self.stop_writing.set()
         for thread in self.threads[:-1]:
             thread.join(2 * PATIENCE_S)
@@ -252,8 +252,7 @@ class Clients:
         self.check()
 
     def hold(self, probe):
-        """Leaves no transaction whose outcome is written and whose markers are not: Kafka 4.4 may forget those when it is stopped or
-        started in that moment. They all stay open instead."""
+        """Keeps transactions open and waits until none is completing, because Kafka 4.4 may lose owed markers at shutdown or startup."""
         self.gate.shut()
         deadline = time.time() + PATIENCE_S
         while (found := probe.list_txns(states=['PrepareCommit', 'PrepareAbort'])) != ('NONE', []):

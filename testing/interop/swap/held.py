@@ -1,4 +1,4 @@
-"""Transactions that are open over a swap, by a client whose every field is in our hands."""
+"""Transactions that a raw client keeps open across a swap."""
 import time
 
 import kprobe as k
@@ -6,13 +6,13 @@ import kprobe as k
 TOPIC, GROUP = 'held', 'held-group'
 PARTITIONS = (0, 1)
 TIMEOUT_MS = 600_000
-# What a program that has just started may need until its coordinators are loaded.
+# How long a freshly started broker may take to load its coordinators.
 ANSWER_S = 60
 STALE = {'INVALID_PRODUCER_EPOCH', 'PRODUCER_FENCED'}
 
 
 class Outcome:
-    """What a transaction came to; one that nobody ended was aborted."""
+    """A transaction's result. One that was never ended counts as aborted."""
     committed = False
 
 
@@ -46,7 +46,7 @@ class Txn:
         return p.produce(TOPIC, batch, partition, txn_id=self.name, version=12 if self.version == 2 else 9)
 
     def send_again(self, p, partition):
-        """The last batch a second time: it is known, and answered as the first time."""
+        """Resends the last batch, which must get the same response as before."""
         batch, base = self.last[partition]
         end = p.hw(TOPIC, partition)
         answer = self.produce(p, partition, batch)
@@ -67,18 +67,18 @@ class Txn:
         if self.version == 2:
             assert (id_, epoch) == (self.id, self.epoch + 1), (self.name, id_, epoch, self.epoch)
             self.epoch, self.sequences = epoch, {}
-        # The answer comes before the markers are written.
+        # The response precedes the markers.
         state = p.wait_txn(self.name, ('CompleteCommit', 'CompleteAbort'), ANSWER_S)
         assert state['state'] == ('CompleteCommit' if commit else 'CompleteAbort') and not state['partitions'], state
         self.outcome.committed, self.outcome = commit, Outcome()
 
 
 class Held:
-    """Two transactions that go on after each swap, and one that is fenced then."""
+    """Two transactions that continue after each swap, and one that is fenced instead."""
 
     def __init__(self, random):
         self.random = random
-        # Everything that was sent, in order for each partition, with what became of it.
+        # Everything sent to each partition, in order, with its outcome.
         self.sent = {partition: [] for partition in PARTITIONS}
         self.goes_on = [Txn('held-1', 1, self.sent), Txn('held-2', 2, self.sent)]
         self.fenced = Txn('held-fenced', 2, self.sent)
@@ -95,7 +95,7 @@ class Held:
             txn.offsets(p, swap + 1)
 
     def view(self, p):
-        """What a client is told of all of this."""
+        """Returns the state that a client can see."""
         partitions = {n: (p.list_offset(TOPIC, k.EARLIEST, n), p.list_offset(TOPIC, k.LATEST, n), p.lso(TOPIC, n),
                           p.describe_producers(TOPIC, n)) for n in PARTITIONS}
         transactions = [p.describe_txn(txn.name) for txn in [*self.goes_on, self.fenced]]
@@ -104,7 +104,7 @@ class Held:
         return partitions, transactions, offsets
 
     def until_view(self, node, before):
-        """Waits until the program that has been started tells the same; answers how many seconds that took."""
+        """Waits until the new broker shows the same state, and returns the seconds taken."""
         began, now = time.time(), None
         while time.time() < began + ANSWER_S:
             try:
@@ -135,7 +135,7 @@ class Held:
         self.said = ', '.join(outcomes)
 
     def fence(self, p):
-        """The next instance of the third producer: the old one's transaction aborts, and it may not go on."""
+        """Starts a new instance of the third producer, which must abort and fence the old one."""
         txn, old = self.fenced, (self.fenced.id, self.fenced.epoch)
         late = k.batch([b'too late'], *old, txn.sequences[0], transactional=True)
         txn.init(p)
@@ -146,7 +146,7 @@ class Held:
         self.counts[2] += 1
 
     def settled(self, p):
-        """Nothing is open any more: the stable offset is at the end, the offsets are known."""
+        """Checks that nothing is open: the last stable offset is at the log end and the group's offsets are stable."""
         deadline = time.time() + ANSWER_S
         while any(p.lso(TOPIC, n) != p.hw(TOPIC, n) for n in PARTITIONS):
             assert time.time() < deadline, 'the last stable offset stands still'
@@ -162,7 +162,7 @@ class Held:
             time.sleep(0.02)
 
     def committed(self):
-        """What must be read of each partition, in order."""
+        """The expected values of each partition, in order."""
         return {n: [value for value, outcome in sent if outcome.committed] for n, sent in self.sent.items()}
 
     def summary(self):

@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""What Fencepost keeps on the disk beyond Kafka's formats, and Kafka between two starts of it.
+"""Checks that Kafka tolerates Fencepost's extensions to the disk formats.
 
   own.py --fencepost EXECUTABLE --data DIR
 
-Fencepost writes windows of producers beside snapshots (`.window`), and at level 0 of `transaction.version` the last epoch of an InitProducerId in a
-value of the flexible form. After a restart of its own it knows a batch that is five back, and a retry of InitProducerId, again. Then Kafka starts on
-the directory: it reads everything else, and knows neither. After Kafka's clean stop Fencepost knows what Kafka knew, and takes no window for
-another state's. The exit status is 1 when something is otherwise.
+Fencepost writes `.window` files and, at `transaction.version` 0, stores the last epoch in a flexible record. After a restart it must
+recognize a retry of the fifth newest batch and of InitProducerId. Kafka then starts on the directory, reads everything else and
+recognizes neither. After Kafka's clean shutdown, Fencepost must have the same state as Kafka and ignore stale windows. Exits with 1
+on failure.
 """
 import argparse
 import pathlib
@@ -23,7 +23,7 @@ BATCHES = 5
 
 
 class Wrong(Exception):
-    """A program said something else than wanted."""
+    """A broker gave an unexpected response."""
 
 
 def wanted(what, found, expected):
@@ -39,7 +39,7 @@ class Producer:
         wanted('an idempotent producer', error, 'NONE')
 
     def send(self, probe, sequence):
-        """Error and base offset."""
+        """Returns the error and the base offset."""
         batch = k.batch([b'%d' % sequence], self.id, self.epoch, sequence)
         return probe.produce(TOPIC, batch)[:2]
 

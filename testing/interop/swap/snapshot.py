@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Kafka starts from a snapshot of Fencepost's metadata, and from nothing else.
+"""Checks that Kafka can start from a Fencepost metadata snapshot alone.
 
   snapshot.py --fencepost EXECUTABLE --data DIR
 
-Fencepost makes topics with settings and partitions, deletes one, and writes snapshots of its metadata. After its stop the metadata log is taken away:
-what is left in the directory of the metadata is the newest snapshot. Kafka has to start on it and know each topic by its name, its id, its partitions
-and its settings, and serve the records. The exit status is 1 when something is otherwise.
+Fencepost creates and configures topics, deletes one, and writes snapshots. After shutdown the metadata log is deleted, leaving the
+newest snapshot. Kafka must start from it, know each topic's name, id, partitions and settings, and serve the records. Exits with 1
+on failure.
 """
 import argparse
 import pathlib
@@ -25,7 +25,7 @@ PATIENCE_S = 30
 
 
 def snapshots(node):
-    """The snapshots by the offset at which they end; that of the formatting ends at 0."""
+    """Returns the snapshots by end offset. The bootstrap snapshot ends at 0."""
     files = (node.logs / '__cluster_metadata-0').glob('*.checkpoint')
     return {int(path.name.partition('-')[0]): path for path in files if not path.name.startswith('0' * 20)}
 
@@ -42,7 +42,7 @@ def fill(node):
     assert probe.create_topic('passing', 1) == 'NONE'
     admin = AdminClient({'bootstrap.servers': node.bootstrap})
     admin.delete_topics(['passing'])['passing'].result(PATIENCE_S)
-    # More changes, until a snapshot has all that was made so far in it.
+    # Make more changes until a snapshot covers everything so far.
     before = max(snapshots(node), default=0)
     deadline, number = time.time() + PATIENCE_S, 0
     while len([end for end in snapshots(node) if end > before]) < 2:
@@ -52,7 +52,7 @@ def fill(node):
 
 
 def seen(node):
-    """Topics with their ids and partitions, and what is set for each."""
+    """Returns the topics with their ids, partitions and settings."""
     admin = AdminClient({'bootstrap.servers': node.bootstrap})
     names = ['snapshot-%d' % number for number in range(TOPICS)]
     topics = admin.list_topics(timeout=PATIENCE_S).topics
@@ -61,7 +61,7 @@ def seen(node):
     found = {}
     for resource, answer in described.items():
         configs = answer.result(PATIENCE_S)
-        # Fencepost makes a directory when a partition is first written to.
+        # Fencepost creates a partition's directory on the first write.
         ids = {path.read_text() for path in node.logs.glob(resource.name + '-*/partition.metadata')}
         found[resource.name] = (len(topics[resource.name].partitions), ids,
                                 [configs[name].value for name in ('retention.ms', 'max.message.bytes')])
@@ -69,7 +69,7 @@ def seen(node):
 
 
 def take_the_log_away(node):
-    """Leaves the newest snapshot alone, and who votes."""
+    """Deletes the metadata log, keeping the newest snapshot and the quorum state."""
     newest = snapshots(node)[max(snapshots(node))]
     for path in (node.logs / '__cluster_metadata-0').iterdir():
         if path != newest and path.name not in ('quorum-state', 'partition.metadata'):

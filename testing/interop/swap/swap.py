@@ -1,21 +1,21 @@
 #!/usr/bin/env python3
-"""Fencepost and Apache Kafka take turns on one directory, and nobody notices.
+"""Swaps Fencepost and Apache Kafka on one directory while clients keep running.
 
   swap.py --fencepost EXECUTABLE [--swaps N] [--data DIR] [--kill] [--seed N] [--seconds S]
 
-Fencepost begins on an empty directory. Then, N times, whichever runs is stopped cleanly (with --kill: killed) and the other is started on what
-it left, on the same port, while clients go on:
+Fencepost starts on an empty directory. N times, the running broker is shut down (or killed, with --kill) and the other starts on the
+same directory and port. The clients are:
 
-  held      transactions of a raw client in both versions of the protocol, open over every swap: before and after it the partitions,
-            producers, transactions and offsets are told the same; a batch that is sent again is recognised; the transaction goes on
-            and commits or aborts. A third one is fenced by its next instance instead.
-  load      transactional producers (librdkafka) that commit and abort all the time, and are in the middle of one at each swap
-  steady    an idempotent producer (raw) of numbered records that keeps its id
-  pipeline  a consumer group that copies `steady` in transactions with its offsets
+- held: raw transactions of both protocol versions, open across every swap. Partitions, producers, transactions and offsets must look
+  the same afterwards, a resent batch must be recognized, and the transaction must continue to a commit or abort. A third one is
+  fenced instead.
+- load: librdkafka producers that commit and abort continuously and have a transaction open at each swap.
+- steady: a raw idempotent producer of numbered records that keeps its id.
+- pipeline: a consumer group that copies `steady` transactionally.
 
-At the end every topic is read from both programs: each committed record is there once, in order, nothing of what was aborted is, the copy is
-the source, and the group's offsets are at its end. Kafka's own dump tool has nothing to say about the files that Fencepost left.
-Prints a line for each swap and one at the end; the exit status is 1 when something is wrong.
+Finally every topic is read from both brokers. Exactly the committed records must appear, once and in order, the copy must equal its
+source, and the group's offsets must be at the end. Kafka's dump tool must accept Fencepost's files. Prints a line per swap and a
+summary. Exits with 1 on failure.
 """
 import argparse
 import pathlib
@@ -38,7 +38,7 @@ SEGMENT_BYTES = 100_000
 
 
 def turns(options, node, random_):
-    """Swaps under load; answers how long each took."""
+    """Swaps brokers under load and returns how long each swap took."""
     node.take_over('fencepost')
     probe = node.probe()
     for topic, partitions in TOPICS.items():
@@ -87,7 +87,7 @@ def run(options):
             node.take_over('kafka')
             again = verify(node, load, transactions)
             node.release()
-            # What is looked at last is what Fencepost left.
+            # The final check must see files left by Fencepost.
             node.take_over('fencepost')
             node.release()
         if told != again:

@@ -1,4 +1,4 @@
-"""What must be in the topics at the end, and in the files."""
+"""The final checks of the topics and files."""
 import collections
 import re
 import subprocess
@@ -10,12 +10,12 @@ import clients
 import held
 
 READ_S = 120
-# What Kafka's dump tool says when it finds something wrong.
+# Matches the error reports of Kafka's dump tool.
 COMPLAINTS = re.compile(r'mismatch|non-consecutive|isvalid: false|Exception|out of order|corrupt|Found timestamp|Error', re.I)
 
 
 class Failure(Exception):
-    """A promise was broken."""
+    """A guarantee was broken."""
 
 
 def read_all(bootstrap, topic, partitions, isolation):
@@ -37,7 +37,7 @@ def read_all(bootstrap, topic, partitions, isolation):
 
 
 def verify(node, load, transactions):
-    """Checks every topic; answers what was read."""
+    """Checks every topic and returns what was read."""
     read = {topic: read_all(node.bootstrap, topic, partitions, isolation) for topic, partitions, isolation in (
         ('steady', clients.STEADY_PARTITIONS, 'read_uncommitted'), ('copy', clients.STEADY_PARTITIONS, 'read_committed'),
         ('load', clients.LOAD_PARTITIONS, 'read_committed'), ('held', len(held.PARTITIONS), 'read_committed'))}
@@ -92,7 +92,7 @@ def check_load(values, writers):
 
 
 def check_files(node):
-    """Kafka's dump tool over every file of every partition, as the last clean stop left them; answers how many."""
+    """Runs Kafka's dump tool on every partition file after a clean shutdown and returns the file count."""
     files = sorted(str(f) for f in node.logs.glob('*/*') if f.suffix in ('.log', '.index', '.timeindex', '.txnindex', '.snapshot'))
     done = subprocess.run([str(node.executables['kafka']), 'tool', 'dump-log', '--files', ','.join(files)], text=True,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=300)

@@ -27,19 +27,19 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.TimeoutException;
 
 /**
- * A producer that the broker is stopped or killed under, again and again: five requests in flight, each with small batches of several
- * partitions. Idempotent, or ({@code --kind transactional}) in transactions, of which each tenth is aborted. Afterwards a reader counts what
- * is there twice and what was acknowledged and is not there.
+ * Produces while the broker is repeatedly stopped or killed, with five requests in flight, each with small batches for several
+ * partitions. The producer is idempotent or, with {@code --kind transactional}, aborts every tenth transaction. A consumer then counts
+ * duplicated and lost records.
  *
- * <p>The restart is asked for by the line "restart"; the broker is back when a line comes.
+ * <p>The program prints "restart" to request a restart, and reads a line once the broker is back.
  */
 final class Bounce {
     private static final int PARTITIONS = 3;
-    /** Records that are sent and not answered. */
+    /** The maximum number of unacknowledged records. */
     private static final int ROOM = 400;
     private static final int RECORDS_OF_ONE = 60;
     private static final int ABORTED_EACH = 10;
-    /** Between two restarts. */
+    /** The minimum time between restarts. */
     private static final int ROUND_MS_MIN = 1_500;
     private static final int ROUND_MS_MORE = 1_000;
     private static final int AFTERWARDS_MS = 2_000;
@@ -50,7 +50,7 @@ final class Bounce {
     private final AtomicBoolean isOver = new AtomicBoolean();
     private final ConcurrentMap<String, Integer> errors = new ConcurrentHashMap<>();
     private final Map<String, Integer> found = new HashMap<>();
-    /** Values that must be there once; those that must not; sets of which all must be there, or none. */
+    /** Values that must appear once, values that must not appear, and sets that must be all or nothing. */
     private final Set<String> confirmed = ConcurrentHashMap.newKeySet();
     private final Set<String> aborted = new HashSet<>();
     private final List<Set<String>> doubtful = new ArrayList<>();
@@ -144,7 +144,8 @@ final class Bounce {
                     producer.send(record(n));
                 }
                 if (commits) {
-                    // Without this the client sends the end of one in some thousand transactions ahead of all its batches, and no broker takes that.
+                    // Without a flush, the client sends EndTxn before any batch once in a few thousand transactions, and every broker
+                    // rejects that.
                     producer.flush();
                 }
                 isDecided = commits;
@@ -152,7 +153,7 @@ final class Bounce {
                 (commits ? confirmed : aborted).addAll(values);
             } catch (KafkaException e) {
                 count(e);
-                // What a commit has come to that ended so is not known.
+                // The outcome of a commit that failed this way is unknown.
                 if (isDecided) {
                     doubtful.add(values);
                 } else {
@@ -164,7 +165,7 @@ final class Bounce {
         producer.close();
     }
 
-    /** An answer that does not come in time is waited for again, as the client's documentation has it. */
+    /** Ends the transaction, retrying on timeout as the client's documentation advises. */
     private static void end(KafkaProducer<String, String> producer, boolean commits) {
         for (long deadline = System.nanoTime() + PATIENCE.toNanos();;) {
             try {
@@ -182,7 +183,7 @@ final class Bounce {
         }
     }
 
-    /** Aborts, or begins anew where that does not help. */
+    /** Aborts, or creates a new producer if the abort fails. */
     private KafkaProducer<String, String> goOn(KafkaProducer<String, String> producer, Map<String, Object> settings) {
         try {
             end(producer, false);

@@ -53,7 +53,7 @@ final class Clients {
         }
     }
 
-    /** Numbered values from {@code first}, one partition after the other. */
+    /** Produces numbered values from {@code first}, round-robin over the partitions. */
     void fill(String topic, int first, int count) throws InterruptedException, ExecutionException {
         try (KafkaProducer<String, String> producer = producer(Map.of())) {
             List<Future<RecordMetadata>> sent = new ArrayList<>();
@@ -111,7 +111,7 @@ final class Clients {
         return seen;
     }
 
-    /** Records of the topic behind the group's committed offsets. */
+    /** Counts the records after the group's committed offsets. */
     long lag(String group, String topic) {
         try (KafkaConsumer<String, String> consumer = consumer(group, "read_uncommitted", Map.of())) {
             List<TopicPartition> parts = partitions(topic);
@@ -121,12 +121,12 @@ final class Clients {
         }
     }
 
-    /** Sends a value to each partition, {@code name} with its number, and waits for all; the values. */
+    /** Sends {@code name} plus the partition number to each partition, waits, and returns the values. */
     static Set<String> sendAll(KafkaProducer<String, String> producer, String topic, String name) throws InterruptedException, ExecutionException {
         return sendAll(producer, topic, PARTITIONS, name);
     }
 
-    /** The same for a topic of so many partitions. */
+    /** Sends one value to each of the given number of partitions. */
     static Set<String> sendAll(KafkaProducer<String, String> producer, String topic, int partitions, String name)
         throws InterruptedException, ExecutionException {
         Set<String> values = new HashSet<>();

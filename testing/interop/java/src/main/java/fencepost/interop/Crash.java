@@ -7,12 +7,12 @@ import java.util.Map;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 
 /**
- * The worker that is killed, and what goes round it: {@code fill} adds numbered records to the source, {@code work} copies until the
- * end of the source is reached and says after each commit how many records this process has committed, {@code verify} compares.
+ * The programs of the crash test. {@code fill} adds numbered records to the source. {@code work}, which gets killed, copies the source
+ * and prints its record count after each commit. {@code verify} compares the copy with the source.
  */
 final class Crash {
     private static final int BATCH = 5;
-    /** The length of a transaction, so that a kill finds one open more often than not. */
+    /** Keeps each transaction open long enough that most kills interrupt one. */
     private static final long WORK_MS = 5;
 
     private Crash() {

@@ -30,28 +30,27 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.protocol.Errors;
 
 /**
- * Commits that meet an abort of the coordinator (KAFKA-20785) at a known point of it: a proxy keeps the commit back until the
- * coordinator is there.
+ * Delivers a commit at a chosen point of the coordinator's abort (KAFKA-20785) by holding it in a proxy.
  *
- * <p>The abort is held between its decision and its end by a partition that refuses the coordinator's marker: an operator has written one of a later
- * coordinator to it. Such a transaction completes when that topic is deleted and the broker has started again, which this program asks for by
- * the line "restart"; it goes on when a line comes back.
+ * <p>To pause the abort, an operator's marker with a higher coordinator epoch makes one partition reject the coordinator's marker. The
+ * abort completes after that topic is deleted and the broker restarts. The program prints "restart" to request that, and continues when
+ * it reads a line.
  *
- * <p>An abort of many partitions takes a while, so that the commit can also come while their markers are being written, with nothing held. That it
- * did is known by its first answer, or by the state that is described after it was sent: a round in which it came too late is taken again.
+ * <p>An abort of many partitions is slow enough to hit without pausing it. The first response, or the state described after sending the
+ * commit, confirms the hit. A round that was too late is repeated.
  *
- * <p>A round that does not come to its point fails. Each one ends like those of {@link LateCommit}.
+ * <p>A round that does not reach its point fails. Results are checked as in {@link LateCommit}.
  */
 final class HeldCommit {
     private static final int TIMEOUT_MS = 2_000;
-    /** For so many partitions that writing their markers takes a while. */
+    /** The timeout for a transaction with enough partitions that its markers take a while. */
     private static final int WIDE_TIMEOUT_MS = 6_000;
     private static final int WIDE = 300;
     private static final int TRIES = 10;
     private static final int BLOCK_MS = 180_000;
     private static final int LATER_COORDINATOR = 1_000_000;
 
-    /** Where the commit meets the abort. */
+    /** The point of the abort at which the commit arrives. */
     private enum Point {
         BEFORE_THE_ABORT("before the abort"),
         BEFORE_THE_MARKERS("the abort is decided, no marker is written"),
@@ -71,7 +70,7 @@ final class HeldCommit {
         }
     }
 
-    /** What a round is, and what it was told. */
+    /** A round's name and outcome. */
     private record Told(String round, String told, Set<String> visible) {
     }
 
@@ -165,7 +164,7 @@ final class HeldCommit {
         private final boolean isTimeout;
         private final Point point;
         private final HoldingProxy commits;
-        /** Keeps the successor from its pair: the first InitProducerId aborts, the second one gets it. */
+        /** Holds the successor's second InitProducerId. The first aborts, and the second gets the id and epoch. */
         private final HoldingProxy pairs;
         private final KafkaProducer<String, String> producer;
         private final KafkaProducer<String, String> other;
@@ -194,7 +193,7 @@ final class HeldCommit {
             return id + "-refuses";
         }
 
-        /** Begins the abort, and lets the commit go when it has come to the point. */
+        /** Starts the abort and releases the commit at the chosen point. */
         Void meet() throws Exception {
             producer.initTransactions();
             if (point.isHeld()) {
@@ -232,13 +231,13 @@ final class HeldCommit {
             return null;
         }
 
-        /** The same; whether it was in time. */
+        /** Makes one attempt and returns whether the commit arrived in time. */
         boolean isMet() throws Exception {
             meet();
             return !isTooLate;
         }
 
-        /** Begins the abort and waits until it has come to the point. */
+        /** Starts the abort and waits until it reaches the chosen point. */
         private void abort() throws Exception {
             if (!isTimeout) {
                 succession = own.submit(other::initTransactions);
@@ -268,7 +267,7 @@ final class HeldCommit {
             }
         }
 
-        /** The partition takes no marker of the coordinator any more. */
+        /** Makes the partition reject the coordinator's markers. */
         private void refuse() throws Exception {
             TransactionDescription now = described();
             for (TopicPartition partition : Clients.partitions(refusing())) {
@@ -308,7 +307,7 @@ final class HeldCommit {
             }
         }
 
-        /** What came of the commit; then a new producer goes on. */
+        /** Collects the commit's outcome, then continues with a new producer. */
         Told end() throws Exception {
             String told = verdict.get();
             if (told.equals(Verdict.COMMITTED) != (point == Point.BEFORE_THE_ABORT)) {

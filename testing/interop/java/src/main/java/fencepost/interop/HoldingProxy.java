@@ -17,8 +17,8 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 
 /**
- * A TCP proxy before one broker, for one client, that keeps one request back, and what comes after it on that connection, until it is let go. It
- * notes the error codes of the answers to all requests of that API. The broker's own address in its answers becomes the proxy's.
+ * A TCP proxy between one client and one broker. It holds one request, and everything after it on that connection, until released. It
+ * records the error codes of all responses of that API, and rewrites the broker's address to its own.
  */
 final class HoldingProxy implements AutoCloseable {
     /** API keys. */
@@ -35,7 +35,7 @@ final class HoldingProxy implements AutoCloseable {
     private final CountDownLatch passed = new CountDownLatch(1);
     private int passing;
 
-    /** Keeps the request of {@code apiKey} back that comes after {@code passing} others of it. */
+    /** Lets {@code passing} requests of {@code apiKey} through and holds the next. */
     HoldingProxy(String bootstrap, short apiKey, int passing) throws IOException {
         int colon = bootstrap.lastIndexOf(':');
         host = bootstrap.substring(0, colon);
@@ -50,7 +50,7 @@ final class HoldingProxy implements AutoCloseable {
         return host + ":" + listener.getLocalPort();
     }
 
-    /** Waits until the request has come. */
+    /** Waits until the request is held. */
     void awaitHeld() throws InterruptedException {
         if (!held.await(Clients.PATIENCE.toMillis(), TimeUnit.MILLISECONDS)) {
             throw new Failure("no request of API " + apiKey + " to keep back");
@@ -61,12 +61,12 @@ final class HoldingProxy implements AutoCloseable {
         letGo.countDown();
     }
 
-    /** Waits until the request that was let go is on its way to the broker. */
+    /** Waits until the released request has been forwarded. */
     void awaitPassed() throws InterruptedException {
         passed.await();
     }
 
-    /** Waits for the first answer of the API; its error code. */
+    /** Waits for the API's first response and returns its error code. */
     short firstAnswer() throws InterruptedException {
         synchronized (answers) {
             long deadline = System.nanoTime() + Clients.PATIENCE.toNanos();
@@ -103,7 +103,7 @@ final class HoldingProxy implements AutoCloseable {
         }
     }
 
-    /** One connection. Either side's end is that of the other, a broker that is not there included. */
+    /** Serves one connection. Closes both sides if either closes or the broker is down. */
     private void serve(Socket client) {
         Set<Integer> asked = ConcurrentHashMap.newKeySet();
         try (client; Socket broker = new Socket(host, port)) {
@@ -124,7 +124,7 @@ final class HoldingProxy implements AutoCloseable {
                 }
             }
         } catch (IOException | InterruptedException e) {
-            // The end of the connection.
+            // The connection has closed.
         }
     }
 
@@ -147,7 +147,7 @@ final class HoldingProxy implements AutoCloseable {
                 ByteBuffer frame = read(in);
                 if (asked.remove(frame.getInt(0))) {
                     synchronized (answers) {
-                        // Correlation id, no tags, throttle time: both APIs begin like this in their flexible versions.
+                        // In both APIs, flexible responses start with correlation id, empty tags and throttle time.
                         answers.add(frame.getShort(9));
                         answers.notifyAll();
                     }
@@ -156,7 +156,7 @@ final class HoldingProxy implements AutoCloseable {
                 write(out, frame);
             }
         } catch (IOException e) {
-            // The end of the connection.
+            // The connection has closed.
         }
     }
 

@@ -18,11 +18,11 @@ import java.util.stream.IntStream;
 import org.apache.kafka.clients.producer.KafkaProducer;
 
 /**
- * Commits that race an abort of the coordinator (KAFKA-20785), for the transaction's timeout or for a new instance of the producer,
- * around it by a random span. Each round is one producer whose transaction has a record in every partition. An application that does
- * as the documentation says goes on with a new producer when it is fenced; any other exception ends it.
+ * Races commits, with random timing, against an abort caused by a timeout or a new instance (KAFKA-20785). Each round is one producer
+ * with a record in every partition. Following the client's documentation, it continues with a new producer when fenced and treats any
+ * other exception as fatal.
  *
- * <p>A round that is told "committed" has all of its records visible to read_committed, any other one none.
+ * <p>All records of a committed round must be visible to read_committed, and none of any other round.
  */
 final class LateCommit {
     private static final int TIMEOUT_MS = 1_000;
@@ -42,7 +42,7 @@ final class LateCommit {
         clients.createTopics(topic);
     }
 
-    /** What a round was told, and the names of its records. */
+    /** A round's outcome and record values. */
     private record Round(String told, Set<String> values) {
     }
 
@@ -87,7 +87,7 @@ final class LateCommit {
                     producer.commitTransaction();
                     return;
                 }
-                // The commit comes so much later than the new instance, or earlier.
+                // The commit may come before or after the new instance.
                 long now = System.nanoTime();
                 Thread instance = new Thread(() -> replace(other, now + Math.max(0, -offsetMs) * 1_000_000L));
                 instance.start();

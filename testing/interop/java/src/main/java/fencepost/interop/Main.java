@@ -7,7 +7,7 @@ public final class Main {
     private Main() {
     }
 
-    /** Runs one program; its last line says what came of it, and the exit status is 1 when a guarantee was broken. */
+    /** Runs one program and prints its result last. Exits with 1 if a guarantee was broken. */
     public static void main(String[] arguments) {
         long began = System.nanoTime();
         Options options = new Options(arguments, 1);

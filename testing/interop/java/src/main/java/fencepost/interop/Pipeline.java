@@ -12,8 +12,8 @@ import org.apache.kafka.common.errors.InvalidProducerEpochException;
 import org.apache.kafka.common.errors.ProducerFencedException;
 
 /**
- * A read-process-write pipeline that checks itself: some transactions abort, half way a worker is abandoned with a transaction
- * open, and at the end a read_committed reader sees every record once and in order. The transactions must be of version 2.
+ * A self-checking read-process-write pipeline that must use transaction version 2. Some transactions abort, and halfway through a
+ * worker is abandoned with one open. A read_committed consumer must see every record once and in order.
  */
 final class Pipeline {
     private static final int BATCH = 10;
@@ -102,7 +102,7 @@ final class Pipeline {
         return next;
     }
 
-    /** Compares the output with the input; returns how many aborted records lie in the output. */
+    /** Compares the output with the input and returns the number of aborted records in the output. */
     private int verify(int records) {
         List<List<String>> wanted = new ArrayList<>();
         for (int part = 0; part < Clients.PARTITIONS; part++) {

@@ -14,9 +14,8 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 
 /**
- * What a producer is told that goes on with its transaction after a new instance has taken its transactional id over, by what it does next: it
- * commits, aborts, commits offsets, or sends to a partition that it has not sent to before. Given ids at the last epoch, their producer id has been
- * replaced by then.
+ * Reports the error that a producer gets after a new instance takes over its transactional id, when it commits, aborts, commits offsets
+ * or sends to a new partition. For ids at the highest epoch, the takeover also rotates the producer id.
  */
 final class Replaced {
     private static final List<String> DEEDS = List.of("commits", "aborts", "commits offsets", "sends elsewhere");

@@ -7,7 +7,7 @@ import java.util.UUID;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 
-/** Back-to-back transactions of one record each by one producer, timed. */
+/** Times back-to-back one-record transactions from one producer. */
 final class Transactions {
     private static final int WARM_UP = 200;
 

@@ -9,9 +9,9 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 
 /**
- * One producer that is told line by line what to do, so that clients of several kinds can take turns on one transactional id:
- * {@code open TIMEOUT_MS}, {@code begin}, {@code send PARTITION VALUE}, {@code commit}, {@code abort}, {@code versions}, {@code close}.
- * Each line is answered by one: {@code ok} and what there is to say, or the name of an exception and its message.
+ * A producer controlled through stdin, so that different clients can take turns on one transactional id. The commands are {@code open
+ * TIMEOUT_MS}, {@code begin}, {@code send PARTITION VALUE}, {@code commit}, {@code abort}, {@code versions} and {@code close}. Each
+ * prints one line: {@code ok} and any result, or an exception's name and message.
  */
 final class Turns {
     private final Clients clients;

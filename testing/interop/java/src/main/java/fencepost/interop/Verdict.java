@@ -5,19 +5,19 @@ import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.errors.InvalidProducerEpochException;
 import org.apache.kafka.common.errors.ProducerFencedException;
 
-/** What an application that does as the documentation says comes to at the end of a transaction. */
+/** The outcome of a transaction for an application that follows the client's documentation. */
 final class Verdict {
     static final String COMMITTED = "committed";
 
     private Verdict() {
     }
 
-    /** Steps of a transaction, the commit the last of them. */
+    /** The steps of a transaction, ending with the commit. */
     interface Steps {
         void take() throws Exception;
     }
 
-    /** That it has committed, that it goes on with a new producer after a fence, or that it was ended by something else. */
+    /** Runs the steps and reports whether the producer committed, was fenced or failed fatally. */
     static String of(Steps steps) throws Exception {
         Exception why;
         try {
@@ -28,7 +28,7 @@ final class Verdict {
         } catch (KafkaException e) {
             why = e;
         }
-        // A send of a transaction that is over has these names.
+        // A send in a transaction that has ended throws one of these.
         boolean isFenced = why instanceof ProducerFencedException || why instanceof InvalidProducerEpochException;
         return (isFenced ? "goes on after " : "ended by ") + why.getClass().getSimpleName();
     }

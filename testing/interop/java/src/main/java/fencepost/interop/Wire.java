@@ -10,14 +10,14 @@ import java.util.logging.Logger;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** Listens to the log of the client's network layer and keeps which version of each API was sent. */
+/** Records which version of each API the client sends, from the log of its network layer. */
 final class Wire extends Handler {
     private static final Pattern HEADER = Pattern.compile("apiKey=(\\w+), apiVersion=(\\d+)");
     private static final Logger NETWORK = Logger.getLogger("org.apache.kafka.clients.NetworkClient");
 
     private final Map<String, Integer> sent = new TreeMap<>();
 
-    /** Starts listening. The rest of the client's log is silenced up to errors. */
+    /** Starts listening, and silences the rest of the client's log except errors. */
     static Wire listen() {
         Logger.getLogger("").setLevel(Level.SEVERE);
         Wire wire = new Wire();
@@ -27,7 +27,7 @@ final class Wire extends Handler {
         return wire;
     }
 
-    /** Silences the client's log up to errors. */
+    /** Silences the client's log except errors. */
     static void silence() {
         Logger.getLogger("").setLevel(Level.SEVERE);
     }
@@ -44,7 +44,7 @@ final class Wire extends Handler {
         }
     }
 
-    /** Fails unless the transactions were those of version 2: implicit adds, an epoch for each transaction. */
+    /** Fails unless the client used transaction version 2: implicit adds and a new epoch per transaction. */
     synchronized void requireTransactionVersion2() {
         requireAtLeast("PRODUCE", 12);
         requireAtLeast("END_TXN", 5);
@@ -66,7 +66,7 @@ final class Wire extends Handler {
         return "Produce " + sent.get("PRODUCE") + ", EndTxn " + sent.get("END_TXN") + ", TxnOffsetCommit " + sent.get("TXN_OFFSET_COMMIT");
     }
 
-    /** The highest versions of Produce and EndTxn since this was last asked, -1 where none was sent. */
+    /** Returns the highest Produce and EndTxn versions since the last call, or -1 if none was sent. */
     synchronized String take() {
         String seen = sent.getOrDefault("PRODUCE", -1) + " " + sent.getOrDefault("END_TXN", -1);
         sent.clear();

@@ -37,7 +37,7 @@ final class Worker implements AutoCloseable {
         return consumer.poll(Clients.POLL);
     }
 
-    /** Begins a transaction over a batch: its copies and the offsets behind it, not yet decided. */
+    /** Begins a transaction, sends the copies and the offsets, and leaves it open. */
     void copy(ConsumerRecords<String, String> batch) {
         producer.beginTransaction();
         Map<TopicPartition, OffsetAndMetadata> offsets = new HashMap<>();
@@ -53,7 +53,7 @@ final class Worker implements AutoCloseable {
         producer.commitTransaction();
     }
 
-    /** Aborts, and goes back to what the group has committed. */
+    /** Aborts and rewinds to the group's committed offsets. */
     void abort() {
         producer.abortTransaction();
         Map<TopicPartition, OffsetAndMetadata> committed = consumer.committed(consumer.assignment(), Clients.PATIENCE);

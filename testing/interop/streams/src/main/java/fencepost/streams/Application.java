@@ -29,7 +29,7 @@ final class Application {
     static final String PAIRS = "pairs";
     static final String WINDOW_COUNTS = "window-counts";
 
-    /** Nothing comes too late: what is dropped would be a loss that nobody caused. */
+    /** Long enough that no record is dropped as late, which would look like data loss. */
     private static final Duration GRACE = Duration.ofHours(1);
     private static final Duration CLOSE = Duration.ofSeconds(20);
 
@@ -52,7 +52,7 @@ final class Application {
             .to(WORD_COUNTS, Produced.with(Serdes.String(), Serdes.Long()));
     }
 
-    /** A value is {@code key:number}; the key of the record says nothing, so both sides are repartitioned. */
+    /** A value is {@code key:number}. The record key is unrelated, so both sides are repartitioned. */
     private static void join(StreamsBuilder builder) {
         KStream<String, String> pairs = keyed(builder, Input.LEFT).join(
             keyed(builder, Input.RIGHT),
@@ -60,7 +60,7 @@ final class Application {
             JoinWindows.ofTimeDifferenceAndGrace(Duration.ofMillis(Input.JOIN_MS), GRACE),
             StreamJoined.with(Serdes.String(), Serdes.String(), Serdes.String()).withName("join").withStoreName("join"));
         pairs.to(PAIRS, Produced.with(Serdes.String(), Serdes.String()));
-        // The new key has the same text: enough to need a repartition topic before the count.
+        // Mapping to the same key is enough to force a repartition before the count.
         pairs.map((key, pair) -> KeyValue.pair(key, pair))
             .groupByKey(Grouped.with("by-key", Serdes.String(), Serdes.String()))
             .windowedBy(TimeWindows.ofSizeAndGrace(Duration.ofMillis(Input.WINDOW_MS), GRACE))
@@ -91,7 +91,7 @@ final class Application {
             main.interrupt();
             return StreamThreadExceptionResponse.SHUTDOWN_CLIENT;
         });
-        // A word on the standard input asks for a clean end, and so does its end.
+        // Input or end of file on stdin triggers a clean shutdown.
         Thread stdin = new Thread(() -> {
             try {
                 System.in.read();
@@ -128,13 +128,13 @@ final class Application {
         settings.put(StreamsConfig.GROUP_PROTOCOL_CONFIG, options.text("group-protocol", "classic"));
         settings.put(StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         settings.put(StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
-        // Without caches each word gives one update: 1, 2, 3, … in the output shows what came twice and what is missing.
+        // Without caches each word produces one update, so the sequence 1, 2, 3, … reveals duplicates and gaps.
         settings.put(StreamsConfig.STATESTORE_CACHE_MAX_BYTES_CONFIG, 0);
         settings.put(StreamsConfig.REPARTITION_PURGE_INTERVAL_MS_CONFIG, 1000);
-        // Short segments, and a cleaner that finds every one of them dirty: changelogs are compacted while they are written.
+        // Short segments and an eager cleaner compact the changelogs while they are written.
         settings.put(StreamsConfig.topicPrefix("segment.ms"), 1000);
         settings.put(StreamsConfig.topicPrefix("min.cleanable.dirty.ratio"), "0.01");
-        // The shortest session that brokers allow: a killed instance is missed after six seconds.
+        // Use the minimum session timeout, so that a killed instance is detected after six seconds.
         if (settings.get(StreamsConfig.GROUP_PROTOCOL_CONFIG).equals("classic")) {
             settings.put(StreamsConfig.consumerPrefix("session.timeout.ms"), 6000);
             settings.put(StreamsConfig.consumerPrefix("heartbeat.interval.ms"), 1000);

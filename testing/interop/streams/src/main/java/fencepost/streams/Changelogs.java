@@ -13,9 +13,9 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
-/** The changelogs that the broker has compacted meanwhile: the last value of each key is the count, and older ones are gone. */
+/** Checks the compacted changelogs: each key's last value is its count, and older values are gone. */
 final class Changelogs {
-    /** A key of a window store: the text, the start of the window (8 bytes), a number (4 bytes). */
+    /** A window store key is the text, the window start (8 bytes) and a sequence number (4 bytes). */
     private static final int WINDOW_BYTES = 12;
     private static final Duration POLL = Duration.ofMillis(50);
 

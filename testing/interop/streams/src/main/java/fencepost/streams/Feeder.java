@@ -13,7 +13,7 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Makes the topics and feeds numbered records with an idempotent producer until it is told to end; then says how many. */
+/** Creates the topics, produces numbered records idempotently until stopped, and prints the count. */
 final class Feeder {
     private static final int OUTPUT_PARTITIONS = 3;
 
@@ -29,8 +29,8 @@ final class Feeder {
         AtomicReference<Exception> failed = new AtomicReference<>();
         long n = 0;
         try (KafkaProducer<String, String> producer = new KafkaProducer<>(Map.of(
-                // One request at a time: where the first of several meets a partition that Kafka has not opened yet, and the second finds
-                // it open, the sequence of the first is out of order for good.
+                // One request in flight. If the first of several arrives before Kafka opens the partition and the second after, the
+                // first stays out of sequence forever.
                 "bootstrap.servers", bootstrap, "linger.ms", 5, "delivery.timeout.ms", 300_000, "max.in.flight.requests.per.connection", 1),
                 new StringSerializer(), new StringSerializer())) {
             long next = System.nanoTime();

@@ -4,17 +4,17 @@ import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 
-/** What is fed, as a function of the record's number: the same for who feeds and for who checks. */
+/** The input as a function of the record number, shared by the feeder and the checker. */
 final class Input {
     static final String LINES = "lines";
     static final String LEFT = "left";
     static final String RIGHT = "right";
-    /** Unequal on purpose: the join needs repartition topics with as many partitions as the larger one. */
+    /** Deliberately unequal: the join's repartition topics must match the larger one. */
     static final Map<String, Integer> PARTITIONS = Map.of(LINES, 4, LEFT, 3, RIGHT, 4);
 
     private static final int KEYS = 40;
     private static final long STEP_MS = 10;
-    /** Both sides meet where their numbers are no further apart than one round of the keys. */
+    /** Records join if their numbers are at most one cycle of keys apart. */
     static final long JOIN_MS = KEYS * STEP_MS;
     static final long WINDOW_MS = 1000;
 
@@ -35,7 +35,7 @@ final class Input {
         return base + n * STEP_MS;
     }
 
-    /** How often each word comes in the first records. */
+    /** The word counts of the first {@code fed} records. */
     static Map<String, Long> wordCounts(long fed) {
         Map<String, Long> counts = new TreeMap<>();
         for (long n = 0; n < fed; n++) {
@@ -44,7 +44,7 @@ final class Input {
         return counts;
     }
 
-    /** Each pair that the join must give, as {@code key:left-right}, once. */
+    /** The pairs that the join must produce once each, as {@code key:left-right}. */
     static Map<String, Long> pairs(long fed) {
         Map<String, Long> pairs = new TreeMap<>();
         for (long left = 0; left < fed; left++) {
@@ -57,7 +57,7 @@ final class Input {
         return pairs;
     }
 
-    /** How many pairs of each key fall into each window: a pair has the later of its two times. */
+    /** Pair counts by key and window. A pair has the later of its two timestamps. */
     static Map<String, Long> windowCounts(long base, long fed) {
         Map<String, Long> counts = new TreeMap<>();
         for (String pair : pairs(fed).keySet()) {

@@ -19,14 +19,14 @@ import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 
-/** What the application leaves on the broker: its topics with their settings, its offsets, its transactions. */
+/** Checks the application's topics, topic settings, offsets and transactions on the broker. */
 final class Internals {
     private static final String PREFIX = Application.ID + "-";
     private static final Map<String, String> WANTED = Map.of(
         "by-word-repartition", "delete", "by-key-repartition", "delete",
         "join-left-repartition", "delete", "join-right-repartition", "delete",
         "words-changelog", "compact", "windows-changelog", "compact,delete",
-        // A store of a join keeps several values for a key, so its changelog must not be compacted.
+        // A join store keeps several values per key, so its changelog must not be compacted.
         "join-this-join-store-changelog", "delete", "join-other-join-store-changelog", "delete");
 
     private Internals() {
@@ -79,7 +79,7 @@ final class Internals {
         }
     }
 
-    /** The application deletes what it has read of its repartition topics. */
+    /** Checks that consumed repartition records have been deleted. */
     private static void purged(Admin admin, List<TopicPartition> repartition) throws Exception {
         Map<TopicPartition, Long> starts = offsets(admin, repartition, OffsetSpec.earliest());
         Map<String, Long> deleted = new HashMap<>();
@@ -91,13 +91,13 @@ final class Internals {
         });
     }
 
-    /** The committed offset of each partition is behind its last record; only markers follow. */
+    /** Checks that only markers follow each partition's committed offset. */
     private static void committed(Admin admin, List<TopicPartition> read) throws Exception {
         Map<TopicPartition, OffsetAndMetadata> committed = admin.listConsumerGroupOffsets(Application.ID).partitionsToOffsetAndMetadata().get();
         Map<TopicPartition, Long> ends = offsets(admin, read, OffsetSpec.latest());
         for (TopicPartition partition : read) {
             OffsetAndMetadata at = committed.get(partition);
-            // Repartition topics end in a marker, which no consumer counts as read before it has met it.
+            // Repartition topics end with a marker, which the consumer may not have passed yet.
             boolean markers = partition.topic().endsWith("-repartition");
             long end = ends.get(partition);
             if (end > 0 && (at == null || at.offset() > end || !markers && at.offset() < end)) {

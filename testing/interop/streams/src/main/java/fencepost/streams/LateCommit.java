@@ -42,14 +42,14 @@ import org.apache.kafka.streams.state.KeyValueStore;
 import org.apache.kafka.streams.state.Stores;
 
 /**
- * A task of Kafka Streams (exactly_once_v2) that counts ticks and records, sleeps once over the timeout of its transaction and then
- * commits it (KAFKA-20785). Fenced, the task is taken to have migrated: the thread joins again, and counts from what is
- * committed. Any other answer ends the thread.
+ * A Kafka Streams task (exactly_once_v2) that counts ticks and records, sleeps once past its transaction timeout and then commits
+ * (KAFKA-20785). If it is fenced, Streams treats the task as migrated, rejoins and resumes from the committed state. Any other error
+ * kills the thread.
  *
- * <p>The transaction has counts of ticks and no offsets: with offsets, their commit would be refused before, and Streams recovers.
+ * <p>The transaction has no offsets. Otherwise the offset commit would fail first, and Streams would recover.
  */
 final class LateCommit {
-    /** One task: what another one sends after the sleep would be refused before the commit is. */
+    /** One task only. A second task's send after the sleep would fail before the commit does. */
     private static final int PARTITIONS = 1;
     private static final long PATIENCE_NANOS = 120_000_000_000L;
     private static final int RECORDS = 200;
@@ -147,7 +147,7 @@ final class LateCommit {
         }
     }
 
-    /** Counts the ticks and records of its partition together, and says each count. */
+    /** Keeps one count of its partition's ticks and records, and emits every value. */
     private static final class Counter extends ContextualProcessor<String, String, String, String> {
         private KeyValueStore<String, Long> store;
 
@@ -172,7 +172,7 @@ final class LateCommit {
         }
     }
 
-    /** Reads counts until a task has gone on and every record is counted: no count twice, none left out. */
+    /** Reads counts until the task has recovered and counted every record, without duplicates or gaps. */
     private static String counts(String bootstrap, String input, String output, AtomicReference<Throwable> ended) throws Exception {
         Map<String, Long> last = new HashMap<>();
         boolean isFilled = false;

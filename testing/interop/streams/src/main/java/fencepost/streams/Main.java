@@ -7,12 +7,12 @@ import java.util.logging.Handler;
 import java.util.logging.Level;
 import java.util.logging.Logger;
 
-/** The programs: {@code feed}, {@code watch}, {@code run}, {@code late-commit}. They say on stdout what happens, and are told on stdin what to do. */
+/** The programs {@code feed}, {@code watch}, {@code run} and {@code late-commit}. They take commands on stdin and report on stdout. */
 public final class Main {
     private Main() {
     }
 
-    /** Runs one program; its last line says what came of it, and the exit status is 1 when a guarantee was broken. */
+    /** Runs one program and prints its result last. Exits with 1 if a guarantee was broken. */
     public static void main(String[] arguments) throws IOException {
         Options options = new Options(arguments, 1);
         log(Level.parse(options.text("log", "WARNING")));
@@ -31,7 +31,7 @@ public final class Main {
         System.exit(0);
     }
 
-    /** What the client logs goes to stderr, with the time to the millisecond, so that it can be laid beside the broker's log. */
+    /** Sends the client's log to stderr with millisecond timestamps, for comparison with the broker's log. */
     private static void log(Level level) {
         System.setProperty("java.util.logging.SimpleFormatter.format", "%1$tT.%1$tL %4$s %3$s %5$s%6$s%n");
         Logger root = Logger.getLogger("");

@@ -3,16 +3,16 @@ package fencepost.streams;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.streams.processor.StateRestoreListener;
 
-/** Says how many records of changelogs a store has been restored from. */
+/** Prints how many changelog records each store restored. */
 final class Restores implements StateRestoreListener {
     @Override
     public void onRestoreStart(TopicPartition partition, String store, long start, long end) {
-        // The end tells it all.
+        // The total is reported at the end.
     }
 
     @Override
     public void onBatchRestored(TopicPartition partition, String store, long end, long restored) {
-        // The end tells it all.
+        // The total is reported at the end.
     }
 
     @Override

@@ -22,13 +22,13 @@ import org.apache.kafka.common.serialization.LongDeserializer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
- * Reads the outputs as they are committed. Counts must come as 1, 2, 3, … and each pair once: what comes twice or is left out is said
- * at once. {@code end BASE FED} says what must have come in the end; {@code check}, after the application has closed, that nothing more may.
+ * Reads the committed output and reports duplicates and gaps immediately. Counts must run 1, 2, 3, … and each pair must appear once.
+ * {@code end BASE FED} sets the expected totals. After the application closes, {@code check} verifies that nothing more arrived.
  */
 final class Watcher {
     static final List<String> OUTPUTS = List.of(Application.WORD_COUNTS, Application.PAIRS, Application.WINDOW_COUNTS);
     private static final Duration POLL = Duration.ofMillis(50);
-    /** On a machine with much else to do a first answer takes long. */
+    /** The first response can be slow on a busy machine. */
     private static final Duration PATIENCE = Duration.ofMinutes(5);
 
     private final String bootstrap;
@@ -92,7 +92,7 @@ final class Watcher {
             Application.WINDOW_COUNTS, Input.windowCounts(base, fed));
     }
 
-    /** Takes in what has been committed, and says how far each partition is. */
+    /** Consumes newly committed records and reports each partition's progress. */
     private boolean read() {
         boolean more = false;
         for (ConsumerRecord<String, byte[]> one : consumer.poll(POLL)) {
@@ -128,7 +128,7 @@ final class Watcher {
         return one.key() + " at " + one.topic() + "-" + one.partition() + " offset " + one.offset();
     }
 
-    /** Everything is there, nothing more is, and the application has left nothing open. */
+    /** Checks that the output is exactly complete and that no transaction is open. */
     private String check(List<TopicPartition> all, Map<String, Map<String, Long>> wanted, long fed) throws Exception {
         Map<TopicPartition, Long> ends = consumer.endOffsets(all);
         while (all.stream().anyMatch(p -> consumer.position(p) < ends.get(p))) {
