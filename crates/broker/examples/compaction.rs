@@ -31,7 +31,7 @@ fn main() {
     let count = arguments.next().unwrap_or(COUNT);
     let live_keys = arguments.next().unwrap_or(LIVE_KEYS).clamp(1, count);
     for cleaner in ["false", "true"] {
-        let mut host = Host::start(cleaner);
+        let host = Host::start(cleaner);
         let commits = timed(|| commit_offsets(&host, count, live_keys));
         let transactions = timed(|| run_transactions(&host, count, live_keys));
         // Give the cleaner time to finish the remaining work.

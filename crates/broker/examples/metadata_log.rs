@@ -32,7 +32,7 @@ fn main() {
     let mut arguments = std::env::args().skip(1).map(|argument| argument.parse().expect("a number"));
     let count: usize = arguments.next().unwrap_or(COUNT);
     let topics: usize = arguments.next().unwrap_or(TOPICS).clamp(1, count);
-    let mut host = Host::start();
+    let host = Host::start();
     (0..topics).for_each(|number| host.create_topic(&format!("topic-{number}")));
     // allow(clock): a benchmark measures
     let from = Instant::now();

@@ -7,10 +7,11 @@ mod support;
 use std::io::Read;
 
 use bytes::Bytes;
+use fencepost_kit::SocketClient;
 use fencepost_protocol::messages::{DeleteTopicsRequest, FetchRequest, FetchResponse};
 use fencepost_protocol::{Request, ResponseHeader};
 use fencepost_types::wire::Reader;
-use support::{SocketClient, TestServer, batch, long_poll};
+use support::{TestServer, batch, long_poll};
 
 const VERSION: i16 = 12;
 const CLIENTS: usize = 40;

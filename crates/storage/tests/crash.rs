@@ -8,8 +8,8 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::crash_disk::{CrashDisk, Dice};
 use common::*;
+use fencepost_kit::{Rng, TestDisk};
 use fencepost_partition::{AbortedTxn, DescribedProducer, ProducerStates};
 use fencepost_records::{AppendOrigin, AppendRules, Batch, BatchBuilder, EndTxnMarker, validate};
 use fencepost_storage::{
@@ -37,8 +37,8 @@ fn config() -> LogConfig {
 
 /// A log and what it must hold.
 struct Life {
-    dice: Dice,
-    disk: CrashDisk,
+    dice: Rng,
+    disk: TestDisk,
     log: Log,
     epoch: LeaderEpoch,
     /// Every batch since the beginning, including those that retention has removed.
@@ -58,11 +58,11 @@ struct Life {
 
 impl Life {
     fn new(seed: u64) -> Self {
-        let disk = CrashDisk::new();
+        let disk = TestDisk::new();
         let log = open(&disk, Recovery { clean: true, ..Recovery::default() });
         assert!(names(&disk, "").is_empty(), "L4: no directory before the first batch");
         Self {
-            dice: Dice::new(seed),
+            dice: Rng::new(seed),
             disk,
             log,
             epoch: LeaderEpoch(0),
@@ -208,13 +208,13 @@ impl Life {
     }
 
     fn crash(&mut self) {
-        self.disk = self.disk.crash(&mut self.dice);
+        self.disk.crash(self.dice.bits());
         self.reopen_after_crash();
     }
 
     fn kill(&mut self) {
         let end = self.end();
-        self.disk = self.disk.kill();
+        self.disk.kill();
         self.reopen_after_crash();
         assert_eq!(self.end(), end, "a process that dies loses nothing");
     }
@@ -255,7 +255,7 @@ impl Life {
         self.checkpoint();
         self.acknowledged = self.end();
         // A closed log survives a power loss.
-        self.disk = self.disk.crash(&mut self.dice);
+        self.disk.crash(self.dice.bits());
         let recovery = Recovery { clean: true, ..self.remembered() };
         self.log = open(&self.disk, recovery);
         assert_eq!(self.log.log_end_offset(), self.end());
@@ -327,18 +327,18 @@ impl Life {
 
     /// The disk fills up temporarily. Appends fail without effect and succeed again afterwards.
     fn fill_up(&mut self) {
-        self.disk.set_free_bytes(Some(self.dice.below(400)));
+        self.disk.faults.set_free_bytes(Some(self.dice.below(400)));
         for _ in 0..8 {
             self.append_data();
         }
-        self.disk.set_free_bytes(None);
+        self.disk.faults.set_free_bytes(None);
         self.append_data();
         self.check_reads();
     }
 
     /// The disk fails permanently. No more writes are acknowledged, and a restart finds all that were.
     fn break_down(&mut self) {
-        self.disk.fail_after(Some(self.dice.below(20)));
+        self.disk.faults.fail_after(self.dice.below(20));
         for _ in 0..6 {
             self.append_data();
             self.append_marker();
@@ -358,7 +358,7 @@ impl Life {
     }
 
     fn kill_broken(&mut self) {
-        self.disk = self.disk.kill();
+        self.disk.kill();
         self.reopen_after_crash();
     }
 
@@ -472,7 +472,7 @@ impl Life {
     }
 }
 
-fn open(disk: &CrashDisk, recovery: Recovery) -> Log {
+fn open(disk: &TestDisk, recovery: Recovery) -> Log {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     Log::open(shared, partition(DIRECTORY), Uuid::from_u128(77), config(), recovery, at(T)).unwrap()
 }
@@ -498,7 +498,7 @@ proptest! {
 fn a_full_disk_refuses_and_recovers() {
     let mut life = Life::new(1);
     life.append_data();
-    life.disk.set_free_bytes(Some(10));
+    life.disk.faults.set_free_bytes(Some(10));
     let end = life.end();
     let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
     builder.append(Millis(T), None, Some(b"value"), &[]);
@@ -507,7 +507,7 @@ fn a_full_disk_refuses_and_recovers() {
     let AppendError::Storage(StorageError::Disk(error)) = &refused else { panic!("{refused}") };
     assert_eq!(error.kind, DiskErrorKind::NoSpace);
     assert_eq!(life.log.log_end_offset(), end);
-    life.disk.set_free_bytes(None);
+    life.disk.faults.set_free_bytes(None);
     let appended = life.log.append_as_coordinator(at(T), &batch, life.epoch, None, false).unwrap();
     assert_eq!(appended.base_offset, end);
 }
@@ -518,12 +518,12 @@ fn a_log_that_cannot_be_mended_is_offline() {
     let mut life = Life::new(2);
     life.append_data();
     life.sync();
-    life.disk.fail_after(Some(0));
+    life.disk.faults.fail_after(0);
     let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
     builder.append(Millis(T), None, None, &[]);
     let batch = builder.build().unwrap();
     life.log.append_as_coordinator(at(T), &batch, life.epoch, None, false).unwrap_err();
-    life.disk.fail_after(None);
+    life.disk.faults.repair();
     let offline = life.log.append_as_coordinator(at(T), &batch, life.epoch, None, false).unwrap_err();
     assert!(matches!(offline, AppendError::Storage(StorageError::Offline { .. })), "{offline}");
     assert!(life.log.read(Offset(0), 100, Offset(1), true).is_err());

@@ -5,8 +5,8 @@ mod common;
 
 use std::sync::Arc;
 
-use common::crash_disk::Dice;
 use common::*;
+use fencepost_kit::Rng;
 use fencepost_records::{AppendOrigin, AppendRules, Batch, BatchBuilder, Batches, validate};
 use fencepost_storage::{
     CleanupPolicy, Disk, Log, LogConfig, MarkerAppend, MemoryDisk, ReadError, Recovery, StorageError,
@@ -86,7 +86,7 @@ fn copied(from: &MemoryDisk) -> MemoryDisk {
 }
 
 /// Flips one bit in a file whose name has the given ending, and returns the location.
-fn flip(disk: &MemoryDisk, ending: &str, dice: &mut Dice) -> String {
+fn flip(disk: &MemoryDisk, ending: &str, dice: &mut Rng) -> String {
     let paths = names(disk, NAME).into_iter().filter(|name| name.ends_with(ending));
     let paths: Vec<String> = paths.map(|name| format!("{NAME}/{name}")).collect();
     let full: Vec<&String> = paths.iter().filter(|path| !read(disk, path).unwrap().is_empty()).collect();
@@ -138,7 +138,7 @@ fn read_is_right(log: &Log, offset: Offset, bytes_max: usize, batches: &[Batch],
 fn a_flipped_bit_in_a_log_is_an_error_or_harmless() {
     let (original, batches) = stopped(false);
     let end = end_of(&batches);
-    let mut dice = Dice::new(12);
+    let mut dice = Rng::new(12);
     let (mut refused, mut errors) = (0, 0);
     for round in 0..FLIPS {
         let disk = copied(&original);
@@ -193,7 +193,7 @@ fn a_flipped_bit_in_a_transaction_index_is_made_good() {
     let (original, batches) = stopped(true);
     let end = end_of(&batches);
     let (_, aborted) = fold(&batches);
-    let mut dice = Dice::new(13);
+    let mut dice = Rng::new(13);
     for _ in 0..FLIPS {
         let disk = copied(&original);
         let place = flip(&disk, ".txnindex", &mut dice);

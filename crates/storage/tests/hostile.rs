@@ -5,8 +5,8 @@ mod common;
 
 use std::sync::Arc;
 
-use common::crash_disk::Dice;
 use common::*;
+use fencepost_kit::Rng;
 use fencepost_records::{BatchHeader, HEADER_BYTES};
 use fencepost_storage::{Disk, Log, LogConfig, LogDir, MemoryDisk, MetaProperties, Recovery};
 use fencepost_types::{BrokerId, Millis, Offset, Uuid};
@@ -21,7 +21,7 @@ const SOURCES: [&str; 5] = [
 ];
 
 /// Changes a few bytes, or truncates or extends the content.
-fn spoil(content: &mut Vec<u8>, dice: &mut Dice) {
+fn spoil(content: &mut Vec<u8>, dice: &mut Rng) {
     match dice.below(6) {
         0 => content.truncate(dice.below(content.len() as u64 + 1) as usize),
         1 => content.extend((0..dice.below(100)).map(|_| dice.below(256) as u8)),
@@ -86,7 +86,7 @@ proptest! {
     /// Covers: log/any-directory
     #[test]
     fn partition_directories(seed: u64, mend: bool, clean: bool, recovery_point in 0i64..60) {
-        let mut dice = Dice::new(seed);
+        let mut dice = Rng::new(seed);
         let disk = MemoryDisk::new();
         copy_in(&disk, SOURCES[dice.below(SOURCES.len() as u64) as usize], "t-0");
         let id = topic_id(&disk, "t-0");
@@ -114,7 +114,7 @@ proptest! {
     /// Opening a log directory terminates for any file contents.
     #[test]
     fn log_directories(seed: u64) {
-        let mut dice = Dice::new(seed);
+        let mut dice = Rng::new(seed);
         let disk = MemoryDisk::new();
         copy_in(&disk, "data-dir", "");
         for entry in disk.list("").unwrap().into_iter().filter(|entry| !entry.is_dir) {

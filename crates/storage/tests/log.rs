@@ -4,8 +4,8 @@ mod common;
 
 use std::sync::Arc;
 
-use common::crash_disk::CrashDisk;
 use common::*;
+use fencepost_kit::TestDisk;
 use fencepost_partition::MarkerRefusal;
 use fencepost_records::{
     AppendOrigin, AppendRules, Batch, BatchBuilder, Batches, TimestampType, ValidatedBatch, validate,
@@ -116,10 +116,10 @@ fn a_directory_comes_with_the_first_batch() {
     assert_eq!(read(&kept.disk, "t-0/leader-epoch-checkpoint").unwrap(), "0\n1\n3 0\n");
 
     for calls in 0..12 {
-        let disk = CrashDisk::new();
+        let disk = TestDisk::new();
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let mut log = Log::open(shared, partition("t-0"), ID, LogConfig::default(), clean(), at(T)).unwrap();
-        disk.fail_after(Some(calls));
+        disk.faults.fail_after(calls);
         let failed = log.append_as_leader(at(T), &plain(1, T, 1), EPOCH, None, false).is_err();
         let there = if names(&disk, "").is_empty() { Vec::new() } else { names(&disk, "t-0") };
         let has = |name: &str| there.iter().any(|there| there == name);
@@ -128,7 +128,7 @@ fn a_directory_comes_with_the_first_batch() {
             "after {calls} calls: {there:?}"
         );
         // Appends resume when the disk recovers, or after a restart if the cleanup failed too.
-        disk.fail_after(None);
+        disk.faults.repair();
         if failed && log.append_as_leader(at(T), &plain(1, T, 1), EPOCH, None, false).is_err() {
             let shared: Arc<dyn Disk> = Arc::new(disk.clone());
             log = Log::open(shared, partition("t-0"), ID, LogConfig::default(), unclean(0), at(T)).unwrap();

@@ -5,8 +5,8 @@ mod common;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use common::crash_disk::{CrashDisk, Dice};
 use common::*;
+use fencepost_kit::{Rng, TestDisk};
 use fencepost_records::BatchBuilder;
 use fencepost_storage::{
     Checkpoint, Disk, DiskErrorKind, LogConfig, LogDir, LogOffsets, MemoryDisk, MetaProperties, StorageError,
@@ -205,8 +205,8 @@ fn directories_that_are_no_live_partition() {
 #[test]
 fn checkpoints_survive_crashes() {
     for seed in 0..200 {
-        let mut dice = Dice::new(seed);
-        let disk = CrashDisk::new();
+        let mut dice = Rng::new(seed);
+        let disk = TestDisk::new();
         let partition = TopicPartition::new("a", 0);
         let write = |log_dir: &LogDir, offset| {
             let offsets = BTreeMap::from([(partition.clone(), Offset(offset))]);
@@ -215,9 +215,10 @@ fn checkpoints_survive_crashes() {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let log_dir = LogDir::open(shared, meta(1)).unwrap();
         write(&log_dir, 1).unwrap();
-        disk.fail_after(Some(dice.below(6)));
+        disk.faults.fail_after(dice.below(6));
         let written = write(&log_dir, 2).is_ok();
-        let after: Arc<dyn Disk> = Arc::new(disk.crash(&mut dice));
+        disk.crash(dice.bits());
+        let after: Arc<dyn Disk> = Arc::new(disk);
         let log_dir = LogDir::open(after, meta(1)).unwrap();
         let found = log_dir.offset(Checkpoint::RecoveryPoint, &partition).unwrap();
         assert!(found == Offset(2) || (found == Offset(1) && !written), "{found} {written}");

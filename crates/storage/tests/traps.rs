@@ -4,8 +4,8 @@ mod common;
 
 use std::sync::Arc;
 
-use common::crash_disk::{CrashDisk, Dice};
 use common::*;
+use fencepost_kit::{Rng, TestDisk};
 use fencepost_partition::ProducerSnapshot;
 use fencepost_records::{AppendOrigin, AppendRules, BatchBuilder, ValidatedBatch, validate};
 use fencepost_storage::{AppendOutcome, Disk, FlushScope, Log, LogConfig, MemoryDisk};
@@ -162,8 +162,8 @@ fn windows_without_a_snapshot_go() {
 #[test]
 fn the_recovery_point_comes_last() {
     for seed in 0..40 {
-        let mut dice = Dice::new(seed);
-        let disk = CrashDisk::new();
+        let mut dice = Rng::new(seed);
+        let disk = TestDisk::new();
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let mut log = Log::open(shared, partition("t-0"), ID, small_segments(), clean(), at(T)).unwrap();
         (0..4).for_each(|sequence| append(&mut log, &produced(sequence, EPOCH)));
@@ -175,21 +175,18 @@ fn the_recovery_point_comes_last() {
         assert_eq!(log.recovery_point(), before, "a ticket is no sync");
 
         // A sync that fails moves nothing.
-        disk.fail_after(Some(dice.below(4)));
+        disk.faults.fail_after(dice.below(4));
         let _ = ticket.run();
         assert_eq!(log.recovery_point(), before, "a failed sync says nothing");
-        disk.fail_after(None);
+        disk.faults.repair();
 
         ticket.run().unwrap();
         log.mark_synced(&ticket);
         let recovery_point = log.recovery_point();
         assert_eq!(recovery_point, base);
-        let crashed = disk.crash(&mut dice);
-        assert!(
-            names(&crashed, "t-0").contains(&format!("{:020}.snapshot", base.0)),
-            "the snapshot is there"
-        );
-        let shared: Arc<dyn Disk> = Arc::new(crashed);
+        disk.crash(dice.bits());
+        assert!(names(&disk, "t-0").contains(&format!("{:020}.snapshot", base.0)), "the snapshot is there");
+        let shared: Arc<dyn Disk> = Arc::new(disk);
         let recovery = unclean(recovery_point.0);
         let log = Log::open(shared, partition("t-0"), ID, small_segments(), recovery, at(T)).unwrap();
         assert!(log.log_end_offset() >= recovery_point, "what the recovery point covers is there");

@@ -7,10 +7,10 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use fencepost_kit::Rng;
 use fencepost_types::Millis;
 
 use crate::network::{Arrival, SimConnection};
-use crate::rng::Rng;
 use crate::world::{Event, MS, World};
 
 /// A run that takes more simulated time than this counts as hung.

@@ -2,14 +2,12 @@
 
 use std::rc::Rc;
 
-use bytes::Bytes;
-use fencepost_protocol::{Message, Request, ResponseHeader, encode_request};
+use fencepost_kit::{Rng, decode_response};
+use fencepost_protocol::{Request, encode_request};
 use fencepost_types::ErrorCode;
-use fencepost_types::wire::Reader;
 
 use crate::actors::Handle;
 use crate::network::SimConnection;
-use crate::rng::Rng;
 
 /// The range of the retry backoff.
 const BACKOFF_MS: (u64, u64) = (5, 40);
@@ -67,7 +65,7 @@ impl SimClient {
             format!("{} {} v{version} #{correlation_id}", self.name, R::API_KEY.name()).into();
         let answer = self.handle.exchange(&connection, frame, &label, self.patience_ms).await?;
         self.connection = Some(connection);
-        Some(read_answer::<R>(version, correlation_id, answer, &label))
+        Some(decode_response::<R>(version, correlation_id, answer))
     }
 
     /// Retries until the response is not a retriable error, up to `tries` attempts. `None` if they run out;
@@ -109,16 +107,4 @@ impl SimClient {
         let answer = self.try_ask(version, request, code, TRIES_MAX).await;
         answer.unwrap_or_else(|| panic!("hangs: {} gets no answer to {}", self.name, R::API_KEY.name()))
     }
-}
-
-/// Invariant 6: every response matches its request and can be decoded.
-fn read_answer<R: Request>(version: i16, correlation_id: i32, frame: Bytes, label: &str) -> R::Response {
-    let mut reader = Reader::new(frame);
-    let header = ResponseHeader::decode(&mut reader, R::API_KEY, version);
-    let header = header.unwrap_or_else(|error| panic!("{label}: malformed response header: {error}"));
-    assert_eq!(header.correlation_id, correlation_id, "{label}: wrong correlation id");
-    let response = R::Response::decode(&mut reader, version);
-    let response = response.unwrap_or_else(|error| panic!("{label}: malformed response: {error}"));
-    assert_eq!(reader.remaining(), 0, "{label}: trailing bytes after the response");
-    response
 }

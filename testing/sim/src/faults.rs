@@ -1,8 +1,7 @@
 //! The faults that a simulation injects.
 
 use fencepost_broker::Durability;
-
-use crate::rng::Rng;
+use fencepost_kit::Rng;
 
 /// A way in which the broker process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,19 +16,16 @@
 //!
 //! Invariants
 //! - S1: the same seed gives the same trace, including the bytes of every response and of the final disk.
-//! - S2: nothing above [`disk`], clock and transport is mocked.
+//! - S2: nothing above disk, clock and transport is mocked.
 //! - S3: a sync or a timer update happens only if the engine requests it from its edge.
 //! - S4: the simulator injects only faults that the guarantees cover: see [`network`] for late requests, and
 //!   [`faults::Accident::covered_by`] for crashes.
 
 pub mod actors;
 pub mod client;
-pub mod disk;
-mod edge;
 pub mod faults;
 pub mod network;
 mod power;
-pub mod rng;
 pub mod runner;
 pub mod scenarios;
 pub mod trace;

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fencepost_broker::{Broker, Durability, Edge, SyncRound};
+use fencepost_kit::{CrashModel, ErrorRates, TestEdge};
 use fencepost_storage::{Disk, StorageError};
 use fencepost_types::{Nanos, Now};
 
-use crate::disk::Faults as DiskFaults;
-use crate::edge::SimEdge;
 use crate::faults::Accident;
 use crate::network::{Asked, listener};
 use crate::world::{Event, MS, World};
@@ -25,7 +24,7 @@ const ACCIDENT_AT_START_ONE_IN: u64 = 4;
 /// The running broker and its pending requests.
 pub(crate) struct Node {
     pub(crate) broker: Arc<Broker>,
-    pub(crate) edge: Arc<SimEdge>,
+    pub(crate) edge: Arc<TestEdge>,
     pub(crate) asked: Vec<Asked>,
     /// The next deadline known to the edge, in the world's nanoseconds.
     pub(crate) wake_at: Option<u64>,
@@ -61,12 +60,12 @@ impl World {
         {
             self.arm_some();
         }
-        let edge = Arc::new(SimEdge::new(self.rng.fork()));
+        let edge = Arc::new(TestEdge::new(self.rng.fork()));
         let disk = Arc::new(self.disk.clone()) as Arc<dyn Disk>;
         let clock = Now { wall: self.wall(), mono: Nanos(MONO_START_NS) };
         let as_edge = Arc::clone(&edge) as Arc<dyn Edge>;
         let started = Broker::start(disk, as_edge, self.settings.clone(), listener(), &|| clock);
-        if self.disk.is_off() {
+        if self.disk.faults.is_off() {
             self.note("the accident comes during the start");
             let accident = self.armed.take().expect("the disk is off only during an accident");
             return self.lose(accident);
@@ -139,7 +138,7 @@ impl World {
     fn arm(&mut self, accident: Accident) {
         let calls = self.rng.range(1, CALLS_BEFORE_ACCIDENT_MAX + 1);
         self.note(&format!("{accident:?} after {calls} changes to the disk"));
-        self.disk.power_off_after(calls);
+        self.disk.faults.power_off_at(calls - 1, true);
         self.armed = Some(accident);
     }
 
@@ -155,11 +154,10 @@ impl World {
         self.accidents += 1;
         self.armed = None;
         if let Some(node) = self.node.take() {
-            // Break the reference cycle: a queued job holds the broker, which holds the edge.
-            while node.edge.take_work().is_some() {}
+            node.edge.drop_works();
         }
         if accident.takes_the_machine() {
-            self.disk.crash();
+            self.disk.crash_with(CrashModel::UNIFORM);
         } else {
             self.disk.kill();
         }
@@ -175,7 +173,7 @@ impl World {
         let clock = self.clock();
         let Some(node) = &self.node else { return };
         let stopped = node.broker.stop(&|| clock);
-        if self.disk.is_off() {
+        if self.disk.faults.is_off() {
             return self.accident_came();
         }
         match stopped {
@@ -195,6 +193,6 @@ impl World {
     /// Passes the fault rates to the disk.
     pub(crate) fn set_disk_faults(&mut self) {
         let sync_error_permille = self.faults.fail_sync_permille;
-        self.disk.set_faults(DiskFaults { sync_error_permille, ..DiskFaults::default() });
+        self.disk.faults.set_rates(ErrorRates { sync_error_permille, ..ErrorRates::default() });
     }
 }

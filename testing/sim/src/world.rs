@@ -11,13 +11,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_broker::{Broker, BrokerSettings, Durability, KnownWindows};
+use fencepost_kit::{Rng, TestDisk};
 use fencepost_types::{Millis, Now};
 
-use crate::disk::SimDisk;
 use crate::faults::{Accident, Faults};
 use crate::network::{Arrival, ArrivalCell, Delivery};
 use crate::power::Node;
-use crate::rng::Rng;
 use crate::trace::{Fingerprint, Trace};
 
 /// Nanoseconds in a millisecond.
@@ -84,7 +83,7 @@ pub struct World {
     pub(crate) faults: Faults,
     pub(crate) durability: Durability,
     pub(crate) settings: BrokerSettings,
-    pub(crate) disk: SimDisk,
+    pub(crate) disk: TestDisk,
     pub(crate) node: Option<Node>,
     /// Incremented on each process start.
     pub(crate) generation: u64,
@@ -106,7 +105,9 @@ impl World {
     /// A world with an empty disk and a broker that has just started on it.
     pub fn new(seed: u64, faults: Faults, settings: BrokerSettings, trace: Trace) -> Rc<RefCell<Self>> {
         let mut rng = Rng::new(seed);
-        let disk = SimDisk::new(rng.bits());
+        let disk = TestDisk::new();
+        disk.seed(rng.bits());
+        disk.set_now(Millis(0));
         let syncers = rng.range(1, SYNCERS_MAX + 1);
         let mut world = Self {
             now: 0,
@@ -171,7 +172,7 @@ impl World {
         self.faults = Faults::NONE;
         self.set_disk_faults();
         if self.armed.take().is_some() {
-            self.disk.power_off_after(u64::MAX);
+            self.disk.faults.power_on();
         }
         self.note("peace");
     }
@@ -184,9 +185,9 @@ impl World {
 
     /// Adds the disk's contents to the trace and returns the fingerprint.
     pub fn fingerprint(&mut self) -> Fingerprint {
-        for (path, content) in self.disk.files() {
+        for path in self.disk.files() {
             self.trace.bytes(path.as_bytes());
-            self.trace.bytes(&content);
+            self.trace.bytes(&self.disk.content(&path));
         }
         self.trace.fingerprint()
     }
@@ -330,11 +331,11 @@ impl World {
         if self.node.is_none() {
             return 0;
         }
-        if self.disk.is_off() {
+        if self.disk.faults.is_off() {
             self.accident_came();
             return 0;
         }
-        if let Some(sentence) = self.node.as_ref().and_then(|node| node.edge.stopped()) {
+        if let Some(sentence) = self.node.as_ref().and_then(|node| node.edge.stops().into_iter().next()) {
             self.stopped_by_itself(&sentence);
             return 0;
         }

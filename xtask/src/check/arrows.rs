@@ -41,6 +41,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("xtask", &[]),
 ];
 
+/// The only crate under `testing/` that other crates may import, and only as a dev-dependency.
+const KIT: &str = "fencepost-kit";
+
 /// What the core crates may take from others; the engine may also log, swap pointers and compute digests.
 const CORE_TAKES: [&str; 12] = [
     "base64",
@@ -97,6 +100,7 @@ fn package_violations(package: &Value, found: &mut Vec<String>) {
         if dependency["path"].is_string() {
             // A crate that tests itself with a feature on names itself.
             if target != name
+                && !(target == KIT && dependency["kind"] == "dev")
                 && let Some((_, allowed)) = row
                 && !target.strip_prefix("fencepost-").is_some_and(|t| allowed.contains(&t))
             {
@@ -171,6 +175,17 @@ mod tests {
             assert_eq!(with(from, "crates/x", ours(to)), Vec::<String>::new());
         }
         assert!(with("fencepost-sim", "testing/sim", ours("fencepost-broker")).is_empty());
+    }
+
+    // The kit is allowed as a dev-dependency only, and the simulator not at all.
+    #[test]
+    fn only_tests_may_import_the_kit() {
+        let found = |name: &str, kind: Option<&str>| {
+            with("fencepost-storage", "crates/storage", json!({"name": name, "path": "/r/x", "kind": kind}))
+                .len()
+        };
+        assert_eq!([Some("dev"), Some("build"), None].map(|kind| found(KIT, kind)), [0, 1, 1]);
+        assert_eq!(found("fencepost-sim", Some("dev")), 1);
     }
 
     // A crate that nobody put into the table is refused.

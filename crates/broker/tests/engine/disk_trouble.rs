@@ -265,7 +265,7 @@ fn an_input_output_error_at_any_call() {
     let mut failures = 0;
     for calls in (0..CALLS_MAX).step_by(CALLS_STEP) {
         let world = world();
-        let told = troubled(&world, |world| world.disk.fail_after(calls));
+        let told = troubled(&world, |world| world.disk.faults.fail_after(calls));
         let context = format!("the call after {calls} fails");
         check_codes(&told, &context);
         let stops = world.stops();
@@ -277,7 +277,7 @@ fn an_input_output_error_at_any_call() {
         assert!(stops[0].starts_with("the log directory failed: "), "{context}: {stops:?}");
         world.kill();
         if calls.is_multiple_of(2) {
-            world.disk.repair();
+            world.disk.kill();
         } else {
             world.disk.crash(calls);
         }
@@ -294,7 +294,7 @@ fn an_input_output_error_at_any_call() {
 fn a_disk_that_fills_up() {
     for free in (0..6_000).step_by(151) {
         let world = world();
-        let mut told = troubled(&world, |world| world.disk.set_free_bytes(Some(free)));
+        let mut told = troubled(&world, |world| world.disk.faults.set_free_bytes(Some(free)));
         let context = format!("{free} bytes are free");
         check_codes(&told, &context);
         assert_eq!(world.stops(), [""; 0], "{context}");
@@ -306,7 +306,7 @@ fn a_disk_that_fills_up() {
         }
         // Checkpoints and retention are postponed until there is space again.
         world.advance_ms(10_000);
-        world.disk.set_free_bytes(None);
+        world.disk.faults.set_free_bytes(None);
         world.advance_ms(120_000);
         world.settle();
         let again = producers(&world);
@@ -414,9 +414,9 @@ fn a_start_on_a_failing_disk() {
         for is_full in [false, true] {
             world.disk.restore(&whole);
             if is_full {
-                world.disk.set_free_bytes(Some(calls * 10))
+                world.disk.faults.set_free_bytes(Some(calls * 10))
             } else {
-                world.disk.fail_after(calls)
+                world.disk.faults.fail_after(calls)
             }
             if let Err(error) = world.try_start() {
                 refused += 1;
@@ -425,7 +425,7 @@ fn a_start_on_a_failing_disk() {
             } else {
                 world.kill();
             }
-            world.disk.repair();
+            world.disk.kill();
             world.try_start().unwrap();
             world.settle();
             assert_eq!(view(&world), before, "after {calls} calls");

@@ -57,7 +57,7 @@ fn nothing_is_acknowledged_before_the_sync() {
 fn a_round_is_shared() {
     let world = World::new();
     world.create_topic("t", 1);
-    let wanted = || world.edge.syncs_wanted.load(std::sync::atomic::Ordering::Relaxed);
+    let wanted = || world.edge.syncs_wanted();
     let before = wanted();
     let now = world.now().wall;
     let calls: Vec<_> = (0..50)
@@ -77,7 +77,7 @@ fn the_completion_shares_the_next_sync() {
     let world = World::new();
     world.create_topic("t", 1);
     let producer = Producer::start(world.client(), "x");
-    let wanted = || world.edge.syncs_wanted.load(std::sync::atomic::Ordering::Relaxed);
+    let wanted = || world.edge.syncs_wanted();
     let transact = || {
         producer.produce(12, "t", 0, &["a"]);
         producer.end(5, true);

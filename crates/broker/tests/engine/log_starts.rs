@@ -2,7 +2,6 @@
 //! and a machine crash in fsync mode.
 
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 
 use fencepost_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, delete_records_request};
 use fencepost_types::ErrorCode;
@@ -27,11 +26,10 @@ impl Loss {
     fn happen(self, world: &Rc<World>, seed: u64) {
         world.kill();
         match self {
-            Self::Process => world.disk.repair(),
+            Self::Process => world.disk.kill(),
             Self::Machine => world.disk.crash(seed),
         }
-        world.disk.faults.power_on();
-        world.edge.stops.lock().unwrap().clear();
+        world.edge.clear_stops();
         world.start();
     }
 }
@@ -341,8 +339,8 @@ fn produce_does_not_wait_for_it() {
     let produced = world.client().send(9, &produce(None, -1, vec![("t", 0, batch)]));
     assert!(world.sync_one());
     assert!(produced.is_done() && !deleted.is_done());
-    let wanted = world.edge.syncs_wanted.load(Ordering::Relaxed);
+    let wanted = world.edge.syncs_wanted();
     world.tick_if_due();
     assert!(deleted.is_done());
-    assert_eq!(world.edge.syncs_wanted.load(Ordering::Relaxed), wanted);
+    assert_eq!(world.edge.syncs_wanted(), wanted);
 }

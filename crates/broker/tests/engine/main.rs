@@ -16,7 +16,6 @@ mod fetch;
 mod fetch_waits;
 mod group_offsets;
 mod groups;
-mod harness;
 mod heavy_work;
 mod lag;
 mod log_starts;
@@ -41,3 +40,5 @@ mod transaction_versions;
 mod transactional_ids;
 mod transactions;
 mod wire;
+
+use fencepost_kit as harness;

@@ -1,11 +1,11 @@
 //! Loads `testdata/files` onto a read-only disk and runs the dump on it.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use fencepost_dump::render::{JsonText, KafkaText, NdjsonText, TableText};
 use fencepost_dump::{DumpOptions, Summary, dump};
-use fencepost_storage::{DirEntry, Disk, DiskFile, DiskLock, DiskResult, MemoryDisk};
+use fencepost_kit::TestDisk;
+use fencepost_storage::Disk;
 
 pub fn testdata() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata")
@@ -24,8 +24,8 @@ pub fn files_of(folder: &str) -> Vec<(String, Vec<u8>)> {
 }
 
 /// A disk with these files in `directory`. The empty string means the root.
-pub fn disk_with(directory: &str, files: &[(String, Vec<u8>)]) -> ReadDisk {
-    let disk = MemoryDisk::new();
+pub fn disk_with(directory: &str, files: &[(String, Vec<u8>)]) -> TestDisk {
+    let disk = TestDisk::new();
     let mut made = String::new();
     for part in directory.split('/').filter(|part| !part.is_empty()) {
         made = if made.is_empty() { part.to_owned() } else { format!("{made}/{part}") };
@@ -33,9 +33,10 @@ pub fn disk_with(directory: &str, files: &[(String, Vec<u8>)]) -> ReadDisk {
     }
     for (name, bytes) in files {
         let path = if directory.is_empty() { name.clone() } else { format!("{directory}/{name}") };
-        disk.create(&path).unwrap().write_at(0, &[bytes]).unwrap();
+        disk.put(&path, bytes);
     }
-    ReadDisk(disk)
+    disk.faults.allow_only_bounded_reads();
+    disk
 }
 
 /// Text in one of the formats.
@@ -46,7 +47,7 @@ pub enum Format {
     Ndjson,
 }
 
-pub fn run(disk: &ReadDisk, paths: &[&str], options: &DumpOptions, format: Format) -> (String, Summary) {
+pub fn run(disk: &TestDisk, paths: &[&str], options: &DumpOptions, format: Format) -> (String, Summary) {
     let paths: Vec<String> = paths.iter().map(|path| path.to_string()).collect();
     let mut text = String::new();
     let summary = match format {
@@ -59,7 +60,7 @@ pub fn run(disk: &ReadDisk, paths: &[&str], options: &DumpOptions, format: Forma
 
 /// The stdout, stderr and exception of a dump that mimics Kafka's tool.
 pub fn run_like_kafka(
-    disk: &ReadDisk,
+    disk: &TestDisk,
     paths: &[&str],
     options: &DumpOptions,
 ) -> (String, String, Option<String>) {
@@ -71,7 +72,7 @@ pub fn run_like_kafka(
 }
 
 /// The problems of a run: their names, with the name of the file.
-pub fn problems(disk: &ReadDisk, paths: &[&str]) -> Vec<(String, String)> {
+pub fn problems(disk: &TestDisk, paths: &[&str]) -> Vec<(String, String)> {
     let options = DumpOptions { problems_only: true, ..DumpOptions::default() };
     let (text, _) = run(disk, paths, &options, Format::Ndjson);
     let lines = text.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
@@ -83,77 +84,4 @@ pub fn problems(disk: &ReadDisk, paths: &[&str]) -> Vec<(String, String)> {
             (name, line["problem"].as_str().unwrap().to_owned())
         })
         .collect()
-}
-
-/// A disk that panics on any modification.
-#[derive(Debug)]
-pub struct ReadDisk(MemoryDisk);
-
-impl Disk for ReadDisk {
-    fn open(&self, path: &str) -> DiskResult<Arc<dyn DiskFile>> {
-        Ok(Arc::new(ReadFile(self.0.open(path)?)))
-    }
-
-    fn list(&self, path: &str) -> DiskResult<Vec<DirEntry>> {
-        self.0.list(path)
-    }
-
-    fn create(&self, path: &str) -> DiskResult<Arc<dyn DiskFile>> {
-        panic!("create {path}")
-    }
-
-    fn rename(&self, from: &str, to: &str) -> DiskResult<()> {
-        panic!("rename {from} {to}")
-    }
-
-    fn remove(&self, path: &str) -> DiskResult<()> {
-        panic!("remove {path}")
-    }
-
-    fn remove_dir(&self, path: &str) -> DiskResult<()> {
-        panic!("remove {path}")
-    }
-
-    fn create_dir(&self, path: &str) -> DiskResult<()> {
-        panic!("create {path}")
-    }
-
-    fn sync_dir(&self, path: &str) -> DiskResult<()> {
-        panic!("sync {path}")
-    }
-
-    fn lock(&self, path: &str) -> DiskResult<Box<dyn DiskLock>> {
-        panic!("lock {path}")
-    }
-}
-
-/// A read-only file that also panics on an oversized read.
-#[derive(Debug)]
-struct ReadFile(Arc<dyn DiskFile>);
-
-impl DiskFile for ReadFile {
-    fn write_at(&self, position: u64, _: &[&[u8]]) -> DiskResult<()> {
-        panic!("write at {position}")
-    }
-
-    fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
-        assert!(buffer.len() as u64 <= self.bytes()?.max(64 * 1024), "{} bytes at once", buffer.len());
-        self.0.read_at(position, buffer)
-    }
-
-    fn bytes(&self) -> DiskResult<u64> {
-        self.0.bytes()
-    }
-
-    fn truncate(&self, bytes: u64) -> DiskResult<()> {
-        panic!("truncate to {bytes}")
-    }
-
-    fn sync(&self) -> DiskResult<()> {
-        panic!("sync")
-    }
-
-    fn modified(&self) -> DiskResult<fencepost_types::Millis> {
-        self.0.modified()
-    }
 }

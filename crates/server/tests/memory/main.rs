@@ -8,7 +8,8 @@ mod support;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use support::{PATIENCE, SocketClient, TestServer, batch, long_poll};
+use fencepost_kit::{PATIENCE, SocketClient};
+use support::{TestServer, batch, long_poll};
 
 const MIB: usize = 1024 * 1024;
 

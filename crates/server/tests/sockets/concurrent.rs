@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use fencepost_kit::SocketClient;
 use fencepost_protocol::messages::{
     AddPartitionsToTxnRequest, DeleteTopicsRequest, EndTxnRequest, InitProducerIdRequest, MetadataRequest,
     OffsetCommitRequest, OffsetFetchRequest, add_partitions_to_txn_request, metadata_request,
@@ -9,7 +10,7 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::ErrorCode;
 
-use crate::support::{SocketClient, TestServer, batch};
+use crate::support::{TestServer, batch};
 
 /// Clients of each kind.
 const CLIENTS: usize = 3;

@@ -1,8 +1,9 @@
 //! Expensive requests do not block other connections on the same thread.
 
+use fencepost_kit::zstd_bomb;
 use fencepost_protocol::messages::{ApiVersionsRequest, ProduceRequest, produce_request};
 
-use crate::support::{TestServer, batch, bomb, produce};
+use crate::support::{TestServer, batch, produce};
 
 /// Minimum number of responses that another client gets while the decompression bombs are validated. A
 /// blocked client would get one or two.
@@ -13,7 +14,7 @@ const BOMBS: i32 = 8;
 const BOMB_BYTES: usize = 100 * 1024 * 1024;
 
 fn bombs() -> ProduceRequest {
-    let records = bomb(BOMB_BYTES);
+    let records = zstd_bomb(BOMB_BYTES);
     let one = |index| produce_request::PartitionData { index, records: Some(records.clone()) };
     let mut request = produce("t", 0, records.clone());
     request.topic_data[0].partition_data = (0..BOMBS).map(one).collect();

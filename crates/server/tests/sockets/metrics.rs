@@ -3,12 +3,13 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
+use fencepost_kit::PATIENCE;
 use fencepost_protocol::messages::{InitProducerIdRequest, OffsetCommitRequest, offset_commit_request};
 use fencepost_server::{ServerError, Storage};
 
 use serde_json::{Value, json};
 
-use crate::support::{PATIENCE, TestServer, batch, settings};
+use crate::support::{TestServer, batch, settings};
 
 fn get(address: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();

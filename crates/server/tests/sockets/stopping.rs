@@ -5,13 +5,14 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use fencepost_kit::SocketClient;
 use fencepost_protocol::messages::{
     FetchRequest, JoinGroupRequest, ListOffsetsRequest, MetadataRequest, ProduceRequest, join_group_request,
     list_offsets_request,
 };
 use fencepost_types::ErrorCode;
 
-use crate::support::{SocketClient, TestServer, batch, long_poll, produce};
+use crate::support::{TestServer, batch, long_poll, produce};
 
 /// Producers of the flood, each on a partition of its own.
 const PRODUCERS: usize = 4;

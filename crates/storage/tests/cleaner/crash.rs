@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use fencepost_kit::{CrashModel, TestDisk};
 use fencepost_storage::{Cleaning, CleaningStep, CleaningTurn, Disk, LogConfig, StorageError};
 use fencepost_types::Offset;
 
-use crate::common::crash_disk::{CrashDisk, Dice};
 use crate::common::*;
 use crate::views::*;
 use crate::writer::*;
@@ -16,7 +16,7 @@ fn config() -> LogConfig {
     LogConfig { segment_bytes: 500, ..compacted() }
 }
 
-fn written(disk: CrashDisk) -> Writer<CrashDisk> {
+fn written(disk: TestDisk) -> Writer<TestDisk> {
     let mut writer = Writer::new(disk, config());
     for number in 0..12 {
         let (key, value) = (format!("k{}", number % 4), format!("{number:030}"));
@@ -28,7 +28,7 @@ fn written(disk: CrashDisk) -> Writer<CrashDisk> {
 }
 
 /// Drives a cleaning until it is over, or a call to the disk fails.
-fn drive(writer: &mut Writer<CrashDisk>, cleaning: &mut Cleaning) -> Result<(), StorageError> {
+fn drive(writer: &mut Writer<TestDisk>, cleaning: &mut Cleaning) -> Result<(), StorageError> {
     loop {
         match cleaning.step(200)? {
             CleaningStep::More => {}
@@ -49,23 +49,24 @@ enum Stop {
     CrashOutOfOrder,
 }
 
-fn stop(disk: &CrashDisk, how: Stop, dice: &mut Dice) -> CrashDisk {
+fn stop(disk: &TestDisk, how: Stop, seed: u64) {
+    disk.seed(seed);
     match how {
         Stop::Kill => disk.kill(),
-        Stop::Crash => disk.crash(dice),
-        Stop::CrashOutOfOrder => disk.crash_out_of_order(dice),
+        Stop::Crash => disk.crash_with(CrashModel::ORDERED_NAMES),
+        Stop::CrashOutOfOrder => disk.crash_with(CrashModel::UNORDERED_NAMES),
     }
 }
 
 /// Cleans a synced log, crashes at disk change number `calls` and restarts. Returns whether the pass finished before
 /// the crash.
 fn crash_at(calls: u64, how: Stop, seed: u64) -> bool {
-    let mut writer = written(CrashDisk::new());
+    let mut writer = written(TestDisk::new());
     writer.sync();
     let (values, all) = (newest_values(&writer.log, 300), bounds(&writer.log));
     let recovery_point = writer.log.recovery_point();
     let mut cleaning = writer.log.start_cleaning(at(T), &cleaner()).unwrap().unwrap();
-    writer.disk.fail_after(Some(calls));
+    writer.disk.faults.fail_after(calls);
     let is_over = drive(&mut writer, &mut cleaning).is_ok();
     if !is_over {
         // Reads still succeed unless the log is offline.
@@ -74,7 +75,7 @@ fn crash_at(calls: u64, how: Stop, seed: u64) -> bool {
             assert_eq!(newest_values(&writer.log, 300), values);
         }
     }
-    writer.disk = stop(&writer.disk, how, &mut Dice::new(seed));
+    stop(&writer.disk, how, seed);
     writer.log.set_cleaner_checkpoint(None);
     writer.reopen(unclean(recovery_point.0));
     let what = format!("{how:?} at call {calls}, seed {seed}");
@@ -113,7 +114,7 @@ fn nothing_goes_before_its_successor_is_durable() {
     loop {
         let mut is_over = true;
         for seed in 0..8 {
-            let mut writer = Writer::new(CrashDisk::new(), LogConfig { segment_bytes: 300, ..compacted() });
+            let mut writer = Writer::new(TestDisk::new(), LogConfig { segment_bytes: 300, ..compacted() });
             writer.plain(&[("first", Some("synced"))]);
             writer.sync();
             let mut written: Vec<(Offset, Bytes, Bytes)> = vec![(Offset(0), "first".into(), "synced".into())];
@@ -123,9 +124,9 @@ fn nothing_goes_before_its_successor_is_durable() {
                 written.push((offset, key.into(), value.into()));
             }
             let mut cleaning = writer.log.start_cleaning(at(T), &cleaner()).unwrap().unwrap();
-            writer.disk.fail_after(Some(calls));
+            writer.disk.faults.fail_after(calls);
             is_over &= drive(&mut writer, &mut cleaning).is_ok();
-            writer.disk = stop(&writer.disk, Stop::Crash, &mut Dice::new(seed));
+            stop(&writer.disk, Stop::Crash, seed);
             // The checkpoint of a log that has never finished a cleaning.
             writer.log.set_cleaner_checkpoint(Some(Offset(0)));
             writer.reopen(unclean(0));
@@ -147,16 +148,16 @@ fn nothing_goes_before_its_successor_is_durable() {
 #[test]
 fn a_full_disk_ends_a_cleaning() {
     for free_bytes in [0, 61, 100, 400, 1_000] {
-        let mut writer = written(CrashDisk::new());
+        let mut writer = written(TestDisk::new());
         let values = newest_values(&writer.log, 300);
         let mut cleaning = writer.log.start_cleaning(at(T), &cleaner()).unwrap().unwrap();
-        writer.disk.set_free_bytes(Some(free_bytes));
+        writer.disk.faults.set_free_bytes(Some(free_bytes));
         let failed = drive(&mut writer, &mut cleaning).is_err();
         if failed {
             assert!(cleaning.is_harmless());
             cleaning.abandon();
         }
-        writer.disk.set_free_bytes(None);
+        writer.disk.faults.set_free_bytes(None);
         assert_eq!(newest_values(&writer.log, 300), values);
         writer.plain(&[("more", Some("v"))]);
         writer.roll();

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use fencepost_kit::{Rng, TestDisk};
 use fencepost_partition::DescribedProducer;
 use fencepost_records::CompressionType;
 use fencepost_storage::{CleanerConfig, Disk, LogConfig, Recovery};
@@ -11,7 +12,6 @@ use fencepost_types::{CoordinatorEpoch, Millis, Offset};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::common::crash_disk::{CrashDisk, Dice};
 use crate::common::*;
 use crate::views::*;
 use crate::writer::*;
@@ -43,8 +43,8 @@ struct Written {
 
 /// A log, and everything that was ever written to it.
 struct Life {
-    dice: Dice,
-    writer: Writer<CrashDisk>,
+    dice: Rng,
+    writer: Writer<TestDisk>,
     written: Vec<Written>,
     /// Outcome of each transaction, once there is one.
     committed: Vec<Option<bool>>,
@@ -58,8 +58,8 @@ impl Life {
     fn new(seed: u64) -> Self {
         let config = LogConfig { segment_bytes: 700, ..compacted() };
         Self {
-            dice: Dice::new(seed),
-            writer: Writer::new(CrashDisk::new(), config),
+            dice: Rng::new(seed),
+            writer: Writer::new(TestDisk::new(), config),
             written: Vec::new(),
             committed: Vec::new(),
             open: BTreeMap::new(),
@@ -167,7 +167,7 @@ impl Life {
     /// Simulates a crash that rebuilds everything from the log start.
     fn die(&mut self) {
         let all = bounds(&self.writer.log);
-        self.writer.disk = self.writer.disk.kill();
+        self.writer.disk.kill();
         self.writer.reopen(Recovery { log_start_offset: all.0, ..unclean(0) });
         let again = bounds(&self.writer.log);
         assert_eq!((again.0, again.1, again.2, again.3), (all.0, all.1, all.2, all.3));

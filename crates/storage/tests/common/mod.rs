@@ -13,8 +13,6 @@ use fencepost_storage::{
 use fencepost_types::{Millis, Nanos, Now, Offset, TopicPartition, Uuid};
 use serde_json::Value;
 
-pub mod crash_disk;
-
 /// The clock of a test.
 pub fn at(wall_ms: i64) -> Now {
     Now { wall: Millis(wall_ms), mono: Nanos(0) }

@@ -73,12 +73,11 @@ impl Run {
         self.world.kill();
         let point = self.point.expect("the power fails only at a crash point");
         match point.loss {
-            Loss::Process => disk.repair(),
+            Loss::Process => disk.kill(),
             Loss::Machine => disk.crash(point.call * 2 + u64::from(point.is_made)),
         }
-        disk.faults.power_on();
         // Discard the fatal errors that the crashed broker reported.
-        self.world.edge.stops.lock().unwrap().clear();
+        self.world.edge.clear_stops();
         self.world.start();
         true
     }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use fencepost_client::committed::{CommittedRecord, committed};
 use fencepost_client::requests::{FETCH_VERSION, code, fetch_committed};
+use fencepost_kit::Rng;
 use fencepost_protocol::messages::FetchResponse;
 use fencepost_protocol::messages::fetch_response::Partitions;
 use fencepost_types::{ErrorCode, Offset};
@@ -14,7 +15,6 @@ use super::ledger::{Entry, TransferId};
 use super::{ACCOUNT_COUNT, SharedLedger, account};
 use crate::actors::Handle;
 use crate::client::SimClient;
-use crate::rng::Rng;
 
 /// Maximum time between the two sides of a transfer becoming visible, including accidents.
 const HALF_MS_MAX: u64 = 20_000;

@@ -6,6 +6,7 @@ use fencepost_client::requests::{
     ADD_PARTITIONS_VERSION, INIT_PRODUCER_ID_VERSION, Identity, Versions, add_partitions_code, code,
     produce_code, txn_offset_commit_code,
 };
+use fencepost_kit::Rng;
 use fencepost_protocol::Request;
 use fencepost_protocol::messages::ProduceRequest;
 use fencepost_types::{
@@ -17,7 +18,6 @@ use super::ledger::{Outcome, TransferId};
 use super::{ACCOUNT_COUNT, SharedLedger, account};
 use crate::actors::Handle;
 use crate::client::SimClient;
-use crate::rng::Rng;
 
 /// Maximum attempts of a write before the teller gives up the transaction.
 const WRITE_TRIES_MAX: u64 = 12;

@@ -1,13 +1,13 @@
-//! The one source of chance in a run.
+//! Seeded random numbers.
 
 /// A small generator (SplitMix64): the same seed gives the same numbers on every machine.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Rng {
     state: u64,
 }
 
 impl Rng {
-    /// Numbers that follow from `seed`.
+    /// A generator determined by `seed`.
     pub fn new(seed: u64) -> Self {
         Self { state: seed }
     }
@@ -27,17 +27,32 @@ impl Rng {
         low + self.bits() % (high - low)
     }
 
-    /// True once in `n` times; never for 0.
+    /// A number below `bound`; 0 if `bound` is 0.
+    pub fn below(&mut self, bound: u64) -> u64 {
+        self.range(0, bound.max(1))
+    }
+
+    /// A number from 0 to `max`, inclusive.
+    pub fn up_to(&mut self, max: usize) -> usize {
+        self.below(max as u64 + 1) as usize
+    }
+
+    /// True in `permille` of 1000 cases. Draws no number for 0.
+    pub fn permille(&mut self, permille: u32) -> bool {
+        permille > 0 && self.below(1000) < u64::from(permille)
+    }
+
+    /// True once in `n` times. For 0 it is false and draws no number.
     pub fn one_in(&mut self, n: u64) -> bool {
         n > 0 && self.range(0, n) == 0
     }
 
-    /// One of `choices`, each as likely.
+    /// One of `choices`, all equally likely.
     pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.range(0, choices.len() as u64) as usize]
     }
 
-    /// A generator of its own for a part of the run, so that what one part draws does not move what another draws.
+    /// An independent generator, so that draws in one part of a run do not shift those in another.
     pub fn fork(&mut self) -> Self {
         Self::new(self.bits())
     }

@@ -1,4 +1,4 @@
-//! One client on one connection.
+//! A client that calls the broker in process.
 
 use std::cell::Cell;
 use std::marker::PhantomData;
@@ -8,40 +8,40 @@ use std::task::Waker;
 
 use bytes::Bytes;
 use fencepost_broker::{Connection, ConnectionId, Listener, Outcome};
-use fencepost_protocol::{Message, Request, ResponseHeader, encode_request};
-use fencepost_types::wire::Reader;
+use fencepost_protocol::{Request, encode_request};
 
 use super::World;
+use crate::{TestDisk, decode_response};
 
-/// A client; its requests leave in the order in which they are sent.
-pub struct Client {
-    world: Rc<World>,
+/// One connection to the broker of a [`World`]. It receives no response after the power has failed.
+pub struct Client<D = TestDisk> {
+    world: Rc<World<D>>,
     connection: Arc<Connection>,
     next_correlation_id: Cell<i32>,
 }
 
-impl Client {
-    pub(super) fn new(world: Rc<World>, number: u64, listener: Listener) -> Self {
+impl<D> Client<D> {
+    pub(super) fn new(world: Rc<World<D>>, number: u64, listener: Listener) -> Self {
         let connection = Connection::new(ConnectionId(number), "/127.0.0.1".to_owned(), listener);
         Self { world, connection, next_correlation_id: Cell::new(1) }
     }
 
-    /// Whether more would be read from its connection now: nothing heavy of it is to be done.
+    /// Whether the server would read the next request now, which it does not while heavy work is queued for it.
     pub fn is_read(&self) -> bool {
         self.connection.poll_rest(Waker::noop()).is_ready()
     }
 
-    /// The number of its connection.
+    /// The id of its connection.
     pub fn connection(&self) -> ConnectionId {
         self.connection.id
     }
 
-    /// The world that it lives in.
-    pub fn world(&self) -> &Rc<World> {
+    /// The world that it is connected to.
+    pub fn world(&self) -> &Rc<World<D>> {
         &self.world
     }
 
-    /// Sends a request and does nothing else: its answer is there when it is there.
+    /// Sends a request without running syncs or deadlines.
     pub fn send<R: Request>(&self, version: i16, request: &R) -> Call<R> {
         let correlation_id = self.next_correlation_id.get();
         self.next_correlation_id.set(correlation_id + 1);
@@ -54,7 +54,7 @@ impl Client {
     pub fn send_frame(&self, frame: Bytes) -> OutcomeSlot {
         let slot = OutcomeSlot::default();
         let to = Arc::clone(&slot.0);
-        let faults = self.world.disk.faults.clone();
+        let faults = self.world.faults.clone();
         let respond = Box::new(move |outcome| {
             if faults.is_off() {
                 return;
@@ -67,7 +67,7 @@ impl Client {
         slot
     }
 
-    /// Sends a request, lets everything settle, and takes the answer.
+    /// Sends a request, calls [`World::settle`] and returns the response.
     pub fn ask<R: Request>(&self, version: i16, request: &R) -> R::Response {
         let call = self.send(version, request);
         self.world.settle();
@@ -75,21 +75,21 @@ impl Client {
     }
 }
 
-/// What became of a request.
+/// Receives the outcome of a request.
 #[derive(Clone, Default)]
 pub struct OutcomeSlot(Arc<Mutex<Option<Outcome>>>);
 
 impl OutcomeSlot {
-    /// `None` while it is parked.
+    /// `None` while the request is parked.
     pub fn get(&self) -> Option<Outcome> {
         self.0.lock().unwrap().clone()
     }
 
-    /// The bytes of the answer, without the length. Panics when there is no answer.
+    /// The response frame, without its length. Panics if there is none.
     pub fn frame(&self) -> Bytes {
         match self.get() {
             Some(Outcome::Frame(frame)) => frame.read().unwrap(),
-            other => panic!("no answer but {other:?}"),
+            other => panic!("expected a response, found {other:?}"),
         }
     }
 }
@@ -98,24 +98,19 @@ impl OutcomeSlot {
 pub struct Call<R> {
     version: i16,
     correlation_id: i32,
-    /// What became of it.
+    /// The undecoded outcome.
     pub outcome: OutcomeSlot,
     request: PhantomData<R>,
 }
 
 impl<R: Request> Call<R> {
-    /// Whether there is an answer (or none will come).
+    /// Whether the broker has finished the request, with or without a response.
     pub fn is_done(&self) -> bool {
         self.outcome.get().is_some()
     }
 
-    /// The answer. Panics when there is none.
+    /// The response. Panics if there is none.
     pub fn answer(&self) -> R::Response {
-        let mut reader = Reader::new(self.outcome.frame());
-        let header = ResponseHeader::decode(&mut reader, R::API_KEY, self.version).unwrap();
-        assert_eq!(header.correlation_id, self.correlation_id, "an answer to another request");
-        let response = R::Response::decode(&mut reader, self.version).unwrap();
-        assert_eq!(reader.remaining(), 0, "bytes behind the answer");
-        response
+        decode_response::<R>(self.version, self.correlation_id, self.outcome.frame())
     }
 }

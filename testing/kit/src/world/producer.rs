@@ -1,4 +1,4 @@
-//! Batches, and a producer that knows its id, epoch and sequences.
+//! A transactional producer that tracks its id, epoch and sequences.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -8,54 +8,16 @@ use fencepost_protocol::messages::{
     AddPartitionsToTxnRequest, EndTxnRequest, EndTxnResponse, ProduceRequest, TxnOffsetCommitRequest,
     add_partitions_to_txn_request, txn_offset_commit_request,
 };
-use fencepost_records::{BatchBuilder, Batches};
-use fencepost_types::wire::Pieces;
-use fencepost_types::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence};
 
-use super::requests::{init, produce};
 use super::{Call, Client};
+use crate::batch;
+use crate::requests::{init, produce};
 
-/// A batch of a producer. `time` is every record's.
-pub fn batch(
-    (id, epoch): (i64, i16),
-    base_sequence: i32,
-    transactional: bool,
-    time: Millis,
-    values: &[&str],
-) -> Bytes {
-    let producer = (ProducerId(id), ProducerEpoch(epoch), Sequence(base_sequence));
-    let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch::NONE)
-        .producer(producer.0, producer.1, producer.2)
-        .transactional(transactional);
-    for value in values {
-        builder.append(time, None, Some(value.as_bytes()), &[]);
-    }
-    builder.build().unwrap().into_bytes()
-}
-
-/// A batch of nobody.
-pub fn plain_batch(time: Millis, values: &[&str]) -> Bytes {
-    batch((-1, -1), -1, false, time, values)
-}
-
-/// The values of all data records in what a Fetch gave.
-pub fn values_of(records: &Pieces) -> Vec<String> {
-    let mut values = Vec::new();
-    for batch in Batches::new(records.clone().into_bytes()) {
-        let batch = batch.unwrap();
-        if batch.header().is_control() {
-            continue;
-        }
-        for record in batch.records().unwrap() {
-            values.push(String::from_utf8(record.unwrap().value.unwrap().to_vec()).unwrap());
-        }
-    }
-    values
-}
-
-/// A transactional producer. Which transaction version it speaks is said with each request.
+/// A transactional producer. The API version of each request selects the transaction version.
 pub struct Producer {
+    /// Its connection.
     pub client: Client,
+    /// Its transactional id.
     pub transactional_id: String,
     /// Producer id and epoch.
     pub id: Cell<(i64, i16)>,
@@ -63,7 +25,7 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// A producer that has its id and epoch; its transactions may take a minute.
+    /// Sends InitProducerId, with a transaction timeout of one minute.
     pub fn start(client: Client, transactional_id: &str) -> Self {
         Self::start_with(client, transactional_id, 60_000)
     }
@@ -76,13 +38,13 @@ impl Producer {
         Self::holding(client, transactional_id, (answer.producer_id, answer.producer_epoch))
     }
 
-    /// A producer that holds this pair, whoever gave it.
+    /// A producer with this id and epoch. Sends nothing.
     pub fn holding(client: Client, transactional_id: &str, id: (i64, i16)) -> Self {
         let transactional_id = transactional_id.to_owned();
         Self { client, transactional_id, id: Cell::new(id), sequences: RefCell::default() }
     }
 
-    /// The next batch for a partition; what it takes up of the sequence is taken.
+    /// The next batch for a partition. Advances the sequence.
     pub fn batch(&self, topic: &str, partition: i32, values: &[&str]) -> Bytes {
         let mut sequences = self.sequences.borrow_mut();
         let next = sequences.entry((topic.to_owned(), partition)).or_default();
@@ -100,7 +62,7 @@ impl Producer {
         )
     }
 
-    /// Produces and sees it acknowledged. From version 12 on the partition is added by that.
+    /// Produces and asserts success. From version 12 on, this also adds the partition to the transaction.
     pub fn produce(&self, version: i16, topic: &str, partition: i32, values: &[&str]) {
         let request = self.produce_request(topic, partition, values);
         let answer = self.client.ask(version, &request);
@@ -108,7 +70,7 @@ impl Producer {
         assert_eq!(row.error_code, 0, "{answer:?}");
     }
 
-    /// Adds a partition as clients of the older versions do.
+    /// Adds a partition explicitly, as clients before transaction version 2 do.
     pub fn add_partition(&self, topic: &str, partition: i32) {
         let answer = self.client.ask(3, &self.add_request(topic, partition));
         let row = &answer.results_by_topic_v3_and_below[0].results_by_partition[0];
@@ -130,7 +92,7 @@ impl Producer {
         }
     }
 
-    /// A commit of one offset for a group in the transaction, as somebody who is not a member.
+    /// A TxnOffsetCommit for partition 0, without group membership.
     pub fn offset_request(&self, group_id: &str, topic: &str, offset: i64) -> TxnOffsetCommitRequest {
         let (id, epoch) = self.id.get();
         let partition = txn_offset_commit_request::Partitions {
@@ -163,12 +125,12 @@ impl Producer {
         }
     }
 
-    /// Sends it and does nothing else.
+    /// Sends EndTxn without waiting for the response.
     pub fn send_end(&self, version: i16, committed: bool) -> Call<EndTxnRequest> {
         self.client.send(version, &self.end_request(committed))
     }
 
-    /// Takes over what an answer to EndTxn says: under version 2 a new epoch, with sequences from 0 on.
+    /// Asserts success. Under transaction version 2, adopts the new epoch and resets the sequences.
     pub fn ended(&self, answer: &EndTxnResponse) {
         assert_eq!(answer.error_code, 0, "{answer:?}");
         if answer.producer_id >= 0 {
@@ -177,7 +139,7 @@ impl Producer {
         }
     }
 
-    /// Ends the transaction and sees that confirmed.
+    /// Ends the transaction and asserts success.
     pub fn end(&self, version: i16, committed: bool) {
         let answer = self.client.ask(version, &self.end_request(committed));
         self.ended(&answer);

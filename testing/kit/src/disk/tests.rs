@@ -1,12 +1,14 @@
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+
 use super::*;
 
 const SEEDS: u64 = 300;
 
 /// A disk with one durable directory, and one durable file in it that holds `content`.
-fn disk_with(content: &[u8]) -> SimDisk {
-    let disk = SimDisk::new(1);
+fn disk_with(content: &[u8]) -> TestDisk {
+    let disk = TestDisk::new();
     disk.create_dir("t-0").unwrap();
     disk.sync_dir("").unwrap();
     let file = disk.create("t-0/a").unwrap();
@@ -18,17 +20,17 @@ fn disk_with(content: &[u8]) -> SimDisk {
 }
 
 /// A crash whose damage `seed` decides.
-fn crash(disk: &SimDisk, seed: u64) {
-    disk.machine().rng = Rng::new(seed);
-    disk.crash();
+fn crash(disk: &TestDisk, seed: u64) {
+    disk.seed(seed);
+    disk.crash_with(CrashModel::UNIFORM);
 }
 
-fn content(disk: &SimDisk, path: &str) -> Option<Bytes> {
-    disk.files().get(path).cloned()
+fn content(disk: &TestDisk, path: &str) -> Option<Bytes> {
+    disk.files().iter().any(|file| file == path).then(|| disk.content(path).into())
 }
 
-fn kind<T: fmt::Debug>(answer: DiskResult<T>) -> DiskErrorKind {
-    answer.unwrap_err().kind
+fn kind<T: fmt::Debug>(result: DiskResult<T>) -> DiskErrorKind {
+    result.unwrap_err().kind
 }
 
 /// A call takes effect for every later call of the same process, before any sync.
@@ -135,7 +137,7 @@ fn an_overwrite_leaves_old_bytes() {
     );
 }
 
-/// A truncation that was not synced may come back.
+/// A truncation that was not synced may be undone.
 #[test]
 fn a_truncation_may_be_lost() {
     let mut lengths = BTreeSet::new();
@@ -170,7 +172,7 @@ fn names_need_a_sync_of_their_directory() {
     }
 }
 
-/// A rename over a file leaves the old or the new one, whole; a removal may come back.
+/// A rename over a file leaves the old or the new one, whole; a removal may be undone.
 #[test]
 fn a_rename_is_never_half_done() {
     let mut outcomes = BTreeSet::new();
@@ -233,20 +235,20 @@ fn a_kill_loses_nothing() {
     assert_eq!(kind(disk.lock(".lock")), DiskErrorKind::Locked);
 }
 
-/// A failed sync is never made good by a later one: readers see what a crash takes away.
+/// A later sync does not repair a failed one: readers see data that a crash will lose.
 #[test]
 fn a_failed_sync_loses_for_good() {
     let mut outcomes = BTreeSet::new();
     for seed in 0..SEEDS {
         let disk = disk_with(b"");
-        disk.machine().rng = Rng::new(seed);
+        disk.seed(seed);
         let file = disk.open("t-0/a").unwrap();
         file.write_at(0, &[b"data"]).unwrap();
-        disk.set_faults(Faults { sync_error_permille: 1000, ..Faults::default() });
+        disk.faults.set_rates(ErrorRates { sync_error_permille: 1000, ..ErrorRates::default() });
         assert_eq!(kind(file.sync()), DiskErrorKind::Io);
         disk.create("t-0/b").unwrap();
         assert_eq!(kind(disk.sync_dir("t-0")), DiskErrorKind::Io);
-        disk.set_faults(Faults::default());
+        disk.faults.set_rates(ErrorRates::default());
         file.sync().unwrap();
         disk.sync_dir("t-0").unwrap();
         assert_eq!(file.read(0, 9).unwrap(), &b"data"[..]);
@@ -267,13 +269,13 @@ fn writes_and_reads_fail() {
     let mut lengths = BTreeSet::new();
     for seed in 0..SEEDS {
         let disk = disk_with(b"");
-        disk.machine().rng = Rng::new(seed);
+        disk.seed(seed);
         let file = disk.open("t-0/a").unwrap();
-        disk.set_faults(Faults { write_error_permille: 1000, ..Faults::default() });
+        disk.faults.set_rates(ErrorRates { write_error_permille: 1000, ..ErrorRates::default() });
         assert_eq!(kind(file.write_at(0, &[b"12", b"34"])), DiskErrorKind::Io);
         assert_eq!(kind(file.truncate(0)), DiskErrorKind::Io);
         assert_eq!(kind(disk.create("t-0/b")), DiskErrorKind::Io);
-        disk.set_faults(Faults { read_error_permille: 1000, ..Faults::default() });
+        disk.faults.set_rates(ErrorRates { read_error_permille: 1000, ..ErrorRates::default() });
         assert_eq!(kind(file.read(0, 9)), DiskErrorKind::Io);
         assert_eq!(kind(disk.list("t-0")), DiskErrorKind::Io);
         let left = content(&disk, "t-0/a").unwrap();
@@ -283,21 +285,70 @@ fn writes_and_reads_fail() {
     assert_eq!(lengths, BTreeSet::from([0, 1, 2, 3, 4]));
 }
 
-/// A full disk refuses what does not fit, and takes it again once there is room; overwriting needs none.
+/// A full disk writes what fits, fails, and accepts writes again once there is space.
 #[test]
 fn a_disk_fills_up() {
-    let disk = disk_with(b"12345");
-    disk.set_faults(Faults { capacity_bytes: Some(8), ..Faults::default() });
-    let file = disk.create("t-0/b").unwrap();
-    file.write_at(0, &[b"678"]).unwrap();
-    assert_eq!(kind(file.write_at(3, &[b"9"])), DiskErrorKind::NoSpace);
-    assert_eq!(kind(file.truncate(4)), DiskErrorKind::NoSpace);
-    file.write_at(0, &[b"abc"]).unwrap();
-    assert_eq!(content(&disk, "t-0/b").unwrap(), &b"abc"[..]);
-    disk.remove("t-0/a").unwrap();
-    file.write_at(3, &[b"de"]).unwrap();
-    assert!(kind(file.write_at(2, &[&[0; 7]])) == DiskErrorKind::NoSpace);
-    assert!(file.bytes().unwrap() <= 8);
+    let disk = disk_with(b"");
+    disk.faults.set_free_bytes(Some(4));
+    let file = disk.open("t-0/a").unwrap();
+    file.write_at(0, &[b"123"]).unwrap();
+    assert_eq!(kind(file.write_at(3, &[b"45"])), DiskErrorKind::NoSpace);
+    assert_eq!(kind(file.write_at(4, &[b"5"])), DiskErrorKind::NoSpace);
+    assert_eq!(disk.content("t-0/a"), b"1234");
+    disk.faults.set_free_bytes(None);
+    file.write_at(4, &[b"5"]).unwrap();
+}
+
+/// The default crash can persist a file's length without its data.
+#[test]
+fn a_crash_can_leave_a_tail_of_zeros() {
+    let disk = disk_with(b"a");
+    disk.open("t-0/a").unwrap().write_at(1, &[b"bc"]).unwrap();
+    let after = |seed| {
+        let copy = disk.copy();
+        copy.crash(seed);
+        String::from_utf8(copy.content("t-0/a")).unwrap()
+    };
+    let seen: BTreeSet<_> = (0..SEEDS).map(after).collect();
+    assert_eq!(Vec::from_iter(seen), ["a", "a\0\0", "ab", "abc"]);
+}
+
+/// Only the unordered model keeps a later name without an earlier one.
+#[test]
+fn the_model_decides_whether_names_are_reordered() {
+    let disk = TestDisk::new();
+    disk.put("earlier", b"");
+    disk.put("later", b"");
+    let reorders = |model| {
+        (0..SEEDS).any(|seed| {
+            let copy = disk.copy();
+            copy.seed(seed);
+            copy.crash_with(model);
+            copy.files() == ["later"]
+        })
+    };
+    assert!(reorders(CrashModel::UNORDERED_NAMES) && !reorders(CrashModel::ORDERED_NAMES));
+}
+
+/// A power failure before a call leaves the disk running until that call, which has no effect.
+#[test]
+fn the_power_can_fail_before_a_call() {
+    let disk = TestDisk::new();
+    disk.faults.power_off_at(1, false);
+    disk.create("a").unwrap();
+    assert!(!disk.faults.is_off());
+    assert_eq!(kind(disk.create("b")), DiskErrorKind::Io);
+    assert!(disk.faults.is_off());
+    assert_eq!(disk.files(), ["a"]);
+}
+
+/// Tests of read-only tools rely on this panic.
+#[test]
+#[should_panic(expected = "remove t-0/a on a read-only disk")]
+fn a_read_only_disk_panics_on_a_change() {
+    let disk = disk_with(b"");
+    disk.faults.allow_only_bounded_reads();
+    let _ = disk.remove("t-0/a");
 }
 
 /// The power fails after as many calls as were asked for, and stays off until the crash.
@@ -305,28 +356,27 @@ fn a_disk_fills_up() {
 fn the_power_fails_when_told() {
     let disk = disk_with(b"");
     let file = disk.open("t-0/a").unwrap();
-    disk.power_off_after(2);
+    disk.faults.power_off_at(1, true);
     file.write_at(0, &[b"x"]).unwrap();
     file.sync().unwrap();
-    assert!(disk.is_off());
+    assert!(disk.faults.is_off());
     assert_eq!(kind(file.write_at(1, &[b"y"])), DiskErrorKind::Io);
     assert_eq!(kind(file.read(0, 1)), DiskErrorKind::Io);
     assert_eq!(kind(disk.sync_dir("")), DiskErrorKind::Io);
     assert_eq!(kind(disk.open("t-0/a")), DiskErrorKind::Io);
-    disk.crash();
-    assert!(!disk.is_off());
+    disk.crash_with(CrashModel::UNIFORM);
+    assert!(!disk.faults.is_off());
     assert_eq!(content(&disk, "t-0/a").unwrap(), &b"x"[..]);
-    let calls = disk.calls();
-    assert_eq!((calls.changes, calls.syncs), (4, 4));
+    assert_eq!(disk.faults.calls(), 8);
 }
 
-/// A medium that goes bad shows it to readers, now and after a crash.
+/// Flipped bits are visible at once and after a crash.
 #[test]
 fn bits_flip() {
     let disk = disk_with(b"abc");
     disk.flip_bits("t-0/a", 1, 0x01);
     assert_eq!(content(&disk, "t-0/a").unwrap(), &b"acc"[..]);
-    disk.crash();
+    disk.crash_with(CrashModel::UNIFORM);
     assert_eq!(content(&disk, "t-0/a").unwrap(), &b"acc"[..]);
 }
 
@@ -336,7 +386,7 @@ fn files_are_stamped() {
     let disk = disk_with(b"");
     disk.set_now(Millis(7));
     let file = disk.open("t-0/a").unwrap();
-    assert_eq!(file.modified(), Ok(Millis(0)));
+    assert_eq!(file.modified(), Ok(Millis::NONE));
     file.write_at(0, &[b"x"]).unwrap();
     assert_eq!(file.modified(), Ok(Millis(7)));
 }
@@ -345,23 +395,25 @@ fn files_are_stamped() {
 #[test]
 fn a_seed_decides_everything() {
     let run = |seed| {
-        let disk = SimDisk::new(seed);
-        let faults = Faults { write_error_permille: 100, sync_error_permille: 100, ..Faults::default() };
-        disk.set_faults(faults);
+        let disk = TestDisk::new();
+        disk.seed(seed);
+        let faults =
+            ErrorRates { write_error_permille: 100, sync_error_permille: 100, ..ErrorRates::default() };
+        disk.faults.set_rates(faults);
         let mut rng = Rng::new(seed);
         for round in 0..20u64 {
             for step in 0..20u64 {
                 let path = format!("f{}", rng.range(0, 4));
                 if let Ok(file) = disk.open(&path).or_else(|_| disk.create(&path)) {
                     let _ = file.write_at(rng.range(0, 2000), &[&round.to_be_bytes(), &step.to_be_bytes()]);
-                    let _ = if chance(&mut rng, 200) { file.sync() } else { Ok(()) };
+                    let _ = if rng.permille(200) { file.sync() } else { Ok(()) };
                 }
-                let _ = if chance(&mut rng, 100) { disk.sync_dir("") } else { Ok(()) };
-                let _ = if chance(&mut rng, 50) { disk.rename(&path, "f9") } else { Ok(()) };
+                let _ = if rng.permille(100) { disk.sync_dir("") } else { Ok(()) };
+                let _ = if rng.permille(50) { disk.rename(&path, "f9") } else { Ok(()) };
             }
-            disk.crash();
+            disk.crash_with(CrashModel::UNIFORM);
         }
-        disk.files()
+        disk.files().into_iter().map(|path| (disk.content(&path), path)).collect::<Vec<_>>()
     };
     assert_eq!(run(5), run(5));
     assert_ne!(run(5), run(6));

@@ -2,20 +2,21 @@
 
 use bytes::Bytes;
 use fencepost_protocol::messages::{
-    AddPartitionsToTxnRequest, DescribeTransactionsRequest, FetchRequest, InitProducerIdRequest,
-    ListOffsetsRequest, OffsetCommitRequest, OffsetFetchRequest, ProduceRequest, WriteTxnMarkersRequest,
-    add_partitions_to_txn_request, fetch_request, fetch_response, list_offsets_request,
-    offset_commit_request, offset_fetch_request, produce_request, write_txn_markers_request,
+    AddPartitionsToTxnRequest, CreateTopicsRequest, FetchRequest, InitProducerIdRequest, ListOffsetsRequest,
+    OffsetCommitRequest, ProduceRequest, WriteTxnMarkersRequest, add_partitions_to_txn_request,
+    create_topics_request, fetch_request, list_offsets_request, offset_commit_request, produce_request,
+    write_txn_markers_request,
 };
 
-use super::{Client, values_of};
+#[cfg(feature = "world")]
+pub use crate::world::queries::*;
 
 /// Reads everything.
 pub const READ_UNCOMMITTED: i8 = 0;
 /// Reads up to the last stable offset.
 pub const READ_COMMITTED: i8 = 1;
 
-/// An InitProducerId of a new instance.
+/// An InitProducerId from a new producer instance.
 pub fn init(transactional_id: &str, timeout_ms: i32) -> InitProducerIdRequest {
     InitProducerIdRequest {
         transactional_id: Some(transactional_id.to_owned()),
@@ -26,7 +27,7 @@ pub fn init(transactional_id: &str, timeout_ms: i32) -> InitProducerIdRequest {
     }
 }
 
-/// A Produce request with one batch for each place.
+/// A Produce with one batch for each topic and partition.
 pub fn produce(
     transactional_id: Option<&str>,
     acks: i16,
@@ -45,7 +46,7 @@ pub fn produce(
     }
 }
 
-/// A Fetch without a session that waits for nothing.
+/// A sessionless Fetch of up to 1 MiB that does not wait.
 pub fn fetch(topic: &str, partition: i32, offset: i64, isolation_level: i8) -> FetchRequest {
     FetchRequest {
         max_bytes: i32::MAX,
@@ -76,29 +77,7 @@ pub fn long_poll(
     FetchRequest { max_wait_ms, min_bytes: 1, ..fetch(topic, partition, offset, isolation_level) }
 }
 
-/// Reads a partition from `offset` on, in version 12; answers the one row.
-pub fn read(
-    client: &Client,
-    topic: &str,
-    partition: i32,
-    offset: i64,
-    isolation_level: i8,
-) -> fetch_response::Partitions {
-    let mut answer = client.ask(12, &fetch(topic, partition, offset, isolation_level));
-    assert_eq!(answer.error_code, 0);
-    answer.responses.remove(0).partitions.remove(0)
-}
-
-/// The values that a read_committed consumer gets of a partition, from its start to the last stable offset.
-pub fn committed_values(client: &Client, topic: &str, partition: i32) -> Vec<String> {
-    let row = read(client, topic, partition, 0, READ_COMMITTED);
-    assert_eq!(row.error_code, 0);
-    let aborted = row.aborted_transactions.unwrap();
-    assert_eq!(aborted, [], "this reader does not filter");
-    values_of(&row.records.unwrap())
-}
-
-/// A ListOffsets of one partition.
+/// A ListOffsets for partition 0.
 pub fn list_offsets(topic: &str, timestamp: i64, replica_id: i32, isolation_level: i8) -> ListOffsetsRequest {
     ListOffsetsRequest {
         replica_id,
@@ -115,7 +94,7 @@ pub fn list_offsets(topic: &str, timestamp: i64, replica_id: i32, isolation_leve
     }
 }
 
-/// An OffsetCommit of partition 0 of the topic `t`, by nobody of the group.
+/// An OffsetCommit for partition 0 of the topic `t`, without group membership.
 pub fn commit_offset(group_id: &str, offset: i64) -> OffsetCommitRequest {
     let partition = offset_commit_request::Partitions { committed_offset: offset, ..Default::default() };
     OffsetCommitRequest {
@@ -128,43 +107,6 @@ pub fn commit_offset(group_id: &str, offset: i64) -> OffsetCommitRequest {
         }],
         ..Default::default()
     }
-}
-
-/// An OffsetFetch of partition 0 of a topic, in version 9; answers offset and code.
-pub fn committed_offset(client: &Client, group_id: &str, topic: &str, require_stable: bool) -> (i64, i16) {
-    let request = OffsetFetchRequest {
-        groups: vec![offset_fetch_request::Groups {
-            group_id: group_id.to_owned(),
-            member_id: None,
-            member_epoch: -1,
-            topics: Some(vec![offset_fetch_request::GroupsTopics {
-                name: topic.to_owned(),
-                partition_indexes: vec![0],
-                ..Default::default()
-            }]),
-        }],
-        require_stable,
-        ..Default::default()
-    };
-    let answer = client.ask(9, &request);
-    assert_eq!(answer.groups[0].error_code, 0, "{answer:?}");
-    let row = &answer.groups[0].topics[0].partitions[0];
-    (row.committed_offset, row.error_code)
-}
-
-/// An OffsetFetch of everything that a group has committed, in version 9: topics with the offset of their first partition.
-pub fn all_committed_offsets(client: &Client, group_id: &str, require_stable: bool) -> Vec<(String, i64)> {
-    let group = offset_fetch_request::Groups {
-        group_id: group_id.to_owned(),
-        member_id: None,
-        member_epoch: -1,
-        topics: None,
-    };
-    let request = OffsetFetchRequest { groups: vec![group], require_stable, ..Default::default() };
-    let answer = client.ask(9, &request);
-    assert_eq!(answer.groups[0].error_code, 0, "{answer:?}");
-    let topics = answer.groups[0].topics.iter();
-    topics.map(|topic| (topic.name.clone(), topic.partitions[0].committed_offset)).collect()
 }
 
 /// One marker of a WriteTxnMarkers.
@@ -220,8 +162,13 @@ pub fn add_batch(
     AddPartitionsToTxnRequest { transactions, ..Default::default() }
 }
 
-/// The state of a transactional id by its name, as DescribeTransactions says.
-pub fn transaction_state(client: &Client, transactional_id: &str) -> String {
-    let request = DescribeTransactionsRequest { transactional_ids: vec![transactional_id.to_owned()] };
-    client.ask(0, &request).transaction_states.remove(0).transaction_state
+/// A CreateTopics for one topic with one replica.
+pub fn create_topic(name: &str, partitions: i32) -> CreateTopicsRequest {
+    let topic = create_topics_request::Topics {
+        name: name.to_owned(),
+        num_partitions: partitions,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    CreateTopicsRequest { topics: vec![topic], timeout_ms: 1_000, ..Default::default() }
 }
