@@ -1,0 +1,200 @@
+//! Shards through elections and resignations, shown with the smallest possible coordinator: a counter.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fencepost_coordinator::{Decision, LogPosition, Record, Refusal, Shard, Token};
+use fencepost_engine::{Ask, HighWatermarkRule, Lane, Replica, ShardHost, ShardLog, Shards, asks};
+use fencepost_types::ErrorCode::{self, CoordinatorLoadInProgress, NotCoordinator};
+use fencepost_types::wire::DecodeError;
+use fencepost_types::{Deadline, LeaderEpoch, Now, PartitionIndex, Sequence};
+
+use crate::{Engine, Seen, later};
+
+/// Counts its records, up to 3. Its deadline is a second after the test begins, and its tick never settles it.
+struct Counter(u32);
+struct Incremented;
+struct Full;
+
+enum Request {
+    Increment,
+    Read,
+    /// Gets no reply.
+    Park,
+}
+
+impl Shard for Counter {
+    type Request = Request;
+    type Record = Incremented;
+    type Soft = Infallible;
+    type Reply = Option<u32>;
+    type Refusal = Full;
+
+    fn decide(
+        &self,
+        _: Now,
+        token: Token,
+        request: &Request,
+    ) -> Result<Decision<Incremented, Infallible, Option<u32>>, Full> {
+        match request {
+            Request::Increment if self.0 == 3 => Err(Full),
+            Request::Increment => Ok(Decision::write(vec![Incremented], token, Some(self.0 + 1))),
+            Request::Read => Ok(Decision::answer(token, Some(self.0))),
+            Request::Park => Ok(Decision::nothing()),
+        }
+    }
+
+    fn replay(&mut self, _: LogPosition, _: &Incremented) {
+        self.0 += 1;
+    }
+
+    fn absorb(&mut self, _: Now, _: Infallible) {}
+
+    fn next_deadline(&self) -> Option<Deadline> {
+        Some(Deadline::Mono(later(1_000).mono))
+    }
+
+    fn tick() -> Request {
+        Request::Read
+    }
+
+    fn check(&self) {
+        assert!(self.0 <= 3);
+    }
+}
+
+impl Record for Incremented {
+    fn encode(&self) -> (Option<Bytes>, Option<Bytes>) {
+        (None, Some(Bytes::new()))
+    }
+
+    fn decode(_: Option<&Bytes>, _: Option<&Bytes>) -> Result<Option<Self>, DecodeError> {
+        Ok(Some(Self))
+    }
+}
+
+impl Refusal for Full {
+    fn code(&self) -> ErrorCode {
+        ErrorCode::PolicyViolation
+    }
+}
+
+struct CounterHost;
+
+impl ShardLog for CounterHost {
+    type Shard = Counter;
+
+    const BASE_SEQUENCE: Sequence = Sequence::NONE;
+
+    fn append_error(_: ErrorCode) -> ErrorCode {
+        NotCoordinator
+    }
+}
+
+impl ShardHost for CounterHost {}
+
+asks! {
+    CounterHost, Request => Option<u32>;
+
+    Request => u32 { |ask| ask, Some(count) => count }
+}
+
+struct Hosted {
+    engine: Engine,
+    replica: Arc<Replica>,
+    shards: Arc<Shards<CounterHost>>,
+    replies: Seen<Result<u32, ErrorCode>>,
+}
+
+impl Hosted {
+    fn new() -> Self {
+        let (engine, shards) = (Engine::new(), Shards::new("counters", CounterHost));
+        let replica = engine.open("counters", HighWatermarkRule::OwnDisk);
+        shards.set_partition_count(1);
+        let hosted = Self { engine, replica, shards, replies: Seen::new() };
+        hosted.elect(0);
+        hosted.engine.enter(|cx| hosted.shards.activate(cx));
+        hosted
+    }
+
+    fn elect(&self, epoch: i32) {
+        self.engine.enter(|cx| {
+            self.replica.lead(cx, LeaderEpoch(epoch));
+            self.shards.elect(cx, &self.replica, Counter(0));
+        });
+    }
+
+    fn call(&self, ask: impl Ask<CounterHost, Reply = u32>) {
+        let record = self.replies.recorder();
+        self.engine.enter(|cx| {
+            self.shards.call(cx, "key", ask, move |_, reply| record(reply.map_err(|error| error.code())))
+        });
+    }
+}
+
+/// E2: replies wait for the sync, also one that only reads what others wrote. A refusal does not.
+#[test]
+fn replies_wait_for_the_high_watermark() {
+    let hosted = Hosted::new();
+    (0..4).for_each(|_| hosted.call(Request::Increment));
+    hosted.call(Request::Read);
+    assert_eq!(hosted.replies.take(), [Err(ErrorCode::PolicyViolation)]);
+    hosted.engine.sync();
+    assert_eq!(hosted.replies.take(), [1, 2, 3, 3].map(Ok));
+}
+
+/// A resignation fails waiting, parked and later requests, and cancels the timer. The next shard has what the log has.
+#[test]
+fn a_shard_resigns_and_is_loaded_again() {
+    let hosted = Hosted::new();
+    hosted.call(Request::Increment);
+    hosted.call(Request::Park);
+    hosted.engine.enter(|cx| {
+        hosted.replica.follow(cx, LeaderEpoch(1));
+        hosted.shards.resign(cx, PartitionIndex(0));
+    });
+    hosted.call(Request::Read);
+    assert_eq!(hosted.replies.take(), [Err(NotCoordinator); 3]);
+    assert_eq!(hosted.engine.kernel.deadline_count(Lane::Prompt), 0);
+
+    hosted.elect(2);
+    hosted.call(Request::Read);
+    hosted.engine.enter(|cx| hosted.shards.activate(cx));
+    hosted.call(Request::Increment);
+    hosted.engine.sync();
+    assert_eq!(hosted.replies.take(), [Err(CoordinatorLoadInProgress), Ok(2)]);
+}
+
+/// E3: a shard that has missed the end of its tenure neither writes nor replies in the next one.
+#[test]
+fn a_stale_shard_cannot_append() {
+    let hosted = Hosted::new();
+    hosted.engine.enter(|cx| {
+        hosted.replica.follow(cx, LeaderEpoch(1));
+        hosted.replica.lead(cx, LeaderEpoch(2));
+    });
+    hosted.call(Request::Increment);
+    hosted.call(Request::Read);
+    assert_eq!((hosted.replies.take(), hosted.replica.log_end_offset().0), (vec![Err(NotCoordinator); 2], 0));
+}
+
+/// A new epoch within a tenure keeps the shard with its parked requests, and raises its coordinator epoch.
+#[test]
+fn a_reelection_keeps_the_shard() {
+    let hosted = Hosted::new();
+    hosted.call(Request::Park);
+    hosted.elect(1);
+    let cell = hosted.shards.cell_for("key").unwrap();
+    assert_eq!((cell.parked_count(), cell.coordinator_epoch().unwrap().0), (1, 1));
+}
+
+/// E4: ticks that change nothing back off instead of spinning.
+#[test]
+fn idle_ticks_back_off() {
+    let kernel = Hosted::new().engine.kernel;
+    for at_ms in [1_000, 1_001, 1_003, 1_007, 1_015] {
+        assert_eq!(kernel.next_deadline(Lane::Prompt), Some(later(at_ms).mono));
+        kernel.tick(Lane::Prompt, later(at_ms));
+    }
+}
