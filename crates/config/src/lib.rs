@@ -6,8 +6,11 @@
 //! key table (keys/) ────────► defaults ─────┘
 //! ```
 //!
-//! The effective value of a key is the first of these that is set: the resource's own value, the broker's dynamic
-//! value, the cluster's dynamic value, the static value, the default. `docs/configuration.md` is generated from the table.
+//! `docs/configuration.md` is generated from the table.
+//!
+//! Invariants
+//! - V1: the effective value of a key is the first of these that is set: the resource's own value, the broker's dynamic
+//!   value, the cluster's dynamic value, the static value, the default.
 
 #![no_std]
 

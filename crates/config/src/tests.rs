@@ -321,7 +321,7 @@ fn chain(view: ConfigView<'_>, key: &str) -> Vec<(&'static str, String, i8)> {
     view.topic_chain("t", key).into_iter().map(|s| (s.name, s.value, s.source.code())).collect()
 }
 
-/// The precedence is topic, dynamic broker, dynamic cluster-wide, static, default (M8). Minutes and hours are
+/// The precedence is topic, dynamic broker, dynamic cluster-wide, static, default (V1). Minutes and hours are
 /// converted, and the finest unit wins.
 #[test]
 fn the_order_of_sources() {

@@ -9,10 +9,11 @@
 //!                             Sink ─► render/: Kafka's text, JSON, a table
 //! ```
 //!
-//! - It never writes: it calls only `open` and `list` on the [`Disk`], and `bytes` and `read_at` on files.
-//! - It never panics on file content: unreadable data is reported as a [`Problem`], and the dump continues
+//! Invariants
+//! - D1: it never writes: it calls only `open` and `list` on the [`Disk`], and `bytes` and `read_at` on files.
+//! - D2: it never panics on file content: unreadable data is reported as a [`Problem`], and the dump continues
 //!   with the next file.
-//! - Memory is bounded whatever a file announces: 64 KiB of each open file, one batch of at most 128 MiB and its records
+//! - D3: memory is bounded whatever a file announces: 64 KiB of each open file, one batch of at most 128 MiB and its records
 //!   where records are read, a record of at most a million values, a text file of at most 32 MiB.
 //!
 //! Source: Kafka DumpLogSegments.

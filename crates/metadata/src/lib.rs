@@ -21,8 +21,6 @@
 //! - M6: the controller writes only what Apache Kafka's controller could have written: topic ids are unique, epochs
 //!   begin at 0, directories are filled in, the broker epoch is the offset at which its registration's write begins.
 //! - M7: producer ids are handed out only from blocks that a record has reserved.
-//! - M8: the effective value of a key is, in this order: the resource's own, the broker's dynamic, the cluster's dynamic,
-//!   the file's, the default.
 
 #![no_std]
 

@@ -1,6 +1,15 @@
 //! Regular expressions in the dialect of RE2J, which Kafka uses for topic subscriptions and transactional id filters.
 //!
 //! A pattern is translated to the syntax of the `regex` crate, which does the matching.
+//!
+//! ```text
+//! RE2J pattern ─► translate.rs ─► regex syntax ─► NamePattern::matches(name)
+//! ```
+//!
+//! Invariants
+//! - N1: a pattern matches a whole name, never a part of it.
+//! - N2: matching takes time linear in the length of the name.
+//! - N3: a compiled pattern has a size limit; a larger one is rejected.
 
 #![no_std]
 
