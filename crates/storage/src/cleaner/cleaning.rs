@@ -25,6 +25,8 @@ pub struct Cleaning {
     keys: KeyOffsets,
     transactions: CleanedTransactions,
     kept_transactions: KeptTransactions,
+    /// Whether the rewrite has passed a batch that is too large to filter.
+    follows_unfiltered: bool,
     stage: Stage,
     /// Index of the source segment being read.
     at: usize,
@@ -106,6 +108,7 @@ impl Cleaning {
             keys: KeyOffsets::new(&plan.config, records_max, plan.first_dirty),
             transactions: CleanedTransactions::new(&plan.aborted),
             kept_transactions: KeptTransactions::default(),
+            follows_unfiltered: false,
             plan,
             stage: Stage::Mapping,
             at: 0,
@@ -378,6 +381,7 @@ impl Cleaning {
             delete_retention_ms: self.plan.config.delete_retention_ms,
             keys: &self.keys,
             last_records: &self.plan.last_records,
+            follows_unfiltered: self.follows_unfiltered,
         };
         let kept = if batch.header().is_control() {
             let used = self.transactions.control(batch);
@@ -391,6 +395,10 @@ impl Cleaning {
         let written = match kept.map_err(|problem| reader.corrupt(problem))? {
             Kept::Nothing => return Ok(()),
             Kept::Whole => batch,
+            Kept::Unfiltered => {
+                self.follows_unfiltered = true;
+                batch
+            }
             Kept::Rewritten(batch) => {
                 rewritten = batch;
                 &rewritten

@@ -17,6 +17,8 @@ pub(crate) enum Kept {
     Nothing,
     /// The batch as it is, byte for byte.
     Whole,
+    /// The batch as it is, because it is too large to filter. It may hold superseded records.
+    Unfiltered,
     /// The same range of offsets with fewer records, or with a delete horizon.
     Rewritten(Batch),
 }
@@ -28,6 +30,8 @@ pub(crate) struct Keeper<'a> {
     pub(crate) delete_retention_ms: i64,
     pub(crate) keys: &'a KeyOffsets,
     pub(crate) last_records: &'a BTreeMap<ProducerId, LastRecord>,
+    /// Whether an earlier batch is [`Kept::Unfiltered`]. A tombstone then stays, or the value it deleted could come back.
+    pub(crate) follows_unfiltered: bool,
 }
 
 impl Keeper<'_> {
@@ -68,7 +72,7 @@ impl Keeper<'_> {
         }
         // Differs from Kafka, which rewrites such a batch. Here that would need all its decompressed records in memory.
         let records = match batch.records() {
-            Err(error) if error.is_too_large_to_hold() => return Ok(Kept::Whole),
+            Err(error) if error.is_too_large_to_hold() => return Ok(Kept::Unfiltered),
             read => read.map_err(|error| error.to_string())?,
         };
         let (mut kept, mut gone, mut has_tombstone) = (0, 0, false);
@@ -101,7 +105,7 @@ impl Keeper<'_> {
         let Some(key) = &record.key else { return false };
         let is_newest = self.keys.get(key).is_none_or(|newest: Offset| offset >= newest);
         let is_lasting = header.delete_horizon().is_none_or(|horizon| self.now < horizon);
-        is_newest && (record.value.is_some() || is_lasting)
+        is_newest && (record.value.is_some() || is_lasting || self.follows_unfiltered)
     }
 
     /// Whether its producer's state depends on this batch (C3).

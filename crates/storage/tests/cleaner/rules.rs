@@ -394,6 +394,22 @@ fn a_batch_too_large_to_hold_stays_whole() {
     assert_eq!(writer.log.cleaner_checkpoint(), Some(Offset(4)));
 }
 
+/// A tombstone after such a batch does not expire: the batch still holds the deleted value. An earlier tombstone does.
+#[test]
+fn a_tombstone_stays_after_a_batch_too_large_to_hold() {
+    let mut writer = writer();
+    writer.codec = CompressionType::Zstd;
+    writer.plain(&[("early", None)]);
+    writer.plain(&[("a", Some(&"0".repeat(fencepost_types::limits::DECOMPRESSED_BATCH_BYTES_MAX)))]);
+    writer.plain(&[("a", None)]);
+    for _ in 0..2 {
+        writer.roll();
+        assert!(writer.clean());
+        writer.now_ms += DELETE_RETENTION_MS;
+    }
+    assert_eq!([0, 1, 2].map(|offset| batch_at(&writer, offset).is_some()), [false, true, true]);
+}
+
 /// With LogAppendTime, rewritten markers and data keep their append time.
 #[test]
 fn append_time_stays() {
