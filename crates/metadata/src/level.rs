@@ -9,29 +9,17 @@ pub struct MetadataVersion(pub i16);
 impl MetadataVersion {
     /// 3.3-IV3: the lowest level that 4.x software runs at.
     pub const MIN: Self = Self(7);
-    /// 3.4-IV0: registrations say whether a broker migrates.
-    const IV_3_4_0: Self = Self(8);
-    /// 3.7-IV2: partitions and registrations name directories.
-    const IV_3_7_2: Self = Self(17);
     /// 4.0-IV1: partitions name eligible leader replicas.
     pub const ELIGIBLE_LEADER_REPLICAS: Self = Self(23);
     /// 4.1-IV1: the level of a new Fencepost node, so that any Kafka controller from 4.1 on can read its log.
     pub const BOOTSTRAP: Self = Self(27);
-    /// 4.3-IV0: registrations name cordoned directories.
-    const IV_4_3_0: Self = Self(30);
     /// 4.4-IV2: the highest level whose records we read.
     pub const MAX: Self = Self(33);
 
     /// The levels at which the records changed: a downgrade may not go below one of them.
-    const CHANGED: [Self; 7] = [
-        Self::MIN,
-        Self::IV_3_4_0,
-        Self::IV_3_7_2,
-        Self::ELIGIBLE_LEADER_REPLICAS,
-        Self::IV_4_3_0,
-        Self(32),
-        Self(33),
-    ];
+    ///
+    /// Source: Kafka MetadataVersion.didMetadataChange.
+    const CHANGED: [i16; 11] = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
     /// What the levels from [`Self::MIN`] on are called.
     const NAMES: [&str; 27] = [
@@ -67,7 +55,7 @@ impl MetadataVersion {
 
     /// Whether a downgrade to `lower` loses no metadata.
     pub fn can_lower_to(self, lower: Self) -> bool {
-        lower <= self && !Self::CHANGED.iter().any(|changed| lower < *changed && *changed <= self)
+        lower <= self && !Self::CHANGED.iter().any(|changed| lower.0 < *changed && *changed <= self.0)
     }
 }
 
@@ -119,5 +107,7 @@ mod tests {
         assert!(!MetadataVersion(33).can_lower_to(MetadataVersion(32)));
         assert!(!MetadataVersion(33).can_lower_to(MetadataVersion(27)));
         assert!(!MetadataVersion(27).can_lower_to(MetadataVersion(28)));
+        let early = (8..=17).filter(|level| MetadataVersion(*level).can_lower_to(MetadataVersion(level - 1)));
+        assert!(early.eq([9, 10, 12, 16]));
     }
 }
