@@ -120,7 +120,7 @@ impl Broker {
         let registration = RegisterBroker {
             incarnation_id,
             endpoints: cluster.listeners.endpoints(),
-            rack: cluster.statics().get("broker.rack").map(str::to_owned),
+            rack: cluster.config().rack.clone(),
             directories: vec![cluster.directory_id],
             previous_epoch: replicas.log_dir.clean_broker_epoch().map_or(BrokerEpoch::NONE, BrokerEpoch),
         };
