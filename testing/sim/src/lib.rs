@@ -18,6 +18,15 @@
 //! - S1: the same seed gives the same trace, including the bytes of every response and of the final disk.
 //! - S2: nothing above disk, clock and transport is mocked.
 //! - S3: a sync or a timer update happens only if the engine requests it from its edge.
+//!
+//! The invariants of the broker that its checkers cite by number:
+//! 1. A read_committed consumer gets each record of a committed transaction once, and none of an aborted one.
+//! 2. The last stable offset is the first offset of the oldest open transaction, or the high watermark. It never decreases.
+//! 3. The live state of every partition, shard and image equals the state replayed from its log.
+//! 4. A marker is written only for a decision in the coordinator's log, and every decision gets its markers.
+//! 5. An acknowledged record survives every crash that the durability setting covers.
+//! 6. No client and no file makes the broker panic, or respond to another request than the one sent.
+//! 7. A transaction ends by its client or by its timeout, and the last stable offset then advances.
 //! - S4: the simulator injects only faults that the guarantees cover: see [`network`] for late requests, and
 //!   [`faults::Accident::covered_by`] for crashes.
 
