@@ -1,4 +1,4 @@
-//! The broker as a whole: what it owns, and the edge's ways into it.
+//! The broker as a whole: its parts, and the entry points that the edge calls.
 
 use std::sync::{Arc, OnceLock};
 
@@ -84,17 +84,17 @@ impl Broker {
         self.node.cluster.config().socket_request_max_bytes.max(0) as usize
     }
 
-    /// Where metrics are served, as HOST:PORT; `None`: nowhere.
+    /// The address of the metrics endpoint as HOST:PORT; `None` if it is disabled.
     pub fn metrics_listener(&self) -> Option<String> {
         self.node.cluster.config().metrics_listener.clone()
     }
 
-    /// `connections.max.idle.ms`: how long a connection may say nothing.
+    /// `connections.max.idle.ms`: how long a connection may be idle.
     pub fn connection_idle_ms_max(&self) -> i64 {
         self.node.cluster.config().connections_max_idle_ms
     }
 
-    /// How many connections may be open, and what each is opened with. Looked at for each new one: the limits can change.
+    /// The current connection limits. They can change, so the edge reads them for each new connection.
     pub fn connection_limits(&self) -> ConnectionLimits {
         let config = self.node.cluster.config();
         let overrides = connection_limits(&config.max_connections_per_ip_overrides);

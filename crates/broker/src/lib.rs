@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! life/  observe/    startup, chores, shutdown; metrics, lag, checks
-//! broker.rs          owns all parts; the edge's way in
+//! broker.rs          owns all parts; the edge's entry points
 //! api/               the table of APIs, and their handlers by family
 //! transactions/      the transaction coordinator's host, markers, producer ids
 //! groups/            the group coordinator's host
@@ -14,11 +14,13 @@
 //!
 //! Invariants, in addition to the engine's
 //! - B1: a request has exactly one outcome: a response, nothing (acks 0), or the end of its connection.
-//! - B2: no lock is held over a sync or a continuation, except the publisher's, under which logs are opened.
+//! - B2: none of this crate's locks is held over a continuation. Only the publisher's is held over a sync, because logs
+//!   are opened and deleted under it.
 //! - B3: a response never precedes what it promises. It waits for the high watermark, or for the checkpoint of a log start
 //!   offset.
 //! - B4: the Produce requests of a connection are appended in the order in which they arrived.
-//! - B5: locks are taken in the order publisher, shard, replica; and table of fetch sessions, session. All others are leaves.
+//! - B5: locks are taken in the order publisher, shard, replica; and table of fetch sessions, session. Under any other
+//!   lock of this crate, at most a deadline is added or cancelled.
 //! - B6: whatever is kept for clients (parked requests, sessions, watches) has a limit and is freed with the response.
 //! - B7: a request that is heavy by its declared sizes runs through [`Edge::work`], never on the thread that read it.
 

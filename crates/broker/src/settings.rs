@@ -1,4 +1,4 @@
-//! What a broker is started with, and how the metadata's settings become those of a log.
+//! The broker's startup settings, and the translation of topic settings into those of logs and replicas.
 
 use core::net::IpAddr;
 
@@ -9,21 +9,21 @@ use fencepost_records::{AppendRules, Compression, CompressionType, TimestampType
 use fencepost_storage::{CleanerConfig, CleanupPolicy, LogConfig};
 use fencepost_types::BrokerId;
 
-/// Everything the engine is told at its start. What it finds on the disk goes before.
+/// The settings given at startup. Dynamic settings in the metadata log take precedence.
 #[derive(Clone, Debug)]
 pub struct BrokerSettings {
     /// The node's id.
     pub node_id: BrokerId,
-    /// The keys as they were given, checked.
+    /// The validated static configuration.
     pub statics: StaticConfig,
-    /// When an acknowledged record survives what.
+    /// Which failures an acknowledged record survives.
     pub durability: Durability,
     /// The path of the log directory, as DescribeLogDirs shows it.
     pub log_dir_path: String,
 }
 
 impl BrokerSettings {
-    /// The settings that `statics` ask for.
+    /// Derives the settings from `statics`.
     pub fn new(statics: StaticConfig, log_dir_path: String) -> Self {
         let config = BrokerConfig::from_static(&statics);
         Self { node_id: BrokerId(config.node_id), statics, durability: config.durability, log_dir_path }
@@ -35,9 +35,9 @@ impl BrokerSettings {
 /// Source: KIP-402, KIP-612, Kafka ConnectionQuotas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
-    /// `max.connections`: beyond it new ones wait to be accepted.
+    /// `max.connections`: at this limit, new connections wait to be accepted.
     pub connections_max: usize,
-    /// `max.connections.per.ip`: beyond it new ones are closed at once.
+    /// `max.connections.per.ip`: at this limit, new connections are closed at once.
     pub per_address_max: usize,
     /// `max.connections.per.ip.overrides`.
     pub per_address_overrides: Vec<(IpAddr, usize)>,
@@ -51,7 +51,7 @@ impl ConnectionLimits {
     }
 }
 
-/// What the listener's socket is opened with; `None` is the system's choice.
+/// Options of the listening socket. `None` is the OS default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SocketOptions {
     /// `socket.listen.backlog.size`: connections that may wait to be accepted.
@@ -94,7 +94,7 @@ fn cleaner_config(broker: &BrokerConfig, topic: &TopicConfig) -> CleanerConfig {
     }
 }
 
-/// What a leader asks of a produced batch under these settings.
+/// The validation rules for a topic's produced batches.
 fn append_rules(config: &TopicConfig) -> AppendRules {
     AppendRules {
         message_bytes_max: config.max_message_bytes,
@@ -108,7 +108,7 @@ fn append_rules(config: &TopicConfig) -> AppendRules {
     }
 }
 
-/// How a log is kept under these settings.
+/// The settings of a topic's logs.
 pub(crate) fn log_config(config: &TopicConfig, producer_id_expiration_ms: i64) -> LogConfig {
     LogConfig {
         segment_bytes: config.segment_size_bytes().max(0) as u64,
@@ -129,7 +129,7 @@ fn timestamp_type(config: &TopicConfig) -> TimestampType {
     if config.is_log_append_time() { TimestampType::LogAppendTime } else { TimestampType::CreateTime }
 }
 
-/// The codec that batches are brought to; `None` is the producer's own.
+/// The codec that batches are stored in; `None` keeps the producer's.
 fn compression(config: &TopicConfig) -> Option<Compression> {
     let (codec, level) = match config.compression_type {
         CompressionChoice::Uncompressed => (CompressionType::None, None),
@@ -146,7 +146,7 @@ fn compression(config: &TopicConfig) -> Option<Compression> {
 mod tests {
     use super::*;
 
-    /// Both configurations of a topic without settings of its own, on a broker that is started with `pairs`.
+    /// The log settings and validation rules of a topic without overrides, on a broker started with `pairs`.
     fn with(pairs: &[(&str, &str)]) -> (LogConfig, AppendRules) {
         let pairs = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         let statics = StaticConfig::new(pairs).expect("the settings are good");
@@ -157,8 +157,8 @@ mod tests {
         (log_config(&topic, 86_400_000), append_rules(&topic))
     }
 
-    /// Each of the broker's keys for logs changes how a topic's log is kept, each in its own unit; what each
-    /// setting of a log does is for the tests of the log to see.
+    /// Each broker-level log key reaches a topic's log settings in the right unit. The storage tests cover their
+    /// effects.
     #[test]
     fn keys_of_the_broker_reach_the_log() {
         const HOUR_MS: i64 = 3_600_000;
@@ -192,7 +192,7 @@ mod tests {
         });
     }
 
-    /// Each of the broker's keys about produced batches changes what a leader asks of them.
+    /// Each broker-level key about produced batches reaches the validation rules.
     #[test]
     fn keys_of_the_broker_reach_the_validation() {
         let (_, before) = with(&[]);

@@ -9,18 +9,18 @@ pub enum StartError {
     /// The log directory, or a log in it, cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// A setting is wrong.
+    /// A setting is invalid.
     #[error("{0}")]
     Setting(String),
-    /// The metadata log does not say what it must.
+    /// The metadata log is damaged, belongs to another quorum, or cannot be written.
     #[error("the metadata log: {0}")]
     Metadata(String),
     /// A coordinator's log cannot be loaded.
     #[error("loading {partition}: {code}")]
     Load {
-        /// Which partition.
+        /// The log's partition.
         partition: TopicPartition,
-        /// What is wrong.
+        /// The cause.
         code: ErrorCode,
     },
 }

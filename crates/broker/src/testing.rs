@@ -1,4 +1,4 @@
-//! A broker for the tests of this crate's parts: on a memory disk, with an edge that asks for nothing.
+//! A broker on an in-memory disk, for this crate's unit tests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,10 +12,10 @@ use fencepost_types::{Millis, Nanos, Now, TopicPartition, Uuid};
 use crate::cluster::controller::asks::CreateTopics;
 use crate::{Broker, BrokerSettings, Durability, Listener};
 
-/// When everything happens.
+/// The time at which every test starts.
 pub(crate) const NOW: Now = Now { wall: Millis(1_700_000_000_000), mono: Nanos(1_000_000_000) };
 
-/// The present, so much later.
+/// `span_ms` after [`NOW`].
 pub(crate) fn later(span_ms: i64) -> Now {
     Now { wall: NOW.wall.plus(span_ms), mono: NOW.mono.plus_ms(span_ms) }
 }
@@ -52,7 +52,7 @@ pub(crate) fn broker() -> Arc<Broker> {
     broker
 }
 
-/// Creates a topic of one partition, and answers that.
+/// Creates a topic with one partition and returns its replica.
 pub(crate) fn create_topic(broker: &Arc<Broker>, name: &str) -> Arc<Replica> {
     let topic = NewTopic {
         name: name.to_owned(),

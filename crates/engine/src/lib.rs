@@ -13,13 +13,14 @@
 //! arguments (`now`), so it runs unchanged in the simulator.
 //!
 //! Invariants
-//! - E1: no lock is held over a sync, a wait or a continuation. Code under a lock pushes a task to the [`Cx`]. The
-//!   exceptions: the [`Edge`] is notified under locks, and the remains of a failed write are truncated durably under the
-//!   replica's lock.
+//! - E1: no lock is held over a wait or a continuation. Code under a lock pushes a task to the [`Cx`], and may notify
+//!   the [`Edge`]. A sync round holds no lock; only rare operations, such as truncating a failed write or closing a
+//!   log, sync under the replica's lock.
 //! - E2: a reply waits until the high watermark has passed everything that it depends on.
 //! - E3: a wait ends with its [`Tenure`], and a shard appends only in the tenure in which it was loaded.
 //! - E4: nothing polls or sleeps. Conditions wake tasks, and deadlines sit in the queue of their [`Lane`].
-//! - E5: a shard's lock is taken before its replica's. Every other lock is a leaf.
+//! - E5: a shard's lock, or the log directory's checkpoint lock, is taken before a replica's. The engine's other locks
+//!   are leaves.
 //! - E6: tasks reach the [`Kernel`] only through their [`Cx`], so no task keeps the kernel alive.
 
 mod hosting;

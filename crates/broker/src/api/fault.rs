@@ -1,4 +1,4 @@
-//! Errors with their messages, and calls to the controller that end in one.
+//! Error codes with their messages, and controller calls that return them.
 
 use std::collections::BTreeMap;
 
@@ -8,22 +8,22 @@ use fencepost_types::ErrorCode;
 use super::Node;
 use crate::cluster::controller::host::ControllerHost;
 
-/// Why something was not done: the code, and a sentence for whoever reads it.
+/// An error code with its error message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fault {
     /// The code on the wire.
     pub(crate) code: ErrorCode,
-    /// The sentence beside it; `None` where the code says everything.
+    /// The error message; `None` if the code is enough.
     pub(crate) message: Option<String>,
 }
 
 impl Fault {
-    /// A code with its sentence.
+    /// A code with a message.
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: Some(message.into()) }
     }
 
-    /// From a refusal of the core whose sentence is left out where it is the code's own.
+    /// Like [`Self::of`], but omits the message if it is the code's default.
     ///
     /// Source: Kafka ApiError.fromThrowable.
     pub(crate) fn unless_plain(refusal: &(impl fencepost_coordinator::Refusal + std::fmt::Display)) -> Self {
@@ -32,27 +32,28 @@ impl Fault {
         Self { message, ..fault }
     }
 
-    /// From a refusal of the core.
+    /// The code and message of a refusal.
     pub(crate) fn of(refusal: &(impl fencepost_coordinator::Refusal + std::fmt::Display)) -> Self {
         Self::new(refusal.code(), refusal.to_string())
     }
 }
 
-/// Sentences that one answer carries. Beyond that a fault has its code alone.
+/// The most bytes of error messages in one response. Further errors carry only their code.
 const SENTENCE_BYTES_MAX: usize = 1024 * 1024;
 
-/// What the sentences of an answer may still take: one request can have the same long name told for each of many partitions.
+/// The room left for error messages in one response. Without a limit, a long name could be echoed for each of many
+/// partitions.
 pub(crate) struct Sentences {
     bytes_left: usize,
 }
 
 impl Sentences {
-    /// For one answer.
+    /// The full budget of one response.
     pub(crate) fn new() -> Self {
         Self { bytes_left: SENTENCE_BYTES_MAX }
     }
 
-    /// The fault with its sentence, or without where there is no room.
+    /// Charges the fault's message to the budget, or drops the message if it does not fit.
     pub(crate) fn tell(&mut self, fault: Fault) -> Fault {
         let bytes = fault.message.as_ref().map_or(0, String::len);
         match self.bytes_left.checked_sub(bytes) {
@@ -71,7 +72,7 @@ impl From<ErrorCode> for Fault {
     }
 }
 
-/// Code and sentence of a result, as answers carry them: 0 and nothing when all is well.
+/// The error code and error message fields for a result: 0 and null on success.
 pub(crate) fn code_and_message(result: Result<(), Fault>) -> (i16, Option<String>) {
     match result {
         Ok(()) => (ErrorCode::None.code(), None),
@@ -82,9 +83,9 @@ pub(crate) fn code_and_message(result: Result<(), Fault>) -> (i16, Option<String
 /// How long a request may wait for its turn at the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Patience {
-    /// What the client has set.
+    /// The timeout in the request.
     pub(crate) timeout_ms: i32,
-    /// Whether there is anything for the controller in it. What is refused for its form, or asks for nothing, needs no time.
+    /// Whether the request has any work for the controller. A malformed or empty request cannot time out.
     pub(crate) is_needed: bool,
 }
 
@@ -94,10 +95,10 @@ impl Patience {
     }
 }
 
-/// [`call_controller`] for a request with a timeout: where the client leaves no time nothing is done, and all of it is
-/// refused. Here a request has its turn when it comes, so that any time at all is enough; what has begun ends.
+/// [`call_controller`] for a request with a timeout. A timeout of 0 or less fails the whole request with
+/// `REQUEST_TIMED_OUT`. A positive timeout never expires.
 ///
-/// Source: Kafka KafkaEventQueue, which looks whether an event is too late when its turn comes.
+/// Source: Kafka KafkaEventQueue, which checks an event's deadline only before it runs.
 pub(crate) fn call_controller_within<A: Ask<ControllerHost>>(
     node: &Node,
     cx: &mut Cx,
@@ -111,14 +112,14 @@ pub(crate) fn call_controller_within<A: Ask<ControllerHost>>(
     call_controller(node, cx, ask, then);
 }
 
-/// Whether one of the keys comes once. Those that come twice are refused for that.
+/// Whether any key occurs exactly once. Duplicate keys are rejected, so they are no work for the controller.
 pub(crate) fn has_single<K: Ord>(keys: impl Iterator<Item = K>) -> bool {
     let mut times: BTreeMap<K, usize> = BTreeMap::new();
     keys.for_each(|key| *times.entry(key).or_default() += 1);
     times.into_values().any(|times| times == 1)
 }
 
-/// Asks the controller. `then` runs once the change is durable and this broker has taken it in, or has failed.
+/// Calls the controller. `then` runs once the change is durable and published, or has failed.
 pub(crate) fn call_controller<A: Ask<ControllerHost>>(
     node: &Node,
     cx: &mut Cx,

@@ -1,4 +1,4 @@
-//! The frame of an answer: what of it is in memory, and what lies in files until it is sent.
+//! A response frame, made of bytes in memory and of file ranges that are read only when it is sent.
 
 use bytes::Bytes;
 use fencepost_storage::{DiskResult, FilePart};
@@ -23,12 +23,12 @@ impl Chunk {
     }
 }
 
-/// An answer as it leaves, without the length that goes before it.
+/// An encoded response, without its length prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Frame(Vec<Chunk>);
 
 impl Frame {
-    /// A message whose `pieces` that lie elsewhere are `parts`, in this order. Panics where they do not fit.
+    /// Fills each `Piece::Elsewhere` of `pieces` with the next of `parts`. Panics if their number or sizes differ.
     pub(crate) fn new(pieces: Pieces, parts: Vec<FilePart>) -> Self {
         let mut parts = parts.into_iter();
         let chunk = |piece| match piece {
@@ -53,7 +53,7 @@ impl Frame {
         self.0.iter().map(Chunk::bytes).sum()
     }
 
-    /// What of it takes memory, bytes.
+    /// The number of its bytes that are in memory.
     pub fn held_bytes(&self) -> usize {
         let held = |chunk: &Chunk| match chunk {
             Chunk::Held(bytes) => bytes.len(),
@@ -62,9 +62,9 @@ impl Frame {
         self.0.iter().map(held).sum()
     }
 
-    /// All of it, for who has no socket to send it to.
+    /// Copies the whole frame into memory, for callers without a socket.
     ///
-    /// Errors: a file that cannot be read.
+    /// Errors: a file cannot be read.
     pub fn read(&self) -> DiskResult<Bytes> {
         let mut whole = vec![0; self.bytes()];
         let mut rest = &mut whole[..];

@@ -1,21 +1,21 @@
-//! Requests that name one thing many times. The answer would hold the thing as often, so a small request could ask for
+//! Limits duplicate names in a request. Each gets its own row in the response, so a small request could produce
 //! gigabytes.
 //!
-//! Differs from Kafka, which answers each: the first [`REPEATS_MAX`] names that were there before are answered as Kafka does,
-//! those after them are left out, as Kafka itself does it in Metadata. No client names a thing twice.
+//! Differs from Kafka, which returns a row for every duplicate. Here the first [`REPEATS_MAX`] duplicates get one and
+//! the rest are omitted, as Kafka does in Metadata. Real clients send no duplicates.
 
 use std::collections::BTreeSet;
 
-/// Names of one request that are answered although the request has named the same before.
+/// The most duplicates in one request that get a row in the response.
 pub(crate) const REPEATS_MAX: usize = 2;
 
-/// What a request has named so far.
+/// The names seen so far in one request.
 pub(crate) struct Repeats<K> {
     seen: BTreeSet<K>,
     repeats: usize,
 }
 
-/// Leaves out of `names` what they repeat too often.
+/// Removes the duplicates over the limit from `names`.
 pub(crate) fn without_repeats(names: &mut Vec<String>) {
     let mut repeats = Repeats::new();
     names.retain(|name| repeats.allow(name.clone()));
@@ -26,7 +26,7 @@ impl<K: Ord> Repeats<K> {
         Self { seen: BTreeSet::new(), repeats: 0 }
     }
 
-    /// Whether `name`, the next one of the request, is answered.
+    /// Whether `name`, the next one in the request, gets a row in the response.
     pub(crate) fn allow(&mut self, name: K) -> bool {
         if self.seen.insert(name) {
             return true;
@@ -40,7 +40,7 @@ impl<K: Ord> Repeats<K> {
 mod tests {
     use super::*;
 
-    /// What is new is always answered; repeats are, up to a number that all of them share.
+    /// A new name is always allowed. All duplicates share one limit.
     #[test]
     fn repeats_are_counted_together() {
         let mut repeats = Repeats::new();

@@ -5,37 +5,37 @@ use fencepost_protocol::{ApiKey, RequestBody};
 
 use super::Node;
 
-/// A frame with lists of names that is decoded, and handled, where it was read. Each of its names costs a microsecond or some.
+/// The largest frame that is decoded and handled on the thread that read it. Each name in it costs a few microseconds.
 const FRAME_BYTES_LIGHT_MAX: usize = 16 * 1024;
-/// The same for Produce, which is mostly records: what a producer sends by default, and some room.
+/// The same limit for Produce, which is mostly records: a producer's default request size plus a margin.
 const PRODUCE_FRAME_BYTES_LIGHT_MAX: usize = 1024 * 1024 + 64 * 1024;
-/// Records of one request that are checked where they were read, counted as they are when they are plain. On one core that is
-/// some milliseconds.
+/// The most uncompressed record bytes of one request that are validated on the thread that read them. That takes a few
+/// milliseconds.
 pub(crate) const PLAIN_BYTES_LIGHT_MAX: usize = 4 * 1024 * 1024;
-/// To compress takes about so many times what it takes to look at the same records.
+/// The approximate cost of compressing records, relative to validating them.
 pub(crate) const COMPRESSION_WEIGHT: usize = 64;
-/// A piece of work that checks records is short up to so many plain bytes, counted in the same way.
+/// The most uncompressed record bytes whose validation counts as short work.
 const PLAIN_BYTES_SHORT_MAX: usize = 64 * 1024 * 1024;
-/// And one that reads a list of names, up to a frame of so many bytes.
+/// The largest frame whose decoding and handling count as short work.
 const FRAME_BYTES_SHORT_MAX: usize = 1024 * 1024;
-/// Partitions that an answer may tell of where the request was read.
+/// The most partitions in the response to a light Metadata request.
 const PARTITIONS_LIGHT_MAX: usize = 1_000;
-/// Resources that an answer may tell of, each with some dozens of settings and their documentation.
+/// The most resources in a light DescribeConfigs request. Each has dozens of documented keys.
 const RESOURCES_LIGHT_MAX: usize = 10;
 
-/// Whether even to read the frame is heavy.
+/// Whether the frame is too large to decode on the thread that read it.
 pub(crate) fn is_heavy_frame(api_key: ApiKey, bytes: usize) -> bool {
     let light_max =
         if api_key == ApiKey::Produce { PRODUCE_FRAME_BYTES_LIGHT_MAX } else { FRAME_BYTES_LIGHT_MAX };
     bytes > light_max
 }
 
-/// How long it takes to read and handle a frame.
+/// How long it takes to decode and handle a frame.
 pub(crate) fn span_of_frame(bytes: usize) -> Span {
     if bytes <= FRAME_BYTES_SHORT_MAX { Span::Short } else { Span::Long }
 }
 
-/// How long it takes to check records of this weight.
+/// How long it takes to validate records of this weight.
 pub(crate) fn span_of_records(weight: usize) -> Span {
     if weight <= PLAIN_BYTES_SHORT_MAX { Span::Short } else { Span::Long }
 }
@@ -57,7 +57,7 @@ pub(super) fn many_partitions(node: &Node, body: &RequestBody) -> bool {
     if all <= PARTITIONS_LIGHT_MAX {
         return false;
     }
-    // In the first version no topics are all topics; there, too, who names none is on the safe side.
+    // In version 0 an empty list means all topics. To be safe, it counts as heavy in every version.
     let Some(topics) = request.topics.as_ref().filter(|topics| !topics.is_empty()) else { return true };
     let image = node.cluster.image();
     let mut told = 0;

@@ -28,7 +28,7 @@ pub(crate) trait Applier: Send + Sync {
         Ok(())
     }
 
-    /// Takes over changed settings.
+    /// Applies changed settings.
     fn configure(&self, _changed: ChangedConfigs) {}
 
     /// Starts the work that needs all appliers to be up to date.

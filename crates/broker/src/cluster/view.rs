@@ -1,4 +1,4 @@
-//! What this broker knows of the cluster: who it is, the current image, and the current settings. Reading takes no lock.
+//! This broker's identity, the current image, and the current settings. Reading takes no lock.
 
 use std::sync::Arc;
 

@@ -11,7 +11,7 @@ use crate::cluster::view::ClusterView;
 
 /// Milliseconds in a minute.
 const MINUTE_MS: i64 = 60_000;
-/// A member that was given an id has this long to come back with it.
+/// How long a new member may wait in its first JoinGroup before it is removed.
 const NEW_MEMBER_JOIN_TIMEOUT_MS: i32 = 300_000;
 
 /// The current settings of the group coordinator.

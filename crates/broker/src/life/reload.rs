@@ -1,4 +1,4 @@
-//! Settings that are read again while the broker runs (SIGHUP): what can change without a restart is put in force.
+//! Reloading settings at run time (SIGHUP). Those that can change without a restart take effect.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,19 +8,19 @@ use fencepost_config::{ConfigError, LISTENERS, StaticConfig};
 
 use crate::broker::Broker;
 
-/// What became of the settings that had changed.
+/// The changed keys of a reload.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reloaded {
-    /// Keys whose new value is in force, unless IncrementalAlterConfigs has set another.
+    /// Keys whose new value is in effect, unless a dynamic setting overrides it.
     pub applied: Vec<String>,
-    /// Keys whose new value counts after a restart.
+    /// Keys whose new value takes effect after a restart.
     pub needs_restart: Vec<String>,
 }
 
 impl Broker {
-    /// Compares `given` with the settings in force and takes over what can change while the broker runs.
+    /// Compares `given` with the current settings, and applies those that can change at run time.
     ///
-    /// Errors: the mixture of old and new settings is none that the broker could have been started with; nothing changes.
+    /// Errors: the resulting mix of old and new settings is invalid. Nothing changes then.
     pub fn reload(&self, given: &StaticConfig) -> Result<Reloaded, ConfigError> {
         let mut reloaded = Reloaded::default();
         self.publisher.reload(|old| {
@@ -56,7 +56,7 @@ fn merge(old: &StaticConfig, given: &StaticConfig, reloaded: &mut Reloaded) -> V
 fn can_change(name: &str) -> bool {
     match Scope::Broker.find(name).map(|key| key.update) {
         Some(Update::PerBroker | Update::ClusterWide | Update::Resource) => !LISTENERS.contains(&name),
-        // A key that nobody knows has no effect before or after.
+        // An unknown key has no effect either way.
         Some(Update::ReadOnly) | None => false,
     }
 }

@@ -171,7 +171,7 @@ impl Broker {
                 (None, _) => false,
             };
             if topic.is_some() && !is_ours && log_dir.remembers_data(name) {
-                // What says whose it is was damaged: opening the log says so.
+                // The directory's topic id is damaged. Opening the log reports that.
                 continue;
             }
             if !is_ours && is_suspect {
@@ -235,7 +235,7 @@ fn has_data(log_dir: &LogDir, directory: &str) -> Result<bool, StorageError> {
     Ok(entries.iter().any(|entry| entry.name.ends_with(".log") && entry.bytes > 0))
 }
 
-/// What is lost with a checkpoint that cannot be read.
+/// The consequence of an unreadable checkpoint file.
 fn lost_with(file: &str) -> &'static str {
     match file {
         "log-start-offset-checkpoint" => "records that were deleted before it may be there again",

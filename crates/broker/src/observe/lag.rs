@@ -1,7 +1,8 @@
-//! How far groups are behind, also as a read_committed consumer counts: without markers, aborted records and gaps.
+//! Consumer lag, in offsets and in the records that a read_committed consumer gets (no markers, aborted records or
+//! gaps).
 //!
-//! Everything is read off the state and the logs when somebody asks. No lock is held longer than it takes to look at one
-//! group or at [`BATCHES_AT_ONCE`] batches. Committed offsets are those appended, perhaps a moment before they are durable.
+//! It is computed on demand. A lock is held for one group or [`BATCHES_AT_ONCE`] batches at a time. Committed offsets
+//! count once they are appended, which may be just before they are durable.
 
 use fencepost_engine::Replica;
 use fencepost_types::{ErrorCode, Offset, TopicPartition};
@@ -10,17 +11,17 @@ use super::readings::{Standing, standing};
 use crate::api::Node;
 use crate::broker::Broker;
 
-/// So many batches are looked at under a partition's lock before others get it.
+/// Batches counted before the replica's lock is released.
 const BATCHES_AT_ONCE: usize = 256;
 
-/// What one question may cost.
+/// Limits on the cost of one query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LagLimits {
-    /// Batches whose headers are looked at for one partition of a group.
+    /// The most batch headers read for one partition of a group.
     pub batches_per_partition: usize,
-    /// Batches whose headers are looked at in all.
+    /// The most batch headers read in total.
     pub batches: usize,
-    /// Partitions of groups that are answered.
+    /// The most partitions reported, over all groups.
     pub rows: usize,
 }
 
@@ -30,66 +31,66 @@ impl Default for LagLimits {
     }
 }
 
-/// How far groups are behind.
+/// The lag of some groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LagReport {
-    /// The groups, by the partitions of the offsets topic and then by name.
+    /// The groups, ordered by offsets partition and then by name.
     pub groups: Vec<GroupLag>,
-    /// Whether every group and partition is there: false when [`LagLimits::rows`] was met.
+    /// False if the report was truncated at [`LagLimits::rows`].
     pub is_complete: bool,
 }
 
-/// How far one group is behind.
+/// The lag of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupLag {
-    /// Its name.
+    /// The group id.
     pub group: String,
     /// Every partition that it has an offset for.
     pub partitions: Vec<PartitionLag>,
 }
 
-/// How far a group is behind in one partition.
+/// The lag of a group in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionLag {
-    /// Which one.
+    /// Topic and partition.
     pub partition: TopicPartition,
-    /// The offset that counts; `None` while there are only those of open transactions.
+    /// The committed offset; `None` if there are only pending offsets of open transactions.
     pub committed_offset: Option<Offset>,
-    /// Open transactions that hold an offset for it.
+    /// The number of open transactions with a pending offset for this partition.
     pub pending_transactions: usize,
-    /// Where the log stands, or why that is not known: the topic may be gone.
+    /// The log's offsets, or an error, for example because the topic was deleted.
     pub standing: Result<Standing, ErrorCode>,
-    /// What a read_committed consumer has still to read.
+    /// The records that a read_committed consumer has yet to read.
     pub records: RecordsLeft,
 }
 
 /// How many records a read_committed consumer gets from a group's offset up to the last stable offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordsLeft {
-    /// So many.
+    /// The exact count.
     Counted(u64),
-    /// More batches than may be looked at.
+    /// Counting would exceed the [`LagLimits`].
     BeyondLimit,
-    /// No offset counts yet.
+    /// The group has no committed offset yet.
     NothingCommitted,
     /// The log cannot be read.
     Unreadable(ErrorCode),
 }
 
 impl PartitionLag {
-    /// Offsets up to the high watermark, as Kafka's tool counts them; markers and undecided records among them.
+    /// The distance to the high watermark, as Kafka's tool reports it. Includes markers and open transactions.
     ///
     /// Source: Kafka ConsumerGroupCommand.
     pub fn lag(&self) -> Option<i64> {
         self.behind(|at| at.high_watermark)
     }
 
-    /// Offsets up to the last stable offset, markers among them.
+    /// The distance to the last stable offset. Includes markers.
     pub fn stable_lag(&self) -> Option<i64> {
         self.behind(|at| at.last_stable_offset)
     }
 
-    /// A group may have committed an offset that the log does not reach; it is not behind then.
+    /// A committed offset beyond the end counts as no lag.
     fn behind(&self, end: impl FnOnce(&Standing) -> Offset) -> Option<i64> {
         let standing = self.standing.as_ref().ok()?;
         Some(end(standing).0.saturating_sub(self.committed_offset?.0).max(0))
@@ -97,7 +98,7 @@ impl PartitionLag {
 }
 
 impl Broker {
-    /// How far `group` is behind, or every group that has offsets. Reads files: not for a thread that must not wait.
+    /// The lag of `group`, or of every group that has offsets. Blocks on file reads.
     pub fn lag(&self, group: Option<&str>, limits: LagLimits) -> LagReport {
         let mut query = Query { node: &self.node, limits, is_complete: true };
         let mut groups = Vec::new();
@@ -116,7 +117,7 @@ impl Broker {
     }
 }
 
-/// One question, and what it may still cost.
+/// One query, with what remains of its limits.
 struct Query<'a> {
     node: &'a Node,
     limits: LagLimits,
@@ -124,7 +125,7 @@ struct Query<'a> {
 }
 
 impl Query<'_> {
-    /// The lag of a group; `None` if it has no offsets, or none that may be answered.
+    /// The lag of a group; `None` if it has no offsets or the row limit is used up.
     fn group(&mut self, group: &str) -> Option<GroupLag> {
         let cell = self.node.groups.cell_for(group).ok()?;
         let rows_max = self.limits.rows;
@@ -177,7 +178,7 @@ impl Query<'_> {
             }
             let counted = replica.with(|state| {
                 let from = at.max(state.log.log_start_offset());
-                // Records may have been deleted up to the end, and beyond it, meanwhile.
+                // The log start offset may have reached or passed `end` meanwhile.
                 (from < end).then(|| state.log.count_records(from, end, batches_max)).transpose()
             });
             match counted {

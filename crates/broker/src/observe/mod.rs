@@ -1,4 +1,4 @@
-//! Looking into a running broker: metrics, lag, a report for operators, and checks for tests.
+//! Inspecting a running broker: metrics, lag, a report for operators, and checks for tests.
 
 pub(crate) mod lag;
 pub(crate) mod readings;

@@ -5,10 +5,10 @@ use fencepost_types::{ErrorCode, Offset, TopicPartition};
 
 use crate::broker::Broker;
 
-/// Where a partition stands.
+/// The current offsets of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standing {
-    /// Which one.
+    /// Topic and partition.
     pub partition: TopicPartition,
     /// The first offset that may be read.
     pub log_start_offset: Offset,
@@ -18,7 +18,7 @@ pub struct Standing {
     pub high_watermark: Offset,
     /// The offset after the last record.
     pub log_end_offset: Offset,
-    /// Open transactions.
+    /// The number of open transactions.
     pub open_transactions: usize,
 }
 

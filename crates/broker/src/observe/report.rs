@@ -1,4 +1,4 @@
-//! The state of the broker as lines of text, for an operator who asks a running process (SIGUSR1, SIGQUIT).
+//! A text report of the broker's state, which an operator requests with SIGUSR1 or SIGQUIT.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,11 @@ use fencepost_types::Now;
 use super::readings::standing;
 use crate::broker::Broker;
 
-/// The most rows of one kind: the worst come first.
+/// The most rows in one section of the report.
 const ROWS_MAX: usize = 20;
 
 impl Broker {
-    /// The state as lines, one for each thing that can stand still. Looks at everything: for an operator, not for a poll.
+    /// Reports everything that can get stuck, one line each. Scans all state, so it is too expensive to poll.
     pub fn report(&self, now: Now) -> Vec<String> {
         let mut lines = vec![self.report_queues()];
         self.report_partitions(now, &mut lines);
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
     use crate::testing::{NOW, broker, create_topic};
 
-    /// The report says what there is, and of many rows the first.
+    /// The report has its summary lines, and long sections are truncated.
     #[test]
     fn a_report_is_bounded() {
         let broker = broker();

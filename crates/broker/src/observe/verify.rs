@@ -13,12 +13,12 @@ use crate::broker::Broker;
 use crate::cluster::metadata_log::replay_from_disk;
 use crate::groups::config::group_config;
 
-/// What is known of the windows of producers since the broker started.
+/// How much of each producer's window was restored at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KnownWindows {
-    /// All batches: every snapshot that was loaded was our own.
+    /// All batches: Fencepost wrote every snapshot that was loaded.
     Whole,
-    /// Perhaps the newest batch alone: Kafka has written the snapshots.
+    /// Possibly only the newest batch: Kafka wrote the snapshots.
     Newest,
 }
 
@@ -55,8 +55,8 @@ impl Broker {
     }
 }
 
-/// P8: what the live table says of the log is what the log says, and so is the last stable offset. Where records have been
-/// deleted, the table knows more than what is left of them: producers and open transactions outlive their data.
+/// P8: the live producer state and last stable offset match a replay of the log. After records have been deleted the
+/// live state may hold more, because producers and open transactions outlive their records.
 fn verify_producers(replica: &Replica, windows: KnownWindows, some_evicted: bool) {
     let mut replayed = ProducerStates::new(Offset(0));
     let read = replica.for_each_batch(Offset(0), |batch| {
@@ -81,8 +81,8 @@ fn verify_producers(replica: &Replica, windows: KnownWindows, some_evicted: bool
                 }
                 assert!(live.open_transaction_count() >= replayed.open_transaction_count(), "{name}");
             } else if some_evicted {
-                // Those that are left are what the log says, and of those that are not none is in a transaction.
-                // One that has come back has a window that is younger than the log.
+                // The remaining producers match the log, and no evicted one has an open transaction. A producer that
+                // returned after its eviction has a shorter window than the replay.
                 let replayed = replayed.restorable_by_kafka();
                 for (id, entry) in live.restorable_by_kafka().producers() {
                     assert!(is_compacted || Some(entry) == replayed.producer(id), "producer {id} of {name}");
@@ -110,8 +110,8 @@ fn verify_producers(replica: &Replica, windows: KnownWindows, some_evicted: bool
     }
 }
 
-/// What a compacted log still says of producers: a marker may be gone, and with it its time and its coordinator's epoch,
-/// as in Kafka.
+/// The producer state that survives compaction. As in Kafka, a removed marker takes its timestamp and coordinator epoch
+/// with it.
 fn logged(states: &ProducerStates) -> Vec<DescribedProducer> {
     let without_markers = |producer| DescribedProducer {
         last_timestamp: Millis::NONE,
@@ -121,8 +121,8 @@ fn logged(states: &ProducerStates) -> Vec<DescribedProducer> {
     states.describe_producers().map(without_markers).collect()
 }
 
-/// What the log says of groups. One that nothing but offsets has made, and that has none left, is still known, as in
-/// Kafka; compaction may have removed the offsets, and then a load does not know it.
+/// The group state that survives compaction. As in Kafka, a group created only by offset commits stays in memory after
+/// its last offset is deleted, but a load of the compacted log may not find it.
 fn written(shard: &GroupShard) -> Durable {
     let mut durable = shard.durable().clone();
     let Durable { groups, offsets } = &mut durable;
@@ -131,7 +131,7 @@ fn written(shard: &GroupShard) -> Durable {
     durable
 }
 
-/// C2: what is kept of the log is what a load of the log gives.
+/// C2: a shard's durable state matches a fresh load of its log.
 fn verify_shard<H: ShardHost, T: PartialEq + std::fmt::Debug>(
     cell: &ShardCell<H>,
     fresh: H::Shard,

@@ -12,13 +12,13 @@ use super::TransactionHost;
 /// Describes one transactional id.
 pub(crate) struct Describe(pub(crate) TransactionalId);
 
-/// What became of some markers.
+/// The outcome of some markers.
 #[derive(Clone)]
 pub(super) enum MarkerReport {
     Written(Markers),
     /// Their partitions no longer exist.
     Deleted(Markers),
-    /// Their leaders have rejected them for good.
+    /// Their leaders have rejected them permanently.
     GivenUp(Markers),
 }
 

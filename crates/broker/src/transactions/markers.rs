@@ -1,5 +1,5 @@
-//! The way of a marker from its coordinator into a partition's log. It always travels as a WriteTxnMarkers request; a leader
-//! in this process gets the request unencoded, through the same function as one from the wire.
+//! The path of a marker from its coordinator into a partition's log. It always travels as a WriteTxnMarkers request; a
+//! leader in this process gets the request unencoded, through the same function as one from the wire.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use fencepost_types::{
 
 use crate::groups::GroupCoordinator;
 
-/// The way from a coordinator to the partition leaders, wherever they run.
+/// How a coordinator reaches the partition leaders, wherever they run.
 ///
 /// Source: Kafka TransactionMarkerChannelManager.
 pub(crate) trait MarkerPeers: Send + Sync {
@@ -192,7 +192,7 @@ mod tests {
         }
     }
 
-    /// Coordinator trap 20, KAFKA-20322: the highest version that both speak, whatever else the leader has; none where they have none.
+    /// The coordinator uses the highest version that it shares with the leader, or none (KAFKA-20322).
     /// Covers: coordinator trap 20
     #[test]
     fn the_version_is_the_leaders() {
@@ -209,8 +209,8 @@ mod tests {
         }
     }
 
-    /// Coordinator trap 20: what a leader of either version reads in the frame. Only version 2 says by which rule; at
-    /// version 1 the marker of a version 2 transaction has its raised epoch and no version, so the older rule judges it.
+    /// Only version 2 carries the transaction version. In version 1, the marker of a version 2 transaction has just its
+    /// bumped epoch, so the leader applies the older epoch rule.
     /// Covers: coordinator trap 20
     #[test]
     fn what_a_leader_reads() {

@@ -283,7 +283,7 @@ impl MarkerRound {
         }
     }
 
-    /// Step 3: tells the shard. With the last marker, the shard writes the completion.
+    /// Step 3: reports to the shard. With the last marker, the shard writes the completion.
     fn report(cx: &mut Cx, cell: &Arc<TransactionCell>, report: MarkerReport) {
         // No client waits for the completion. A crash before it is durable only repeats the markers.
         let unhurried = CoordinatorAppend { guard: None, is_unhurried: true };

@@ -8,7 +8,7 @@ use fencepost_types::{ErrorCode, TopicPartition, TransactionVersion};
 
 use super::{TransactionCoordinator, cell_for_id};
 
-/// The way from a leader to the coordinators, wherever they run.
+/// How a partition leader reaches the transaction coordinators, wherever they run.
 ///
 /// Source: KIP-890, Kafka AddPartitionsToTxnManager.
 pub(crate) trait TxnPeers: Send + Sync {

@@ -31,7 +31,7 @@ struct Armed {
 }
 
 impl Alarm {
-    /// Makes sure that a tick runs by `deadline`; `None` disarms. `tick` is dropped if an earlier call has seen to that.
+    /// Ensures that a tick runs by `deadline`; `None` disarms. `tick` is dropped if one is already scheduled in time.
     pub(super) fn arm(
         &mut self,
         cx: &Cx,
@@ -57,7 +57,7 @@ impl Alarm {
     pub(super) fn fire(&mut self, cx: &Cx, deadline: Option<Deadline>) -> bool {
         self.armed = None;
         let Some(due) = deadline.filter(|deadline| deadline.is_due(cx.now)) else { return false };
-        // Only what takes days, such as expiry, is due by the wall clock alone. That can wait for a turn.
+        // Only slow processes such as expiry are due by the wall clock alone. They can wait for a turn.
         let is_urgent = match due {
             Deadline::Wall(_) => false,
             Deadline::Mono(mono) | Deadline::Either { mono, .. } => cx.now.mono >= mono,
@@ -65,7 +65,7 @@ impl Alarm {
         if !is_urgent && !self.has_turn(cx) {
             return false;
         }
-        // A deadline that its own tick does not settle must not spin.
+        // Back off, so that a deadline that is still due after its tick does not spin.
         self.backoff_ms = (self.backoff_ms * 2).clamp(BACKOFF_MS_MIN, BACKOFF_MS_MAX);
         self.not_before = cx.now.mono.plus_ms(self.backoff_ms);
         true

@@ -7,8 +7,8 @@ use super::load::ShardLog;
 use crate::kernel::Cx;
 use crate::replica::CoordinatorAppend;
 
-/// One kind of request to the shards of `H`. A shard speaks two enums; an ask pairs a variant of one with a variant of the
-/// other, so that a caller sees only its own reply. Implement it with [`asks!`](crate::asks).
+/// One kind of request to the shards of `H`. A shard has a request enum and a reply enum; an ask pairs their variants,
+/// so that a caller sees only its own reply type. Implement it with [`asks!`](crate::asks).
 pub trait Ask<H: ShardLog> {
     /// What the shard replies.
     type Reply;

@@ -138,7 +138,7 @@ where
         state.parked.insert(token, submission.on_reply);
         let code = match self.carry_out(cx, &mut state, decision, submission.append) {
             Err(code) => H::append_error(code),
-            // During a stop, the request that would release this one may never come.
+            // During shutdown, the request that would release this one may never come.
             Ok(()) if cx.kernel.health.is_stopping() => Self::moved(),
             Ok(()) => return,
         };
@@ -159,7 +159,7 @@ where
     ) -> Result<(), ErrorCode> {
         let Decision { records, transactional, soft, replies } = decision;
         let (end, on_acknowledged) = if records.is_empty() {
-            // The reply may rest on earlier records, so it waits for the whole log.
+            // The reply may depend on earlier records, so it waits for the whole log.
             if !append.is_unhurried {
                 self.replica.queue_owed_sync(cx);
             }
@@ -240,8 +240,8 @@ where
         self.state.lock().parked.len()
     }
 
-    /// Tells the requests that wait for other requests that the coordinator has moved. Those that wait for the high watermark
-    /// are not affected.
+    /// Fails the requests that wait for other requests, with the code for a coordinator that has moved. Those that wait
+    /// for the high watermark are not affected.
     ///
     /// Source: Kafka GroupMetadataManager.onUnloaded.
     pub fn release_parked(&self, cx: &mut Cx) {
@@ -259,7 +259,7 @@ where
         H::activated(self, cx);
     }
 
-    /// Stops the shard for good: it decides nothing more, and its timers and parked requests are released.
+    /// Stops the shard permanently: it decides nothing more, and its timers and parked requests are released.
     pub(super) fn resign(self: &Arc<Self>, cx: &mut Cx) {
         let mut state = self.state.lock();
         state.has_resigned = true;

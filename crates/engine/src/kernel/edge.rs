@@ -28,7 +28,7 @@ pub trait Edge: Send + Sync {
     /// 128 random bits, for topic ids, member ids and incarnation ids.
     fn random(&self) -> u128;
 
-    /// The broker cannot continue: stops the process with one sentence for the operator.
+    /// The broker cannot continue: stops the process with an error message for the operator.
     fn stop(&self, sentence: &str);
 }
 

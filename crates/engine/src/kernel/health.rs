@@ -1,4 +1,4 @@
-//! The two changes of a process's life that every part must notice. Neither is ever undone.
+//! Two process-wide flags: shutdown has begun, and the log directory has failed. Neither is ever cleared.
 //!
 //! Each flag is set before the waiters are woken, and a waiter reads it after it has registered. With sequentially
 //! consistent ordering, the waiter either sees the flag or is woken.
@@ -13,12 +13,12 @@ pub struct Health {
 }
 
 impl Health {
-    /// Begins a clean stop: from now on no request waits for something that may never happen.
+    /// Begins a clean shutdown: from now on no request waits for something that may never happen.
     pub fn begin_stop(&self) {
         self.is_stopping.store(true, Ordering::SeqCst);
     }
 
-    /// Whether a clean stop has begun.
+    /// Whether a clean shutdown has begun.
     pub fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::SeqCst)
     }

@@ -1,15 +1,15 @@
-//! How often a cause may be logged that somebody outside decides about: a stranger must not fill a disk with log lines.
+//! Rate-limits log lines that clients can trigger, so that a client cannot fill the disk with them.
 
 use fencepost_types::Nanos;
 
 use super::lock::Lock;
 
-/// Lines of one cause within [`WINDOW_MS`].
+/// The most lines of one kind within [`WINDOW_MS`].
 const LINES_PER_WINDOW: u32 = 10;
-/// Milliseconds.
+/// The length of a window.
 const WINDOW_MS: i64 = 10_000;
 
-/// The limit of one cause.
+/// The rate limit for one kind of log line.
 #[derive(Debug, Default)]
 pub struct LogLimit {
     window: Lock<Window>,
@@ -25,12 +25,12 @@ struct Window {
 /// A line that may be logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Allowed {
-    /// How many lines of this cause were left out since the last one that was logged before this window.
+    /// The number of lines of this kind suppressed since the last one that was logged.
     pub suppressed: u64,
 }
 
 impl LogLimit {
-    /// Whether a line may be logged at `now`; `None` leaves it out, and counts it.
+    /// Whether a line may be logged at `now`. `None` counts it as suppressed.
     pub fn allow(&self, now: Nanos) -> Option<Allowed> {
         let mut window = self.window.lock();
         if now >= window.ends {
@@ -50,8 +50,7 @@ impl LogLimit {
 mod tests {
     use super::*;
 
-    /// However often a cause comes, a bounded number of lines is logged, and the first line of the next window
-    /// says how many were left out.
+    /// A window allows a bounded number of lines, and the next window's first line reports how many were suppressed.
     #[test]
     fn a_cause_is_logged_a_bounded_number_of_times() {
         let (limit, start) = (LogLimit::default(), Nanos(5));

@@ -1,4 +1,4 @@
-//! The checkpoint files of the log directory, and the closing of all logs at a clean stop.
+//! The checkpoint files of the log directory, and closing all logs at a clean shutdown.
 
 use fencepost_storage::{Checkpoint, LogOffsets, StorageError};
 use fencepost_types::ErrorCode;
@@ -31,9 +31,9 @@ impl Replicas {
         }
     }
 
-    /// At the start, removes the checkpoint entries of partitions that no longer exist.
+    /// At startup, removes the checkpoint entries of partitions that have no replica here.
     ///
-    /// Errors: the disk fails. A shortage only postpones it.
+    /// Errors: the disk fails. A lack of space or file handles only postpones the write.
     pub fn prune_checkpoints(&self, cx: &mut Cx) -> Result<(), StorageError> {
         let offsets = self.log_offsets(cx)?;
         if self.log_dir.remembered().all(|partition| offsets.has(partition)) {
@@ -72,7 +72,8 @@ impl Replicas {
         self.complete(cx, offsets)
     }
 
-    /// Adds the damaged replicas to the `offsets` of the online ones: the next start judges their logs by these entries.
+    /// Adds the damaged replicas to the `offsets` of the online ones. The next startup checks their logs against these
+    /// entries.
     fn complete(&self, cx: &Cx, mut offsets: LogOffsets) -> Result<LogOffsets, StorageError> {
         for name in self.damaged() {
             if let Some(replica) = self.get(&name) {

@@ -36,7 +36,7 @@ pub struct Cleaner {
     replicas: Arc<Replicas>,
     pace: Box<dyn Fn() -> CleanerPace + Send + Sync>,
     current: Lock<Option<Box<Pass>>>,
-    /// Logs with an unreadable batch. As in Kafka, they are skipped until the next start.
+    /// Logs with an unreadable batch. As in Kafka, they are skipped until the next restart.
     uncleanable: Lock<BTreeSet<(TopicPartition, Uuid)>>,
 }
 
@@ -68,7 +68,7 @@ impl Cleaner {
         Arc::clone(self).schedule(cx, None);
     }
 
-    /// Before a clean stop: completes a swap of segments that has begun, and abandons the rest of the pass.
+    /// Before a clean shutdown: completes a swap of segments that has begun, and abandons the rest of the pass.
     pub fn stop(&self, cx: &mut Cx) {
         let mut current = self.current.lock().take();
         while let Some(swapping) = current.take_if(|pass| !pass.cleaning.is_harmless()) {

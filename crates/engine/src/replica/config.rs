@@ -6,9 +6,9 @@ use fencepost_storage::CleanerConfig;
 /// What the high watermark of a leader follows, and so what an acknowledgement promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum HighWatermarkRule {
-    /// The end of what this replica has synced. An acknowledged record survives the machine.
+    /// The end of what this replica has synced. An acknowledged record survives a power failure.
     OwnDisk,
-    /// The end of the log. An acknowledged record survives the process, as by default in Kafka.
+    /// The end of the log. An acknowledged record survives a crash of the process, as by default in Kafka.
     PageCache {
         /// `flush.messages`: an append that leaves this many records unsynced is acknowledged only after a sync.
         flush_messages: i64,

@@ -1,4 +1,4 @@
-//! What a waiting fetch would get of a partition, told by byte counts: nothing is read until it is to be answered.
+//! Parked fetches. Byte counts decide when a fetch has enough; no records are read until it completes.
 
 use std::sync::Arc;
 
@@ -11,49 +11,49 @@ use crate::kernel::Cx;
 /// The list of watches is swept when it reaches this length, or twice what the last sweep left.
 const SWEEP_AT_MIN: usize = 64;
 
-/// A fetch that waits at several partitions.
+/// A fetch that waits on one or more partitions.
 pub trait FetchWait: Send + Sync {
-    /// One of its partitions has `more` bytes for it than when it was last counted. Answers whether all have enough now.
-    /// Called under the partition's lock: it takes no other.
+    /// Adds `more` available bytes from one partition, and returns whether the total is now enough. Called under the
+    /// replica's lock, so it must take no other.
     fn count(&self, more: u64) -> bool;
 
-    /// There is enough, or no reason to wait any longer: reads and answers.
+    /// Reads the records and responds. Called when there is enough, or no reason to wait any longer.
     fn wake(self: Arc<Self>, cx: &mut Cx);
 
-    /// Whether it has been answered and may be forgotten.
+    /// Whether the fetch has completed, so that its watches can be dropped.
     fn is_done(&self) -> bool;
 }
 
 /// What a partition has for a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Available {
-    /// So many bytes.
+    /// This many bytes.
     Bytes(u64),
-    /// A reason to answer at once, whatever the bytes.
+    /// A reason to respond at once, regardless of the byte count.
     AnswerNow,
 }
 
-/// Where a fetch stands at one partition.
+/// The position and limits of a fetch in one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchPoint {
     /// The first offset wanted.
     pub offset: Offset,
     /// Whether it ends at the last stable offset.
     pub read_committed: bool,
-    /// The most bytes wanted of this partition.
+    /// The most bytes to return from this partition.
     pub bytes_max: u64,
-    /// Whether one record is enough: then nobody asks where it lies.
+    /// Whether one record is enough. If so, `position` is never looked up.
     pub is_any_enough: bool,
-    /// Where `offset` lies, once that has been looked up.
+    /// The file position of `offset`, once it has been looked up.
     pub position: Option<LogPosition>,
 }
 
 impl FetchPoint {
-    /// What `log` has for it. The bytes are the distance of two positions in a segment, as far as the fetch wants them; a
-    /// fetch that begins in an older segment than it may read up to is answered at once, as its answer ends with the segment.
+    /// What `log` has for this fetch: the distance between two positions in a segment, capped at `bytes_max`. A fetch
+    /// from an older segment completes at once, because a response never spans segments.
     ///
-    /// Differs from Kafka: a fetch from beyond its bound, but not beyond the log end, waits until the bound gets there. There it
-    /// is answered at once, again and again.
+    /// Differs from Kafka: a fetch from above the high watermark or last stable offset, but within the log, waits until
+    /// that bound passes it. Kafka responds at once, so the client polls.
     ///
     /// Source: Kafka DelayedFetch.tryComplete.
     pub fn available(&mut self, log: &mut Log) -> Available {
@@ -64,7 +64,7 @@ impl FetchPoint {
         if self.is_any_enough {
             return Available::Bytes(u64::from(self.offset < end));
         }
-        // What is wrong with the log, the answer says.
+        // The response will report the read error.
         self.bytes_before_end(log, end).unwrap_or(Available::AnswerNow)
     }
 
@@ -103,8 +103,8 @@ impl FetchWatch {
         cx.push(move |cx| wait.wake(cx));
     }
 
-    /// Counts what has come since the last look. Answers whether the fetch is to be woken. The cost is that of comparing
-    /// numbers, whatever the log holds.
+    /// Counts the bytes added since the last call, and returns whether to wake the fetch. The cost does not depend on
+    /// the size of the log.
     fn is_enough(&mut self, log: &mut Log) -> bool {
         match self.point.available(log) {
             Available::AnswerNow => true,
@@ -154,7 +154,8 @@ impl FetchWatches {
 }
 
 impl Replica {
-    /// Parks a fetch here. Returns true instead if it must be answered now: it has enough, or this replica is not the leader.
+    /// Parks a fetch here. Returns true instead if it must complete now: it has enough, or this replica is not the
+    /// leader.
     pub fn add_fetch(&self, mut watch: FetchWatch) -> bool {
         let mut state = self.state.lock();
         let answer_now = state.role.tenure().is_err() || watch.is_enough(&mut state.log);

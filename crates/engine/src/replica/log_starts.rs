@@ -1,5 +1,5 @@
-//! Moving log start offsets. DeleteRecords is answered only when the new offsets are in their checkpoint file and that file
-//! is synced, so a restart cannot bring deleted records back (decision 5).
+//! Moving log start offsets. DeleteRecords gets its response only when the new offsets are in their checkpoint file and
+//! that file is synced, so a restart cannot bring deleted records back (decision 5).
 //!
 //! The write is a chore, so no Produce waits for it. All requests that arrive during one write share the next.
 
@@ -26,7 +26,7 @@ struct Waiting {
 }
 
 impl LogStarts {
-    /// For the checkpoint file of `replicas`.
+    /// An empty queue for the checkpoint file of `replicas`.
     pub fn new(replicas: Arc<Replicas>) -> Arc<Self> {
         Arc::new(Self { replicas, waiting: Lock::default() })
     }
@@ -71,8 +71,8 @@ impl LogStarts {
 }
 
 impl Replica {
-    /// Raises the log start offset to `offset`, wakes the fetches below it, and returns the new log start offset. A client may
-    /// be told only after [`LogStarts::checkpoint`].
+    /// Raises the log start offset to `offset`, wakes the fetches below it, and returns the new log start offset.
+    /// Respond to a client only after [`LogStarts::checkpoint`].
     ///
     /// Errors: this replica is not the leader, or `offset` is above the high watermark.
     pub fn delete_records(&self, cx: &mut Cx, offset: Offset) -> Result<Offset, ErrorCode> {

@@ -1,4 +1,4 @@
-//! A replica: this broker's copy of one partition. This file is the whole way of a write.
+//! A replica: this broker's copy of one partition. This file holds the whole write path.
 //!
 //! ```text
 //! append ─► sync queue ─► SyncRound (no lock) ─► high watermark ─► waits end, fetches wake
@@ -62,7 +62,7 @@ pub struct ReplicaState {
     pub log: Log,
     /// The partition's current leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The settings in force.
+    /// The current settings.
     pub config: ReplicaConfig,
     role: Role,
     /// Waits for the high watermark, by offset and then by arrival.
@@ -135,7 +135,7 @@ impl Replica {
         Arc::new(Self { name, topic_id, set: Arc::clone(set), state: Lock::new(state) })
     }
 
-    /// Puts new settings in force.
+    /// Applies new settings.
     pub fn configure(&self, log_config: LogConfig, config: ReplicaConfig) {
         let mut state = self.state.lock();
         state.log.update_config(log_config);
@@ -320,7 +320,7 @@ impl Replica {
         self.visit(|state| self.queue(cx, state));
     }
 
-    /// Queues the sync that an unhurried append has put off, if there is one.
+    /// Queues the sync that an unhurried append has deferred, if there is one.
     pub(crate) fn queue_owed_sync(self: &Arc<Self>, cx: &Cx) {
         self.visit(|state| {
             if state.sync.is_owed {

@@ -48,12 +48,12 @@ impl ProducerBudget {
         self.entries.load(Ordering::Relaxed)
     }
 
-    /// The number of producers evicted before their expiry, since the start.
+    /// The number of producers evicted before their expiry, since startup.
     pub fn evicted(&self) -> u64 {
         self.evicted.load(Ordering::Relaxed)
     }
 
-    /// The number of batches refused for lack of room, since the start.
+    /// The number of batches rejected for lack of room, since startup.
     pub fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! What goes with age: old segments and idle producers.
+//! Removing old segments and idle producers.
 
 use std::sync::Arc;
 

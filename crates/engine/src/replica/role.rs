@@ -20,7 +20,7 @@ pub(super) enum Role {
     Follower {
         last: Tenure,
     },
-    /// Deleted, damaged or closed, for good. Requests get this code.
+    /// Deleted, damaged or closed. This is final, and requests get this code.
     Offline(ErrorCode),
 }
 
@@ -78,7 +78,7 @@ impl Replica {
         }
     }
 
-    /// Stops serving for good. Waiting and later requests get `code`, unless the replica was offline already.
+    /// Stops serving permanently. Waiting and later requests get `code`, unless the replica was offline already.
     pub(super) fn take_offline(&self, cx: &mut Cx, code: ErrorCode) {
         self.visit(|state| state.take_offline(cx, code));
     }
@@ -114,7 +114,7 @@ impl Replica {
         }
     }
 
-    /// [`Self::with`] for upkeep, which an offline replica does not need.
+    /// [`Self::with`] for maintenance: does nothing if the replica is offline.
     pub(super) fn visit(&self, act: impl FnOnce(&mut ReplicaState)) {
         let _offline = self.with(act);
     }

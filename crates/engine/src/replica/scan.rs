@@ -24,14 +24,14 @@ impl Replica {
         while at < end {
             let slice = state.log.read(at, LOAD_BYTES, end, true).map_err(|error| error.code())?;
             if slice.next_offset <= at {
-                // A wrong offset in a header hides the rest of the log: a part of the state is worse than none.
+                // A wrong offset in a header hides the rest of the log, and partial state is worse than none.
                 tracing::error!(partition = %self.name, offset = %at, %end, "a log cannot be read to its end");
                 return Err(ErrorCode::CorruptMessage);
             }
             for batch in Batches::new(slice.records) {
                 let batch = batch.map_err(|_| ErrorCode::CorruptMessage)?;
                 let (base, last) = (batch.header().base_offset, batch.header().last_offset());
-                // The same batch a second time is harmless, and recovery keeps it.
+                // A duplicate of the previous batch is harmless, and recovery keeps it.
                 let is_repeated = previous == Some((base, last));
                 if (last < at && !is_repeated) || last >= end || base > last {
                     tracing::error!(partition = %self.name, offset = %base, %end, "a batch is where it cannot be");

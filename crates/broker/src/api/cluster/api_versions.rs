@@ -1,4 +1,4 @@
-//! ApiVersions: what this broker can do, and the features of the cluster.
+//! ApiVersions: the versions that this broker supports, and the cluster's features.
 
 use fencepost_engine::Cx;
 use fencepost_metadata::features;
@@ -13,7 +13,7 @@ use crate::api::exchange::Exchange;
 /// Below this version features whose lowest level is 0 are left out: old clients choke on them (KAFKA-17011).
 const LEVEL_0_FROM: i16 = 4;
 
-/// Answers with the versions of every API that is served, and the features.
+/// Responds with the advertised versions of every API, and the features.
 pub(crate) fn api_versions(node: &Node, _: &mut Cx, exchange: Exchange, request: ApiVersionsRequest) {
     let version = exchange.version();
     if let Err(code) = check(node, version, &request) {
@@ -21,7 +21,7 @@ pub(crate) fn api_versions(node: &Node, _: &mut Cx, exchange: Exchange, request:
     }
     let image = node.cluster.image();
     let shown = |name: &str, lowest: i16| version >= LEVEL_0_FROM || (lowest > 0 && !name.is_empty());
-    // Only what can be finalized: what a registration claims beyond that would be offered in vain.
+    // List only levels that can be finalized, although the broker's registration may claim more.
     let supported = features::SUPPORTED.iter().filter(|(name, range)| shown(name, range.min));
     let finalized = image.finalized_features().into_iter().filter(|(_, level)| *level > 0);
     exchange.respond(ApiVersionsResponse {
@@ -49,8 +49,8 @@ pub(crate) fn api_versions(node: &Node, _: &mut Cx, exchange: Exchange, request:
     });
 }
 
-/// A version that is not known here is answered in version 0, with the versions of this one API: the client then asks
-/// again (wire-apis §2, trap 2).
+/// Responds to an unsupported version in version 0, listing only the versions of ApiVersions itself. The client then
+/// retries (wire-apis §2, trap 2).
 pub(crate) fn unknown_version(node: &Node, exchange: Exchange) {
     let range = node.versions.advertised_range(ApiKey::ApiVersions);
     exchange.respond_in_version(
@@ -67,7 +67,7 @@ fn row(api_key: ApiKey, min_version: i16, max_version: i16) -> ApiKeys {
     ApiKeys { api_key: api_key.code(), min_version, max_version }
 }
 
-/// An answer without features, which is also one with an error.
+/// A response without features, the base of error responses.
 fn no_features() -> ApiVersionsResponse {
     ApiVersionsResponse { finalized_features_epoch: -1, ..Default::default() }
 }

@@ -20,10 +20,10 @@ use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::fault::{Fault, call_controller, code_and_message};
 
-/// Resources that one request may describe: an answer is many times larger than what asks for it.
+/// The most resources that one request may describe. The response is many times larger than the request.
 const RESOURCES_DESCRIBED_MAX: usize = 20_000;
 
-/// Answers each resource in order, once.
+/// Describes each distinct resource, in request order.
 ///
 /// Source: KIP-133, KIP-226, KIP-569.
 pub(crate) fn describe_configs(node: &Node, _: &mut Cx, exchange: Exchange, request: DescribeConfigsRequest) {
@@ -49,7 +49,7 @@ pub(crate) fn describe_configs(node: &Node, _: &mut Cx, exchange: Exchange, requ
     exchange.respond(DescribeConfigsResponse { results, ..Default::default() });
 }
 
-/// What is told about a key beside its value.
+/// The optional details to return for each key.
 #[derive(Clone, Copy, Debug)]
 struct Shown {
     synonyms: bool,
@@ -64,7 +64,7 @@ fn row(resource: ConfigResource, described: Result<Vec<ConfigEntry>, Fault>, sho
     let (error_code, error_message) = code_and_message(fault);
     Results {
         error_code,
-        // As in Kafka it is empty where all is well, and not null.
+        // As in Kafka, the message is empty on success, not null.
         error_message: error_message.or(Some(String::new())),
         resource_type: resource.kind.0,
         resource_name: resource.name,
@@ -90,7 +90,7 @@ fn synonym(synonym: SynonymEntry) -> Synonyms {
     Synonyms { name: synonym.name.to_owned(), value: synonym.value, source: synonym.source.code() }
 }
 
-/// AlterConfigs, the older form: what a request does not name goes back to its default.
+/// AlterConfigs: keys that the request omits are reset to their defaults.
 ///
 /// Source: KIP-133.
 pub(crate) fn alter_configs(node: &Node, cx: &mut Cx, exchange: Exchange, request: AlterConfigsRequest) {
@@ -123,7 +123,7 @@ pub(crate) fn alter_configs(node: &Node, cx: &mut Cx, exchange: Exchange, reques
     });
 }
 
-/// IncrementalAlterConfigs: what a request does not name stays.
+/// IncrementalAlterConfigs: keys that the request omits keep their values.
 ///
 /// Source: KIP-339.
 pub(crate) fn incremental_alter_configs(
@@ -164,7 +164,7 @@ pub(crate) fn incremental_alter_configs(
     });
 }
 
-/// What became of one resource.
+/// The result for one resource.
 struct Altered {
     resource: ConfigResource,
     error_code: i16,
@@ -241,7 +241,7 @@ fn kinds(version: i16, requested: &[i8]) -> Result<BTreeSet<ResourceType>, Error
     }
 }
 
-/// Topics and brokers whether or not anything is set for them, groups and subscriptions that have something set.
+/// Lists all topics and live brokers, but only those groups and subscriptions that have a setting.
 fn resource_names(image: &Image, kind: ResourceType) -> Vec<String> {
     match kind {
         ResourceType::TOPIC => image.topics().iter().map(|topic| topic.name.to_string()).collect(),
@@ -260,7 +260,8 @@ fn resource_names(image: &Image, kind: ResourceType) -> Vec<String> {
 mod tests {
     use super::*;
 
-    /// Version 0 lists client metrics alone; later an empty list is all kinds, and an unknown kind is refused.
+    /// Version 0 lists only client metrics. In later versions an empty list means all kinds, and an unknown kind is
+    /// rejected.
     #[test]
     fn kinds_to_list() {
         assert_eq!(kinds(0, &[]), Ok(BTreeSet::from([ResourceType::CLIENT_METRICS])));

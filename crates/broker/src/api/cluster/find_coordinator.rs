@@ -13,10 +13,10 @@ const KEY_TYPE_GROUP: i8 = 0;
 const KEY_TYPE_TRANSACTION: i8 = 1;
 /// Share groups, which this broker does not serve.
 const KEY_TYPE_SHARE: i8 = 2;
-/// The sentence of versions 1 to 3 beside a coordinator; later it is empty.
+/// The error message on success in versions 1 to 3. Later versions send an empty one.
 const NO_ERROR: &str = "NONE";
 
-/// Answers each key in order, a few repeats included. An unknown kind of key is refused for each.
+/// Finds the coordinator of each key, in request order. An unknown key type fails every key.
 pub(crate) fn find_coordinator(
     node: &Node,
     _: &mut Cx,
@@ -62,7 +62,7 @@ fn find(node: &Node, exchange: &Exchange, key_type: i8, key: String) -> Coordina
             error_message: Some(String::new()),
         },
         Err(code) => {
-            // Kafka says nothing about the keys of share groups, which it takes from version 4 on.
+            // From version 4 on, Kafka sends no error message for share group keys.
             let is_told = key_type != KEY_TYPE_SHARE
                 || exchange.version() < FindCoordinatorRequest::COORDINATOR_KEYS_FROM;
             Coordinators {

@@ -14,10 +14,10 @@ use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition};
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 
-/// Bytes that are not known.
+/// The wire value for an unknown size.
 const BYTES_UNKNOWN: i64 = -1;
 
-/// What lies in the log directory: partitions with their sizes, and the space that is left.
+/// Describes the log directory: its partitions with their sizes, and its free space.
 ///
 /// Source: KIP-113, KIP-827, KIP-1066.
 pub(crate) fn describe_log_dirs(
@@ -53,7 +53,7 @@ fn bytes(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
-/// The hosted ones of the partitions asked for, each once.
+/// The replicas of the requested partitions, without duplicates and unknown ones.
 fn named(node: &Node, topics: Vec<describe_log_dirs_request::Topics>) -> Vec<Arc<Replica>> {
     let names: BTreeSet<TopicPartition> = topics
         .into_iter()
@@ -67,7 +67,7 @@ fn named(node: &Node, topics: Vec<describe_log_dirs_request::Topics>) -> Vec<Arc
     names.iter().filter_map(|name| node.replicas.get(name)).collect()
 }
 
-/// A partition that is being deleted is left out.
+/// The size of each replica, by topic. Offline replicas are omitted.
 fn sizes(replicas: &[Arc<Replica>]) -> Vec<Topics> {
     let mut topics: Vec<Topics> = Vec::new();
     for replica in replicas {
@@ -75,7 +75,7 @@ fn sizes(replicas: &[Arc<Replica>]) -> Vec<Topics> {
         let row = Partitions {
             partition_index: replica.name.partition.0,
             partition_size: bytes(size_bytes),
-            // A leader lags behind nobody, and there is no second directory to move to.
+            // A leader has no lag, and there is no second directory to move to.
             offset_lag: 0,
             is_future_key: false,
         };
@@ -95,7 +95,7 @@ fn is_cordoned(node: &Node) -> bool {
     registered.is_some_and(|registered| registered.cordoned_directories.contains(&node.cluster.directory_id))
 }
 
-/// Moves replicas between log directories: there is one, so either they are there already or it is another's.
+/// There is only one log directory, so a move to it is a no-op and any other path gets `LOG_DIR_NOT_FOUND`.
 ///
 /// Source: KIP-113.
 pub(crate) fn alter_replica_log_dirs(

@@ -1,6 +1,6 @@
-//! Who belongs to the cluster: UnregisterBroker, UnregisterController, AddRaftVoter, RemoveRaftVoter.
+//! Cluster membership: UnregisterBroker, UnregisterController, AddRaftVoter, RemoveRaftVoter.
 //!
-//! One node is its own quorum, written down in its settings: `kraft.version` is 0, no voter comes or goes.
+//! A standalone node is the only voter. It rejects changes to the voters as Kafka does at `kraft.version` 0.
 
 use fencepost_engine::Cx;
 use fencepost_protocol::messages::{
@@ -16,9 +16,9 @@ use crate::api::fault::{Fault, call_controller};
 use crate::cluster::controller::asks::UnregisterBroker;
 use crate::cluster::listeners::CONTROLLER_LISTENER;
 
-/// Forgets a broker that will not come back.
+/// Removes a broker's registration.
 ///
-/// Differs from Kafka: a broker that is running, and so this one, is not forgotten (decision 26).
+/// Differs from Kafka: a live broker, such as this one, cannot be unregistered (decision 26).
 ///
 /// Source: KIP-746; Kafka ClusterControlManager.unregisterBroker.
 pub(crate) fn unregister_broker(
@@ -38,7 +38,7 @@ pub(crate) fn unregister_broker(
     });
 }
 
-/// Refuses: the only controller is this node, and it is active.
+/// Always fails: the only controller is this node, and it is active.
 ///
 /// Source: Kafka ClusterControlManager.unregisterController.
 pub(crate) fn unregister_controller(
@@ -61,9 +61,9 @@ pub(crate) fn unregister_controller(
     });
 }
 
-/// Refuses.
+/// Always fails, with Kafka's order of checks.
 ///
-/// Source: KIP-853; Kafka KafkaRaftClient.handleAddVoterRequest and AddVoterHandler, in their order.
+/// Source: KIP-853; Kafka KafkaRaftClient.handleAddVoterRequest and AddVoterHandler.
 pub(crate) fn add_voter(node: &Node, _: &mut Cx, exchange: Exchange, request: AddRaftVoterRequest) {
     let valid = request.voter_id >= 0 && request.voter_directory_id != Uuid::ZERO;
     let is_reachable = request.listeners.iter().any(|listener| listener.name == CONTROLLER_LISTENER);
@@ -86,9 +86,9 @@ pub(crate) fn add_voter(node: &Node, _: &mut Cx, exchange: Exchange, request: Ad
     });
 }
 
-/// Refuses.
+/// Always fails, with Kafka's order of checks.
 ///
-/// Source: KIP-853; Kafka KafkaRaftClient.handleRemoveVoterRequest and RemoveVoterHandler, in their order.
+/// Source: KIP-853; Kafka KafkaRaftClient.handleRemoveVoterRequest and RemoveVoterHandler.
 pub(crate) fn remove_voter(node: &Node, _: &mut Cx, exchange: Exchange, request: RemoveRaftVoterRequest) {
     let valid = request.voter_id >= 0 && request.voter_directory_id != Uuid::ZERO;
     let fault = if let Some(fault) = foreign_cluster(node, request.cluster_id.as_deref()) {

@@ -33,7 +33,7 @@ use crate::cluster::metadata_log::METADATA_TOPIC;
 const ENDPOINTS_OF_BROKERS: i8 = 1;
 const ENDPOINTS_OF_CONTROLLERS: i8 = 2;
 
-/// The cluster's brokers with their addresses on the listener that the client came to.
+/// Lists the brokers, with their addresses on the client's listener.
 ///
 /// Source: KIP-700, KIP-919, KIP-1073.
 pub(crate) fn describe_cluster(node: &Node, _: &mut Cx, exchange: Exchange, request: DescribeClusterRequest) {
@@ -83,7 +83,7 @@ fn check_endpoint_type(endpoint_type: i8) -> Result<(), Fault> {
     }
 }
 
-/// The quorum of the metadata log: alone, this node.
+/// Describes the metadata quorum, whose only voter is this node.
 ///
 /// Source: KIP-595, KIP-836, KIP-853.
 pub(crate) fn describe_quorum(node: &Node, cx: &mut Cx, exchange: Exchange, request: DescribeQuorumRequest) {
@@ -120,10 +120,10 @@ fn metadata_partition(node: &Node, image: &Image, cx: &Cx) -> Partitions {
         high_watermark: quorum.high_watermark.0,
         current_voters: vec![CurrentVoters {
             replica_id: quorum.leader.0,
-            // A quorum of static voters knows no directories.
+            // Static voters have no directory id.
             replica_directory_id: voter.map_or(Uuid::ZERO, |voter| voter.directory_id),
             log_end_offset: quorum.log_end_offset.0,
-            // The leader has always just caught up with itself.
+            // The leader is always caught up.
             last_fetch_timestamp: cx.now.wall.0,
             last_caught_up_timestamp: cx.now.wall.0,
         }],
@@ -148,7 +148,7 @@ fn nodes(image: &Image) -> Vec<Nodes> {
 /// Up to this version each feature has a result of its own.
 const RESULTS_UNTIL: i16 = 1;
 
-/// Finalizes levels of features, all or none.
+/// Finalizes feature levels, either all or none.
 ///
 /// Source: KIP-584, KIP-778.
 pub(crate) fn update_features(node: &Node, cx: &mut Cx, exchange: Exchange, request: UpdateFeaturesRequest) {
@@ -170,15 +170,15 @@ pub(crate) fn update_features(node: &Node, cx: &mut Cx, exchange: Exchange, requ
     });
 }
 
-/// Kafka's text of code 0.
+/// Kafka's error message for code 0.
 const NO_ERROR: &str = "NONE";
 
 fn updated(feature: String) -> Results {
     Results { feature, error_code: 0, error_message: Some(NO_ERROR.to_owned()) }
 }
 
-/// Version 0 has a flag that allows a downgrade, and no kind of update. As in Kafka the flag counts for nothing, and an update of
-/// that version is an upgrade.
+/// Version 0 has `allow_downgrade` instead of an upgrade type. As in Kafka the flag is ignored, so every update in that
+/// version is an upgrade.
 fn feature_update(update: update_features_request::FeatureUpdates) -> FeatureUpdate {
     FeatureUpdate {
         feature: update.feature,
@@ -193,7 +193,8 @@ mod tests {
 
     use super::*;
 
-    /// Brokers are described here, controllers elsewhere, and other kinds nowhere (KIP-919).
+    /// Only broker endpoints are described. The controller type is a mismatch, and other types are unsupported
+    /// (KIP-919).
     #[test]
     fn endpoint_types() {
         let code = |kind| check_endpoint_type(kind).map_err(|fault| fault.code);
@@ -203,7 +204,7 @@ mod tests {
         assert_eq!(code(3), Err(ErrorCode::UnsupportedEndpointType));
     }
 
-    /// A flag of version 0 that allows a downgrade does not make one (as Kafka 4.4.0 answers).
+    /// As in Kafka 4.4.0, `allow_downgrade` in version 0 has no effect.
     #[test]
     fn updates_of_version_0_are_upgrades() {
         let mut w = fencepost_types::wire::Writer::new();

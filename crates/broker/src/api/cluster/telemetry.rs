@@ -1,4 +1,4 @@
-//! GetTelemetrySubscriptions: not advertised, but answered to who asks, with no subscription (wire-apis §7).
+//! GetTelemetrySubscriptions is served but not advertised. It returns an empty subscription (wire-apis §7).
 
 use fencepost_engine::Cx;
 use fencepost_protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
@@ -7,14 +7,14 @@ use fencepost_types::Uuid;
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 
-/// Kafka's default of how often a client would push.
+/// Kafka's default push interval.
 const PUSH_INTERVAL_MS: i32 = 300_000;
-/// Kafka's default of how much a client may push at once.
+/// Kafka's default size limit for one push.
 const TELEMETRY_BYTES_MAX: i32 = 1_048_576;
 /// Codecs that a client may choose from: zstd, lz4, gzip, snappy.
 const COMPRESSION_TYPES: [i8; 4] = [4, 3, 1, 2];
 
-/// Gives the client an id, where it has none, and asks for no metric.
+/// Assigns the client an instance id if it has none, and subscribes to no metrics.
 pub(crate) fn get_subscriptions(
     _: &Node,
     cx: &mut Cx,

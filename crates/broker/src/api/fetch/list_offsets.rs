@@ -1,4 +1,4 @@
-//! ListOffsets: offsets by time, and the special ones.
+//! ListOffsets: looks up offsets by timestamp, or special offsets such as earliest and latest.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ const CLIENT: i32 = -1;
 /// The one negative leader epoch that means "none" here.
 const NO_EPOCH: i32 = -1;
 
-/// Up to where the asker may see.
+/// The end of the range that the requester may see.
 #[derive(Clone, Copy, Debug)]
 enum Bound {
     LogEnd,
@@ -40,7 +40,7 @@ enum Bound {
     LastStable,
 }
 
-/// Answers each partition; one that is named twice is answered once, with an error.
+/// Looks up each partition. One that is named twice gets a single row with `INVALID_REQUEST`.
 ///
 /// Source: wire-apis §7, producer-state §9 and trap 31.
 pub(crate) fn list_offsets(node: &Node, _: &mut Cx, exchange: Exchange, request: ListOffsetsRequest) {
@@ -48,7 +48,7 @@ pub(crate) fn list_offsets(node: &Node, _: &mut Cx, exchange: Exchange, request:
     let bound = match (request.replica_id, request.isolation_level) {
         (CLIENT, 0) => Ok(Bound::HighWatermark),
         (CLIENT, 1) => Ok(Bound::LastStable),
-        // Differs from Kafka: there an unknown level is UNKNOWN_SERVER_ERROR.
+        // Differs from Kafka, which returns UNKNOWN_SERVER_ERROR for an unknown isolation level.
         (CLIENT, _) => Err(ErrorCode::InvalidRequest),
         _ => Ok(Bound::LogEnd),
     };
@@ -95,7 +95,7 @@ fn row(version: i16, partition_index: i32, found: FoundTimestamp) -> Partitions 
     }
 }
 
-/// Nothing there: timestamp −1, offset −1, no error.
+/// The result when no record matches: timestamp −1, offset −1, no error.
 const NOTHING: FoundTimestamp =
     FoundTimestamp { timestamp: Millis::NONE, offset: Offset::NONE, leader_epoch: LeaderEpoch::NONE };
 
@@ -108,7 +108,7 @@ fn look_up(
 ) -> Result<FoundTimestamp, ErrorCode> {
     let replica = node.replica_by_name(topic, PartitionIndex(requested.partition_index))?;
     replica.as_leader(|state| {
-        // Only −1 is "none" here; any other negative epoch is an old one.
+        // Only −1 means "none" here. Any other negative epoch counts as stale.
         match requested.current_leader_epoch {
             NO_EPOCH => {}
             ..0 => return Err(ErrorCode::FencedLeaderEpoch),
@@ -149,7 +149,7 @@ fn find(
         MAX_TIMESTAMP if version >= MAX_TIMESTAMP_FROM => {
             log.max_timestamp().map(below_end).map_err(|error| error.code())
         }
-        // Without tiered storage there is nothing to be found.
+        // There is no tiered storage.
         LATEST_TIERED if version >= LATEST_TIERED_FROM => Ok(NOTHING),
         EARLIEST_PENDING_UPLOAD if version >= EARLIEST_PENDING_UPLOAD_FROM => Ok(NOTHING),
         ..0 => Err(ErrorCode::UnsupportedVersion),

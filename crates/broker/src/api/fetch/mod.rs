@@ -1,12 +1,12 @@
-//! Fetch: plan (sessions), count what is there, and read it, or park until there is enough.
+//! Fetch: resolves the session, counts the available bytes, and then reads them or parks until there are enough.
 //!
 //! ```text
 //! request ─► session.rs: which partitions ─► counted: enough? ──► read.rs ─► response.rs
 //!                                              ▲          │ no      ▲
 //!                                              └── more ──┴─ parked ┴ enough, or the deadline
-//!
-//! A parked fetch is tested by byte counts (`fetch_wait.rs`), at each change of one of its partitions by that one alone.
 //! ```
+//!
+//! When a partition changes, a parked fetch recounts only that partition's bytes (see [`FetchWait`]).
 
 pub(crate) mod list_offsets;
 mod read;
@@ -34,12 +34,12 @@ const CURRENT_LEADER_FROM: i16 = FetchResponse::NODE_ENDPOINTS_FROM;
 /// The isolation level of read_committed.
 const READ_COMMITTED: i8 = 1;
 
-/// Who reads, and how much.
+/// The isolation level and limits of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reading {
     read_committed: bool,
     bytes_max: usize,
-    /// Never more than `bytes_max`: that could not be had.
+    /// Capped at `bytes_max`, because no response could hold more.
     bytes_min: u64,
     max_wait_ms: i64,
 }
@@ -48,11 +48,11 @@ pub(crate) struct Reading {
 pub(crate) struct Wanted {
     key: FetchKey,
     params: FetchParams,
-    /// The partition, or what is wrong with its name.
+    /// The replica, or the error of its lookup.
     found: Result<Arc<Replica>, ErrorCode>,
 }
 
-/// Takes a Fetch request.
+/// Handles a Fetch request.
 ///
 /// Source: wire-apis §6, producer-state §9, KIP-227.
 pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: FetchRequest) {
@@ -101,7 +101,7 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
     parked.begin(cx);
 }
 
-/// The partitions that a request wants and forgets. One that is named twice keeps its place and takes the later wish.
+/// The partitions that a request fetches and forgets. A duplicate keeps its first position and its last parameters.
 fn named(request: &FetchRequest) -> (Vec<(FetchKey, FetchParams)>, Vec<FetchKey>) {
     let mut wanted: Vec<(FetchKey, FetchParams)> = Vec::new();
     let mut places = BTreeMap::new();
@@ -148,7 +148,7 @@ fn find(node: &Node, by_id: bool, replica_id: i32, key: FetchKey, params: FetchP
     } else {
         node.replica_by_name(&key.topic, key.partition)
     };
-    // Alone, no other replica is part of any partition.
+    // A standalone node has no followers, so it rejects replica fetches.
     let found = match found {
         Ok(_) if replica_id >= 0 => Err(ErrorCode::NotLeaderOrFollower),
         found => found,
@@ -156,7 +156,7 @@ fn find(node: &Node, by_id: bool, replica_id: i32, key: FetchKey, params: FetchP
     Wanted { key, params, found }
 }
 
-/// Within a session a topic that has been deleted and made again under its name is told from one that is not known.
+/// Within a session, a topic that was deleted and recreated gets `INCONSISTENT_TOPIC_ID` instead of `UNKNOWN_TOPIC_ID`.
 fn name_topics(node: &Node, session: &Arc<Lock<Session>>, wanted: &mut [Wanted]) {
     let image = node.cluster.image();
     let mut session = session.lock();
@@ -170,12 +170,12 @@ fn name_topics(node: &Node, session: &Arc<Lock<Session>>, wanted: &mut [Wanted])
     }
 }
 
-/// A Fetch that has not been answered yet.
+/// A Fetch in progress.
 struct Parked {
     cluster: Arc<ClusterView>,
     reading: Reading,
     wanted: Vec<Wanted>,
-    /// Bytes that its partitions have for it, as far as they have been counted while it waits.
+    /// The bytes counted in its partitions since it was parked.
     available: AtomicU64,
     pending: Lock<Option<Pending>>,
     deadline: Lock<Option<DeadlineKey>>,
@@ -187,7 +187,7 @@ struct Pending {
 }
 
 impl Parked {
-    /// Answers at once if there is enough, or nothing to wait for; parks otherwise.
+    /// Responds at once if there is enough data or nothing to wait for. Otherwise parks the request.
     fn begin(self: Arc<Self>, cx: &mut Cx) {
         let waits = self.reading.max_wait_ms > 0 && self.wanted.iter().any(|wanted| wanted.found.is_ok());
         if !waits || self.has_enough() {
@@ -204,7 +204,7 @@ impl Parked {
                 }
             }
         }
-        // A stop wakes those whom it finds waiting.
+        // Shutdown wakes only the fetches that were parked before it began.
         if cx.kernel.health.is_stopping() {
             self.respond(cx);
         }
@@ -220,7 +220,7 @@ impl Parked {
         }
     }
 
-    /// Whether it need not wait, by the first look at all partitions.
+    /// Whether the request can complete without parking.
     fn has_enough(&self) -> bool {
         let mut available = 0;
         self.reading.bytes_min == 0
@@ -241,7 +241,7 @@ impl Parked {
             })
     }
 
-    /// Reads what there is and answers, unless it has been answered before.
+    /// Reads the available records and responds. Only the first call has an effect.
     fn respond(&self, cx: &Cx) {
         let pending = self.pending.lock().take();
         if let Some(Pending { exchange, plan }) = pending {

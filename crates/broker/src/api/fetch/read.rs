@@ -1,4 +1,4 @@
-//! What a Fetch reads of its partitions.
+//! Reading the partitions of a Fetch.
 
 use fencepost_engine::ReplicaState;
 use fencepost_partition::AbortedTxn;
@@ -8,24 +8,24 @@ use fencepost_types::{ErrorCode, LeaderEpoch, Offset};
 use super::session::{FetchKey, FetchParams};
 use super::{Reading, Wanted};
 
-/// What an answer may hold of all its records. More stays in the files until the client takes it, so that one who never does
-/// costs no memory; below this a copy is cheaper than a second call to the disk.
+/// The most record bytes that a response holds in memory. The rest stays in files until it is sent, so a client that
+/// never reads costs little memory. Below this size a copy is cheaper than a second disk call.
 const HELD_BYTES_MAX: usize = 64 * 1024;
 
-/// What is answered for one partition.
+/// The result for one partition.
 pub(crate) struct Part {
     pub(crate) key: FetchKey,
     pub(crate) outcome: Outcome,
 }
 
-/// Read, diverged, or refused.
+/// Records, a diverging epoch, or an error.
 pub(crate) enum Outcome {
     Read(Read),
     Diverging { epoch: LeaderEpoch, end_offset: Offset, at: Watermarks },
     Refused { code: ErrorCode, leader_epoch: LeaderEpoch, by_log: bool },
 }
 
-/// Where a log stood when it was read.
+/// A log's offsets at the time of the read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Watermarks {
     pub(crate) high_watermark: Offset,
@@ -56,7 +56,7 @@ pub(crate) fn read_all(reading: &Reading, wanted: &[Wanted]) -> Vec<Part> {
     let mut found_records = false;
     let mut parts = Vec::with_capacity(wanted.len());
     for one in wanted {
-        // That a session's topic was made again is Kafka's log's to find, which holds the id.
+        // In Kafka the log detects a recreated topic, because it stores the topic id.
         let by_log = one.found.as_ref().err() == Some(&ErrorCode::InconsistentTopicId);
         let refused = |code| Outcome::Refused { code, leader_epoch: LeaderEpoch::NONE, by_log };
         let outcome = match &one.found {
@@ -80,7 +80,7 @@ pub(crate) fn read_all(reading: &Reading, wanted: &[Wanted]) -> Vec<Part> {
     parts
 }
 
-/// What the partitions that come next may take.
+/// What remains of the limits for the following partitions.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     /// Bytes of records.
@@ -98,7 +98,7 @@ impl Limits {
     }
 }
 
-/// What of a log can be said before anything is read: where it stands, or what is wrong with the request.
+/// Checks the request's epochs before any read. Returns the log's offsets, or the outcome if a check fails.
 pub(crate) fn look(state: &ReplicaState, params: &FetchParams) -> Result<Watermarks, Outcome> {
     let refused = |code| Outcome::Refused { code, leader_epoch: state.leader_epoch, by_log: true };
     check_epoch(state, params.current_leader_epoch).map_err(refused)?;
@@ -148,7 +148,7 @@ fn read_one(
     Outcome::Read(Read { at, records: slice.records, aborted })
 }
 
-/// The client's leader epoch must be ours; negative is none.
+/// Fails unless the client's leader epoch is the current one. A negative epoch skips the check.
 pub(crate) fn check_epoch(state: &ReplicaState, current_leader_epoch: i32) -> Result<(), ErrorCode> {
     match current_leader_epoch {
         ..0 => Ok(()),

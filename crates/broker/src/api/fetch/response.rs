@@ -1,4 +1,4 @@
-//! The answer to a Fetch.
+//! The Fetch response.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use super::session::{FetchKey, Plan, Told};
 use crate::api::exchange::Exchange;
 use crate::cluster::view::{BrokerAddress, ClusterView};
 
-/// Answers with every part, or within a session with those that have news.
+/// Responds with every part or, in an incremental fetch, with those that have changed.
 pub(crate) fn respond(cluster: &ClusterView, exchange: Exchange, plan: Plan, parts: Vec<Part>) {
     let version = exchange.version();
     let mut response = FetchResponse::default();
@@ -103,7 +103,7 @@ fn row(cluster: &ClusterView, version: i16, part: Part) -> (FetchKey, Partitions
             let row = Partitions {
                 error_code: code.code(),
                 current_leader,
-                // Null where a log was asked, as Kafka has it; the default is an empty list.
+                // As in Kafka: null if the error comes from the log, otherwise an empty list.
                 aborted_transactions: (!by_log).then(Vec::new),
                 records: Some(Pieces::EMPTY),
                 ..at(partition_index, none)
@@ -114,7 +114,7 @@ fn row(cluster: &ClusterView, version: i16, part: Part) -> (FetchKey, Partitions
     (part.key, row, file, told)
 }
 
-/// Records as a response has them, and what of them it leaves out.
+/// The records field of a response, and the file range to send in its place, if there is one.
 fn placed(records: LogRecords) -> (Pieces, Option<FilePart>) {
     match records {
         LogRecords::Held(bytes) => (Pieces::from(bytes), None),

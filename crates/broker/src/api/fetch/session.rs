@@ -1,4 +1,4 @@
-//! Fetch sessions (KIP-227): the broker remembers which partitions a client fetches, and both say only what changed.
+//! Fetch sessions (KIP-227): the broker caches a client's partitions, so requests and responses carry only changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,31 +8,31 @@ use fencepost_config::BrokerConfig;
 use fencepost_engine::Lock;
 use fencepost_types::{ErrorCode, Nanos, Now, Offset, PartitionIndex, TopicName, Uuid};
 
-/// What a client says of a partition that it fetches.
+/// The client's parameters for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FetchParams {
     /// The first offset wanted.
     pub(crate) offset: Offset,
-    /// The leader epoch that the client knows; negative is none.
+    /// The leader epoch that the client knows; negative if none.
     pub(crate) current_leader_epoch: i32,
-    /// The epoch of the last record that the client has; negative is none.
+    /// The epoch of the client's last record; negative if none.
     pub(crate) last_fetched_epoch: i32,
-    /// The most bytes wanted of this partition.
+    /// The most bytes to return from this partition.
     pub(crate) bytes_max: i32,
 }
 
 /// A partition as the request names it: by topic name or by topic id, never both.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct FetchKey {
-    /// The topic's name; empty where the request has ids.
+    /// The topic's name; empty if the request uses ids.
     pub(crate) topic: TopicName,
-    /// The topic's id; zero where the request has names.
+    /// The topic's id; zero if the request uses names.
     pub(crate) topic_id: Uuid,
     /// The partition.
     pub(crate) partition: PartitionIndex,
 }
 
-/// What a session says of itself in a request.
+/// The session id and epoch of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SessionClaim {
     pub(crate) id: i32,
@@ -42,15 +42,15 @@ pub(crate) struct SessionClaim {
 const EPOCH_NONE: i32 = -1;
 const EPOCH_INITIAL: i32 = 0;
 
-/// How a request is to be carried out.
+/// Which partitions a request fetches.
 pub(crate) enum Plan {
-    /// What is in the request, and nothing is remembered.
+    /// Those in the request. Nothing is cached.
     Sessionless,
-    /// What is in the session; `is_full` answers name every partition.
+    /// Those in the session. With `is_full`, the response lists every one.
     Session { session: Arc<Lock<Session>>, id: i32, is_full: bool },
 }
 
-/// One client's partitions, in the order in which they get their turn.
+/// One client's partitions, in the order in which they are read.
 pub(crate) struct Session {
     next_epoch: i32,
     uses_topic_ids: bool,
@@ -58,9 +58,9 @@ pub(crate) struct Session {
     next_turn: u64,
     turns: BTreeMap<u64, FetchKey>,
     partitions: BTreeMap<FetchKey, Cached>,
-    /// Names of the topics that the client names by id, as they were when it first did.
+    /// The last known name of each topic that the client names by id.
     names: BTreeMap<Uuid, TopicName>,
-    /// The partitions of all sessions, these among them.
+    /// The partition count that all sessions share.
     remembered: Arc<Remembered>,
 }
 
@@ -73,7 +73,7 @@ struct Cached {
 
 /// All sessions of this broker.
 pub(crate) struct FetchSessions {
-    /// The most sessions.
+    /// The maximum number of sessions.
     slots: usize,
     state: Lock<Sessions>,
     remembered: Arc<Remembered>,
@@ -104,14 +104,14 @@ struct Sessions {
     by_id: BTreeMap<i32, Arc<Lock<Session>>>,
 }
 
-/// A session that has not been used for so long may make room for another.
+/// A session that has been unused for this long may be evicted.
 const EVICTABLE_AFTER_MS: i64 = 120_000;
-/// So many partitions are remembered over all sessions (some 200 bytes each). A client that asks for more is served
-/// without a session, and one that adds more to its session loses that.
+/// The most partitions cached in all sessions, at about 200 bytes each. Over this limit a new client is served without
+/// a session, and a session that grows is dropped.
 const PARTITIONS_MAX: usize = 500_000;
 
 impl FetchSessions {
-    /// Room for as many sessions as `max.incremental.fetch.session.cache.slots` says.
+    /// An empty cache with `max.incremental.fetch.session.cache.slots` slots.
     pub(crate) fn new(config: &BrokerConfig) -> Self {
         let slots = config.max_incremental_fetch_session_cache_slots.max(0) as usize;
         Self::remembering(slots, PARTITIONS_MAX)
@@ -122,7 +122,7 @@ impl FetchSessions {
         Self { slots, state: Lock::new(Sessions::default()), remembered }
     }
 
-    /// Finds or makes the session of a request, and takes in what the request changes.
+    /// Finds or creates the session of a request, and applies the request's changes to it.
     ///
     /// Source: KIP-227, wire-apis §6.
     pub(crate) fn plan(
@@ -163,7 +163,7 @@ impl FetchSessions {
                 self.remove(claim.id);
                 Ok(Plan::Sessionless)
             }
-            // Gone, as far as the client can tell: it asks for everything again.
+            // To the client this looks like an eviction, so it sends a full fetch.
             Err(Full) => {
                 self.remove(claim.id);
                 Err(ErrorCode::FetchSessionIdNotFound)
@@ -218,7 +218,7 @@ fn lock(session: &Arc<Lock<Session>>) -> std::sync::MutexGuard<'_, Session> {
 }
 
 impl Sessions {
-    /// Whether there is room for one more; the longest unused one goes if it may.
+    /// Returns whether another session fits, after evicting the least recently used one if necessary and allowed.
     fn make_room(&mut self, slots: usize, now: Now) -> bool {
         if self.by_id.len() < slots {
             return true;
@@ -233,7 +233,7 @@ impl Sessions {
     }
 }
 
-/// Too many partitions are remembered already.
+/// The limit on cached partitions is reached.
 struct Full;
 
 impl Drop for Session {
@@ -271,13 +271,13 @@ impl Session {
         self.next_turn
     }
 
-    /// Every partition with what is wanted of it, in turn.
+    /// Every partition with its parameters, in reading order.
     pub(crate) fn partitions(&self) -> Vec<(FetchKey, FetchParams)> {
         let keys = self.turns.values();
         keys.filter_map(|key| self.partitions.get(key).map(|cached| (key.clone(), cached.params))).collect()
     }
 
-    /// The name that the topic of `id` has, or had when the client first named it.
+    /// The name of topic `id`: `now` if the topic exists, otherwise its last known name.
     pub(crate) fn name_of(&mut self, id: Uuid, now: Option<TopicName>) -> Option<TopicName> {
         if let Some(name) = now {
             self.names.insert(id, name);
@@ -285,8 +285,8 @@ impl Session {
         self.names.get(&id).cloned()
     }
 
-    /// Whether an incremental answer names the partition, which is then remembered as told: it has records, or
-    /// something about it is new or wrong. One with records goes to the end of the line.
+    /// Caches the partition's status, and returns whether an incremental response must include it: it has records, a
+    /// change or an error. A partition with records moves to the end of the reading order.
     pub(crate) fn must_tell(&mut self, key: &FetchKey, told: Told, is_full: bool) -> bool {
         let Some(cached) = self.partitions.get_mut(key) else { return false };
         let changed = cached.high_watermark != told.high_watermark
@@ -295,7 +295,7 @@ impl Session {
             || told.must_show;
         cached.high_watermark = if told.has_error { Offset::NONE } else { told.high_watermark };
         cached.log_start_offset = told.log_start_offset;
-        // The first answer of a session names everything, and nobody loses a turn by it.
+        // A full response leaves the order unchanged.
         if told.has_records && !is_full {
             let turn = cached.turn;
             self.turns.remove(&turn);
@@ -308,14 +308,14 @@ impl Session {
     }
 }
 
-/// What an answer would say of a partition.
+/// The part of a partition's result that decides whether an incremental response includes it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Told {
     pub(crate) high_watermark: Offset,
     pub(crate) log_start_offset: Offset,
     pub(crate) has_records: bool,
     pub(crate) has_error: bool,
-    /// A preferred replica or a diverging epoch.
+    /// Set for a diverging epoch.
     pub(crate) must_show: bool,
 }
 
@@ -346,8 +346,8 @@ mod tests {
         }
     }
 
-    /// However many sessions and partitions clients make up, so many are remembered; who gets no session is served all the
-    /// same, and what a session held is free again when it goes.
+    /// The number of cached partitions is bounded. A client without a session is still served, and a removed session
+    /// frees its share.
     /// Covers: manners/fetch-session-limit
     #[test]
     fn what_is_remembered_is_bounded() {
@@ -357,12 +357,12 @@ mod tests {
         let first = create(&sessions, NOW, most).unwrap();
         assert_eq!(create(&sessions, NOW, &wanted("u", 0..11)), None);
         let second = create(&sessions, NOW, &wanted("u", 0..10)).unwrap();
-        // One more: the session is lost, and its client told to begin anew.
+        // One more partition drops the session, and its client must start over.
         let claim = SessionClaim { id: second, epoch: 1 };
         let lost = sessions.plan(NOW, 7, claim, false, &wanted("u", 10..11), &[]);
         assert!(matches!(lost, Err(ErrorCode::FetchSessionIdNotFound)));
         assert_eq!(sessions.remembered.count.load(Ordering::Relaxed), most.len());
-        // What is forgotten makes room.
+        // Forgotten partitions make room.
         let forgotten: Vec<_> = most.iter().map(|(key, _)| key.clone()).collect();
         let claim = SessionClaim { id: first, epoch: 1 };
         let kept = sessions.plan(NOW, 7, claim, false, rest, &forgotten);
@@ -379,7 +379,7 @@ mod tests {
         FetchSessions::new(&BrokerConfig::from_static(&statics))
     }
 
-    /// As many sessions as are configured; the next one takes the place of the longest unused, once that may go.
+    /// When all slots are taken, a new session evicts the least recently used one, once that has been idle long enough.
     /// Covers: manners/fetch-session-eviction
     #[test]
     fn an_unused_session_makes_room() {
@@ -393,7 +393,7 @@ mod tests {
         assert_eq!(create(&sessions, later(EVICTABLE_AFTER_MS), &one), None);
     }
 
-    /// Without slots nobody gets a session, and everybody is served.
+    /// With zero slots, every client is served without a session.
     #[test]
     fn no_slots_are_no_sessions() {
         assert_eq!(create(&with_slots("0"), NOW, &wanted("t", 0..1)), None);

@@ -1,4 +1,4 @@
-//! What operators ask about groups: DescribeGroups, ListGroups, DeleteGroups.
+//! The admin APIs for groups: DescribeGroups, ListGroups, DeleteGroups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::api::exchange::Exchange;
 use crate::api::repeats::without_repeats;
 use crate::api::rights::{OPERATIONS_OF_GROUP, OPERATIONS_UNKNOWN, if_requested};
 
-/// One row for each group asked for, in that order. Each is asked of its own shard.
+/// Describes each requested group through its shard, in request order.
 pub(crate) fn describe_groups(
     node: &Node,
     cx: &mut Cx,
@@ -110,7 +110,7 @@ fn listed(row: group::ListedGroup) -> ListedGroups {
     }
 }
 
-/// Deletes groups, each in its own shard; a group named twice is deleted and answered once.
+/// Deletes each group through its shard. A group that is named twice gets one result.
 pub(crate) fn delete_groups(node: &Node, cx: &mut Cx, exchange: Exchange, request: DeleteGroupsRequest) {
     let mut seen = BTreeMap::new();
     let names: Vec<String> =

@@ -20,7 +20,7 @@ fn text(value: Option<Arc<str>>) -> Option<String> {
     value.map(|text| text.to_string())
 }
 
-/// JoinGroup. Answered when the generation is complete.
+/// Handles JoinGroup. The response waits until the join phase of the rebalance ends.
 pub(crate) fn join_group(node: &Node, cx: &mut Cx, exchange: Exchange, request: JoinGroupRequest) {
     let version = exchange.version();
     let member_id = request.member_id.clone();
@@ -81,7 +81,7 @@ fn join_response(reply: group::JoinReply, version: i16) -> JoinGroupResponse {
     }
 }
 
-/// SyncGroup. Answered when the leader has brought the assignments.
+/// Handles SyncGroup. The response waits until the leader has sent the assignments.
 pub(crate) fn sync_group(node: &Node, cx: &mut Cx, exchange: Exchange, request: SyncGroupRequest) {
     let group_id = request.group_id.clone();
     let assignments = request.assignments.into_iter();
@@ -111,7 +111,7 @@ pub(crate) fn sync_group(node: &Node, cx: &mut Cx, exchange: Exchange, request: 
     });
 }
 
-/// Heartbeat.
+/// Handles Heartbeat.
 pub(crate) fn heartbeat(node: &Node, cx: &mut Cx, exchange: Exchange, request: HeartbeatRequest) {
     let group_id = request.group_id.clone();
     let ask = group::Heartbeat {
@@ -123,7 +123,7 @@ pub(crate) fn heartbeat(node: &Node, cx: &mut Cx, exchange: Exchange, request: H
     node.groups.call(cx, &group_id, ask, move |_, reply| {
         let code = match reply {
             Ok(code) => code,
-            // A member of a group that is being loaded is not to be put out (Kafka answers the same).
+            // As in Kafka, a heartbeat succeeds while the group loads, so that the member stays in it.
             Err(error) if error.code() == ErrorCode::CoordinatorLoadInProgress => ErrorCode::None,
             Err(error) => error.code(),
         };

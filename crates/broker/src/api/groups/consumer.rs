@@ -23,8 +23,8 @@ use crate::api::rights::{OPERATIONS_OF_GROUP, OPERATIONS_UNKNOWN, if_requested};
 /// The least level of `group.version` at which there are consumer groups (KIP-848).
 const CONSUMER_GROUPS_FROM: i16 = 1;
 
-/// Whether there are consumer groups here: the operator may take them out by the setting, and the cluster by the feature's
-/// level. Groups that are there already stay, and nobody can speak of them by this protocol.
+/// Whether both `group.version` and `group.coordinator.rebalance.protocols` allow the consumer protocol. If not,
+/// existing groups are kept but cannot be reached through it.
 ///
 /// Source: Kafka KafkaApis.isConsumerGroupProtocolEnabled.
 fn is_enabled(node: &Node) -> bool {
@@ -40,7 +40,7 @@ fn numbers(partitions: Vec<PartitionIndex>) -> Vec<i32> {
     partitions.into_iter().map(|index| index.0).collect()
 }
 
-/// A member joins, is alive, or leaves.
+/// Handles ConsumerGroupHeartbeat, with which a member joins, stays in or leaves its group.
 pub(crate) fn heartbeat(
     node: &Node,
     cx: &mut Cx,
@@ -106,7 +106,7 @@ fn heartbeat_response(reply: group::ConsumerHeartbeatReply) -> ConsumerGroupHear
     }
 }
 
-/// One row for each group asked for, in that order.
+/// Describes each requested group, in request order.
 pub(crate) fn describe(
     node: &Node,
     cx: &mut Cx,
@@ -189,7 +189,7 @@ fn member_row(member: group::DescribedConsumerMember, version: i16) -> described
         subscribed_topic_regex: member.subscribed_topic_regex.map(|regex| regex.to_string()),
         assignment: described::Assignment { topic_partitions: topics(member.assignment) },
         target_assignment: described::TargetAssignment { topic_partitions: topics(member.target_assignment) },
-        // Below version 1 the field is not there.
+        // Version 0 does not have this field.
         member_type: if version < 1 { -1 } else { i8::from(!member.is_classic) },
     }
 }

@@ -1,4 +1,4 @@
-//! The APIs of the group coordinator: membership, offsets, and what operators ask.
+//! The APIs of the group coordinator: membership, offsets and administration.
 
 pub(crate) mod admin;
 pub(crate) mod classic;

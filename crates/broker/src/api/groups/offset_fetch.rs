@@ -1,4 +1,4 @@
-//! OffsetFetch: of one group up to version 7, of several from version 8 on.
+//! OffsetFetch: for one group up to version 7, for several from version 8 on.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request
     }
 }
 
-/// A request of one group in the form of the later versions.
+/// Converts a single-group request to the form of the later versions.
 fn single(request: OffsetFetchRequest) -> requested::Groups {
     let topics = request.topics.map(|topics| {
         let topics = topics.into_iter();
@@ -53,7 +53,7 @@ fn single(request: OffsetFetchRequest) -> requested::Groups {
     requested::Groups { group_id: request.group_id, member_id: None, member_epoch: -1, topics }
 }
 
-/// Leaves out the partitions that a group repeats too often: each row may hold as much as a client has said beside its offset.
+/// Removes duplicate partitions over the limit, because each row can carry large offset metadata.
 fn name_partitions_once(wanted: &mut requested::Groups) {
     let mut repeats = Repeats::new();
     for requested::GroupsTopics { topic_id, name, partition_indexes } in wanted.topics.iter_mut().flatten() {

@@ -1,10 +1,11 @@
-//! Offsets that are to be committed: what exists goes to the group, and every place of the request gets its answer.
+//! Shared by OffsetCommit and TxnOffsetCommit: sends only existing partitions to the group, and merges its codes with
+//! those of the unknown ones.
 
 use fencepost_group as group;
 use fencepost_metadata::Image;
 use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Uuid};
 
-/// A topic as a request names it, with its partitions in that order.
+/// One topic of a request, with its offsets in request order.
 pub(crate) struct Named {
     pub(crate) topic_id: Uuid,
     pub(crate) name: String,
@@ -26,21 +27,21 @@ pub(crate) fn offset(
     }
 }
 
-/// One topic of an answer.
+/// One topic of a response.
 pub(crate) struct Place {
     pub(crate) topic_id: Uuid,
     pub(crate) name: String,
     pub(crate) codes: Vec<(PartitionIndex, ErrorCode)>,
 }
 
-/// The places of an answer, in the order of the request. A place without an error is the group's to fill.
+/// The rows of a response, in request order. The group supplies the code of each partition that has no error yet.
 pub(crate) struct Places {
     places: Vec<Place>,
-    /// How the request's version says that a topic is not there.
+    /// The code for an unknown topic in the request's version.
     unknown_topic: ErrorCode,
 }
 
-/// Splits a request into what the group is asked, and the places of the answer with the codes of what does not exist.
+/// Splits a request into the offsets for the group, and the response rows with the errors of unknown partitions.
 pub(crate) fn split_by_existence(
     image: &Image,
     by_id: bool,
@@ -70,7 +71,7 @@ pub(crate) fn split_by_existence(
 }
 
 impl Places {
-    /// Every place filled: the group's codes go, in order, to what it was asked; an error goes to all of that.
+    /// Fills in the group's codes, in order. An error of the whole group goes to every partition that was sent to it.
     pub(crate) fn filled(
         mut self,
         result: Result<Vec<group::TopicErrors>, ErrorCode>,

@@ -14,8 +14,7 @@ use super::offset_places::{Named, Place, offset, split_by_existence};
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 
-/// Offsets of topics and partitions that exist go to the group; the others are answered at once, and so is a request
-/// with nothing else.
+/// Commits the offsets of existing partitions. The others get an error, and if none exists the group is not involved.
 pub(crate) fn offset_commit(node: &Node, cx: &mut Cx, exchange: Exchange, request: OffsetCommitRequest) {
     let version = exchange.version();
     let named = request.topics.into_iter().map(|topic| Named {
@@ -68,7 +67,7 @@ fn committed(places: impl Iterator<Item = Place>) -> OffsetCommitResponse {
     OffsetCommitResponse { topics: topics.collect(), ..Default::default() }
 }
 
-/// OffsetDelete: topics and partitions that exist go to the group.
+/// Deletes a group's offsets of existing partitions. The others get an error.
 pub(crate) fn offset_delete(node: &Node, cx: &mut Cx, exchange: Exchange, request: OffsetDeleteRequest) {
     let image = node.cluster.image();
     let (mut known, mut topics) = (Vec::new(), Vec::new());

@@ -1,4 +1,4 @@
-//! The state of share groups, which brokers keep for each other: with `share.version` 0 no broker is a coordinator of it.
+//! The inter-broker APIs for share group state. At `share.version` 0 no broker is a share coordinator.
 //!
 //! Source: KIP-932; Kafka ShareCoordinatorService while it is not active.
 
@@ -22,10 +22,10 @@ fn text(what: &str) -> Option<String> {
     Some(format!("Unable to {what}: This is not the correct coordinator."))
 }
 
-/// A handler that refuses each partition of each topic. The last argument is what an answer holds besides.
+/// Defines a handler that rejects every partition. The optional last argument supplies a row's remaining fields.
 macro_rules! refuse {
     ($name:ident, $request:ty, $response:ident, $module:ident, $what:literal $(, $rest:expr)?) => {
-        /// Refuses each partition.
+        /// Rejects every partition.
         pub(crate) fn $name(_: &Node, _: &mut Cx, exchange: Exchange, request: $request) {
             let results = request.topics.into_iter().map(|topic| {
                 let partitions = topic.partitions.iter().map(|requested| $module::Partitions {

@@ -1,6 +1,7 @@
-//! Share groups and streams groups: shown, and refused, as by a node of Kafka's whose `share.version` and `streams.version` are 0.
+//! The APIs of share groups and streams groups are advertised but rejected, as in Kafka with `share.version` and
+//! `streams.version` 0.
 //!
-//! Source: KIP-932, KIP-1071; the answers are those of Kafka 4.4.0 with these levels.
+//! Source: KIP-932, KIP-1071; the responses are those of Kafka 4.4.0 at these levels.
 
 use std::collections::BTreeSet;
 
@@ -21,15 +22,15 @@ use crate::api::Node;
 use crate::api::exchange::Exchange;
 
 const REFUSED: i16 = ErrorCode::UnsupportedVersion.code();
-/// Kafka's text of the code, which it sends where an exception became the answer.
+/// Kafka's default message for the code, which it sends in responses built from an exception.
 const TEXT: &str = "The version of API is not supported.";
 
-/// Refuses.
+/// Rejects the request.
 pub(crate) fn share_group_heartbeat(_: &Node, _: &mut Cx, exchange: Exchange, _: ShareGroupHeartbeatRequest) {
     exchange.respond(ShareGroupHeartbeatResponse { error_code: REFUSED, ..Default::default() });
 }
 
-/// Refuses each group, once.
+/// Rejects each distinct group.
 pub(crate) fn share_group_describe(
     _: &Node,
     _: &mut Cx,
@@ -44,17 +45,17 @@ pub(crate) fn share_group_describe(
     exchange.respond(ShareGroupDescribeResponse { groups: groups.collect(), ..Default::default() });
 }
 
-/// Refuses.
+/// Rejects the request.
 pub(crate) fn share_fetch(_: &Node, _: &mut Cx, exchange: Exchange, _: ShareFetchRequest) {
     exchange.respond(ShareFetchResponse { error_code: REFUSED, ..Default::default() });
 }
 
-/// Refuses.
+/// Rejects the request.
 pub(crate) fn share_acknowledge(_: &Node, _: &mut Cx, exchange: Exchange, _: ShareAcknowledgeRequest) {
     exchange.respond(ShareAcknowledgeResponse { error_code: REFUSED, ..Default::default() });
 }
 
-/// Refuses each group, once.
+/// Rejects each distinct group.
 pub(crate) fn describe_share_group_offsets(
     _: &Node,
     _: &mut Cx,
@@ -70,7 +71,7 @@ pub(crate) fn describe_share_group_offsets(
     exchange.respond(DescribeShareGroupOffsetsResponse { groups: groups.collect(), ..Default::default() });
 }
 
-/// Refuses.
+/// Rejects the request.
 pub(crate) fn alter_share_group_offsets(
     _: &Node,
     _: &mut Cx,
@@ -84,7 +85,7 @@ pub(crate) fn alter_share_group_offsets(
     });
 }
 
-/// Refuses.
+/// Rejects the request.
 pub(crate) fn delete_share_group_offsets(
     _: &Node,
     _: &mut Cx,
@@ -98,7 +99,7 @@ pub(crate) fn delete_share_group_offsets(
     });
 }
 
-/// Refuses.
+/// Rejects the request.
 pub(crate) fn streams_group_heartbeat(
     _: &Node,
     _: &mut Cx,
@@ -108,7 +109,7 @@ pub(crate) fn streams_group_heartbeat(
     exchange.respond(StreamsGroupHeartbeatResponse { error_code: REFUSED, ..Default::default() });
 }
 
-/// Refuses each group, once.
+/// Rejects each distinct group.
 pub(crate) fn streams_group_describe(
     _: &Node,
     _: &mut Cx,
@@ -123,7 +124,7 @@ pub(crate) fn streams_group_describe(
     exchange.respond(StreamsGroupDescribeResponse { groups: groups.collect(), ..Default::default() });
 }
 
-/// Refuses.
+/// Rejects the request.
 pub(crate) fn streams_group_topology(
     _: &Node,
     _: &mut Cx,
@@ -134,7 +135,7 @@ pub(crate) fn streams_group_topology(
         .respond(StreamsGroupTopologyDescriptionUpdateResponse { error_code: REFUSED, ..Default::default() });
 }
 
-/// Each id as it comes first: one that is repeated costs no memory.
+/// Removes duplicate ids, so that they cannot inflate the response.
 fn once(ids: impl IntoIterator<Item = String>) -> impl Iterator<Item = String> {
     let mut seen = BTreeSet::new();
     ids.into_iter().filter(move |id| seen.insert(id.clone()))

@@ -70,7 +70,7 @@ struct ProduceJob {
 
 /// The records for one partition.
 struct Part {
-    /// Its place among the results.
+    /// Its index in the results.
     slot: usize,
     replica: Arc<Replica>,
     records: Option<Bytes>,
@@ -315,7 +315,7 @@ fn check_request(request: &ProduceRequest) -> Result<(), ErrorCode> {
 /// The producer of the first batch, if that is transactional and names one.
 fn transactional_producer(records: Option<&Bytes>) -> Option<(ProducerId, ProducerEpoch, Sequence)> {
     let header = BatchHeader::parse(records?).ok()?;
-    // A transactional batch without a producer is refused for its content.
+    // Validation rejects a transactional batch without a producer id.
     (header.is_transactional() && header.has_producer_id()).then_some((
         header.producer_id,
         header.producer_epoch,

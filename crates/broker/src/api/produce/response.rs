@@ -1,4 +1,4 @@
-//! The answer to a Produce, put together as its partitions finish.
+//! The Produce response, assembled as its partitions finish.
 
 use fencepost_protocol::messages::produce_response::{PartitionResponses, RecordErrors, Responses};
 use fencepost_protocol::messages::{ProduceRequest, ProduceResponse};
@@ -7,7 +7,7 @@ use fencepost_types::{ErrorCode, Millis, Offset, TopicPartition, Uuid};
 
 use crate::api::exchange::Exchange;
 
-/// What one partition is answered.
+/// The result for one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct PartitionResult {
     pub(crate) code: ErrorCode,
@@ -19,7 +19,7 @@ pub(crate) struct PartitionResult {
 }
 
 impl PartitionResult {
-    /// A refusal before the log was looked at.
+    /// An error without any offsets.
     pub(crate) fn refused(code: ErrorCode) -> Self {
         Self {
             code,
@@ -31,12 +31,12 @@ impl PartitionResult {
         }
     }
 
-    /// A refusal with a reason for people.
+    /// An error with a message.
     pub(crate) fn explained(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { message: Some(message.into()), ..Self::refused(code) }
     }
 
-    /// A refusal of the content of a batch that was sent to `partition`.
+    /// The error for a batch that failed validation for `partition`.
     pub(crate) fn content(
         refusal: &AppendRefusal,
         partition: &TopicPartition,
@@ -56,14 +56,14 @@ impl PartitionResult {
     }
 }
 
-/// The places of an answer, in the order of the request.
+/// One slot for each partition's result, in request order.
 pub(crate) struct Results {
     topics: Vec<(String, Uuid, Vec<i32>)>,
     filled: Vec<Option<PartitionResult>>,
 }
 
 impl Results {
-    /// One empty place for each partition of the request.
+    /// Empty slots for the partitions of `request`.
     pub(crate) fn of(request: &ProduceRequest) -> Self {
         let topics: Vec<_> = request
             .topic_data
@@ -81,12 +81,12 @@ impl Results {
         self.filled[at] = Some(result);
     }
 
-    /// The same refusal for every partition.
+    /// Sets the same error for every partition.
     pub(crate) fn all(&mut self, code: ErrorCode) {
         self.filled.fill(Some(PartitionResult::refused(code)));
     }
 
-    /// Results. With acks 0 nothing is sent, and an error closes the connection.
+    /// Sends the response. With acks 0 nothing is sent, and an error closes the connection.
     pub(crate) fn respond(self, exchange: Exchange, acks: i16) {
         let failed = self.filled.iter().flatten().any(|result| !result.code.is_none());
         if acks == 0 {

@@ -1,4 +1,4 @@
-//! DescribeAcls, CreateAcls, DeleteAcls: without an authorizer each of them says so.
+//! DescribeAcls, CreateAcls, DeleteAcls. There is no authorizer, so all return `SECURITY_DISABLED`.
 
 use fencepost_engine::Cx;
 use fencepost_protocol::messages::create_acls_response::Results;
@@ -13,10 +13,10 @@ use crate::api::Node;
 use crate::api::exchange::Exchange;
 
 const DISABLED: &str = "No Authorizer is configured.";
-/// Kafka has another text for each of the two ways.
+/// Kafka uses a different error message for DescribeAcls.
 const DISABLED_ON_BROKER: &str = "No Authorizer is configured on the broker";
 
-/// Refuses.
+/// Rejects the request.
 pub(crate) fn describe_acls(_: &Node, _: &mut Cx, exchange: Exchange, _: DescribeAclsRequest) {
     exchange.respond(DescribeAclsResponse {
         error_code: ErrorCode::SecurityDisabled.code(),
@@ -25,7 +25,7 @@ pub(crate) fn describe_acls(_: &Node, _: &mut Cx, exchange: Exchange, _: Describ
     });
 }
 
-/// Refuses each.
+/// Rejects every creation.
 pub(crate) fn create_acls(_: &Node, _: &mut Cx, exchange: Exchange, request: CreateAclsRequest) {
     let refused =
         Results { error_code: ErrorCode::SecurityDisabled.code(), error_message: Some(DISABLED.to_owned()) };
@@ -33,7 +33,7 @@ pub(crate) fn create_acls(_: &Node, _: &mut Cx, exchange: Exchange, request: Cre
     exchange.respond(CreateAclsResponse { results, ..Default::default() });
 }
 
-/// Refuses each.
+/// Rejects every filter.
 pub(crate) fn delete_acls(_: &Node, _: &mut Cx, exchange: Exchange, request: DeleteAclsRequest) {
     let refused = FilterResults {
         error_code: ErrorCode::SecurityDisabled.code(),

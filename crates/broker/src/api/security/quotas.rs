@@ -66,14 +66,14 @@ fn entry(entity: &QuotaEntity, quotas: &BTreeMap<String, QuotaValue>) -> Entries
     }
 }
 
-/// Which entities are asked for.
+/// Selects the entities to describe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Filter {
-    /// Parts that an entity must have with that name; none is the default's.
+    /// Parts that an entity must have with this name. `None` is the default entity.
     named: BTreeMap<String, Option<String>>,
     /// Parts that an entity must have with any name.
     any: BTreeSet<String>,
-    /// Whether an entity may have no other parts.
+    /// Whether entities with other parts are excluded.
     is_strict: bool,
 }
 
@@ -136,7 +136,7 @@ impl Filter {
     }
 }
 
-/// Changes quotas, each entity by itself.
+/// Alters quotas. Each entity succeeds or fails independently.
 ///
 /// Source: KIP-546.
 pub(crate) fn alter_client_quotas(
@@ -198,7 +198,7 @@ mod tests {
         Filter::new(components, true).err().map(|fault| fault.code)
     }
 
-    /// Filters that cannot be (scenario admin-quota-describe).
+    /// Invalid filters are rejected, as in the conversation admin-quota-describe.
     #[test]
     fn filters_that_cannot_be() {
         let invalid = Some(ErrorCode::InvalidRequest);
@@ -212,7 +212,7 @@ mod tests {
         assert_eq!(refused(Vec::new()), None);
     }
 
-    /// A strict filter matches entities with exactly its parts, another one those with at least its parts (KIP-546).
+    /// A strict filter matches entities with exactly its parts; a non-strict one allows additional parts (KIP-546).
     #[test]
     fn strict_filters_match_whole_entities() {
         let filter = |is_strict| Filter::new(vec![component("user", 0, Some("u"))], is_strict).unwrap();

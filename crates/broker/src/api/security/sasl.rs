@@ -1,4 +1,4 @@
-//! SaslHandshake and SaslAuthenticate on a listener without SASL: each is out of place there, and says so.
+//! SaslHandshake and SaslAuthenticate. No listener uses SASL, so both return `ILLEGAL_SASL_STATE`.
 
 use fencepost_engine::Cx;
 use fencepost_protocol::messages::{
@@ -9,13 +9,13 @@ use fencepost_types::ErrorCode;
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 
-/// Refuses, and names no mechanism.
+/// Rejects the request and lists no mechanism.
 pub(crate) fn handshake(_: &Node, _: &mut Cx, exchange: Exchange, _: SaslHandshakeRequest) {
     let error_code = ErrorCode::IllegalSaslState.code();
     exchange.respond(SaslHandshakeResponse { error_code, ..Default::default() });
 }
 
-/// Refuses.
+/// Rejects the request.
 pub(crate) fn authenticate(_: &Node, _: &mut Cx, exchange: Exchange, _: SaslAuthenticateRequest) {
     exchange.respond(SaslAuthenticateResponse {
         error_code: ErrorCode::IllegalSaslState.code(),

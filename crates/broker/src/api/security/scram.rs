@@ -19,7 +19,7 @@ use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::fault::{Fault, call_controller, code_and_message};
 
-/// The mechanisms and iterations of users; null and empty mean all users. Nothing of a password is told.
+/// Returns the mechanisms and iteration counts of users, never their secrets. Null or empty means all users.
 ///
 /// Source: KIP-554.
 pub(crate) fn describe_credentials(
@@ -73,12 +73,12 @@ fn row(user: String, result: Result<Vec<CredentialInfos>, Fault>) -> Results {
         Err(fault) => (Vec::new(), Err(fault)),
     };
     let (error_code, error_message) = code_and_message(fault);
-    // As in Kafka it is empty where all is well, and not null.
+    // As in Kafka, the message is empty on success, not null.
     let error_message = error_message.or(Some(String::new()));
     Results { user, error_code, error_message, credential_infos }
 }
 
-/// Changes credentials, each user by itself. The client has salted the password; we never see it.
+/// Alters credentials. Each user succeeds or fails independently. The client sends only the salted password.
 ///
 /// Source: KIP-554, RFC 5802.
 pub(crate) fn alter_credentials(
@@ -131,7 +131,7 @@ fn upsertion(requested: alter_user_scram_credentials_request::Upsertions) -> Scr
     }
 }
 
-/// What is kept of a salted password.
+/// The keys that are stored in place of a salted password.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct ScramKeys {
     stored_key: KeptBytes,
@@ -139,7 +139,7 @@ struct ScramKeys {
 }
 
 impl ScramKeys {
-    /// Empty for a mechanism that there is not; the controller refuses that one.
+    /// The keys are empty for an unknown mechanism, which the controller rejects.
     ///
     /// Source: RFC 5802 §3.
     fn derive(mechanism: ScramMechanism, salted_password: &[u8]) -> Self {
@@ -186,7 +186,7 @@ mod tests {
         }
     }
 
-    /// Users come in order of name with all their mechanisms; unknown and doubled ones have an error (KIP-554).
+    /// Users are ordered by name, each with all mechanisms. Unknown and duplicate users get an error (KIP-554).
     #[test]
     fn users_are_described() {
         let credentials: ScramCredentials = [

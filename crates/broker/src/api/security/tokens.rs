@@ -1,6 +1,6 @@
-//! Delegation tokens (KIP-48): a listener without authentication has none to give, and each request for them is refused.
+//! Delegation tokens (KIP-48). They require an authenticated listener, so every request is rejected.
 //!
-//! Source: Kafka KafkaApis.allowTokenRequests and DelegationTokenManager, asked of version 4.4.0.
+//! Source: Kafka KafkaApis.allowTokenRequests and DelegationTokenManager, as observed in version 4.4.0.
 
 use fencepost_engine::Cx;
 use fencepost_protocol::messages::{
@@ -13,12 +13,12 @@ use fencepost_types::ErrorCode;
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 
-/// Tokens are given to principals that have shown who they are in another way.
+/// Only principals that have authenticated by other means may request tokens.
 const REFUSED: i16 = ErrorCode::DelegationTokenRequestNotAllowed.code();
-/// A time that was never set.
+/// The wire value for a missing timestamp.
 const NO_TIMESTAMP: i64 = -1;
 
-/// Refuses. The owner is the one that the request names, or else who asks.
+/// Rejects the request. The owner in the response defaults to the requester.
 pub(crate) fn create(_: &Node, _: &mut Cx, exchange: Exchange, request: CreateDelegationTokenRequest) {
     let requester = exchange.principal().clone();
     let named =
@@ -36,7 +36,7 @@ pub(crate) fn create(_: &Node, _: &mut Cx, exchange: Exchange, request: CreateDe
     });
 }
 
-/// Refuses.
+/// Rejects the request.
 pub(crate) fn renew(_: &Node, _: &mut Cx, exchange: Exchange, _: RenewDelegationTokenRequest) {
     exchange.respond(RenewDelegationTokenResponse {
         error_code: REFUSED,
@@ -45,7 +45,7 @@ pub(crate) fn renew(_: &Node, _: &mut Cx, exchange: Exchange, _: RenewDelegation
     });
 }
 
-/// Refuses.
+/// Rejects the request.
 pub(crate) fn expire(_: &Node, _: &mut Cx, exchange: Exchange, _: ExpireDelegationTokenRequest) {
     exchange.respond(ExpireDelegationTokenResponse {
         error_code: REFUSED,
@@ -54,7 +54,7 @@ pub(crate) fn expire(_: &Node, _: &mut Cx, exchange: Exchange, _: ExpireDelegati
     });
 }
 
-/// Refuses.
+/// Rejects the request.
 pub(crate) fn describe(_: &Node, _: &mut Cx, exchange: Exchange, _: DescribeDelegationTokenRequest) {
     exchange.respond(DescribeDelegationTokenResponse { error_code: REFUSED, ..Default::default() });
 }

@@ -1,4 +1,4 @@
-//! Topics come and go: CreateTopics, DeleteTopics, CreatePartitions.
+//! Topic administration. CreateTopics, DeleteTopics and CreatePartitions are in this file.
 
 pub(crate) mod placement;
 pub(crate) mod records;
@@ -20,7 +20,7 @@ use super::fault::{Fault, Patience, call_controller_within, code_and_message, ha
 use crate::cluster::controller::asks::{CreatePartitions, CreateTopics, DeleteTopics};
 use crate::cluster::metadata_log::METADATA_TOPIC;
 
-/// Creates topics, each by itself.
+/// Creates topics. Each succeeds or fails independently.
 ///
 /// Source: KIP-4, KIP-464, KIP-525, KIP-516.
 pub(crate) fn create_topics(node: &Node, cx: &mut Cx, exchange: Exchange, request: CreateTopicsRequest) {
@@ -92,7 +92,7 @@ fn not_created(name: String, fault: Fault) -> Topics {
 /// From this version on a client knows that topics may not be deleted (KIP-322).
 const DELETION_DISABLED_FROM: i16 = 3;
 
-/// Deletes topics, each by itself.
+/// Deletes topics. Each succeeds or fails independently.
 ///
 /// Source: KIP-4, KIP-516.
 pub(crate) fn delete_topics(node: &Node, cx: &mut Cx, exchange: Exchange, request: DeleteTopicsRequest) {
@@ -142,7 +142,7 @@ fn deleted(
     delete_topics_response::Responses { name, topic_id, error_code, error_message }
 }
 
-/// Adds partitions to topics, each by itself.
+/// Adds partitions to topics. Each topic succeeds or fails independently.
 ///
 /// Source: KIP-195.
 pub(crate) fn create_partitions(

@@ -1,4 +1,4 @@
-//! Who leads and who holds what: ElectLeaders, AlterPartitionReassignments, ListPartitionReassignments.
+//! Leader and replica placement: ElectLeaders, AlterPartitionReassignments, ListPartitionReassignments.
 
 use fencepost_engine::Cx;
 use fencepost_metadata::controller::{ElectionOutcome, ElectionType, Reassignment};
@@ -19,7 +19,8 @@ use crate::cluster::controller::asks::{AlterPartitionReassignments, ElectLeaders
 
 type Requested = Vec<(String, Vec<PartitionIndex>)>;
 
-/// Elects leaders. Requested for all partitions, it names every topic, but only the partitions that needed an election.
+/// Elects leaders. If the request is for all partitions, the response lists every topic but only the partitions that
+/// needed an election.
 ///
 /// Source: KIP-183, KIP-460.
 pub(crate) fn elect_leaders(node: &Node, cx: &mut Cx, exchange: Exchange, request: ElectLeadersRequest) {
@@ -69,7 +70,7 @@ fn elected(index: PartitionIndex, result: Result<(), Fault>) -> PartitionResult 
     PartitionResult { partition_id: index.0, error_code, error_message }
 }
 
-/// Moves partitions to other replicas, or cancels that.
+/// Starts or cancels partition reassignments.
 ///
 /// Source: KIP-455, KIP-860.
 pub(crate) fn alter_reassignments(
@@ -122,7 +123,7 @@ pub(crate) fn alter_reassignments(
 
 type Moved = Vec<((TopicName, PartitionIndex), Result<(), Fault>)>;
 
-/// Rows of one topic that follow each other become one entry.
+/// Groups consecutive rows of the same topic into one entry.
 fn by_topic(moved: Moved) -> Vec<alter_partition_reassignments_response::Responses> {
     use alter_partition_reassignments_response::{Partitions, Responses};
     let mut topics: Vec<Responses> = Vec::new();
@@ -137,7 +138,7 @@ fn by_topic(moved: Moved) -> Vec<alter_partition_reassignments_response::Respons
     topics
 }
 
-/// The reassignments that are going on; partitions without one are left out.
+/// Lists the reassignments in progress. Other partitions are omitted.
 ///
 /// Source: KIP-455.
 pub(crate) fn list_reassignments(
@@ -183,7 +184,7 @@ mod tests {
     use super::*;
     use fencepost_types::ErrorCode;
 
-    /// Each partition keeps its own answer, under its topic.
+    /// Each partition keeps its own result, under its topic.
     #[test]
     fn answers_are_grouped_by_topic() {
         let row = |topic: &str, index, result| ((topic.into(), PartitionIndex(index)), result);

@@ -17,9 +17,9 @@ use crate::cluster::view::is_internal;
 /// In DeleteRecords: up to the high watermark.
 const UP_TO_HIGH_WATERMARK: i64 = -1;
 
-/// Moves log starts, and answers when a restart would find them moved. Alone, every replica has moved with the leader.
+/// Advances log start offsets, and responds once they are checkpointed. A standalone node has no followers to wait for.
 ///
-/// Differs from Kafka, which forgets them when it is killed before the next checkpoint.
+/// Differs from Kafka, which loses the new offsets if it is killed before its next checkpoint.
 ///
 /// Source: KIP-107, wire-apis §7.
 pub(crate) fn delete_records(node: &Node, cx: &mut Cx, exchange: Exchange, request: DeleteRecordsRequest) {
@@ -50,7 +50,7 @@ pub(crate) fn delete_records(node: &Node, cx: &mut Cx, exchange: Exchange, reque
     });
 }
 
-/// The same answer with `code` instead of every success.
+/// Replaces every success in `response` with `code`.
 fn refused(mut response: DeleteRecordsResponse, code: ErrorCode) -> DeleteRecordsResponse {
     let rows = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for row in rows.filter(|row| row.error_code == 0) {
@@ -59,11 +59,11 @@ fn refused(mut response: DeleteRecordsResponse, code: ErrorCode) -> DeleteRecord
     response
 }
 
-/// A partition whose log start is where it was asked for, or further on.
+/// A partition whose log start offset is at or above the requested one.
 struct Moved {
     replica: Arc<Replica>,
     log_start: Offset,
-    /// Whether a restart would find it there already.
+    /// Whether that offset would already survive a restart.
     is_checkpointed: bool,
 }
 
@@ -87,7 +87,7 @@ fn delete_one(node: &Node, cx: &mut Cx, topic: &str, index: i32, offset: i64) ->
     Ok(Moved { replica, log_start, is_checkpointed })
 }
 
-/// Where leader epochs end.
+/// Returns the end offset of each requested leader epoch.
 ///
 /// Source: KIP-101, KIP-320, storage-formats §7.6.
 pub(crate) fn offset_for_leader_epoch(

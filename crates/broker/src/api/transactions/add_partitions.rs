@@ -22,8 +22,8 @@ type Codes = Vec<(String, Vec<(i32, ErrorCode)>)>;
 
 /// Adds (or verifies) partitions.
 ///
-/// Source: KIP-98, KIP-890. Differs from Kafka: each entry of a batch is treated by itself, and an empty batch is
-/// answered (coordinator §7.1).
+/// Source: KIP-98, KIP-890. Differs from Kafka: the entries of a batch are handled independently, and an empty batch
+/// gets a response (coordinator §7.1).
 pub(crate) fn add_partitions_to_txn(
     node: &Node,
     cx: &mut Cx,
@@ -135,8 +135,8 @@ fn codes(entry: &Transactions, code: impl Fn(&TopicPartition) -> ErrorCode) -> C
         .collect()
 }
 
-/// A topic that has partitions once, and each of its partitions once: a verification, and what the metadata refuses, are
-/// answered so. Every other answer has the request's own shape.
+/// Merges duplicate topics and partitions, and drops empty topics. Kafka does that for verifications and failed
+/// metadata checks; every other response mirrors the request.
 ///
 /// Source: Kafka AddPartitionsToTxnResponse.resultForTransaction.
 fn each_once(codes: Codes) -> Codes {

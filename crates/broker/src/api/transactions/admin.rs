@@ -1,4 +1,4 @@
-//! What operators ask about transactions: DescribeProducers, DescribeTransactions, ListTransactions.
+//! The admin APIs for transactions: DescribeProducers, DescribeTransactions, ListTransactions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,11 +23,10 @@ use crate::api::repeats::{Repeats, without_repeats};
 use crate::transactions::asks::Describe;
 use crate::transactions::cell_for_id;
 
-/// Producers that one answer describes, some 20 MB of it: partitions that come after them are to be asked for in another
-/// request.
+/// Once a response has this many producers (about 20 MB), its remaining partitions get `INVALID_REQUEST`.
 const PRODUCERS_DESCRIBED_MAX: usize = 500_000;
 
-/// The producers that a partition knows. Needs nothing from a coordinator.
+/// Describes the producers of partitions, without involving a coordinator.
 ///
 /// Source: KIP-664, producer-state §15.
 pub(crate) fn describe_producers(
@@ -67,7 +66,7 @@ fn producers_of(node: &Node, name: &TopicPartition) -> Partitions {
     }
     let Some(replica) = node.replicas.get(name) else {
         let code = ErrorCode::UnknownTopicOrPartition;
-        // As in Kafka a topic that is not there has a sentence, and a partition that its topic does not have has none.
+        // As in Kafka, an unknown topic gets an error message and an unknown partition of a known topic gets none.
         let is_topic = node.cluster.image().topic_by_name(&name.topic).is_some();
         let error_message = (!is_topic).then(|| code.sentence().to_owned());
         return Partitions { error_message, ..refused(code) };
@@ -93,7 +92,7 @@ fn producers_of(node: &Node, name: &TopicPartition) -> Partitions {
     }
 }
 
-/// Transactions in full, one row for each id asked for, in that order.
+/// Describes each requested transactional id, in request order.
 ///
 /// Source: KIP-664, coordinator §13.
 pub(crate) fn describe_transactions(
@@ -200,7 +199,7 @@ pub(crate) fn list_transactions(
     }
 }
 
-/// The pattern as a whole-string match; null and empty are no filter.
+/// Compiles the pattern, which must match a whole id. Null or empty means no filter.
 fn id_pattern(pattern: Option<&str>) -> Result<Option<NamePattern>, ErrorCode> {
     let Some(pattern) = pattern.filter(|pattern| !pattern.is_empty()) else { return Ok(None) };
     let read = NamePattern::new(pattern, Alphabet::Unicode);

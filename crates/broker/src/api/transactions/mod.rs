@@ -21,7 +21,7 @@ use crate::transactions::asks::Initialized;
 use crate::transactions::cell_for_id;
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 
-/// A producer asks for its id and epoch.
+/// Assigns a producer its id and epoch.
 ///
 /// Source: KIP-98, KIP-360. Checks in the order of coordinator §6.
 pub(crate) fn init_producer_id(node: &Node, cx: &mut Cx, exchange: Exchange, request: InitProducerIdRequest) {
@@ -71,7 +71,7 @@ fn respond_init(exchange: Exchange, producer: Result<(ProducerId, ProducerEpoch)
     exchange.respond(response);
 }
 
-/// Commit or abort.
+/// Commits or aborts a transaction.
 ///
 /// Source: KIP-98, KIP-890: versions from 5 on are transaction version 2, whatever the finalized level is.
 pub(crate) fn end_txn(node: &Node, cx: &mut Cx, exchange: Exchange, request: EndTxnRequest) {
@@ -115,7 +115,7 @@ fn respond_end(exchange: Exchange, producer: Result<(ProducerId, ProducerEpoch),
     });
 }
 
-/// The partition of a group's offsets joins the transaction.
+/// Adds a group's offsets partition to the transaction.
 pub(crate) fn add_offsets_to_txn(
     node: &Node,
     cx: &mut Cx,

@@ -120,10 +120,10 @@ fn requested_offset(requested: txn_offset_commit_request::Partitions) -> group::
     offset(index, requested.committed_offset, epoch, requested.committed_metadata)
 }
 
-/// Answers, in the words of the request's version.
+/// Responds with the error codes that the request's version knows.
 fn respond(exchange: Exchange, places: Places, result: Result<Vec<group::TopicErrors>, ErrorCode>) {
     let version = exchange.version();
-    // Only what the coordinator said is mapped for its clients; that a topic is unknown is said as it is.
+    // Only the coordinator's codes are mapped. Those of unknown topics and partitions are returned unchanged.
     let known = |code| txn_offset_commit_code(version, code);
     let result = result.map_err(known).map(|mut topics| {
         let codes = topics.iter_mut().flat_map(|topic| &mut topic.partitions);

@@ -1,4 +1,4 @@
-//! WriteTxnMarkers: what a coordinator, or an operator who ends a hanging transaction, asks of a partition leader.
+//! WriteTxnMarkers: sent to a partition leader by a coordinator, or by an operator to abort a hanging transaction.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,9 @@ use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::transactions::markers::{MarkerPeers, marker_appends};
 
-/// Writes each marker to each of its partitions, in the order of the request, and answers once all of them are durable.
+/// Writes each marker to each of its partitions, in request order, and responds once all are durable.
 ///
-/// Results of two markers of one producer are merged, the later one standing (producer-state §7.4, trap 38).
+/// The results of two markers of one producer are merged, and the later one wins (producer-state §7.4, trap 38).
 /// Source: KIP-98, KIP-664, KIP-1228.
 pub(crate) fn write_txn_markers(
     node: &Node,

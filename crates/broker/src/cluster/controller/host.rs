@@ -1,4 +1,4 @@
-//! The controller as a shard over the metadata log. What its log says is published once it is durable.
+//! The controller as a shard over the metadata log. A new image is published once its records are durable.
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use fencepost_types::{BrokerId, Offset};
 
 use host::ControllerHost;
 
-/// The way to the active controller. Request handlers and coordinators do not know where it runs.
+/// A client of the active controller. Request handlers and coordinators do not know where that runs.
 pub(crate) trait ControllerClient: Send + Sync {
     /// Sends a request. Its reply comes once the change is durable and this broker has published it.
     fn submit(self: Arc<Self>, cx: &mut Cx, submission: Submission<Controller>);

@@ -1,4 +1,4 @@
-//! The small files of the metadata log, read whole: snapshots, what a format tool has left, the state of the quorum.
+//! Reading the files next to the metadata log: snapshots, the format tool's bootstrap records, and `quorum-state`.
 
 use bytes::Bytes;
 use fencepost_metadata::quorum::{
@@ -11,17 +11,17 @@ use fencepost_types::{LeaderEpoch, Millis, Offset};
 
 use crate::start_error::StartError;
 
-/// What Kafka's format tool left in the log directory up to version 4.3; later ones leave a snapshot that ends at 0.
+/// Written by Kafka's format tool up to version 4.3. Later versions write a snapshot with end offset 0.
 const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
-/// No snapshot is longer: a million partitions take a tenth of it.
+/// The size limit of a snapshot. A million partitions take a tenth of it.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 /// `quorum-state` is one short line.
 const QUORUM_STATE_BYTES_MAX: u64 = 1 << 20;
 
-/// What names a snapshot: the offset after its last record, and that record's epoch.
+/// Identifies a snapshot: the offset after its last record, and that record's epoch.
 pub(super) type SnapshotId = (Offset, LeaderEpoch);
 
-/// The snapshots in the directory, oldest first, without the one that a format tool has left.
+/// The snapshots in the directory, oldest first, without the format tool's.
 pub(super) fn snapshots(disk: &dyn Disk, directory: &str) -> Result<Vec<SnapshotId>, StorageError> {
     let entries = match disk.list(directory) {
         Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(Vec::new()),
@@ -33,11 +33,11 @@ pub(super) fn snapshots(disk: &dyn Disk, directory: &str) -> Result<Vec<Snapshot
     Ok(ids)
 }
 
-/// What a snapshot's name ends with while it is being written, and once it is to be unlinked.
+/// The suffixes of a snapshot that is being written, and of one that is marked for deletion.
 pub(super) const PART_SUFFIX: &str = ".part";
 const DELETED_SUFFIX: &str = ".deleted";
 
-/// Removes snapshots that were not finished, and those that an earlier owner was about to unlink.
+/// Removes unfinished snapshots and those marked for deletion.
 pub(super) fn remove_unfinished(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
     let entries = match disk.list(directory) {
         Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(()),
@@ -60,7 +60,7 @@ pub(super) fn time_and_bytes(disk: &dyn Disk, path: &str) -> Result<(Option<Mill
     Ok((snapshot_time(beginning), file.bytes()?))
 }
 
-/// The first batch of a snapshot is shorter: it names the voters.
+/// An upper bound on the size of a snapshot's first batch, which lists the voters.
 const SNAPSHOT_HEAD_BYTES: usize = 64 * 1024;
 
 /// The path of a snapshot.
@@ -68,15 +68,15 @@ pub(super) fn snapshot_path(directory: &str, (end_offset, epoch): SnapshotId) ->
     format!("{directory}/{}", checkpoint_file_name(end_offset, epoch))
 }
 
-/// The newest snapshot that can be read, and what is wrong with those that are newer.
+/// The newest readable snapshot, and the errors of all newer ones.
 #[derive(Default)]
 pub(super) struct Newest {
     pub(super) image: Option<Image>,
-    /// Path and fault of each newer one.
+    /// The path and error message of each newer snapshot.
     pub(super) unreadable: Vec<(String, String)>,
 }
 
-/// Reads the newest of these snapshots that can be read.
+/// Reads the newest readable snapshot among `ids`.
 pub(super) fn newest_snapshot(
     disk: &dyn Disk,
     directory: &str,
@@ -97,12 +97,12 @@ pub(super) fn newest_snapshot(
     Ok(newest)
 }
 
-/// What a format tool has left for the first start.
+/// The bootstrap records that a format tool wrote for the first startup.
 #[derive(Default)]
 pub(super) struct Formatted {
-    /// Whether it has left anything.
+    /// Whether a bootstrap file exists.
     pub(super) is_there: bool,
-    /// What the log begins with; `None` where nothing in it says a level.
+    /// The initial metadata; `None` if the file sets no `metadata.version`.
     pub(super) image: Option<Image>,
 }
 
@@ -112,7 +112,7 @@ impl Formatted {
     }
 }
 
-/// What a format tool has left for the first start.
+/// Reads the format tool's bootstrap records.
 ///
 /// Source: KIP-1170, Kafka BootstrapDirectory.
 pub(super) fn read_bootstrap(disk: &dyn Disk, directory: &str) -> Result<Formatted, StartError> {
@@ -136,11 +136,11 @@ pub(super) fn read_bootstrap(disk: &dyn Disk, directory: &str) -> Result<Formatt
     Ok(Formatted::by(fold.image().clone().as_of(Offset(0), LeaderEpoch(0))))
 }
 
-/// The file `quorum-state`; `None` if there is none.
+/// Reads `quorum-state`; `None` if it does not exist.
 ///
-/// Errors: it cannot be read. It says who votes, which nothing else says of static voters: guessing is not for us.
+/// Errors: it cannot be read. No other file lists static voters, so it is not safe to continue without it.
 ///
-/// Source: Kafka FileQuorumStateStore, which does not start either.
+/// Source: Kafka FileQuorumStateStore, which also fails startup.
 pub(super) fn read_state(disk: &dyn Disk, directory: &str) -> Result<Option<QuorumState>, StartError> {
     let path = format!("{directory}/{QUORUM_STATE_FILE}");
     let Some(content) = read_whole(disk, &path, QUORUM_STATE_BYTES_MAX)? else { return Ok(None) };

@@ -1,16 +1,16 @@
-//! The metadata log before anything is written: it is read whole and judged, and a damaged one stops the start with one
-//! sentence and every file as it was.
+//! Reads and checks the whole metadata log before anything is written. Damage fails startup with one error message and
+//! leaves every file unchanged.
 //!
 //! ```text
 //!   quorum-state ─► snapshots ─► segments, batch by batch ─► controller ─► epochs, voters ─► the directory is taken over
-//!        └──────────────┴───────────────────┴──────────────────────────────────┴──► or a sentence, and nothing is touched
+//!        └──────────────┴───────────────────┴──────────────────────────────────┴──► or an error, and nothing is touched
 //! ```
 //!
-//! What a crash can have torn is one write: appends to this log take turns, each waits until the one before it is durable
-//! (see `controller/embedded.rs`). So a batch that is not whole is damage where a whole one follows, where all its bytes are there,
-//! below what was noted as durable, and after a clean stop anywhere.
+//! A crash can tear at most one write, because each append waits until the previous one is durable (see
+//! `controller/embedded.rs`). A broken batch is therefore damage if a valid one follows it, if all its bytes are
+//! present, if it is below an offset known to be durable, or if the last shutdown was clean.
 //!
-//! Differs from Kafka, which cuts the log at the first batch that is not whole, wherever that is: see decision 16.
+//! Differs from Kafka, which truncates the log at the first broken batch, wherever that is (decision 16).
 
 use std::sync::Arc;
 
@@ -26,38 +26,38 @@ use super::{METADATA_TOPIC, has_records};
 use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
 
-/// What an operator can do.
+/// The advice at the end of every error message about damage.
 const ADVICE: &str = "no file was changed: put a backup in its place, or start with an empty log directory";
 
-/// A metadata log that may be led.
+/// A metadata log that has passed all checks, so this node may lead it.
 pub(crate) struct Judged {
     /// The controller, with everything replayed.
     pub(super) controller: Controller,
-    /// The epoch in which it is led from now on.
+    /// The epoch in which this node will lead.
     pub(super) epoch: LeaderEpoch,
-    /// What a format tool has left for an empty log to begin with.
+    /// The format tool's initial metadata, if the log is empty.
     pub(super) bootstrap: Option<Image>,
-    /// Where the newest snapshot ends; 0 without one.
+    /// The end offset of the newest readable snapshot; 0 without one.
     pub(super) snapshot_end: Offset,
-    /// The first offset of the log without a gap behind it.
+    /// The first offset from which the log has no gaps.
     pub(super) first_offset: Offset,
-    /// Where the log ends, once what is torn is cut off.
+    /// The log end offset after a torn tail has been truncated.
     pub(super) end_offset: Offset,
     /// The epoch of its last batch, and the first offset of that epoch.
     pub(super) last_epoch: Option<(LeaderEpoch, Offset)>,
-    /// The bytes of the log behind the newest snapshot.
+    /// The size of the log after the newest snapshot.
     pub(super) bytes_since_snapshot: u64,
-    /// What is to be cut off.
+    /// The torn tail to truncate.
     pub(super) torn: Option<LogFault>,
-    /// Whether an older snapshot stands in for the newest one.
+    /// Whether a newer snapshot was skipped because it is unreadable.
     has_unreadable_snapshots: bool,
 }
 
 impl Judged {
-    /// Reads and judges. Nothing is written.
+    /// Reads and checks the log without writing anything.
     ///
-    /// Errors: the log is damaged, cannot be read, begins above 0 without a snapshot, is missing from a directory that was
-    /// in use, or belongs to a quorum of which we are not the only voter.
+    /// Errors: the log is damaged or unreadable, begins above 0 without a snapshot, is missing from a directory that
+    /// was in use, or belongs to a quorum with other voters.
     pub(crate) fn of(log_dir: &LogDir, settings: &BrokerSettings) -> Result<Self, StartError> {
         let name = TopicPartition::new(METADATA_TOPIC, 0);
         let (disk, directory) = (&**log_dir.disk(), name.to_string());
@@ -72,7 +72,7 @@ impl Judged {
         let mut take = |batch: &Batch| replay(&mut controller, snapshot_end, batch);
         let found = inspect_log(disk, &directory, snapshot_end, snapshot_end, &mut take)?;
         let is_empty = !controller.is_bootstrapped();
-        // Of no use to a directory in use, whatever it says.
+        // A bootstrapped log does not need the bootstrap file, so damage to that file must not fail startup.
         let formatted = if is_empty { read_bootstrap(disk, &directory)? } else { Formatted::default() };
 
         let judge = Judge { log_dir, directory: &directory, found: &found, ids: &ids };
@@ -104,17 +104,17 @@ impl Judged {
         Ok(judged)
     }
 
-    /// What the metadata say before anything is added to them.
+    /// The metadata as found on disk.
     pub(crate) fn image(&self) -> &Image {
         self.controller.image()
     }
 
-    /// Whether something is missing of what was once written. What the metadata do not know is left where it is then.
+    /// Whether records may have been lost. If so, directories of unknown topics are left in place.
     pub(crate) fn is_suspect(&self) -> bool {
         self.torn.is_some() || self.has_unreadable_snapshots
     }
 
-    /// A node that leads alone what others vote on would write another log than theirs.
+    /// Fails if the quorum has other voters: leading it alone would make this log diverge from theirs.
     fn check_voters(
         &self,
         node_id: BrokerId,
@@ -149,7 +149,7 @@ fn other_quorum(voters: Vec<String>) -> StartError {
     ))
 }
 
-/// Takes in a batch that the snapshot does not have.
+/// Replays a batch unless the snapshot already covers it.
 fn replay(controller: &mut Controller, snapshot_end: Offset, batch: &Batch) -> Result<(), String> {
     if batch.header().next_offset() <= snapshot_end {
         return Ok(());
@@ -160,7 +160,7 @@ fn replay(controller: &mut Controller, snapshot_end: Offset, batch: &Batch) -> R
     controller.replay_batch(batch).map_err(|error| error.to_string())
 }
 
-/// The rules, over what was found.
+/// The checks, with what was found on disk.
 struct Judge<'a> {
     log_dir: &'a LogDir,
     directory: &'a str,
@@ -169,8 +169,7 @@ struct Judge<'a> {
 }
 
 impl Judge<'_> {
-    /// The log must go on where the snapshot ends. One that begins later goes with a snapshot that cannot be read, or that
-    /// is gone.
+    /// The log must begin at or before the snapshot's end. Otherwise a newer snapshot is unreadable or missing.
     fn reaches_back_to(&self, snapshot_end: Offset, newest: &Newest) -> Result<(), StartError> {
         let start = self.found.first_offset;
         if start <= snapshot_end {
@@ -183,8 +182,7 @@ impl Judge<'_> {
         Err(StartError::Metadata(format!("the log begins at offset {start}, and {lost}; {ADVICE}")))
     }
 
-    /// A log without its first records, and a directory without an owner, are those of a new node only where nothing says
-    /// that there was more.
+    /// Accepts an empty log or a missing `meta.properties` only if nothing shows that the directory was in use.
     fn is_not_lost(&self, is_empty: bool, formatted: &Formatted) -> Result<(), StartError> {
         if !is_empty && !self.log_dir.is_new() {
             return Ok(());
@@ -202,8 +200,8 @@ impl Judge<'_> {
         Err(StartError::Metadata(format!("{lost}, and this directory was in use: {evidence}; {ADVICE}")))
     }
 
-    /// What says that the directory was in use. Of an interrupted first start nothing does: the checkpoint of recovery points
-    /// is there then, and empty until the first records are durable.
+    /// Evidence that the directory was in use. An interrupted first startup leaves none: its recovery point checkpoint
+    /// exists, but stays empty until the first records are durable.
     fn evidence(&self, formatted: &Formatted) -> Result<Option<String>, StartError> {
         let log_dir = self.log_dir;
         if log_dir.was_clean() {
@@ -218,8 +216,8 @@ impl Judge<'_> {
         if let Some((end_offset, _)) = self.ids.last() {
             return Ok(Some(format!("there is a snapshot of the metadata up to offset {end_offset}")));
         }
-        // A snapshot of the producers says nothing by itself: a first start that is cut short twice may leave one, and lose the
-        // records under it, which were not durable.
+        // A producer snapshot alone is no evidence. A first startup that is interrupted twice may leave one and lose
+        // the unsynced records that it covers.
         let is_other = |name: &TopicPartition| &*name.topic != METADATA_TOPIC;
         let partitions = log_dir.partitions()?;
         if let Some(partition) = partitions.iter().map(|found| &found.partition).find(|name| is_other(name)) {
@@ -234,8 +232,8 @@ impl Judge<'_> {
         Ok(None)
     }
 
-    /// Below this offset everything was durable, and who says so. What stands in a file may be damaged itself: of what files
-    /// say the second highest counts, where there are two. What is in the name of a whole file counts by itself.
+    /// An offset below which the log is known to have been durable, and its source. A file's contents may be damaged
+    /// too, so of several such offsets the second highest counts. An offset in a file name is trusted on its own.
     fn floor(&self) -> (Offset, &'static str) {
         let name = TopicPartition::new(METADATA_TOPIC, 0);
         let noted = |checkpoint| self.log_dir.offset(checkpoint, &name);
@@ -251,14 +249,14 @@ impl Judge<'_> {
         said.sort_unstable_by_key(|(offset, _)| std::cmp::Reverse(*offset));
         let said = said.get(1).or(said.first()).copied();
         let snapshot = self.ids.last().map(|(end_offset, _)| (*end_offset, "the newest snapshot"));
-        // A clean stop leaves one right at the end.
+        // A clean shutdown writes a producer snapshot at the log end offset.
         let producers = self.found.newest_snapshot.filter(|_| clean.is_some());
         let producers = producers.map(|offset| (offset, "the end at the clean stop"));
         let all = [said, snapshot, producers].into_iter().flatten();
         all.max_by_key(|(offset, _)| *offset).unwrap_or((Offset(0), "the beginning"))
     }
 
-    /// What of the log is to be cut off; an error where it is damaged.
+    /// The torn tail to truncate, if there is one. Errors: the log is damaged.
     fn torn_tail(&self) -> Result<Option<LogFault>, StartError> {
         let (floor, who) = self.floor();
         let Some(fault) = &self.found.fault else {
@@ -280,8 +278,8 @@ impl Judge<'_> {
         )))
     }
 
-    /// The epoch after all that are known. The file has each before anything is written in it: one below those of the log is
-    /// none of its states.
+    /// The epoch after the highest known one. `quorum-state` is written before any record of a new epoch, so a log with
+    /// a higher epoch than that file means damage.
     fn next_epoch(
         &self,
         state: Option<&QuorumState>,

@@ -1,7 +1,6 @@
-//! The metadata log at a start: whether it is whole and whose it is, the snapshot that it goes on from, the epoch in which we
-//! lead it, and the first records of an empty one.
+//! The metadata log at startup: checking it, opening it, and beginning a new leader epoch.
 //!
-//! The directory may come from Apache Kafka: a node of its own that was stopped, or one that was only formatted.
+//! The directory may come from Apache Kafka: from a stopped standalone node, or straight from the format tool.
 
 mod files;
 mod judge;
@@ -36,16 +35,16 @@ pub(crate) struct MetadataLog {
     /// The controller, with the whole log replayed.
     pub(crate) controller: Arc<EmbeddedController>,
     pub(crate) snapshots: Arc<MetadataSnapshots>,
-    /// What a format tool has left for an empty log to begin with.
+    /// The format tool's initial metadata, if the log is empty.
     pub(crate) bootstrap: Option<Image>,
     /// The epoch in which this node leads.
     epoch: LeaderEpoch,
 }
 
 impl MetadataLog {
-    /// Opens the log that was judged, and truncates a torn tail.
+    /// Opens the checked log, and truncates a torn tail.
     ///
-    /// Errors: the disk fails, or the log has changed since it was judged.
+    /// Errors: the disk fails, or the log has changed since it was checked.
     pub(crate) fn open(
         cluster: &Arc<ClusterView>,
         replicas: &Arc<Replicas>,
@@ -123,12 +122,13 @@ fn own_voter(cluster: &ClusterView) -> Voter {
     Voter { id: cluster.node_id, directory_id: cluster.directory_id, endpoints: vec![endpoint] }
 }
 
-/// Whether an image has taken in anything at all.
+/// Whether any record has been replayed into `image`.
 fn has_records(image: &Image) -> bool {
     image.offset() >= Offset(0)
 }
 
-/// Opens the log with what is known of it: nothing in the checkpoints makes it lose what was judged to be whole.
+/// Opens the log. Checkpointed offsets are clamped, so that a damaged checkpoint cannot discard records that passed the
+/// checks.
 ///
 /// Source: Kafka KafkaMetadataLog.apply.
 fn open_log(log_dir: &LogDir, judged: &Judged, config: &BrokerConfig, now: Now) -> Result<Log, StartError> {
@@ -136,7 +136,7 @@ fn open_log(log_dir: &LogDir, judged: &Judged, config: &BrokerConfig, now: Now) 
     let log_config = LogConfig {
         segment_bytes: config.metadata_log_segment_bytes.max(0) as u64,
         segment_ms: config.metadata_log_segment_ms,
-        // Nothing goes by itself: segments go with snapshots.
+        // Segments are deleted only together with snapshots.
         retention_ms: -1,
         ..LogConfig::default()
     };
@@ -145,7 +145,7 @@ fn open_log(log_dir: &LogDir, judged: &Judged, config: &BrokerConfig, now: Now) 
         // The metadata log is always recovered from its recovery point (storage-formats §10).
         clean: false,
         recovery_point: noted(Checkpoint::RecoveryPoint).min(judged.end_offset),
-        // Where deleted segments came back in part, the gap behind them is known.
+        // A crash may bring back some deleted segments. Start after the gap that follows them.
         log_start_offset: noted(Checkpoint::LogStart).min(judged.snapshot_end).max(judged.first_offset),
         high_watermark: judged.end_offset,
         cleaner_checkpoint: None,
@@ -169,7 +169,7 @@ fn open_log(log_dir: &LogDir, judged: &Judged, config: &BrokerConfig, now: Now) 
     Ok(open()?)
 }
 
-/// Removes a file of the log's directory that says something else than the log. Opening the log writes it again.
+/// Removes a file that contradicts the log. Opening the log rebuilds it.
 fn make_anew(log_dir: &LogDir, name: &TopicPartition, file: &str) -> Result<(), StorageError> {
     let path = format!("{name}/{file}");
     tracing::warn!(path, "it does not fit the metadata log and is made anew");
@@ -179,7 +179,7 @@ fn make_anew(log_dir: &LogDir, name: &TopicPartition, file: &str) -> Result<(), 
     }
 }
 
-/// The image that the newest snapshot and the log after it give, to compare with the running controller's.
+/// Rebuilds the image from the newest snapshot and the log, for comparison with the running controller's.
 pub(crate) fn replay_from_disk(
     cluster: &ClusterView,
     disk: &dyn Disk,

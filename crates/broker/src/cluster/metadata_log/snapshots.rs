@@ -1,12 +1,10 @@
-//! Snapshots of the metadata: when one is due, how it is written, and what may go afterwards.
+//! Metadata snapshots: scheduling, writing and retention.
 //!
 //! ```text
-//!   an image is published ──► due by bytes: now ──► a piece ─ sync ─ a piece ─ sync ─ … ─► rename ──► old segments and
-//!                        └──► due by time: a chore ──┘       (.checkpoint.part)           snapshots go, as far as they may
+//! image published ─► due by bytes or time ─► write and sync .checkpoint.part in pieces ─► rename ─► retention
 //! ```
 //!
-//! All of it is chores, a piece at a time, over an image that never changes: no request waits for it, and no lock is held while
-//! something is written.
+//! Each piece is a chore over an immutable image, so no request waits for it and no lock is held while it is written.
 //!
 //! Source: KIP-630, Kafka SnapshotGenerator, KafkaMetadataLog.maybeClean.
 
@@ -23,9 +21,9 @@ use super::files::{PART_SUFFIX, SnapshotId, snapshot_path, snapshots, time_and_b
 use crate::cluster::appliers::Applier;
 use crate::cluster::view::ClusterView;
 
-/// A chore writes so much of a snapshot, and then others have their turn.
+/// Snapshot bytes written in one step, before other chores may run.
 const PIECE_BYTES: usize = 1 << 20;
-/// After a snapshot that did not fit the disk the next one is tried no sooner.
+/// Delay before a snapshot that lacked disk space or a file handle is retried.
 const AGAIN_MS: i64 = 60_000;
 
 /// Writes snapshots of the published image, and removes what they make unnecessary.
@@ -40,17 +38,17 @@ pub(crate) struct MetadataSnapshots {
 
 #[derive(Default)]
 struct Due {
-    /// Where the newest snapshot ends.
+    /// The end offset of the newest snapshot.
     end_offset: Offset,
-    /// What the log had in bytes below there, of what it still has.
+    /// The size of the remaining log below that offset.
     bytes_below: u64,
-    /// When it was made, or when this process began.
+    /// When the newest snapshot was written, or when this process started.
     at: Nanos,
-    /// No snapshot begins before.
+    /// The earliest time for the next snapshot.
     not_before: Nanos,
-    /// Whether one is being written.
+    /// Whether a snapshot is being written.
     is_running: bool,
-    /// Whether a chore will look again.
+    /// Whether a later check is scheduled.
     is_armed: bool,
 }
 
@@ -59,9 +57,9 @@ struct Writing {
     writer: SnapshotWriter,
     file: Arc<dyn DiskFile>,
     position: u64,
-    /// The name that it will have.
+    /// Its final path.
     path: String,
-    /// What the log had in bytes when it was begun.
+    /// The size of the log when the snapshot began.
     bytes_below: u64,
 }
 
@@ -91,12 +89,11 @@ impl MetadataSnapshots {
     }
 
     fn log_bytes(&self) -> u64 {
-        // Of a log that is gone nothing is due.
+        // An offline log counts as empty.
         self.log.with(|state| state.log.size_bytes()).unwrap_or(0)
     }
 
-    /// Begins a snapshot if one is due, or sees to it that somebody looks again when one will be. Called when an image has been
-    /// published.
+    /// Begins a snapshot if one is due, or schedules a check for when it will be. Called after each published image.
     fn schedule(self: &Arc<Self>, cx: &mut Cx) {
         let config = self.cluster.config();
         let bytes_max = config.metadata_log_max_record_bytes_between_snapshots.max(1) as u64;
@@ -138,11 +135,11 @@ impl MetadataSnapshots {
         }
     }
 
-    /// The image in force is durable. What is appended from here on goes into another segment, so that this one can go with a
-    /// later snapshot.
+    /// Begins a snapshot of the published image, which is durable. The log rolls first, so that retention can later
+    /// delete the segment that the snapshot covers.
     ///
-    /// Differs from Kafka, whose segments end by their own size and time alone: with its default of 1 GiB nothing is ever deleted
-    /// of a log below that.
+    /// Differs from Kafka, which rolls only by size and time. With its default segment size of 1 GiB, a smaller log
+    /// stays in one segment until it rolls by time.
     fn create_file(self: &Arc<Self>, cx: &mut Cx) -> Result<Writing, StorageError> {
         let image: Image = (*self.cluster.image()).clone();
         let at = self.time_of(image.offset())?.unwrap_or(cx.now.wall);
@@ -157,7 +154,7 @@ impl MetadataSnapshots {
         Ok(Writing { writer: SnapshotWriter::new(image, at), file, position: 0, path, bytes_below })
     }
 
-    /// When the record at `offset` was written; `None` where the log no longer has it.
+    /// The timestamp of the batch at `offset`; `None` if the log no longer has it.
     fn time_of(&self, offset: Offset) -> Result<Option<Millis>, StorageError> {
         let read = self.log.with(|state| {
             let end = state.log.log_end_offset();
@@ -168,7 +165,7 @@ impl MetadataSnapshots {
         Ok(batch.and_then(Result::ok).map(|batch| batch.header().max_timestamp))
     }
 
-    /// Writes a piece, and makes it durable; then the next one, or what comes after the last.
+    /// Writes and syncs one piece, then schedules the next or finishes the snapshot.
     fn write(self: &Arc<Self>, cx: &mut Cx, mut writing: Writing) {
         let part = format!("{}{PART_SUFFIX}", writing.path);
         match self.write_piece(&mut writing) {
@@ -184,7 +181,7 @@ impl MetadataSnapshots {
         }
     }
 
-    /// Answers whether that was the last piece.
+    /// Returns whether that was the last piece.
     fn write_piece(&self, writing: &mut Writing) -> Result<bool, StorageError> {
         let (mut written, mut is_last) = (0, false);
         while written < PIECE_BYTES {
@@ -200,7 +197,7 @@ impl MetadataSnapshots {
         Ok(is_last)
     }
 
-    /// The name comes last: a snapshot that has one is whole.
+    /// The rename comes last, so a snapshot with its final name is complete.
     fn finish(self: &Arc<Self>, cx: &mut Cx, part: &str, writing: &Writing) -> Result<(), StorageError> {
         self.disk.rename(part, &writing.path)?;
         self.disk.sync_dir(&self.log.name.to_string())?;
@@ -235,8 +232,9 @@ impl MetadataSnapshots {
         self.schedule(cx);
     }
 
-    /// Lets old snapshots go, oldest first, while log and snapshots are larger than `metadata.max.retention.bytes` or the oldest
-    /// one is older than `metadata.max.retention.ms`. The log then begins where the next one ends; the newest always stays.
+    /// Deletes the oldest snapshot while log and snapshots exceed `metadata.max.retention.bytes`, or while it is older
+    /// than `metadata.max.retention.ms`. The log start offset moves to the next snapshot's end. The newest one is
+    /// always kept.
     pub(crate) fn apply_retention(&self, cx: &mut Cx) {
         if let Err(error) = self.remove_old(cx) {
             self.replicas.chore_failed(cx, &error);
@@ -269,7 +267,7 @@ impl MetadataSnapshots {
         Ok(())
     }
 
-    /// The log begins where this snapshot ends. Segments wholly below go.
+    /// Moves the log start offset to the end of this snapshot, and deletes the segments below it.
     fn move_log_start(&self, cx: &mut Cx, (end_offset, _): SnapshotId) -> Result<(), StorageError> {
         let before = self.log_bytes();
         self.log.delete_records(cx, end_offset).map_err(offline)?;

@@ -18,10 +18,10 @@ use crate::api::exchange::Exchange;
 use crate::api::rights::OPERATIONS_OF_TOPIC;
 use crate::cluster::view::is_internal;
 
-/// `max.request.partition.size.limit` is 2000 by default; a request may ask for fewer.
+/// The smallest page size, whatever the request and `max.request.partition.size.limit` say.
 const PARTITIONS_MIN: usize = 1;
 
-/// Answers with a page of partitions, and where the next one begins.
+/// Responds with one page of partitions and the cursor of the next.
 pub(crate) fn describe_topic_partitions(
     node: &Node,
     _: &mut Cx,
@@ -68,7 +68,7 @@ fn page(
             let code = if is_valid_topic_name(name) {
                 ErrorCode::UnknownTopicOrPartition
             } else {
-                // Differs from Kafka, which answers UNKNOWN_SERVER_ERROR.
+                // Differs from Kafka, which returns UNKNOWN_SERVER_ERROR.
                 ErrorCode::InvalidTopicException
             };
             response.topics.push(Topics { is_internal: is_internal(name), ..without_partitions(name, code) });
@@ -98,7 +98,7 @@ fn page(
     response
 }
 
-/// A cursor points to a topic that was asked for, or to anywhere when all are.
+/// Whether a cursor is valid. It must name a requested topic, unless all topics are requested.
 fn fits(cursor: &Cursor, request: &DescribeTopicPartitionsRequest, names: &BTreeSet<&str>) -> bool {
     let asks_for_all = request.topics.is_empty();
     cursor.partition_index >= 0 && (asks_for_all || names.contains(cursor.topic_name.as_str()))

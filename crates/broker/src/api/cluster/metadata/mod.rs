@@ -1,4 +1,4 @@
-//! Metadata and DescribeTopicPartitions: what there is, and where.
+//! Metadata and DescribeTopicPartitions: the brokers, topics and partition leaders.
 
 mod describe;
 mod rows;
@@ -27,10 +27,10 @@ pub(crate) use rows::numbers;
 
 /// The first version that looks topics up by id (KIP-516). Versions 10 and 11 have the field but do not support it.
 const TOPIC_IDS_FROM: i16 = 12;
-/// In place of a count: the broker's default.
+/// As a partition count or replication factor: use the broker's default.
 const DEFAULT_COUNT: i32 = -1;
 
-/// What a request names.
+/// The topics that a request names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Wanted {
     All,
@@ -42,11 +42,12 @@ enum Wanted {
 enum Named {
     Name(String),
     Id(Uuid),
-    /// By neither, or by an id before ids could be looked up.
+    /// With neither name nor id, or by id in a version that does not support that.
     Wrongly(Option<String>, Uuid),
 }
 
-/// Answers with brokers and topics. An unknown topic that may be created is, and the client finds it when it asks again.
+/// Responds with brokers and topics. Unknown topics are auto-created if allowed, and the client finds them when it
+/// retries.
 ///
 /// Source: wire-apis §7, KIP-516.
 pub(crate) fn metadata(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, request: MetadataRequest) {
@@ -67,8 +68,8 @@ pub(crate) fn metadata(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, reques
     let created: BTreeSet<String> = missing.iter().cloned().collect();
     let topics = missing.into_iter().map(|name| auto_created(cx, name)).collect();
     let create = CreateTopics { topics, validate_only: false };
-    // As in Kafka the topics stay unknown in this answer, whether or not they could be created; the next request finds those
-    // that could for certain.
+    // As in Kafka, this response reports the topics as unknown even if they were created. It waits for the creation, so
+    // the next request is sure to find them.
     let responder = Arc::clone(node);
     call_controller(node, cx, create, move |_, _| respond(&responder, exchange, &requested, &created));
 }
@@ -80,7 +81,7 @@ struct Requested {
     cluster_operations: i32,
 }
 
-/// The topics that a request names, each once, in its order.
+/// The distinct topics of a request, in request order.
 fn wanted(version: i16, topics: Option<Vec<metadata_request::Topics>>) -> Wanted {
     let Some(topics) = topics else { return Wanted::All };
     // Before the list could be null, an empty list meant all topics.
@@ -89,7 +90,7 @@ fn wanted(version: i16, topics: Option<Vec<metadata_request::Topics>>) -> Wanted
     }
     let mut seen = BTreeSet::new();
     let named = topics.into_iter().map(|topic| match (topic.name, topic.topic_id) {
-        // An id goes before a name.
+        // An id takes precedence over a name.
         (_, id) if !id.is_zero() && version >= TOPIC_IDS_FROM => Named::Id(id),
         (Some(name), id) if id.is_zero() => Named::Name(name),
         (name, id) => Named::Wrongly(name, id),
@@ -97,7 +98,7 @@ fn wanted(version: i16, topics: Option<Vec<metadata_request::Topics>>) -> Wanted
     Wanted::These(named.filter(|named| seen.insert(named.clone())).collect())
 }
 
-/// The names that no topic has and that a topic could have.
+/// The requested names that are valid but belong to no topic.
 fn missing(image: &Image, wanted: &Wanted) -> Vec<String> {
     let Wanted::These(named) = wanted else { return Vec::new() };
     let names = named.iter().filter_map(|named| match named {
@@ -118,7 +119,7 @@ fn auto_created(cx: &Cx, name: String) -> NewTopic {
     }
 }
 
-/// Answers; the topics of `created` are not told.
+/// Sends the response, reporting the topics in `created` as unknown.
 fn respond(node: &Node, exchange: Exchange, requested: &Requested, created: &BTreeSet<String>) {
     let image = node.cluster.image();
     let version = exchange.version();
@@ -128,7 +129,7 @@ fn respond(node: &Node, exchange: Exchange, requested: &Requested, created: &BTr
         Wanted::These(named) => {
             let mut told = BTreeSet::new();
             let rows = named.iter().filter_map(|named| match find(&image, version, created, named) {
-                // Named by id and by name, a topic is told once.
+                // A topic that is named both by id and by name is listed once.
                 Ok(topic) => told.insert(topic.id).then(|| known(topic)),
                 Err(row) => {
                     let is_internal = row.name.as_deref().is_some_and(|name| is_internal(name));
@@ -149,7 +150,7 @@ fn respond(node: &Node, exchange: Exchange, requested: &Requested, created: &BTr
     });
 }
 
-/// The topic that is named, or the row that says why there is none.
+/// The named topic, or its error row.
 fn find<'a>(
     image: &'a Image,
     version: i16,
@@ -175,14 +176,14 @@ fn unknown_id(topic_id: Uuid) -> Topics {
     Topics { error_code: ErrorCode::UnknownTopicId.code(), name: None, topic_id, ..Default::default() }
 }
 
-/// Differs from Kafka, which answers `UNKNOWN_SERVER_ERROR` to a topic without name and id.
+/// Differs from Kafka, which returns `UNKNOWN_SERVER_ERROR` for a topic with neither name nor id.
 fn named_wrongly(version: i16, name: Option<String>, topic_id: Uuid) -> Topics {
-    // Names cannot be null before topics can be named by id.
+    // The name is nullable only in versions that support topic ids.
     let name = if version < TOPIC_IDS_FROM { Some(name.unwrap_or_default()) } else { name };
     Topics { error_code: ErrorCode::InvalidRequest.code(), name, topic_id, ..Default::default() }
 }
 
-/// Live brokers with their addresses on the listener that the client came to (wire-apis trap 33).
+/// The live brokers, with their addresses on the client's listener (wire-apis trap 33).
 fn alive_brokers(node: &Node, listener: &Listener) -> Vec<Brokers> {
     let addresses = node.cluster.addresses(listener).into_iter();
     addresses
@@ -208,7 +209,7 @@ mod tests {
         Named::Name(name.to_owned())
     }
 
-    /// An empty list is all topics in version 0 and none later; null is all.
+    /// An empty list means all topics in version 0 and none in later versions. Null means all.
     #[test]
     fn empty_is_all_in_version_0_only() {
         assert_eq!(wanted(0, Some(Vec::new())), Wanted::All);
@@ -216,14 +217,14 @@ mod tests {
         assert_eq!(wanted(1, None), Wanted::All);
     }
 
-    /// A topic named twice is answered once, in the place of the first.
+    /// A topic that is named twice is listed once, at its first position.
     #[test]
     fn names_count_once() {
         let topics = vec![topic(Some("b"), 0), topic(Some("a"), 0), topic(Some("b"), 0)];
         assert_eq!(wanted(9, Some(topics)), Wanted::These(vec![name("b"), name("a")]));
     }
 
-    /// From version 12 on an id goes before a name; before, an id cannot be looked up (KIP-516).
+    /// From version 12 on an id takes precedence over a name. Earlier versions reject ids (KIP-516).
     #[test]
     fn ids_from_version_12() {
         let both = || Some(vec![topic(Some("a"), 7)]);
@@ -234,7 +235,7 @@ mod tests {
         assert_eq!(wanted(13, Some(vec![topic(None, 0)])), Wanted::These(vec![neither]));
     }
 
-    /// Versions whose names cannot be null get an empty one beside the error.
+    /// In versions without nullable names, an error row has an empty name.
     #[test]
     fn old_versions_get_an_empty_name() {
         assert_eq!(named_wrongly(11, None, Uuid::ZERO).name, Some(String::new()));

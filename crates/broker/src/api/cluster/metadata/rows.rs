@@ -1,4 +1,4 @@
-//! What clients are told about brokers, topics and partitions.
+//! The topic and partition rows of metadata responses.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use fencepost_types::{BrokerId, ErrorCode, TopicPartition};
 use crate::api::Node;
 use crate::cluster::view::is_internal;
 
-/// A partition as clients see it: leaders that are not alive do not show.
+/// A partition as clients see it. A leader that is not alive is hidden.
 pub(crate) struct PartitionFacts {
     pub(crate) error: ErrorCode,
     pub(crate) leader_id: i32,
@@ -19,8 +19,8 @@ pub(crate) struct PartitionFacts {
     pub(crate) offline_replicas: Vec<i32>,
 }
 
-/// What is told about a partition. Without a leader it has an error of its own, and the topic has none.
-/// One whose log is damaged (`is_damaged`) has none, as one in a log directory that is offline.
+/// A partition without a leader gets `LEADER_NOT_AVAILABLE`; its topic gets no error. A damaged partition has no
+/// leader, like one in an offline log directory in Kafka.
 pub(crate) fn partition_facts(image: &Image, partition: &Partition, is_damaged: bool) -> PartitionFacts {
     let is_led = !is_damaged && partition.has_leader() && image.is_alive(partition.leader);
     let offline = partition.replicas.iter().copied().filter(|id| is_damaged || !image.is_alive(*id));
@@ -33,12 +33,12 @@ pub(crate) fn partition_facts(image: &Image, partition: &Partition, is_damaged: 
     }
 }
 
-/// Ids as numbers.
+/// Broker ids in their wire form.
 pub(crate) fn numbers(brokers: &[BrokerId]) -> Vec<i32> {
     brokers.iter().map(|broker| broker.0).collect()
 }
 
-/// A topic in an answer to Metadata.
+/// A topic's row in a Metadata response.
 pub(super) fn topic_row(node: &Node, image: &Image, topic: &Arc<Topic>, operations: i32) -> Topics {
     let damaged = node.replicas.damaged();
     let is_damaged = |partition| damaged.contains(&TopicPartition { topic: topic.name.clone(), partition });
