@@ -54,7 +54,7 @@ KNOWN = {
     'txnindex': 'a first_offset in an entry of a .txnindex, which has no checksum',
     'cut': 'after a kill a batch looks torn, by zeros in its records or at its end, and is cut with a warning',
 }
-CUT, REBUILT = 'the torn end of a log was cut off', 'were made anew'
+CUT, REBUILT = 'truncated the torn tail of a log', 'rebuilt files'
 DAMAGED, GONE = 'a log is damaged', 'partitions are gone:'
 
 

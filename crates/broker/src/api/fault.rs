@@ -26,7 +26,9 @@ impl Fault {
     /// Like [`Self::of`], but omits the message if it is the code's default.
     ///
     /// Source: Kafka ApiError.fromThrowable.
-    pub(crate) fn unless_plain(refusal: &(impl fencepost_coordinator::Refusal + std::fmt::Display)) -> Self {
+    pub(crate) fn without_default_message(
+        refusal: &(impl fencepost_coordinator::Refusal + std::fmt::Display),
+    ) -> Self {
         let fault = Self::of(refusal);
         let message = fault.message.filter(|message| message != fault.code.sentence());
         Self { message, ..fault }
@@ -39,22 +41,22 @@ impl Fault {
 }
 
 /// The most bytes of error messages in one response. Further errors carry only their code.
-const SENTENCE_BYTES_MAX: usize = 1024 * 1024;
+const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 
 /// The room left for error messages in one response. Without a limit, a long name could be echoed for each of many
 /// partitions.
-pub(crate) struct Sentences {
+pub(crate) struct MessageBudget {
     bytes_left: usize,
 }
 
-impl Sentences {
+impl MessageBudget {
     /// The full budget of one response.
     pub(crate) fn new() -> Self {
-        Self { bytes_left: SENTENCE_BYTES_MAX }
+        Self { bytes_left: MESSAGE_BYTES_MAX }
     }
 
     /// Charges the fault's message to the budget, or drops the message if it does not fit.
-    pub(crate) fn tell(&mut self, fault: Fault) -> Fault {
+    pub(crate) fn charge(&mut self, fault: Fault) -> Fault {
         let bytes = fault.message.as_ref().map_or(0, String::len);
         match self.bytes_left.checked_sub(bytes) {
             Some(left) => {
@@ -82,15 +84,15 @@ pub(crate) fn code_and_message(result: Result<(), Fault>) -> (i16, Option<String
 
 /// How long a request may wait for its turn at the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Patience {
+pub(crate) struct ControllerTimeout {
     /// The timeout in the request.
     pub(crate) timeout_ms: i32,
     /// Whether the request has any work for the controller. A malformed or empty request cannot time out.
     pub(crate) is_needed: bool,
 }
 
-impl Patience {
-    fn is_over(self) -> bool {
+impl ControllerTimeout {
+    fn has_expired(self) -> bool {
         self.is_needed && self.timeout_ms <= 0
     }
 }
@@ -102,18 +104,18 @@ impl Patience {
 pub(crate) fn call_controller_within<A: Ask<ControllerHost>>(
     node: &Node,
     cx: &mut Cx,
-    patience: Patience,
+    timeout: ControllerTimeout,
     ask: A,
     then: impl FnOnce(&mut Cx, Result<A::Reply, Fault>) + Send + 'static,
 ) {
-    if patience.is_over() {
+    if timeout.has_expired() {
         return then(cx, Err(ErrorCode::RequestTimedOut.into()));
     }
     call_controller(node, cx, ask, then);
 }
 
 /// Whether any key occurs exactly once. Duplicate keys are rejected, so they are no work for the controller.
-pub(crate) fn has_single<K: Ord>(keys: impl Iterator<Item = K>) -> bool {
+pub(crate) fn has_unique<K: Ord>(keys: impl Iterator<Item = K>) -> bool {
     let mut times: BTreeMap<K, usize> = BTreeMap::new();
     keys.for_each(|key| *times.entry(key).or_default() += 1);
     times.into_values().any(|times| times == 1)

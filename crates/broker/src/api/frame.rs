@@ -35,11 +35,11 @@ impl Frame {
             Piece::Held(bytes) => Chunk::Held(bytes),
             Piece::Elsewhere(bytes) => {
                 let part = parts.next().filter(|part| part.bytes() == bytes);
-                Chunk::File(part.expect("a response names the parts that it leaves out"))
+                Chunk::File(part.expect("each omitted piece has a file part of its size"))
             }
         };
         let chunks = pieces.into_iter().map(chunk).collect();
-        assert!(parts.next().is_none(), "a response leaves out the parts that it has");
+        assert!(parts.next().is_none(), "more file parts than omitted pieces");
         Self(chunks)
     }
 

@@ -3,13 +3,13 @@
 
 mod cluster;
 pub(crate) mod dispatch;
+mod duplicates;
 pub(crate) mod exchange;
 mod fault;
 pub(crate) mod fetch;
 pub(crate) mod frame;
 mod groups;
 mod produce;
-mod repeats;
 mod rights;
 mod row;
 mod security;

@@ -23,7 +23,11 @@ impl ServedVersions {
         let with_unstable = config.unstable_api_versions_enable;
         let mut served = Self { table, with_unstable, versions_max: BTreeMap::new() };
         for limit in config.api_versions_max.iter().filter(|limit| !limit.trim().is_empty()) {
-            let wrong = || format!("fencepost.api.versions.max: {limit} is no API with a version of it");
+            let wrong = || {
+                format!(
+                    "fencepost.api.versions.max: {limit} is not a served API and version, such as OffsetCommit:9"
+                )
+            };
             let (name, version) = limit.split_once(':').ok_or_else(wrong)?;
             let version: i16 = version.trim().parse().map_err(|_| wrong())?;
             let named = served.advertised().map(|(key, _)| key).find(|key| key.name() == name.trim());

@@ -60,14 +60,14 @@ pub(super) fn many_partitions(node: &Node, body: &RequestBody) -> bool {
     // In version 0 an empty list means all topics. To be safe, it counts as heavy in every version.
     let Some(topics) = request.topics.as_ref().filter(|topics| !topics.is_empty()) else { return true };
     let image = node.cluster.image();
-    let mut told = 0;
+    let mut listed = 0;
     topics.iter().any(|topic| {
         let known = match &topic.name {
             Some(name) => image.topic_by_name(name),
             None => image.topic(topic.topic_id),
         };
-        told += known.map_or(0, |topic| topic.partitions.len());
-        told > PARTITIONS_LIGHT_MAX
+        listed += known.map_or(0, |topic| topic.partitions.len());
+        listed > PARTITIONS_LIGHT_MAX
     })
 }
 

@@ -122,10 +122,7 @@ impl Publisher {
         }
         let count = image.client_quotas().len();
         if delta.client_quotas && count > 0 {
-            tracing::warn!(
-                count,
-                "client quotas are kept and described, and not enforced: nobody is throttled"
-            );
+            tracing::warn!(count, "client quotas are stored but not enforced: no client is throttled");
         }
         Change { image, local: delta.local_changes(self.view.node_id), delta, is_first: false }
     }

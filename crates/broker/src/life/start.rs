@@ -26,7 +26,7 @@ use crate::cluster::appliers::{Applier, Publisher};
 use crate::cluster::controller::ControllerClient;
 use crate::cluster::controller::asks::{Bootstrap, CreateTopics, UnfenceBroker};
 use crate::cluster::listeners::Listeners;
-use crate::cluster::metadata_log::{Judged, METADATA_TOPIC, MetadataLog};
+use crate::cluster::metadata_log::{CheckedLog, METADATA_TOPIC, MetadataLog};
 use crate::cluster::replicas::ReplicaApplier;
 use crate::cluster::view::ClusterView;
 use crate::groups::GroupHost;
@@ -55,19 +55,19 @@ impl Broker {
         let config = BrokerConfig::from_static(&settings.statics);
         let versions = ServedVersions::new(dispatch::row, &config).map_err(StartError::Setting)?;
         let log_dir = LogDir::look(disk, if_unformatted)?;
-        let judged = Judged::of(&log_dir, &settings)?;
-        check_dynamic_broker_configs(judged.image().configs(), settings.node_id)
+        let checked = CheckedLog::of(&log_dir, &settings)?;
+        check_dynamic_broker_configs(checked.image().configs(), settings.node_id)
             .map_err(|error| StartError::Setting(error.to_string()))?;
         for file in log_dir.unreadable_files() {
             tracing::warn!(file, "a checkpoint cannot be read and counts as missing: {}", lost_with(file));
         }
         log_dir.take_over()?;
 
-        let (is_suspect, budget) = (judged.is_suspect(), producer_budget(&config));
+        let (is_suspect, budget) = (checked.is_suspect(), producer_budget(&config));
         let cluster = ClusterView::new(&settings, config, &log_dir, listeners.into());
         let replicas = Replicas::new(log_dir, budget);
         let publisher = Publisher::new(Arc::clone(&cluster), Arc::clone(&replicas));
-        let metadata_log = MetadataLog::open(&cluster, &replicas, &publisher, judged, clock())?;
+        let metadata_log = MetadataLog::open(&cluster, &replicas, &publisher, checked, clock())?;
         let broker = Self {
             kernel: Kernel::new(edge),
             cleaner: cleaner(Arc::clone(&cluster), Arc::clone(&replicas)),
@@ -175,10 +175,10 @@ impl Broker {
                 continue;
             }
             if !is_ours && is_suspect {
-                tracing::warn!(partition = %name, "the metadata do not know this directory, and may have lost its topic: it stays");
+                tracing::warn!(partition = %name, "kept a directory of an unknown partition, because the metadata may have lost records");
             } else if !is_ours {
                 let aside = log_dir.set_aside(name, self.kernel.edge.random())?;
-                tracing::warn!(partition = %name, directory = aside, "a stray directory was put aside");
+                tracing::warn!(partition = %name, directory = aside, "a stray directory was renamed");
             }
         }
         Ok(())
@@ -238,7 +238,7 @@ fn has_data(log_dir: &LogDir, directory: &str) -> Result<bool, StorageError> {
 /// The consequence of an unreadable checkpoint file.
 fn lost_with(file: &str) -> &'static str {
     match file {
-        "log-start-offset-checkpoint" => "records that were deleted before it may be there again",
+        "log-start-offset-checkpoint" => "deleted records may reappear",
         _ => "recovery takes longer",
     }
 }

@@ -31,7 +31,10 @@ impl Broker {
         let damaged = replicas.damaged();
         if !damaged.is_empty() {
             // The next startup must check these logs again.
-            tracing::warn!(partitions = damaged.len(), "no mark of a clean stop is left: logs are damaged");
+            tracing::warn!(
+                partitions = damaged.len(),
+                "the clean-shutdown file is not written, because logs are damaged"
+            );
             return Ok(());
         }
         Ok(replicas.log_dir.mark_clean(self.epoch().0)?)

@@ -63,8 +63,9 @@ impl ProducerIds {
     fn allocate(self: &Arc<Self>, cx: &mut Cx) {
         let ids = Arc::clone(self);
         self.controller.call(cx, AllocateProducerIds, move |cx, block| {
-            let block =
-                block.inspect_err(|error| tracing::warn!(code = %error.code(), "no block of producer ids"));
+            let block = block.inspect_err(
+                |error| tracing::warn!(code = %error.code(), "could not allocate a block of producer ids"),
+            );
             ids.serve(cx, block.unwrap_or(0..0));
         });
     }

@@ -199,7 +199,7 @@ fn what_was_cut_is_said() {
     assert_eq!(said(&content), Vec::<String>::new());
     let cut = |position: usize, bytes: usize, batches: u64, end_offset: i64, previous: i64| {
         vec![format!(
-            "WARN message=the torn end of a log was cut off: it was not known to be durable partition=t-0 file={LOG:?} \
+            "WARN message=truncated the torn tail of a log, which was not known to be durable partition=t-0 file={LOG:?} \
              position={position} bytes={bytes} batches={batches} end_offset={end_offset} previous_end_offset={previous}"
         )]
     };
@@ -214,15 +214,15 @@ fn what_was_cut_is_said() {
         "ERROR",
         LOG,
         &format!("byte {batch_bytes}"),
-        "put back the damaged file",
-        "cut the file at that byte",
+        "restore the damaged file",
+        "truncate the file at that byte",
     ] {
         assert!(line.contains(word), "{line:?} does not contain {word:?}");
     }
     world.disk.restore(&whole);
     world.disk.put("log-start-offset-checkpoint", b"0\n1\nt 0");
     let lines = lines_of_start(&world, "log-start-offset-checkpoint");
-    assert!(lines[0].starts_with("WARN") && lines[0].contains("records that were deleted"), "{lines:?}");
+    assert!(lines[0].starts_with("WARN") && lines[0].contains("deleted records may reappear"), "{lines:?}");
 }
 
 /// `bootstrap.checkpoint` matters only for the first startup. Later its content is ignored.

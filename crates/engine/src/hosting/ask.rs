@@ -118,6 +118,6 @@ impl<S: Shard> Submission<S> {
 
 fn wrong_kind(ask: &str) -> ErrorCode {
     debug_assert!(false, "{ask} got a reply of another kind");
-    tracing::error!(ask, "a shard gave a reply of another kind");
+    tracing::error!(ask, "a shard returned a reply of the wrong kind");
     ErrorCode::UnknownServerError
 }

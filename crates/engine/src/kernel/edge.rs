@@ -29,7 +29,7 @@ pub trait Edge: Send + Sync {
     fn random(&self) -> u128;
 
     /// The broker cannot continue: stops the process with an error message for the operator.
-    fn stop(&self, sentence: &str);
+    fn stop(&self, message: &str);
 }
 
 /// Identifies a connection within this process. A later connection has a higher id.

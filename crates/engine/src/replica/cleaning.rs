@@ -181,7 +181,7 @@ impl Cleaner {
     }
 
     fn mark_uncleanable(&self, replica: &Replica, error: &StorageError) {
-        tracing::warn!(partition = %replica.name, %error, "a log cannot be compacted, and is left as it is");
+        tracing::warn!(partition = %replica.name, %error, "a log cannot be compacted and is skipped until the next restart");
         self.uncleanable.lock().insert((replica.name.clone(), replica.topic_id));
     }
 }

@@ -30,7 +30,7 @@ pub enum Available {
     /// This many bytes.
     Bytes(u64),
     /// A reason to respond at once, regardless of the byte count.
-    AnswerNow,
+    RespondNow,
 }
 
 /// The position and limits of a fetch in one partition.
@@ -59,13 +59,13 @@ impl FetchPoint {
     pub fn available(&mut self, log: &mut Log) -> Available {
         let end = if self.read_committed { log.last_stable_offset() } else { log.high_watermark() };
         if self.offset < log.log_start_offset() || self.offset > log.log_end_offset() {
-            return Available::AnswerNow;
+            return Available::RespondNow;
         }
         if self.is_any_enough {
             return Available::Bytes(u64::from(self.offset < end));
         }
         // The response will report the read error.
-        self.bytes_before_end(log, end).unwrap_or(Available::AnswerNow)
+        self.bytes_before_end(log, end).unwrap_or(Available::RespondNow)
     }
 
     fn bytes_before_end(&mut self, log: &mut Log, end: Offset) -> Result<Available, ReadError> {
@@ -79,7 +79,7 @@ impl FetchPoint {
         let end =
             if self.read_committed { log.last_stable_position()? } else { log.high_watermark_position()? };
         if start.segment_base != end.segment_base {
-            return Ok(Available::AnswerNow);
+            return Ok(Available::RespondNow);
         }
         Ok(Available::Bytes(end.position.saturating_sub(start.position).min(self.bytes_max)))
     }
@@ -107,7 +107,7 @@ impl FetchWatch {
     /// the size of the log.
     fn is_enough(&mut self, log: &mut Log) -> bool {
         match self.point.available(log) {
-            Available::AnswerNow => true,
+            Available::RespondNow => true,
             Available::Bytes(bytes) => {
                 let more = bytes.saturating_sub(self.counted);
                 self.counted += more;
@@ -158,11 +158,11 @@ impl Replica {
     /// leader.
     pub fn add_fetch(&self, mut watch: FetchWatch) -> bool {
         let mut state = self.state.lock();
-        let answer_now = state.role.tenure().is_err() || watch.is_enough(&mut state.log);
-        if !answer_now {
+        let respond_now = state.role.tenure().is_err() || watch.is_enough(&mut state.log);
+        if !respond_now {
             state.fetches.add(watch);
         }
-        answer_now
+        respond_now
     }
 
     /// Wakes every parked fetch, whether or not it has enough.

@@ -15,9 +15,9 @@ use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
 
 /// What an operator can do about a damaged log.
-const REMEDY: &str = "the partition is offline and its files stay as they are; put back the damaged file from a copy, or delete \
-    the topic; to keep what is before the damage stop the broker, cut the file at that byte, delete the segments behind it, and take \
-    the partition out of the checkpoints of recovery points and of replication";
+const REMEDY: &str = "the partition is offline and its files are unchanged; restore the damaged file from a backup, or delete \
+    the topic; to keep the records before the damage, stop the broker, truncate the file at that byte, delete later segments, and remove \
+    the partition from recovery-point-offset-checkpoint and replication-offset-checkpoint";
 
 /// A replica to open.
 #[derive(Clone, Debug)]
@@ -107,7 +107,7 @@ impl Replicas {
         let had_data = new.predates_start && self.log_dir.remembers_data(name);
         let damage = match open() {
             Ok(log) if had_data && !log.has_directory() => {
-                let problem = "the directory is missing, and there were records in it".to_owned();
+                let problem = "the directory is missing, although it had records".to_owned();
                 StorageError::Corrupt { path: name.to_string(), problem }
             }
             Ok(log) => {
@@ -117,7 +117,7 @@ impl Replicas {
             // The directory belongs to an earlier topic of the same name.
             Err(StorageError::TopicId { .. }) if !had_data => {
                 let aside = self.log_dir.set_aside(name, cx.random())?;
-                tracing::warn!(partition = %name, directory = aside, "a stray directory was put aside");
+                tracing::warn!(partition = %name, directory = aside, "a stray directory was renamed");
                 return open();
             }
             Err(error @ (StorageError::Corrupt { .. } | StorageError::TopicId { .. })) => error,
@@ -149,18 +149,18 @@ fn report(log: &Log) {
         tracing::warn!(
             %partition, file = cut.path, position = cut.position, bytes = cut.bytes, batches = cut.batches,
             end_offset = %cut.end_offset, previous_end_offset = %cut.previous_end_offset,
-            "the torn end of a log was cut off: it was not known to be durable"
+            "truncated the torn tail of a log, which was not known to be durable"
         );
     }
     for (from, to) in &report.gaps {
-        tracing::warn!(%partition, %from, %to, "offsets are missing in a log: a segment has gone, or its end");
+        tracing::warn!(%partition, %from, %to, "offsets are missing in a log: a segment was lost or truncated");
     }
     if let Some(offset) = report.checkpoint_beyond_end {
         let end_offset = log.log_end_offset();
-        tracing::warn!(%partition, %offset, %end_offset, "a checkpoint has an offset beyond the end of the log, which is whole: it is not believed");
+        tracing::warn!(%partition, %offset, %end_offset, "ignored a checkpointed offset beyond the end of an intact log");
     }
     if !report.rebuilt.is_empty() {
         let files = report.rebuilt.join(", ");
-        tracing::warn!(%partition, files, "files did not fit the log and were made anew");
+        tracing::warn!(%partition, files, "rebuilt files that did not match the log");
     }
 }

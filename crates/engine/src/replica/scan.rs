@@ -34,7 +34,7 @@ impl Replica {
                 // A duplicate of the previous batch is harmless, and recovery keeps it.
                 let is_repeated = previous == Some((base, last));
                 if (last < at && !is_repeated) || last >= end || base > last {
-                    tracing::error!(partition = %self.name, offset = %base, %end, "a batch is where it cannot be");
+                    tracing::error!(partition = %self.name, offset = %base, %end, "a batch has offsets that are out of order or out of range");
                     return Err(ErrorCode::CorruptMessage);
                 }
                 visit(&batch)?;

@@ -86,7 +86,7 @@ impl Replicas {
     /// takes the log directory offline.
     pub fn chore_failed(&self, cx: &mut Cx, error: &StorageError) {
         match error.shortage() {
-            Some(shortage) => tracing::warn!(%error, "put off: {shortage}"),
+            Some(shortage) => tracing::warn!(%error, "a background task is postponed: {shortage}"),
             None => self.fail(cx, error),
         }
     }

@@ -6,8 +6,8 @@ use fencepost_protocol::messages::{FindCoordinatorRequest, FindCoordinatorRespon
 use fencepost_types::{BrokerId, ErrorCode};
 
 use crate::api::Node;
+use crate::api::duplicates::limit_duplicates;
 use crate::api::exchange::Exchange;
-use crate::api::repeats::without_repeats;
 
 const KEY_TYPE_GROUP: i8 = 0;
 const KEY_TYPE_TRANSACTION: i8 = 1;
@@ -27,7 +27,7 @@ pub(crate) fn find_coordinator(
     let key_type =
         if version < FindCoordinatorRequest::KEY_TYPE_FROM { KEY_TYPE_GROUP } else { request.key_type };
     if version >= FindCoordinatorRequest::COORDINATOR_KEYS_FROM {
-        without_repeats(&mut request.coordinator_keys);
+        limit_duplicates(&mut request.coordinator_keys);
         let keys = request.coordinator_keys.into_iter();
         let coordinators = keys.map(|key| find(node, &exchange, key_type, key)).collect();
         return exchange.respond(FindCoordinatorResponse { coordinators, ..Default::default() });
@@ -63,7 +63,7 @@ fn find(node: &Node, exchange: &Exchange, key_type: i8, key: String) -> Coordina
         },
         Err(code) => {
             // From version 4 on, Kafka sends no error message for share group keys.
-            let is_told = key_type != KEY_TYPE_SHARE
+            let has_message = key_type != KEY_TYPE_SHARE
                 || exchange.version() < FindCoordinatorRequest::COORDINATOR_KEYS_FROM;
             Coordinators {
                 key,
@@ -71,7 +71,7 @@ fn find(node: &Node, exchange: &Exchange, key_type: i8, key: String) -> Coordina
                 host: String::new(),
                 port: -1,
                 error_code: code.code(),
-                error_message: Some(if is_told { code.sentence().to_owned() } else { String::new() }),
+                error_message: Some(if has_message { code.sentence().to_owned() } else { String::new() }),
             }
         }
     }

@@ -36,7 +36,7 @@ pub(crate) fn describe_log_dirs(
         Ok(None) | Err(_) => (BYTES_UNKNOWN, BYTES_UNKNOWN),
     };
     if let Err(error) = space {
-        tracing::warn!(%error, "the space of the log directory cannot be told");
+        tracing::warn!(%error, "the free space of the log directory cannot be determined");
     }
     let result = Results {
         error_code: 0,

@@ -158,8 +158,8 @@ pub(crate) fn update_features(node: &Node, cx: &mut Cx, exchange: Exchange, requ
     let update = UpdateFeatures { updates: updates.collect(), validate_only: request.validate_only };
     call_controller(node, cx, update, move |_, reply| {
         let result = reply.and_then(|updated| updated.map_err(|refusal| Fault::of(&refusal)));
-        let is_told = version <= RESULTS_UNTIL && result.is_ok();
-        let results = names.into_iter().filter(|_| is_told);
+        let has_results = version <= RESULTS_UNTIL && result.is_ok();
+        let results = names.into_iter().filter(|_| has_results);
         let (error_code, error_message) = code_and_message(result);
         exchange.respond(UpdateFeaturesResponse {
             error_code,

@@ -58,14 +58,14 @@ pub(crate) fn list_offsets(node: &Node, _: &mut Cx, exchange: Exchange, request:
             *counts.entry((&topic.name, partition.partition_index)).or_default() += 1;
         }
     }
-    let mut answered = std::collections::BTreeSet::new();
+    let mut reported = std::collections::BTreeSet::new();
     let mut topics = Vec::new();
     for topic in &request.topics {
         let mut rows = Vec::new();
         for requested in &topic.partitions {
             let key = (topic.name.as_str(), requested.partition_index);
             if counts.get(&key).is_some_and(|count| *count > 1) {
-                if answered.insert(key) {
+                if reported.insert(key) {
                     rows.push(refused(requested.partition_index, ErrorCode::InvalidRequest));
                 }
                 continue;

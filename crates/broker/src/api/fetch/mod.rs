@@ -229,13 +229,13 @@ impl Parked {
                     Ok(replica) => replica,
                     Err(code) => return *code == ErrorCode::InconsistentTopicId,
                 };
-                let counted = replica.as_leader(|state| match read::look(state, &wanted.params) {
+                let counted = replica.as_leader(|state| match read::check_params(state, &wanted.params) {
                     Ok(_) => self.point(wanted).available(&mut state.log),
-                    Err(_) => Available::AnswerNow,
+                    Err(_) => Available::RespondNow,
                 });
                 match counted {
                     Ok(Available::Bytes(bytes)) => available += bytes,
-                    Ok(Available::AnswerNow) | Err(_) => return true,
+                    Ok(Available::RespondNow) | Err(_) => return true,
                 }
                 available >= self.reading.bytes_min
             })

@@ -99,7 +99,7 @@ impl Limits {
 }
 
 /// Checks the request's epochs before any read. Returns the log's offsets, or the outcome if a check fails.
-pub(crate) fn look(state: &ReplicaState, params: &FetchParams) -> Result<Watermarks, Outcome> {
+pub(crate) fn check_params(state: &ReplicaState, params: &FetchParams) -> Result<Watermarks, Outcome> {
     let refused = |code| Outcome::Refused { code, leader_epoch: state.leader_epoch, by_log: true };
     check_epoch(state, params.current_leader_epoch).map_err(refused)?;
     let log = &state.log;
@@ -128,7 +128,7 @@ fn read_one(
     limits: Limits,
     at_least_one: bool,
 ) -> Outcome {
-    let at = match look(state, params) {
+    let at = match check_params(state, params) {
         Ok(at) => at,
         Err(outcome) => return outcome,
     };

@@ -12,7 +12,7 @@ use fencepost_types::{BrokerId, ErrorCode, TopicPartition};
 
 use super::CURRENT_LEADER_FROM;
 use super::read::{Outcome, Part, Watermarks};
-use super::session::{FetchKey, Plan, Told};
+use super::session::{FetchKey, PartitionStatus, Plan};
 use crate::api::exchange::Exchange;
 use crate::cluster::view::{BrokerAddress, ClusterView};
 
@@ -22,11 +22,11 @@ pub(crate) fn respond(cluster: &ClusterView, exchange: Exchange, plan: Plan, par
     let mut response = FetchResponse::default();
     let (mut leaders, mut files) = (BTreeSet::new(), Vec::new());
     for part in parts {
-        let (key, row, file, told) = row(cluster, version, part);
+        let (key, row, file, status) = row(cluster, version, part);
         if let Plan::Session { session, is_full, id } = &plan {
             response.session_id = *id;
             let mut session = session.lock();
-            let must = session.must_tell(&key, told, *is_full);
+            let must = session.must_include(&key, status, *is_full);
             if !(must || *is_full) {
                 continue;
             }
@@ -57,10 +57,14 @@ fn push(responses: &mut Vec<Responses>, key: FetchKey, row: Partitions) {
     }
 }
 
-fn row(cluster: &ClusterView, version: i16, part: Part) -> (FetchKey, Partitions, Option<FilePart>, Told) {
+fn row(
+    cluster: &ClusterView,
+    version: i16,
+    part: Part,
+) -> (FetchKey, Partitions, Option<FilePart>, PartitionStatus) {
     let partition_index = part.key.partition.0;
     let (has_records, mut file) = (part.bytes() > 0, None);
-    let (row, told) = match part.outcome {
+    let (row, status) = match part.outcome {
         Outcome::Read(read) => {
             let aborted = read.aborted.map(|aborted| {
                 let aborted = aborted.into_iter();
@@ -78,7 +82,7 @@ fn row(cluster: &ClusterView, version: i16, part: Part) -> (FetchKey, Partitions
                 records: Some(records),
                 ..at(partition_index, read.at)
             };
-            (row, Told { has_records, has_error: false, must_show: false, ..told(read.at) })
+            (row, PartitionStatus { has_records, has_error: false, must_show: false, ..status(read.at) })
         }
         Outcome::Diverging { epoch, end_offset, at: watermarks } => {
             let row = Partitions {
@@ -87,7 +91,7 @@ fn row(cluster: &ClusterView, version: i16, part: Part) -> (FetchKey, Partitions
                 records: Some(Pieces::EMPTY),
                 ..at(partition_index, watermarks)
             };
-            (row, Told { must_show: true, ..told(watermarks) })
+            (row, PartitionStatus { must_show: true, ..status(watermarks) })
         }
         Outcome::Refused { code, leader_epoch, by_log } => {
             let none = Watermarks {
@@ -108,10 +112,10 @@ fn row(cluster: &ClusterView, version: i16, part: Part) -> (FetchKey, Partitions
                 records: Some(Pieces::EMPTY),
                 ..at(partition_index, none)
             };
-            (row, Told { has_error: true, ..told(none) })
+            (row, PartitionStatus { has_error: true, ..status(none) })
         }
     };
-    (part.key, row, file, told)
+    (part.key, row, file, status)
 }
 
 /// The records field of a response, and the file range to send in its place, if there is one.
@@ -134,8 +138,8 @@ fn at(partition_index: i32, at: Watermarks) -> Partitions {
     }
 }
 
-fn told(at: Watermarks) -> Told {
-    Told {
+fn status(at: Watermarks) -> PartitionStatus {
+    PartitionStatus {
         high_watermark: at.high_watermark,
         log_start_offset: at.log_start_offset,
         has_records: false,

@@ -61,7 +61,7 @@ pub(crate) struct Session {
     /// The last known name of each topic that the client names by id.
     names: BTreeMap<Uuid, TopicName>,
     /// The partition count that all sessions share.
-    remembered: Arc<Remembered>,
+    budget: Arc<PartitionBudget>,
 }
 
 struct Cached {
@@ -76,25 +76,25 @@ pub(crate) struct FetchSessions {
     /// The maximum number of sessions.
     slots: usize,
     state: Lock<Sessions>,
-    remembered: Arc<Remembered>,
+    budget: Arc<PartitionBudget>,
 }
 
 /// How many partitions all sessions hold.
-struct Remembered {
+struct PartitionBudget {
     count: AtomicUsize,
     max: usize,
 }
 
-impl Remembered {
+impl PartitionBudget {
     fn take(&self) -> Result<(), Full> {
         if self.count.fetch_add(1, Ordering::Relaxed) < self.max {
             return Ok(());
         }
-        self.give_back(1);
+        self.release(1);
         Err(Full)
     }
 
-    fn give_back(&self, count: usize) {
+    fn release(&self, count: usize) {
         self.count.fetch_sub(count, Ordering::Relaxed);
     }
 }
@@ -114,12 +114,12 @@ impl FetchSessions {
     /// An empty cache with `max.incremental.fetch.session.cache.slots` slots.
     pub(crate) fn new(config: &BrokerConfig) -> Self {
         let slots = config.max_incremental_fetch_session_cache_slots.max(0) as usize;
-        Self::remembering(slots, PARTITIONS_MAX)
+        Self::with_limits(slots, PARTITIONS_MAX)
     }
 
-    fn remembering(slots: usize, max: usize) -> Self {
-        let remembered = Arc::new(Remembered { count: AtomicUsize::new(0), max });
-        Self { slots, state: Lock::new(Sessions::default()), remembered }
+    fn with_limits(slots: usize, max: usize) -> Self {
+        let budget = Arc::new(PartitionBudget { count: AtomicUsize::new(0), max });
+        Self { slots, state: Lock::new(Sessions::default()), budget }
     }
 
     /// Finds or creates the session of a request, and applies the request's changes to it.
@@ -194,7 +194,7 @@ impl FetchSessions {
             turns: BTreeMap::new(),
             partitions: BTreeMap::new(),
             names: BTreeMap::new(),
-            remembered: Arc::clone(&self.remembered),
+            budget: Arc::clone(&self.budget),
         };
         if session.update(wanted, &[]).is_err() {
             return Plan::Sessionless;
@@ -238,7 +238,7 @@ struct Full;
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.remembered.give_back(self.partitions.len());
+        self.budget.release(self.partitions.len());
     }
 }
 
@@ -249,7 +249,7 @@ impl Session {
                 cached.params = *params;
                 continue;
             }
-            self.remembered.take()?;
+            self.budget.take()?;
             let turn = self.take_turn(key);
             let (high_watermark, log_start_offset) = (Offset::NONE, Offset::NONE);
             let cached = Cached { turn, params: *params, high_watermark, log_start_offset };
@@ -259,7 +259,7 @@ impl Session {
         for key in forgotten {
             if let Some(cached) = self.partitions.remove(key) {
                 self.turns.remove(&cached.turn);
-                self.remembered.give_back(1);
+                self.budget.release(1);
             }
         }
         Ok(())
@@ -287,16 +287,16 @@ impl Session {
 
     /// Caches the partition's status, and returns whether an incremental response must include it: it has records, a
     /// change or an error. A partition with records moves to the end of the reading order.
-    pub(crate) fn must_tell(&mut self, key: &FetchKey, told: Told, is_full: bool) -> bool {
+    pub(crate) fn must_include(&mut self, key: &FetchKey, status: PartitionStatus, is_full: bool) -> bool {
         let Some(cached) = self.partitions.get_mut(key) else { return false };
-        let changed = cached.high_watermark != told.high_watermark
-            || cached.log_start_offset != told.log_start_offset
-            || told.has_records
-            || told.must_show;
-        cached.high_watermark = if told.has_error { Offset::NONE } else { told.high_watermark };
-        cached.log_start_offset = told.log_start_offset;
+        let changed = cached.high_watermark != status.high_watermark
+            || cached.log_start_offset != status.log_start_offset
+            || status.has_records
+            || status.must_show;
+        cached.high_watermark = if status.has_error { Offset::NONE } else { status.high_watermark };
+        cached.log_start_offset = status.log_start_offset;
         // A full response leaves the order unchanged.
-        if told.has_records && !is_full {
+        if status.has_records && !is_full {
             let turn = cached.turn;
             self.turns.remove(&turn);
             let turn = self.take_turn(key);
@@ -304,13 +304,13 @@ impl Session {
                 cached.turn = turn;
             }
         }
-        changed || told.has_error
+        changed || status.has_error
     }
 }
 
 /// The part of a partition's result that decides whether an incremental response includes it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Told {
+pub(crate) struct PartitionStatus {
     pub(crate) high_watermark: Offset,
     pub(crate) log_start_offset: Offset,
     pub(crate) has_records: bool,
@@ -351,7 +351,7 @@ mod tests {
     /// Covers: manners/fetch-session-limit
     #[test]
     fn what_is_remembered_is_bounded() {
-        let sessions = FetchSessions::remembering(10, 100);
+        let sessions = FetchSessions::with_limits(10, 100);
         let many = wanted("t", 0..100);
         let (most, rest) = many.split_at(90);
         let first = create(&sessions, NOW, most).unwrap();
@@ -361,16 +361,16 @@ mod tests {
         let claim = SessionClaim { id: second, epoch: 1 };
         let lost = sessions.plan(NOW, 7, claim, false, &wanted("u", 10..11), &[]);
         assert!(matches!(lost, Err(ErrorCode::FetchSessionIdNotFound)));
-        assert_eq!(sessions.remembered.count.load(Ordering::Relaxed), most.len());
+        assert_eq!(sessions.budget.count.load(Ordering::Relaxed), most.len());
         // Forgotten partitions make room.
         let forgotten: Vec<_> = most.iter().map(|(key, _)| key.clone()).collect();
         let claim = SessionClaim { id: first, epoch: 1 };
         let kept = sessions.plan(NOW, 7, claim, false, rest, &forgotten);
         assert!(matches!(kept, Ok(Plan::Session { .. })));
         drop(kept);
-        assert_eq!(sessions.remembered.count.load(Ordering::Relaxed), rest.len());
+        assert_eq!(sessions.budget.count.load(Ordering::Relaxed), rest.len());
         sessions.remove(first);
-        assert_eq!(sessions.remembered.count.load(Ordering::Relaxed), 0);
+        assert_eq!(sessions.budget.count.load(Ordering::Relaxed), 0);
     }
 
     fn with_slots(slots: &str) -> FetchSessions {

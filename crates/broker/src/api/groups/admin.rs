@@ -15,8 +15,8 @@ use fencepost_protocol::messages::{
 use fencepost_types::ErrorCode;
 
 use crate::api::Node;
+use crate::api::duplicates::limit_duplicates;
 use crate::api::exchange::Exchange;
-use crate::api::repeats::without_repeats;
 use crate::api::rights::{OPERATIONS_OF_GROUP, OPERATIONS_UNKNOWN, if_requested};
 
 /// Describes each requested group through its shard, in request order.
@@ -26,7 +26,7 @@ pub(crate) fn describe_groups(
     exchange: Exchange,
     mut request: DescribeGroupsRequest,
 ) {
-    without_repeats(&mut request.groups);
+    limit_duplicates(&mut request.groups);
     let version = exchange.version();
     let operations = if_requested(request.include_authorized_operations, OPERATIONS_OF_GROUP);
     let gather = Gather::new(cx, request.groups.len(), move |_, groups: Vec<Groups>| {
@@ -85,8 +85,8 @@ pub(crate) fn list_groups(node: &Node, cx: &mut Cx, exchange: Exchange, request:
         group::ListGroups { states: names(request.states_filter), types: names(request.types_filter) };
     let cells = node.groups.all();
     type Rows = Result<Vec<group::ListedGroup>, ErrorCode>;
-    let gather = Gather::new(cx, cells.len(), move |_, answers: Vec<Rows>| {
-        let response = match answers.into_iter().collect::<Result<Vec<_>, _>>() {
+    let gather = Gather::new(cx, cells.len(), move |_, replies: Vec<Rows>| {
+        let response = match replies.into_iter().collect::<Result<Vec<_>, _>>() {
             Err(code) => ListGroupsResponse { error_code: code.code(), ..Default::default() },
             Ok(rows) => ListGroupsResponse {
                 groups: rows.into_iter().flatten().map(listed).collect(),

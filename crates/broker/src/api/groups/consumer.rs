@@ -16,8 +16,8 @@ use fencepost_types::{ErrorCode, PartitionIndex, Uuid};
 
 use super::client_of;
 use crate::api::Node;
+use crate::api::duplicates::limit_duplicates;
 use crate::api::exchange::Exchange;
-use crate::api::repeats::without_repeats;
 use crate::api::rights::{OPERATIONS_OF_GROUP, OPERATIONS_UNKNOWN, if_requested};
 
 /// The least level of `group.version` at which there are consumer groups (KIP-848).
@@ -113,7 +113,7 @@ pub(crate) fn describe(
     exchange: Exchange,
     mut request: ConsumerGroupDescribeRequest,
 ) {
-    without_repeats(&mut request.group_ids);
+    limit_duplicates(&mut request.group_ids);
     if !is_enabled(node) {
         let refused = |id| failed_row(id, ErrorCode::UnsupportedVersion);
         let groups = request.group_ids.into_iter().map(refused).collect();

@@ -11,8 +11,8 @@ use fencepost_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use fencepost_types::{ErrorCode, PartitionIndex, Uuid};
 
 use crate::api::Node;
+use crate::api::duplicates::Duplicates;
 use crate::api::exchange::Exchange;
-use crate::api::repeats::Repeats;
 use crate::cluster::view::ClusterView;
 
 /// Reads committed offsets.
@@ -21,9 +21,9 @@ pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request
     let require_stable = request.require_stable;
     let mut groups =
         if version >= OffsetFetchRequest::GROUPS_FROM { request.groups } else { vec![single(request)] };
-    let mut repeats = Repeats::new();
-    groups.retain(|group| repeats.allow(group.group_id.clone()));
-    groups.iter_mut().for_each(name_partitions_once);
+    let mut duplicates = Duplicates::new();
+    groups.retain(|group| duplicates.allow(group.group_id.clone()));
+    groups.iter_mut().for_each(limit_duplicate_partitions);
     let count = groups.len();
     let gather = Gather::new(cx, count, move |_, groups: Vec<Groups>| {
         exchange.respond(response(version, groups));
@@ -54,11 +54,11 @@ fn single(request: OffsetFetchRequest) -> requested::Groups {
 }
 
 /// Removes duplicate partitions over the limit, because each row can carry large offset metadata.
-fn name_partitions_once(wanted: &mut requested::Groups) {
-    let mut repeats = Repeats::new();
+fn limit_duplicate_partitions(wanted: &mut requested::Groups) {
+    let mut duplicates = Duplicates::new();
     for requested::GroupsTopics { topic_id, name, partition_indexes } in wanted.topics.iter_mut().flatten() {
         let (topic_id, name) = (*topic_id, name.as_str());
-        partition_indexes.retain(|index| repeats.allow((name, topic_id, *index)));
+        partition_indexes.retain(|index| duplicates.allow((name, topic_id, *index)));
     }
 }
 

@@ -80,8 +80,8 @@ impl Places {
         let requested =
             self.places.iter_mut().flat_map(|place| &mut place.codes).filter(|(_, code)| code.is_none());
         match result {
-            Ok(answered) => {
-                let codes = answered.into_iter().flat_map(|topic| topic.partitions);
+            Ok(results) => {
+                let codes = results.into_iter().flat_map(|topic| topic.partitions);
                 requested.zip(codes).for_each(|((_, place), (_, code))| {
                     *place = if code == ErrorCode::UnknownTopicId { unknown_topic } else { code };
                 });

@@ -96,10 +96,10 @@ pub(crate) fn offset_delete(node: &Node, cx: &mut Cx, exchange: Exchange, reques
     let group_id = request.group_id.clone();
     let ask = group::OffsetDelete { group: request.group_id.into(), topics: known };
     node.groups.call(cx, &group_id, ask, move |_, reply| match reply {
-        Ok(answered) => {
+        Ok(results) => {
             let requested = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
             let requested = requested.filter(|partition| partition.error_code == 0);
-            let codes = answered.into_iter().flat_map(|topic| topic.partitions);
+            let codes = results.into_iter().flat_map(|topic| topic.partitions);
             requested.zip(codes).for_each(|(partition, (_, code))| partition.error_code = code.code());
             exchange.respond(OffsetDeleteResponse { topics, ..Default::default() });
         }

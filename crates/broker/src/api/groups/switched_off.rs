@@ -37,7 +37,7 @@ pub(crate) fn share_group_describe(
     exchange: Exchange,
     request: ShareGroupDescribeRequest,
 ) {
-    let groups = once(request.group_ids).map(|group_id| share_group_describe_response::Groups {
+    let groups = distinct(request.group_ids).map(|group_id| share_group_describe_response::Groups {
         error_code: REFUSED,
         group_id,
         ..Default::default()
@@ -63,7 +63,7 @@ pub(crate) fn describe_share_group_offsets(
     request: DescribeShareGroupOffsetsRequest,
 ) {
     let group_ids = request.groups.into_iter().map(|group| group.group_id);
-    let groups = once(group_ids).map(|group_id| describe_share_group_offsets_response::Groups {
+    let groups = distinct(group_ids).map(|group_id| describe_share_group_offsets_response::Groups {
         error_code: REFUSED,
         group_id,
         ..Default::default()
@@ -116,7 +116,7 @@ pub(crate) fn streams_group_describe(
     exchange: Exchange,
     request: StreamsGroupDescribeRequest,
 ) {
-    let groups = once(request.group_ids).map(|group_id| streams_group_describe_response::Groups {
+    let groups = distinct(request.group_ids).map(|group_id| streams_group_describe_response::Groups {
         error_code: REFUSED,
         group_id,
         ..Default::default()
@@ -136,7 +136,7 @@ pub(crate) fn streams_group_topology(
 }
 
 /// Removes duplicate ids, so that they cannot inflate the response.
-fn once(ids: impl IntoIterator<Item = String>) -> impl Iterator<Item = String> {
+fn distinct(ids: impl IntoIterator<Item = String>) -> impl Iterator<Item = String> {
     let mut seen = BTreeSet::new();
     ids.into_iter().filter(move |id| seen.insert(id.clone()))
 }

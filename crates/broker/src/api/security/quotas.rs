@@ -200,7 +200,7 @@ mod tests {
 
     /// Invalid filters are rejected, as in the conversation admin-quota-describe.
     #[test]
-    fn filters_that_cannot_be() {
+    fn invalid_filters_are_rejected() {
         let invalid = Some(ErrorCode::InvalidRequest);
         assert_eq!(refused(vec![component("user", 9, Some("x"))]), invalid);
         assert_eq!(refused(vec![component("", 0, Some("x"))]), invalid);

@@ -16,7 +16,7 @@ use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, Uuid};
 
 use super::Node;
 use super::exchange::Exchange;
-use super::fault::{Fault, Patience, call_controller_within, code_and_message, has_single};
+use super::fault::{ControllerTimeout, Fault, call_controller_within, code_and_message, has_unique};
 use crate::cluster::controller::asks::{CreatePartitions, CreateTopics, DeleteTopics};
 use crate::cluster::metadata_log::METADATA_TOPIC;
 
@@ -26,10 +26,10 @@ use crate::cluster::metadata_log::METADATA_TOPIC;
 pub(crate) fn create_topics(node: &Node, cx: &mut Cx, exchange: Exchange, request: CreateTopicsRequest) {
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let may_be_created = names.iter().filter(|name| *name != METADATA_TOPIC);
-    let patience = Patience { timeout_ms: request.timeout_ms, is_needed: has_single(may_be_created) };
+    let timeout = ControllerTimeout { timeout_ms: request.timeout_ms, is_needed: has_unique(may_be_created) };
     let topics = request.topics.into_iter().map(|topic| new_topic(cx, topic));
     let create = CreateTopics { topics: topics.collect(), validate_only: request.validate_only };
-    call_controller_within(node, cx, patience, create, move |_, reply| {
+    call_controller_within(node, cx, timeout, create, move |_, reply| {
         let topics = match reply {
             Ok(results) => results
                 .into_iter()
@@ -99,9 +99,9 @@ pub(crate) fn delete_topics(node: &Node, cx: &mut Cx, exchange: Exchange, reques
     let (version, timeout_ms) = (exchange.version(), request.timeout_ms);
     let topics = named(version, request);
     let well_named = topics.iter().filter(|topic| topic.name.is_some() == (topic.id == Uuid::ZERO));
-    let patience = Patience { timeout_ms, is_needed: has_single(well_named) };
+    let timeout = ControllerTimeout { timeout_ms, is_needed: has_unique(well_named) };
     let requested = topics.clone();
-    call_controller_within(node, cx, patience, DeleteTopics(topics), move |_, reply| {
+    call_controller_within(node, cx, timeout, DeleteTopics(topics), move |_, reply| {
         let responses = match reply {
             Ok(results) => results
                 .into_iter()
@@ -152,7 +152,7 @@ pub(crate) fn create_partitions(
     request: CreatePartitionsRequest,
 ) {
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-    let patience = Patience { timeout_ms: request.timeout_ms, is_needed: has_single(names.iter()) };
+    let timeout = ControllerTimeout { timeout_ms: request.timeout_ms, is_needed: has_unique(names.iter()) };
     let topics = request.topics.into_iter().map(|topic| MorePartitions {
         name: topic.name,
         count: topic.count,
@@ -161,11 +161,13 @@ pub(crate) fn create_partitions(
             .map(|given| given.into_iter().map(|replicas| brokers(replicas.broker_ids)).collect()),
     });
     let create = CreatePartitions { topics: topics.collect(), validate_only: request.validate_only };
-    call_controller_within(node, cx, patience, create, move |_, reply| {
+    call_controller_within(node, cx, timeout, create, move |_, reply| {
         let results = match reply {
             Ok(results) => results
                 .into_iter()
-                .map(|(name, result)| grown(name, result.map_err(|refusal| Fault::unless_plain(&refusal))))
+                .map(|(name, result)| {
+                    grown(name, result.map_err(|refusal| Fault::without_default_message(&refusal)))
+                })
                 .collect(),
             Err(fault) => names.into_iter().map(|name| grown(name, Err(fault.clone()))).collect(),
         };

@@ -14,7 +14,7 @@ use fencepost_types::{BrokerId, PartitionIndex, TopicName};
 use crate::api::Node;
 use crate::api::cluster::metadata::numbers;
 use crate::api::exchange::Exchange;
-use crate::api::fault::{Fault, Patience, Sentences, call_controller_within, code_and_message};
+use crate::api::fault::{ControllerTimeout, Fault, MessageBudget, call_controller_within, code_and_message};
 use crate::cluster::controller::asks::{AlterPartitionReassignments, ElectLeaders};
 
 type Requested = Vec<(String, Vec<PartitionIndex>)>;
@@ -26,7 +26,7 @@ type Requested = Vec<(String, Vec<PartitionIndex>)>;
 pub(crate) fn elect_leaders(node: &Node, cx: &mut Cx, exchange: Exchange, request: ElectLeadersRequest) {
     let election = ElectionType(request.election_type);
     let is_needed = request.topic_partitions.as_ref().is_none_or(|topics| !topics.is_empty());
-    let patience = Patience { timeout_ms: request.timeout_ms, is_needed };
+    let timeout = ControllerTimeout { timeout_ms: request.timeout_ms, is_needed };
     let partitions: Option<Requested> = request.topic_partitions.map(|topics| {
         let topics = topics.into_iter();
         topics
@@ -35,14 +35,15 @@ pub(crate) fn elect_leaders(node: &Node, cx: &mut Cx, exchange: Exchange, reques
     });
     let requested = partitions.clone().unwrap_or_default();
     let elect = ElectLeaders { election, partitions };
-    call_controller_within(node, cx, patience, elect, move |_, reply| match reply {
+    call_controller_within(node, cx, timeout, elect, move |_, reply| match reply {
         Ok(ElectionOutcome { result, topics }) => {
-            let mut sentences = Sentences::new();
+            let mut budget = MessageBudget::new();
             let (error_code, _) = code_and_message(result.map_err(|refusal| Fault::of(&refusal)));
             let results = topics.into_iter().map(|(topic, partitions)| {
-                let mut told = |refusal| sentences.tell(Fault::of(&refusal));
-                let rows =
-                    partitions.into_iter().map(|(index, result)| elected(index, result.map_err(&mut told)));
+                let mut to_fault = |refusal| budget.charge(Fault::of(&refusal));
+                let rows = partitions
+                    .into_iter()
+                    .map(|(index, result)| elected(index, result.map_err(&mut to_fault)));
                 ReplicaElectionResults { topic, partition_result: rows.collect() }
             });
             exchange.respond(ElectLeadersResponse {
@@ -80,7 +81,7 @@ pub(crate) fn alter_reassignments(
     request: AlterPartitionReassignmentsRequest,
 ) {
     let allow_replication_factor_change = request.allow_replication_factor_change;
-    let patience = Patience { timeout_ms: request.timeout_ms, is_needed: !request.topics.is_empty() };
+    let timeout = ControllerTimeout { timeout_ms: request.timeout_ms, is_needed: !request.topics.is_empty() };
     let mut reassignments = Vec::new();
     for topic in request.topics {
         let topic_name = TopicName::from(topic.name);
@@ -97,13 +98,13 @@ pub(crate) fn alter_reassignments(
     let requested: Vec<_> =
         reassignments.iter().map(|requested| (requested.topic.clone(), requested.partition)).collect();
     let alter = AlterPartitionReassignments(reassignments);
-    call_controller_within(node, cx, patience, alter, move |_, reply| {
+    call_controller_within(node, cx, timeout, alter, move |_, reply| {
         let (results, code) = match reply {
             Ok(results) => {
                 let results = results.into_iter();
-                let mut sentences = Sentences::new();
-                let mut told = |refusal| sentences.tell(Fault::unless_plain(&refusal));
-                let rows = results.map(|(at, result)| (at, result.map_err(&mut told)));
+                let mut budget = MessageBudget::new();
+                let mut to_fault = |refusal| budget.charge(Fault::without_default_message(&refusal));
+                let rows = results.map(|(at, result)| (at, result.map_err(&mut to_fault)));
                 (rows.collect(), 0)
             }
             Err(fault) => {
@@ -186,7 +187,7 @@ mod tests {
 
     /// Each partition keeps its own result, under its topic.
     #[test]
-    fn answers_are_grouped_by_topic() {
+    fn results_are_grouped_by_topic() {
         let row = |topic: &str, index, result| ((topic.into(), PartitionIndex(index)), result);
         let fault = || Err(ErrorCode::NoReassignmentInProgress.into());
         let topics = by_topic(vec![row("a", 0, Ok(())), row("a", 1, fault()), row("b", 0, fault())]);

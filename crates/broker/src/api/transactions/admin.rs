@@ -18,8 +18,8 @@ use fencepost_transaction::{ListFilter, StateFilter, TransactionDescription, Tra
 use fencepost_types::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition};
 
 use crate::api::Node;
+use crate::api::duplicates::{Duplicates, limit_duplicates};
 use crate::api::exchange::Exchange;
-use crate::api::repeats::{Repeats, without_repeats};
 use crate::transactions::asks::Describe;
 use crate::transactions::cell_for_id;
 
@@ -35,13 +35,13 @@ pub(crate) fn describe_producers(
     exchange: Exchange,
     request: DescribeProducersRequest,
 ) {
-    let (mut repeats, mut rows) = (Repeats::new(), 0);
+    let (mut duplicates, mut rows) = (Duplicates::new(), 0);
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let topic_name = TopicName::from(topic.name.as_str());
         let partitions = topic.partition_indexes.iter().filter_map(|index| {
             let name = TopicPartition { topic: topic_name.clone(), partition: PartitionIndex(*index) };
-            let is_requested = repeats.allow(name.clone());
+            let is_requested = duplicates.allow(name.clone());
             if is_requested && rows >= PRODUCERS_DESCRIBED_MAX {
                 return Some(producers_refused(&name, ErrorCode::InvalidRequest));
             }
@@ -102,7 +102,7 @@ pub(crate) fn describe_transactions(
     request: DescribeTransactionsRequest,
 ) {
     let mut ids = request.transactional_ids;
-    without_repeats(&mut ids);
+    limit_duplicates(&mut ids);
     let gather = Gather::new(cx, ids.len(), move |_, transaction_states: Vec<DescribedStates>| {
         exchange.respond(DescribeTransactionsResponse { transaction_states, ..Default::default() });
     });
@@ -176,8 +176,8 @@ pub(crate) fn list_transactions(
     let cells = node.transactions.all();
     let count = cells.len();
     type Rows = Result<Vec<TransactionListing>, ErrorCode>;
-    let gather = Gather::new(cx, count, move |_, answers: Vec<Rows>| {
-        let rows = answers.into_iter().collect::<Result<Vec<_>, _>>();
+    let gather = Gather::new(cx, count, move |_, replies: Vec<Rows>| {
+        let rows = replies.into_iter().collect::<Result<Vec<_>, _>>();
         match rows {
             Err(code) => refuse(exchange, code),
             Ok(rows) => {

@@ -42,8 +42,8 @@ impl ShardHost for ControllerHost {
         _: &[VersionedRecord],
     ) -> Option<Task> {
         if let Some(failure) = controller.failure() {
-            let sentence = format!("the metadata log has a record that does not fit: {failure}");
-            return Some(Box::new(move |cx| cx.kernel.edge.stop(&sentence)));
+            let message = format!("the metadata log has a record that cannot be replayed: {failure}");
+            return Some(Box::new(move |cx| cx.kernel.edge.stop(&message)));
         }
         let (publisher, image) = (Arc::clone(&cell.host.publisher), Arc::new(controller.image().clone()));
         Some(Box::new(move |cx| publisher.publish(cx, image)))

@@ -43,11 +43,11 @@ pub(super) fn remove_unfinished(disk: &dyn Disk, directory: &str) -> Result<(), 
         Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(()),
         listed => listed?,
     };
-    let goes = |name: &str| {
+    let is_leftover = |name: &str| {
         let snapshot = name.strip_suffix(PART_SUFFIX).or(name.strip_suffix(DELETED_SUFFIX));
         snapshot.and_then(parse_checkpoint_file_name).is_some()
     };
-    for entry in entries.iter().filter(|entry| goes(&entry.name)) {
+    for entry in entries.iter().filter(|entry| is_leftover(&entry.name)) {
         disk.remove(&format!("{directory}/{}", entry.name))?;
     }
     Ok(())
@@ -147,8 +147,8 @@ pub(super) fn read_state(disk: &dyn Disk, directory: &str) -> Result<Option<Quor
     match std::str::from_utf8(&content).ok().and_then(QuorumState::parse) {
         Some(state) => Ok(Some(state)),
         None => Err(StartError::Metadata(format!(
-            "{path} cannot be read; no file was changed: put a backup of it in its place, or remove it if this node \
-             is the only voter, and the epoch of the log counts"
+            "{path} cannot be read; no file was changed: restore it from a backup, or remove it if this node \
+             is the only voter, to continue from the log's last epoch"
         ))),
     }
 }

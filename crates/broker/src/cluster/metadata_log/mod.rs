@@ -2,8 +2,8 @@
 //!
 //! The directory may come from Apache Kafka: from a stopped standalone node, or straight from the format tool.
 
+mod checks;
 mod files;
-mod judge;
 mod snapshots;
 
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use super::view::ClusterView;
 use crate::settings::replica_config;
 use crate::start_error::StartError;
 
-pub(crate) use judge::Judged;
+pub(crate) use checks::CheckedLog;
 pub(crate) use snapshots::MetadataSnapshots;
 
 /// Name of the topic that holds the metadata log.
@@ -49,24 +49,25 @@ impl MetadataLog {
         cluster: &Arc<ClusterView>,
         replicas: &Arc<Replicas>,
         publisher: &Arc<Publisher>,
-        judged: Judged,
+        checked: CheckedLog,
         now: Now,
     ) -> Result<Self, StartError> {
         let (log_dir, name) = (&replicas.log_dir, TopicPartition::new(METADATA_TOPIC, 0));
         files::remove_unfinished(&**log_dir.disk(), &name.to_string())?;
-        let log = open_log(log_dir, &judged, &cluster.config(), now)?;
-        let Judged { controller, epoch, bootstrap, end_offset, torn, .. } = judged;
-        let bytes_below = log.size_bytes().saturating_sub(judged.bytes_since_snapshot);
+        let log = open_log(log_dir, &checked, &cluster.config(), now)?;
+        let CheckedLog { controller, epoch, bootstrap, end_offset, torn, .. } = checked;
+        let bytes_below = log.size_bytes().saturating_sub(checked.bytes_since_snapshot);
         if let Some(torn) = torn {
             tracing::warn!(
                 file = torn.path, position = torn.position, bytes = torn.bytes, batches = 1, offset = %torn.offset,
-                "the last write to the metadata log was torn in a crash before anybody was told of it, and is cut off"
+                "truncated the torn tail of the metadata log, a write that was never acknowledged"
             );
         }
         if log.log_end_offset() != end_offset {
             let found = log.log_end_offset();
-            let sentence = format!("the log was read to offset {end_offset}, and opened to {found}");
-            return Err(StartError::Metadata(sentence));
+            let message =
+                format!("the log ended at offset {end_offset} when checked, but at {found} when opened");
+            return Err(StartError::Metadata(message));
         }
         // Like Kafka's quorum, the controller always syncs before it replies.
         let config =
@@ -74,7 +75,7 @@ impl MetadataLog {
         let replica = replicas.add_unlisted(Uuid::METADATA_TOPIC, epoch, log, config);
         let tenure = replica.tenure().map_err(|code| StartError::Load { partition: name, code })?;
         let snapshots =
-            MetadataSnapshots::new(cluster, replicas, &replica, judged.snapshot_end, bytes_below, now.mono);
+            MetadataSnapshots::new(cluster, replicas, &replica, checked.snapshot_end, bytes_below, now.mono);
         let host = Arc::new(ControllerHost { publisher: Arc::clone(publisher) });
         let controller =
             EmbeddedController::new(cluster.node_id, ShardCell::new(host, replica, tenure, controller));
@@ -112,7 +113,7 @@ impl MetadataLog {
             }
             control_batch(base_offset, self.epoch, time, &records)
         });
-        written.map_err(|code| StartError::Metadata(format!("our leadership cannot be written: {code}")))
+        written.map_err(|code| StartError::Metadata(format!("the leader change cannot be written: {code}")))
     }
 }
 
@@ -131,7 +132,12 @@ fn has_records(image: &Image) -> bool {
 /// checks.
 ///
 /// Source: Kafka KafkaMetadataLog.apply.
-fn open_log(log_dir: &LogDir, judged: &Judged, config: &BrokerConfig, now: Now) -> Result<Log, StartError> {
+fn open_log(
+    log_dir: &LogDir,
+    checked: &CheckedLog,
+    config: &BrokerConfig,
+    now: Now,
+) -> Result<Log, StartError> {
     let name = TopicPartition::new(METADATA_TOPIC, 0);
     let log_config = LogConfig {
         segment_bytes: config.metadata_log_segment_bytes.max(0) as u64,
@@ -140,14 +146,16 @@ fn open_log(log_dir: &LogDir, judged: &Judged, config: &BrokerConfig, now: Now) 
         retention_ms: -1,
         ..LogConfig::default()
     };
-    let noted = |checkpoint| log_dir.offset(checkpoint, &name).unwrap_or(Offset(0));
+    let checkpointed = |checkpoint| log_dir.offset(checkpoint, &name).unwrap_or(Offset(0));
     let recovery = Recovery {
         // The metadata log is always recovered from its recovery point (storage-formats §10).
         clean: false,
-        recovery_point: noted(Checkpoint::RecoveryPoint).min(judged.end_offset),
+        recovery_point: checkpointed(Checkpoint::RecoveryPoint).min(checked.end_offset),
         // A crash may bring back some deleted segments. Start after the gap that follows them.
-        log_start_offset: noted(Checkpoint::LogStart).min(judged.snapshot_end).max(judged.first_offset),
-        high_watermark: judged.end_offset,
+        log_start_offset: checkpointed(Checkpoint::LogStart)
+            .min(checked.snapshot_end)
+            .max(checked.first_offset),
+        high_watermark: checked.end_offset,
         cleaner_checkpoint: None,
     };
     let open = || {
@@ -157,22 +165,22 @@ fn open_log(log_dir: &LogDir, judged: &Judged, config: &BrokerConfig, now: Now) 
     let of_another = |id: Uuid| id != Uuid::METADATA_TOPIC;
     let found = log_dir.partitions()?.into_iter().find(|found| found.partition == name);
     if found.and_then(|found| found.topic_id).is_some_and(of_another) {
-        make_anew(log_dir, &name, "partition.metadata")?;
+        remove_for_rebuild(log_dir, &name, "partition.metadata")?;
     }
     let log = open()?;
-    let last = judged.last_epoch.map(|(epoch, start)| (epoch, start.max(log.log_start_offset())));
+    let last = checked.last_epoch.map(|(epoch, start)| (epoch, start.max(log.log_start_offset())));
     if log.leader_epochs().last().copied() == last {
         return Ok(log);
     }
     drop(log);
-    make_anew(log_dir, &name, "leader-epoch-checkpoint")?;
+    remove_for_rebuild(log_dir, &name, "leader-epoch-checkpoint")?;
     Ok(open()?)
 }
 
 /// Removes a file that contradicts the log. Opening the log rebuilds it.
-fn make_anew(log_dir: &LogDir, name: &TopicPartition, file: &str) -> Result<(), StorageError> {
+fn remove_for_rebuild(log_dir: &LogDir, name: &TopicPartition, file: &str) -> Result<(), StorageError> {
     let path = format!("{name}/{file}");
-    tracing::warn!(path, "it does not fit the metadata log and is made anew");
+    tracing::warn!(path, "rebuilding a file that does not match the metadata log");
     match log_dir.disk().remove(&path) {
         Err(error) if error.kind == DiskErrorKind::NotFound => Ok(()),
         removed => Ok(removed?),
@@ -200,8 +208,9 @@ pub(crate) fn replay_from_disk(
         None => Offset(0),
     };
     if start > from {
-        let sentence = format!("the log begins at offset {start}, and no snapshot reaches from 0 to there");
-        return Err(StartError::Metadata(sentence));
+        let message =
+            format!("the log begins at offset {start}, and no snapshot covers the records before it");
+        return Err(StartError::Metadata(message));
     }
     let controller = load::<ControllerHost>(replica, controller, from)
         .map_err(|code| StartError::Load { partition: name, code })?;
@@ -210,8 +219,8 @@ pub(crate) fn replay_from_disk(
     }
     let next = controller.next_offset();
     if next != end {
-        let sentence = format!("the log was replayed to offset {next}, and ends at {end}");
-        return Err(StartError::Metadata(sentence));
+        let message = format!("the log was replayed to offset {next}, and ends at {end}");
+        return Err(StartError::Metadata(message));
     }
     Ok(controller.image().clone())
 }

@@ -24,7 +24,7 @@ use crate::cluster::view::ClusterView;
 /// Snapshot bytes written in one step, before other chores may run.
 const PIECE_BYTES: usize = 1 << 20;
 /// Delay before a snapshot that lacked disk space or a file handle is retried.
-const AGAIN_MS: i64 = 60_000;
+const RETRY_MS: i64 = 60_000;
 
 /// Writes snapshots of the published image, and removes what they make unnecessary.
 pub(crate) struct MetadataSnapshots {
@@ -202,7 +202,7 @@ impl MetadataSnapshots {
         self.disk.rename(part, &writing.path)?;
         self.disk.sync_dir(&self.log.name.to_string())?;
         let end_offset = writing.writer.image().offset().next();
-        tracing::info!(file = writing.path, bytes = writing.position, offset = %end_offset, "the metadata have a new snapshot");
+        tracing::info!(file = writing.path, bytes = writing.position, offset = %end_offset, "wrote a metadata snapshot");
         {
             let mut due = self.due.lock();
             (due.end_offset, due.bytes_below) = (end_offset, writing.bytes_below);
@@ -216,7 +216,7 @@ impl MetadataSnapshots {
     fn failed(self: &Arc<Self>, cx: &mut Cx, error: &StorageError, part: Option<&str>) {
         {
             let mut due = self.due.lock();
-            (due.is_running, due.not_before) = (false, cx.now.mono.plus_ms(AGAIN_MS));
+            (due.is_running, due.not_before) = (false, cx.now.mono.plus_ms(RETRY_MS));
         }
         if cx.kernel.health.has_log_dir_failed() {
             return;
@@ -225,9 +225,9 @@ impl MetadataSnapshots {
             self.replicas.fail(cx, error);
             return;
         };
-        tracing::warn!(%error, "the snapshot of the metadata is put off: {shortage}");
+        tracing::warn!(%error, "the metadata snapshot is postponed: {shortage}");
         if let Some(Err(error)) = part.map(|part| self.disk.remove(part)) {
-            tracing::warn!(%error, "an unfinished snapshot of the metadata stays");
+            tracing::warn!(%error, "an unfinished metadata snapshot could not be removed");
         }
         self.schedule(cx);
     }
@@ -282,5 +282,8 @@ impl MetadataSnapshots {
 }
 
 fn offline(code: fencepost_types::ErrorCode) -> StorageError {
-    StorageError::Offline { directory: METADATA_TOPIC.to_owned(), reason: format!("it is gone: {code}") }
+    StorageError::Offline {
+        directory: METADATA_TOPIC.to_owned(),
+        reason: format!("its replica returned {code}"),
+    }
 }

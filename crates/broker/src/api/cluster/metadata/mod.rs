@@ -43,7 +43,7 @@ enum Named {
     Name(String),
     Id(Uuid),
     /// With neither name nor id, or by id in a version that does not support that.
-    Wrongly(Option<String>, Uuid),
+    Invalid(Option<String>, Uuid),
 }
 
 /// Responds with brokers and topics. Unknown topics are auto-created if allowed, and the client finds them when it
@@ -93,7 +93,7 @@ fn wanted(version: i16, topics: Option<Vec<metadata_request::Topics>>) -> Wanted
         // An id takes precedence over a name.
         (_, id) if !id.is_zero() && version >= TOPIC_IDS_FROM => Named::Id(id),
         (Some(name), id) if id.is_zero() => Named::Name(name),
-        (name, id) => Named::Wrongly(name, id),
+        (name, id) => Named::Invalid(name, id),
     });
     Wanted::These(named.filter(|named| seen.insert(named.clone())).collect())
 }
@@ -103,7 +103,7 @@ fn missing(image: &Image, wanted: &Wanted) -> Vec<String> {
     let Wanted::These(named) = wanted else { return Vec::new() };
     let names = named.iter().filter_map(|named| match named {
         Named::Name(name) => Some(name),
-        Named::Id(_) | Named::Wrongly(_, _) => None,
+        Named::Id(_) | Named::Invalid(_, _) => None,
     });
     names.filter(|name| image.topic_by_name(name).is_none() && is_valid_topic_name(name)).cloned().collect()
 }
@@ -127,10 +127,10 @@ fn respond(node: &Node, exchange: Exchange, requested: &Requested, created: &BTr
     let topics = match &requested.wanted {
         Wanted::All => image.topics().iter().map(known).collect(),
         Wanted::These(named) => {
-            let mut told = BTreeSet::new();
+            let mut listed = BTreeSet::new();
             let rows = named.iter().filter_map(|named| match find(&image, version, created, named) {
                 // A topic that is named both by id and by name is listed once.
-                Ok(topic) => told.insert(topic.id).then(|| known(topic)),
+                Ok(topic) => listed.insert(topic.id).then(|| known(topic)),
                 Err(row) => {
                     let is_internal = row.name.as_deref().is_some_and(|name| is_internal(name));
                     Some(Topics { is_internal, ..row })
@@ -164,7 +164,7 @@ fn find<'a>(
             None => Err(unknown_name(name, ErrorCode::InvalidTopicException)),
         },
         Named::Id(id) => image.topic(*id).ok_or_else(|| unknown_id(*id)),
-        Named::Wrongly(name, id) => Err(named_wrongly(version, name.clone(), *id)),
+        Named::Invalid(name, id) => Err(invalid_row(version, name.clone(), *id)),
     }
 }
 
@@ -177,7 +177,7 @@ fn unknown_id(topic_id: Uuid) -> Topics {
 }
 
 /// Differs from Kafka, which returns `UNKNOWN_SERVER_ERROR` for a topic with neither name nor id.
-fn named_wrongly(version: i16, name: Option<String>, topic_id: Uuid) -> Topics {
+fn invalid_row(version: i16, name: Option<String>, topic_id: Uuid) -> Topics {
     // The name is nullable only in versions that support topic ids.
     let name = if version < TOPIC_IDS_FROM { Some(name.unwrap_or_default()) } else { name };
     Topics { error_code: ErrorCode::InvalidRequest.code(), name, topic_id, ..Default::default() }
@@ -229,16 +229,16 @@ mod tests {
     fn ids_from_version_12() {
         let both = || Some(vec![topic(Some("a"), 7)]);
         assert_eq!(wanted(12, both()), Wanted::These(vec![Named::Id(Uuid::from_u128(7))]));
-        let wrongly = Named::Wrongly(Some("a".to_owned()), Uuid::from_u128(7));
-        assert_eq!(wanted(11, both()), Wanted::These(vec![wrongly]));
-        let neither = Named::Wrongly(None, Uuid::ZERO);
+        let invalid = Named::Invalid(Some("a".to_owned()), Uuid::from_u128(7));
+        assert_eq!(wanted(11, both()), Wanted::These(vec![invalid]));
+        let neither = Named::Invalid(None, Uuid::ZERO);
         assert_eq!(wanted(13, Some(vec![topic(None, 0)])), Wanted::These(vec![neither]));
     }
 
     /// In versions without nullable names, an error row has an empty name.
     #[test]
     fn old_versions_get_an_empty_name() {
-        assert_eq!(named_wrongly(11, None, Uuid::ZERO).name, Some(String::new()));
-        assert_eq!(named_wrongly(12, None, Uuid::ZERO).name, None);
+        assert_eq!(invalid_row(11, None, Uuid::ZERO).name, Some(String::new()));
+        assert_eq!(invalid_row(12, None, Uuid::ZERO).name, None);
     }
 }

@@ -27,10 +27,10 @@ use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
 
 /// The advice at the end of every error message about damage.
-const ADVICE: &str = "no file was changed: put a backup in its place, or start with an empty log directory";
+const ADVICE: &str = "no file was changed: restore a backup, or start with an empty log directory";
 
 /// A metadata log that has passed all checks, so this node may lead it.
-pub(crate) struct Judged {
+pub(crate) struct CheckedLog {
     /// The controller, with everything replayed.
     pub(super) controller: Controller,
     /// The epoch in which this node will lead.
@@ -53,7 +53,7 @@ pub(crate) struct Judged {
     has_unreadable_snapshots: bool,
 }
 
-impl Judged {
+impl CheckedLog {
     /// Reads and checks the log without writing anything.
     ///
     /// Errors: the log is damaged or unreadable, begins above 0 without a snapshot, is missing from a directory that
@@ -75,13 +75,13 @@ impl Judged {
         // A bootstrapped log does not need the bootstrap file, so damage to that file must not fail startup.
         let formatted = if is_empty { read_bootstrap(disk, &directory)? } else { Formatted::default() };
 
-        let judge = Judge { log_dir, directory: &directory, found: &found, ids: &ids };
-        judge.reaches_back_to(snapshot_end, &newest)?;
-        let torn = judge.torn_tail()?;
-        judge.is_not_lost(is_empty, &formatted)?;
-        let epoch = judge.next_epoch(state.as_ref(), snapshot_epoch)?;
+        let checks = Checks { log_dir, directory: &directory, found: &found, ids: &ids };
+        checks.reaches_back_to(snapshot_end, &newest)?;
+        let torn = checks.torn_tail()?;
+        checks.is_not_lost(is_empty, &formatted)?;
+        let epoch = checks.next_epoch(state.as_ref(), snapshot_epoch)?;
         let bootstrap = if is_empty { formatted.image } else { None };
-        let judged = Self {
+        let checked = Self {
             controller,
             epoch,
             bootstrap,
@@ -93,15 +93,15 @@ impl Judged {
             torn,
             has_unreadable_snapshots: !newest.unreadable.is_empty(),
         };
-        judged.check_voters(settings.node_id, log_dir.directory_id(), state.as_ref())?;
+        checked.check_voters(settings.node_id, log_dir.directory_id(), state.as_ref())?;
         for (path, error) in newest.unreadable {
             tracing::warn!(
                 path,
                 error,
-                "a snapshot of the metadata cannot be read; an older one and the log say the same"
+                "a metadata snapshot cannot be read; its state was rebuilt from older data and the log"
             );
         }
-        Ok(judged)
+        Ok(checked)
     }
 
     /// The metadata as found on disk.
@@ -145,7 +145,7 @@ impl Judged {
 fn other_quorum(voters: Vec<String>) -> StartError {
     let voters = voters.join(", ");
     StartError::Metadata(format!(
-        "this node is not the only voter of the metadata quorum; the voters are {voters}. A node alone may not lead it"
+        "this node is not the only voter of the metadata quorum; the voters are {voters}. A standalone node cannot lead it"
     ))
 }
 
@@ -161,14 +161,14 @@ fn replay(controller: &mut Controller, snapshot_end: Offset, batch: &Batch) -> R
 }
 
 /// The checks, with what was found on disk.
-struct Judge<'a> {
+struct Checks<'a> {
     log_dir: &'a LogDir,
     directory: &'a str,
     found: &'a Inspection,
     ids: &'a [SnapshotId],
 }
 
-impl Judge<'_> {
+impl Checks<'_> {
     /// The log must begin at or before the snapshot's end. Otherwise a newer snapshot is unreadable or missing.
     fn reaches_back_to(&self, snapshot_end: Offset, newest: &Newest) -> Result<(), StartError> {
         let start = self.found.first_offset;
@@ -176,7 +176,7 @@ impl Judge<'_> {
             return Ok(());
         }
         let lost = newest.unreadable.first().map_or_else(
-            || "no snapshot reaches from 0 to there".to_owned(),
+            || "no snapshot covers the records before it".to_owned(),
             |(path, error)| format!("the snapshot {path} cannot be read: {error}"),
         );
         Err(StartError::Metadata(format!("the log begins at offset {start}, and {lost}; {ADVICE}")))
@@ -205,13 +205,13 @@ impl Judge<'_> {
     fn evidence(&self, formatted: &Formatted) -> Result<Option<String>, StartError> {
         let log_dir = self.log_dir;
         if log_dir.was_clean() {
-            return Ok(Some("it has the mark of a clean stop".to_owned()));
+            return Ok(Some("it has a clean-shutdown file".to_owned()));
         }
         if let Some(partition) = log_dir.remembered().next() {
             return Ok(Some(format!("a checkpoint names {partition}")));
         }
         if let Some(file) = log_dir.unreadable_files().first() {
-            return Ok(Some(format!("{file} holds something that cannot be read")));
+            return Ok(Some(format!("{file} exists but cannot be read")));
         }
         if let Some((end_offset, _)) = self.ids.last() {
             return Ok(Some(format!("there is a snapshot of the metadata up to offset {end_offset}")));
@@ -226,7 +226,8 @@ impl Judge<'_> {
         let is_formatted = formatted.is_there || log_dir.has_checkpoint(Checkpoint::RecoveryPoint);
         if !log_dir.is_new() && !is_formatted {
             return Ok(Some(
-                "it has meta.properties, and neither a format tool nor a first start left it so".to_owned(),
+                "it has meta.properties, but no sign of a format tool or an interrupted first startup"
+                    .to_owned(),
             ));
         }
         Ok(None)
@@ -236,36 +237,39 @@ impl Judge<'_> {
     /// too, so of several such offsets the second highest counts. An offset in a file name is trusted on its own.
     fn floor(&self) -> (Offset, &'static str) {
         let name = TopicPartition::new(METADATA_TOPIC, 0);
-        let noted = |checkpoint| self.log_dir.offset(checkpoint, &name);
+        let checkpointed = |checkpoint| self.log_dir.offset(checkpoint, &name);
         let clean = self.log_dir.clean_broker_epoch();
-        let mut said: Vec<(Offset, &'static str)> = [
-            (noted(Checkpoint::RecoveryPoint), "the recovery point"),
-            (noted(Checkpoint::HighWatermark), "the high watermark that was noted"),
-            (clean.map(|broker_epoch| Offset(broker_epoch.saturating_add(1))), "the mark of a clean stop"),
+        let mut stored: Vec<(Offset, &'static str)> = [
+            (checkpointed(Checkpoint::RecoveryPoint), "the recovery point"),
+            (checkpointed(Checkpoint::HighWatermark), "the checkpointed high watermark"),
+            (
+                clean.map(|broker_epoch| Offset(broker_epoch.saturating_add(1))),
+                "the offset implied by the clean-shutdown file",
+            ),
         ]
         .into_iter()
-        .filter_map(|(offset, who)| Some((offset?, who)))
+        .filter_map(|(offset, source)| Some((offset?, source)))
         .collect();
-        said.sort_unstable_by_key(|(offset, _)| std::cmp::Reverse(*offset));
-        let said = said.get(1).or(said.first()).copied();
+        stored.sort_unstable_by_key(|(offset, _)| std::cmp::Reverse(*offset));
+        let stored = stored.get(1).or(stored.first()).copied();
         let snapshot = self.ids.last().map(|(end_offset, _)| (*end_offset, "the newest snapshot"));
         // A clean shutdown writes a producer snapshot at the log end offset.
         let producers = self.found.newest_snapshot.filter(|_| clean.is_some());
-        let producers = producers.map(|offset| (offset, "the end at the clean stop"));
-        let all = [said, snapshot, producers].into_iter().flatten();
+        let producers = producers.map(|offset| (offset, "the end offset at the last clean shutdown"));
+        let all = [stored, snapshot, producers].into_iter().flatten();
         all.max_by_key(|(offset, _)| *offset).unwrap_or((Offset(0), "the beginning"))
     }
 
     /// The torn tail to truncate, if there is one. Errors: the log is damaged.
     fn torn_tail(&self) -> Result<Option<LogFault>, StartError> {
-        let (floor, who) = self.floor();
+        let (floor, source) = self.floor();
         let Some(fault) = &self.found.fault else {
             let (directory, end) = (self.directory, self.found.end_offset);
             return if end >= floor {
                 Ok(None)
             } else {
                 Err(StartError::Metadata(format!(
-                    "{directory} ends at offset {end}, and {who} is {floor}: records are missing; {ADVICE}"
+                    "{directory} ends at offset {end}, and {source} is {floor}: records are missing; {ADVICE}"
                 )))
             };
         };
@@ -286,21 +290,21 @@ impl Judge<'_> {
         snapshot: Option<LeaderEpoch>,
     ) -> Result<LeaderEpoch, StartError> {
         let logged = self.found.last_epoch.map(|(epoch, _)| epoch).max(snapshot);
-        let said = state.map(|state| state.leader_epoch);
+        let stored = state.map(|state| state.leader_epoch);
         let file = format!("{}/{QUORUM_STATE_FILE}", self.directory);
-        if let (Some(logged), Some(said)) = (logged, said)
-            && logged > said
+        if let (Some(logged), Some(stored)) = (logged, stored)
+            && logged > stored
         {
             return Err(StartError::Metadata(format!(
-                "{file} says epoch {said}, and the log has records of epoch {logged}: one of them is damaged; {ADVICE}"
+                "{file} says epoch {stored}, and the log has records of epoch {logged}: one of them is damaged; {ADVICE}"
             )));
         }
-        if said.is_none() && logged.is_some() {
-            tracing::warn!(file, "the state of the quorum is missing: the epoch of the log counts");
+        if stored.is_none() && logged.is_some() {
+            tracing::warn!(file, "the quorum state is missing: continuing from the log's last epoch");
         }
-        let known = logged.max(said).map_or(0, |epoch| epoch.0);
+        let known = logged.max(stored).map_or(0, |epoch| epoch.0);
         let next = known.checked_add(1).ok_or_else(|| {
-            StartError::Metadata(format!("{file} says epoch {known}, after which there is none; {ADVICE}"))
+            StartError::Metadata(format!("{file} says epoch {known}, which cannot be incremented; {ADVICE}"))
         })?;
         Ok(LeaderEpoch(next))
     }
