@@ -46,16 +46,15 @@ impl Alarm {
         {
             return;
         }
-        if let Some(armed) = self.armed.take() {
-            cx.kernel.cancel(armed.key);
-        }
+        self.disarm(cx);
         self.armed =
             wanted.map(|(deadline, at)| Armed { deadline, at, key: cx.kernel.at(Lane::Prompt, at, tick) });
     }
 
     /// The entry has fired. Returns whether the shard, whose deadline is now `deadline`, should tick.
     pub(super) fn fire(&mut self, cx: &Cx, deadline: Option<Deadline>) -> bool {
-        self.armed = None;
+        // A request may have replaced the entry after it was woken.
+        self.disarm(cx);
         let Some(due) = deadline.filter(|deadline| deadline.is_due(cx.now)) else { return false };
         // Only slow processes such as expiry are due by the wall clock alone. They can wait for a turn.
         let is_urgent = match due {
@@ -74,6 +73,12 @@ impl Alarm {
     /// The shard has changed, so the next tick need not wait.
     pub(super) fn end_backoff(&mut self) {
         (self.backoff_ms, self.not_before) = (0, Nanos(0));
+    }
+
+    fn disarm(&mut self, cx: &Cx) {
+        if let Some(armed) = self.armed.take() {
+            cx.kernel.cancel(armed.key);
+        }
     }
 
     fn has_turn(&mut self, cx: &Cx) -> bool {

@@ -118,9 +118,13 @@ where
     }
 
     /// Has the shard decide a request, and carries out the decision.
-    pub fn submit(self: &Arc<Self>, cx: &mut Cx, mut submission: Submission<S>) {
+    pub fn submit(self: &Arc<Self>, cx: &mut Cx, submission: Submission<S>) {
+        self.decide(cx, submission, PARKED_MAX);
+    }
+
+    fn decide(self: &Arc<Self>, cx: &mut Cx, mut submission: Submission<S>, parked_max: usize) {
         let mut state = self.state.lock();
-        if state.has_resigned || state.parked.len() >= PARKED_MAX {
+        if state.has_resigned || state.parked.len() >= parked_max {
             let code = if state.has_resigned { Self::moved() } else { ErrorCode::CoordinatorLoadInProgress };
             drop(state);
             return submission.fail(cx, code);
@@ -280,7 +284,8 @@ where
         let deadline = state.shard.next_deadline();
         if state.alarm.fire(cx, deadline) {
             drop(state);
-            self.submit(cx, Submission::untyped(S::tick(), Box::new(|_, _| ())));
+            // No limit: a tick is what releases the requests of a full shard.
+            self.decide(cx, Submission::untyped(S::tick(), Box::new(|_, _| ())), usize::MAX);
             state = self.state.lock();
         }
         self.arm(cx, &mut state);

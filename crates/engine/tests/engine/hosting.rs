@@ -12,7 +12,7 @@ use fencepost_types::{Deadline, LeaderEpoch, Now, PartitionIndex, Sequence};
 
 use crate::{Engine, Seen, later};
 
-/// Counts its records, up to 3. Its deadline is a second after the test begins, and its tick never settles it.
+/// Counts its records, up to 3. Its deadline is one second for each and one more, and its tick never settles it.
 struct Counter(u32);
 struct Incremented;
 struct Full;
@@ -22,6 +22,8 @@ enum Request {
     Read,
     /// Gets no reply.
     Park,
+    /// Replies to the first request, if that is parked.
+    Tick,
 }
 
 impl Shard for Counter {
@@ -41,6 +43,9 @@ impl Shard for Counter {
             Request::Increment if self.0 == 3 => Err(Full),
             Request::Increment => Ok(Decision::write(vec![Incremented], token, Some(self.0 + 1))),
             Request::Read => Ok(Decision::answer(token, Some(self.0))),
+            Request::Tick => {
+                Ok(Decision { replies: vec![(Token(1), Some(self.0)), (token, None)], ..Decision::nothing() })
+            }
             Request::Park => Ok(Decision::nothing()),
         }
     }
@@ -52,11 +57,11 @@ impl Shard for Counter {
     fn absorb(&mut self, _: Now, _: Infallible) {}
 
     fn next_deadline(&self) -> Option<Deadline> {
-        Some(Deadline::Mono(later(1_000).mono))
+        Some(Deadline::Mono(later(1_000 * (1 + i64::from(self.0))).mono))
     }
 
     fn tick() -> Request {
-        Request::Read
+        Request::Tick
     }
 
     fn check(&self) {
@@ -197,4 +202,25 @@ fn idle_ticks_back_off() {
         assert_eq!(kernel.next_deadline(Lane::Prompt), Some(later(at_ms).mono));
         kernel.tick(Lane::Prompt, later(at_ms));
     }
+}
+
+/// A shard that is full of parked requests rejects new ones, but still ticks: only a tick can release them.
+#[test]
+fn a_full_shard_still_ticks() {
+    let hosted = Hosted::new();
+    (0..=100_000).for_each(|_| hosted.call(Request::Park));
+    assert_eq!(hosted.replies.take(), [Err(CoordinatorLoadInProgress)]);
+    hosted.engine.kernel.tick(Lane::Prompt, later(1_000));
+    assert_eq!(hosted.replies.take(), [Ok(0)]);
+}
+
+/// A request may move the deadline after its timer has been woken. The shard still has exactly one timer.
+#[test]
+fn a_shard_has_one_timer() {
+    let Hosted { engine, shards, .. } = Hosted::new();
+    engine
+        .kernel
+        .at(Lane::Prompt, later(999).mono, move |cx| shards.call(cx, "key", Request::Increment, |_, _| ()));
+    engine.kernel.tick(Lane::Prompt, later(1_000));
+    assert_eq!(engine.kernel.deadline_count(Lane::Prompt), 1);
 }
