@@ -18,7 +18,7 @@ use super::frame::Frame;
 use super::rights::Principal;
 use crate::cluster::listeners::Listener;
 
-/// The most unfinished pieces of heavy work of one connection: a batch that has its turn, a Produce that is being decoded,
+/// The most queued pieces of heavy work of one connection: a batch that has its turn, a Produce that is being decoded,
 /// and one other request.
 pub const WORKS_OF_A_CONNECTION_MAX: usize = 3;
 
@@ -245,7 +245,6 @@ impl Connection {
     pub(crate) fn work(self: Arc<Self>, cx: &Cx, span: Span, task: impl FnOnce(&mut Cx) + Send + 'static) {
         let mut order = self.order.lock();
         order.works += 1;
-        assert!(order.works <= WORKS_OF_A_CONNECTION_MAX, "one connection has {} works", order.works);
         self.is_at_work.store(true, Ordering::Release);
         drop(order);
         cx.work(self.id, span, move |cx| {

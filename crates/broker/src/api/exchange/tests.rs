@@ -1,3 +1,5 @@
+use fencepost_kit::TestEdge;
+
 use super::*;
 use crate::testing::{NOW, broker};
 
@@ -76,4 +78,19 @@ fn other_requests_wait_for_every_hold() {
     });
     broker.kernel.enter(NOW, |cx| enter(cx, 4));
     assert_eq!(*started.lock(), [1, 2, 3, 4]);
+}
+
+/// A piece of work may hand over its successor, and another worker may start that before the first has returned.
+#[test]
+fn pieces_of_work_may_overlap() {
+    fn chain(cx: &Cx, edge: Arc<TestEdge>, connection: Arc<Connection>, pieces: usize) {
+        if pieces > 0 {
+            let other_worker = Arc::clone(&edge);
+            Arc::clone(&connection).work(cx, Span::Short, move |cx| chain(cx, edge, connection, pieces - 1));
+            other_worker.take_work().unwrap().run(NOW);
+        }
+    }
+    let (edge, connection) = (Arc::new(TestEdge::default()), connection());
+    Kernel::new(edge.clone()).enter(NOW, |cx| chain(cx, edge, Arc::clone(&connection), 10));
+    assert!(connection.poll_rest(Waker::noop()).is_ready());
 }
