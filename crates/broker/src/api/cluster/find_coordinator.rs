@@ -80,7 +80,23 @@ fn find(node: &Node, exchange: &Exchange, key_type: i8, key: String) -> Coordina
 fn coordinator_of<H: ShardHost>(node: &Node, shards: &Shards<H>, key: &str) -> Result<BrokerId, ErrorCode> {
     let name = shards.partition_for(key)?;
     // The metadata also names this broker as the leader of a damaged log, which has no shard.
-    let serves =
-        |leader: &BrokerId| *leader != node.cluster.node_id || shards.cell_at(name.partition).is_ok();
+    let has_shard = shards.cell_at(name.partition).is_ok_and(|cell| !cell.replica.is_offline());
+    let serves = |leader: &BrokerId| *leader != node.cluster.node_id || has_shard;
     node.cluster.leader_of(&name).filter(serves).ok_or(ErrorCode::CoordinatorNotAvailable)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{NOW, broker};
+
+    /// A shard whose log has gone offline while it served is not offered to clients.
+    #[test]
+    fn a_shard_without_its_log_is_not_available() {
+        let broker = broker();
+        let node = &broker.node;
+        assert_eq!(coordinator_of(node, &node.groups, "g"), Ok(node.cluster.node_id));
+        broker.kernel.enter(NOW, |cx| node.replicas.clear(cx));
+        assert_eq!(coordinator_of(node, &node.groups, "g"), Err(ErrorCode::CoordinatorNotAvailable));
+    }
 }
