@@ -41,10 +41,14 @@ impl Edge for QuietEdge {
 
 /// A broker that acknowledges from the page cache, so that nothing waits for a sync.
 pub(crate) fn broker() -> Arc<Broker> {
+    broker_with(Durability::PageCache)
+}
+
+pub(crate) fn broker_with(durability: Durability) -> Arc<Broker> {
     let pairs = [("offsets.topic.num.partitions", "1"), ("transaction.state.log.num.partitions", "1")];
     let pairs = pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let mut settings = BrokerSettings::new(StaticConfig::new(pairs).unwrap(), "/test".to_owned());
-    settings.durability = Durability::PageCache;
+    settings.durability = durability;
     let listener = Listener { name: "PLAINTEXT".to_owned(), host: "localhost".to_owned(), port: 9092 };
     let edge = Arc::new(QuietEdge::default());
     let broker = Broker::start(Arc::new(MemoryDisk::new()), edge, settings, listener, &|| NOW).unwrap();

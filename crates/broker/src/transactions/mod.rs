@@ -182,7 +182,10 @@ impl ShardHost for TransactionHost {
             let Some(value) = &record.value else { continue };
             let id = Arc::clone(&record.transactional_id);
             match value.txn.state {
-                TransactionState::PrepareCommit | TransactionState::PrepareAbort => decided.push(id),
+                TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
+                    // Read now: by the time this record is durable, the id may have a later decision that is not.
+                    decided.extend(shard.markers_owed_by(&id));
+                }
                 TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
                     let host = Arc::clone(&cell.host);
                     cx.push(move |cx| host.completing.resume(cx, &id));
@@ -195,7 +198,7 @@ impl ShardHost for TransactionHost {
         }
         let cell = Arc::clone(cell);
         let send_markers = move |cx: &mut Cx| {
-            for owed in decided.iter().filter_map(|id| cell.read(|shard| shard.markers_owed_by(id))) {
+            for owed in decided {
                 MarkerRound::send(cx, &cell, owed, RETRY_MS_MIN);
             }
         };

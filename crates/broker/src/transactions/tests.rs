@@ -3,9 +3,9 @@ use fencepost_transaction::{AddPartitions, EndTxn, InitProducerId};
 use fencepost_types::{LeaderEpoch, TransactionResult, TransactionVersion};
 
 use super::*;
-use crate::Broker;
 use crate::cluster::controller::asks::ShutDownBroker;
-use crate::testing::{NOW, broker, create_topic, later};
+use crate::testing::{NOW, broker, broker_with, create_topic, later};
+use crate::{Broker, Durability};
 
 const PRODUCER: ProducerId = ProducerId(70_000);
 const HOUR_MS: i64 = 3_600_000;
@@ -22,6 +22,28 @@ fn call(broker: &Broker, ask: impl Ask<TransactionHost>) -> Arc<Lock<Option<Erro
     code
 }
 
+fn init() -> InitProducerId {
+    InitProducerId {
+        transactional_id: "x".into(),
+        timeout_ms: 60_000,
+        expected: None,
+        enable_two_phase_commit: false,
+        keep_prepared_txn: false,
+        fresh_producer_id: Some(PRODUCER),
+    }
+}
+
+fn end(epoch: i16, result: TransactionResult) -> EndTxn {
+    EndTxn {
+        transactional_id: "x".into(),
+        producer_id: PRODUCER,
+        producer_epoch: ProducerEpoch(epoch),
+        result,
+        transaction_version: TransactionVersion::V2,
+        fresh_producer_id: None,
+    }
+}
+
 fn add(replica: &Replica, epoch: i16) -> AddPartitions {
     AddPartitions {
         transactional_id: "x".into(),
@@ -36,23 +58,11 @@ fn add(replica: &Replica, epoch: i16) -> AddPartitions {
 fn commit_without_leader(broker: &Arc<Broker>) -> Arc<Replica> {
     let replica = create_topic(broker, "t");
     broker.kernel.enter(NOW, |cx| replica.follow(cx, LeaderEpoch(0)));
-    let init = InitProducerId {
-        transactional_id: "x".into(),
-        timeout_ms: 60_000,
-        expected: None,
-        enable_two_phase_commit: false,
-        keep_prepared_txn: false,
-        fresh_producer_id: Some(PRODUCER),
-    };
-    let end = EndTxn {
-        transactional_id: "x".into(),
-        producer_id: PRODUCER,
-        producer_epoch: ProducerEpoch(0),
-        result: TransactionResult::Commit,
-        transaction_version: TransactionVersion::V2,
-        fresh_producer_id: None,
-    };
-    for code in [call(broker, init), call(broker, add(&replica, 0)), call(broker, end)] {
+    for code in [
+        call(broker, init()),
+        call(broker, add(&replica, 0)),
+        call(broker, end(0, TransactionResult::Commit)),
+    ] {
         assert_eq!(*code.lock(), Some(ErrorCode::None));
     }
     replica
@@ -151,4 +161,22 @@ fn a_dropped_broker_leaves_no_cycle() {
     let disk = Arc::downgrade(broker.node.replicas.log_dir.disk());
     drop(broker);
     assert_eq!((disk.strong_count(), *parked.lock()), (0, None));
+}
+
+/// An empty abort completes before it is synced. Its sync must not release the markers of the next, still unsynced, decision.
+#[test]
+fn a_sync_releases_only_the_markers_of_its_own_decision() {
+    let broker = broker_with(Durability::Fsync);
+    let replica = create_topic(&broker, "t");
+    call(&broker, init());
+    call(&broker, end(0, TransactionResult::Abort));
+    let round = broker.begin_sync().unwrap();
+    broker.tick(NOW);
+    call(&broker, add(&replica, 1));
+    let committed = call(&broker, end(1, TransactionResult::Commit));
+    let synced = round.run();
+    broker.end_sync(NOW, round, synced);
+    assert_eq!((*committed.lock(), broker.markers_written()), (None, 0));
+    while broker.sync_next(|| NOW) {}
+    assert_eq!((*committed.lock(), broker.markers_written()), (Some(ErrorCode::None), 1));
 }
