@@ -36,14 +36,18 @@ impl Applier for ReplicaApplier {
             // A later topic of the same name must not inherit the recovery point or the log start offset.
             self.replicas.checkpoint(cx, &Checkpoint::ALL);
         }
-        // Before the leaders, because opening their logs can fail.
-        for followed in &change.local.followers {
-            if let Some(replica) = self.open_replica(followed) {
-                replica.follow(cx, followed.partition.new.leader_epoch);
+        // Open replicas change their roles first, because opening the others can fail.
+        let mut unopened = Vec::new();
+        for local in change.local.followers.iter().chain(&change.local.leaders) {
+            let new = &local.partition.new;
+            match self.find(local) {
+                Some(replica) if new.leader == self.cluster.node_id => replica.lead(cx, new.leader_epoch),
+                Some(replica) => replica.follow(cx, new.leader_epoch),
+                None => unopened.push(local),
             }
         }
-        for of_topic in change.local.leaders.chunk_by(|a, b| a.partition.topic.id == b.partition.topic.id) {
-            self.lead(cx, of_topic, change.is_first)?;
+        for of_topic in unopened.chunk_by(|a, b| a.partition.topic.id == b.partition.topic.id) {
+            self.open(cx, of_topic, change.is_first)?;
         }
         if change.is_first { self.replicas.prune_checkpoints(cx) } else { Ok(()) }
     }
@@ -64,24 +68,25 @@ impl Applier for ReplicaApplier {
 }
 
 impl ReplicaApplier {
-    /// Leads partitions of one topic, and opens those that are not open yet.
-    fn lead(&self, cx: &mut Cx, of_topic: &[LocalChange], predates_start: bool) -> Result<(), StorageError> {
+    /// Opens replicas of one topic.
+    fn open(&self, cx: &mut Cx, of_topic: &[&LocalChange], predates_start: bool) -> Result<(), StorageError> {
         let topic = &of_topic[0].partition.topic;
         let (log_config, config) = self.configs_of(&topic.name);
-        for led in of_topic {
-            let leader_epoch = led.partition.new.leader_epoch;
-            if let Some(replica) = self.open_replica(led) {
-                replica.lead(cx, leader_epoch);
-                continue;
-            }
-            let (name, topic_id, log_config) = (name_of(led), topic.id, log_config.clone());
-            self.replicas
-                .open(cx, &NewReplica { name, topic_id, leader_epoch, log_config, config, predates_start })?;
-        }
-        Ok(())
+        of_topic.iter().try_for_each(|local| {
+            let new = NewReplica {
+                name: name_of(local),
+                topic_id: topic.id,
+                leader_epoch: local.partition.new.leader_epoch,
+                is_leader: local.partition.new.leader == self.cluster.node_id,
+                log_config: log_config.clone(),
+                config,
+                predates_start,
+            };
+            self.replicas.open(cx, &new)
+        })
     }
 
-    fn open_replica(&self, change: &LocalChange) -> Option<Arc<Replica>> {
+    fn find(&self, change: &LocalChange) -> Option<Arc<Replica>> {
         self.replicas.get(&name_of(change)).filter(|replica| replica.topic_id == change.partition.topic.id)
     }
 

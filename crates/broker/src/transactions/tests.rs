@@ -121,6 +121,7 @@ fn a_marker_waits_until_its_partition_is_served() {
         leader_epoch,
         log_config,
         config,
+        is_leader: true,
         predates_start: false,
     };
     broker.kernel.enter(later(HOUR_MS), |cx| replicas.open(cx, &again)).unwrap();

@@ -108,19 +108,22 @@ pub struct CoordinatorAppend {
 }
 
 impl Replica {
-    /// A leader over an opened log. Opening has synced the log, so all of it is acknowledged.
+    /// A replica over an opened log. Opening has synced the log, so a leader acknowledges all of it.
     fn new(
         set: &Arc<Replicas>,
         topic_id: Uuid,
         leader_epoch: LeaderEpoch,
+        is_leader: bool,
         mut log: Log,
         config: ReplicaConfig,
     ) -> Arc<Self> {
-        log.assign_leader_epoch(leader_epoch);
-        log.update_high_watermark(log.log_end_offset());
+        if is_leader {
+            log.assign_leader_epoch(leader_epoch);
+            log.update_high_watermark(log.log_end_offset());
+        }
         let name = log.partition().clone();
         let state = ReplicaState {
-            role: Role::first(&log),
+            role: Role::first(&log, is_leader),
             checkpointed_log_start: log.log_start_offset(),
             log,
             leader_epoch,

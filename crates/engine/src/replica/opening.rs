@@ -26,8 +26,10 @@ pub struct NewReplica {
     pub name: TopicPartition,
     /// The topic's id.
     pub topic_id: Uuid,
-    /// The epoch in which it leads.
+    /// The partition's leader epoch.
     pub leader_epoch: LeaderEpoch,
+    /// Whether this broker leads in that epoch.
+    pub is_leader: bool,
     /// The settings of its log.
     pub log_config: LogConfig,
     /// Its other settings.
@@ -38,7 +40,7 @@ pub struct NewReplica {
 }
 
 impl Replicas {
-    /// Opens a replica as leader and adds it to the set. If its log is damaged, it is added offline.
+    /// Opens a replica and adds it to the set. If its log is damaged, it is added offline.
     ///
     /// Errors: the disk fails, or there is no file handle.
     pub fn open(self: &Arc<Self>, cx: &mut Cx, new: &NewReplica) -> Result<(), StorageError> {
@@ -46,7 +48,7 @@ impl Replicas {
         if let Some((file, error)) = log.unusable_windows() {
             tracing::warn!(partition = %new.name, file, %error, "retries of all but each producer's newest batch will be refused");
         }
-        let replica = Replica::new(self, new.topic_id, new.leader_epoch, log, new.config);
+        let replica = Replica::new(self, new.topic_id, new.leader_epoch, new.is_leader, log, new.config);
         replica.visit(|state| self.producer_budget.recount(state));
         self.members_mut().by_name.insert(new.name.clone(), Arc::clone(&replica));
         if cx.kernel.health.has_log_dir_failed() {
@@ -64,7 +66,7 @@ impl Replicas {
         log: Log,
         config: ReplicaConfig,
     ) -> Arc<Replica> {
-        let replica = Replica::new(self, topic_id, leader_epoch, log, config);
+        let replica = Replica::new(self, topic_id, leader_epoch, true, log, config);
         self.members_mut().unlisted.push(Arc::clone(&replica));
         replica
     }

@@ -26,8 +26,14 @@ pub(super) enum Role {
 
 impl Role {
     /// The role of a replica whose log has just been opened, or could not be.
-    pub(super) fn first(log: &Log) -> Self {
-        if log.is_unopened() { Self::Offline(ErrorCode::KafkaStorageError) } else { Self::Leader(Tenure(0)) }
+    pub(super) fn first(log: &Log, is_leader: bool) -> Self {
+        if log.is_unopened() {
+            Self::Offline(ErrorCode::KafkaStorageError)
+        } else if is_leader {
+            Self::Leader(Tenure(0))
+        } else {
+            Self::Follower { last: Tenure(0) }
+        }
     }
 
     pub(super) fn tenure(self) -> Result<Tenure, ErrorCode> {

@@ -58,6 +58,7 @@ impl Engine {
                 cleaner: Default::default(),
                 file_delete_delay_ms: 0,
             },
+            is_leader: true,
             predates_start: false,
         };
         self.enter(|cx| self.replicas.open(cx, &new)).unwrap();

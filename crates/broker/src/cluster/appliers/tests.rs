@@ -36,3 +36,19 @@ fn roles_follow_the_metadata() {
     assert_eq!(node.cluster.leader_of(&replica.name), Some(node.cluster.node_id));
     assert!(tenures().into_iter().zip(first).all(|(second, first)| second.unwrap() != first));
 }
+
+/// A replica that this broker does not lead is opened too, so that it is recovered and stays in the checkpoints.
+#[test]
+fn a_follower_is_opened() {
+    let broker = broker();
+    let (replicas, unopened) = (&broker.node.replicas, create_topic(&broker, "t"));
+    broker.kernel.enter(NOW, |cx| replicas.delete(cx, &unopened.name, unopened.topic_id, 0));
+    broker.drive(ShutDownBroker, &|| NOW).unwrap();
+    let follower = replicas.get(&unopened.name).unwrap();
+    assert_eq!(follower.tenure(), Err(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(
+        follower.with(|state| state.log.leader_epochs().len()),
+        Ok(0),
+        "only a leader begins an epoch"
+    );
+}
