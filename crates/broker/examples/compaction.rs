@@ -51,7 +51,6 @@ fn main() {
 }
 
 fn timed(act: impl FnOnce()) -> Duration {
-    // allow(clock): a benchmark measures
     let from = Instant::now();
     act();
     from.elapsed()

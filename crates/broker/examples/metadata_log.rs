@@ -34,7 +34,6 @@ fn main() {
     let topics: usize = arguments.next().unwrap_or(TOPICS).clamp(1, count);
     let host = Host::start();
     (0..topics).for_each(|number| host.create_topic(&format!("topic-{number}")));
-    // allow(clock): a benchmark measures
     let from = Instant::now();
     let mut bytes_max = 0;
     for number in 0..count {

@@ -23,6 +23,7 @@
 //!   lock of this crate, at most a deadline is added or cancelled.
 //! - B6: whatever is kept for clients (parked requests, sessions, watches) has a limit and is freed with the response.
 //! - B7: a request that is heavy by its declared sizes runs through [`Edge::work`], never on the thread that read it.
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod api;
 mod broker;

@@ -18,6 +18,7 @@
 //! - K4: a version is used only if both sides know it.
 //!
 //! [`requests`] and [`committed`] do no I/O and read no clock; the simulator builds its requests with them.
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod apis;
 pub mod committed;

@@ -13,6 +13,7 @@
 //!   value, the cluster's dynamic value, the static value, the default.
 
 #![no_std]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 extern crate alloc;
 

@@ -18,6 +18,7 @@
 //! Source: Kafka CoordinatorShard, CoordinatorResult, CoordinatorRuntime.
 
 #![no_std]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 extern crate alloc;
 

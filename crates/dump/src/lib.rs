@@ -17,6 +17,7 @@
 //!   where records are read, a record of at most a million values, a text file of at most 32 MiB.
 //!
 //! Source: Kafka DumpLogSegments.
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 use std::fmt;
 

@@ -68,7 +68,7 @@ impl LogWalk<'_, '_> {
                     position = batch.end();
                     self.batch(batch)?;
                 }
-                other => break other,
+                other @ (Found::End | Found::Torn | Found::Length(_) | Found::Magic(_)) => break other,
             }
         };
         if let Some(Gaps { count, after, before }) = self.gaps.take() {

@@ -22,6 +22,7 @@
 //! - E5: a shard's lock, or the log directory's checkpoint lock, is taken before a replica's. The engine's other locks
 //!   are leaves.
 //! - E6: tasks reach the [`Kernel`] only through their [`Cx`], so no task keeps the kernel alive.
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod hosting;
 mod kernel;

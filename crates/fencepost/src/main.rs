@@ -10,6 +10,7 @@
 //!   A failure during or after startup prints one line and exits with code 1. SIGHUP reloads the settings,
 //!   SIGQUIT and SIGUSR1 log the broker's state, and SIGUSR2 is ignored.
 //! - M3: a closed, full or unread stdout or stderr never ends the process or delays a client.
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod dump_log;
 mod memory;

@@ -25,6 +25,7 @@
 //! A parked request gets a response when a later one from the same member replaces it.
 
 #![no_std]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 extern crate alloc;
 

@@ -23,6 +23,7 @@
 //! - M7: producer ids are handed out only from blocks that a record has reserved.
 
 #![no_std]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 extern crate alloc;
 

@@ -34,6 +34,7 @@
 //! VerificationStateEntry; KIP-98, KIP-360, KIP-664, KIP-890, KIP-1228. The rules are in `docs/spec/producer-state.md`.
 
 #![no_std]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 extern crate alloc;
 

@@ -23,10 +23,13 @@
 //! Decoding requests and encoding responses is always available. The reverse needs the `client` feature.
 
 #![no_std]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 extern crate alloc;
 
+#[allow(clippy::too_many_lines, reason = "generated code")]
 mod api_key;
+#[allow(clippy::too_many_lines, reason = "generated code")]
 mod body;
 mod header;
 mod message;

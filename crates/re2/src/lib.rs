@@ -12,6 +12,7 @@
 //! - N3: a compiled pattern has a size limit; a larger one is rejected.
 
 #![no_std]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 extern crate alloc;
 

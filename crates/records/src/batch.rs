@@ -124,7 +124,10 @@ impl Batch {
     pub(crate) fn plain_payload(&self) -> Result<Bytes, BatchError> {
         Ok(match self.compression()? {
             CompressionType::None => self.payload(),
-            codec => compression::decompress(codec, &self.bytes[HEADER_BYTES..])?.into(),
+            codec @ (CompressionType::Gzip
+            | CompressionType::Snappy
+            | CompressionType::Lz4
+            | CompressionType::Zstd) => compression::decompress(codec, &self.bytes[HEADER_BYTES..])?.into(),
         })
     }
 }

@@ -30,6 +30,7 @@
 //! Without it a compressed batch is [`CompressionError::Unsupported`].
 
 #![cfg_attr(not(any(feature = "std", test)), no_std)]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 extern crate alloc;
 
@@ -39,6 +40,7 @@ mod codec;
 pub mod compression;
 pub mod control;
 mod header;
+#[allow(clippy::too_many_lines, reason = "generated code")]
 pub mod persisted;
 mod record;
 pub mod validate;

@@ -190,6 +190,7 @@ fn single_batch(records: Option<Bytes>) -> Result<Batch, AppendRefusal> {
 }
 
 /// Check 2: the checksum.
+#[expect(clippy::wildcard_enum_match_arm, reason = "every other error is a framing error")]
 fn check_crc(batch: &Batch) -> Result<(), AppendRefusal> {
     batch.verify_crc().map_err(|error| match error {
         BatchError::Crc { stored, computed } => AppendRefusal::Crc { stored, computed },

@@ -202,7 +202,7 @@ mod tests {
 
     use super::*;
     use crate::clock::Clock;
-    use crate::load::{Held, Lost, PROGRESS_WITHIN};
+    use crate::load::{Held, PROGRESS_WITHIN};
 
     /// A test connection served by [`write_answers`].
     struct Answering {

@@ -231,6 +231,7 @@ impl DiskFile for RealFile {
     }
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "`ErrorKind` is non-exhaustive")]
 pub(crate) fn disk_error(operation: &'static str, path: &str, error: &io::Error) -> DiskError {
     let kind = match error.kind() {
         ErrorKind::NotFound => DiskErrorKind::NotFound,

@@ -12,6 +12,7 @@
 //! - E2: the ready line is printed when, and only when, the first request of every kind would succeed.
 //! - E3: a connection's responses are sent in request order.
 //! - E4: the memory held for one client is bounded, however much it requests and however slowly it reads.
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod answers;
 mod clock;

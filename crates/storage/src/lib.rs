@@ -34,6 +34,7 @@
 //!   unacknowledged data after it is kept. If a segment was removed externally, data after the gap is kept if it is
 //!   known to have been acknowledged.
 //! - L8: producer state outlives the data it came from; only expiry, eviction and truncation remove it.
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod cleaner;
 mod config;

@@ -106,6 +106,7 @@ pub fn code_for_version(api: CoordinatorApi, version: i16, code: ErrorCode) -> E
 /// mapped by its own `version` (coordinator trap 23).
 ///
 /// Source: KIP-890, Kafka ReplicaManager (producer-state §6.4).
+#[expect(clippy::wildcard_enum_match_arm, reason = "there are too many error codes to list")]
 pub fn produce_code(version: i16, code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
@@ -123,6 +124,7 @@ pub fn produce_code(version: i16, code: ErrorCode) -> ErrorCode {
 /// failed with `code`.
 ///
 /// Source: KIP-890, KIP-447 (coordinator §11.1, §11.2).
+#[expect(clippy::wildcard_enum_match_arm, reason = "there are too many error codes to list")]
 pub fn txn_offset_commit_code(version: i16, code: ErrorCode) -> ErrorCode {
     let code = match code {
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
@@ -146,6 +148,7 @@ pub fn txn_offset_commit_code(version: i16, code: ErrorCode) -> ErrorCode {
 /// The code for a request whose record could not be appended to the transaction log because of `code`.
 ///
 /// Source: Kafka TransactionStateManager.appendTransactionToLog.
+#[expect(clippy::wildcard_enum_match_arm, reason = "there are too many error codes to list")]
 pub fn append_code(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::UnknownTopicOrPartition
@@ -175,6 +178,7 @@ pub enum MarkerAction {
 /// exits the process (coordinator trap 17).
 ///
 /// Source: Kafka TransactionMarkerRequestCompletionHandler.
+#[expect(clippy::wildcard_enum_match_arm, reason = "there are too many error codes to list")]
 pub fn marker_action(code: ErrorCode) -> MarkerAction {
     match code {
         ErrorCode::None => MarkerAction::Written,

@@ -44,6 +44,7 @@
 //! TransactionStateManager, TransactionMetadata, TransactionMarkerChannelManager.
 
 #![no_std]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 extern crate alloc;
 

@@ -15,6 +15,7 @@
 //! - T5: data that outlives the frame or file it was read from is copied into a [`KeptBytes`].
 
 #![no_std]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 extern crate alloc;
 

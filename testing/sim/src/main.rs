@@ -83,6 +83,7 @@ fn play_one(run: Run, trace: bool) {
 }
 
 /// Executes the runs in parallel. Each one is single-threaded.
+#[expect(clippy::disallowed_methods, reason = "the threads are outside the simulation")]
 fn play_all(runs: &[Run]) {
     let next = AtomicUsize::new(0);
     let work = || {

@@ -10,6 +10,8 @@ use crate::workspace::SourceFile;
 const FILE_LINES_MAX: usize = 500;
 const FILE_BYTES_MAX: u64 = 1_000_000;
 const PAGE_LINES_MIN: usize = 8;
+/// Makes every `match` consider a new enum variant. It is not in `Cargo.toml` because tests may use `_` arms.
+const NO_WILDCARD_ARMS: &str = "#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]";
 
 /// Files that are copies of what others wrote, or lists that a tool keeps.
 const FOREIGN: [&str; 5] = [
@@ -99,6 +101,9 @@ fn crate_pages(files: &[SourceFile], found: &mut Vec<String>) {
         let root = ["src/lib.rs", "src/main.rs"].map(|end| format!("{directory}{end}"));
         let page =
             files.iter().find(|f| root.contains(&f.path)).and_then(|f| f.text.as_deref()).unwrap_or_default();
+        if !page.is_empty() && !page.contains(NO_WILDCARD_ARMS) {
+            found.push(format!("{directory}: the crate root lacks `{NO_WILDCARD_ARMS}`"));
+        }
         let page: String =
             page.lines().take_while(|l| l.starts_with("//!")).map(|l| format!("{l}\n")).collect();
         let mut lacks = Vec::new();
@@ -184,11 +189,13 @@ mod tests {
     #[test]
     fn a_crate_without_a_page_is_found() {
         let manifest = || file("crates/x/Cargo.toml", "");
-        let page =
-            format!("{}//! - X1: holds.\n//! ```text\n//! a -> b\n//! ```\n", "//! Words.\n".repeat(8));
+        let page = format!(
+            "{}//! - X1: holds.\n//! ```text\n//! a -> b\n//! ```\n{NO_WILDCARD_ARMS}",
+            "//! Words.\n".repeat(8)
+        );
         assert!(violations(&[manifest(), file("crates/x/src/lib.rs", &page)]).is_empty());
         assert_eq!(violations(&[manifest()]).len(), 1);
-        for part in ["- X1: holds.", "```text"] {
+        for part in ["- X1: holds.", "```text", NO_WILDCARD_ARMS] {
             let found = violations(&[manifest(), file("crates/x/src/lib.rs", &page.replace(part, ""))]);
             assert_eq!(found.len(), 1, "{part}");
         }

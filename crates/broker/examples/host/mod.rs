@@ -26,7 +26,6 @@ impl Host {
     /// Kills the broker and returns how long the next startup takes.
     pub fn restart(&self) -> Duration {
         self.client.world().kill();
-        // allow(clock): a benchmark measures
         let from = Instant::now();
         self.client.world().start();
         from.elapsed()

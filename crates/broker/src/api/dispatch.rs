@@ -80,6 +80,7 @@ struct Admitted {
     body: Body,
 }
 
+#[expect(clippy::large_enum_variant, reason = "boxing would add an allocation to every request")]
 enum Body {
     Decoded(RequestBody),
     /// Too large even to decode on the thread that read it.

@@ -34,6 +34,7 @@ impl ShardLog for GroupHost {
     const BASE_SEQUENCE: Sequence = Sequence(0);
 
     /// Source: Kafka GroupCoordinatorService's mapping of append errors (coordinator §11.2).
+    #[expect(clippy::wildcard_enum_match_arm, reason = "there are too many error codes to list")]
     fn append_error(code: ErrorCode) -> ErrorCode {
         match code {
             ErrorCode::UnknownTopicOrPartition

@@ -54,6 +54,7 @@ fn validate_classic(group: &ClassicGroup, committer: &Committer) -> Result<(), G
 }
 
 /// Maps a refusal to one that the request's version supports.
+#[expect(clippy::wildcard_enum_match_arm, reason = "other refusals pass through unchanged")]
 fn for_version(refusal: GroupRefusal, request: &TxnOffsetCommit) -> GroupRefusal {
     if request.api_version >= PRECISE_ERRORS_FROM {
         return refusal;

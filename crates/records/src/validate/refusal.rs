@@ -244,14 +244,12 @@ impl AppendRefusal {
 
     /// The refused records for the response's `recordErrors`.
     pub fn record_refusals(&self) -> &[RecordRefusal] {
-        match self {
-            Self::Records { refused, .. } => refused,
-            _ => &[],
-        }
+        if let Self::Records { refused, .. } = self { refused } else { &[] }
     }
 
     /// Whether the response carries the log start offset. It is −1 if the batch was rejected before reaching the log,
     /// and for CORRUPT_MESSAGE, MESSAGE_TOO_LARGE and RECORD_LIST_TOO_LARGE.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the error code decides for the others")]
     pub fn carries_log_start_offset(&self) -> bool {
         match self {
             Self::NoBatch | Self::SeveralBatches | Self::OldMagic(_) | Self::ZstdTooEarly { .. } => false,

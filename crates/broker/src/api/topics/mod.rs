@@ -126,6 +126,7 @@ fn named(version: i16, request: DeleteTopicsRequest) -> Vec<TopicRef> {
     request.topics.into_iter().map(|topic| TopicRef { name: topic.name, id: topic.topic_id }).collect()
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "there are too many error codes to list")]
 fn deleted(
     version: i16,
     name: Option<String>,

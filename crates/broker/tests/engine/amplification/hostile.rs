@@ -62,6 +62,7 @@ pub fn with_long_names() -> Vec<Hostile> {
 }
 
 /// Requests about records and topics.
+#[expect(clippy::too_many_lines, reason = "a flat list of cases")]
 fn of_topics() -> Vec<Hostile> {
     vec![
         hostile("a partition", |n| {
@@ -265,6 +266,7 @@ fn of_transactions() -> Vec<Hostile> {
 }
 
 /// Requests about the cluster, its settings and its users.
+#[expect(clippy::too_many_lines, reason = "a flat list of cases")]
 fn of_cluster() -> Vec<Hostile> {
     vec![
         hostile("", |_| ApiVersionsRequest {

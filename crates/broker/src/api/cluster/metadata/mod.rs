@@ -132,7 +132,7 @@ fn respond(node: &Node, exchange: Exchange, requested: &Requested, created: &BTr
                 // A topic that is named both by id and by name is listed once.
                 Ok(topic) => listed.insert(topic.id).then(|| known(topic)),
                 Err(row) => {
-                    let is_internal = row.name.as_deref().is_some_and(|name| is_internal(name));
+                    let is_internal = row.name.as_deref().is_some_and(is_internal);
                     Some(Topics { is_internal, ..row })
                 }
             });
