@@ -204,7 +204,7 @@ fn directories_that_are_no_live_partition() {
 /// absent.
 #[test]
 fn checkpoints_survive_crashes() {
-    for seed in 0..200 {
+    for seed in 0..fencepost_kit::scaled(200) {
         let mut dice = Rng::new(seed);
         let disk = TestDisk::new();
         let partition = TopicPartition::new("a", 0);

@@ -161,7 +161,7 @@ fn windows_without_a_snapshot_go() {
 /// Covers: storage-formats trap 30
 #[test]
 fn the_recovery_point_comes_last() {
-    for seed in 0..40 {
+    for seed in 0..fencepost_kit::scaled(40) {
         let mut dice = Rng::new(seed);
         let disk = TestDisk::new();
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());

@@ -30,6 +30,7 @@ mod batches;
 mod disk;
 #[cfg(feature = "edge")]
 mod edge;
+mod effort;
 #[cfg(feature = "wire")]
 pub mod requests;
 mod rng;
@@ -42,6 +43,7 @@ pub use batches::{batch, plain_batch, single_batch, values_of, zstd_bomb};
 pub use disk::{CrashModel, ErrorRates, Faults, TestDisk};
 #[cfg(feature = "edge")]
 pub use edge::TestEdge;
+pub use effort::scaled;
 pub use rng::Rng;
 #[cfg(feature = "wire")]
 pub use wire::{PATIENCE, SocketClient, decode_response};

@@ -377,7 +377,7 @@ fn handles_that_run_out() {
 /// Covers: disk/power-loss
 #[test]
 fn power_is_lost_at_any_moment() {
-    for seed in 0..60 {
+    for seed in 0..fencepost_kit::scaled(60) {
         let world = world();
         let (producers, mut told) = (producers(&world), Told::default());
         for round in 0..ROUNDS {

@@ -194,7 +194,7 @@ fn a_crash_at_every_call() {
 #[test]
 fn segments_that_come_back_stay_deleted() {
     let mut came_back = 0;
-    for seed in 0..40 {
+    for seed in 0..fencepost_kit::scaled(40) {
         let world = World::with(&[("log.retention.check.interval.ms", "100")]);
         world.create_topic_with("t", 2, &[("segment.ms", "10"), ("file.delete.delay.ms", "1000000")]);
         write(&world, "t", 1, 1);

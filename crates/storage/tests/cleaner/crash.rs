@@ -113,7 +113,7 @@ fn nothing_goes_before_its_successor_is_durable() {
     let mut calls = 0;
     loop {
         let mut is_over = true;
-        for seed in 0..8 {
+        for seed in 0..fencepost_kit::scaled(8) {
             let mut writer = Writer::new(TestDisk::new(), LogConfig { segment_bytes: 300, ..compacted() });
             writer.plain(&[("first", Some("synced"))]);
             writer.sync();

@@ -32,9 +32,16 @@ fn every_point(settings: &[(&str, &str)], scenario: impl Fn(&mut Run) -> Outcome
     let mut points = 0;
     for call in 0..calls {
         // Each gap between two calls is tested twice, once with each kind of crash.
-        let loss = if call.is_multiple_of(2) { Loss::Process } else { Loss::Machine };
+        let (loss, rounds) = if call.is_multiple_of(2) {
+            (Loss::Process, 1)
+        } else {
+            (Loss::Machine, fencepost_kit::scaled(1))
+        };
         for is_made in [false, true] {
-            one_run(&disk, settings, Some(Point { call, is_made, loss }), &scenario);
+            for round in 0..rounds {
+                let seed = (round * CALLS_MAX + call) * 2 + u64::from(is_made);
+                one_run(&disk, settings, Some(Point { call, is_made, loss, seed }), &scenario);
+            }
             points += 1;
         }
     }

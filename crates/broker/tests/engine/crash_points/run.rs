@@ -35,6 +35,8 @@ pub struct Point {
     /// Whether this call takes effect before the crash.
     pub is_made: bool,
     pub loss: Loss,
+    /// Decides which unsynced data a machine crash loses.
+    pub seed: u64,
 }
 
 /// A world in which a scenario takes place.
@@ -74,7 +76,7 @@ impl Run {
         let point = self.point.expect("the power fails only at a crash point");
         match point.loss {
             Loss::Process => disk.kill(),
-            Loss::Machine => disk.crash(point.call * 2 + u64::from(point.is_made)),
+            Loss::Machine => disk.crash(point.seed),
         }
         // Discard the fatal errors that the crashed broker reported.
         self.world.edge.clear_stops();
