@@ -1,10 +1,10 @@
 //! A broker on an in-memory disk, for this crate's unit tests.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use fencepost_config::StaticConfig;
-use fencepost_engine::{Edge, Replica};
+use fencepost_engine::Replica;
+use fencepost_kit::TestEdge;
 use fencepost_metadata::controller::NewTopic;
 use fencepost_storage::MemoryDisk;
 use fencepost_types::{Millis, Nanos, Now, TopicPartition, Uuid};
@@ -20,25 +20,6 @@ pub(crate) fn later(span_ms: i64) -> Now {
     Now { wall: NOW.wall.plus(span_ms), mono: NOW.mono.plus_ms(span_ms) }
 }
 
-#[derive(Default)]
-struct QuietEdge {
-    random: AtomicU64,
-}
-
-impl Edge for QuietEdge {
-    fn deadline_changed(&self, _: Nanos) {}
-
-    fn sync_needed(&self) {}
-
-    fn random(&self) -> u128 {
-        u128::from(self.random.fetch_add(1, Ordering::Relaxed) + 1) << 64 | 1
-    }
-
-    fn stop(&self, sentence: &str) {
-        panic!("the engine stops: {sentence}");
-    }
-}
-
 /// A broker that acknowledges from the page cache, so that nothing waits for a sync.
 pub(crate) fn broker() -> Arc<Broker> {
     broker_with(Durability::PageCache)
@@ -50,7 +31,7 @@ pub(crate) fn broker_with(durability: Durability) -> Arc<Broker> {
     let mut settings = BrokerSettings::new(StaticConfig::new(pairs).unwrap(), "/test".to_owned());
     settings.durability = durability;
     let listener = Listener { name: "PLAINTEXT".to_owned(), host: "localhost".to_owned(), port: 9092 };
-    let edge = Arc::new(QuietEdge::default());
+    let edge = Arc::new(TestEdge::panicking_on_stop());
     let broker = Broker::start(Arc::new(MemoryDisk::new()), edge, settings, listener, &|| NOW).unwrap();
     broker.tick(NOW);
     broker

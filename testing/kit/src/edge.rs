@@ -20,12 +20,18 @@ struct State {
     is_deadline_known: bool,
     works: VecDeque<Work>,
     stops: Vec<String>,
+    panics_on_stop: bool,
 }
 
 impl TestEdge {
     /// An edge that draws topic ids and member ids from `rng`.
     pub fn new(rng: Rng) -> Self {
         Self(Mutex::new(State { rng, ..State::default() }))
+    }
+
+    /// An edge that panics if the engine asks to be stopped, for tests that never read [`Self::stops`].
+    pub fn panicking_on_stop() -> Self {
+        Self(Mutex::new(State { panics_on_stop: true, ..State::default() }))
     }
 
     /// How often the engine has asked for a sync since the last [`Self::take_sync_needed`].
@@ -97,6 +103,7 @@ impl Edge for TestEdge {
     }
 
     fn stop(&self, sentence: &str) {
+        assert!(!self.state().panics_on_stop, "the engine stops: {sentence}");
         self.state().stops.push(sentence.to_owned());
     }
 }
