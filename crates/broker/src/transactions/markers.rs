@@ -1,21 +1,194 @@
-//! The path of a marker from its coordinator into a partition's log. It always travels as a WriteTxnMarkers request; a
-//! leader in this process gets the request unencoded, through the same function as one from the wire.
+//! From a durable decision to the completion of a transaction: its markers, on both the sending and the writing side.
+//!
+//! ```text
+//! Prepare… durable ─► MarkerRound::send ─► MarkerPeers::write ─► settle ─► report ─► Complete…
+//!                            ▲─────────────────── retry ───────────┘
+//! ```
+//!
+//! Markers are owed by the shard's state, not by the request. After a load, every decided transaction owes all its markers
+//! again, so a restart loses none. A marker always travels as a WriteTxnMarkers request. A leader in this process gets it
+//! unencoded, through the same function as one from the wire.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use fencepost_engine::{Cx, Gather, Replica, Replicas, Tenure};
+use fencepost_engine::{CoordinatorAppend, Cx, Gather, Lane, Replica, Replicas, Task, Tenure};
 use fencepost_protocol::messages::WriteTxnMarkersRequest;
-use fencepost_protocol::messages::write_txn_markers_request::{Markers, Topics};
+use fencepost_protocol::messages::write_txn_markers_request::{self as wire, Topics};
 use fencepost_storage::MarkerAppend;
-use fencepost_transaction::MarkersOwed;
+use fencepost_transaction::{
+    MarkerAction, Markers, MarkersOwed, TransactionRecord, TransactionShard, TransactionState,
+    TransactionalId, marker_action,
+};
 use fencepost_types::{
     BrokerId, CoordinatorEpoch, ErrorCode, Offset, ProducerEpoch, ProducerId, TopicName, TopicPartition,
     TransactionResult,
 };
 
+use super::asks::MarkerReport;
+use super::{TransactionCell, TransactionHost};
 use crate::groups::GroupCoordinator;
+
+/// The first back-off after a marker that could not be written. It doubles with each round.
+const RETRY_MS_MIN: i64 = 10;
+/// The longest back-off between rounds of markers.
+pub(super) const RETRY_MS_MAX: i64 = 1_000;
+
+/// Markers go out once their decision is durable. Parked requests resume as soon as the completion is in the log, because
+/// whatever they write comes after it.
+pub(super) fn after_replay(
+    cx: &mut Cx,
+    cell: &Arc<TransactionCell>,
+    shard: &TransactionShard,
+    records: &[TransactionRecord],
+) -> Option<Task> {
+    let mut decided = Vec::new();
+    for record in records {
+        let Some(value) = &record.value else { continue };
+        let id = Arc::clone(&record.transactional_id);
+        match value.txn.state {
+            TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
+                // Read now: by the time this record is durable, the id may have a later decision that is not.
+                decided.extend(shard.markers_owed_by(&id));
+            }
+            TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
+                let host = Arc::clone(&cell.host);
+                cx.push(move |cx| host.completing.resume(cx, &id));
+            }
+            TransactionState::Empty | TransactionState::Ongoing => {}
+        }
+    }
+    if decided.is_empty() {
+        return None;
+    }
+    let cell = Arc::clone(cell);
+    let send_markers = move |cx: &mut Cx| {
+        for owed in decided {
+            MarkerRound::send(cx, &cell, owed, RETRY_MS_MIN);
+        }
+    };
+    Some(Box::new(send_markers))
+}
+
+/// Resumes the decided transactions. The end of the loaded log may not be acknowledged yet, and no marker may precede its
+/// decision.
+pub(super) fn after_load(cx: &mut Cx, cell: &Arc<TransactionCell>) {
+    let owed: Vec<_> = cell.read(|shard| shard.markers_owed().collect());
+    let sender = Arc::clone(cell);
+    cell.replica.wait(cx, cell.replica.log_end_offset(), cell.tenure, move |cx, acknowledged| {
+        if acknowledged.is_ok() {
+            owed.into_iter().for_each(|owed| MarkerRound::send(cx, &sender, owed, RETRY_MS_MIN));
+        }
+    });
+}
+
+/// One attempt to write all markers that a decided transaction owes.
+struct MarkerRound {
+    cell: Arc<TransactionCell>,
+    transactional_id: TransactionalId,
+    /// The offset of the decision, which distinguishes this transaction from later ones of the same id.
+    decided_at: Offset,
+    /// The back-off before the next round, if one is needed.
+    retry_ms: i64,
+}
+
+impl MarkerRound {
+    /// Step 1: sends one WriteTxnMarkers to each leader.
+    fn send(cx: &mut Cx, cell: &Arc<TransactionCell>, mut owed: MarkersOwed, retry_ms: i64) {
+        // After the shard's tenure, the next coordinator owes these markers.
+        let Ok(coordinator_epoch) = cell.coordinator_epoch() else { return };
+        let TransactionHost { cluster, marker_peers, .. } = &*cell.host;
+        let partitions = std::mem::take(&mut owed.partitions).into_iter();
+        let mut routed: Vec<_> = partitions.map(|name| (cluster.leader_of(&name), name)).collect();
+        routed.sort_by_key(|(leader, _)| *leader);
+        let partitions: Vec<_> = routed.iter().map(|(_, name)| name.clone()).collect();
+        let (transactional_id, decided_at) = (Arc::clone(&owed.transactional_id), owed.decided_at);
+        let round = Self { cell: Arc::clone(cell), transactional_id, decided_at, retry_ms };
+        let codes = Gather::new(cx, routed.len(), move |cx, codes| round.settle(cx, partitions, codes));
+        let mut slots = 0..0;
+        for of_leader in routed.chunk_by(|(a, _), (b, _)| a == b) {
+            slots = slots.end..slots.end + of_leader.len();
+            let Some((leader, version)) = of_leader[0].0.and_then(|id| Some((id, marker_peers.version(id)?)))
+            else {
+                slots.clone().for_each(|at| codes.put(cx, at, ErrorCode::UnknownTopicOrPartition));
+                continue;
+            };
+            let request = request(&owed, of_leader.iter().map(|(_, name)| name), coordinator_epoch, version);
+            marker_peers.write(cx, leader, &request, &codes, slots.start);
+        }
+    }
+
+    /// Step 2: sorts the partitions by what their leaders responded.
+    fn settle(self, cx: &mut Cx, partitions: Vec<TopicPartition>, codes: Vec<ErrorCode>) {
+        let (host, id) = (&self.cell.host, &self.transactional_id);
+        let mut by_action: BTreeMap<u8, (MarkerAction, Vec<TopicPartition>)> = BTreeMap::new();
+        for (partition, code) in partitions.into_iter().zip(codes) {
+            let action = host.marker_action(&partition, code);
+            if action != MarkerAction::Written
+                && let Some(allowed) = host.marker_failures.allow(cx.now.mono)
+            {
+                let suppressed = allowed.suppressed;
+                tracing::warn!(%partition, transactional_id = %id, %code, suppressed, "a marker was not written");
+            }
+            by_action.entry(action as u8).or_insert_with(|| (action, Vec::new())).1.push(partition);
+        }
+        for (action, partitions) in by_action.into_values() {
+            let markers =
+                Markers { transactional_id: Arc::clone(id), decided_at: self.decided_at, partitions };
+            match action {
+                MarkerAction::Written => Self::report(cx, &self.cell, MarkerReport::Written(markers)),
+                MarkerAction::NothingOwed => Self::report(cx, &self.cell, MarkerReport::Deleted(markers)),
+                MarkerAction::GiveUp => Self::report(cx, &self.cell, MarkerReport::GivenUp(markers)),
+                MarkerAction::Retry => self.retry(cx, markers),
+            }
+        }
+    }
+
+    /// Step 3: reports to the shard. With the last marker, the shard writes the completion.
+    fn report(cx: &mut Cx, cell: &Arc<TransactionCell>, report: MarkerReport) {
+        // No client waits for the completion. A crash before it is durable only repeats the markers.
+        let unhurried = CoordinatorAppend { guard: None, is_unhurried: true };
+        let reporter = Arc::clone(cell);
+        cell.call_with(cx, unhurried, report.clone(), move |cx, reply| match reply {
+            Ok(()) => {
+                // The transaction will not complete before the next load, so parked requests need not wait for it.
+                if let MarkerReport::GivenUp(markers) = &report {
+                    reporter.host.completing.resume(cx, &markers.transactional_id);
+                }
+            }
+            Err(_) if reporter.coordinator_epoch().is_err() => {}
+            Err(error) => {
+                tracing::warn!(code = %error.code(), "a transaction could not be completed; trying again");
+                cx.after(Lane::Prompt, RETRY_MS_MAX, move |cx| Self::report(cx, &reporter, report));
+            }
+        });
+    }
+
+    /// Schedules another round for whatever the transaction still owes by then.
+    fn retry(&self, cx: &Cx, markers: Markers) {
+        let (cell, next_retry_ms) = (Arc::clone(&self.cell), (self.retry_ms * 2).min(RETRY_MS_MAX));
+        cx.after(Lane::Prompt, self.retry_ms, move |cx| {
+            let owed = cell.read(|shard| shard.markers_owed_by(&markers.transactional_id));
+            if let Some(owed) = owed.filter(|owed| owed.decided_at == markers.decided_at) {
+                Self::send(cx, &cell, owed, next_retry_ms);
+            }
+        });
+    }
+}
+
+impl TransactionHost {
+    /// What to do about a partition whose marker got `code`. A marker is dropped only if the metadata shows that the partition
+    /// was deleted (coordinator traps 34 and 35). That is sound because a standalone node's metadata is never behind.
+    pub(super) fn marker_action(&self, name: &TopicPartition, code: ErrorCode) -> MarkerAction {
+        let is_deleted = || self.cluster.image().partition(&name.topic, name.partition).is_none();
+        if code == ErrorCode::UnknownTopicOrPartition && is_deleted() {
+            return MarkerAction::NothingOwed;
+        }
+        marker_action(code)
+    }
+}
 
 /// How a coordinator reaches the partition leaders, wherever they run.
 ///
@@ -118,13 +291,13 @@ fn version_for(spoken: &RangeInclusive<i16>) -> Option<i16> {
 
 /// The request for some `partitions` of a transaction. Version 1 has no transaction version, so its leader applies the older
 /// epoch rule, which also accepts the bumped epoch of a version 2 marker.
-pub(super) fn request<'a>(
+fn request<'a>(
     owed: &MarkersOwed,
     partitions: impl Iterator<Item = &'a TopicPartition>,
     coordinator_epoch: CoordinatorEpoch,
     version: i16,
 ) -> WriteTxnMarkersRequest {
-    let says_version = version >= Markers::TRANSACTION_VERSION_FROM;
+    let says_version = version >= wire::Markers::TRANSACTION_VERSION_FROM;
     let mut topics: Vec<Topics> = Vec::new();
     for name in partitions {
         if topics.last().is_none_or(|topic| *topic.name != *name.topic) {
@@ -134,7 +307,7 @@ pub(super) fn request<'a>(
             topic.partition_indexes.push(name.partition.0);
         }
     }
-    let marker = Markers {
+    let marker = wire::Markers {
         producer_id: owed.producer_id.0,
         producer_epoch: owed.producer_epoch.0,
         transaction_result: owed.result == TransactionResult::Commit,
@@ -168,77 +341,4 @@ pub(crate) fn marker_appends(
 }
 
 #[cfg(test)]
-mod tests {
-    use fencepost_protocol::encode_request;
-    use fencepost_protocol::{ApiKey, RequestBody, RequestHeader};
-    use fencepost_types::TransactionVersion;
-    use fencepost_types::wire::Reader;
-
-    use super::*;
-
-    fn owed(transaction_version: TransactionVersion) -> MarkersOwed {
-        MarkersOwed {
-            transactional_id: "x".into(),
-            decided_at: Offset(5),
-            producer_id: ProducerId(7),
-            producer_epoch: ProducerEpoch(3),
-            result: TransactionResult::Abort,
-            transaction_version,
-            partitions: vec![
-                TopicPartition::new("t", 0),
-                TopicPartition::new("t", 4),
-                TopicPartition::new("u", 1),
-            ],
-        }
-    }
-
-    /// The coordinator uses the highest version that it shares with the leader, or none (KAFKA-20322).
-    /// Covers: coordinator trap 20
-    #[test]
-    fn the_version_is_the_leaders() {
-        for (spoken, version) in [
-            (1..=2, Some(2)),
-            (0..=1, Some(1)),
-            (1..=1, Some(1)),
-            (2..=2, Some(2)),
-            (2..=7, Some(2)),
-            (0..=0, None),
-            (3..=4, None),
-        ] {
-            assert_eq!(version_for(&spoken), version, "{spoken:?}");
-        }
-    }
-
-    /// Only version 2 carries the transaction version. In version 1, the marker of a version 2 transaction has just its
-    /// bumped epoch, so the leader applies the older epoch rule.
-    /// Covers: coordinator trap 20
-    #[test]
-    fn what_a_leader_reads() {
-        for transaction_version in [TransactionVersion::V0, TransactionVersion::V2] {
-            for version in [1, 2] {
-                let owed = owed(transaction_version);
-                let sent = request(&owed, owed.partitions.iter(), CoordinatorEpoch(9), version);
-                let frame = encode_request(1, Some("broker"), version, &sent).into_bytes();
-                let mut reader = Reader::new(frame);
-                let header = RequestHeader::decode(&mut reader).unwrap();
-                assert_eq!(header.api_key(), Some(ApiKey::WriteTxnMarkers));
-                let body = RequestBody::decode(ApiKey::WriteTxnMarkers, header.api_version, &mut reader);
-                let Ok(RequestBody::WriteTxnMarkers(read)) = body else { panic!("{body:?}") };
-                assert_eq!(read, sent, "a field that the version lacks was filled");
-                let level = if version == 1 { 0 } else { transaction_version.level() as i8 };
-                let appends: Vec<_> = marker_appends(&read).collect();
-                let names: Vec<_> = appends.iter().map(|(name, _)| name.clone()).collect();
-                assert_eq!(names, owed.partitions);
-                for (_, append) in appends {
-                    assert_eq!(append.transaction_version, Some(level), "{transaction_version:?}, {version}");
-                    assert_eq!(
-                        (append.producer_id, append.producer_epoch),
-                        (ProducerId(7), ProducerEpoch(3))
-                    );
-                    assert_eq!(append.coordinator_epoch, CoordinatorEpoch(9));
-                    assert_eq!(append.result, TransactionResult::Abort);
-                }
-            }
-        }
-    }
-}
+mod tests;

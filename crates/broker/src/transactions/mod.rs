@@ -1,14 +1,10 @@
-//! The transaction coordinator's host: one shard for each partition of `__transaction_state` that this broker leads. This
-//! file is everything that happens around a shard's decision.
+//! The transaction coordinator's host: one shard for each partition of `__transaction_state` that this broker leads.
 //!
 //! ```text
 //! refused:  needs a producer id ─► fetch one ─► submit again
-//!           transaction is completing ─► park ─────────────────────────────┐
-//! replayed: Prepare… durable ─► MarkerRound: send, settle, report ─► Complete… ─► submit again
+//!           transaction is completing ─► completing.rs ─► submit again
+//! replayed: a decision ─► markers.rs
 //! ```
-//!
-//! Markers are owed by the shard's state, not by the request. After a load, every decided transaction owes all its markers
-//! again, so a restart loses none.
 
 pub(crate) mod asks;
 mod budget;
@@ -18,34 +14,23 @@ mod order;
 pub(crate) mod peers;
 mod producer_ids;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fencepost_engine::{
-    CoordinatorAppend, Cx, Gather, Lane, LogLimit, Replicas, ShardCell, ShardHost, ShardLog, Shards,
-    Submission, Task,
-};
+use fencepost_engine::{Cx, LogLimit, Replicas, ShardCell, ShardHost, ShardLog, Shards, Submission, Task};
 use fencepost_storage::StorageError;
 use fencepost_transaction::{
-    MarkerAction, Markers, MarkersOwed, Refusal, Request, ShardConfig, TransactionRecord, TransactionShard,
-    TransactionState, TransactionalId, append_code, marker_action,
+    Refusal, Request, ShardConfig, TransactionRecord, TransactionShard, append_code,
 };
-use fencepost_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
+use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::controller::ControllerClient;
 use crate::cluster::view::ClusterView;
-use asks::MarkerReport;
 use budget::IdBudget;
 use completing::Completing;
 use markers::MarkerPeers;
 use order::RequestOrder;
 use producer_ids::ProducerIds;
-
-/// The first back-off after a marker that could not be written. It doubles with each round.
-const RETRY_MS_MIN: i64 = 10;
-/// The longest back-off between rounds of markers.
-const RETRY_MS_MAX: i64 = 1_000;
 
 /// All transaction shards of this broker.
 pub(crate) type TransactionCoordinator = Shards<TransactionHost>;
@@ -93,16 +78,6 @@ impl TransactionHost {
             initial_producer_epoch: ProducerEpoch(config.test_initial_producer_epoch),
         }
     }
-
-    /// What to do about a partition whose marker got `code`. A marker is dropped only if the metadata shows that the partition
-    /// was deleted (coordinator traps 34 and 35). That is sound because a standalone node's metadata is never behind.
-    fn marker_action(&self, name: &TopicPartition, code: ErrorCode) -> MarkerAction {
-        let is_deleted = || self.cluster.image().partition(&name.topic, name.partition).is_none();
-        if code == ErrorCode::UnknownTopicOrPartition && is_deleted() {
-            return MarkerAction::NothingOwed;
-        }
-        marker_action(code)
-    }
 }
 
 /// The shard of a transactional id that a request names. Errors: `INVALID_REQUEST` if it is empty; or the shard is not here.
@@ -148,19 +123,9 @@ impl ShardLog for TransactionHost {
 }
 
 impl ShardHost for TransactionHost {
-    /// Resumes the decided transactions. The end of the loaded log may not be acknowledged yet, and no marker may precede its
-    /// decision.
     fn activated(cell: &Arc<TransactionCell>, cx: &mut Cx) {
-        let owed: Vec<_> = cell.read(|shard| {
-            cell.host.id_budget.set_count(cell, shard.transactions().len());
-            shard.markers_owed().collect()
-        });
-        let sender = Arc::clone(cell);
-        cell.replica.wait(cx, cell.replica.log_end_offset(), cell.tenure, move |cx, acknowledged| {
-            if acknowledged.is_ok() {
-                owed.into_iter().for_each(|owed| MarkerRound::send(cx, &sender, owed, RETRY_MS_MIN));
-            }
-        });
+        cell.read(|shard| cell.host.id_budget.set_count(cell, shard.transactions().len()));
+        markers::after_load(cx, cell);
     }
 
     fn resigned(cell: &Arc<TransactionCell>, cx: &mut Cx) {
@@ -168,8 +133,6 @@ impl ShardHost for TransactionHost {
         cell.host.completing.resume_all_of(cx, cell);
     }
 
-    /// Markers go out once their decision is durable. Parked requests resume as soon as the completion is in the log, because
-    /// whatever they write comes after it.
     fn replayed(
         cell: &Arc<TransactionCell>,
         cx: &mut Cx,
@@ -177,32 +140,7 @@ impl ShardHost for TransactionHost {
         records: &[TransactionRecord],
     ) -> Option<Task> {
         cell.host.id_budget.set_count(cell, shard.transactions().len());
-        let mut decided = Vec::new();
-        for record in records {
-            let Some(value) = &record.value else { continue };
-            let id = Arc::clone(&record.transactional_id);
-            match value.txn.state {
-                TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
-                    // Read now: by the time this record is durable, the id may have a later decision that is not.
-                    decided.extend(shard.markers_owed_by(&id));
-                }
-                TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
-                    let host = Arc::clone(&cell.host);
-                    cx.push(move |cx| host.completing.resume(cx, &id));
-                }
-                TransactionState::Empty | TransactionState::Ongoing => {}
-            }
-        }
-        if decided.is_empty() {
-            return None;
-        }
-        let cell = Arc::clone(cell);
-        let send_markers = move |cx: &mut Cx| {
-            for owed in decided {
-                MarkerRound::send(cx, &cell, owed, RETRY_MS_MIN);
-            }
-        };
-        Some(Box::new(send_markers))
+        markers::after_replay(cx, cell, shard, records)
     }
 
     fn refused(
@@ -220,101 +158,6 @@ impl ShardHost for TransactionHost {
         } else {
             submission.refuse(cx, refusal);
         }
-    }
-}
-
-/// One attempt to write all markers that a decided transaction owes.
-struct MarkerRound {
-    cell: Arc<TransactionCell>,
-    transactional_id: TransactionalId,
-    /// The offset of the decision, which distinguishes this transaction from later ones of the same id.
-    decided_at: Offset,
-    /// The back-off before the next round, if one is needed.
-    retry_ms: i64,
-}
-
-impl MarkerRound {
-    /// Step 1: sends one WriteTxnMarkers to each leader.
-    fn send(cx: &mut Cx, cell: &Arc<TransactionCell>, mut owed: MarkersOwed, retry_ms: i64) {
-        // After the shard's tenure, the next coordinator owes these markers.
-        let Ok(coordinator_epoch) = cell.coordinator_epoch() else { return };
-        let TransactionHost { cluster, marker_peers, .. } = &*cell.host;
-        let partitions = std::mem::take(&mut owed.partitions).into_iter();
-        let mut routed: Vec<_> = partitions.map(|name| (cluster.leader_of(&name), name)).collect();
-        routed.sort_by_key(|(leader, _)| *leader);
-        let partitions: Vec<_> = routed.iter().map(|(_, name)| name.clone()).collect();
-        let (transactional_id, decided_at) = (Arc::clone(&owed.transactional_id), owed.decided_at);
-        let round = Self { cell: Arc::clone(cell), transactional_id, decided_at, retry_ms };
-        let codes = Gather::new(cx, routed.len(), move |cx, codes| round.settle(cx, partitions, codes));
-        let mut slots = 0..0;
-        for of_leader in routed.chunk_by(|(a, _), (b, _)| a == b) {
-            slots = slots.end..slots.end + of_leader.len();
-            let Some((leader, version)) = of_leader[0].0.and_then(|id| Some((id, marker_peers.version(id)?)))
-            else {
-                slots.clone().for_each(|at| codes.put(cx, at, ErrorCode::UnknownTopicOrPartition));
-                continue;
-            };
-            let request =
-                markers::request(&owed, of_leader.iter().map(|(_, name)| name), coordinator_epoch, version);
-            marker_peers.write(cx, leader, &request, &codes, slots.start);
-        }
-    }
-
-    /// Step 2: sorts the partitions by what their leaders responded.
-    fn settle(self, cx: &mut Cx, partitions: Vec<TopicPartition>, codes: Vec<ErrorCode>) {
-        let (host, id) = (&self.cell.host, &self.transactional_id);
-        let mut by_action: BTreeMap<u8, (MarkerAction, Vec<TopicPartition>)> = BTreeMap::new();
-        for (partition, code) in partitions.into_iter().zip(codes) {
-            let action = host.marker_action(&partition, code);
-            if action != MarkerAction::Written
-                && let Some(allowed) = host.marker_failures.allow(cx.now.mono)
-            {
-                let suppressed = allowed.suppressed;
-                tracing::warn!(%partition, transactional_id = %id, %code, suppressed, "a marker was not written");
-            }
-            by_action.entry(action as u8).or_insert_with(|| (action, Vec::new())).1.push(partition);
-        }
-        for (action, partitions) in by_action.into_values() {
-            let markers =
-                Markers { transactional_id: Arc::clone(id), decided_at: self.decided_at, partitions };
-            match action {
-                MarkerAction::Written => Self::report(cx, &self.cell, MarkerReport::Written(markers)),
-                MarkerAction::NothingOwed => Self::report(cx, &self.cell, MarkerReport::Deleted(markers)),
-                MarkerAction::GiveUp => Self::report(cx, &self.cell, MarkerReport::GivenUp(markers)),
-                MarkerAction::Retry => self.retry(cx, markers),
-            }
-        }
-    }
-
-    /// Step 3: reports to the shard. With the last marker, the shard writes the completion.
-    fn report(cx: &mut Cx, cell: &Arc<TransactionCell>, report: MarkerReport) {
-        // No client waits for the completion. A crash before it is durable only repeats the markers.
-        let unhurried = CoordinatorAppend { guard: None, is_unhurried: true };
-        let reporter = Arc::clone(cell);
-        cell.call_with(cx, unhurried, report.clone(), move |cx, reply| match reply {
-            Ok(()) => {
-                // The transaction will not complete before the next load, so parked requests need not wait for it.
-                if let MarkerReport::GivenUp(markers) = &report {
-                    reporter.host.completing.resume(cx, &markers.transactional_id);
-                }
-            }
-            Err(_) if reporter.coordinator_epoch().is_err() => {}
-            Err(error) => {
-                tracing::warn!(code = %error.code(), "a transaction could not be completed; trying again");
-                cx.after(Lane::Prompt, RETRY_MS_MAX, move |cx| Self::report(cx, &reporter, report));
-            }
-        });
-    }
-
-    /// Schedules another round for whatever the transaction still owes by then.
-    fn retry(&self, cx: &Cx, markers: Markers) {
-        let (cell, next_retry_ms) = (Arc::clone(&self.cell), (self.retry_ms * 2).min(RETRY_MS_MAX));
-        cx.after(Lane::Prompt, self.retry_ms, move |cx| {
-            let owed = cell.read(|shard| shard.markers_owed_by(&markers.transactional_id));
-            if let Some(owed) = owed.filter(|owed| owed.decided_at == markers.decided_at) {
-                Self::send(cx, &cell, owed, next_retry_ms);
-            }
-        });
     }
 }
 

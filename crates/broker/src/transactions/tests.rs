@@ -1,7 +1,8 @@
 use fencepost_engine::{Ask, Lock, Replica};
-use fencepost_transaction::{AddPartitions, EndTxn, InitProducerId};
-use fencepost_types::{LeaderEpoch, TransactionResult, TransactionVersion};
+use fencepost_transaction::{AddPartitions, EndTxn, InitProducerId, MarkerAction};
+use fencepost_types::{LeaderEpoch, Offset, TopicPartition, TransactionResult, TransactionVersion};
 
+use super::markers::RETRY_MS_MAX;
 use super::*;
 use crate::cluster::controller::asks::ShutDownBroker;
 use crate::testing::{NOW, broker, broker_with, create_topic, later};

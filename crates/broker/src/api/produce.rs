@@ -6,28 +6,30 @@
 //!
 //! Source: wire-apis §5, producer-state §2, KIP-890.
 
-mod response;
-
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_engine::{Cx, Gather, Replica, Tenure};
 use fencepost_partition::VerificationGuard;
-use fencepost_protocol::messages::ProduceRequest;
 use fencepost_protocol::messages::produce_request::TopicData;
+use fencepost_protocol::messages::produce_response::{PartitionResponses, RecordErrors, Responses};
+use fencepost_protocol::messages::{ProduceRequest, ProduceResponse};
 use fencepost_records::compression::inflated_bytes_max;
-use fencepost_records::{AppendOrigin, Batch, BatchHeader, CompressionType, HEADER_BYTES, validate};
+use fencepost_records::{
+    AppendOrigin, AppendRefusal, Batch, BatchHeader, CompressionType, HEADER_BYTES, validate,
+};
 use fencepost_storage::AppendOutcome;
 use fencepost_transaction::{ProducerName, Step, produce_code};
-use fencepost_types::{ErrorCode, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
+use fencepost_types::{
+    ErrorCode, Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid,
+};
 
 use super::Node;
 use super::exchange::Exchange;
 use super::weight::{COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records};
 use crate::cluster::view::is_internal;
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
-use response::{PartitionResult, Results};
 
 /// From this version on the leader adds partitions to the transaction (KIP-890).
 const IMPLICIT_ADD_FROM: i16 = 12;
@@ -331,5 +333,130 @@ fn unverified(version: i16, code: ErrorCode) -> PartitionResult {
     } else {
         let message = format!("the transaction coordinator answered {code}");
         PartitionResult::explained(mapped, message)
+    }
+}
+
+/// The result for one partition.
+#[derive(Clone, Debug)]
+struct PartitionResult {
+    code: ErrorCode,
+    base_offset: Offset,
+    log_append_time: Millis,
+    log_start_offset: Offset,
+    record_errors: Vec<(i32, String)>,
+    message: Option<String>,
+}
+
+impl PartitionResult {
+    /// An error without any offsets.
+    fn refused(code: ErrorCode) -> Self {
+        Self {
+            code,
+            base_offset: Offset::NONE,
+            log_append_time: Millis::NONE,
+            log_start_offset: Offset::NONE,
+            record_errors: Vec::new(),
+            message: None,
+        }
+    }
+
+    /// An error with a message.
+    fn explained(code: ErrorCode, message: impl Into<String>) -> Self {
+        Self { message: Some(message.into()), ..Self::refused(code) }
+    }
+
+    /// The error for a batch that failed validation for `partition`.
+    fn content(refusal: &AppendRefusal, partition: &TopicPartition, log_start_offset: Offset) -> Self {
+        let records = refusal.record_refusals().iter();
+        Self {
+            log_start_offset: if refusal.carries_log_start_offset() {
+                log_start_offset
+            } else {
+                Offset::NONE
+            },
+            record_errors: records.map(|record| (record.index, record.message(partition))).collect(),
+            message: refusal.message(partition),
+            ..Self::refused(refusal.code())
+        }
+    }
+}
+
+/// One slot for each partition's result, in request order.
+struct Results {
+    topics: Vec<(String, Uuid, Vec<i32>)>,
+    filled: Vec<Option<PartitionResult>>,
+}
+
+impl Results {
+    /// Empty slots for the partitions of `request`.
+    fn of(request: &ProduceRequest) -> Self {
+        let topics: Vec<_> = request
+            .topic_data
+            .iter()
+            .map(|topic| {
+                let indexes = topic.partition_data.iter().map(|data| data.index).collect();
+                (topic.name.clone(), topic.topic_id, indexes)
+            })
+            .collect();
+        let places = topics.iter().map(|(_, _, indexes): &(_, _, Vec<i32>)| indexes.len()).sum();
+        Self { topics, filled: vec![None; places] }
+    }
+
+    fn put(&mut self, at: usize, result: PartitionResult) {
+        self.filled[at] = Some(result);
+    }
+
+    /// Sets the same error for every partition.
+    fn all(&mut self, code: ErrorCode) {
+        self.filled.fill(Some(PartitionResult::refused(code)));
+    }
+
+    /// Sends the response. With acks 0 nothing is sent, and an error closes the connection.
+    fn respond(self, exchange: Exchange, acks: i16) {
+        let failed = self.filled.iter().flatten().any(|result| !result.code.is_none());
+        if acks == 0 {
+            return if failed { exchange.close() } else { exchange.respond_nothing() };
+        }
+        exchange.respond(self.into_response());
+    }
+
+    fn into_response(self) -> ProduceResponse {
+        let mut filled = self.filled.into_iter();
+        let topics = self.topics.into_iter();
+        let responses = topics
+            .map(|(name, topic_id, indexes)| Responses {
+                name,
+                topic_id,
+                partition_responses: indexes
+                    .into_iter()
+                    .map(|index| {
+                        let result = filled.next().flatten();
+                        let result =
+                            result.unwrap_or_else(|| PartitionResult::refused(ErrorCode::UnknownServerError));
+                        partition_response(index, result)
+                    })
+                    .collect(),
+            })
+            .collect();
+        ProduceResponse { responses, ..Default::default() }
+    }
+}
+
+fn partition_response(index: i32, result: PartitionResult) -> PartitionResponses {
+    let record_errors = result.record_errors.into_iter();
+    PartitionResponses {
+        index,
+        error_code: result.code.code(),
+        base_offset: result.base_offset.0,
+        log_append_time_ms: result.log_append_time.0,
+        log_start_offset: result.log_start_offset.0,
+        record_errors: record_errors
+            .map(|(batch_index, message)| RecordErrors {
+                batch_index,
+                batch_index_error_message: Some(message),
+            })
+            .collect(),
+        error_message: result.message,
+        ..Default::default()
     }
 }
