@@ -15,6 +15,11 @@ pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 /// Holds the state of share groups; never created here.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
+/// Whether a topic holds the log of one of our coordinators. Clients may not write to it, grow it or delete it.
+pub fn is_internal(topic: &str) -> bool {
+    topic == OFFSETS_TOPIC || topic == TRANSACTION_STATE_TOPIC
+}
+
 /// What an internal topic is created with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InternalTopic {

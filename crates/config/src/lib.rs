@@ -35,7 +35,7 @@ pub use broker::BrokerConfig;
 pub use documentation::render_configuration_page;
 pub use environment::{key_of_variable, variable_of_key};
 pub use internal_topics::{
-    InternalTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, offsets_topic,
+    InternalTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, is_internal, offsets_topic,
     transaction_state_topic,
 };
 pub use keys::Durability;

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fencepost_config::is_internal;
 use fencepost_engine::{Cx, Gather, Replica, Tenure};
 use fencepost_partition::VerificationGuard;
 use fencepost_protocol::messages::produce_request::TopicData;
@@ -28,7 +29,6 @@ use fencepost_types::{
 use super::Node;
 use super::exchange::Exchange;
 use super::weight::{COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records};
-use crate::cluster::view::is_internal;
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 
 /// From this version on the leader adds partitions to the transaction (KIP-890).

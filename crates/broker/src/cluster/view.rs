@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use fencepost_config::{
-    BrokerConfig, ConfigView, OFFSETS_TOPIC, StaticConfig, TRANSACTION_STATE_TOPIC, TopicConfig,
-};
+use fencepost_config::{BrokerConfig, ConfigView, StaticConfig, TopicConfig};
 use fencepost_group::{TopicFacts, Topics};
 use fencepost_metadata::{Delta, Image};
 use fencepost_storage::LogDir;
@@ -126,11 +124,6 @@ impl ClusterView {
     pub(super) fn resolve_config(&self) {
         self.config.store(Arc::new(BrokerConfig::resolve(self.config_view(&self.statics(), &self.image()))));
     }
-}
-
-/// Whether a topic holds a coordinator's log. Clients may not write to it.
-pub(crate) fn is_internal(topic: &str) -> bool {
-    topic == OFFSETS_TOPIC || topic == TRANSACTION_STATE_TOPIC
 }
 
 /// The facts of `image`; `before` itself if `delta` touches no topic.

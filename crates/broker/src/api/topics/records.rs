@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use fencepost_config::is_internal;
 use fencepost_engine::{Cx, Replica};
 use fencepost_protocol::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
@@ -12,7 +13,6 @@ use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::fetch::check_epoch;
-use crate::cluster::view::is_internal;
 
 /// In DeleteRecords: up to the high watermark.
 const UP_TO_HIGH_WATERMARK: i64 = -1;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use fencepost_config::is_internal;
 use fencepost_engine::{ConnectionId, Cx, Gather};
 use fencepost_protocol::messages::AddPartitionsToTxnRequest;
 use fencepost_protocol::messages::add_partitions_to_txn_request::Transactions;
@@ -14,7 +15,6 @@ use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, TopicName, TopicPart
 
 use crate::api::Node;
 use crate::api::exchange::Exchange;
-use crate::cluster::view::is_internal;
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 
 /// Topics with the code of each partition.

@@ -1,4 +1,3 @@
-
 use fencepost_protocol::encode_request;
 use fencepost_protocol::{ApiKey, RequestBody, RequestHeader};
 use fencepost_types::TransactionVersion;

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use fencepost_config::is_internal;
 use fencepost_engine::Cx;
 use fencepost_metadata::image::Topic;
 use fencepost_metadata::{Image, is_valid_topic_name};
@@ -16,7 +17,6 @@ use super::rows::{numbers, partition_facts};
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::rights::OPERATIONS_OF_TOPIC;
-use crate::cluster::view::is_internal;
 
 /// The smallest page size, whatever the request and `max.request.partition.size.limit` say.
 const PARTITIONS_MIN: usize = 1;

@@ -6,6 +6,7 @@ mod rows;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use fencepost_config::is_internal;
 use fencepost_engine::Cx;
 use fencepost_metadata::controller::NewTopic;
 use fencepost_metadata::image::Topic;
@@ -21,7 +22,6 @@ use crate::api::fault::call_controller;
 use crate::api::rights::{OPERATIONS_OF_CLUSTER, OPERATIONS_OF_TOPIC, if_requested};
 use crate::cluster::controller::asks::CreateTopics;
 use crate::cluster::listeners::Listener;
-use crate::cluster::view::is_internal;
 pub(crate) use describe::describe_topic_partitions;
 pub(crate) use rows::numbers;
 

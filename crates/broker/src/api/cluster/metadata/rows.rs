@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use fencepost_config::is_internal;
 use fencepost_metadata::Image;
 use fencepost_metadata::image::{Partition, Topic};
 use fencepost_protocol::messages::metadata_response::{Partitions, Topics};
 use fencepost_types::{BrokerId, ErrorCode, TopicPartition};
 
 use crate::api::Node;
-use crate::cluster::view::is_internal;
 
 /// A partition as clients see it. A leader that is not alive is hidden.
 pub(crate) struct PartitionFacts {
