@@ -349,11 +349,9 @@ impl CachedFile {
         }
     }
 
-    /// The open file, for writing. Marks it dirty, so that it is synced before it is closed.
-    pub(crate) fn get_to_write(self: &Arc<Self>) -> io::Result<Arc<File>> {
-        let file = self.get()?;
-        self.is_dirty.store(true, Ordering::SeqCst);
-        Ok(file)
+    /// The open file, for writing. It is dirty afterwards, so that it is synced before it is closed.
+    pub(crate) fn get_to_write(self: &Arc<Self>) -> io::Result<Writing<'_>> {
+        Ok(Writing { file: self.get()?, is_dirty: &self.is_dirty })
     }
 
     /// Makes the content durable. Does nothing if the file was synced and then closed.
@@ -423,6 +421,27 @@ impl CachedFile {
         *held = None;
         self.handles.open.fetch_sub(1, Ordering::SeqCst);
         true
+    }
+}
+
+/// A file that is being written and cannot be closed. It becomes dirty when the write ends: a concurrent sync would
+/// clear an earlier mark without covering the write.
+pub(crate) struct Writing<'a> {
+    file: Arc<File>,
+    is_dirty: &'a AtomicBool,
+}
+
+impl std::ops::Deref for Writing<'_> {
+    type Target = File;
+
+    fn deref(&self) -> &File {
+        &self.file
+    }
+}
+
+impl Drop for Writing<'_> {
+    fn drop(&mut self) {
+        self.is_dirty.store(true, Ordering::SeqCst);
     }
 }
 

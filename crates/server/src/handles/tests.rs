@@ -117,3 +117,17 @@ fn a_lack_of_handles_is_told_apart() {
     assert_eq!(kind(Errno::MFILE), DiskErrorKind::NoHandles);
     assert_eq!(kind(Errno::IO), DiskErrorKind::Io);
 }
+
+/// A sync by another thread between the start and the end of a write does not cover that write. If the file counted as clean it
+/// would be closed without a sync, and the next sync would be skipped.
+#[test]
+fn a_write_that_overlaps_a_sync_leaves_the_file_dirty() {
+    let directory = tempfile::tempdir().unwrap();
+    let handles = Handles::new(directory.path().into(), 1);
+    let file = handles.open("a", OpenOptions::new().write(true).create(true)).unwrap();
+    let writing = file.get_to_write().unwrap();
+    file.sync().unwrap();
+    writing.set_len(1).unwrap();
+    drop(writing);
+    assert!(file.is_dirty.load(Ordering::SeqCst));
+}
