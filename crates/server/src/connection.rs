@@ -119,7 +119,7 @@ async fn read_requests(
         }
         let (load, was_fetch) = (Arc::clone(&load), is_fetch(&frame));
         load.taken_in(was_fetch);
-        arriving.takes(0);
+        let frame = arriving.hand_over(frame);
         let respond = Box::new(move |outcome| {
             load.answered(was_fetch, &outcome);
             // The connection may have closed before the response is ready.
@@ -185,6 +185,7 @@ async fn read_frame(
         }
         let missing = wanted - buffer.len();
         if buffer.capacity() - buffer.len() < missing.min(READ_AHEAD_BYTES) {
+            arriving.may_grow(&mut progress).await;
             // Doubling keeps the copying linear; the announced size is only an upper bound.
             buffer.reserve(missing.min(READ_AHEAD_BYTES.max(buffer.len())));
         } else if buffer.capacity() == buffer.len() {
@@ -349,5 +350,30 @@ mod tests {
         assert!((LARGE..4 * LARGE).contains(&held), "{held}");
         assert_eq!(read(LARGE, 4 * LARGE).0, None);
         assert_eq!(read(10_000, 0), (None, 0));
+    }
+
+    /// Requests count until the broker drops them. Beyond the budget one more very large request is read, the next one waits for
+    /// it, and requests of ordinary size are read all the while.
+    #[test]
+    fn requests_in_progress_hold_back_very_large_ones() {
+        const LARGE: usize = 8_000_000;
+        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+            let all = Held::new(LARGE * 5 / 4, Clock::start());
+            let receive = async |size: usize| {
+                let load = Arc::new(Load::new(&all, SocketAddr::from(([127, 0, 0, 1], 1))));
+                let (mut arriving, bytes) = (Arriving::new(&load), frame(size, 1));
+                let read = read_frame(&mut &bytes[..], &mut BytesMut::new(), usize::MAX, &mut arriving).await;
+                arriving.hand_over(read.unwrap().unwrap())
+            };
+            let (first, second) = (receive(LARGE).await.slice(..1), receive(LARGE).await);
+            assert!(all.bytes() >= 2 * LARGE, "{}", all.bytes());
+            let mut third = std::pin::pin!(receive(LARGE));
+            assert!(timeout(Duration::from_millis(10), &mut third).await.is_err());
+            assert_eq!(receive(1_100_000).await.len(), 1_100_000);
+            drop(second);
+            assert_eq!(third.await.len(), LARGE);
+            drop(first);
+            assert_eq!(all.bytes(), 0);
+        });
     }
 }

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use fencepost_broker::{LogLimit, Outcome};
 use fencepost_protocol::ApiKey;
 use fencepost_storage::DiskError;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Mutex, Notify, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 
 use crate::clock::Clock;
@@ -33,12 +33,18 @@ const HELD_BYTES_FREE: usize = 256 * 1024;
 const PROGRESS_BYTES: usize = 64 * 1024;
 /// The time in which a client must transfer [`PROGRESS_BYTES`].
 pub(crate) const PROGRESS_WITHIN: Duration = Duration::from_millis(1_000);
+/// While the budget is exceeded, only one request at a time may grow beyond this size. A default Produce is smaller.
+const OVERDRAFT_FROM_BYTES: usize = 2 * 1024 * 1024;
+/// That request must arrive within this time, so that a slow sender cannot hold up the others.
+const OVERDRAFT_WITHIN: Duration = Duration::from_secs(10);
 
 /// The memory held by all connections.
 pub(crate) struct Held {
     bytes: AtomicUsize,
     bytes_max: usize,
     is_over: watch::Sender<bool>,
+    /// Locked by the one request that may grow while the budget is exceeded, until its memory is freed.
+    overdraft: Arc<Mutex<()>>,
     clock: Clock,
     lost: LogLimit,
 }
@@ -47,7 +53,14 @@ impl Held {
     /// Starts at zero. `bytes_max` is the shared limit.
     pub(crate) fn new(bytes_max: usize, clock: Clock) -> Arc<Self> {
         let is_over = watch::Sender::new(false);
-        Arc::new(Self { bytes: AtomicUsize::new(0), bytes_max, is_over, clock, lost: LogLimit::default() })
+        Arc::new(Self {
+            bytes: AtomicUsize::new(0),
+            bytes_max,
+            is_over,
+            overdraft: Arc::default(),
+            clock,
+            lost: LogLimit::default(),
+        })
     }
 
     /// The memory held, in bytes.
@@ -226,12 +239,40 @@ impl Drop for Load {
 pub(crate) struct Arriving {
     load: Arc<Load>,
     bytes: usize,
+    /// The right to grow beyond the budget, and when it expires.
+    overdraft: Option<(OwnedMutexGuard<()>, Instant)>,
 }
 
 impl Arriving {
     /// Starts at zero.
     pub(crate) fn new(load: &Arc<Load>) -> Self {
-        Self { load: Arc::clone(load), bytes: 0 }
+        Self { load: Arc::clone(load), bytes: 0, overdraft: None }
+    }
+
+    /// Resolves when the request may take more memory. Time spent waiting here does not count against the client's `progress`.
+    pub(crate) async fn may_grow(&mut self, progress: &mut Progress) {
+        let all = &self.load.all;
+        if self.bytes < OVERDRAFT_FROM_BYTES || self.overdraft.is_some() || !*all.is_over.borrow() {
+            return;
+        }
+        let mut is_over = all.is_over.subscribe();
+        self.overdraft = tokio::select! {
+            guard = Arc::clone(&all.overdraft).lock_owned() => Some((guard, Instant::now() + OVERDRAFT_WITHIN)),
+            _ = is_over.wait_for(|is_over| !*is_over) => None,
+        };
+        *progress = Progress::begin();
+    }
+
+    /// Passes a complete request on. A large one counts against the budget until the broker drops the last slice of it.
+    pub(crate) fn hand_over(&mut self, frame: Bytes) -> Bytes {
+        let overdraft = self.overdraft.take().map(|(guard, _)| guard);
+        if !self.is_large() {
+            return frame;
+        }
+        let (all, bytes) = (Arc::clone(&self.load.all), std::mem::take(&mut self.bytes));
+        // It is no longer the client that keeps this memory, so its connection is not closed for it.
+        self.load.held_bytes.fetch_sub(bytes, Ordering::AcqRel);
+        Bytes::from_owner(CountedFrame { frame, bytes, all, _overdraft: overdraft })
     }
 
     /// Sets the request's current size in memory.
@@ -252,7 +293,35 @@ impl Arriving {
 
     /// Resolves when the request is stalled while the shared limit is exceeded.
     pub(crate) async fn is_too_slow(&self, progress: &Progress) {
-        progress.is_too_slow(&self.load).await;
+        let overdraft_expires = async {
+            let Some((_, deadline)) = &self.overdraft else { return std::future::pending().await };
+            tokio::time::sleep_until(*deadline).await;
+            self.load.all_hold_too_much().await;
+        };
+        tokio::select! {
+            () = progress.is_too_slow(&self.load) => {}
+            () = overdraft_expires => {}
+        }
+    }
+}
+
+/// A request that the broker is working on.
+struct CountedFrame {
+    frame: Bytes,
+    bytes: usize,
+    all: Arc<Held>,
+    _overdraft: Option<OwnedMutexGuard<()>>,
+}
+
+impl AsRef<[u8]> for CountedFrame {
+    fn as_ref(&self) -> &[u8] {
+        &self.frame
+    }
+}
+
+impl Drop for CountedFrame {
+    fn drop(&mut self) {
+        self.all.take_away(self.bytes);
     }
 }
 
