@@ -67,7 +67,10 @@ impl Run<'_, '_> {
 
     /// Reports problems of the directory as a whole: missing files and leftover files.
     fn whole(&mut self, path: &str, files: &[&str]) -> Walked {
-        let leftovers: Vec<&&str> = files.iter().filter(|name| leftover_of(name).is_some()).collect();
+        // The temporary file of an offset checkpoint is its checksummed copy, and stays (decision 40).
+        let is_removed = |live: &str| FileKind::of_name(live) != Some(FileKind::OffsetCheckpoint);
+        let leftovers: Vec<&&str> =
+            files.iter().filter(|name| leftover_of(name).is_some_and(is_removed)).collect();
         if let [first, ..] = leftovers[..] {
             let text = format!(
                 "the next startup will delete or rename {} leftover files, starting with {first}",

@@ -36,6 +36,7 @@
 //! - L8: producer state outlives the data it came from; only expiry, eviction and truncation remove it.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+mod checkpoint_copy;
 mod cleaner;
 mod config;
 mod disk;

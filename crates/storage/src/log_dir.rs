@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fencepost_types::{Now, Offset, TopicPartition, Uuid};
 
+use crate::checkpoint_copy;
 use crate::config::LogConfig;
 use crate::disk::{
     Disk, DiskErrorKind, DiskLock, DiskResult, join, read_whole, remove_if_there, replace_unsynced,
@@ -126,6 +127,8 @@ pub struct LogDir {
     found: BTreeSet<Checkpoint>,
     checkpoints: BTreeMap<Checkpoint, BTreeMap<TopicPartition, Offset>>,
     unreadable: Vec<&'static str>,
+    /// Checkpoint files that differ from their checksummed copies, with what they should contain.
+    restored: Vec<(&'static str, String)>,
     /// Serializes checkpoint writes. Concurrent writers would share a temporary file, and one could restore an entry
     /// that the other removed.
     turn: Mutex<()>,
@@ -170,6 +173,7 @@ impl LogDir {
             found: BTreeSet::new(),
             checkpoints: BTreeMap::new(),
             unreadable: Vec::new(),
+            restored: Vec::new(),
             turn: Mutex::new(()),
             _lock: lock,
         };
@@ -181,6 +185,9 @@ impl LogDir {
     /// unlinks deleted partitions.
     pub fn take_over(&self) -> Result<(), StorageError> {
         self.write_meta()?;
+        for (file, text) in &self.restored {
+            checkpoint_copy::restore(&*self.disk, file, text)?;
+        }
         if self.was_clean() {
             self.disk.remove(CLEAN_SHUTDOWN)?;
             self.disk.sync_dir("")?;
@@ -215,7 +222,15 @@ impl LogDir {
 
     fn read_checkpoints(&mut self) -> Result<(), StorageError> {
         for checkpoint in Checkpoint::ALL {
-            let text = read_text(&*self.disk, checkpoint.file())?;
+            let mut text = read_text(&*self.disk, checkpoint.file())?;
+            // Operators delete the other files on purpose, to force a recovery or a cleaning.
+            if (text.is_some() || checkpoint == Checkpoint::LogStart)
+                && let Some(copy) = checkpoint_copy::read(&*self.disk, checkpoint.file())?
+                && text.as_ref() != Some(&copy)
+            {
+                self.restored.push((checkpoint.file(), copy.clone()));
+                text = Some(copy);
+            }
             if text.is_some() {
                 self.found.insert(checkpoint);
             }
@@ -338,11 +353,12 @@ impl LogDir {
     ) -> Result<(), StorageError> {
         let _turn = self.turn();
         let offsets = offsets()?;
-        for checkpoint in which {
-            let text = format_offsets(offsets.of(*checkpoint));
-            replace_unsynced(&*self.disk, checkpoint.file(), text.as_bytes())?;
+        let files: Vec<_> = which.iter().map(|one| (one.file(), format_offsets(offsets.of(*one)))).collect();
+        for (file, text) in &files {
+            replace_unsynced(&*self.disk, file, text.as_bytes())?;
         }
-        Ok(self.disk.sync_dir("")?)
+        self.disk.sync_dir("")?;
+        Ok(files.iter().try_for_each(|(file, text)| checkpoint_copy::write(&*self.disk, file, text))?)
     }
 
     /// Replaces one checkpoint. `offsets` is called under the checkpoint lock.
@@ -351,8 +367,11 @@ impl LogDir {
         checkpoint: Checkpoint,
         offsets: impl FnOnce() -> BTreeMap<TopicPartition, Offset>,
     ) -> Result<(), StorageError> {
-        let _turn = self.turn();
-        Ok(write_atomically(&*self.disk, checkpoint.file(), format_offsets(&offsets()).as_bytes())?)
+        self.write_checkpoints(&[checkpoint], || {
+            let mut all = LogOffsets::default();
+            *all.of_mut(checkpoint) = offsets();
+            Ok(all)
+        })
     }
 
     fn turn(&self) -> MutexGuard<'_, ()> {
@@ -393,6 +412,11 @@ impl LogDir {
     /// log start offsets set by DeleteRecords are lost.
     pub fn unreadable_files(&self) -> &[&'static str] {
         &self.unreadable
+    }
+
+    /// Checkpoint files that were damaged. Their checksummed copies were used instead, and [`Self::take_over`] repairs them.
+    pub fn restored_files(&self) -> impl Iterator<Item = &'static str> {
+        self.restored.iter().map(|(file, _)| *file)
     }
 
     /// The underlying disk.

@@ -4,6 +4,7 @@ mod aborts;
 mod append;
 mod clean;
 mod count;
+mod epoch_check;
 mod inspect;
 mod leftovers;
 mod old_format;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fencepost_partition::{AbortedTxn, collect_aborted};
 use fencepost_records::{BatchHeader, HEADER_BYTES};
-use fencepost_types::Offset;
+use fencepost_types::{LeaderEpoch, Offset};
 
 use super::Log;
 use crate::disk::{DiskResult, FilePart};
@@ -103,7 +103,8 @@ impl Log {
                 let first_bytes = first.header.total_bytes();
                 let limit = if min_one_message { bytes_max.max(first_bytes) } else { bytes_max };
                 let available = (segment.bytes - first.position).min(limit as u64) as usize;
-                let wanted = Wanted { offset, end_bound, position: first.position, available };
+                let epoch_max = self.epochs.latest().unwrap_or(LeaderEpoch(i32::MAX));
+                let wanted = Wanted { offset, end_bound, epoch_max, position: first.position, available };
                 let may_be_held = available <= held_bytes_max;
                 return if may_be_held { hold(segment, &wanted) } else { leave(segment, &wanted) };
             }
@@ -263,6 +264,8 @@ fn follows_leap(
 struct Wanted {
     offset: Offset,
     end_bound: Offset,
+    /// A batch with a higher leader epoch is damaged; the checksum does not cover that field.
+    epoch_max: LeaderEpoch,
     /// Where its first batch begins.
     position: u64,
     /// The maximum number of bytes to read.
@@ -305,7 +308,7 @@ fn whole_batches(
         let goes_on = previous.is_none_or(|previous| header.base_offset == previous.next_offset())
             || previous == Some(header)
             || follows_leap(segment, &header, previous, position)?;
-        if !goes_on || header.last_offset() >= segment.end_offset {
+        if !goes_on || header.last_offset() >= segment.end_offset || header.leader_epoch > wanted.epoch_max {
             return Err(damaged(segment, position).into());
         }
         previous = Some(header);

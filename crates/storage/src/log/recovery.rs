@@ -117,6 +117,7 @@ impl Log {
     fn load(&mut self, live: &LiveFiles, recovery: Recovery, now: Now) -> Result<(), StorageError> {
         let faults = self.open_segments(live, recovery, now.wall)?;
         let is_epoch_file_lost = !self.load_epochs()?;
+        let listed_epochs = self.epochs.clone();
         let first_recovered = if recovery.clean {
             self.segments.len()
         } else {
@@ -130,7 +131,8 @@ impl Log {
         self.check_end(recovery)?;
         if is_epoch_file_lost {
             self.rebuild_epochs()?;
-            self.report.rebuilt.push(self.path(EPOCH_FILE));
+        } else if !self.is_metadata() {
+            self.check_epochs(&listed_epochs, recovery)?;
         }
         self.settle_offsets(recovery, now)?;
         self.sync_recovered(first_recovered)

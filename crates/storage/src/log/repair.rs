@@ -4,7 +4,7 @@ use fencepost_partition::AbortedTxn;
 use fencepost_types::{LeaderEpoch, Millis, Offset};
 
 use super::read::damaged;
-use super::{BatchOrder, Log, segment_files};
+use super::{BatchOrder, EPOCH_FILE, Log, segment_files};
 use crate::error::StorageError;
 use crate::leader_epochs::LeaderEpochs;
 use crate::scan::Scan;
@@ -169,6 +169,7 @@ impl Log {
         }
         self.epochs_changed = !epochs.entries().is_empty();
         self.epochs = epochs;
+        self.report.rebuilt.push(self.path(EPOCH_FILE));
         Ok(())
     }
 }
