@@ -1,19 +1,19 @@
 #!/usr/bin/env python3
-"""One flipped bit in a log directory: is it refused, taken offline, repaired with a warning, or harmless, and is nothing else lost?
+"""Flips one bit in a log directory, and checks that the broker refuses it, reports it, repairs it, or is unaffected.
 
-  damage.py EXECUTABLE DIR [--rounds N] [--seed NUMBER] [--kind KIND] [--port PORT] [--replay TEMPLATE/FILE:BYTE:BIT]
+  damage.py EXECUTABLE [--rounds N] [--seed NUMBER] [--kind KIND] [--templates DIR --replay TEMPLATE/FILE:BYTE:BIT]
 
-A broker writes plain records, transactions and committed offsets; one directory is left by a clean stop and one by a kill. Each round
-copies one of them, flips a random bit of a file (kinds of files take turns), starts the broker, reads everything that is
-served, and starts it again. Compared with what the same directory says when nothing is flipped, a round fails for: an exit by anything
-but a refusal, a refusal that changes files, a start or a reader that does not come to an end, records or committed offsets or
-transactions that are missing or others without a word, a cut below the recovery point, topics that are gone, and a second start that
-shows something else than the first. What is known to be weak is counted apart, with its reason. Prints a table of outcomes by kind
-of file, and the seed; the exit status is 1 when a round has failed. The templates stay in DIR, and --replay uses them.
+A broker writes plain records, transactions and committed offsets into two template directories: one left by a clean shutdown, one by
+a kill. Each kind of file gets N rounds, alternating between the templates. A round copies a template, flips a random bit, starts the
+broker twice, and compares all that clients can see with the undamaged directory. It fails on a crash or hang, a refused startup that
+changes files, data that is missing or different without a message, a truncation below the recovery point, or a second startup that
+differs from the first. Known weaknesses are counted separately.
+
+Each run has its own directory under TMPDIR (a tmpfs is fastest). If a round fails, the directory is kept for --replay and the exit status is 1.
 """
 import argparse
 import collections
-import hashlib
+import functools
 import pathlib
 import random
 import re
@@ -21,6 +21,7 @@ import shutil
 import signal
 import struct
 import sys
+import tempfile
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
@@ -30,9 +31,8 @@ import damage_broker as b  # noqa: E402
 from damage_broker import GROUPS, PARTITIONS, TOPICS, TRANSACTIONAL_IDS, Broker, Failure, Refused, wanted  # noqa: E402
 from process import free_port  # noqa: E402
 
-LOADED_S, FETCHES_MAX = 3, 2_000
-# What the broker may write about the checkpoints within this time is written when the template is half full.
-CHECKPOINT_S = 0.5
+LOADED_S, FETCHES_MAX, CACHED_MAX = 3, 2_000, 512
+EPOCHS_OF_A_RESTART = 2
 DATA = r'(plain|transactional)-\d+/'
 ANY = r'(plain|transactional|__consumer_offsets|__transaction_state)-\d+/'
 KINDS = {
@@ -41,6 +41,7 @@ KINDS = {
     'partition.metadata': ANY + r'partition\.metadata', 'recovery-point-offset-checkpoint': 'recovery-point-offset-checkpoint',
     'replication-offset-checkpoint': 'replication-offset-checkpoint', 'log-start-offset-checkpoint': 'log-start-offset-checkpoint',
     'cleaner-offset-checkpoint': 'cleaner-offset-checkpoint', 'meta.properties': r'meta\.properties',
+    'copy of a checkpoint': r'.*-offset-checkpoint\.tmp',
     '.kafka_cleanshutdown': r'\.kafka_cleanshutdown', '__consumer_offsets .log': r'__consumer_offsets-\d+/\d+\.log',
     '__transaction_state .log': r'__transaction_state-\d+/\d+\.log', '__cluster_metadata .log': r'__cluster_metadata-0/\d+\.log',
     '__cluster_metadata .checkpoint': r'__cluster_metadata-0/.*\.checkpoint', 'quorum-state': '__cluster_metadata-0/quorum-state',
@@ -49,13 +50,11 @@ KINDS = {
 OUTCOMES = ('refused', 'offline', 'coordinator unavailable', "reader's checksum", 'cut, warned', 'rebuilt, warned', 'served, warned', 'served whole', 'known', 'FAIL')
 # What a check of the broker cannot see, or not at a price that a start could pay.
 KNOWN = {
-    'base offset': 'a base offset in an older segment, which a start does not read, is not covered by the checksum',
-    'checkpoint': 'a number in a text checkpoint that is another and still possible: the file has no checksum',
-    'txnindex': 'a first_offset in an entry of a .txnindex, which has no checksum',
+    'epoch': 'the leader epoch of a batch changed to a value that is not above the current one; no checksum covers it',
     'cut': 'after a kill a batch looks torn, by zeros in its records or at its end, and is cut with a warning',
 }
 CUT, REBUILT = 'truncated the torn tail of a log', 'rebuilt files'
-DAMAGED, GONE = 'a log is damaged', 'partitions are gone:'
+DAMAGED, GONE, OTHER_EPOCHS = 'a log is damaged', 'partitions are gone:', 'other leader epochs'
 
 
 def make_template(options, name):
@@ -70,7 +69,10 @@ def make_template(options, name):
                 raise SystemExit(f'{topic} has no leader')
         b.make_segments_small(options)
         b.write(probe, 0, 2)
-        time.sleep(CHECKPOINT_S)
+        b.delete_records(options)
+        # The second half has another leader epoch.
+        broker.stop()
+        probe = broker.start()
         b.write(probe, 1, 2)
         for topic in TOPICS:
             for partition in range(PARTITIONS):
@@ -85,19 +87,41 @@ def make_template(options, name):
 
 # ---------------------------------------------------------------- what is read
 
-def fetch(probe, topic, partition, offset, isolation):
-    """(error, high watermark, start, aborted, batches' bytes), unparsed: what is broken must not break the reader."""
+@functools.cache
+def encoded(build, *arguments):
+    request = build(*arguments)
+    request.with_header(correlation_id=1, client_id='damage')
+    return bytes(request.encode(framed=True, header=True)), k.ResponseClassRegistry.get_response_class(request.header)
+
+
+@functools.lru_cache(maxsize=CACHED_MAX)
+def decoded(response_class, frame):
+    return response_class.decode(frame, header=True)
+
+
+def call(probe, build, *arguments):
+    """The response to `build(*arguments)`. Most rounds exchange the same bytes, so encoding and decoding are cached."""
+    frame, response_class = encoded(build, *arguments)
+    return decoded(response_class, probe.conn.raw(frame))
+
+
+def fetch_request(topic, partition, offset, isolation):
     F = k.FetchRequest
     part = F.FetchTopic.FetchPartition(partition=partition, current_leader_epoch=-1, fetch_offset=offset, last_fetched_epoch=-1,
                                        log_start_offset=-1, partition_max_bytes=1 << 20)
-    answer = probe.conn.call(F[11](replica_id=-1, max_wait_ms=0, min_bytes=0, max_bytes=1 << 20, isolation_level=isolation, session_id=0,
-                                   session_epoch=-1, topics=[F.FetchTopic(topic=topic, partitions=[part])], forgotten_topics_data=[], rack_id=''))
-    part = answer.responses[0].partitions[0]
+    return F[11](replica_id=-1, max_wait_ms=0, min_bytes=0, max_bytes=1 << 20, isolation_level=isolation, session_id=0,
+                 session_epoch=-1, topics=[F.FetchTopic(topic=topic, partitions=[part])], forgotten_topics_data=[], rack_id='')
+
+
+def fetch(probe, topic, partition, offset, isolation):
+    """(error, end offset, aborted transactions, bytes of batches). The batches are not parsed here, as they may be damaged."""
+    part = call(probe, fetch_request, topic, partition, offset, isolation).responses[0].partitions[0]
     aborted = sorted((int(a.producer_id), a.first_offset) for a in part.aborted_transactions or [])
     end = part.last_stable_offset if isolation == k.READ_COMMITTED else part.high_watermark
-    return k.error_name(part.error_code), end, part.log_start_offset, aborted, bytes(part.records or b'')
+    return k.error_name(part.error_code), end, aborted, bytes(part.records or b'')
 
 
+@functools.lru_cache(maxsize=CACHED_MAX)
 def take(data, at):
     """Whole batches of an answer, as a client with check.crcs reads them: (batches, the next offset, what is wrong)."""
     pos, batches = 0, []
@@ -112,7 +136,7 @@ def take(data, at):
             return batches, at, 'a wrong checksum'
         batch, = k.parse_batches(data[pos:end])
         if batch['last'] >= at:
-            batches.append(batch)
+            batches.append({**batch, 'leader_epoch': struct.unpack_from('>i', data, pos + 12)[0]})
             at = batch['last'] + 1
         pos = end
     return batches, at, None
@@ -121,21 +145,23 @@ def take(data, at):
 def read(probe, topic, partition, isolation):
     """Everything that one reader gets: records by offset, and how it ended."""
     at, records, gone, fetches = 0, [], collections.defaultdict(list), 0
+    epochs = []
     while fetches < FETCHES_MAX:
         fetches += 1
-        error, end, start, aborted, data = fetch(probe, topic, partition, at, isolation)
-        if error == 'OFFSET_OUT_OF_RANGE' and at < start:
-            at = start
+        error, end, aborted, data = fetch(probe, topic, partition, at, isolation)
+        if error == 'OFFSET_OUT_OF_RANGE' and not records:
+            at += 1
             continue
         if error != 'NONE':
-            return dict(records=records, end=f'error {error}', next=at)
+            return dict(records=records, epochs=epochs, end=f'error {error}', next=at)
         if at >= end:
-            return dict(records=records, end='whole', next=at)
+            return dict(records=records, epochs=epochs, end='whole', next=at)
         batches, after, wrong = take(data, at)
         for pid, first in aborted:
             if first not in gone[pid]:
                 gone[pid].append(first)
         for batch in batches:
+            epochs.append(batch['leader_epoch'])
             firsts = gone[batch['pid']]
             is_aborted = isolation == k.READ_COMMITTED and any(first <= batch['base'] for first in firsts)
             if batch['control']:
@@ -144,9 +170,9 @@ def read(probe, topic, partition, isolation):
             elif not is_aborted:
                 records += batch['records']
         if wrong or after == at:
-            return dict(records=records, end=wrong or 'stuck', next=after)
+            return dict(records=records, epochs=epochs, end=wrong or 'stuck', next=after)
         at = after
-    return dict(records=records, end='stuck', next=at)
+    return dict(records=records, epochs=epochs, end='stuck', next=at)
 
 
 def leaders(probe):
@@ -173,7 +199,7 @@ def coordinated(broker, step, expected):
         answer = step()
         if answer[0] == 'NONE' and (expected is None or answer == expected):
             return answer
-        if time.monotonic() > deadline or (answer[0] != 'NONE' and DAMAGED in broker.said() and time.monotonic() > deadline - LOADED_S * 0.7):
+        if time.monotonic() > deadline or (answer[0] != 'NONE' and DAMAGED in broker.said()):
             return None if answer[0] in ('COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR', 'COORDINATOR_LOAD_IN_PROGRESS') else answer
         time.sleep(0.05)
 
@@ -198,27 +224,14 @@ def look(probe, broker, before):
 
 # ---------------------------------------------------------------- judging
 
-def known(template, path, byte):
-    """The weakness that a flip at this place meets, if any."""
-    if path.suffix == '.txnindex' and 10 <= byte % 34 < 18:
-        return 'txnindex'
-    if path.name.endswith('-checkpoint'):
-        return 'checkpoint'
-    if path.suffix == '.log' and path != max(path.parent.glob('*.log')):
-        pos, data = 0, path.read_bytes()
-        while pos + 12 <= byte:
-            pos += 12 + struct.unpack_from('>i', data, pos + 8)[0]
-        # A batch is found by its base offset and its leader epoch; neither is below the checksum.
-        if byte - pos < 8:
-            return 'base offset'
-    return None
-
-
-def is_explained(weakness, name, difference):
-    """Whether a difference is one that the weakness of this file can make."""
-    directory = name.partition('/')[0]
-    return {'base offset': difference.startswith(f'{directory}, '), 'txnindex': difference.startswith(f'{directory}, isolation {k.READ_COMMITTED}'),
-            'checkpoint': not difference.startswith(GONE)}[weakness]
+def is_leader_epoch(path, byte):
+    """Whether this byte of a file belongs to the leader epoch of a batch."""
+    if path.suffix != '.log':
+        return False
+    position, data = 0, path.read_bytes()
+    while (end := position + 12 + struct.unpack_from('>i', data, position + 8)[0]) <= byte:
+        position = end
+    return 12 <= byte - position < 16
 
 
 def warned(said, topic, partition=None):
@@ -253,6 +266,9 @@ def differences(before, now, said):
         if not is_prefix:
             at = next((i for i, (a, b) in enumerate(zip(log['records'], old['records'])) if a != b), len(old['records']))
             silent.append(f'{what}: other records from offset {(log["records"] + old["records"])[at][0]} on')
+        elif log['epochs'] != old['epochs'][:len(log['epochs'])]:
+            is_possible = max(log['epochs']) <= max(old['epochs']) + EPOCHS_OF_A_RESTART
+            silent.append(f'{what}: {OTHER_EPOCHS if is_possible else "a leader epoch above the current one"}')
         elif log['end'] == 'stuck':
             silent.append(f'{what}: a reader stands still at offset {log["next"]} and is not told')
         elif log['end'] != 'whole':
@@ -270,14 +286,26 @@ def differences(before, now, said):
     return told, silent, cut
 
 
-def hashes(directory):
-    return {path.relative_to(directory): hashlib.sha256(path.read_bytes()).digest()
-            for path in directory.rglob('*') if path.is_file() and path.name != '.lock'}
+def contents(directory):
+    return {str(path.relative_to(directory)): path.read_bytes() for path in directory.rglob('*') if path.is_file() and path.name != '.lock'}
+
+
+template_contents = functools.cache(contents)
+
+
+def lay_out(directory, files):
+    """Replaces `directory` with one that holds `files`."""
+    shutil.rmtree(directory, ignore_errors=True)
+    for parent in {name.rpartition('/')[0] for name in files}:
+        (directory / parent).mkdir(parents=True, exist_ok=True)
+    for name, content in files.items():
+        with open(f'{directory}/{name}', 'wb', buffering=0) as file:
+            file.write(content)
 
 
 def refused_twice(broker, before, why):
     """A refusal leaves every file alone and comes again."""
-    if hashes(broker.data) != before:
+    if contents(broker.data) != before:
         raise Failure(f'files were changed by a start that was refused: {why}')
     try:
         broker.start()
@@ -291,13 +319,11 @@ def refused_twice(broker, before, why):
 def judge(options, template, name, byte, bit, before):
     """(outcome, weakness if it is a known one, what was seen) of one flip; raises Failure."""
     data = options.directory / 'round'
-    shutil.rmtree(data, ignore_errors=True)
-    shutil.copytree(options.directory / template, data)
-    content = bytearray((data / name).read_bytes())
-    weakness = known(template, data / name, byte)
-    content[byte] ^= 1 << bit
-    (data / name).write_bytes(content)
-    broker, files = Broker(options, data), hashes(data)
+    files = dict(template_contents(options.directory / template))
+    files[name] = bytearray(files[name])
+    files[name][byte] ^= 1 << bit
+    lay_out(data, files)
+    broker = Broker(options, data)
     try:
         try:
             probe = broker.start()
@@ -322,8 +348,8 @@ def judge(options, template, name, byte, bit, before):
     if again not in (view, before):
         raise Failure('the second start shows something else than the first: ' + '; '.join(sum(differences(view, again, ''), [])))
     if silent:
-        if weakness and all(is_explained(weakness, name, one) for one in silent):
-            return 'known', weakness, silent[0]
+        if is_leader_epoch(options.directory / template / name, byte) and all(one.endswith(OTHER_EPOCHS) for one in silent):
+            return 'known', 'epoch', silent[0]
         raise Failure('; '.join(silent))
     if cut:
         if template == 'clean':
@@ -335,17 +361,21 @@ def judge(options, template, name, byte, bit, before):
     return 'cut, warned' if CUT in said else 'rebuilt, warned' if REBUILT in said else 'served, warned' if ' WARN ' in said else 'served whole', None, said
 
 
+@functools.cache
+def files_of_kind(root, kind):
+    return sorted(name for name, content in template_contents(root).items() if content and re.fullmatch(KINDS[kind], name))
+
+
 def choose(options, number):
     """(kind, template, file, byte, bit) of a round; kinds take turns, and the templates with every turn."""
     numbers, kinds = random.Random(f'{options.seed}-{number}'), options.kind or list(KINDS)
     kind, turn = kinds[number % len(kinds)], number // len(kinds)
     for template in (('clean', 'killed') if turn % 2 == 0 else ('killed', 'clean')):
         root = options.directory / template
-        names = sorted(str(path.relative_to(root)) for path in root.rglob('*') if path.is_file() and path.stat().st_size)
-        if names := [name for name in names if re.fullmatch(KINDS[kind], name)]:
+        if names := files_of_kind(root, kind):
             name = numbers.choice(names)
             return kind, template, name, numbers.randrange((root / name).stat().st_size), numbers.randrange(8)
-    return kind, None, None, 0, 0
+    raise SystemExit(f'no template has a file of the kind {kind}')
 
 
 def table(counts, options, reasons):
@@ -381,31 +411,30 @@ def templates(options):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split('\n', maxsplit=1)[0])
     parser.add_argument('executable')
-    parser.add_argument('directory', type=pathlib.Path)
+    parser.add_argument('--templates', dest='directory', type=pathlib.Path)
     parser.add_argument('--rounds', type=int, default=200)
     parser.add_argument('--seed', type=int, default=1)
     parser.add_argument('--kind', action='append', choices=KINDS)
     parser.add_argument('--port', type=int, default=free_port())
     parser.add_argument('--replay')
     options = parser.parse_args()
-    options.directory.mkdir(parents=True, exist_ok=True)
+    is_scratch = options.directory is None
+    options.directory = options.directory or pathlib.Path(tempfile.mkdtemp(prefix='fencepost-damage-'))
     before = templates(options)
     counts, reasons = collections.defaultdict(collections.Counter), collections.Counter()
-    for number in range(1 if options.replay else options.rounds):
+    for number in range(1 if options.replay else options.rounds * len(options.kind or KINDS)):
         if options.replay:
             place, byte, bit = options.replay.rsplit(':', 2)
             template, _, name = place.partition('/')
             kind, byte, bit = next(kind for kind, names in KINDS.items() if re.fullmatch(names, name)), int(byte), int(bit)
         else:
             kind, template, name, byte, bit = choose(options, number)
-        if name is None:
-            raise SystemExit(f'no template has a file of the kind {kind}')
         place = f'{template}/{name}:{byte}:{bit}'
         try:
             outcome, weakness, seen = judge(options, template, name, byte, bit, before[template])
         except Failure as failure:
             outcome, weakness, seen = 'FAIL', None, ''
-            print(f'round {number}: {place} (file, byte, bit): {failure}\n  again: {sys.argv[0]} {options.executable} {options.directory} '
+            print(f'round {number}: {place} (file, byte, bit): {failure}\n  again: {sys.argv[0]} {options.executable} --templates {options.directory} '
                   f"--replay '{place}'", flush=True)
         counts[kind][outcome] += 1
         if outcome == 'known':
@@ -413,7 +442,10 @@ def main():
         if outcome == 'known' or options.replay:
             print(f'round {number}: {place}: {outcome}: {seen}', flush=True)
     table(counts, options, reasons)
-    sys.exit(any(count['FAIL'] for count in counts.values()))
+    if any(count['FAIL'] for count in counts.values()):
+        sys.exit(1)
+    if is_scratch:
+        shutil.rmtree(options.directory)
 
 
 main()

@@ -9,16 +9,18 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
 
 import kprobe as k  # noqa: E402
+from confluent_kafka import TopicPartition  # noqa: E402
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource  # noqa: E402
 
 TOPICS, PARTITIONS, GROUPS, TRANSACTIONAL_IDS, SEGMENT_BYTES = ('plain', 'transactional'), 2, 6, 5, 3000
 COORDINATORS = '__consumer_offsets', '__transaction_state'
+LOG_START = 12
 OPEN = 'txn-open'
 BATCHES, TRANSACTIONS, COMMITS = 60, 36, 12
 TRANSACTION_MAX_MS = 86_400_000
 START_S, STOP_S, ANSWER_S = 20, 20, 10
 SETTINGS = ('fencepost.durability=fsync', 'offsets.topic.num.partitions=2', 'transaction.state.log.num.partitions=2',
-            'log.flush.offset.checkpoint.interval.ms=200', 'metadata.log.max.record.bytes.between.snapshots=500',
+            'metadata.log.max.record.bytes.between.snapshots=500',
             f'transaction.max.timeout.ms={TRANSACTION_MAX_MS}', 'log.cleaner.enable=false')
 
 
@@ -35,6 +37,7 @@ class Broker:
 
     def __init__(self, options, data):
         self.options, self.data, self.log, self.process = options, data, data.with_name(data.name + '.log'), None
+        self.probe = None
 
     def start(self):
         settings = [part for setting in SETTINGS for part in ('-X', setting)]
@@ -44,7 +47,8 @@ class Broker:
         deadline = time.monotonic() + START_S
         while True:
             try:
-                return k.Probe('127.0.0.1', self.options.port, ANSWER_S)
+                self.probe = k.Probe('127.0.0.1', self.options.port, ANSWER_S)
+                return self.probe
             except OSError:
                 if self.process.poll() is not None:
                     self.refused()
@@ -59,6 +63,8 @@ class Broker:
         raise Refused(said[0])
 
     def stop(self, how=signal.SIGTERM):
+        # A shutdown waits for open connections.
+        self.probe.conn.close()
         self.process.send_signal(how)
         try:
             self.process.wait(STOP_S)
@@ -122,6 +128,13 @@ def leave_open(probe):
     for partition in range(PARTITIONS):
         values = [b'open-%d' % partition]
         wanted(probe.produce('transactional', k.batch(values, pid, epoch, 0, transactional=True), partition, txn_id=OPEN, version=12)[0], 'Produce')
+
+
+def delete_records(options):
+    """Moves one log start offset into the middle of a segment, so that only its checkpoint knows it."""
+    admin = AdminClient({'bootstrap.servers': f'127.0.0.1:{options.port}', 'log_level': 2})
+    for answer in admin.delete_records([TopicPartition('plain', 1, LOG_START)]).values():
+        answer.result(ANSWER_S)
 
 
 def make_segments_small(options):

@@ -34,15 +34,15 @@ const CLIENT_REQUIREMENTS: &str = "testing/interop/python/requirements.txt";
 const PART_MAX: Duration = Duration::from_secs(240);
 /// Time limit for one round of restarts.
 const RESTART_MAX: Duration = Duration::from_secs(60);
-/// Time limit for one flipped bit: two startups and two full reads.
-const FLIP_MAX: Duration = Duration::from_secs(10);
+/// Time limit for one flipped bit in each kind of file.
+const FLIP_MAX: Duration = Duration::from_secs(60);
 /// Time limit for one differential sequence.
 const SEQUENCE_MAX: Duration = Duration::from_secs(5);
 /// Time limit for building and running all three suites.
 const SUITES_MAX: Duration = Duration::from_secs(4 * 3600);
 /// Default number of rounds.
 const ROUNDS: u32 = 10;
-/// Default number of flipped bits.
+/// Default number of flipped bits in each kind of file.
 const FLIPS: u32 = 200;
 /// Parts that are about Fencepost's files.
 const FILES: [&str; 2] = ["swap", "dump"];
@@ -62,7 +62,7 @@ pub struct Interop {
     #[arg(long)]
     executable: Option<PathBuf>,
     /// Rounds of crash, for each client, of restarts, sequences of differential, and of kills in each scenario of streams: 10; restarts
-    /// in each scenario of bounce: 20; flipped bits of damage: 200.
+    /// in each scenario of bounce: 20; flipped bits of damage, for each kind of file: 200.
     #[arg(long)]
     rounds: Option<u32>,
     /// Clients of the crash runner, of the matrix or of the suites; all by default.
@@ -199,7 +199,7 @@ fn damage(setup: &Setup, options: &Interop) -> Result<Checks> {
     ensure!(options.against == Program::Fencepost, "damage is about Fencepost's files");
     let rounds = options.rounds.unwrap_or(FLIPS);
     let mut command = python_program(&interpreter()?, "testing/interop/damage.py");
-    command.args([&setup.executable, &setup.data]).args(["--rounds", &rounds.to_string()]);
+    command.arg(&setup.executable).args(["--rounds", &rounds.to_string()]);
     command.args(["--seed", &options.seed.to_string()]);
     Ok(vec![check_within("damage", &mut command, PART_MAX + FLIP_MAX * rounds)])
 }

@@ -20,7 +20,7 @@ pub const PARTS: &[Part] = &[
     interop("restarts", 30).scaled("--rounds", 30),
     interop("bounce", 45).scaled("--rounds", 20),
     interop("crash", 60).scaled("--rounds", 20),
-    interop("damage", 60).scaled("--rounds", 1_000),
+    interop("damage", 60).scaled("--rounds", 200),
     interop("differential", 45).scaled("--rounds", 300),
     interop("swap", 30).scaled("--swaps", 40),
     interop("late-commit", 30),
