@@ -5,6 +5,7 @@ mod ban;
 mod circles;
 mod citations;
 mod dependencies;
+mod key_tests;
 mod keys;
 mod linters;
 mod rust_text;
@@ -102,7 +103,8 @@ fn covers() -> Result<()> {
 }
 
 fn keys() -> Result<()> {
-    none(&keys::violations(&workspace::files()?))
+    let files = workspace::files()?;
+    none(&[keys::violations(&files), key_tests::violations(&files)].concat())
 }
 
 fn cargo(arguments: &[&str], environment: &[(&str, &str)]) -> Result<()> {

@@ -135,7 +135,7 @@ fn compression(config: &TopicConfig) -> Option<Compression> {
         CompressionChoice::Uncompressed => (CompressionType::None, None),
         CompressionChoice::Gzip => (CompressionType::Gzip, Some(config.compression_gzip_level)),
         CompressionChoice::Snappy => (CompressionType::Snappy, None),
-        CompressionChoice::Lz4 => (CompressionType::Lz4, Some(config.compression_lz4_level)),
+        CompressionChoice::Lz4 => (CompressionType::Lz4, None),
         CompressionChoice::Zstd => (CompressionType::Zstd, Some(config.compression_zstd_level)),
         CompressionChoice::Producer => return None,
     };
@@ -215,9 +215,7 @@ mod tests {
         for (name, codec) in [("uncompressed", CompressionType::None), ("snappy", CompressionType::Snappy)] {
             check(&[("compression.type", name)], &|rules| rules.compression = packed(codec, None));
         }
-        for (name, codec) in
-            [("gzip", CompressionType::Gzip), ("lz4", CompressionType::Lz4), ("zstd", CompressionType::Zstd)]
-        {
+        for (name, codec) in [("gzip", CompressionType::Gzip), ("zstd", CompressionType::Zstd)] {
             let level = format!("compression.{name}.level");
             check(&[("compression.type", name), (&level, "2")], &|rules| {
                 rules.compression = packed(codec, Some(2))

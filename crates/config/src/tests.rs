@@ -82,6 +82,8 @@ fn defaults_work_alone() {
 }
 
 /// An invalid value yields a one-line error that names the key and hides secrets.
+///
+/// Keys: offsets.topic.replication.factor, transaction.state.log.replication.factor, transaction.state.log.min.isr
 #[test]
 fn faults_are_one_sentence() {
     for (key, value) in [
@@ -92,6 +94,7 @@ fn faults_are_one_sentence() {
         ("log.retention.ms", "0"),
         ("offsets.topic.replication.factor", "3"),
         ("transaction.state.log.min.isr", "2"),
+        ("transaction.state.log.replication.factor", "3"),
         ("listeners", "127.0.0.1:9092"),
         ("listeners", "INTERNAL://127.0.0.1:9092"),
         ("listeners", "CONTROLLER://127.0.0.1:9093"),
@@ -121,6 +124,8 @@ fn faults_are_one_sentence() {
 }
 
 /// An unsupported setting fails startup if ignoring it would weaken security or lose data.
+///
+/// Keys: inter.broker.listener.name, process.roles, controller.quorum.voters, controller.quorum.bootstrap.servers
 #[test]
 fn what_cannot_be_honoured_is_refused() {
     let combined = [

@@ -15,7 +15,6 @@ typed_config! {
         cleanup_policy: Vec<CleanupChoice> = "cleanup.policy",
         compression_type: CompressionChoice = "compression.type",
         compression_gzip_level: i32 = "compression.gzip.level",
-        compression_lz4_level: i32 = "compression.lz4.level",
         compression_zstd_level: i32 = "compression.zstd.level",
         delete_retention_ms: i64 = "delete.retention.ms",
         file_delete_delay_ms: i64 = "file.delete.delay.ms",

@@ -11,7 +11,7 @@ use regex::Regex;
 use super::rust_text::{Code, is_test_path};
 use crate::workspace::SourceFile;
 
-const TABLES: &str = "crates/config/src/keys/";
+pub(super) const TABLES: &str = "crates/config/src/keys/";
 const SYNONYMS: &str = "crates/config/src/keys/synonyms.rs";
 const TOPIC_TABLE: &str = "crates/config/src/keys/topic.rs";
 /// Where typed settings are declared, with the name of the type.
@@ -70,7 +70,7 @@ fn fields(files: &[SourceFile]) -> BTreeMap<String, (String, &'static str)> {
 }
 
 /// The keys of a table that are marked as used.
-fn used_keys(table: &str) -> Vec<String> {
+pub(super) fn used_keys(table: &str) -> Vec<String> {
     let rows = table.split("\n    key(\"").skip(1);
     rows.filter(|row| row.contains(".used()"))
         .filter_map(|row| row.split('"').next().map(str::to_string))

@@ -233,6 +233,7 @@ fn consumer_protocol(world: &std::rc::Rc<World>) -> (i16, Vec<(String, i16)>) {
 /// If `group.coordinator.rebalance.protocols` omits the consumer protocol, or `group.version` is 0, its APIs
 /// return UNSUPPORTED_VERSION. Classic members are still served, and existing groups are kept.
 /// Covers: groups/consumer-protocol-disabled
+/// Keys: group.coordinator.rebalance.protocols
 #[test]
 fn the_consumer_protocol_can_be_switched_off() {
     let named = |code: i16| vec![("g".to_owned(), code), ("h".to_owned(), code)];

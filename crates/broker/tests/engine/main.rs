@@ -17,6 +17,7 @@ mod fetch_waits;
 mod group_offsets;
 mod groups;
 mod heavy_work;
+mod key_effects;
 mod lag;
 mod log_starts;
 mod lost_epochs;

@@ -133,6 +133,7 @@ fn a_late_batch_does_not_join_the_next_transaction() {
 /// Wire-apis trap 22: an operator can cap an API's version for tools that a newer one breaks. Higher versions
 /// are neither advertised nor served. An invalid cap fails startup.
 /// Covers: wire-apis trap 22
+/// Keys: fencepost.api.versions.max
 #[test]
 fn an_operator_can_take_versions_back() {
     let world = World::with(&[("fencepost.api.versions.max", "OffsetCommit:9, ApiVersions:4,Produce:9")]);
@@ -224,6 +225,7 @@ fn nobody_is_told_to_wait() {
 /// Wire-apis §7: a Metadata request creates a topic only if both client and broker allow it, and the next
 /// request sees the topic. Listing all topics creates none.
 /// Covers: manners/auto-create
+/// Keys: auto.create.topics.enable
 #[test]
 fn topics_are_made_where_both_sides_allow_it() {
     for (broker_allows, client_allows) in [(true, true), (true, false), (false, true), (false, false)] {

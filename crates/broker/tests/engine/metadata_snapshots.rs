@@ -118,6 +118,7 @@ fn a_change_costs_what_it_changes() {
 /// A snapshot is taken after the configured number of bytes. It is named after its end offset and holds the
 /// image at that offset. The next startup, clean or not, reads it and the log after it.
 /// Covers: metadata-snapshot/by-size
+/// Keys: metadata.log.max.record.bytes.between.snapshots
 #[test]
 fn a_snapshot_after_so_many_bytes() {
     let world = World::with(&[BYTES_BETWEEN, (INTERVAL_MS, "0")]);
@@ -157,6 +158,7 @@ fn a_snapshot_after_so_many_bytes() {
 
 /// A snapshot is taken after the configured interval, but only if something was written.
 /// Covers: metadata-snapshot/by-time
+/// Keys: metadata.log.max.snapshot.interval.ms
 #[test]
 fn a_snapshot_after_so_much_time() {
     let world = World::with(&[(INTERVAL_MS, "600000")]);
@@ -190,6 +192,7 @@ fn a_snapshot_after_so_much_time() {
 /// The directory stays within the retention size plus the data between snapshots. Old snapshots are deleted,
 /// along with the segments below the oldest remaining one. No change is lost.
 /// Covers: metadata-snapshot/retention-by-size
+/// Keys: metadata.max.retention.bytes
 #[test]
 fn the_directory_stays_bounded() {
     let world = World::with(&[BYTES_BETWEEN, RETENTION_BYTES]);
@@ -217,6 +220,7 @@ fn the_directory_stays_bounded() {
 
 /// A snapshot past the retention time is deleted, along with the segments below the next one.
 /// Covers: metadata-snapshot/retention-by-time
+/// Keys: metadata.max.retention.ms
 #[test]
 fn old_snapshots_go() {
     let world = World::with(&[BYTES_BETWEEN, (INTERVAL_MS, "0"), ("metadata.max.retention.ms", "3600000")]);
@@ -306,6 +310,8 @@ fn alter_request(topic: &str, retention_ms: i64) -> IncrementalAlterConfigsReque
 }
 
 /// `metadata.log.segment.ms` closes a segment of the metadata log by its age.
+///
+/// Keys: metadata.log.segment.ms
 #[test]
 fn an_old_metadata_segment_is_closed() {
     let world = World::with(&[("metadata.log.segment.ms", "5000")]);

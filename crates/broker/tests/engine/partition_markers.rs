@@ -340,6 +340,7 @@ fn impossible_markers_are_refused_alone() {
 /// `transaction.partition.verification.enable=false` skips verification for older clients. A version 2 batch
 /// still adds its partition, so that the partition gets a marker (producer-state trap 22).
 /// Covers: producer-state trap 22
+/// Keys: transaction.partition.verification.enable
 #[test]
 fn the_verification_switch_does_not_touch_the_implicit_add() {
     let world = World::with(&[("transaction.partition.verification.enable", "false")]);

@@ -21,6 +21,7 @@ fn write(world: &Rc<World>, topic: &str, producer_id: i64, sequence: i32) -> i16
 /// A full partition rejects only new producers, with a retriable error. The producer idle the longest is
 /// evicted once it has been idle long enough, but never during its transaction.
 /// Covers: producer-budget/partition
+/// Keys: fencepost.producer.entries.partition.max
 #[test]
 fn a_full_partition() {
     let world = World::with(&[("fencepost.producer.entries.partition.max", "3")]);
@@ -49,6 +50,7 @@ fn a_full_partition() {
 
 /// A full broker evicts from other partitions, so that a rejected producer's retry succeeds.
 /// Covers: producer-budget/broker
+/// Keys: fencepost.producer.entries.max
 #[test]
 fn a_full_broker() {
     let world = World::with(&[("fencepost.producer.entries.max", "3")]);

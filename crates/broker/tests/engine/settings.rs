@@ -29,7 +29,7 @@ fn join(world: &Rc<World>, session_timeout_ms: i32) -> i16 {
 }
 
 /// Joins with the consumer protocol.
-fn enter(world: &Rc<World>, member_id: &str) -> ConsumerGroupHeartbeatResponse {
+pub fn enter(world: &Rc<World>, member_id: &str) -> ConsumerGroupHeartbeatResponse {
     let request = ConsumerGroupHeartbeatRequest {
         group_id: "g".to_owned(),
         member_id: member_id.to_owned(),
@@ -43,7 +43,7 @@ fn enter(world: &Rc<World>, member_id: &str) -> ConsumerGroupHeartbeatResponse {
 }
 
 /// Sets a key of group `g` and returns the error code.
-fn set_of_group(world: &Rc<World>, key: &str, value: i32) -> i16 {
+pub fn set_of_group(world: &Rc<World>, key: &str, value: i32) -> i16 {
     const GROUP: i8 = 32;
     let config = incremental_alter_configs_request::Configs {
         name: key.to_owned(),
@@ -60,6 +60,8 @@ fn set_of_group(world: &Rc<World>, key: &str, value: i32) -> i16 {
 }
 
 /// `group.min.session.timeout.ms` and `group.max.session.timeout.ms` are inclusive bounds.
+///
+/// Keys: group.min.session.timeout.ms, group.max.session.timeout.ms
 #[test]
 fn session_timeouts_of_classic_groups_have_limits() {
     let settings = [("group.min.session.timeout.ms", "8000"), ("group.max.session.timeout.ms", "12000")];
@@ -70,6 +72,8 @@ fn session_timeouts_of_classic_groups_have_limits() {
 }
 
 /// `group.max.size`: the member beyond it is refused.
+///
+/// Keys: group.max.size
 #[test]
 fn a_classic_group_has_a_size() {
     let world = World::with(&[("group.max.size", "1")]);
@@ -79,6 +83,8 @@ fn a_classic_group_has_a_size() {
 
 /// `group.consumer.max.size` limits the group. A silent member's slot is freed exactly after
 /// `group.consumer.session.timeout.ms`. Members receive the configured heartbeat interval.
+///
+/// Keys: group.consumer.max.size, group.consumer.session.timeout.ms, group.consumer.heartbeat.interval.ms
 #[test]
 fn a_consumer_group_has_a_size_and_times() {
     let world = World::with(&[
@@ -97,6 +103,10 @@ fn a_consumer_group_has_a_size_and_times() {
 }
 
 /// `group.consumer.min.*` and `group.consumer.max.*` bound a group's overrides.
+///
+/// Keys: group.consumer.min.session.timeout.ms, group.consumer.max.session.timeout.ms
+/// Keys: group.consumer.min.heartbeat.interval.ms, group.consumer.max.heartbeat.interval.ms
+/// Keys: group.consumer.min.assignment.interval.ms, group.consumer.max.assignment.interval.ms
 #[test]
 fn own_times_of_consumer_groups_have_limits() {
     let world = World::with(&[
@@ -123,6 +133,8 @@ fn own_times_of_consumer_groups_have_limits() {
 }
 
 /// `offset.metadata.max.bytes` is an inclusive limit.
+///
+/// Keys: offset.metadata.max.bytes
 #[test]
 fn text_beside_an_offset_has_a_length() {
     let world = World::with(&[("offset.metadata.max.bytes", "10")]);
@@ -137,6 +149,8 @@ fn text_beside_an_offset_has_a_length() {
 
 /// With `offsets.retention.minutes` at 2 and `offsets.retention.check.interval.ms` at 50 s, offsets expire at
 /// the third check.
+///
+/// Keys: offsets.retention.minutes, offsets.retention.check.interval.ms
 #[test]
 fn offsets_expire_at_a_check() {
     let world =
@@ -153,6 +167,8 @@ fn offsets_expire_at_a_check() {
 }
 
 /// `request.timeout.ms` limits how long WriteTxnMarkers waits for its markers to become durable.
+///
+/// Keys: request.timeout.ms
 #[test]
 fn markers_are_waited_for_so_long() {
     let world = World::with(&[("request.timeout.ms", "5000")]);
@@ -169,6 +185,8 @@ fn markers_are_waited_for_so_long() {
 }
 
 /// `max.request.partition.size.limit` caps the page size of DescribeTopicPartitions.
+///
+/// Keys: max.request.partition.size.limit
 #[test]
 fn a_page_of_partitions_has_a_size() {
     let world = World::with(&[("max.request.partition.size.limit", "3")]);

@@ -209,6 +209,8 @@ fn the_last_epoch_under_the_older_versions() {
 }
 
 /// Consecutive transactions reach the last epoch and rotate without losing records.
+///
+/// Keys: fencepost.test.initial.producer.epoch
 #[test]
 fn transactions_walk_over_the_last_epoch() {
     let world = World::with(&[("fencepost.test.initial.producer.epoch", "32763")]);

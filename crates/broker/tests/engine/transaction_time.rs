@@ -93,6 +93,8 @@ fn a_restart_after_a_step_keeps_no_transaction_for_ever() {
 
 /// coordinator §14: an unused id expires by the wall clock. A forward jump is noticed within minutes, even
 /// on an idle broker. A backward jump delays the expiry.
+///
+/// Keys: transactional.id.expiration.ms
 #[test]
 fn ids_expire_by_the_wall_clock_wherever_it_goes() {
     const EXPIRATION_MS: i64 = 2 * HOUR_MS;

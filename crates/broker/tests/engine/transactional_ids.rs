@@ -43,6 +43,8 @@ fn alter(world: &Rc<World>, name: &str, value: &str) {
 
 /// At the limit a new id gets a non-retriable error and consumes no producer id. Known ids keep working.
 /// Raising the limit or expiring an id makes room.
+///
+/// Keys: fencepost.transactional.ids.max
 #[test]
 fn the_budget_of_ids() {
     let world = World::with(&[(IDS_MAX, "2"), (EXPIRATION, &EXPIRATION_MS.to_string())]);

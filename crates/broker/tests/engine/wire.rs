@@ -137,6 +137,8 @@ fn what_is_advertised_is_what_kafka_advertises() {
 
 /// `unstable.api.versions.enable` advertises and serves InitProducerId 6. Without it, that version closes the
 /// connection.
+///
+/// Keys: unstable.api.versions.enable
 #[test]
 fn unstable_versions_are_served_where_they_are_enabled() {
     let init = crate::harness::requests::init("x", 60_000);

@@ -143,6 +143,7 @@ fn clients_that_vanish_do_no_harm() {
 
 /// An idle connection is closed after `connections.max.idle.ms`.
 /// Covers: manners/idle-connection
+/// Keys: connections.max.idle.ms
 #[test]
 fn an_idle_connection_is_closed() {
     let server = TestServer::with(&[("connections.max.idle.ms", "300")]);

@@ -3,6 +3,7 @@
 mod concurrent;
 mod heavy;
 mod hostile;
+mod key_effects;
 mod metrics;
 mod serving;
 mod stopping;

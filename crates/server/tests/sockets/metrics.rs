@@ -103,6 +103,8 @@ fn the_lag_of_groups_is_shown() {
 }
 
 /// Metrics are off unless a listener is configured. A port in use is a startup error.
+///
+/// Keys: fencepost.metrics.listener
 #[test]
 fn a_listener_is_asked_for_and_must_be_free() {
     assert_eq!(TestServer::ephemeral().metrics_address(), None);

@@ -24,6 +24,8 @@ fn two_hundred_clients_are_served() {
 }
 
 /// Connections above `max.connections.per.ip`, or the address's override, are closed.
+///
+/// Keys: max.connections.per.ip, max.connections.per.ip.overrides
 #[test]
 fn connections_of_an_address_are_limited() {
     for limits in [
@@ -40,6 +42,8 @@ fn connections_of_an_address_are_limited() {
 }
 
 /// Above `max.connections`, a client waits until another disconnects.
+///
+/// Keys: max.connections
 #[test]
 fn connections_beyond_the_limit_wait() {
     let server = TestServer::with(&[("max.connections", "1")]);
@@ -53,6 +57,8 @@ fn connections_beyond_the_limit_wait() {
 }
 
 /// A frame larger than `socket.request.max.bytes` closes its connection.
+///
+/// Keys: socket.request.max.bytes
 #[test]
 fn requests_are_as_large_as_is_said() {
     const BYTES_MAX: usize = 300;
@@ -70,6 +76,8 @@ fn requests_are_as_large_as_is_said() {
 }
 
 /// `socket.listen.backlog.size` limits the number of clients waiting to be accepted.
+///
+/// Keys: socket.listen.backlog.size
 #[test]
 fn few_clients_wait_where_the_backlog_is_short() {
     const CLIENTS: usize = 12;
@@ -86,6 +94,8 @@ fn few_clients_wait_where_the_backlog_is_short() {
 }
 
 /// `socket.receive.buffer.bytes` limits what the OS buffers for a connection that the server does not read.
+///
+/// Keys: socket.receive.buffer.bytes
 #[test]
 fn little_is_taken_in_where_the_receive_buffer_is_small() {
     let taken_in = |buffer: &str| {
