@@ -7,7 +7,7 @@ use std::sync::Arc;
 use fencepost_config::{Durability, ResourceType};
 use fencepost_engine::{Cx, NewReplica, Replica, ReplicaConfig, Replicas};
 use fencepost_metadata::LocalChange;
-use fencepost_storage::{Checkpoint, LogConfig, StorageError};
+use fencepost_storage::{LogConfig, StorageError};
 use fencepost_types::TopicPartition;
 
 use super::appliers::{Applier, Change, ChangedConfigs, name_of};
@@ -33,8 +33,7 @@ impl Applier for ReplicaApplier {
             );
         }
         if !change.local.deleted.is_empty() {
-            // A later topic of the same name must not inherit the recovery point or the log start offset.
-            self.replicas.checkpoint(cx, &Checkpoint::ALL);
+            self.replicas.forget_deleted(cx);
         }
         // Open replicas change their roles first, because opening the others can fail.
         let mut unopened = Vec::new();

@@ -344,3 +344,24 @@ fn produce_does_not_wait_for_it() {
     assert!(deleted.is_done());
     assert_eq!(world.edge.syncs_wanted(), wanted);
 }
+
+/// A full disk can leave a deleted topic in the checkpoints. Its name cannot be reused until they are rewritten: after a crash the
+/// new topic would inherit the old one's recovery point and log start offset.
+///
+/// Covers: damage/recreated-topic
+#[test]
+fn a_recreated_topic_inherits_no_checkpoint() {
+    let world = with_records(World::new(), 1);
+    assert_eq!(delete(&world, &[(0, 2)]), [(2, 0)]);
+    world.advance_ms(60_000);
+    world.disk.faults.fail_writes(Some("recovery-point-offset-checkpoint"));
+    assert_eq!(world.delete_topic("t"), 0);
+    let response = world.client().ask(7, &World::create_topic_request("t", 1));
+    assert_eq!(response.topics[0].error_code, STORAGE_ERROR);
+    world.disk.faults.fail_writes(None);
+    world.create_topic("t", 1);
+    write(&world, "t", 0, 3);
+    world.restart();
+    let standing = world.standing("t", 0);
+    assert_eq!((standing.log_start_offset.0, standing.log_end_offset.0), (0, 3));
+}

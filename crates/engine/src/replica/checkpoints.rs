@@ -39,10 +39,34 @@ impl Replicas {
         if self.log_dir.remembered().all(|partition| offsets.has(partition)) {
             return Ok(());
         }
-        match self.write_checkpoints(cx, &Checkpoint::ALL) {
+        match self.rewrite_checkpoints(cx) {
             Err(error) if error.shortage().is_some() => self.chore_failed(cx, &error),
             written => written?,
         }
+        Ok(())
+    }
+
+    /// Removes deleted partitions from the checkpoint files. The files identify a topic only by name, so a later topic of that
+    /// name would inherit the offsets.
+    pub fn forget_deleted(&self, cx: &mut Cx) {
+        if let Err(error) = self.rewrite_checkpoints(cx) {
+            self.chore_failed(cx, &error);
+        }
+    }
+
+    /// Whether topics may be created. Repeats [`Self::forget_deleted`] if a full disk prevented it.
+    pub fn prepare_for_new_topics(&self, cx: &mut Cx) -> bool {
+        let is_stale = || *self.has_stale_checkpoints.lock();
+        if is_stale() {
+            self.forget_deleted(cx);
+        }
+        !is_stale()
+    }
+
+    fn rewrite_checkpoints(&self, cx: &Cx) -> Result<(), StorageError> {
+        *self.has_stale_checkpoints.lock() = true;
+        self.write_checkpoints(cx, &Checkpoint::ALL)?;
+        *self.has_stale_checkpoints.lock() = false;
         Ok(())
     }
 

@@ -19,6 +19,8 @@ pub struct Replicas {
     /// The limit on the producer state of all of them.
     pub producer_budget: ProducerBudget,
     pub(super) sync_queue: Lock<VecDeque<Arc<Replica>>>,
+    /// Whether the checkpoint files still have entries of deleted partitions.
+    pub(super) has_stale_checkpoints: Lock<bool>,
     members: RwLock<Members>,
 }
 
@@ -34,7 +36,13 @@ pub(super) struct Members {
 impl Replicas {
     /// An empty set over `log_dir`.
     pub fn new(log_dir: LogDir, producer_budget: ProducerBudget) -> Arc<Self> {
-        Arc::new(Self { log_dir, producer_budget, sync_queue: Lock::default(), members: RwLock::default() })
+        Arc::new(Self {
+            log_dir,
+            producer_budget,
+            sync_queue: Lock::default(),
+            has_stale_checkpoints: Lock::default(),
+            members: RwLock::default(),
+        })
     }
 
     /// The replica of a partition.

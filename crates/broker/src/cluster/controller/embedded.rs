@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, Lock, ShardCell, Submission};
-use fencepost_metadata::{Controller, Image};
+use fencepost_engine::{Cx, Lock, Replicas, ShardCell, Submission};
+use fencepost_metadata::{Controller, Image, Request};
 use fencepost_types::{BrokerId, ErrorCode};
 
 use super::host::ControllerHost;
@@ -20,6 +20,7 @@ const WAITING_MAX: usize = 100_000;
 pub(crate) struct EmbeddedController {
     pub(crate) cell: Arc<ShardCell<ControllerHost>>,
     node_id: BrokerId,
+    replicas: Arc<Replicas>,
     queue: Lock<Queue>,
 }
 
@@ -54,8 +55,12 @@ impl ControllerClient for EmbeddedController {
 }
 
 impl EmbeddedController {
-    pub(crate) fn new(node_id: BrokerId, cell: Arc<ShardCell<ControllerHost>>) -> Arc<Self> {
-        Arc::new(Self { cell, node_id, queue: Lock::default() })
+    pub(crate) fn new(
+        node_id: BrokerId,
+        replicas: Arc<Replicas>,
+        cell: Arc<ShardCell<ControllerHost>>,
+    ) -> Arc<Self> {
+        Arc::new(Self { cell, node_id, replicas, queue: Lock::default() })
     }
 
     /// The image at the end of the log, which may be ahead of the published one.
@@ -70,7 +75,12 @@ impl EmbeddedController {
 
     fn take_turn(self: Arc<Self>, cx: &mut Cx, submission: Submission<Controller>) {
         let cell = Arc::clone(&self.cell);
-        cell.submit(cx, submission);
+        let creates_topics = matches!(submission.request, Request::CreateTopics { .. });
+        if creates_topics && !self.replicas.prepare_for_new_topics(cx) {
+            submission.fail(cx, ErrorCode::KafkaStorageError);
+        } else {
+            cell.submit(cx, submission);
+        }
         let end = cell.replica.log_end_offset();
         cell.replica.wait(cx, end, cell.tenure, move |cx, durable| self.pass_turn(cx, durable));
     }

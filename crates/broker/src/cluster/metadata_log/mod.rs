@@ -77,8 +77,11 @@ impl MetadataLog {
         let snapshots =
             MetadataSnapshots::new(cluster, replicas, &replica, checked.snapshot_end, bytes_below, now.mono);
         let host = Arc::new(ControllerHost { publisher: Arc::clone(publisher) });
-        let controller =
-            EmbeddedController::new(cluster.node_id, ShardCell::new(host, replica, tenure, controller));
+        let controller = EmbeddedController::new(
+            cluster.node_id,
+            Arc::clone(replicas),
+            ShardCell::new(host, replica, tenure, controller),
+        );
         Ok(Self { controller, snapshots, bootstrap, epoch })
     }
 
