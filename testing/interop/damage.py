@@ -47,7 +47,8 @@ KINDS = {
     '__cluster_metadata .checkpoint': r'__cluster_metadata-0/.*\.checkpoint', 'quorum-state': '__cluster_metadata-0/quorum-state',
     '__cluster_metadata, others': r'__cluster_metadata-0/(.*index|.*\.snapshot|leader-epoch-checkpoint|partition\.metadata)',
 }
-OUTCOMES = ('refused', 'offline', 'coordinator unavailable', "reader's checksum", 'cut, warned', 'rebuilt, warned', 'served, warned', 'served whole', 'known', 'FAIL')
+OUTCOMES = ('refused', 'offline', 'coordinator unavailable', "reader's checksum", 'cut, warned', 'rebuilt, warned',
+            'served, warned', 'served whole', 'known', 'FAIL')
 # What a check of the broker cannot see, or not at a price that a start could pay.
 KNOWN = {
     'epoch': 'the leader epoch of a batch changed to a value that is not above the current one; no checksum covers it',
@@ -184,8 +185,8 @@ def leaders(probe):
 
 def committed(probe, group):
     """(error, offset) of a group."""
-    O = k.OffsetFetchRequest
-    answer = probe.conn.call(O[7](group_id=group, require_stable=False, topics=[O.OffsetFetchRequestTopic(name='plain', partition_indexes=[0])]))
+    Request = k.OffsetFetchRequest
+    answer = probe.conn.call(Request[7](group_id=group, require_stable=False, topics=[Request.OffsetFetchRequestTopic(name='plain', partition_indexes=[0])]))
     if answer.error_code or not answer.topics:
         return k.error_name(answer.error_code), -1
     part = answer.topics[0].partitions[0]
@@ -264,7 +265,7 @@ def differences(before, now, said):
         if log == old:
             continue
         if not is_prefix:
-            at = next((i for i, (a, b) in enumerate(zip(log['records'], old['records'])) if a != b), len(old['records']))
+            at = next((i for i, (a, b) in enumerate(zip(log['records'], old['records'], strict=False)) if a != b), len(old['records']))
             silent.append(f'{what}: other records from offset {(log["records"] + old["records"])[at][0]} on')
         elif log['epochs'] != old['epochs'][:len(log['epochs'])]:
             is_possible = max(log['epochs']) <= max(old['epochs']) + EPOCHS_OF_A_RESTART

@@ -90,10 +90,10 @@ def wanted(error, what):
 
 
 def commit_offset(probe, group, offset):
-    O = k.OffsetCommitRequest
-    topic = O.OffsetCommitRequestTopic
+    Request = k.OffsetCommitRequest
+    topic = Request.OffsetCommitRequestTopic
     part = topic.OffsetCommitRequestPartition(partition_index=0, committed_offset=offset, committed_leader_epoch=-1, committed_metadata='')
-    request = O[7](group_id=group, generation_id_or_member_epoch=-1, member_id='', group_instance_id=None,
+    request = Request[7](group_id=group, generation_id_or_member_epoch=-1, member_id='', group_instance_id=None,
                    topics=[topic(name='plain', partitions=[part])])
     return probe._retry(lambda: k.error_name(probe.conn.call(request).topics[0].partitions[0].error_code))
 
