@@ -36,6 +36,11 @@ impl Broker {
         self.kernel.enter(now, |cx| dispatch(&self.node, cx, connection, frame, respond));
     }
 
+    /// Reports that a connection is closed, so that its Fetch stops waiting.
+    pub fn disconnect(&self, now: Now, connection: &Connection) {
+        self.kernel.enter(now, |cx| connection.close(cx));
+    }
+
     /// Runs everything that is due at `now`, in both lanes.
     pub fn tick(&self, now: Now) {
         Lane::ALL.into_iter().for_each(|lane| self.tick_lane(lane, now));

@@ -64,6 +64,7 @@ pub(crate) async fn serve(service: Service, stream: TcpStream, peer: SocketAddr,
     let patience = Patience::new(service.idle, service.stop.clone(), Arc::clone(&load));
     let writer = Writer(tokio::spawn(write_answers(writing, queue, Arc::clone(&load), patience)));
     let why = read_requests(&service, &connection, reading, answers, load, writer).await;
+    service.broker.disconnect(service.clock.now(), &connection);
     tracing::debug!(%peer, reason = why, "connection closed");
 }
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Poll, Waker};
 
-use fencepost_engine::{ConnectionId, Cx, Kernel, Lane, Lock, Span, Task};
+use fencepost_engine::{ConnectionId, Cx, FetchWait, Kernel, Lane, Lock, Span, Task};
 use fencepost_protocol::{ApiKey, RequestHeader, ResponseBody, encode_response};
 use fencepost_storage::FilePart;
 use fencepost_types::Nanos;
@@ -177,6 +177,9 @@ struct Order {
     works: usize,
     /// The edge's reader, waiting for `works` to reach 0.
     reader: Option<Waker>,
+    /// The latest Fetch that began to wait. The edge submits one Fetch at a time.
+    fetch: Option<Weak<dyn FetchWait>>,
+    is_closed: bool,
 }
 
 struct QueuedProduce {
@@ -189,6 +192,22 @@ impl Connection {
     pub fn new(id: ConnectionId, client_host: String, listener: Listener) -> Arc<Self> {
         let (principal, is_at_work) = (Principal::ANONYMOUS, AtomicBool::new(false));
         Arc::new(Self { id, client_host, listener, principal, order: Lock::default(), is_at_work })
+    }
+
+    /// Notes a waiting Fetch for [`Self::close`]. Returns false if the connection is already closed.
+    pub(crate) fn watch_fetch(&self, fetch: Weak<dyn FetchWait>) -> bool {
+        let mut order = self.order.lock();
+        order.fetch = Some(fetch);
+        !order.is_closed
+    }
+
+    /// Ends the wait of the connection's Fetch.
+    pub(crate) fn close(&self, cx: &mut Cx) {
+        let mut order = self.order.lock();
+        order.is_closed = true;
+        if let Some(fetch) = order.fetch.take().and_then(|fetch| fetch.upgrade()) {
+            cx.push(move |cx| fetch.wake(cx));
+        }
     }
 
     /// Ready when the connection has no heavy work. The edge should not read from it until then. Only the last waker is kept.

@@ -10,6 +10,7 @@ pub(crate) mod fetch;
 pub(crate) mod frame;
 mod groups;
 mod produce;
+mod response_size;
 mod rights;
 mod row;
 mod security;
@@ -45,6 +46,7 @@ pub(crate) struct Node {
     pub(crate) txn_peers: Arc<dyn TxnPeers>,
     pub(crate) markers: Arc<LocalMarkers>,
     pub(crate) fetch_sessions: FetchSessions,
+    pub(crate) fetch_waits: fetch::WaitBudget,
     pub(crate) versions: ServedVersions,
     /// The path of the log directory, as DescribeLogDirs shows it.
     pub(crate) log_dir_path: String,

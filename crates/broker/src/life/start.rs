@@ -62,6 +62,12 @@ impl Broker {
             tracing::warn!(file, "a checkpoint cannot be read and counts as missing: {}", lost_with(file));
         }
         log_dir.take_over()?;
+        for file in log_dir.restored_files() {
+            tracing::warn!(
+                file,
+                "a damaged checkpoint was restored from its .tmp copy; delete the copy when editing by hand"
+            );
+        }
 
         let (is_suspect, budget) = (checked.is_suspect(), producer_budget(&config));
         let cluster = ClusterView::new(&settings, config, &log_dir, listeners.into());
@@ -202,6 +208,7 @@ fn node(
     Arc::new(Node {
         txn_peers: transactions.clone(),
         log_starts: LogStarts::new(replicas.clone()),
+        fetch_waits: Default::default(),
         fetch_sessions: FetchSessions::new(&cluster.config()),
         bad_requests: LogLimit::default(),
         cluster,

@@ -238,3 +238,29 @@ fn a_damaged_bootstrap_file_in_a_used_directory() {
         world.kill();
     }
 }
+
+/// A checkpoint that is restored from its copy is named in a warning.
+#[test]
+fn a_restored_checkpoint_is_reported() {
+    let world = world();
+    world.advance_ms(60_000);
+    world.kill();
+    world.disk.put("log-start-offset-checkpoint", b"0\n1\nt 0 2\n");
+    let lines = lines_of_start(&world, "log-start-offset-checkpoint");
+    assert!(
+        matches!(&lines[..], [line] if line.starts_with("WARN") && line.contains("restored")),
+        "{lines:?}"
+    );
+    assert_eq!(fetched(&world, "t"), 0);
+}
+
+/// After a kill, a last batch with a higher leader epoch than the partition's takes the partition offline.
+#[test]
+fn a_leader_epoch_from_the_future_is_damage() {
+    const LOG: &str = "t-0/00000000000000000000.log";
+    let world = world();
+    world.kill();
+    flip(&world, LOG, world.disk.content(LOG).len() / 3 * 2 + 14);
+    world.try_start().unwrap();
+    assert_eq!((fetched(&world, "t"), fetched(&world, "u")), (ErrorCode::KafkaStorageError.code(), 0));
+}

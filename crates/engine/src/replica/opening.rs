@@ -17,7 +17,7 @@ use crate::kernel::deadlines::Lane;
 /// What an operator can do about a damaged log.
 const REMEDY: &str = "the partition is offline and its files are unchanged; restore the damaged file from a backup, or delete \
     the topic; to keep the records before the damage, stop the broker, truncate the file at that byte, delete later segments, and remove \
-    the partition from recovery-point-offset-checkpoint and replication-offset-checkpoint";
+    the partition from recovery-point-offset-checkpoint and replication-offset-checkpoint, deleting their .tmp copies";
 
 /// A replica to open.
 #[derive(Clone, Debug)]
@@ -105,7 +105,10 @@ impl Replicas {
 
     fn open_log(&self, cx: &Cx, new: &NewReplica) -> Result<Log, StorageError> {
         let NewReplica { name, topic_id, log_config, .. } = new;
-        let open = || self.log_dir.open_log(name.clone(), *topic_id, log_config.clone(), cx.now);
+        let open = || {
+            let mut log = self.log_dir.open_log(name.clone(), *topic_id, log_config.clone(), cx.now)?;
+            log.check_leader_epoch(new.leader_epoch).map(|()| log)
+        };
         let had_data = new.predates_start && self.log_dir.remembers_data(name);
         let damage = match open() {
             Ok(log) if had_data && !log.has_directory() => {

@@ -19,6 +19,7 @@ use fencepost_types::ErrorCode;
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::fault::{Fault, call_controller, code_and_message};
+use crate::api::response_size::ResponseSize;
 
 /// The most resources that one request may describe. The response is many times larger than the request.
 const RESOURCES_DESCRIBED_MAX: usize = 20_000;
@@ -30,13 +31,17 @@ pub(crate) fn describe_configs(node: &Node, _: &mut Cx, exchange: Exchange, requ
     let (statics, image) = (node.cluster.statics(), node.cluster.image());
     let shown = Shown { synonyms: request.include_synonyms, documentation: request.include_documentation };
     let mut seen = BTreeSet::new();
+    let size =
+        ResponseSize::new(exchange.version(), |response: &mut DescribeConfigsResponse| &mut response.results);
     let mut results = Vec::new();
     for requested in request.resources {
         let resource = ConfigResource::new(ResourceType(requested.resource_type), requested.resource_name);
         if !seen.insert(resource.clone()) {
             continue;
         }
-        let described = if results.len() < RESOURCES_DESCRIBED_MAX {
+        let described = if let Err(code) = size.admit(()) {
+            Err(Fault::new(code, "The response is too large.".to_owned()))
+        } else if results.len() < RESOURCES_DESCRIBED_MAX {
             let keys = requested.configuration_keys.as_deref();
             describe(&image, node.cluster.config_view(&statics, &image), &resource, keys)
                 .map_err(|refusal| Fault::of(&refusal))
@@ -44,7 +49,7 @@ pub(crate) fn describe_configs(node: &Node, _: &mut Cx, exchange: Exchange, requ
             let message = format!("One request may describe at most {RESOURCES_DESCRIBED_MAX} resources.");
             Err(Fault::new(ErrorCode::InvalidRequest, message))
         };
-        results.push(row(resource, described, shown));
+        results.push(size.count(row(resource, described, shown)));
     }
     exchange.respond(DescribeConfigsResponse { results, ..Default::default() });
 }

@@ -8,6 +8,7 @@
 //!
 //! When a partition changes, a parked fetch recounts only that partition's bytes (see [`FetchWait`]).
 
+mod budget;
 pub(crate) mod list_offsets;
 mod read;
 mod response;
@@ -22,9 +23,11 @@ use fencepost_protocol::messages::{FetchRequest, FetchResponse, fetch_request};
 use fencepost_types::{ErrorCode, Offset, PartitionIndex, TopicName};
 
 use super::Node;
-use super::exchange::Exchange;
+use super::exchange::{Connection, Exchange};
 use crate::cluster::view::ClusterView;
 
+pub(crate) use budget::WaitBudget;
+use budget::WaitPermit;
 pub(crate) use read::check_epoch;
 pub(crate) use session::FetchSessions;
 use session::{FetchKey, FetchParams, Plan, Session, SessionClaim};
@@ -33,6 +36,8 @@ use session::{FetchKey, FetchParams, Plan, Session, SessionClaim};
 const CURRENT_LEADER_FROM: i16 = FetchResponse::NODE_ENDPOINTS_FROM;
 /// The isolation level of read_committed.
 const READ_COMMITTED: i8 = 1;
+/// A Fetch whose unknown partitions take more memory than this does not wait and loses its session.
+const UNKNOWN_BYTES_MAX: usize = 256 * 1024;
 
 /// The isolation level and limits of a request.
 #[derive(Clone, Copy, Debug)]
@@ -67,7 +72,7 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
     let by_id = version >= fetch_request::Topics::TOPIC_ID_FROM;
     let random = cx.random();
     let plan = node.fetch_sessions.plan(cx.now, random, claim, by_id, &wanted, &forgotten);
-    let plan = match plan {
+    let mut plan = match plan {
         Ok(plan) => plan,
         Err(code) => {
             return exchange.respond(FetchResponse { error_code: code.code(), ..Default::default() });
@@ -82,23 +87,34 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
     if let (Plan::Session { session, .. }, true) = (&plan, by_id) {
         name_topics(node, session, &mut wanted);
     }
+    let may_be_kept = unknown_bytes(&wanted) <= UNKNOWN_BYTES_MAX;
+    if let (Plan::Session { id, .. }, false) = (&plan, may_be_kept) {
+        node.fetch_sessions.remove(*id);
+        plan = Plan::Sessionless;
+    }
+    let permit = node.fetch_waits.take(wanted.len()).filter(|_| may_be_kept);
     let bytes_max =
         (request.max_bytes.max(0) as usize).min(node.cluster.config().fetch_max_bytes.max(0) as usize);
     let reading = Reading {
         read_committed: request.isolation_level == READ_COMMITTED,
         bytes_max,
         bytes_min: (request.min_bytes.max(0) as u64).min(bytes_max as u64),
-        max_wait_ms: i64::from(request.max_wait_ms),
+        max_wait_ms: if permit.is_some() { i64::from(request.max_wait_ms) } else { 0 },
     };
+    let (wanted, connection) = (Arc::new(wanted), Arc::clone(&exchange.connection));
     let parked = Arc::new(Parked {
         cluster: Arc::clone(&node.cluster),
         reading,
-        wanted,
         available: AtomicU64::new(0),
-        pending: Lock::new(Some(Pending { exchange, plan })),
+        pending: Lock::new(Some(Pending { exchange, plan, wanted: Arc::clone(&wanted), _permit: permit })),
         deadline: Lock::new(None),
     });
-    parked.begin(cx);
+    parked.begin(cx, &wanted, &connection);
+}
+
+/// The memory that the partitions take which this broker does not have.
+fn unknown_bytes(wanted: &[Wanted]) -> usize {
+    wanted.iter().filter(|one| one.found.is_err()).map(|one| size_of::<Wanted>() + one.key.topic.len()).sum()
 }
 
 /// The partitions that a request fetches and forgets. A duplicate keeps its first position and its last parameters.
@@ -174,29 +190,31 @@ fn name_topics(node: &Node, session: &Arc<Lock<Session>>, wanted: &mut [Wanted])
 struct Parked {
     cluster: Arc<ClusterView>,
     reading: Reading,
-    wanted: Vec<Wanted>,
     /// The bytes counted in its partitions since it was parked.
     available: AtomicU64,
     pending: Lock<Option<Pending>>,
     deadline: Lock<Option<DeadlineKey>>,
 }
 
+/// What is freed with the response. Idle partitions keep the rest of a [`Parked`] until they next sweep their lists.
 struct Pending {
     exchange: Exchange,
     plan: Plan,
+    wanted: Arc<Vec<Wanted>>,
+    _permit: Option<WaitPermit>,
 }
 
 impl Parked {
     /// Responds at once if there is enough data or nothing to wait for. Otherwise parks the request.
-    fn begin(self: Arc<Self>, cx: &mut Cx) {
-        let waits = self.reading.max_wait_ms > 0 && self.wanted.iter().any(|wanted| wanted.found.is_ok());
-        if !waits || self.has_enough() {
+    fn begin(self: Arc<Self>, cx: &mut Cx, wanted: &[Wanted], connection: &Connection) {
+        let waits = self.reading.max_wait_ms > 0 && wanted.iter().any(|wanted| wanted.found.is_ok());
+        if !waits || self.has_enough(wanted) {
             return self.respond(cx);
         }
         let due = Arc::clone(&self);
         let key = cx.after(Lane::Prompt, self.reading.max_wait_ms, move |cx| due.respond(cx));
         *self.deadline.lock() = Some(key);
-        for wanted in &self.wanted {
+        for wanted in wanted {
             if let Ok(replica) = &wanted.found {
                 let watch = FetchWatch::new(Arc::clone(&self) as Arc<dyn FetchWait>, self.point(wanted));
                 if replica.add_fetch(watch) {
@@ -204,8 +222,8 @@ impl Parked {
                 }
             }
         }
-        // Shutdown wakes only the fetches that were parked before it began.
-        if cx.kernel.health.is_stopping() {
+        // A shutdown or a disconnect wakes only the fetches that are already waiting.
+        if cx.kernel.health.is_stopping() || !connection.watch_fetch(Arc::<Self>::downgrade(&self)) {
             self.respond(cx);
         }
     }
@@ -221,10 +239,10 @@ impl Parked {
     }
 
     /// Whether the request can complete without parking.
-    fn has_enough(&self) -> bool {
+    fn has_enough(&self, wanted: &[Wanted]) -> bool {
         let mut available = 0;
         self.reading.bytes_min == 0
-            || self.wanted.iter().any(|wanted| {
+            || wanted.iter().any(|wanted| {
                 let replica = match &wanted.found {
                     Ok(replica) => replica,
                     Err(code) => return *code == ErrorCode::InconsistentTopicId,
@@ -244,11 +262,11 @@ impl Parked {
     /// Reads the available records and responds. Only the first call has an effect.
     fn respond(&self, cx: &Cx) {
         let pending = self.pending.lock().take();
-        if let Some(Pending { exchange, plan }) = pending {
+        if let Some(Pending { exchange, plan, wanted, .. }) = pending {
             if let Some(key) = self.deadline.lock().take() {
                 cx.kernel.cancel(key);
             }
-            response::respond(&self.cluster, exchange, plan, read::read_all(&self.reading, &self.wanted));
+            response::respond(&self.cluster, exchange, plan, read::read_all(&self.reading, &wanted));
         }
     }
 }

@@ -208,7 +208,7 @@ impl FetchSessions {
         self.state.lock().by_id.get(&id).cloned()
     }
 
-    fn remove(&self, id: i32) {
+    pub(super) fn remove(&self, id: i32) {
         self.state.lock().by_id.remove(&id);
     }
 }

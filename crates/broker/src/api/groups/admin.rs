@@ -17,6 +17,7 @@ use fencepost_types::ErrorCode;
 use crate::api::Node;
 use crate::api::duplicates::limit_duplicates;
 use crate::api::exchange::Exchange;
+use crate::api::response_size::ResponseSize;
 use crate::api::rights::{OPERATIONS_OF_GROUP, OPERATIONS_UNKNOWN, if_requested};
 
 /// Describes each requested group through its shard, in request order.
@@ -32,14 +33,15 @@ pub(crate) fn describe_groups(
     let gather = Gather::new(cx, request.groups.len(), move |_, groups: Vec<Groups>| {
         exchange.respond(DescribeGroupsResponse { groups, ..Default::default() });
     });
+    let size = ResponseSize::new(version, |response: &mut DescribeGroupsResponse| &mut response.groups);
     for (at, id) in request.groups.into_iter().enumerate() {
-        let gather = Arc::clone(&gather);
+        let (gather, size) = (Arc::clone(&gather), Arc::clone(&size));
         let ask = group::DescribeGroups { api_version: version, groups: vec![id.as_str().into()] };
         let group_id = id.clone();
         node.groups.call(cx, &group_id, ask, move |cx, reply| {
-            let row = match reply {
-                Ok(mut rows) => rows.pop().map(|row| described(row, operations)),
-                Err(error) => Some(not_described(id, error.code())),
+            let row = match reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply)) {
+                Ok(mut rows) => rows.pop().map(|row| size.count(described(row, operations))),
+                Err(code) => Some(not_described(id, code)),
             };
             gather.put(cx, at, row.unwrap_or_default());
         });

@@ -18,6 +18,7 @@ use super::client_of;
 use crate::api::Node;
 use crate::api::duplicates::limit_duplicates;
 use crate::api::exchange::Exchange;
+use crate::api::response_size::ResponseSize;
 use crate::api::rights::{OPERATIONS_OF_GROUP, OPERATIONS_UNKNOWN, if_requested};
 
 /// The least level of `group.version` at which there are consumer groups (KIP-848).
@@ -125,19 +126,21 @@ pub(crate) fn describe(
     let gather = Gather::new(cx, count, move |_, groups: Vec<described::Groups>| {
         exchange.respond(ConsumerGroupDescribeResponse { groups, ..Default::default() });
     });
+    let size =
+        ResponseSize::new(version, |response: &mut ConsumerGroupDescribeResponse| &mut response.groups);
     for (at, id) in request.group_ids.into_iter().enumerate() {
-        let gather = Arc::clone(&gather);
+        let (gather, size) = (Arc::clone(&gather), Arc::clone(&size));
         let ask = group::ConsumerGroupDescribe {
             groups: vec![id.as_str().into()],
             topics: node.cluster.topic_facts(),
         };
         let group_id = id.clone();
         node.groups.call(cx, &group_id, ask, move |cx, reply| {
-            let row = match reply {
+            let row = match reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply)) {
                 Ok(mut rows) => rows.pop().map(|row| group_row(row, operations, version)).unwrap_or_default(),
-                Err(error) => failed_row(id, error.code()),
+                Err(code) => failed_row(id, code),
             };
-            gather.put(cx, at, row);
+            gather.put(cx, at, size.count(row));
         });
     }
 }

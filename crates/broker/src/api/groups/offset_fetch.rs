@@ -13,6 +13,7 @@ use fencepost_types::{ErrorCode, PartitionIndex, Uuid};
 use crate::api::Node;
 use crate::api::duplicates::Duplicates;
 use crate::api::exchange::Exchange;
+use crate::api::response_size::ResponseSize;
 use crate::cluster::view::ClusterView;
 
 /// Reads committed offsets.
@@ -28,12 +29,15 @@ pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request
     let gather = Gather::new(cx, count, move |_, groups: Vec<Groups>| {
         exchange.respond(response(version, groups));
     });
+    let size = ResponseSize::new(version, |response: &mut OffsetFetchResponse| &mut response.groups);
     for (at, wanted) in groups.into_iter().enumerate() {
-        let gather = Arc::clone(&gather);
+        let (gather, size) = (Arc::clone(&gather), Arc::clone(&size));
         let (job, ask) = GroupFetch::resolve(&node.cluster, version, wanted, require_stable);
-        node.groups.call(cx, &Arc::clone(&ask.group), ask, move |cx, reply| match reply {
-            Ok(topics) => gather.put(cx, at, job.fetched(topics)),
-            Err(error) => gather.put(cx, at, job.failed(error.code())),
+        node.groups.call(cx, &Arc::clone(&ask.group), ask, move |cx, reply| {
+            match reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply)) {
+                Ok(topics) => gather.put(cx, at, size.count(job.fetched(topics))),
+                Err(code) => gather.put(cx, at, job.failed(code)),
+            }
         });
     }
 }

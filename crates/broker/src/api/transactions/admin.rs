@@ -20,6 +20,7 @@ use fencepost_types::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPar
 use crate::api::Node;
 use crate::api::duplicates::{Duplicates, limit_duplicates};
 use crate::api::exchange::Exchange;
+use crate::api::response_size::ResponseSize;
 use crate::transactions::asks::Describe;
 use crate::transactions::cell_for_id;
 
@@ -103,15 +104,20 @@ pub(crate) fn describe_transactions(
 ) {
     let mut ids = request.transactional_ids;
     limit_duplicates(&mut ids);
+    let version = exchange.version();
     let gather = Gather::new(cx, ids.len(), move |_, transaction_states: Vec<DescribedStates>| {
         exchange.respond(DescribeTransactionsResponse { transaction_states, ..Default::default() });
     });
+    let size = ResponseSize::new(version, |response: &mut DescribeTransactionsResponse| {
+        &mut response.transaction_states
+    });
     for (at, id) in ids.into_iter().enumerate() {
-        let gather = Arc::clone(&gather);
+        let (gather, size) = (Arc::clone(&gather), Arc::clone(&size));
         match cell_for_id(&node.transactions, &id) {
             Err(code) => gather.put(cx, at, not_described(id, code)),
             Ok(cell) => cell.call(cx, Describe(id.as_str().into()), move |cx, reply| {
-                gather.put(cx, at, reply.map_or_else(|error| not_described(id, error.code()), described));
+                let reply = reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply));
+                gather.put(cx, at, size.count(reply.map_or_else(|code| not_described(id, code), described)));
             }),
         }
     }
