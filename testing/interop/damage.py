@@ -82,7 +82,7 @@ def make_template(options, name):
         view = look(probe, broker, None)
         broker.stop(signal.SIGTERM if name == 'clean' else signal.SIGKILL)
     finally:
-        broker.end()
+        broker.kill()
     return view
 
 
@@ -200,7 +200,7 @@ def coordinated(broker, step, expected):
         answer = step()
         if answer[0] == 'NONE' and (expected is None or answer == expected):
             return answer
-        if time.monotonic() > deadline or (answer[0] != 'NONE' and DAMAGED in broker.said()):
+        if time.monotonic() > deadline or (answer[0] != 'NONE' and DAMAGED in broker.output()):
             return None if answer[0] in ('COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR', 'COORDINATOR_LOAD_IN_PROGRESS') else answer
         time.sleep(0.05)
 
@@ -332,7 +332,7 @@ def judge(options, template, name, byte, bit, before):
             return refused_twice(broker, files, why)
         view = look(probe, broker, before)
         broker.stop()
-        said = broker.said()
+        said = broker.output()
         check_cuts(said, options.directory / template)
         told, silent, cut = differences(before, view, said)
         try:
@@ -340,11 +340,11 @@ def judge(options, template, name, byte, bit, before):
         except Refused as why:
             raise Failure(f'the second start is refused, the first was not: {why}') from None
         broker.stop()
-        check_cuts(broker.said(), options.directory / template)
+        check_cuts(broker.output(), options.directory / template)
     except (OSError, k.Closed) as trouble:
         raise Failure(f'no answer: {trouble!r}') from trouble
     finally:
-        broker.end()
+        broker.kill()
     # A format number that a flip has made is put right by a start that recovers, and not by one after a clean stop: then all is there again.
     if again not in (view, before):
         raise Failure('the second start shows something else than the first: ' + '; '.join(sum(differences(view, again, ''), [])))
@@ -387,7 +387,7 @@ def table(counts, options, reasons):
             print('| ' + ' | '.join((kind, *(str(counts[kind][outcome] or '') for outcome in OUTCOMES))) + ' |')
     for reason, count in reasons.items():
         print(f'known, {count} times: {reason}')
-    print(f'seed {options.seed}')
+    print(f'{number + 1} flipped bits, seed {options.seed}')
 
 
 def templates(options):
@@ -403,7 +403,7 @@ def templates(options):
             before[name] = look(broker.start(), broker, made)
             broker.stop()
         finally:
-            broker.end()
+            broker.kill()
         if made and before[name] != made:
             raise SystemExit(f'{name}: without any damage a restart shows something else: {differences(made, before[name], "")}')
     return before

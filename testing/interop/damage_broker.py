@@ -1,16 +1,15 @@
 """The broker of damage.py: its process on one directory, and what is written before anything is damaged."""
 import pathlib
-import re
 import signal
 import subprocess
 import sys
-import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
 
 import kprobe as k  # noqa: E402
 from confluent_kafka import TopicPartition  # noqa: E402
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource  # noqa: E402
+from process import Node, NotStarted  # noqa: E402
 
 TOPICS, PARTITIONS, GROUPS, TRANSACTIONAL_IDS, SEGMENT_BYTES = ('plain', 'transactional'), 2, 6, 5, 3000
 COORDINATORS = '__consumer_offsets', '__transaction_state'
@@ -25,63 +24,55 @@ SETTINGS = ('fencepost.durability=fsync', 'offsets.topic.num.partitions=2', 'tra
 
 
 class Failure(Exception):
-    """Something is not as it should be."""
+    """The broker behaved incorrectly."""
 
 
 class Refused(Exception):
     """The broker did not start, and said why."""
 
 
-class Broker:
-    """A process on one directory. Its lines are kept in a file beside it."""
+class Broker(Node):
+    """A broker whose startup and shutdown are judged. Its log holds only the latest run."""
 
     def __init__(self, options, data):
-        self.options, self.data, self.log, self.process = options, data, data.with_name(data.name + '.log'), None
-        self.probe = None
+        super().__init__(options.executable, data, *SETTINGS, port=options.port)
+        self.data, self.client = data, None
 
     def start(self):
-        settings = [part for setting in SETTINGS for part in ('-X', setting)]
-        with self.log.open('wb') as log:
-            self.process = subprocess.Popen([self.options.executable, 'serve', '--data', self.data, '--listen', f'127.0.0.1:{self.options.port}',
-                                             *settings], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=log)
-        deadline = time.monotonic() + START_S
-        while True:
-            try:
-                self.probe = k.Probe('127.0.0.1', self.options.port, ANSWER_S)
-                return self.probe
-            except OSError:
-                if self.process.poll() is not None:
-                    self.refused()
-                if time.monotonic() > deadline:
-                    raise Failure(f'no start within {START_S} s') from None
-                time.sleep(0.01)
+        self.log.unlink(missing_ok=True)
+        self.spawn()
+        try:
+            self.wait_until(self.connects, START_S, poll_s=0.01)
+        except NotStarted as error:
+            if self.alive():
+                raise Failure(str(error)) from None
+            self.refused()
+        return self.client
+
+    def connects(self):
+        try:
+            self.client = k.Probe('127.0.0.1', self.port, ANSWER_S)
+        except OSError:
+            return False
+        return True
 
     def refused(self):
-        said = [line for line in self.said().splitlines() if line.startswith('fencepost: ')]
-        if self.process.returncode != 1 or len(said) != 1 or 'panicked' in self.said():
-            raise Failure(f'the start ended with {self.process.returncode}: {self.said()[-500:]}')
+        said = [line for line in self.output().splitlines() if line.startswith('fencepost: ')]
+        if self.process.returncode != 1 or len(said) != 1 or 'panicked' in self.output():
+            raise Failure(f'the start ended with {self.process.returncode}: {self.output()[-500:]}')
         raise Refused(said[0])
 
     def stop(self, how=signal.SIGTERM):
         # A shutdown waits for open connections.
-        self.probe.conn.close()
-        self.process.send_signal(how)
+        self.client.conn.close()
         try:
-            self.process.wait(STOP_S)
+            self.end(how, STOP_S)
         except subprocess.TimeoutExpired:
             raise Failure(f'no stop within {STOP_S} s') from None
-        if 'panicked' in self.said():
-            raise Failure(f'a panic: {self.said()[-500:]}')
+        if 'panicked' in self.output():
+            raise Failure(f'a panic: {self.output()[-500:]}')
         if how == signal.SIGTERM and self.process.returncode != 0:
             raise Failure(f'the stop ended with {self.process.returncode}')
-
-    def end(self):
-        if self.process and self.process.poll() is None:
-            self.process.kill()
-            self.process.wait()
-
-    def said(self):
-        return re.sub(r'\x1b\[\d*m', '', self.log.read_text(errors='replace'))
 
 
 def wanted(error, what):
@@ -94,7 +85,7 @@ def commit_offset(probe, group, offset):
     topic = Request.OffsetCommitRequestTopic
     part = topic.OffsetCommitRequestPartition(partition_index=0, committed_offset=offset, committed_leader_epoch=-1, committed_metadata='')
     request = Request[7](group_id=group, generation_id_or_member_epoch=-1, member_id='', group_instance_id=None,
-                   topics=[topic(name='plain', partitions=[part])])
+                         topics=[topic(name='plain', partitions=[part])])
     return probe._retry(lambda: k.error_name(probe.conn.call(request).topics[0].partitions[0].error_code))
 
 
@@ -138,7 +129,7 @@ def delete_records(options):
 
 
 def make_segments_small(options):
-    """Of the coordinators' logs: a broker's own setting may not be so small."""
+    """Shrinks the segments of the internal topics, because the broker setting has a higher minimum."""
     setting = ConfigEntry('internal.segment.bytes', str(SEGMENT_BYTES), incremental_operation=AlterConfigOpType.SET)
     resources = [ConfigResource(ConfigResource.Type.TOPIC, topic, incremental_configs=[setting]) for topic in COORDINATORS]
     admin = AdminClient({'bootstrap.servers': f'127.0.0.1:{options.port}', 'log_level': 2})
