@@ -171,7 +171,7 @@ impl tracing::Subscriber for Lines {
 }
 
 /// The startup log lines that mention `about`.
-fn lines_of_start(world: &Rc<World>, about: &str) -> Vec<String> {
+pub fn lines_of_start(world: &Rc<World>, about: &str) -> Vec<String> {
     let lines = Lines::default();
     tracing::subscriber::with_default(lines.clone(), || world.try_start().unwrap());
     let lines = lines.0.lock().unwrap().clone();
