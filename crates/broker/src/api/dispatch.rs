@@ -67,7 +67,9 @@ pub(crate) fn dispatch(
             request.exchange.hold_turn(turn);
             request.start(cx);
         }),
-        Gate::Light | Gate::Heavy | Gate::HeavyIf(_) => connection.enter_other(cx, |cx| request.start(cx)),
+        Gate::Light | Gate::Heavy | Gate::HeavyIf(_) | Gate::LongIf(_) => {
+            connection.enter_other(cx, |cx| request.start(cx))
+        }
     }
 }
 
@@ -92,7 +94,7 @@ impl Admitted {
     fn start(self, cx: &mut Cx) {
         let Some(node) = self.node.upgrade() else { return };
         let span = match (&self.body, self.gate) {
-            (Body::Decoded(body), gate) => gate.is_heavy(&node, body).then_some(Span::Short),
+            (Body::Decoded(body), gate) => gate.span(&node, body),
             // Decoding skips over records, and the handler weighs them itself.
             (Body::Encoded(_), Gate::InTurn) => Some(Span::Short),
             (Body::Encoded(reader), _) => Some(weight::span_of_frame(reader.remaining())),
@@ -163,7 +165,7 @@ apis! {
     // Records
     Produce: FromZero, InTurn, [TransactionalId(Write), Topic(Write)] => produce::produce;
     Fetch: All, Light, [Topic(Read), Cluster(ClusterAction)] => fetch::fetch;
-    ListOffsets: All, Light, [Topic(Describe)] => list_offsets::list_offsets;
+    ListOffsets: All, LongIf(list_offsets::searches_records), [Topic(Describe)] => list_offsets::list_offsets;
     OffsetForLeaderEpoch: All, Light, [Topic(Describe), Cluster(ClusterAction)]
         => records::offset_for_leader_epoch;
     DeleteRecords: All, Light, [Topic(Delete)] => records::delete_records;

@@ -1,5 +1,6 @@
 //! The columns of the table of APIs in `dispatch.rs`.
 
+use fencepost_engine::Span;
 use fencepost_protocol::RequestBody;
 
 use super::Node;
@@ -38,14 +39,18 @@ pub(super) enum Gate {
     Heavy,
     /// Heavy if this test says so, otherwise light.
     HeavyIf(fn(&Node, &RequestBody) -> bool),
+    /// Like [`Self::HeavyIf`], for work that can take seconds.
+    LongIf(fn(&RequestBody) -> bool),
 }
 
 impl Gate {
-    pub(super) fn is_heavy(self, node: &Node, body: &RequestBody) -> bool {
+    /// How long the request may take on a worker thread; `None` if it is light.
+    pub(super) fn span(self, node: &Node, body: &RequestBody) -> Option<Span> {
         match self {
-            Self::InTurn | Self::Light => false,
-            Self::Heavy => true,
-            Self::HeavyIf(test) => test(node, body),
+            Self::InTurn | Self::Light => None,
+            Self::Heavy => Some(Span::Short),
+            Self::HeavyIf(test) => test(node, body).then_some(Span::Short),
+            Self::LongIf(test) => test(body).then_some(Span::Long),
         }
     }
 }

@@ -272,3 +272,17 @@ fn questions_about_everything_are_heavy() {
     };
     works(works_of(&world, &client, 1, &heartbeat), "ConsumerGroupHeartbeat");
 }
+
+/// A search by timestamp decompresses a stored batch, which may be a bomb. The start and the end of a log need no records.
+#[test]
+fn a_search_by_timestamp_is_heavy() {
+    let world = World::new();
+    world.create_topic("t", 1);
+    world.hold_works();
+    for (timestamp, is_heavy) in [(-1, false), (-2, false), (-3, true), (0, true)] {
+        let call = world.client().send(7, &crate::harness::requests::list_offsets("t", timestamp, -1, 0));
+        assert_eq!(world.span_of_work(), is_heavy.then_some(Span::Long), "{timestamp}");
+        world.work_one();
+        assert_eq!(call.answer().topics[0].partitions[0].error_code, 0);
+    }
+}

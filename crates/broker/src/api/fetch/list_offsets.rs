@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fencepost_engine::{Cx, ReplicaState};
+use fencepost_protocol::RequestBody;
 use fencepost_protocol::messages::list_offsets_response::{Partitions, Topics};
 use fencepost_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, list_offsets_request};
 use fencepost_storage::FoundTimestamp;
@@ -79,6 +80,13 @@ pub(crate) fn list_offsets(node: &Node, _: &mut Cx, exchange: Exchange, request:
         topics.push(Topics { name: topic.name.clone(), partitions: rows });
     }
     exchange.respond(ListOffsetsResponse { topics, ..Default::default() });
+}
+
+/// Whether a ListOffsets searches by timestamp. That decompresses stored batches, whose size the request does not show.
+pub(crate) fn searches_records(body: &RequestBody) -> bool {
+    let RequestBody::ListOffsets(request) = body else { return false };
+    let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.any(|partition| partition.timestamp >= 0 || partition.timestamp == MAX_TIMESTAMP)
 }
 
 fn refused(partition_index: i32, code: ErrorCode) -> Partitions {
