@@ -75,7 +75,7 @@ fn commit_offsets(host: &Host, count: usize, live_keys: usize) {
             }],
             ..Default::default()
         };
-        let answer = host.ask(8, &request);
+        let answer = host.call(8, &request);
         assert_eq!(answer.topics[0].partitions[0].error_code, 0, "{answer:?}");
     }
 }
@@ -92,11 +92,11 @@ fn run_transactions(host: &Host, count: usize, live_keys: usize) {
             producer_epoch: -1,
             ..Default::default()
         };
-        let mut answer = host.ask(5, &request);
+        let mut answer = host.call(5, &request);
         // The first block of producer ids comes from the controller.
         while answer.error_code != 0 {
             host.wait_ms(10);
-            answer = host.ask(5, &request);
+            answer = host.call(5, &request);
         }
         producers.push((answer.producer_id, answer.producer_epoch));
     }
@@ -120,11 +120,11 @@ fn run_transactions(host: &Host, count: usize, live_keys: usize) {
             }],
             ..Default::default()
         };
-        let answer = host.ask(5, &commit);
+        let answer = host.call(5, &commit);
         assert_eq!(answer.topics[0].partitions[0].error_code, 0, "{answer:?}");
         let committed = !number.is_multiple_of(3);
         let end = EndTxnRequest { transactional_id: id(who), producer_id, producer_epoch, committed };
-        let answer = host.ask(5, &end);
+        let answer = host.call(5, &end);
         assert_eq!(answer.error_code, 0, "{answer:?}");
         producers[who] = (answer.producer_id, answer.producer_epoch);
     }
@@ -193,6 +193,6 @@ impl Host {
             }],
             ..Default::default()
         };
-        self.ask(8, &request).groups[0].topics[0].partitions[0].committed_offset
+        self.call(8, &request).groups[0].topics[0].partitions[0].committed_offset
     }
 }

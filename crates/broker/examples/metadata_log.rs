@@ -75,7 +75,7 @@ fn change(host: &Host, number: usize, topics: usize) {
             configs: vec![config],
         };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-        assert_eq!(host.ask(1, &request).responses[0].error_code, 0);
+        assert_eq!(host.call(1, &request).responses[0].error_code, 0);
     }
 }
 
@@ -87,7 +87,7 @@ impl Host {
     fn delete_topic(&self, name: &str) {
         let topic = delete_topics_request::Topics { name: Some(name.to_owned()), ..Default::default() };
         let request = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 1_000, ..Default::default() };
-        assert_eq!(self.ask(6, &request).responses[0].error_code, 0, "{name}");
+        assert_eq!(self.call(6, &request).responses[0].error_code, 0, "{name}");
     }
 
     /// Bytes, segments and snapshots in the directory of the metadata log.
@@ -109,7 +109,7 @@ impl Host {
                 configuration_keys: Some(vec!["retention.ms".to_owned()]),
             };
             let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-            let value = self.ask(4, &request).results[0].configs[0].value.clone();
+            let value = self.call(4, &request).results[0].configs[0].value.clone();
             assert_eq!(value, Some(newest.to_string()), "topic-{who}");
         }
     }

@@ -71,7 +71,7 @@ fn unread_answers_take_no_memory() {
 
     let delete =
         DeleteTopicsRequest { topic_names: vec!["t".to_owned()], timeout_ms: 30_000, ..Default::default() };
-    assert_eq!(client.ask(5, &delete).responses[0].error_code, 0);
+    assert_eq!(client.call(5, &delete).responses[0].error_code, 0);
     for (client, bytes) in asked {
         let mut records = take(client, bytes);
         for batch in &batches {

@@ -85,7 +85,7 @@ impl SocketClient {
     }
 
     /// Sends a request and waits for the response.
-    pub fn ask<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
+    pub fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         let correlation_id = self.send(version, request);
         self.receive::<R>(version, correlation_id)
     }
@@ -112,13 +112,13 @@ impl SocketClient {
     pub fn write(&mut self, topic: &str, index: i32, records: Bytes) -> i16 {
         let request = requests::produce(None, -1, vec![(topic, index, records)]);
         let request = ProduceRequest { timeout_ms: 10_000, ..request };
-        self.ask(9, &request).responses[0].partition_responses[0].error_code
+        self.call(9, &request).responses[0].partition_responses[0].error_code
     }
 
     /// Creates a topic and returns the error code.
     pub fn create_topic(&mut self, name: &str, partitions: i32) -> i16 {
         let request = requests::create_topic(name, partitions);
         let request = CreateTopicsRequest { timeout_ms: 60_000, ..request };
-        self.ask(7, &request).topics[0].error_code
+        self.call(7, &request).topics[0].error_code
     }
 }

@@ -268,7 +268,7 @@ impl<D> World<D> {
     /// Finalizes a level of `transaction.version`, up or down.
     pub fn set_transaction_version(self: &Rc<Self>, level: i16) {
         let request = |upgrade_type| update_request(level, upgrade_type);
-        let codes = [UPGRADE, SAFE_DOWNGRADE].map(|way| self.client().ask(1, &request(way)).error_code);
+        let codes = [UPGRADE, SAFE_DOWNGRADE].map(|way| self.client().call(1, &request(way)).error_code);
         // The wrong direction is refused.
         assert!(codes.contains(&0), "{codes:?}");
     }
@@ -318,7 +318,7 @@ impl<D> World<D> {
             value: Some((*value).to_owned()),
         });
         request.topics[0].configs = configs.collect();
-        let answer = self.client().ask(7, &request);
+        let answer = self.client().call(7, &request);
         assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
         answer.topics[0].topic_id
     }
@@ -330,7 +330,7 @@ impl<D> World<D> {
             timeout_ms: 1_000,
             ..Default::default()
         };
-        self.client().ask(5, &request).responses[0].error_code
+        self.client().call(5, &request).responses[0].error_code
     }
 
     /// The offsets of a partition.

@@ -32,12 +32,12 @@ impl Host {
     }
 
     /// Sends a request and advances the clock until the response arrives.
-    pub fn ask<R: Request>(&self, version: i16, request: &R) -> R::Response {
+    pub fn call<R: Request>(&self, version: i16, request: &R) -> R::Response {
         let call = self.client.send(version, request);
         loop {
             self.wait_ms(1);
             if call.is_done() {
-                return call.answer();
+                return call.response();
             }
         }
     }
@@ -54,6 +54,6 @@ impl Host {
 
     /// Creates a topic with one partition.
     pub fn create_topic(&self, name: &str) {
-        assert_eq!(self.ask(7, &requests::create_topic(name, 1)).topics[0].error_code, 0, "{name}");
+        assert_eq!(self.call(7, &requests::create_topic(name, 1)).topics[0].error_code, 0, "{name}");
     }
 }

@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::World;
 use fencepost_protocol::messages::{
     AlterPartitionReassignmentsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest,
     DeleteTopicsRequest, ElectLeadersRequest, alter_partition_reassignments_request,
@@ -10,8 +11,6 @@ use fencepost_protocol::messages::{
     elect_leaders_request,
 };
 use fencepost_types::{ErrorCode, Uuid};
-
-use crate::harness::World;
 
 const TIMED_OUT: i16 = ErrorCode::RequestTimedOut as i16;
 const INVALID_REQUEST: i16 = ErrorCode::InvalidRequest as i16;
@@ -26,7 +25,7 @@ fn create(world: &Rc<World>, names: &[&str], timeout_ms: i32) -> Vec<(String, i1
         ..Default::default()
     };
     let topics = names.iter().map(topic).collect();
-    let answer = world.client().ask(7, &CreateTopicsRequest { topics, timeout_ms, validate_only: false });
+    let answer = world.client().call(7, &CreateTopicsRequest { topics, timeout_ms, validate_only: false });
     answer.topics.into_iter().map(|row| (row.name, row.error_code)).collect()
 }
 
@@ -37,7 +36,8 @@ fn grow(world: &Rc<World>, names: &[&str], timeout_ms: i32) -> Vec<i16> {
         assignments: None,
     };
     let topics = names.iter().map(topic).collect();
-    let answer = world.client().ask(3, &CreatePartitionsRequest { topics, timeout_ms, validate_only: false });
+    let answer =
+        world.client().call(3, &CreatePartitionsRequest { topics, timeout_ms, validate_only: false });
     answer.results.iter().map(|row| row.error_code).collect()
 }
 
@@ -47,7 +47,7 @@ fn delete(world: &Rc<World>, topics: &[(Option<&str>, Uuid)], timeout_ms: i32) -
         topic_id: *topic_id,
     };
     let topics = topics.iter().map(topic).collect();
-    let answer = world.client().ask(6, &DeleteTopicsRequest { topics, timeout_ms, ..Default::default() });
+    let answer = world.client().call(6, &DeleteTopicsRequest { topics, timeout_ms, ..Default::default() });
     answer.responses.iter().map(|row| row.error_code).collect()
 }
 
@@ -59,7 +59,7 @@ fn elect(world: &Rc<World>, topics: Option<&[&str]>, timeout_ms: i32) -> (i16, V
     };
     let topic_partitions = topics.map(|topics| topics.iter().map(topic).collect());
     let answer =
-        world.client().ask(2, &ElectLeadersRequest { election_type: 0, topic_partitions, timeout_ms });
+        world.client().call(2, &ElectLeadersRequest { election_type: 0, topic_partitions, timeout_ms });
     let rows = answer.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
     (answer.error_code, rows.map(|row| row.error_code).collect())
 }
@@ -72,7 +72,7 @@ fn reassign(world: &Rc<World>, topics: &[&str], timeout_ms: i32) -> (i16, Vec<i1
     };
     let topics = topics.iter().map(topic).collect();
     let request = AlterPartitionReassignmentsRequest { topics, timeout_ms, ..Default::default() };
-    let answer = world.client().ask(1, &request);
+    let answer = world.client().call(1, &request);
     let rows = answer.responses.iter().flat_map(|topic| &topic.partitions);
     (answer.error_code, rows.map(|row| row.error_code).collect())
 }
@@ -122,7 +122,7 @@ fn any_time_is_enough() {
     world.advance_ms(5_000);
     assert!(!deleted.is_done());
     world.settle();
-    assert_eq!(deleted.answer().responses[0].error_code, 0);
+    assert_eq!(deleted.response().responses[0].error_code, 0);
     assert_eq!(topics(&world), Vec::<String>::new());
 }
 
@@ -159,7 +159,7 @@ fn delete_records_has_no_timeout_of_its_own() {
     for timeout_ms in NO_TIME {
         let partition = delete_records_request::Partitions { partition_index: 0, offset: -1 };
         let topic = delete_records_request::Topics { name: "t".to_owned(), partitions: vec![partition] };
-        let answer = world.client().ask(2, &DeleteRecordsRequest { topics: vec![topic], timeout_ms });
+        let answer = world.client().call(2, &DeleteRecordsRequest { topics: vec![topic], timeout_ms });
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
     }
 }

@@ -5,9 +5,8 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
+use fencepost_kit::{Producer, World};
 use fencepost_protocol::encode_request;
-
-use crate::harness::{Producer, World};
 
 thread_local! {
     static ALLOCATIONS: Cell<usize> = const { Cell::new(0) };

@@ -3,14 +3,13 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use fencepost_kit::requests::{
+    READ_COMMITTED, commit_offset, committed_offset, produce, read, transaction_state,
+};
+use fencepost_kit::{Client, Producer, World, values_of};
 use fencepost_records::{BatchBuilder, Batches};
 use fencepost_storage::Disk;
 use fencepost_types::{LeaderEpoch, Millis, Offset};
-
-use crate::harness::requests::{
-    READ_COMMITTED, commit_offset, committed_offset, produce, read, transaction_state,
-};
-use crate::harness::{Client, Producer, World, values_of};
 
 /// `log.cleaner.backoff.ms` in these tests.
 const BACKOFF_MS: i64 = 1_000;
@@ -38,7 +37,7 @@ fn keyed(time: Millis, key: &str, value: &str) -> Bytes {
 
 fn put(client: &Client, topic: &str, key: &str, value: &str) {
     let batch = keyed(client.world().now().wall, key, value);
-    let answer = client.ask(9, &produce(None, -1, vec![(topic, 0, batch)]));
+    let answer = client.call(9, &produce(None, -1, vec![(topic, 0, batch)]));
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0, "{answer:?}");
 }
 
@@ -325,7 +324,7 @@ fn offset_commits_leave_what_is_live() {
             world.advance_ms(BACKOFF_MS);
             drain(&world);
             for call in calls.drain(..) {
-                assert_eq!(call.answer().topics[0].partitions[0].error_code, 0);
+                assert_eq!(call.response().topics[0].partitions[0].error_code, 0);
             }
         }
     }
@@ -367,10 +366,10 @@ fn transactions_leave_what_is_live() {
         request.topics[0].partitions[0].committed_metadata = Some("m".repeat(300));
         let offset = producer.client.send(5, &request);
         drain(&world);
-        assert_eq!(offset.answer().topics[0].partitions[0].error_code, 0);
+        assert_eq!(offset.response().topics[0].partitions[0].error_code, 0);
         let end = producer.send_end(5, number % 3 != 0);
         drain(&world);
-        producer.ended(&end.answer());
+        producer.ended(&end.response());
         if number % 250 == 249 {
             world.advance_ms(BACKOFF_MS);
         }

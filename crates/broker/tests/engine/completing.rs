@@ -1,12 +1,11 @@
 //! Requests that arrive while a transaction is completing are parked until it completes, for a limited time.
 
-use fencepost_protocol::messages::{AddOffsetsToTxnRequest, EndTxnResponse};
-use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{
+use fencepost_kit::requests::{
     READ_COMMITTED, committed_offset, init, marker, read, transaction_state, write_markers,
 };
-use crate::harness::{Producer, World, values_of};
+use fencepost_kit::{Producer, World, values_of};
+use fencepost_protocol::messages::{AddOffsetsToTxnRequest, EndTxnResponse};
+use fencepost_types::ErrorCode;
 
 /// How long a request is parked at most.
 const PARKED_MS_MAX: i64 = 1_000;
@@ -29,7 +28,7 @@ fn end_txn_is_answered_at_the_commit_point() {
     assert!(!ended.is_done(), "B3: the decision is not durable");
     assert_eq!(world.log_ends("t"), [1, 0], "no marker before the decision is durable");
     world.sync_until(|| ended.is_done());
-    assert_eq!(ended.answer().error_code, 0);
+    assert_eq!(ended.response().error_code, 0);
     let standing = world.standing("t", 0);
     assert_eq!((standing.log_end_offset.0, standing.high_watermark.0), (2, 1), "the marker is on its way");
     world.settle();
@@ -44,7 +43,7 @@ fn who_meets_a_completing_transaction_is_answered_when_it_has_completed() {
     let ended = producer.send_end(5, true);
     let repeated = producer.send_end(5, true);
     world.sync_until(|| ended.is_done());
-    producer.ended(&ended.answer());
+    producer.ended(&ended.response());
     let next = producer.client.send(12, &producer.produce_request("t", 1, &["b"]));
     let added = world.client().send(3, &producer.add_request("t", 0));
     let started = world.client().send(5, &init("x", 60_000));
@@ -52,13 +51,13 @@ fn who_meets_a_completing_transaction_is_answered_when_it_has_completed() {
     let now = world.now();
     world.settle();
     assert_eq!(world.now(), now, "no request waited for a timer");
-    assert_eq!(repeated.answer(), ended.answer());
-    assert_eq!(next.answer().responses[0].partition_responses[0].error_code, 0);
-    let row = &added.answer().results_by_topic_v3_and_below[0].results_by_partition[0];
+    assert_eq!(repeated.response(), ended.response());
+    assert_eq!(next.response().responses[0].partition_responses[0].error_code, 0);
+    let row = &added.response().results_by_topic_v3_and_below[0].results_by_partition[0];
     assert_eq!(row.partition_error_code, 0);
     // The new instance came last: it finds an open transaction, and fences it.
-    assert_eq!(started.answer().error_code, ErrorCode::ConcurrentTransactions.code());
-    let again = world.client().ask(5, &init("x", 60_000));
+    assert_eq!(started.response().error_code, ErrorCode::ConcurrentTransactions.code());
+    let again = world.client().call(5, &init("x", 60_000));
     assert_eq!(again.error_code, 0);
     // Let the deferred sync of the Complete record run.
     world.advance_ms(5);
@@ -71,7 +70,7 @@ fn offsets_of_the_next_transaction_wait() {
     let (world, producer) = completing_world();
     let ended = producer.send_end(5, true);
     world.sync_until(|| ended.is_done());
-    producer.ended(&ended.answer());
+    producer.ended(&ended.response());
     let offsets = producer.client.send(5, &producer.offset_request("g", "t", 7));
     let (id, epoch) = producer.id.get();
     let add = AddOffsetsToTxnRequest {
@@ -83,8 +82,8 @@ fn offsets_of_the_next_transaction_wait() {
     let added = world.client().send(3, &add);
     assert!(!offsets.is_done() && !added.is_done());
     world.settle();
-    assert_eq!(offsets.answer().topics[0].partitions[0].error_code, 0);
-    assert_eq!(added.answer().error_code, 0);
+    assert_eq!(offsets.response().topics[0].partitions[0].error_code, 0);
+    assert_eq!(added.response().error_code, 0);
     producer.end(5, true);
     assert_eq!(committed_offset(&world.client(), "g", "t", true), (7, 0));
 }
@@ -106,7 +105,7 @@ fn parking_is_bounded() {
     world.advance_ms(PARKED_MS_MAX - 1);
     assert!(!started.is_done());
     world.advance_ms(1);
-    assert_eq!(started.answer().error_code, ErrorCode::ConcurrentTransactions.code());
+    assert_eq!(started.response().error_code, ErrorCode::ConcurrentTransactions.code());
     world.settle();
     assert_eq!(transaction_state(&world.client(), "x"), "CompleteCommit");
     assert_eq!(read(&world.client(), "t", 0, 0, READ_COMMITTED).last_stable_offset, 2);
@@ -134,14 +133,14 @@ fn parking_is_bounded_over_several_transactions() {
     world.advance_ms(99);
     assert!(!unlucky.is_done());
     world.advance_ms(1);
-    let row = unlucky.answer().results_by_topic_v3_and_below[0].results_by_partition[0].clone();
+    let row = unlucky.response().results_by_topic_v3_and_below[0].results_by_partition[0].clone();
     assert_eq!(row.partition_error_code, ErrorCode::ConcurrentTransactions.code());
     world.settle();
     assert_eq!(
-        added.answer().results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code,
+        added.response().results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code,
         0
     );
-    assert_eq!(ended_again.answer().error_code, 0);
+    assert_eq!(ended_again.response().error_code, 0);
 }
 
 /// The number of parked requests per transactional id is limited. Further ones are answered immediately.
@@ -154,12 +153,12 @@ fn only_so_many_are_parked() {
     let parked: Vec<_> = (0..PARKED_PER_ID_MAX).map(|_| world.client().send(5, &init("x", 60_000))).collect();
     assert!(parked.iter().all(|call| !call.is_done()));
     let one_more = world.client().send(5, &init("x", 60_000));
-    assert_eq!(one_more.answer().error_code, ErrorCode::ConcurrentTransactions.code());
+    assert_eq!(one_more.response().error_code, ErrorCode::ConcurrentTransactions.code());
     // Other transactional ids are not affected.
     let other = Producer::start(world.client(), "other");
     assert!(other.id.get().0 >= 0);
     world.settle();
-    assert!(parked.iter().all(|call| call.answer().error_code == 0));
+    assert!(parked.iter().all(|call| call.response().error_code == 0));
 }
 
 /// Coordinator trap 18: a marker that fails permanently leaves the transaction completing until the next
@@ -171,18 +170,18 @@ fn nobody_waits_for_a_marker_that_was_given_up() {
     let (world, producer) = completing_world();
     let (id, epoch) = producer.id.get();
     let fence = write_markers(vec![marker((id, epoch + 100), false, 0, &[("t", 0)])]);
-    let fenced = world.client().ask(1, &fence);
+    let fenced = world.client().call(1, &fence);
     assert_eq!(fenced.markers[0].topics[0].partitions[0].error_code, 0);
     let ended = producer.send_end(5, true);
     let early = world.client().send(5, &init("x", 60_000));
     assert!(!early.is_done(), "parked: the marker has not been refused yet");
     world.settle();
     let response = EndTxnResponse { producer_id: id, producer_epoch: epoch + 1, ..Default::default() };
-    assert_eq!(ended.answer(), response);
+    assert_eq!(ended.response(), response);
     let given_up = ErrorCode::ConcurrentTransactions.code();
-    assert_eq!(early.answer().error_code, given_up);
+    assert_eq!(early.response().error_code, given_up);
     let late = world.client().send(5, &init("x", 60_000));
-    assert_eq!(late.answer().error_code, given_up);
+    assert_eq!(late.response().error_code, given_up);
     assert_eq!(transaction_state(&world.client(), "x"), "PrepareCommit");
     world.restart();
     world.settle();

@@ -3,13 +3,12 @@
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
+use fencepost_kit::requests::{READ_UNCOMMITTED, fetch, produce};
+use fencepost_kit::{Producer, World, plain_batch};
 use fencepost_protocol::messages::{
     FindCoordinatorRequest, MetadataRequest, find_coordinator_response, metadata_request, metadata_response,
 };
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{READ_UNCOMMITTED, fetch, produce};
-use crate::harness::{Producer, World, plain_batch};
 
 fn world() -> Rc<World> {
     let world = World::new();
@@ -26,20 +25,20 @@ fn put(world: &Rc<World>, topic: &str) -> i16 {
     let call =
         world.client().send(11, &produce(None, -1, vec![(topic, 0, plain_batch(world.now().wall, &["v"]))]));
     world.settle();
-    call.answer().responses[0].partition_responses[0].error_code
+    call.response().responses[0].partition_responses[0].error_code
 }
 
 fn fetched(world: &Rc<World>, topic: &str) -> i16 {
     let call = world.client().send(12, &fetch(topic, 0, 0, READ_UNCOMMITTED));
     world.settle();
-    call.answer().responses[0].partitions[0].error_code
+    call.response().responses[0].partitions[0].error_code
 }
 
 fn described(world: &Rc<World>, topic: &str) -> metadata_response::Partitions {
     let topics = vec![metadata_request::Topics { name: Some(topic.to_owned()), ..Default::default() }];
     let call = world.client().send(12, &MetadataRequest { topics: Some(topics), ..Default::default() });
     world.settle();
-    call.answer().topics[0].partitions[0].clone()
+    call.response().topics[0].partitions[0].clone()
 }
 
 fn flip(world: &Rc<World>, path: &str, at: usize) {
@@ -82,7 +81,7 @@ fn a_damaged_partition_is_offline_and_the_others_are_served() {
     assert_eq!(described(&world, "t").leader_id, described(&world, "u").leader_id);
     let call = world.client().send(12, &fetch("t", 0, 0, READ_UNCOMMITTED));
     world.settle();
-    assert_eq!(call.answer().responses[0].partitions[0].high_watermark, 3);
+    assert_eq!(call.response().responses[0].partitions[0].high_watermark, 3);
     assert_eq!(put(&world, "t"), 0);
 }
 
@@ -116,7 +115,7 @@ fn a_damaged_coordinator_log_takes_one_shard() {
         };
         let call = world.client().send(4, &request);
         world.settle();
-        call.answer().coordinators.remove(0)
+        call.response().coordinators.remove(0)
     };
     let world = world();
     let _producer = Producer::start(world.client(), "x");

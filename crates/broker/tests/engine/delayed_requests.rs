@@ -3,11 +3,10 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::requests::{READ_COMMITTED, committed_offset, committed_values, read, transaction_state};
+use fencepost_kit::{Client, Producer, World, batch};
 use fencepost_protocol::messages::{AddOffsetsToTxnRequest, EndTxnRequest, ProduceRequest};
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{READ_COMMITTED, committed_offset, committed_values, read, transaction_state};
-use crate::harness::{Client, Producer, World, batch};
 
 /// CONCURRENT_TRANSACTIONS.
 const CONCURRENT: i16 = 51;
@@ -40,11 +39,11 @@ impl Reconnecting {
     }
 
     fn end(&self, at: usize, committed: bool) -> i16 {
-        self.next.ask(END[at], &self.producer.end_request(committed)).error_code
+        self.next.call(END[at], &self.producer.end_request(committed)).error_code
     }
 
     fn add(&self, partition: i32) -> i16 {
-        let answer = self.next.ask(3, &self.producer.add_request("t", partition));
+        let answer = self.next.call(3, &self.producer.add_request("t", partition));
         answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
     }
 
@@ -55,18 +54,18 @@ impl Reconnecting {
     }
 
     fn late_end(&self, at: usize, request: &EndTxnRequest) -> i16 {
-        self.producer.client.ask(END[at], request).error_code
+        self.producer.client.call(END[at], request).error_code
     }
 
     fn committed(&self, partition: i32) -> Vec<String> {
         let row = read(&self.next, "t", partition, 0, READ_COMMITTED);
         assert_eq!(row.last_stable_offset, row.high_watermark, "a transaction is open");
-        crate::harness::values_of(&row.records.unwrap_or_default())
+        fencepost_kit::values_of(&row.records.unwrap_or_default())
     }
 }
 
 fn code(client: &Client, version: i16, request: &ProduceRequest) -> i16 {
-    client.ask(version, request).responses[0].partition_responses[0].error_code
+    client.call(version, request).responses[0].partition_responses[0].error_code
 }
 
 /// A delayed commit or abort, whose retry already succeeded, does not end the next transaction.
@@ -111,7 +110,7 @@ fn an_add_of_no_partition_cannot_be_told_to_come_again() {
     assert_eq!(run.end(1, true), 0);
     let mut request = run.producer.add_request("t", 0);
     request.v3_and_below_topics[0].partitions.clear();
-    let answer = run.producer.client.ask(3, &request);
+    let answer = run.producer.client.call(3, &request);
     assert!(answer.results_by_topic_v3_and_below[0].results_by_partition.is_empty());
     assert_eq!(transaction_state(&run.next, "x"), "Ongoing");
     assert_eq!(run.end(1, true), 0);
@@ -128,7 +127,7 @@ fn a_delayed_batch_does_not_join_the_next_transaction() {
         let time = run.world.now().wall;
         let at_sequence = |sequence, value| {
             let records = batch(id, sequence, true, time, &[value]);
-            crate::harness::requests::produce(Some("x"), -1, vec![("t", 0, records)])
+            fencepost_kit::requests::produce(Some("x"), -1, vec![("t", 0, records)])
         };
         assert_eq!(run.end(at, false), 0);
         // The partition has not been added yet, so verification fails.
@@ -150,7 +149,7 @@ fn a_delayed_add_begins_no_transaction() {
     let run = Reconnecting::new();
     let late = run.producer.add_request("t", 1);
     assert_eq!((run.add(1), run.end(1, true)), (0, 0));
-    let answer = run.producer.client.ask(3, &late);
+    let answer = run.producer.client.call(3, &late);
     let row = &answer.results_by_topic_v3_and_below[0].results_by_partition[0];
     assert_eq!(row.partition_error_code, CONCURRENT);
     assert_eq!(transaction_state(&run.next, "x"), "CompleteCommit");
@@ -164,9 +163,9 @@ fn a_delayed_add_begins_no_transaction() {
         producer_epoch,
         group_id: "g".to_owned(),
     };
-    assert_eq!(run.next.ask(3, &late).error_code, 0);
+    assert_eq!(run.next.call(3, &late).error_code, 0);
     assert_eq!(run.end(1, true), 0);
-    assert_eq!(run.producer.client.ask(3, &late).error_code, CONCURRENT);
+    assert_eq!(run.producer.client.call(3, &late).error_code, CONCURRENT);
     assert_eq!(transaction_state(&run.next, "x"), "CompleteCommit");
 }
 
@@ -183,11 +182,11 @@ fn delayed_offsets_do_not_replace_newer_ones() {
             group_id: "g".to_owned(),
         };
         let commit = |client: &Client, offset| {
-            let answer = client.ask(version, &run.producer.offset_request("g", "t", offset));
+            let answer = client.call(version, &run.producer.offset_request("g", "t", offset));
             answer.topics[0].partitions[0].error_code
         };
         assert_eq!(run.end(1, false), 0);
-        assert_eq!(run.next.ask(3, &add).error_code, 0);
+        assert_eq!(run.next.call(3, &add).error_code, 0);
         assert_eq!(commit(&run.next, 20), 0);
         assert_eq!(commit(&run.producer.client, 10), ErrorCode::CoordinatorLoadInProgress.code());
         assert_eq!(run.end(1, true), 0);
@@ -206,7 +205,7 @@ fn a_client_with_several_connections_comes_again_once() {
         let (first, second) = (clients[round % 2], clients[(round + 1) % 2]);
         let add = run.producer.add_request("t", 0);
         let row = |client: &Client| {
-            let answer = client.ask(3, &add);
+            let answer = client.call(3, &add);
             answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
         };
         while row(first) == CONCURRENT {
@@ -216,7 +215,7 @@ fn a_client_with_several_connections_comes_again_once() {
         while code(second, 11, &records) == NOT_ENOUGH_REPLICAS {
             again += 1;
         }
-        while second.ask(4, &run.producer.end_request(true)).error_code == CONCURRENT {
+        while second.call(4, &run.producer.end_request(true)).error_code == CONCURRENT {
             again += 1;
         }
     }
@@ -231,14 +230,14 @@ fn version_2_needs_no_order() {
     run.producer.end(4, true);
     run.producer.produce(12, "t", 0, &["first"]);
     let late = run.producer.end_request(true);
-    let answer = run.next.ask(5, &late);
+    let answer = run.next.call(5, &late);
     run.producer.ended(&answer);
     let request = run.producer.produce_request("t", 0, &["second"]);
     assert_eq!(code(&run.next, 12, &request), 0);
-    assert_eq!(run.producer.client.ask(5, &late).error_code, ErrorCode::ProducerFenced.code());
+    assert_eq!(run.producer.client.call(5, &late).error_code, ErrorCode::ProducerFenced.code());
     let request = run.producer.produce_request("t", 0, &["third"]);
     assert_eq!(code(&run.producer.client, 12, &request), 0);
-    let answer = run.next.ask(5, &run.producer.end_request(true));
+    let answer = run.next.call(5, &run.producer.end_request(true));
     run.producer.ended(&answer);
     assert_eq!(run.committed(0), ["first", "second", "third"]);
 }

@@ -5,11 +5,10 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::requests::{READ_COMMITTED, READ_UNCOMMITTED, list_offsets, produce, read};
+use fencepost_kit::{Producer, World, plain_batch, values_of};
 use fencepost_protocol::messages::{DeleteRecordsRequest, delete_records_request};
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{READ_COMMITTED, READ_UNCOMMITTED, list_offsets, produce, read};
-use crate::harness::{Producer, World, plain_batch, values_of};
 
 /// Long enough that a transaction times out only if a test waits for it.
 const TIMEOUT_MS: i32 = 900_000;
@@ -43,7 +42,7 @@ fn open() -> (Rc<World>, Producer) {
     world.create_topic("t", 1);
     let plain = |value: &str| {
         let batch = plain_batch(world.now().wall, &[value]);
-        let answer = world.client().ask(9, &produce(None, -1, vec![("t", 0, batch)]));
+        let answer = world.client().call(9, &produce(None, -1, vec![("t", 0, batch)]));
         assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
     };
     plain("before");
@@ -59,7 +58,7 @@ fn delete_records(world: &Rc<World>, offset: i64) -> (i64, i16) {
     let partition = delete_records_request::Partitions { partition_index: 0, offset };
     let topic = delete_records_request::Topics { name: "t".to_owned(), partitions: vec![partition] };
     let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1_000 };
-    let row = &world.client().ask(2, &request).topics[0].partitions[0];
+    let row = &world.client().call(2, &request).topics[0].partitions[0];
     (row.low_watermark, row.error_code)
 }
 
@@ -71,7 +70,7 @@ fn bounds(world: &Rc<World>) -> (i64, i64, i64) {
 }
 
 fn latest(world: &Rc<World>, isolation_level: i8) -> (i16, i64) {
-    let answer = world.client().ask(5, &list_offsets("t", -1, -1, isolation_level));
+    let answer = world.client().call(5, &list_offsets("t", -1, -1, isolation_level));
     let row = &answer.topics[0].partitions[0];
     (row.error_code, row.offset)
 }

@@ -7,11 +7,10 @@ mod files;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use fencepost_kit::requests::{READ_COMMITTED, READ_UNCOMMITTED, fetch, produce, read, transaction_state};
+use fencepost_kit::{Producer, TestDisk, World, plain_batch, values_of};
 use fencepost_records::{Batches, EndTxnMarker};
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{READ_COMMITTED, READ_UNCOMMITTED, fetch, produce, read, transaction_state};
-use crate::harness::{Producer, TestDisk, World, plain_batch, values_of};
 
 /// More disk calls than one run makes.
 const CALLS_MAX: u64 = 4_000;
@@ -61,7 +60,7 @@ fn live(world: &Rc<World>, round: usize, producers: &[Producer], told: &mut Told
             let request = producer.produce_request("t", 0, &[&value]);
             let call = producer.client.send(12, &request);
             settle_until(world, || call.is_done());
-            let answer = call.answer();
+            let answer = call.response();
             note_write(told, &answer.responses[0].partition_responses[0], &value);
         }
     }
@@ -69,12 +68,12 @@ fn live(world: &Rc<World>, round: usize, producers: &[Producer], told: &mut Told
     let batch = plain_batch(world.now().wall, &[&value]);
     let call = world.client().send(9, &produce(None, -1, vec![("t", 0, batch)]));
     settle_until(world, || call.is_done());
-    note_write(told, &call.answer().responses[0].partition_responses[0], &value);
+    note_write(told, &call.response().responses[0].partition_responses[0], &value);
     for (number, producer) in producers.iter().enumerate().rev() {
         let committed = (round + number).is_multiple_of(2);
         let call = producer.send_end(5, committed);
         settle_until(world, || call.is_done());
-        let answer = call.answer();
+        let answer = call.response();
         if answer.error_code != 0 {
             told.refused.push(answer.error_code);
             continue;
@@ -358,11 +357,11 @@ fn handles_that_run_out() {
         let before = view(&world);
         check_promises(&told, &before, &context);
         assert!(told.committed.iter().any(|value| value.starts_with(&format!("{ROUNDS}-"))), "{context}");
-        if created.answer().topics[0].error_code != 0 {
+        if created.response().topics[0].error_code != 0 {
             world.create_topic("later", 3);
         }
         let batch = plain_batch(world.now().wall, &["x"]);
-        let answer = world.client().ask(9, &produce(None, -1, vec![("later", 2, batch)]));
+        let answer = world.client().call(9, &produce(None, -1, vec![("later", 2, batch)]));
         assert_eq!(answer.responses[0].partition_responses[0].error_code, 0, "{context}");
         assert_eq!(world.stops(), [""; 0], "{context}");
         world.kill();

@@ -1,13 +1,12 @@
 //! Nothing is acknowledged before it is durable, and nothing after a sync has failed.
 
-use fencepost_protocol::messages::{CreateTopicsRequest, create_topics_request};
-use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{
+use fencepost_kit::requests::{
     READ_COMMITTED, READ_UNCOMMITTED, commit_offset, committed_values, init, long_poll, produce, read,
     transaction_state,
 };
-use crate::harness::{Producer, World, plain_batch};
+use fencepost_kit::{Producer, World, plain_batch};
+use fencepost_protocol::messages::{CreateTopicsRequest, create_topics_request};
+use fencepost_types::ErrorCode;
 
 const STORAGE_ERROR: i16 = ErrorCode::KafkaStorageError as i16;
 
@@ -43,13 +42,13 @@ fn nothing_is_acknowledged_before_the_sync() {
     assert!(!committed.is_done() && !offsets.is_done() && !ended.is_done());
     world.settle();
     for call in [&produced, &produced_1] {
-        assert_eq!(call.answer().responses[0].partition_responses[0].error_code, 0);
+        assert_eq!(call.response().responses[0].partition_responses[0].error_code, 0);
     }
-    assert_eq!(created.answer().topics[0].error_code, 0);
-    assert_eq!(started.answer().error_code, 0);
-    assert_eq!(committed.answer().topics[0].partitions[0].error_code, 0);
-    assert_eq!(offsets.answer().topics[0].partitions[0].error_code, 0);
-    assert_eq!(ended.answer().error_code, 0);
+    assert_eq!(created.response().topics[0].error_code, 0);
+    assert_eq!(started.response().error_code, 0);
+    assert_eq!(committed.response().topics[0].partitions[0].error_code, 0);
+    assert_eq!(offsets.response().topics[0].partitions[0].error_code, 0);
+    assert_eq!(ended.response().error_code, 0);
 }
 
 /// One sync round covers all earlier appends, and the edge is asked for one sync, not one per batch.
@@ -109,7 +108,7 @@ fn a_question_hastens_the_completions_sync() {
     let asked = world.client().send(5, &again);
     assert!(!asked.is_done());
     assert!(world.sync_one());
-    assert_eq!(asked.answer().error_code, 0);
+    assert_eq!(asked.response().error_code, 0);
 }
 
 /// In page-cache mode, responses neither wait for a sync nor trigger one.
@@ -120,7 +119,7 @@ fn the_page_cache_acknowledges_at_once() {
     let producer = Producer::start(world.client(), "x");
     producer.produce(12, "t", 0, &["a"]);
     let ended = producer.send_end(5, true);
-    assert_eq!(ended.answer().error_code, 0);
+    assert_eq!(ended.response().error_code, 0);
     assert!(!world.broker().has_dirty());
     assert_eq!(committed_values(&world.client(), "t", 0), ["a"]);
     world.restart();
@@ -136,12 +135,12 @@ fn the_page_cache_is_flushed_by_count() {
     let now = world.now().wall;
     let send = |value| world.client().send(9, &produce(None, -1, vec![("t", 0, plain_batch(now, &[value]))]));
     let first = send("a");
-    assert_eq!(first.answer().responses[0].partition_responses[0].error_code, 0);
+    assert_eq!(first.response().responses[0].partition_responses[0].error_code, 0);
     assert!(!world.broker().has_dirty());
     let second = send("b");
     assert!(!second.is_done() && world.broker().has_dirty());
     world.settle();
-    assert_eq!(second.answer().responses[0].partition_responses[0].error_code, 0);
+    assert_eq!(second.response().responses[0].partition_responses[0].error_code, 0);
 }
 
 /// `flush.ms` limits how long a record stays unsynced.
@@ -151,7 +150,7 @@ fn the_page_cache_is_flushed_by_time() {
     world.create_topic("t", 1);
     let now = world.now().wall;
     let sent = world.client().send(9, &produce(None, -1, vec![("t", 0, plain_batch(now, &["a"]))]));
-    assert_eq!(sent.answer().responses[0].partition_responses[0].error_code, 0);
+    assert_eq!(sent.response().responses[0].partition_responses[0].error_code, 0);
     world.advance_ms(699);
     assert!(!world.broker().has_dirty());
     world.advance_ms(1);
@@ -184,17 +183,17 @@ fn a_failed_sync_acknowledges_nothing_ever() {
     while world.sync_one() {}
     world.advance_ms(120_000);
     for call in [&produced, &elsewhere] {
-        assert_eq!(call.answer().responses[0].partition_responses[0].error_code, STORAGE_ERROR);
+        assert_eq!(call.response().responses[0].partition_responses[0].error_code, STORAGE_ERROR);
     }
-    assert_eq!(ended.answer().error_code, ErrorCode::NotCoordinator.code());
-    assert_eq!(committed.answer().topics[0].partitions[0].error_code, ErrorCode::NotCoordinator.code());
-    assert_ne!(created.answer().topics[0].error_code, 0);
-    assert_ne!(started.answer().error_code, 0);
-    assert_eq!(parked.answer().responses[0].partitions[0].error_code, STORAGE_ERROR);
+    assert_eq!(ended.response().error_code, ErrorCode::NotCoordinator.code());
+    assert_eq!(committed.response().topics[0].partitions[0].error_code, ErrorCode::NotCoordinator.code());
+    assert_ne!(created.response().topics[0].error_code, 0);
+    assert_ne!(started.response().error_code, 0);
+    assert_eq!(parked.response().responses[0].partitions[0].error_code, STORAGE_ERROR);
     let later = world.client().send(9, &produce(None, -1, vec![("t", 1, plain_batch(now, &["d"]))]));
-    assert_eq!(later.answer().responses[0].partition_responses[0].error_code, STORAGE_ERROR);
+    assert_eq!(later.response().responses[0].partition_responses[0].error_code, STORAGE_ERROR);
     let later = world.client().send(7, &create("v"));
-    assert_ne!(later.answer().topics[0].error_code, 0);
+    assert_ne!(later.response().topics[0].error_code, 0);
     assert_eq!(world.stops(), told_once);
 }
 
@@ -206,7 +205,7 @@ fn a_failed_sync_of_the_metadata_log_answers_who_waits() {
     world.disk.faults.fail_syncs(true);
     assert!(world.sync_one());
     assert_eq!(world.stops().len(), 1);
-    assert_eq!(created.answer().topics[0].error_code, STORAGE_ERROR);
+    assert_eq!(created.response().topics[0].error_code, STORAGE_ERROR);
     assert!(world.log_ends("u").is_empty(), "the image was not published");
 }
 
@@ -224,7 +223,7 @@ fn an_end_that_cannot_be_written_is_undecided() {
         }
         producer.produce(if version == 4 { 11 } else { 12 }, "t", 0, &["a"]);
         world.disk.faults.fail_writes(Some("__transaction_state"));
-        let failed = producer.client.ask(version, &producer.end_request(true));
+        let failed = producer.client.call(version, &producer.end_request(true));
         assert_eq!(failed.error_code, ErrorCode::NotCoordinator.code());
         assert_eq!((failed.producer_id, failed.producer_epoch), (-1, -1));
         assert_eq!(world.log_ends("t"), [1]);
@@ -253,15 +252,15 @@ fn a_fence_that_cannot_be_written_raises_no_epoch() {
         producer.produce(produce_version, "t", 0, &["a"]);
         world.disk.faults.fail_writes(Some("__transaction_state"));
         for _ in 0..3 {
-            let failed = world.client().ask(5, &init("x", 60_000));
+            let failed = world.client().call(5, &init("x", 60_000));
             assert_eq!(failed.error_code, ErrorCode::NotCoordinator.code());
         }
         world.disk.faults.fail_writes(None);
         // The old instance still holds its transaction.
         producer.produce(produce_version, "t", 0, &["b"]);
-        let fencing = world.client().ask(5, &init("x", 60_000));
+        let fencing = world.client().call(5, &init("x", 60_000));
         assert_eq!(fencing.error_code, ErrorCode::ConcurrentTransactions.code());
-        let started = world.client().ask(5, &init("x", 60_000));
+        let started = world.client().call(5, &init("x", 60_000));
         let pair = (started.producer_id, started.producer_epoch);
         assert_eq!((started.error_code, pair), (0, (id, epoch + 2)), "level {level}");
     }
@@ -272,9 +271,9 @@ fn a_fence_that_cannot_be_written_raises_no_epoch() {
 fn a_new_id_that_cannot_be_written_is_not_there() {
     let world = World::new();
     world.disk.faults.fail_writes(Some("__transaction_state"));
-    assert_eq!(world.client().ask(5, &init("x", 60_000)).error_code, ErrorCode::NotCoordinator.code());
+    assert_eq!(world.client().call(5, &init("x", 60_000)).error_code, ErrorCode::NotCoordinator.code());
     world.disk.faults.fail_writes(None);
-    let started = world.client().ask(5, &init("x", 60_000));
+    let started = world.client().call(5, &init("x", 60_000));
     assert_eq!((started.error_code, started.producer_epoch), (0, 0));
 }
 

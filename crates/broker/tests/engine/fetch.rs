@@ -1,25 +1,24 @@
 //! Fetch (wake-ups, response contents and sessions) and ListOffsets.
 
 use fencepost_broker::Outcome;
+use fencepost_kit::requests::{
+    READ_COMMITTED, READ_UNCOMMITTED, fetch, list_offsets, long_poll, produce, read,
+};
+use fencepost_kit::{Call, Client, Producer, World, plain_batch, values_of};
 use fencepost_protocol::messages::{
     DescribeProducersRequest, FetchRequest, describe_producers_request, fetch_request,
 };
 use fencepost_types::wire::Reader;
 use fencepost_types::{ErrorCode, Uuid};
 
-use crate::harness::requests::{
-    READ_COMMITTED, READ_UNCOMMITTED, fetch, list_offsets, long_poll, produce, read,
-};
-use crate::harness::{Call, Client, Producer, World, plain_batch, values_of};
-
 fn write(client: &Client, topic: &str, partition: i32, values: &[&str]) {
     let records = plain_batch(client.world().now().wall, values);
-    let answer = client.ask(9, &produce(None, -1, vec![(topic, partition, records)]));
+    let answer = client.call(9, &produce(None, -1, vec![(topic, partition, records)]));
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0, "{answer:?}");
 }
 
 fn fetched(call: &Call<FetchRequest>) -> Vec<String> {
-    let answer = call.answer();
+    let answer = call.response();
     let rows = answer.responses.into_iter().flat_map(|topic| topic.partitions);
     rows.flat_map(|row| values_of(&row.records.unwrap())).collect()
 }
@@ -55,7 +54,7 @@ fn a_commit_marker_wakes_a_fetch() {
         assert!(!parked.is_done(), "the transaction is open");
         producer.end(if version == 11 { 4 } else { 5 }, true);
         assert_eq!(fetched(&parked), ["a"]);
-        assert_eq!(parked.answer().responses[0].partitions[0].last_stable_offset, 2);
+        assert_eq!(parked.response().responses[0].partitions[0].last_stable_offset, 2);
     }
 }
 
@@ -69,7 +68,7 @@ fn a_wait_ends_with_an_empty_success() {
     world.advance_ms(499);
     assert!(!parked.is_done());
     world.advance_ms(1);
-    let answer = parked.answer();
+    let answer = parked.response();
     assert_eq!(answer.error_code, 0);
     let row = &answer.responses[0].partitions[0];
     assert_eq!(
@@ -91,7 +90,7 @@ fn an_offset_up_to_the_log_end_is_in_range() {
     assert_eq!(world.log_ends("t"), [3]);
     let at = |offset: i64| {
         let call = world.client().send(12, &fetch("t", 0, offset, READ_UNCOMMITTED));
-        call.answer().responses[0].partitions[0].clone()
+        call.response().responses[0].partitions[0].clone()
     };
     for offset in [1, 2, 3] {
         let row = at(offset);
@@ -119,7 +118,7 @@ fn a_refusal_of_the_log_has_no_list_of_aborted_transactions() {
         let aborted = |version: i16, change: &dyn Fn(&mut fetch_request::Partitions)| {
             let mut request = fetch("t", 0, 0, isolation);
             change(&mut request.topics[0].partitions[0]);
-            let row = world.client().ask(version, &request).responses[0].partitions[0].clone();
+            let row = world.client().call(version, &request).responses[0].partitions[0].clone();
             (ErrorCode::from_code(row.error_code).unwrap(), row.aborted_transactions.map(|list| list.len()))
         };
         let out_of_range = aborted(11, &|row| row.fetch_offset = 9);
@@ -154,7 +153,7 @@ fn the_first_batch_comes_whatever_its_size() {
     let mut second = request.topics[0].partitions[0].clone();
     second.partition = 1;
     request.topics[0].partitions.push(second);
-    let answer = world.client().ask(12, &request);
+    let answer = world.client().call(12, &request);
     let sizes: Vec<_> = answer.responses[0]
         .partitions
         .iter()
@@ -261,7 +260,7 @@ fn aborted_transactions_are_those_of_the_bytes_returned() {
     let aborted = |offset: i64, bytes: i32| {
         let mut request = fetch("t", 0, offset, READ_COMMITTED);
         request.topics[0].partitions[0].partition_max_bytes = bytes;
-        let answer = world.client().ask(12, &request);
+        let answer = world.client().call(12, &request);
         let row = answer.responses[0].partitions[0].clone();
         let listed = row.aborted_transactions.unwrap().into_iter();
         listed.map(|txn| (txn.producer_id, txn.first_offset)).collect::<Vec<_>>()
@@ -288,7 +287,7 @@ fn list_offsets_looks_at_the_isolation_of_clients() {
     let pending = world.client().send(9, &produce(None, -1, vec![("t", 0, records)]));
     let found = |timestamp: i64, replica: i32, isolation: i8| {
         let call = world.client().send(7, &list_offsets("t", timestamp, replica, isolation));
-        call.answer().topics[0].partitions[0].offset
+        call.response().topics[0].partitions[0].offset
     };
     assert_eq!(found(LATEST, -1, READ_UNCOMMITTED), 2);
     assert_eq!(found(LATEST, -1, READ_COMMITTED), 1);
@@ -349,14 +348,14 @@ fn an_empty_incremental_fetch_waits() {
     let topics = fetch("t", 0, 0, READ_UNCOMMITTED).topics;
     let opening = client.send(12, &in_session(0, 0, topics));
     world.advance_ms(500);
-    let opened = opening.answer();
+    let opened = opening.response();
     let session = opened.session_id;
     assert!(session != 0 && opened.responses.len() == 1, "the first answer names every partition");
     let parked = client.send(12, &in_session(session, 1, Vec::new()));
     world.advance_ms(499);
     assert!(!parked.is_done());
     world.advance_ms(1);
-    let answer = parked.answer();
+    let answer = parked.response();
     assert_eq!((answer.error_code, answer.session_id, answer.responses.len()), (0, session, 0));
     // New data wakes it immediately.
     let parked = client.send(12, &in_session(session, 2, Vec::new()));
@@ -376,7 +375,7 @@ fn an_unknown_id_comes_back_as_it_was() {
     let mut known = request.topics[0].clone();
     known.topic_id = id;
     request.topics.push(known);
-    let answer = world.client().ask(13, &request);
+    let answer = world.client().call(13, &request);
     let rows: Vec<_> =
         answer.responses.iter().map(|topic| (topic.topic_id, topic.partitions[0].error_code)).collect();
     assert_eq!(rows, [(unknown, ErrorCode::UnknownTopicId.code()), (id, 0)]);
@@ -402,11 +401,11 @@ fn a_deleted_topic_ends_every_wait() {
         let deleted = deleting.send(5, &request);
         produced = world.client().send(9, &produce(None, -1, vec![("t", 0, records)]));
         world.settle();
-        assert_eq!(deleted.answer().responses[0].error_code, 0);
+        assert_eq!(deleted.response().responses[0].error_code, 0);
     }
-    let code = produced.answer().responses[0].partition_responses[0].error_code;
+    let code = produced.response().responses[0].partition_responses[0].error_code;
     assert_eq!(code, ErrorCode::UnknownTopicOrPartition.code());
-    let row = &parked.answer().responses[0].partitions[0];
+    let row = &parked.response().responses[0].partitions[0];
     assert_eq!(row.error_code, ErrorCode::UnknownTopicOrPartition.code());
     assert_eq!(row.records.as_ref().map(|records| records.len()), Some(0));
 }
@@ -429,9 +428,9 @@ fn a_session_hears_at_once_that_a_topic_was_made_again() {
     both.extend(named(old));
     let opening = client.send(13, &in_session(0, 0, both));
     world.advance_ms(500);
-    let session = opening.answer().session_id;
+    let session = opening.response().session_id;
     let code_of = |call: &Call<FetchRequest>, id: Uuid| {
-        let rows = call.answer().responses.into_iter().filter(|row| row.topic_id == id);
+        let rows = call.response().responses.into_iter().filter(|row| row.topic_id == id);
         rows.map(|row| row.partitions[0].error_code).collect::<Vec<_>>()
     };
 

@@ -3,12 +3,12 @@
 use std::sync::mpsc;
 
 use fencepost_broker::{Connection, ConnectionId};
+use fencepost_kit::requests::{READ_UNCOMMITTED, long_poll};
+use fencepost_kit::{World, listener};
 use fencepost_protocol::encode_request;
 use fencepost_protocol::messages::{FetchRequest, fetch_request};
 
 use crate::allocations::start_peak;
-use crate::harness::requests::{READ_UNCOMMITTED, long_poll};
-use crate::harness::{World, listener};
 
 const WAIT_MS: i32 = 1_000;
 
@@ -35,7 +35,7 @@ fn made_up_partitions_are_not_kept() {
     for request in [wide_fetch(20_000), long_names] {
         let request = FetchRequest { session_epoch: 0, ..request };
         let before = start_peak();
-        assert_eq!(world.client().send(12, &request).answer().session_id, 0);
+        assert_eq!(world.client().send(12, &request).response().session_id, 0);
         let kept = start_peak() - before;
         assert!(kept < 100_000, "{kept} bytes");
     }

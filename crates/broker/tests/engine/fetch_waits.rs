@@ -1,15 +1,14 @@
 //! The cost of a parked Fetch, and what completes it.
 
+use fencepost_kit::requests::{READ_COMMITTED, READ_UNCOMMITTED, fetch, long_poll, produce};
+use fencepost_kit::{Call, Client, Producer, World, plain_batch};
 use fencepost_protocol::messages::{FetchRequest, fetch_request};
-
-use crate::harness::requests::{READ_COMMITTED, READ_UNCOMMITTED, fetch, long_poll, produce};
-use crate::harness::{Call, Client, Producer, World, plain_batch};
 
 const VALUE_BYTES: usize = 100_000;
 
 fn write(client: &Client, topic: &str, partition: i32, value_bytes: usize) {
     let records = plain_batch(client.world().now().wall, &["x".repeat(value_bytes).as_str()]);
-    let answer = client.ask(9, &produce(None, -1, vec![(topic, partition, records)]));
+    let answer = client.call(9, &produce(None, -1, vec![(topic, partition, records)]));
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0, "{answer:?}");
 }
 
@@ -18,7 +17,7 @@ fn waiting_for(bytes: usize, isolation: i8) -> FetchRequest {
 }
 
 fn record_bytes(call: &Call<FetchRequest>) -> Vec<usize> {
-    let rows = call.answer().responses.into_iter().flat_map(|topic| topic.partitions);
+    let rows = call.response().responses.into_iter().flat_map(|topic| topic.partitions);
     rows.map(|row| row.records.unwrap().len()).collect()
 }
 

@@ -1,12 +1,11 @@
 //! Committed offsets over the wire: every API version, and when transactional offsets become visible.
 
+use fencepost_kit::requests::{commit_offset, committed_offset, marker, write_markers};
+use fencepost_kit::{Client, Producer, World};
 use fencepost_protocol::messages::{
     DeleteTopicsRequest, OffsetCommitRequest, OffsetFetchRequest, offset_fetch_request,
 };
 use fencepost_types::{ErrorCode, Uuid};
-
-use crate::harness::requests::{commit_offset, committed_offset, marker, write_markers};
-use crate::harness::{Client, Producer, World};
 
 fn commit(id: Uuid, offset: i64) -> OffsetCommitRequest {
     let mut request = commit_offset("g", offset);
@@ -20,7 +19,7 @@ fn fetched(client: &Client, version: i16, id: Uuid) -> i64 {
     if version < 8 {
         let topics = vec![offset_fetch_request::Topics { name, partition_indexes: vec![0] }];
         let request = OffsetFetchRequest { group_id, topics: Some(topics), ..Default::default() };
-        return client.ask(version, &request).topics[0].partitions[0].committed_offset;
+        return client.call(version, &request).topics[0].partitions[0].committed_offset;
     }
     let topic = offset_fetch_request::GroupsTopics { name, topic_id: id, partition_indexes: vec![0] };
     let group = offset_fetch_request::Groups {
@@ -29,7 +28,7 @@ fn fetched(client: &Client, version: i16, id: Uuid) -> i64 {
         member_epoch: -1,
         topics: Some(vec![topic]),
     };
-    let answer = client.ask(version, &OffsetFetchRequest { groups: vec![group], ..Default::default() });
+    let answer = client.call(version, &OffsetFetchRequest { groups: vec![group], ..Default::default() });
     let topic = &answer.groups[0].topics[0];
     if version >= 10 {
         assert_eq!(topic.topic_id, id);
@@ -46,7 +45,7 @@ fn every_version_commits_and_fetches() {
     let id = world.create_topic("t", 1);
     let client = world.client();
     for version in 2..=10 {
-        let answer = client.ask(version, &commit(id, i64::from(version)));
+        let answer = client.call(version, &commit(id, i64::from(version)));
         assert_eq!(answer.topics[0].partitions[0].error_code, 0, "OffsetCommit {version}");
         for reading in 1..=10 {
             assert_eq!(fetched(&client, reading, id), i64::from(version), "OffsetFetch {reading}");
@@ -61,12 +60,12 @@ fn every_version_commits_and_fetches() {
                 producer_epoch: producer.id.get().1,
                 group_id: "g".to_owned(),
             };
-            assert_eq!(producer.client.ask(3, &request).error_code, 0);
+            assert_eq!(producer.client.call(3, &request).error_code, 0);
         }
         let mut request = producer.offset_request("g", "t", 100 + i64::from(version));
         request.generation_id_or_member_epoch = -1;
         request.topics[0].topic_id = id;
-        let answer = producer.client.ask(version, &request);
+        let answer = producer.client.call(version, &request);
         assert_eq!(answer.topics[0].partitions[0].error_code, 0, "TxnOffsetCommit {version}");
         producer.end(if version < 5 { 4 } else { 5 }, true);
         assert_eq!(committed_offset(&world.client(), "g", "t", true), (100 + i64::from(version), 0));
@@ -83,7 +82,7 @@ fn a_marker_is_answered_when_its_offsets_are_there() {
     let producer = Producer::start(world.client(), "x");
     let mut request = producer.offset_request("g", "t", 5);
     request.generation_id_or_member_epoch = -1;
-    assert_eq!(producer.client.ask(5, &request).topics[0].partitions[0].error_code, 0);
+    assert_eq!(producer.client.call(5, &request).topics[0].partitions[0].error_code, 0);
     let unstable = ErrorCode::UnstableOffsetCommit.code();
     assert_eq!(committed_offset(&world.client(), "g", "t", true), (-1, unstable));
     assert_eq!(committed_offset(&world.client(), "g", "t", false), (-1, 0));
@@ -107,7 +106,7 @@ fn a_marker_is_answered_when_its_offsets_are_there() {
     let request = OffsetFetchRequest { groups: vec![groups], require_stable: true, ..Default::default() };
     let read = reader.send(9, &request);
     assert!(read.is_done(), "nothing is waited for any more");
-    let row = read.answer().groups[0].topics[0].partitions[0].clone();
+    let row = read.response().groups[0].topics[0].partitions[0].clone();
     assert_eq!((row.committed_offset, row.error_code), (5, 0));
     world.settle();
 }
@@ -120,10 +119,10 @@ fn the_tombstones_that_a_crash_prevented_are_written_at_the_start() {
     world.create_topic("t", 1);
     world.create_topic("kept", 1);
     let client = world.client();
-    assert_eq!(client.ask(9, &commit_offset("g", 5)).topics[0].partitions[0].error_code, 0);
+    assert_eq!(client.call(9, &commit_offset("g", 5)).topics[0].partitions[0].error_code, 0);
     let producer = Producer::start(world.client(), "x");
     for (topic, offset) in [("t", 6), ("kept", 7)] {
-        let answer = producer.client.ask(5, &producer.offset_request("h", topic, offset));
+        let answer = producer.client.call(5, &producer.offset_request("h", topic, offset));
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
     }
     let logs_before = world.log_ends("__consumer_offsets");

@@ -1,15 +1,14 @@
 //! Groups over the wire: members, offsets in transactions, where a group lives.
 
 use bytes::Bytes;
+use fencepost_kit::requests::{commit_offset, committed_offset};
+use fencepost_kit::{Client, Producer, World};
 use fencepost_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
     OffsetCommitRequest, SyncGroupRequest, UpdateFeaturesRequest, join_group_request, offset_commit_request,
     update_features_request,
 };
 use fencepost_types::{ErrorCode, Uuid};
-
-use crate::harness::requests::{commit_offset, committed_offset};
-use crate::harness::{Client, Producer, World};
 
 fn join(group_id: &str, member_id: &str) -> JoinGroupRequest {
     let protocol =
@@ -27,9 +26,9 @@ fn join(group_id: &str, member_id: &str) -> JoinGroupRequest {
 
 /// Joins and syncs a single-member group.
 fn join_alone(client: &Client, group_id: &str) -> JoinGroupResponse {
-    let named = client.ask(5, &join(group_id, ""));
+    let named = client.call(5, &join(group_id, ""));
     assert_eq!(named.error_code, ErrorCode::MemberIdRequired.code());
-    let joined = client.ask(5, &join(group_id, &named.member_id));
+    let joined = client.call(5, &join(group_id, &named.member_id));
     assert_eq!((joined.error_code, &joined.member_id), (0, &named.member_id));
     let sync = SyncGroupRequest {
         group_id: group_id.to_owned(),
@@ -37,7 +36,7 @@ fn join_alone(client: &Client, group_id: &str) -> JoinGroupResponse {
         member_id: joined.member_id.clone(),
         ..Default::default()
     };
-    assert_eq!(client.ask(3, &sync).error_code, 0);
+    assert_eq!(client.call(3, &sync).error_code, 0);
     joined
 }
 
@@ -48,11 +47,11 @@ fn join_alone(client: &Client, group_id: &str) -> JoinGroupResponse {
 fn old_clients_join_without_a_member_id() {
     let world = World::new();
     for version in [0, 3] {
-        let joined = world.client().ask(version, &join(&format!("old{version}"), ""));
+        let joined = world.client().call(version, &join(&format!("old{version}"), ""));
         assert_eq!(joined.error_code, 0);
         assert!(!joined.member_id.is_empty());
     }
-    let refused = world.client().ask(4, &join("new", ""));
+    let refused = world.client().call(4, &join("new", ""));
     assert_eq!(refused.error_code, ErrorCode::MemberIdRequired.code());
     assert!(!refused.member_id.is_empty());
 }
@@ -69,7 +68,7 @@ fn offsets_of_a_zombie_are_refused() {
         let mut request = producer.offset_request("g", "t", 5);
         request.generation_id_or_member_epoch = generation;
         request.member_id = member_id.to_owned();
-        producer.client.ask(5, &request).topics[0].partitions[0].error_code
+        producer.client.call(5, &request).topics[0].partitions[0].error_code
     };
     let generation = member.generation_id;
     assert_eq!(code(generation + 1, &member.member_id), ErrorCode::IllegalGeneration.code());
@@ -96,11 +95,11 @@ fn a_commit_without_a_member_is_let_into_a_new_group() {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    assert_eq!(world.client().ask(1, &heartbeat).error_code, 0);
+    assert_eq!(world.client().call(1, &heartbeat).error_code, 0);
     let producer = Producer::start(world.client(), "x");
     let mut request = producer.offset_request("g", "t", 5);
     request.generation_id_or_member_epoch = -1;
-    let answer = producer.client.ask(5, &request);
+    let answer = producer.client.call(5, &request);
     assert_eq!(answer.topics[0].partitions[0].error_code, 0);
     producer.end(5, true);
     assert_eq!(committed_offset(&world.client(), "g", "t", true), (5, 0));
@@ -133,7 +132,7 @@ fn what_does_not_exist_is_told_beside_what_is_committed() {
             topics: vec![topic("nowhere", unknown_id, &[0]), topic("t", id, &[9, 0])],
             ..Default::default()
         };
-        let answer = world.client().ask(version, &request);
+        let answer = world.client().call(version, &request);
         let rows: Vec<Vec<_>> = answer
             .topics
             .iter()
@@ -152,7 +151,7 @@ fn what_does_not_exist_is_told_beside_what_is_committed() {
         beyond.partition_index = 9;
         known.partitions.insert(0, beyond);
         request.topics.push(known);
-        let answer = producer.client.ask(version, &request);
+        let answer = producer.client.call(version, &request);
         let rows: Vec<Vec<_>> = answer
             .topics
             .iter()
@@ -171,18 +170,18 @@ fn what_does_not_exist_is_told_beside_what_is_committed() {
 fn a_join_waits_for_the_others() {
     let world = World::new();
     let first = join_alone(&world.client(), "g");
-    let named = world.client().ask(5, &join("g", ""));
+    let named = world.client().call(5, &join("g", ""));
     let second_client = world.client();
     let second = second_client.send(5, &join("g", &named.member_id));
     world.settle();
     assert!(!second.is_done());
     let again = world.client().send(5, &join("g", &first.member_id));
     world.settle();
-    assert_eq!((second.answer().error_code, again.answer().error_code), (0, 0));
-    assert_eq!(second.answer().generation_id, first.generation_id + 1);
-    assert_eq!(again.answer().members.len(), 2);
+    assert_eq!((second.response().error_code, again.response().error_code), (0, 0));
+    assert_eq!(second.response().generation_id, first.generation_id + 1);
+    assert_eq!(again.response().members.len(), 2);
     // The first does not come back: the third joins when the rebalance timeout is over, and not before.
-    let named = world.client().ask(5, &join("g", ""));
+    let named = world.client().call(5, &join("g", ""));
     let third_client = world.client();
     let third = third_client.send(5, &join("g", &named.member_id));
     world.settle();
@@ -190,7 +189,7 @@ fn a_join_waits_for_the_others() {
     assert!(!third.is_done());
     world.advance_ms(20_000);
     world.settle();
-    assert_eq!(third.answer().error_code, 0);
+    assert_eq!(third.response().error_code, 0);
 }
 
 /// Storage-formats trap 25, coordinator trap 1: a group lives in the partition that Java's hash of its UTF-16 units gives.
@@ -205,7 +204,7 @@ fn a_group_lives_where_java_would_look_for_it() {
     world.create_topic("t", 1);
     for (group, partition_of_group) in java {
         let before = world.log_ends("__consumer_offsets");
-        let answer = world.client().ask(8, &commit_offset(group, 7));
+        let answer = world.client().call(8, &commit_offset(group, 7));
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
         let after = world.log_ends("__consumer_offsets");
         let grown: Vec<_> = (0..50).filter(|at| after[*at] > before[*at]).collect();
@@ -223,10 +222,10 @@ fn consumer_protocol(world: &std::rc::Rc<World>) -> (i16, Vec<(String, i16)>) {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    let joined = world.client().ask(1, &join).error_code;
+    let joined = world.client().call(1, &join).error_code;
     let ids = vec!["g".to_owned(), "h".to_owned()];
     let describe = ConsumerGroupDescribeRequest { group_ids: ids, ..Default::default() };
-    let groups = world.client().ask(1, &describe).groups.into_iter();
+    let groups = world.client().call(1, &describe).groups.into_iter();
     (joined, groups.map(|group| (group.group_id, group.error_code)).collect())
 }
 
@@ -254,7 +253,7 @@ fn the_consumer_protocol_can_be_switched_off() {
             ..Default::default()
         };
         let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
-        assert_eq!(world.client().ask(1, &request).error_code, 0);
+        assert_eq!(world.client().call(1, &request).error_code, 0);
         assert_eq!(consumer_protocol(&world), *expected, "level {level}");
     }
 }

@@ -2,13 +2,12 @@
 
 use bytes::Bytes;
 use fencepost_broker::{Outcome, Span};
+use fencepost_kit::requests::{READ_UNCOMMITTED, list_offsets, produce};
+use fencepost_kit::{Client, Producer, World, batch, plain_batch};
 use fencepost_protocol::messages::*;
 use fencepost_protocol::{Request, encode_request};
 use fencepost_records::{BatchBuilder, Compression, CompressionType};
 use fencepost_types::{LeaderEpoch, Offset};
-
-use crate::harness::requests::{READ_UNCOMMITTED, list_offsets, produce};
-use crate::harness::{Client, Producer, World, batch, plain_batch};
 
 /// The decompressed size of a bomb: too large to validate on the network thread.
 const BOMB_PLAIN_BYTES: usize = 8 * 1024 * 1024;
@@ -52,13 +51,13 @@ fn a_bomb_holds_up_nobody() {
     assert_eq!(world.log_ends("t"), [0, 0]);
 
     let small = produce(None, -1, vec![("t", 1, plain_batch(world.now().wall, &["v"]))]);
-    assert_eq!(rows(&neighbour.ask(9, &small)), [(0, 0)]);
+    assert_eq!(rows(&neighbour.call(9, &small)), [(0, 0)]);
     assert_eq!((world.works(), call.is_done(), neighbour.is_read()), (1, false, true));
 
     assert_eq!(world.work_one(), Some(bomber.connection()));
     assert!(bomber.is_read(), "only the sync is still pending");
     world.settle();
-    assert_eq!(rows(&call.answer()), [(0, 0)]);
+    assert_eq!(rows(&call.response()), [(0, 0)]);
     assert_eq!(world.works(), 0);
 }
 
@@ -80,10 +79,10 @@ fn what_comes_after_heavy_work_waits_for_it() {
         assert!(!first.is_done() && !second.is_done() && !end.is_done());
         world.work_one();
         world.settle();
-        assert_eq!(rows(&second.answer()), [(0, 1)], "behind the heavy one");
+        assert_eq!(rows(&second.response()), [(0, 1)], "behind the heavy one");
         assert!(end.is_done() && first.is_done());
         if acks == 0 {
-            assert_eq!(end.answer().topics[0].partitions[0].offset, 2);
+            assert_eq!(end.response().topics[0].partitions[0].offset, 2);
         }
     }
 }
@@ -101,7 +100,7 @@ fn long_work_is_told_from_short() {
         let span = world.span_of_work();
         while world.work_one().is_some() {}
         world.settle();
-        assert_eq!(rows(&call.answer())[0].0, 0);
+        assert_eq!(rows(&call.response())[0].0, 0);
         span
     };
     assert_eq!(span_of(bomb(&world)), Some(Span::Short));
@@ -137,8 +136,8 @@ fn connections_take_turns() {
     let turns: Vec<_> = std::iter::from_fn(|| world.work_one()).collect();
     assert_eq!(turns, [a, b, a, a]);
     world.settle();
-    assert_eq!(rows(&many.answer()), [(0, 0); 3]);
-    assert_eq!(rows(&one.answer()), [(0, 1)]);
+    assert_eq!(rows(&many.response()), [(0, 0); 3]);
+    assert_eq!(rows(&one.response()), [(0, 1)]);
 }
 
 /// The batches of an idempotent producer stay in the order of their sequences, whichever of them are heavy.
@@ -161,7 +160,7 @@ fn sequences_keep_their_order() {
     ];
     while world.work_one().is_some() {}
     world.settle();
-    let codes: Vec<_> = calls.iter().map(|call| rows(&call.answer())[0].0).collect();
+    let codes: Vec<_> = calls.iter().map(|call| rows(&call.response())[0].0).collect();
     // The large batches exceed the topic's limit, so the small one between them is out of sequence.
     assert_eq!(codes, [0, 10, 45, 10]);
 }
@@ -197,7 +196,7 @@ fn a_large_frame_is_not_read_here() {
     world.work_one();
     assert_eq!(closed.get(), Some(Outcome::Close));
     world.settle();
-    assert_eq!(rows(&next.answer()), [(0, 0)], "it had its turn");
+    assert_eq!(rows(&next.response()), [(0, 0)], "it had its turn");
 }
 
 /// Ordinary requests stay on the network thread: small batches in every codec, and group and transaction

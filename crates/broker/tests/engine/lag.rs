@@ -4,15 +4,14 @@
 use std::rc::Rc;
 
 use fencepost_broker::{LagLimits, PartitionLag, RecordsLeft};
+use fencepost_kit::requests::{commit_offset, produce};
+use fencepost_kit::{Producer, World};
 use fencepost_protocol::messages::{DeleteRecordsRequest, delete_records_request};
 use fencepost_records::BatchBuilder;
 use fencepost_types::{LeaderEpoch, Offset};
 
-use crate::harness::requests::{commit_offset, produce};
-use crate::harness::{Producer, World};
-
 fn commit(world: &Rc<World>, group: &str, offset: i64) {
-    let answer = world.client().ask(8, &commit_offset(group, offset));
+    let answer = world.client().call(8, &commit_offset(group, offset));
     assert_eq!(answer.topics[0].partitions[0].error_code, 0, "{answer:?}");
 }
 
@@ -87,7 +86,7 @@ fn an_open_transaction_is_lag_beyond_the_stable_one() {
     producer.produce(12, "t", 0, &["b", "c"]);
     let mut request = producer.offset_request("g", "t", 1);
     request.generation_id_or_member_epoch = -1;
-    assert_eq!(producer.client.ask(5, &request).topics[0].partitions[0].error_code, 0);
+    assert_eq!(producer.client.call(5, &request).topics[0].partitions[0].error_code, 0);
     let waiting = row(&world, LagLimits::default());
     assert_eq!((waiting.committed_offset, waiting.pending_transactions), (None, 1));
     assert_eq!((waiting.lag(), waiting.stable_lag()), (None, None));
@@ -118,7 +117,7 @@ fn a_compacted_gap_is_no_record() {
         let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
         builder.append(world.now().wall, Some(["a", "b"][number % 2].as_bytes()), Some(b"value"), &[]);
         let batch = builder.build().unwrap().into_bytes();
-        let answer = client.ask(9, &produce(None, -1, vec![("t", 0, batch)]));
+        let answer = client.call(9, &produce(None, -1, vec![("t", 0, batch)]));
         assert_eq!(answer.responses[0].partition_responses[0].error_code, 0, "{answer:?}");
     }
     assert_eq!(lag_at(&world, 0), (6, 6, counted(6)));
@@ -180,7 +179,7 @@ fn a_long_lag_is_counted_in_pieces() {
         partitions: vec![delete_records_request::Partitions { partition_index: 0, offset: 301 }],
     };
     let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1_000 };
-    assert_eq!(world.client().ask(2, &request).topics[0].partitions[0].error_code, 0);
+    assert_eq!(world.client().call(2, &request).topics[0].partitions[0].error_code, 0);
     assert_eq!(lag_at(&world, 0), (420, 420, counted(79)));
 }
 

@@ -3,11 +3,10 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::requests::{READ_UNCOMMITTED, produce, read};
+use fencepost_kit::{Call, World, plain_batch, values_of};
 use fencepost_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, delete_records_request};
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{READ_UNCOMMITTED, produce, read};
-use crate::harness::{Call, World, plain_batch, values_of};
 
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
 const STORAGE_ERROR: i16 = ErrorCode::KafkaStorageError as i16;
@@ -37,7 +36,7 @@ impl Loss {
 fn write(world: &Rc<World>, topic: &str, partition: i32, records: i64) {
     for _ in 0..records {
         let batch = plain_batch(world.now().wall, &["v"]);
-        let answer = world.client().ask(9, &produce(None, -1, vec![(topic, partition, batch)]));
+        let answer = world.client().call(9, &produce(None, -1, vec![(topic, partition, batch)]));
         assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
     }
 }
@@ -69,7 +68,7 @@ fn rows(answer: &DeleteRecordsResponse) -> Vec<(i64, i16)> {
 }
 
 fn delete(world: &Rc<World>, offsets: &[(i32, i64)]) -> Vec<(i64, i16)> {
-    rows(&world.client().ask(2, &request(offsets)))
+    rows(&world.client().call(2, &request(offsets)))
 }
 
 fn log_start(world: &World, topic: &str, partition: i32) -> i64 {
@@ -90,7 +89,7 @@ fn the_answer_waits_for_the_checkpoint() {
         assert_eq!(checkpoint(&world), "");
         world.settle();
         const OUT_OF_RANGE: i16 = ErrorCode::OffsetOutOfRange as i16;
-        assert_eq!(rows(&call.answer()), [(5, 0), (-1, OUT_OF_RANGE)]);
+        assert_eq!(rows(&call.response()), [(5, 0), (-1, OUT_OF_RANGE)]);
         assert_eq!(checkpoint(&world), "0\n1\nt 0 5\n");
         world.restart();
         assert_eq!((log_start(&world, "t", 0), log_start(&world, "t", 1)), (5, 0));
@@ -108,7 +107,7 @@ fn what_is_remembered_is_not_written_again() {
         let call = send(&world, &[(0, offset)]);
         assert!(call.is_done(), "{offset}");
         assert_eq!(world.disk.faults.calls(), calls, "{offset}");
-        rows(&call.answer())[0]
+        rows(&call.response())[0]
     };
     assert_eq!(answers_at_once(0), (0, 0));
     assert_eq!(answers_at_once(RECORDS + 1).1, ErrorCode::OffsetOutOfRange as i16);
@@ -119,7 +118,7 @@ fn what_is_remembered_is_not_written_again() {
     let answers_at_once = |offset: i64| {
         let call = send(&world, &[(0, offset)]);
         assert!(call.is_done(), "{offset}");
-        rows(&call.answer())[0]
+        rows(&call.response())[0]
     };
     assert_eq!(answers_at_once(5), (5, 0));
 }
@@ -136,15 +135,15 @@ fn a_write_is_shared() {
     };
     let first = send(&world, &[(0, 1)]);
     let one_write = calls_to_settle();
-    assert_eq!(rows(&first.answer()), [(1, 0)]);
+    assert_eq!(rows(&first.response()), [(1, 0)]);
     let calls: Vec<_> = (2..8).map(|offset| send(&world, &[(0, offset), (1, offset), (2, offset)])).collect();
     let again = send(&world, &[(1, 2)]);
     assert!(calls.iter().all(|call| !call.is_done()) && !again.is_done());
     assert_eq!(calls_to_settle(), one_write);
     for (call, offset) in calls.iter().zip(2..8) {
-        assert_eq!(rows(&call.answer()), [(offset, 0); 3]);
+        assert_eq!(rows(&call.response()), [(offset, 0); 3]);
     }
-    assert_eq!(rows(&again.answer()), [(7, 0)]);
+    assert_eq!(rows(&again.response()), [(7, 0)]);
     assert_eq!(checkpoint(&world), "0\n3\nt 0 7\nt 1 7\nt 2 7\n");
 }
 
@@ -172,7 +171,7 @@ fn a_crash_at_every_call() {
                 let starts = (log_start(&world, "t", 0), log_start(&world, "t", 1));
                 let context = format!("{loss:?} at {at}, {is_made}: {starts:?}");
                 if holds {
-                    assert_eq!(rows(&call.answer()), [(5, 0), (7, 0)], "{context}");
+                    assert_eq!(rows(&call.response()), [(5, 0), (7, 0)], "{context}");
                     assert_eq!(starts, (5, 7), "{context}");
                     answered += 1;
                 } else {
@@ -238,7 +237,7 @@ fn delete_without_sync(world: &Rc<World>, partition: i32, offset: i64) -> (i64, 
     while !call.is_done() {
         assert!(world.tick_if_due());
     }
-    rows(&call.answer())[0]
+    rows(&call.response())[0]
 }
 
 /// On a full disk the request fails and the broker keeps running. The log start offset has moved in memory,
@@ -268,7 +267,7 @@ fn a_failed_disk_forgets_nothing() {
     while !call.is_done() {
         assert!(world.tick_if_due());
     }
-    assert_eq!(rows(&call.answer()), [(-1, STORAGE_ERROR)]);
+    assert_eq!(rows(&call.response()), [(-1, STORAGE_ERROR)]);
     assert_eq!(world.stops().len(), 1);
     world.disk.faults.fail_syncs(false);
     // The chores run once more before the process exits.
@@ -356,7 +355,7 @@ fn a_recreated_topic_inherits_no_checkpoint() {
     world.advance_ms(60_000);
     world.disk.faults.fail_writes(Some("recovery-point-offset-checkpoint"));
     assert_eq!(world.delete_topic("t"), 0);
-    let response = world.client().ask(7, &World::create_topic_request("t", 1));
+    let response = world.client().call(7, &World::create_topic_request("t", 1));
     assert_eq!(response.topics[0].error_code, STORAGE_ERROR);
     world.disk.faults.fail_writes(None);
     world.create_topic("t", 1);

@@ -3,11 +3,10 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::requests::init;
+use fencepost_kit::{Producer, World};
 use fencepost_protocol::messages::InitProducerIdRequest;
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::init;
-use crate::harness::{Producer, World};
 
 /// The highest epoch that a client can hold.
 const LAST: i16 = 32_766;
@@ -56,7 +55,7 @@ fn producer(level: i16, epoch: i16, before: Before) -> (Rc<World>, Producer) {
             producer.end(end, matches!(before, Before::Commit));
         }
         Before::Bump => {
-            let answer = world.client().ask(4, &expecting(producer.id.get()));
+            let answer = world.client().call(4, &expecting(producer.id.get()));
             assert_eq!(answer.error_code, 0, "{answer:?}");
             producer.id.set((answer.producer_id, answer.producer_epoch));
         }
@@ -98,11 +97,11 @@ fn a_lost_pair_is_told_again_after_any_stop() {
 
 fn lose_and_ask_again(world: &Rc<World>, producer: &Producer, goes: Goes, what: &str) {
     let request = expecting(producer.id.get());
-    let lost = world.client().ask(4, &request);
+    let lost = world.client().call(4, &request);
     assert_eq!(lost.error_code, 0, "{what}");
     for _ in 0..RETRIES {
         go(world, goes);
-        let again = world.client().ask(4, &request);
+        let again = world.client().call(4, &request);
         assert_eq!(again, lost, "{what}");
     }
     let next = Producer::holding(world.client(), "x", (lost.producer_id, lost.producer_epoch));
@@ -113,7 +112,7 @@ fn lose_and_ask_again(world: &Rc<World>, producer: &Producer, goes: Goes, what: 
     assert_ne!(newer.id.get(), next.id.get());
     go(world, goes);
     for old in [request, expecting(next.id.get())] {
-        let fenced = world.client().ask(4, &old);
+        let fenced = world.client().call(4, &old);
         assert_eq!(fenced.error_code, ErrorCode::ProducerFenced.code(), "{what}: {fenced:?}");
     }
 }

@@ -43,5 +43,3 @@ mod transaction_versions;
 mod transactional_ids;
 mod transactions;
 mod wire;
-
-use fencepost_kit as harness;

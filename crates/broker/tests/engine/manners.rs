@@ -2,15 +2,14 @@
 //! and unexpected SASL.
 
 use fencepost_broker::Outcome;
+use fencepost_kit::requests::{READ_UNCOMMITTED, fetch, init, produce};
+use fencepost_kit::{Client, Producer, World, plain_batch};
 use fencepost_protocol::messages::{
     ApiVersionsRequest, FetchRequest, FindCoordinatorRequest, InitProducerIdRequest, ListOffsetsRequest,
     MetadataRequest, OffsetCommitRequest, SaslAuthenticateRequest, SaslHandshakeRequest, metadata_request,
 };
 use fencepost_protocol::{ApiKey, Request, encode_request};
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{READ_UNCOMMITTED, fetch, init, produce};
-use crate::harness::{Client, Producer, World, plain_batch};
 
 /// How many fetch sessions there may be.
 const SESSIONS: usize = 1_000;
@@ -25,7 +24,7 @@ fn api_versions() -> ApiVersionsRequest {
 }
 
 fn range(client: &Client, key: ApiKey) -> (i16, i16) {
-    let answer = client.ask(4, &api_versions());
+    let answer = client.call(4, &api_versions());
     let row = answer.api_keys.iter().find(|row| row.api_key == key.code()).unwrap();
     (row.min_version, row.max_version)
 }
@@ -47,11 +46,11 @@ fn no_answer_sends_a_consumer_elsewhere() {
     let world = World::with(&[("broker.rack", "r")]);
     world.create_topic("t", 1);
     let client = world.client();
-    let first = client.ask(12, &in_session(0, 0, fetch("t", 0, 0, READ_UNCOMMITTED)));
+    let first = client.call(12, &in_session(0, 0, fetch("t", 0, 0, READ_UNCOMMITTED)));
     assert_eq!(first.responses[0].partitions[0].preferred_read_replica, -1);
     let records = plain_batch(world.now().wall, &["a"]);
-    world.client().ask(9, &produce(None, -1, vec![("t", 0, records)]));
-    let next = client.ask(12, &in_session(first.session_id, 1, nothing_more()));
+    world.client().call(9, &produce(None, -1, vec![("t", 0, records)]));
+    let next = client.call(12, &in_session(first.session_id, 1, nothing_more()));
     let row = &next.responses[0].partitions[0];
     assert_eq!((row.preferred_read_replica, row.high_watermark), (-1, 1));
 }
@@ -71,7 +70,7 @@ fn a_fence_and_its_retries_raise_the_epoch_once_each() {
         let mut asked = 0;
         let answer = loop {
             asked += 1;
-            let answer = client.ask(5, &init("x", 60_000));
+            let answer = client.call(5, &init("x", 60_000));
             if answer.error_code != ErrorCode::ConcurrentTransactions.code() {
                 break answer;
             }
@@ -94,7 +93,7 @@ fn an_end_needs_the_very_epoch() {
         let (id, right) = producer.id.get();
         for wrong in [right + 1, right + 2, i16::MAX] {
             producer.id.set((id, wrong));
-            let answer = producer.client.ask(version, &producer.end_request(true));
+            let answer = producer.client.call(version, &producer.end_request(true));
             assert_eq!(answer.error_code, fenced.code(), "version {version}, epoch {wrong}");
         }
         producer.id.set((id, right));
@@ -111,7 +110,7 @@ fn a_late_batch_does_not_join_the_next_transaction() {
     world.create_topic("t", 2);
     let late = |producer: &Producer, version: i16| {
         let request = producer.produce_request("t", 0, &["late"]);
-        producer.client.ask(version, &request).responses[0].partition_responses[0].error_code
+        producer.client.call(version, &request).responses[0].partition_responses[0].error_code
     };
     let producer = Producer::start(world.client(), "old");
     producer.add_partition("t", 0);
@@ -170,7 +169,7 @@ fn an_operator_can_take_versions_back() {
 fn a_client_without_a_session_is_served() {
     let world = World::new();
     world.create_topic("t", 1);
-    let open = |client: &Client| client.ask(12, &in_session(0, 0, fetch("t", 0, 0, READ_UNCOMMITTED)));
+    let open = |client: &Client| client.call(12, &in_session(0, 0, fetch("t", 0, 0, READ_UNCOMMITTED)));
     let (first, second) = (world.client(), world.client());
     let session = open(&first).session_id;
     assert!(session != 0);
@@ -181,7 +180,7 @@ fn a_client_without_a_session_is_served() {
     let served = open(&second);
     assert_eq!((served.error_code, served.session_id, served.responses.len()), (0, 0, 1));
     let code = |client: &Client, id: i32, epoch: i32| {
-        client.ask(12, &in_session(id, epoch, nothing_more())).error_code
+        client.call(12, &in_session(id, epoch, nothing_more())).error_code
     };
     assert_eq!(code(&first, session, 5), ErrorCode::InvalidFetchSessionEpoch.code());
     assert_eq!(code(&first, session, 1), 0);
@@ -200,7 +199,7 @@ fn a_client_without_a_session_is_served() {
 }
 
 fn client_closes(client: &Client, session: i32) {
-    let answer = client.ask(12, &in_session(session, -1, fetch("t", 0, 0, READ_UNCOMMITTED)));
+    let answer = client.call(12, &in_session(session, -1, fetch("t", 0, 0, READ_UNCOMMITTED)));
     assert_eq!((answer.error_code, answer.session_id), (0, 0));
 }
 
@@ -212,14 +211,14 @@ fn nobody_is_told_to_wait() {
     world.create_topic("t", 1);
     let client = world.client();
     let records = plain_batch(world.now().wall, &["a"]);
-    assert_eq!(client.ask(9, &produce(None, -1, vec![("t", 0, records)])).throttle_time_ms, 0);
-    assert_eq!(client.ask(12, &fetch("t", 0, 0, READ_UNCOMMITTED)).throttle_time_ms, 0);
-    assert_eq!(client.ask(12, &MetadataRequest { topics: None, ..Default::default() }).throttle_time_ms, 0);
-    assert_eq!(client.ask(4, &api_versions()).throttle_time_ms, 0);
-    assert_eq!(client.ask(4, &FindCoordinatorRequest::default()).throttle_time_ms, 0);
-    assert_eq!(client.ask(5, &ListOffsetsRequest::default()).throttle_time_ms, 0);
+    assert_eq!(client.call(9, &produce(None, -1, vec![("t", 0, records)])).throttle_time_ms, 0);
+    assert_eq!(client.call(12, &fetch("t", 0, 0, READ_UNCOMMITTED)).throttle_time_ms, 0);
+    assert_eq!(client.call(12, &MetadataRequest { topics: None, ..Default::default() }).throttle_time_ms, 0);
+    assert_eq!(client.call(4, &api_versions()).throttle_time_ms, 0);
+    assert_eq!(client.call(4, &FindCoordinatorRequest::default()).throttle_time_ms, 0);
+    assert_eq!(client.call(5, &ListOffsetsRequest::default()).throttle_time_ms, 0);
     let alone = InitProducerIdRequest { producer_id: -1, producer_epoch: -1, ..Default::default() };
-    assert_eq!(client.ask(4, &alone).throttle_time_ms, 0);
+    assert_eq!(client.call(4, &alone).throttle_time_ms, 0);
 }
 
 /// Wire-apis §7: a Metadata request creates a topic only if both client and broker allow it, and the next
@@ -239,7 +238,7 @@ fn topics_are_made_where_both_sides_allow_it() {
                 allow_auto_topic_creation: allow,
                 ..Default::default()
             };
-            client.ask(9, &request).topics[0].error_code
+            client.call(9, &request).topics[0].error_code
         };
         let first = ask(client_allows);
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
@@ -261,11 +260,11 @@ fn sasl_is_refused_where_there_is_none() {
     let client = World::new().client();
     for version in [0, 1] {
         let request = SaslHandshakeRequest { mechanism: "PLAIN".to_owned() };
-        let answer = client.ask(version, &request);
+        let answer = client.call(version, &request);
         assert_eq!(answer.error_code, ErrorCode::IllegalSaslState.code());
         assert!(answer.mechanisms.is_empty());
     }
-    let answer = client.ask(2, &SaslAuthenticateRequest::default());
+    let answer = client.call(2, &SaslAuthenticateRequest::default());
     assert_eq!(answer.error_code, ErrorCode::IllegalSaslState.code());
-    assert_eq!(client.ask(4, &api_versions()).error_code, 0);
+    assert_eq!(client.call(4, &api_versions()).error_code, 0);
 }

@@ -3,13 +3,12 @@
 
 use std::rc::Rc;
 
-use fencepost_records::{Batches, EndTxnMarker};
-use fencepost_types::TransactionResult;
-
-use crate::harness::requests::{
+use fencepost_kit::requests::{
     READ_COMMITTED, READ_UNCOMMITTED, init, marker, read, transaction_state, write_markers,
 };
-use crate::harness::{Producer, World};
+use fencepost_kit::{Producer, World};
+use fencepost_records::{Batches, EndTxnMarker};
+use fencepost_types::TransactionResult;
 
 /// Where markers come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +47,7 @@ fn open(world: &Rc<World>, is_version_2: bool) -> Producer {
         producer.produce(if is_version_2 { 12 } else { 11 }, "t", partition, &["a"]);
     }
     if is_version_2 {
-        let answer = producer.client.ask(5, &producer.offset_request("g", "t", 1));
+        let answer = producer.client.call(5, &producer.offset_request("g", "t", 1));
         assert_eq!(answer.topics[0].partitions[0].error_code, 0, "{answer:?}");
     }
     producer
@@ -60,14 +59,14 @@ fn end(world: &Rc<World>, producer: &Producer, origin: Origin, is_version_2: boo
         Origin::Commit => producer.end(version, true),
         Origin::Abort => producer.end(version, false),
         Origin::Timeout => world.advance_ms(60_001),
-        Origin::NewInstance => _ = world.client().ask(5, &init("x", 60_000)),
-        Origin::ForcedTermination => _ = world.client().ask(5, &init("x", 1)),
+        Origin::NewInstance => _ = world.client().call(5, &init("x", 60_000)),
+        Origin::ForcedTermination => _ = world.client().call(5, &init("x", 1)),
         Origin::OverTheWire => {
             let mut places = vec![("t", 0), ("t", 1)];
             let offsets = (0..2).filter(|at| world.standing(OFFSETS, *at).open_transactions > 0);
             places.extend(offsets.map(|at| (OFFSETS, at)));
             let request = write_markers(vec![marker(producer.id.get(), false, 0, &places)]);
-            let answer = world.client().ask(1, &request);
+            let answer = world.client().call(1, &request);
             let rows = answer.markers[0].topics.iter().flat_map(|topic| &topic.partitions);
             assert!(rows.into_iter().all(|row| row.error_code == 0), "{answer:?}");
         }
@@ -124,7 +123,7 @@ fn every_end_comes_by_one_way() {
 /// A new producer of the same id commits.
 fn goes_on(world: &Rc<World>, what: &str) {
     // If the markers bypassed the coordinator, this aborts the transaction that it still considers open.
-    world.client().ask(5, &init("x", 60_000));
+    world.client().call(5, &init("x", 60_000));
     let next = Producer::start(world.client(), "x");
     next.produce(12, "t", 0, &["b"]);
     next.end(5, true);

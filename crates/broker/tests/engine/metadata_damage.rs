@@ -4,13 +4,12 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use fencepost_kit::requests::{READ_UNCOMMITTED, read};
+use fencepost_kit::{Producer, TestDisk, World, values_of};
 use fencepost_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, create_topics_request};
 use fencepost_records::{BatchBuilder, Batches};
 use fencepost_storage::Disk;
 use fencepost_types::{LeaderEpoch, Millis, Offset};
-
-use crate::harness::requests::{READ_UNCOMMITTED, read};
-use crate::harness::{Producer, TestDisk, World, values_of};
 
 const LOG: &str = "__cluster_metadata-0/00000000000000000000.log";
 const QUORUM_STATE: &str = "__cluster_metadata-0/quorum-state";
@@ -382,7 +381,7 @@ fn one_write_of_the_metadata_log_at_a_time() {
             assert!(calls[written - 1].is_done());
         }
         for call in calls {
-            assert_eq!(call.answer().topics[0].error_code, 0);
+            assert_eq!(call.response().topics[0].error_code, 0);
         }
         // After a disk failure the queued requests get errors too.
         let delete = |name: &str| DeleteTopicsRequest {
@@ -394,7 +393,7 @@ fn one_write_of_the_metadata_log_at_a_time() {
         world.disk.faults.fail_syncs(true);
         world.settle();
         for call in calls {
-            assert_ne!(call.answer().responses[0].error_code, 0);
+            assert_ne!(call.response().responses[0].error_code, 0);
         }
     }
 }

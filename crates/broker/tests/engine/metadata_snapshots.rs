@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use fencepost_config::ConfigResource;
+use fencepost_kit::{TestDisk, World};
 use fencepost_metadata::quorum::parse_checkpoint_file_name;
 use fencepost_metadata::{Image, read_snapshot};
 use fencepost_protocol::Request;
@@ -17,7 +18,6 @@ use fencepost_protocol::messages::{
 use fencepost_types::Offset;
 
 use crate::allocations::allocations_in;
-use crate::harness::{TestDisk, World};
 
 const DIRECTORY: &str = "__cluster_metadata-0/";
 const TOPIC: i8 = 2;
@@ -30,7 +30,7 @@ const UNLINKED_MS: i64 = 60_001;
 
 /// Sets `retention.ms` of a topic.
 fn alter(world: &Rc<World>, topic: &str, retention_ms: i64) {
-    let answer = world.client().ask(1, &alter_request(topic, retention_ms));
+    let answer = world.client().call(1, &alter_request(topic, retention_ms));
     assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
 }
 
@@ -42,7 +42,7 @@ fn retention_ms(world: &Rc<World>, topic: &str) -> String {
         configuration_keys: Some(vec!["retention.ms".to_owned()]),
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    world.client().ask(4, &request).results[0].configs[0].value.clone().unwrap()
+    world.client().call(4, &request).results[0].configs[0].value.clone().unwrap()
 }
 
 /// The snapshots on a disk, by end offset. Each must be complete.
@@ -83,7 +83,7 @@ fn cost_of<R: Request>(world: &Rc<World>, version: i16, request: &R) -> (usize, 
     let count = allocations_in(|| {
         let call = client.send(version, request);
         while world.sync_one() || world.tick_if_due() {}
-        answer = Some(call.answer());
+        answer = Some(call.response());
     });
     (count, answer.expect("the request was answered"))
 }
@@ -99,7 +99,7 @@ fn a_change_costs_what_it_changes() {
         let topic = request.topics[0].clone();
         request.topics =
             (0..topics).map(|number| NewTopic { name: format!("topic.{number}"), ..topic.clone() }).collect();
-        assert_eq!(client.ask(7, &request).topics.len(), topics as usize);
+        assert_eq!(client.call(7, &request).topics.len(), topics as usize);
         let (altered, answer) = cost_of(&world, 1, &alter_request("topic.7", 5));
         assert_eq!(answer.responses[0].error_code, 0);
         let (created, answer) = cost_of(&world, 7, &World::create_topic_request("passing", 1));
@@ -265,7 +265,7 @@ fn a_crash_at_every_call() {
             if world.disk.faults.is_off() {
                 break;
             }
-            assert_eq!(call.answer().responses[0].error_code, 0);
+            assert_eq!(call.response().responses[0].error_code, 0);
             acknowledged = Some(number);
         }
         let is_over = !world.disk.faults.is_off();
@@ -432,7 +432,7 @@ fn a_large_image_is_written_in_pieces() {
         let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
         let call = world.client().send(1, &request);
         world.sync_until(|| call.is_done());
-        assert_eq!(call.answer().entries[0].error_code, 0);
+        assert_eq!(call.response().entries[0].error_code, 0);
         if is_due() {
             break;
         }

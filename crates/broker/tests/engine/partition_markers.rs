@@ -3,15 +3,14 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::requests::{READ_COMMITTED, init, marker, produce, read, write_markers};
+use fencepost_kit::{Producer, World, batch, values_of};
 use fencepost_protocol::messages::describe_producers_response::ActiveProducers;
 use fencepost_protocol::messages::write_txn_markers_request::Markers;
 use fencepost_protocol::messages::{
     DescribeProducersRequest, InitProducerIdRequest, describe_producers_request,
 };
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{READ_COMMITTED, init, marker, produce, read, write_markers};
-use crate::harness::{Producer, World, batch, values_of};
 
 const NONE: i16 = 0;
 /// INVALID_PRODUCER_EPOCH.
@@ -27,7 +26,7 @@ const END_V1: i16 = 4;
 
 /// Sends one marker and returns the error code of its only partition.
 fn send(world: &Rc<World>, version: i16, marker: Markers) -> i16 {
-    let answer = world.client().ask(version, &write_markers(vec![marker]));
+    let answer = world.client().call(version, &write_markers(vec![marker]));
     answer.markers[0].topics[0].partitions[0].error_code
 }
 
@@ -45,7 +44,7 @@ fn by_coordinator(marker: Markers, coordinator_epoch: i32) -> Markers {
 fn producers(world: &Rc<World>, partition: i32) -> Vec<ActiveProducers> {
     let topics =
         vec![describe_producers_request::Topics { name: "t".to_owned(), partition_indexes: vec![partition] }];
-    let mut answer = world.client().ask(0, &DescribeProducersRequest { topics });
+    let mut answer = world.client().call(0, &DescribeProducersRequest { topics });
     let row = answer.topics.remove(0).partitions.remove(0);
     assert_eq!(row.error_code, NONE);
     row.active_producers
@@ -64,14 +63,14 @@ fn producer_at(world: &Rc<World>, transactional_id: &str, epoch: i16) -> Produce
 /// Writes one non-transactional record and returns the error code.
 fn produce_plain(world: &Rc<World>, id: (i64, i16), sequence: i32, partition: i32) -> i16 {
     let records = batch(id, sequence, false, world.now().wall, &["plain"]);
-    let answer = world.client().ask(PRODUCE_V2, &produce(None, -1, vec![("t", partition, records)]));
+    let answer = world.client().call(PRODUCE_V2, &produce(None, -1, vec![("t", partition, records)]));
     answer.responses[0].partition_responses[0].error_code
 }
 
 /// Produces in the producer's transaction and returns the error code.
 fn try_produce(world: &Rc<World>, producer: &Producer, version: i16, partition: i32) -> i16 {
     let request = producer.produce_request("t", partition, &["late"]);
-    world.client().ask(version, &request).responses[0].partition_responses[0].error_code
+    world.client().call(version, &request).responses[0].partition_responses[0].error_code
 }
 
 /// Whether the strict epoch rule applies to this marker.
@@ -327,7 +326,7 @@ fn impossible_markers_are_refused_alone() {
     ];
     let mut markers = bad.to_vec();
     markers.push(abort((6_004, 0), 2, 0));
-    let answer = world.client().ask(2, &write_markers(markers));
+    let answer = world.client().call(2, &write_markers(markers));
     for row in &answer.markers {
         let wanted = if row.producer_id == 6_004 { NONE } else { ErrorCode::InvalidRequest.code() };
         assert_eq!(row.topics[0].partitions[0].error_code, wanted, "{}", row.producer_id);
@@ -361,5 +360,5 @@ fn the_verification_switch_does_not_touch_the_implicit_add() {
     let code = try_produce(&asked, &old, PRODUCE_V1, 0);
     assert_eq!(code, ErrorCode::TransactionAbortable.code(), "with verification enabled it is rejected");
     let nobody = InitProducerIdRequest { transactional_id: None, ..init("", 0) };
-    assert_eq!(asked.client().ask(4, &nobody).error_code, NONE);
+    assert_eq!(asked.client().call(4, &nobody).error_code, NONE);
 }

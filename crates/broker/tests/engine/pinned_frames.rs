@@ -4,12 +4,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fencepost_kit::requests::{commit_offset, produce};
+use fencepost_kit::{Client, OutcomeSlot, Producer, World, plain_batch};
 use fencepost_protocol::messages::*;
 use fencepost_protocol::{Request, encode_request};
 
 use crate::amplification::hostile;
-use crate::harness::requests::{commit_offset, produce};
-use crate::harness::{Client, OutcomeSlot, Producer, World, plain_batch};
 
 /// The memory of a frame; a slice of it keeps this alive.
 struct Frame {
@@ -165,7 +165,7 @@ fn what_was_kept_is_loaded() {
     ask(&world.client(), 2, &sync);
     let describe = |world: &Rc<World>| {
         let request = DescribeGroupsRequest { groups: vec!["g".to_owned()], ..Default::default() };
-        let member = world.client().ask(5, &request).groups.remove(0).members.remove(0);
+        let member = world.client().call(5, &request).groups.remove(0).members.remove(0);
         (member.member_metadata, member.member_assignment)
     };
     let before = describe(&world);

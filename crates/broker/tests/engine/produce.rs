@@ -2,11 +2,10 @@
 
 use bytes::Bytes;
 use fencepost_broker::Outcome;
+use fencepost_kit::requests::{READ_UNCOMMITTED, committed_values, produce, read, transaction_state};
+use fencepost_kit::{Producer, World, batch, plain_batch, values_of};
 use fencepost_protocol::messages::{ProduceRequest, produce_request};
 use fencepost_types::{ErrorCode, Uuid};
-
-use crate::harness::requests::{READ_UNCOMMITTED, committed_values, produce, read, transaction_state};
-use crate::harness::{Producer, World, batch, plain_batch, values_of};
 
 /// Wire-apis trap 32: acks 0 is not answered, and an error closes the connection.
 /// Covers: wire-apis trap 32
@@ -33,13 +32,13 @@ fn what_comes_after_acks_0_finds_its_records() {
     let client = world.client();
     let records = plain_batch(world.now().wall, &["a"]);
     client.send(9, &produce(None, 0, vec![("t", 0, records)]));
-    let first = client.send(12, &crate::harness::requests::fetch("t", 0, 0, READ_UNCOMMITTED));
-    let second = client.send(1, &crate::harness::requests::list_offsets("t", -1, -1, READ_UNCOMMITTED));
+    let first = client.send(12, &fencepost_kit::requests::fetch("t", 0, 0, READ_UNCOMMITTED));
+    let second = client.send(1, &fencepost_kit::requests::list_offsets("t", -1, -1, READ_UNCOMMITTED));
     assert!(!first.is_done() && !second.is_done());
     world.settle();
-    let row = &first.answer().responses[0].partitions[0];
+    let row = &first.response().responses[0].partitions[0];
     assert_eq!(values_of(row.records.as_ref().unwrap()), ["a"]);
-    assert_eq!(second.answer().topics[0].partitions[0].offset, 1);
+    assert_eq!(second.response().topics[0].partitions[0].offset, 1);
 }
 
 /// While a producer's first batch waits for its partition to be added, later batches on the connection do not
@@ -63,9 +62,9 @@ fn batches_keep_their_order_while_the_first_is_added() {
         world.client().send(9, &produce(None, 1, vec![("t", 1, plain_batch(world.now().wall, &["b"]))]));
     assert_eq!(world.log_ends("t"), [0, 1]);
     world.settle();
-    assert_eq!(other.answer().responses[0].partition_responses[0].error_code, 0);
+    assert_eq!(other.response().responses[0].partition_responses[0].error_code, 0);
     for (at, call) in calls.iter().enumerate() {
-        let row = &call.answer().responses[0].partition_responses[0];
+        let row = &call.response().responses[0].partition_responses[0];
         assert_eq!((row.error_code, row.base_offset), (0, at as i64));
     }
     producer.end(5, true);
@@ -96,9 +95,9 @@ fn the_gate_opens_on_every_path() {
     };
     let deleted = deleting.send(5, &request);
     world.settle();
-    assert_eq!(deleted.answer().responses[0].error_code, 0);
-    let code = |call: &crate::harness::Call<ProduceRequest>| {
-        call.answer().responses[0].partition_responses[0].error_code
+    assert_eq!(deleted.response().responses[0].error_code, 0);
+    let code = |call: &fencepost_kit::Call<ProduceRequest>| {
+        call.response().responses[0].partition_responses[0].error_code
     };
     assert_eq!(code(&refused), ErrorCode::InvalidProducerEpoch.code());
     assert_eq!(code(&after_refused), 0);
@@ -121,7 +120,7 @@ fn the_coordinator_is_asked_before_acks_and_internal_topics() {
     world.create_topic("t", 1);
     let code = |version, producer: &Producer, acks, topic: &str| {
         let request = produce(Some("x"), acks, vec![(topic, 0, producer.batch(topic, 0, &["a"]))]);
-        producer.client.ask(version, &request).responses[0].partition_responses[0].error_code
+        producer.client.call(version, &request).responses[0].partition_responses[0].error_code
     };
     let internal = "__transaction_state";
     for (acks, topic) in [(2, "t"), (-1, internal)] {
@@ -140,7 +139,7 @@ fn the_coordinator_is_asked_before_acks_and_internal_topics() {
         assert_eq!(transaction_state(&producer.client, "x"), "CompleteAbort");
     }
     let plain = produce(None, -1, vec![(internal, 0, plain_batch(world.now().wall, &["q"]))]);
-    let answer = world.client().ask(9, &plain);
+    let answer = world.client().call(9, &plain);
     assert_eq!(
         answer.responses[0].partition_responses[0].error_code,
         ErrorCode::InvalidTopicException.code()
@@ -158,7 +157,7 @@ fn one_failing_partition_is_alone_two_producers_are_not() {
     let gap = batch(producer.id.get(), 7, true, world.now().wall, &["b"]);
     let unknown = producer.batch("t", 9, &["c"]);
     let request = produce(Some("x"), -1, vec![("t", 0, good), ("t", 1, gap), ("t", 9, unknown)]);
-    let answer = producer.client.ask(12, &request);
+    let answer = producer.client.call(12, &request);
     let codes: Vec<_> =
         answer.responses.iter().map(|topic| topic.partition_responses[0].error_code).collect();
     let expected = [ErrorCode::None, ErrorCode::OutOfOrderSequenceNumber, ErrorCode::UnknownTopicOrPartition];
@@ -169,7 +168,7 @@ fn one_failing_partition_is_alone_two_producers_are_not() {
     let first = batch((id, epoch), 1, true, now, &["d"]);
     let second = batch((id, epoch + 1), 0, true, now, &["e"]);
     let request = produce(Some("x"), -1, vec![("t", 0, first), ("t", 1, second)]);
-    let answer = producer.client.ask(12, &request);
+    let answer = producer.client.call(12, &request);
     for topic in &answer.responses {
         assert_eq!(topic.partition_responses[0].error_code, ErrorCode::InvalidProducerIdMapping.code());
     }
@@ -186,7 +185,7 @@ fn transactional_and_plain_batches_mix() {
     let transactional = producer.batch("t", 0, &["a"]);
     let plain = plain_batch(world.now().wall, &["b"]);
     let request = produce(Some("x"), -1, vec![("t", 0, transactional), ("t", 1, plain)]);
-    let answer = producer.client.ask(12, &request);
+    let answer = producer.client.call(12, &request);
     assert!(answer.responses.iter().all(|topic| topic.partition_responses[0].error_code == 0), "{answer:?}");
     let client = world.client();
     assert!(committed_values(&client, "t", 0).is_empty(), "the transaction is open");
@@ -203,7 +202,7 @@ fn a_transactional_batch_needs_a_transactional_id() {
     let producer = Producer::start(world.client(), "x");
     let plain = plain_batch(world.now().wall, &["b"]);
     let request = produce(None, -1, vec![("t", 0, plain), ("t", 1, producer.batch("t", 1, &["a"]))]);
-    let answer = producer.client.ask(12, &request);
+    let answer = producer.client.call(12, &request);
     for topic in &answer.responses {
         let code = topic.partition_responses[0].error_code;
         assert_eq!(code, ErrorCode::TransactionalIdAuthorizationFailed.code());
@@ -232,7 +231,7 @@ fn the_answer_has_the_ids_of_the_request() {
         topic_data: vec![topic(unknown), topic(id), topic(Uuid::ZERO)],
         ..Default::default()
     };
-    let answer = world.client().ask(13, &request);
+    let answer = world.client().call(13, &request);
     let rows: Vec<_> = answer
         .responses
         .iter()
@@ -259,10 +258,10 @@ fn a_duplicate_waits_for_the_original() {
     assert!(!retry.is_done(), "B3");
     world.settle();
     for call in [&first, &retry] {
-        let row = &call.answer().responses[0].partition_responses[0];
+        let row = &call.response().responses[0].partition_responses[0];
         assert_eq!((row.error_code, row.base_offset, row.log_append_time_ms), (0, 0, -1));
     }
-    let again = world.client().ask(12, &request);
+    let again = world.client().call(12, &request);
     assert_eq!(again.responses[0].partition_responses[0].base_offset, 0);
     assert_eq!(world.log_ends("t"), [2]);
 }
@@ -272,7 +271,7 @@ fn a_duplicate_waits_for_the_original() {
 fn internal_topics_are_not_written_to() {
     let world = World::new();
     let request = produce(None, 1, vec![("__transaction_state", 0, plain_batch(world.now().wall, &["a"]))]);
-    let answer = world.client().ask(9, &request);
+    let answer = world.client().call(9, &request);
     assert_eq!(
         answer.responses[0].partition_responses[0].error_code,
         ErrorCode::InvalidTopicException.code()
@@ -294,7 +293,7 @@ fn null_records_are_refused() {
         topic_data: vec![topic(0, None), topic(1, Some(plain_batch(world.now().wall, &["a"])))],
         ..Default::default()
     };
-    let answer = world.client().ask(9, &request);
+    let answer = world.client().call(9, &request);
     let codes: Vec<_> =
         answer.responses.iter().map(|topic| topic.partition_responses[0].error_code).collect();
     assert_eq!(codes, [ErrorCode::InvalidRecord.code(), 0]);

@@ -2,10 +2,9 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::requests::{committed_values, produce};
+use fencepost_kit::{Producer, World, batch};
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{committed_values, produce};
-use crate::harness::{Producer, World, batch};
 
 const REFUSED: i16 = ErrorCode::NotEnoughReplicas as i16;
 /// `PRODUCER_EVICTION_IDLE_MIN_MS`.
@@ -14,7 +13,7 @@ const IDLE_MS: i64 = 300_000;
 /// Writes one idempotent batch and returns the error code.
 fn write(world: &Rc<World>, topic: &str, producer_id: i64, sequence: i32) -> i16 {
     let batch = batch((producer_id, 0), sequence, false, world.now().wall, &["v"]);
-    let answer = world.client().ask(9, &produce(None, -1, vec![(topic, 0, batch)]));
+    let answer = world.client().call(9, &produce(None, -1, vec![(topic, 0, batch)]));
     answer.responses[0].partition_responses[0].error_code
 }
 

@@ -3,6 +3,8 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use fencepost_kit::World;
+use fencepost_kit::requests::commit_offset;
 use fencepost_protocol::Request;
 use fencepost_protocol::messages::{
     DescribeConfigsRequest, DescribeGroupsRequest, JoinGroupRequest, OffsetFetchRequest, SyncGroupRequest,
@@ -10,13 +12,10 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::ErrorCode;
 
-use crate::harness::World;
-use crate::harness::requests::commit_offset;
-
 /// The limit of a response, and room for the entry that crosses it and for the rejected ones.
 const RESPONSE_BYTES_MAX: usize = 35 << 20;
 
-/// Like `Client::ask`, without the replay of all logs. Checks the size of the response.
+/// Like `Client::call`, without the replay of all logs. Checks the size of the response.
 fn ask<R: Request>(world: &Rc<World>, version: i16, request: &R) -> R::Response {
     let call = world.client().send(version, request);
     while !call.is_done() {
@@ -24,7 +23,7 @@ fn ask<R: Request>(world: &Rc<World>, version: i16, request: &R) -> R::Response 
     }
     let bytes = call.outcome.frame().len();
     assert!(bytes < RESPONSE_BYTES_MAX, "a response of {bytes} bytes");
-    call.answer()
+    call.response()
 }
 
 /// All `count` entries are there: first those that are described, then those that are rejected.

@@ -1,14 +1,13 @@
 //! Recovery after a restart on the same disk.
 
+use fencepost_kit::requests::{
+    READ_COMMITTED, committed_offset, committed_values, init, produce, read, transaction_state,
+};
+use fencepost_kit::{Producer, World, plain_batch, values_of};
 use fencepost_protocol::messages::{
     DeleteTopicsRequest, MetadataRequest, OffsetFetchRequest, delete_topics_request, metadata_request,
 };
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{
-    READ_COMMITTED, committed_offset, committed_values, init, produce, read, transaction_state,
-};
-use crate::harness::{Producer, World, plain_batch, values_of};
 
 /// A transaction of two partitions under either version, not ended yet.
 fn open_transaction(end_version: i16) -> (std::rc::Rc<World>, Producer) {
@@ -72,7 +71,7 @@ fn a_repeated_end_finds_its_outcome_after_a_restart() {
     world.restart();
     let repeated = world.client().send(5, &request);
     world.settle();
-    let answer = repeated.answer();
+    let answer = repeated.response();
     let (id, epoch) = producer.id.get();
     assert_eq!((answer.error_code, answer.producer_id, answer.producer_epoch), (0, id, epoch + 1));
 }
@@ -107,7 +106,7 @@ fn a_stop_and_a_kill_lose_nothing() {
     for is_clean in [true, false] {
         let (world, mut producer) = open_transaction(5);
         let client = world.client();
-        let answer = client.ask(5, &producer.offset_request("g", "t", 9));
+        let answer = client.call(5, &producer.offset_request("g", "t", 9));
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
         producer.end(5, true);
         producer.produce(12, "t", 0, &["b"]);
@@ -136,7 +135,7 @@ fn an_unstable_offset_clears_after_a_restart() {
     const UNSTABLE: i16 = ErrorCode::UnstableOffsetCommit as i16;
     for committed in [true, false] {
         let (world, mut producer) = open_transaction(5);
-        let answer = world.client().ask(5, &producer.offset_request("g", "t", 9));
+        let answer = world.client().call(5, &producer.offset_request("g", "t", 9));
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
         assert_eq!(committed_offset(&world.client(), "g", "t", true), (-1, UNSTABLE));
         assert_eq!(committed_offset(&world.client(), "g", "t", false), (-1, 0));
@@ -149,7 +148,7 @@ fn an_unstable_offset_clears_after_a_restart() {
         let expected = if committed { 9 } else { -1 };
         assert_eq!(committed_offset(&world.client(), "g", "t", true), (expected, 0));
         let all = OffsetFetchRequest { group_id: "g".to_owned(), topics: None, ..Default::default() };
-        assert_eq!(world.client().ask(7, &all).topics.len(), usize::from(committed));
+        assert_eq!(world.client().call(7, &all).topics.len(), usize::from(committed));
     }
 }
 
@@ -167,7 +166,7 @@ fn a_deleted_topic_does_not_hold_a_transaction() {
             world.restart();
         }
         world.settle();
-        assert!(restarts || ended.answer().error_code == 0);
+        assert!(restarts || ended.response().error_code == 0);
         assert_eq!(transaction_state(&world.client(), "x"), "CompleteCommit");
         assert_eq!(committed_values(&world.client(), "t", 0), ["a"]);
     }
@@ -183,18 +182,18 @@ fn internal_topics_are_not_deleted() {
     // Put some state into both topics.
     let producer = Producer::start(world.client(), "x");
     producer.produce(12, "t", 0, &["a"]);
-    producer.client.ask(5, &producer.offset_request("g", "t", 1));
+    producer.client.call(5, &producer.offset_request("g", "t", 1));
     for topic in ["__transaction_state", "__consumer_offsets"] {
         let asked = metadata_request::Topics { name: Some(topic.to_owned()), ..Default::default() };
         let metadata =
-            world.client().ask(12, &MetadataRequest { topics: Some(vec![asked]), ..Default::default() });
+            world.client().call(12, &MetadataRequest { topics: Some(vec![asked]), ..Default::default() });
         let found = &metadata.topics[0];
         assert_eq!((found.error_code, found.is_internal), (0, true), "{topic} is there");
         let refused = ErrorCode::InvalidRequest.code();
         assert_eq!(world.delete_topic(topic), refused, "{topic}");
         let by_id = delete_topics_request::Topics { name: None, topic_id: found.topic_id };
         let request = DeleteTopicsRequest { topics: vec![by_id], timeout_ms: 1_000, ..Default::default() };
-        assert_eq!(world.client().ask(6, &request).responses[0].error_code, refused, "{topic} by id");
+        assert_eq!(world.client().call(6, &request).responses[0].error_code, refused, "{topic} by id");
     }
     producer.end(5, true);
     assert_eq!(committed_values(&world.client(), "t", 0), ["a"]);
@@ -211,10 +210,10 @@ fn nothing_is_appended_after_a_clean_stop() {
         world.client().send(9, &produce(None, -1, vec![("t", 0, plain_batch(world.now().wall, &["b"]))]));
     let ended = producer.send_end(5, true);
     let started = world.client().send(4, &init("y", 60_000));
-    let code = produced.answer().responses[0].partition_responses[0].error_code;
+    let code = produced.response().responses[0].partition_responses[0].error_code;
     assert_eq!(code, ErrorCode::NotLeaderOrFollower.code());
-    assert_eq!(ended.answer().error_code, ErrorCode::NotCoordinator.code());
-    assert_ne!(started.answer().error_code, 0);
+    assert_eq!(ended.response().error_code, ErrorCode::NotCoordinator.code());
+    assert_ne!(started.response().error_code, 0);
     drop((ended, producer));
     world.restart();
     world.settle();

@@ -5,12 +5,11 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use fencepost_kit::requests::{READ_UNCOMMITTED, init, produce, read};
+use fencepost_kit::{Call, Client, World, batch, values_of};
 use fencepost_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use fencepost_records::Batches;
 use proptest::prelude::*;
-
-use crate::harness::requests::{READ_UNCOMMITTED, init, produce, read};
-use crate::harness::{Call, Client, World, batch, values_of};
 
 /// Maximum number of in-flight batches per producer.
 const IN_FLIGHT_MAX: usize = 5;
@@ -87,7 +86,7 @@ impl Sender {
         let client = world.client();
         let request =
             InitProducerIdRequest { transactional_id: transactional_id.clone(), ..init("", TIMEOUT_MS) };
-        let answer = client.ask(4, &request);
+        let answer = client.call(4, &request);
         assert_eq!(answer.error_code, 0);
         Self {
             client,
@@ -128,7 +127,7 @@ impl Sender {
     fn take_answers(&mut self) {
         while self.in_flight.first().is_some_and(|sent| sent.call.is_done()) {
             let sent = self.in_flight.remove(0);
-            let answer = sent.call.answer();
+            let answer = sent.call.response();
             let row = &answer.responses[0].partition_responses[0];
             assert_eq!(row.error_code, 0, "{:?}: {answer:?}", sent.values);
             let offsets = row.base_offset..;
@@ -190,7 +189,7 @@ impl Life {
         if !sender.in_transaction || !sender.in_flight.is_empty() {
             return;
         }
-        let ending = crate::harness::Producer::holding(self.world.client(), &id, sender.id);
+        let ending = fencepost_kit::Producer::holding(self.world.client(), &id, sender.id);
         ending.end(if sender.version < 12 { 4 } else { 5 }, committed);
         if ending.id.get() != sender.id {
             (sender.id, sender.next_sequence) = (ending.id.get(), 0);
@@ -249,7 +248,7 @@ impl Life {
 
 fn add(sender: &Sender) {
     let id = sender.transactional_id.as_deref().expect("a transactional producer");
-    let adding = crate::harness::Producer::holding(sender.client.world().client(), id, sender.id);
+    let adding = fencepost_kit::Producer::holding(sender.client.world().client(), id, sender.id);
     adding.add_partition("t", 0);
 }
 

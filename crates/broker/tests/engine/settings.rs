@@ -3,6 +3,8 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use fencepost_kit::requests::{commit_offset, committed_offset, marker, write_markers};
+use fencepost_kit::{Producer, World};
 use fencepost_protocol::messages::{
     AlterClientQuotasRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     DescribeTopicPartitionsRequest, IncrementalAlterConfigsRequest, JoinGroupRequest,
@@ -10,9 +12,6 @@ use fencepost_protocol::messages::{
     incremental_alter_configs_request, join_group_request,
 };
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{commit_offset, committed_offset, marker, write_markers};
-use crate::harness::{Producer, World};
 
 /// Joins with a version that needs no member id, and returns the error code.
 fn join(world: &Rc<World>, session_timeout_ms: i32) -> i16 {
@@ -26,7 +25,7 @@ fn join(world: &Rc<World>, session_timeout_ms: i32) -> i16 {
         protocols: vec![protocol],
         ..Default::default()
     };
-    world.client().ask(3, &request).error_code
+    world.client().call(3, &request).error_code
 }
 
 /// Joins with the consumer protocol.
@@ -40,7 +39,7 @@ pub fn enter(world: &Rc<World>, member_id: &str) -> ConsumerGroupHeartbeatRespon
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    world.client().ask(1, &request)
+    world.client().call(1, &request)
 }
 
 /// Sets a key of group `g` and returns the error code.
@@ -57,7 +56,7 @@ pub fn set_of_group(world: &Rc<World>, key: &str, value: i32) -> i16 {
         configs: vec![config],
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    world.client().ask(1, &request).responses[0].error_code
+    world.client().call(1, &request).responses[0].error_code
 }
 
 /// `group.min.session.timeout.ms` and `group.max.session.timeout.ms` are inclusive bounds.
@@ -143,7 +142,7 @@ fn text_beside_an_offset_has_a_length() {
     for (length, code) in [(10, 0), (11, ErrorCode::OffsetMetadataTooLarge.code())] {
         let mut request = commit_offset("g", 5);
         request.topics[0].partitions[0].committed_metadata = Some("x".repeat(length));
-        let answer = world.client().ask(8, &request);
+        let answer = world.client().call(8, &request);
         assert_eq!(answer.topics[0].partitions[0].error_code, code, "{length}");
     }
 }
@@ -157,7 +156,7 @@ fn offsets_expire_at_a_check() {
     let world =
         World::with(&[("offsets.retention.minutes", "2"), ("offsets.retention.check.interval.ms", "50000")]);
     world.create_topic("t", 1);
-    let answer = world.client().ask(8, &commit_offset("g", 5));
+    let answer = world.client().call(8, &commit_offset("g", 5));
     assert_eq!(answer.topics[0].partitions[0].error_code, 0);
     world.advance_ms(149_999);
     world.settle();
@@ -180,7 +179,7 @@ fn markers_are_waited_for_so_long() {
     world.advance_ms(4_999);
     assert!(!call.is_done(), "nothing is durable");
     world.advance_ms(1);
-    let row = call.answer().markers[0].topics[0].partitions[0].error_code;
+    let row = call.response().markers[0].topics[0].partitions[0].error_code;
     assert_eq!(row, ErrorCode::RequestTimedOut.code());
     world.settle();
 }
@@ -193,7 +192,7 @@ fn a_page_of_partitions_has_a_size() {
     let world = World::with(&[("max.request.partition.size.limit", "3")]);
     world.create_topic("t", 5);
     let topics = vec![describe_topic_partitions_request::Topics { name: "t".to_owned() }];
-    let answer = world.client().ask(0, &DescribeTopicPartitionsRequest { topics, ..Default::default() });
+    let answer = world.client().call(0, &DescribeTopicPartitionsRequest { topics, ..Default::default() });
     assert_eq!(answer.topics[0].partitions.len(), 3);
     assert_eq!(answer.next_cursor.map(|cursor| cursor.partition_index), Some(3));
 }

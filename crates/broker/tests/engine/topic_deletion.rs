@@ -2,10 +2,9 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::requests::{READ_COMMITTED, READ_UNCOMMITTED, committed_values, read, transaction_state};
+use fencepost_kit::{Producer, World, values_of};
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{READ_COMMITTED, READ_UNCOMMITTED, committed_values, read, transaction_state};
-use crate::harness::{Producer, World, values_of};
 
 /// How the transaction ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,8 +67,8 @@ fn end(world: &Rc<World>, producer: &mut Producer, end: End, crash: Crash) {
     // Retry if the response was lost.
     let answer = match asked {
         None => return,
-        Some(asked) if asked.is_done() => asked.answer(),
-        Some(_) => producer.client.ask(5, &producer.end_request(end == End::Commit)),
+        Some(asked) if asked.is_done() => asked.response(),
+        Some(_) => producer.client.call(5, &producer.end_request(end == End::Commit)),
     };
     producer.ended(&answer);
     world.settle();

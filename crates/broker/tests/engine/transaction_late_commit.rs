@@ -4,11 +4,10 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::requests::{READ_COMMITTED, committed_values, init, read, transaction_state};
+use fencepost_kit::{Producer, World};
 use fencepost_protocol::messages::EndTxnResponse;
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{READ_COMMITTED, committed_values, init, read, transaction_state};
-use crate::harness::{Producer, World};
 
 /// More syncs than an abort of two partitions needs to complete.
 const STAGES: usize = 6;
@@ -70,7 +69,7 @@ fn assert_fenced_and_aborted(world: &Rc<World>, producer: &Producer, is_version_
     let version = if is_version_2 { 5 } else { 4 };
     let commit = world.client().send(version, &producer.end_request(true));
     world.settle();
-    let answer = commit.answer();
+    let answer = commit.response();
     assert_told(&answer, is_version_2, what);
     assert_eq!((answer.producer_id, answer.producer_epoch), (-1, -1), "{what}");
     for partition in 0..2 {
@@ -80,7 +79,7 @@ fn assert_fenced_and_aborted(world: &Rc<World>, producer: &Producer, is_version_
     }
     // The result is the same before, during and after a new instance's transaction, and after a crash.
     let ask_again = || {
-        assert_told(&world.client().ask(version, &producer.end_request(true)), is_version_2, what);
+        assert_told(&world.client().call(version, &producer.end_request(true)), is_version_2, what);
     };
     ask_again();
     let next = Producer::start(world.client(), "x");
@@ -113,6 +112,6 @@ fn a_commit_before_the_timeout_stands() {
     world.advance_ms(10_000);
     assert!(!commit.is_done(), "nothing has been synced");
     world.settle();
-    assert_eq!(commit.answer().error_code, 0);
+    assert_eq!(commit.response().error_code, 0);
     assert_eq!(committed_values(&world.client(), "t", 0), ["a"]);
 }

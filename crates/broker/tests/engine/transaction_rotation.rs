@@ -5,12 +5,11 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::requests::{READ_COMMITTED, READ_UNCOMMITTED, init, read};
+use fencepost_kit::{Producer, World};
 use fencepost_protocol::messages::{DescribeTransactionsRequest, InitProducerIdRequest};
 use fencepost_records::Batches;
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{READ_COMMITTED, READ_UNCOMMITTED, init, read};
-use crate::harness::{Producer, World};
 
 /// The highest epoch that a client can hold. The next one is reserved for markers.
 const LAST: i16 = 32_766;
@@ -39,7 +38,7 @@ fn world_at_the_last_epoch() -> Rc<World> {
 /// State, producer id and epoch of a transactional id.
 fn described(world: &Rc<World>, id: &str) -> (String, i64, i16) {
     let request = DescribeTransactionsRequest { transactional_ids: vec![id.to_owned()] };
-    let row = world.client().ask(0, &request).transaction_states.remove(0);
+    let row = world.client().call(0, &request).transaction_states.remove(0);
     assert_eq!(row.error_code, 0, "{row:?}");
     (row.transaction_state, row.producer_id, row.producer_epoch)
 }
@@ -84,7 +83,7 @@ fn ended(end: End, crash_after: Option<usize>) -> (Rc<World>, (i64, i16), Option
         world.restart();
     }
     world.settle();
-    let answer = asked.filter(|call| call.is_done()).map(|call| call.answer());
+    let answer = asked.filter(|call| call.is_done()).map(|call| call.response());
     assert!(answer.is_some() || crash_after.is_some() || !matches!(end, End::Commit | End::Abort));
     let told = answer.map(|answer| (answer.producer_id, answer.producer_epoch));
     (world, old, told)
@@ -123,8 +122,8 @@ fn every_end_at_the_last_epoch_rotates() {
 /// Checks that valid retries with the old producer id and epoch return the new ones, and that those work.
 fn assert_goes_on(world: &Rc<World>, old: (i64, i16), new: (i64, i16), end: End, what: &str) {
     let mut producer = Producer::holding(world.client(), "x", old);
-    let commit = world.client().ask(5, &producer.end_request(true));
-    let abort = world.client().ask(5, &producer.end_request(false));
+    let commit = world.client().call(5, &producer.end_request(true));
+    let abort = world.client().call(5, &producer.end_request(false));
     let pair_of = |producer_id: i64, producer_epoch: i16| (producer_id, producer_epoch);
     if end == End::Commit {
         assert_eq!(
@@ -140,10 +139,10 @@ fn assert_goes_on(world: &Rc<World>, old: (i64, i16), new: (i64, i16), end: End,
     }
     // KIP-360 across a rotation: InitProducerId with the old id and epoch returns the new ones. As in Kafka
     // this works only once, because its record drops the previous producer id.
-    let again = world.client().ask(5, &expecting(old));
+    let again = world.client().call(5, &expecting(old));
     assert_eq!((again.error_code, pair_of(again.producer_id, again.producer_epoch)), (0, new), "{what}");
     // Only the new producer id can write.
-    let late = world.client().ask(12, &producer.produce_request("t", 0, &["late"]));
+    let late = world.client().call(12, &producer.produce_request("t", 0, &["late"]));
     assert_ne!(late.responses[0].partition_responses[0].error_code, 0, "{what}");
     producer = Producer::holding(world.client(), "x", new);
     producer.produce(12, "t", 0, &["b"]);
@@ -169,12 +168,12 @@ fn an_idle_id_at_the_last_epoch_rotates() {
             }
             world.settle();
             if !crashes {
-                assert_eq!(call.answer().error_code, 0);
+                assert_eq!(call.response().error_code, 0);
             }
             let (state, id, epoch) = described(&world, "x");
             assert_eq!((state.as_str(), epoch), ("Empty", 0));
             assert_ne!(id, old.0);
-            let again = world.client().ask(5, &expecting(old));
+            let again = world.client().call(5, &expecting(old));
             if names_itself {
                 assert_eq!((again.error_code, again.producer_id, again.producer_epoch), (0, id, 0));
             } else {
@@ -198,12 +197,12 @@ fn the_last_epoch_under_the_older_versions() {
     assert_eq!(described(&world, "x"), ("CompleteCommit".to_owned(), old.0, LAST));
     producer.add_partition("t", 0);
     producer.produce(11, "t", 0, &["b"]);
-    let fencing = world.client().ask(5, &init("x", 60_000));
+    let fencing = world.client().call(5, &init("x", 60_000));
     assert_eq!(fencing.error_code, ErrorCode::ConcurrentTransactions.code());
     assert_eq!(described(&world, "x"), ("CompleteAbort".to_owned(), old.0, i16::MAX));
     assert_eq!(markers(&world, 0), [(old.0, LAST), (old.0, i16::MAX)]);
     world.restart();
-    let next = world.client().ask(5, &init("x", 60_000));
+    let next = world.client().call(5, &init("x", 60_000));
     assert_eq!((next.error_code, next.producer_epoch), (0, 0));
     assert_ne!(next.producer_id, old.0);
 }
@@ -225,6 +224,6 @@ fn transactions_walk_over_the_last_epoch() {
     }
     assert_eq!(epochs, [32_763, 32_764, 32_765, 32_766, 0, 1]);
     assert_ne!(producer.id.get().0, old);
-    let values = crate::harness::requests::committed_values(&world.client(), "t", 0);
+    let values = fencepost_kit::requests::committed_values(&world.client(), "t", 0);
     assert_eq!(values, ["0", "1", "2", "3", "4", "5"]);
 }

@@ -3,8 +3,8 @@
 
 use std::rc::Rc;
 
-use crate::harness::requests::{READ_COMMITTED, read, transaction_state};
-use crate::harness::{Producer, World};
+use fencepost_kit::requests::{READ_COMMITTED, read, transaction_state};
+use fencepost_kit::{Producer, World};
 
 /// An hour.
 const HOUR_MS: i64 = 3_600_000;

@@ -2,14 +2,13 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::requests::{
+    READ_UNCOMMITTED, committed_values, marker, read, transaction_state, write_markers,
+};
+use fencepost_kit::{Producer, World};
 use fencepost_records::{BatchBuilder, Batches, Compression, EndTxnMarker};
 use fencepost_storage::Disk;
 use fencepost_types::{LeaderEpoch, Offset};
-
-use crate::harness::requests::{
-    READ_UNCOMMITTED, committed_values, marker, read, transaction_state, write_markers,
-};
-use crate::harness::{Producer, World};
 
 /// The coordinator epochs of the markers in `t-0`, in order.
 fn coordinator_epochs(world: &Rc<World>) -> Vec<i32> {
@@ -65,7 +64,7 @@ fn a_load_gets_past_control_and_empty_batches() {
     let mut producer = Producer::start(world.client(), "x");
     producer.produce(12, "t", 0, &["a"]);
     let both = [("__transaction_state", 0), ("__transaction_state", 1)];
-    let answer = world.client().ask(1, &write_markers(vec![marker((7_000, 0), true, 0, &both)]));
+    let answer = world.client().call(1, &write_markers(vec![marker((7_000, 0), true, 0, &both)]));
     let rows = answer.markers[0].topics[0].partitions.iter();
     assert_eq!(rows.filter(|row| row.error_code == 0).count(), 2, "{answer:?}");
     world.settle();

@@ -2,11 +2,10 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::requests::{READ_COMMITTED, committed_values, init, read, transaction_state};
+use fencepost_kit::{Producer, World};
 use fencepost_protocol::messages::InitProducerIdRequest;
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{READ_COMMITTED, committed_values, init, read, transaction_state};
-use crate::harness::{Producer, World};
 
 fn world_at(level: i16) -> Rc<World> {
     let world = World::new();
@@ -94,16 +93,16 @@ fn a_level_changes_under_a_completing_transaction() {
                     let request = producer.end_request(committed);
                     let ended = producer.send_end(end_version(is_version_2), committed);
                     world.sync_until(|| ended.is_done());
-                    assert_eq!(ended.answer().error_code, 0, "{what}");
+                    assert_eq!(ended.response().error_code, 0, "{what}");
                     let update = world.client().send(1, &World::transaction_version_request(to));
                     if restarts {
                         world.restart();
                     }
                     world.settle();
-                    assert!(restarts || update.answer().error_code == 0, "{what}");
+                    assert!(restarts || update.response().error_code == 0, "{what}");
                     assert_ended(&world, committed, &what);
-                    let again = world.client().ask(end_version(is_version_2), &request);
-                    assert_eq!(again, ended.answer(), "{what}");
+                    let again = world.client().call(end_version(is_version_2), &request);
+                    assert_eq!(again, ended.response(), "{what}");
                     producer.client = world.client();
                     producer.ended(&again);
                     open(&producer, is_version_2, "b");
@@ -130,14 +129,14 @@ fn the_coordinators_own_aborts_go_by_the_level_in_force() {
                 if by_timeout {
                     world.advance_ms(60_001);
                 } else {
-                    let fencing = world.client().ask(5, &init("x", 60_000));
+                    let fencing = world.client().call(5, &init("x", 60_000));
                     assert_eq!(fencing.error_code, ErrorCode::ConcurrentTransactions.code(), "{what}");
                 }
                 world.settle();
                 assert_ended(&world, false, &what);
                 let expecting =
                     InitProducerIdRequest { producer_id: id, producer_epoch: epoch, ..init("x", 60_000) };
-                let asked = world.client().ask(5, &expecting);
+                let asked = world.client().call(5, &expecting);
                 if to == 2 {
                     assert_eq!((asked.error_code, asked.producer_epoch), (0, epoch + 1), "{what}");
                 } else {
@@ -185,23 +184,23 @@ fn clients_of_both_kinds_share_an_id() {
     old.end(4, true);
     world.set_transaction_version(2);
     let upgrade = InitProducerIdRequest { producer_id: id, producer_epoch: epoch, ..init("x", 60_000) };
-    let upgraded = world.client().ask(5, &upgrade);
+    let upgraded = world.client().call(5, &upgrade);
     assert_eq!((upgraded.error_code, upgraded.producer_id, upgraded.producer_epoch), (0, id, epoch + 1));
     let new = Producer::holding(world.client(), "x", (id, epoch + 1));
     open(&new, true, "b");
     // Late EndTxn, AddPartitionsToTxn and Produce requests from before the upgrade.
     let fenced = ErrorCode::ProducerFenced.code();
-    assert_eq!(world.client().ask(4, &old.end_request(true)).error_code, fenced);
-    let added = world.client().ask(3, &old.add_request("t", 0));
+    assert_eq!(world.client().call(4, &old.end_request(true)).error_code, fenced);
+    let added = world.client().call(3, &old.add_request("t", 0));
     assert_eq!(added.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code, fenced);
-    let late = world.client().ask(11, &old.produce_request("t", 0, &["late"]));
+    let late = world.client().call(11, &old.produce_request("t", 0, &["late"]));
     let code = late.responses[0].partition_responses[0].error_code;
     assert_eq!(code, ErrorCode::InvalidProducerEpoch.code());
     new.end(5, true);
     // A new instance with the older version fences the version 2 instance.
     let back = Producer::start(world.client(), "x");
     open(&back, false, "c");
-    let end = world.client().ask(5, &new.end_request(true));
+    let end = world.client().call(5, &new.end_request(true));
     assert_eq!(end.error_code, fenced, "{end:?}");
     back.end(4, true);
     assert_eq!(committed_values(&world.client(), "t", 0), ["a", "b", "c"]);

@@ -2,15 +2,14 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::requests::{READ_UNCOMMITTED, committed_values, init, read, transaction_state};
+use fencepost_kit::{Producer, World};
 use fencepost_protocol::messages::{
     IncrementalAlterConfigsRequest, InitProducerIdResponse, incremental_alter_configs_request,
 };
 use fencepost_records::Batches;
 use fencepost_types::ErrorCode;
 use fencepost_types::wire::Pieces;
-
-use crate::harness::requests::{READ_UNCOMMITTED, committed_values, init, read, transaction_state};
-use crate::harness::{Producer, World};
 
 const REFUSED: i16 = ErrorCode::PolicyViolation as i16;
 const IDS_MAX: &str = "fencepost.transactional.ids.max";
@@ -20,7 +19,7 @@ const STATE_TOPIC: &str = "__transaction_state";
 
 /// InitProducerId of a new instance.
 fn ask(world: &Rc<World>, transactional_id: &str) -> InitProducerIdResponse {
-    world.client().ask(5, &init(transactional_id, 60_000))
+    world.client().call(5, &init(transactional_id, 60_000))
 }
 
 /// Sets a broker setting for all brokers.
@@ -37,7 +36,7 @@ fn alter(world: &Rc<World>, name: &str, value: &str) {
         configs: vec![config],
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-    let answer = world.client().ask(1, &request);
+    let answer = world.client().call(1, &request);
     assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
 }
 
@@ -98,7 +97,7 @@ fn waiting_for_a_producer_id_takes_no_room() {
     let client = world.client();
     let calls: Vec<_> = (0..5).map(|number| client.send(5, &init(&format!("x{number}"), 60_000))).collect();
     world.settle();
-    let codes: Vec<i16> = calls.iter().map(|call| call.answer().error_code).collect();
+    let codes: Vec<i16> = calls.iter().map(|call| call.response().error_code).collect();
     assert_eq!(codes, [0, 0, REFUSED, REFUSED, REFUSED]);
     assert_eq!(world.broker().transactional_ids(), 2);
 }
@@ -124,7 +123,7 @@ fn more_ids_expire_at_once_than_fit_in_a_batch() {
     let client = world.client();
     let made: Vec<_> = (0..ids).map(|number| client.send(5, &init(&name(number), 60_000))).collect();
     world.settle();
-    assert!(made.iter().all(|call| call.answer().error_code == 0));
+    assert!(made.iter().all(|call| call.response().error_code == 0));
     let before = world.log_ends(STATE_TOPIC)[0];
     world.advance_ms(EXPIRATION_MS - 1);
     let used = Producer::start(world.client(), &name(ids - 1));

@@ -1,14 +1,13 @@
 //! Transactions over the wire: timeouts, batches between brokers, markers, fencing across connections.
 
-use fencepost_protocol::messages::add_partitions_to_txn_response::TopicResults;
-use fencepost_protocol::messages::{InitProducerIdRequest, add_partitions_to_txn_request};
-use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{
+use fencepost_kit::requests::{
     READ_COMMITTED, add_batch, batch_entry, committed_values, init, marker, produce, read, transaction_state,
     write_markers,
 };
-use crate::harness::{Producer, World, batch};
+use fencepost_kit::{Producer, World, batch};
+use fencepost_protocol::messages::add_partitions_to_txn_response::TopicResults;
+use fencepost_protocol::messages::{InitProducerIdRequest, add_partitions_to_txn_request};
+use fencepost_types::ErrorCode;
 
 /// Coordinator trap 15: a transaction is aborted as soon as its age exceeds its timeout, and the last stable
 /// offset advances.
@@ -28,7 +27,7 @@ fn a_timeout_is_exact_to_the_tick() {
     let row = read(&world.client(), "t", 0, 0, READ_COMMITTED);
     assert_eq!((row.last_stable_offset, row.aborted_transactions.unwrap().len()), (2, 1));
     // Producer-state trap 3: the late batch gets INVALID_PRODUCER_EPOCH, from which the producer can recover.
-    let answer = producer.client.ask(12, &producer.produce_request("t", 0, &["late"]));
+    let answer = producer.client.call(12, &producer.produce_request("t", 0, &["late"]));
     let code = answer.responses[0].partition_responses[0].error_code;
     assert_eq!(code, ErrorCode::InvalidProducerEpoch.code());
 }
@@ -66,10 +65,10 @@ fn half_a_producer_is_refused() {
             let transactional_id = transactional_id.clone();
             let request =
                 InitProducerIdRequest { transactional_id, producer_id, producer_epoch, ..init("x", 1_000) };
-            assert_eq!(client.ask(4, &request).error_code, ErrorCode::InvalidRequest.code());
+            assert_eq!(client.call(4, &request).error_code, ErrorCode::InvalidRequest.code());
         }
     }
-    assert_eq!(client.ask(4, &init("", 1_000)).error_code, ErrorCode::InvalidRequest.code());
+    assert_eq!(client.call(4, &init("", 1_000)).error_code, ErrorCode::InvalidRequest.code());
 }
 
 /// Coordinator trap 22: in a batched AddPartitionsToTxn, a bad partition fails only its own transaction,
@@ -94,7 +93,7 @@ fn a_batch_of_transactions_fails_one_by_one() {
     assert!(!call.is_done(), "the second one's record is not durable");
     world.settle();
     let rows: Vec<_> = call
-        .answer()
+        .response()
         .results_by_transaction
         .iter()
         .map(|row| {
@@ -118,7 +117,7 @@ fn a_batch_of_transactions_fails_one_by_one() {
         ]
     );
     assert_eq!(transaction_state(&client, "first"), "Empty");
-    assert!(client.ask(4, &add_batch(Vec::new())).results_by_transaction.is_empty());
+    assert!(client.call(4, &add_batch(Vec::new())).results_by_transaction.is_empty());
 }
 
 /// Verification and error results list a duplicate partition once and omit topics without partitions. A
@@ -134,7 +133,7 @@ fn a_partition_named_twice_is_verified_once() {
         entry.topics.push(add_partitions_to_txn_request::Topics { name: "t".into(), partitions: vec![] });
         let call = world.client().send(5, &add_batch(vec![entry]));
         world.settle();
-        let topics = call.answer().results_by_transaction.remove(0).topic_results;
+        let topics = call.response().results_by_transaction.remove(0).topic_results;
         let rows = |topic: &TopicResults| {
             let rows = topic.results_by_partition.iter();
             rows.map(|row| (row.partition_index, ErrorCode::from_code(row.partition_error_code).unwrap()))
@@ -171,9 +170,9 @@ fn every_waiting_request_is_told_in_its_own_version() {
     let outstanding = world.client().send(5, &init("x2", 60_000));
     let calls = [10, 11, 10, 9].map(|version| (version, send(version)));
     world.settle();
-    assert_eq!(outstanding.answer().error_code, 0);
+    assert_eq!(outstanding.response().error_code, 0);
     for (version, call) in calls {
-        let code = call.answer().responses[0].partition_responses[0].error_code;
+        let code = call.response().responses[0].partition_responses[0].error_code;
         let expected =
             if version >= 11 { ErrorCode::TransactionAbortable } else { ErrorCode::InvalidTxnState };
         assert_eq!(code, expected.code(), "version {version}");
@@ -192,9 +191,9 @@ fn a_stale_instance_does_not_ride_along() {
     let stale_call = stale.client.send(12, &stale.produce_request("t", 0, &["zombie"]));
     let fresh_call = fresh.client.send(12, &fresh.produce_request("t", 1, &["a"]));
     world.settle();
-    let code = stale_call.answer().responses[0].partition_responses[0].error_code;
+    let code = stale_call.response().responses[0].partition_responses[0].error_code;
     assert_eq!(code, ErrorCode::InvalidProducerEpoch.code());
-    assert_eq!(fresh_call.answer().responses[0].partition_responses[0].error_code, 0);
+    assert_eq!(fresh_call.response().responses[0].partition_responses[0].error_code, 0);
     fresh.end(5, true);
     assert_eq!(world.log_ends("t"), [0, 2]);
     assert_eq!(committed_values(&world.client(), "t", 1), ["a"]);
@@ -225,7 +224,7 @@ fn markers_are_counted_one_by_one() {
         syncs += 1;
     }
     assert_eq!(syncs, 2, "t-1 and the offsets partition; the marker of t-0 was refused");
-    let answer = call.answer();
+    let answer = call.response();
     let rows: Vec<_> = answer
         .markers
         .iter()
@@ -249,10 +248,10 @@ fn markers_are_counted_one_by_one() {
         ]
     );
     // Under the old rule a marker with the same epoch ends the transaction. Operators rely on this.
-    let old = client.ask(1, &write_markers(vec![marker((id, epoch), false, 2, &[("t", 0)])]));
+    let old = client.call(1, &write_markers(vec![marker((id, epoch), false, 2, &[("t", 0)])]));
     assert_eq!(old.markers[0].topics[0].partitions[0].error_code, 0);
     assert_eq!(world.standing("t", 0).open_transactions, 0);
-    assert!(client.ask(2, &write_markers(Vec::new())).markers.is_empty());
+    assert!(client.call(2, &write_markers(Vec::new())).markers.is_empty());
 }
 
 /// Two markers for one producer in a request are processed in order and share one response entry, in which
@@ -268,7 +267,7 @@ fn two_markers_of_one_producer_are_merged() {
         marker((id, epoch + 2), false, 2, &[("t", 0)]),
         marker((id, epoch + 1), true, 2, &[("t", 0)]),
     ]);
-    let answer = world.client().ask(2, &request);
+    let answer = world.client().call(2, &request);
     assert_eq!(answer.markers.len(), 1);
     let code = answer.markers[0].topics[0].partitions[0].error_code;
     assert_eq!(code, ErrorCode::InvalidProducerEpoch.code());
@@ -285,7 +284,7 @@ fn producer_ids_are_handed_out_once() {
         let calls: Vec<_> = (0..1_500).map(|_| world.client().send(4, &nobody)).collect();
         world.settle();
         for call in calls {
-            let answer = call.answer();
+            let answer = call.response();
             assert_eq!((answer.error_code, answer.producer_epoch), (0, 0));
             assert!(ids.insert(answer.producer_id), "{} twice", answer.producer_id);
         }

@@ -1,6 +1,8 @@
 //! Headers, API versions, features and advertised addresses.
 
 use fencepost_broker::{Listener, Outcome};
+use fencepost_kit::requests::fetch;
+use fencepost_kit::{Client, World};
 use fencepost_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, CreatePartitionsRequest, CreateTopicsRequest,
     DescribeAclsRequest, FindCoordinatorRequest, MetadataRequest, UnregisterBrokerRequest,
@@ -10,9 +12,6 @@ use fencepost_protocol::messages::{
 use fencepost_protocol::{ApiKey, encode_request};
 use fencepost_types::wire::{Reader, Writer};
 use fencepost_types::{ErrorCode, Uuid};
-
-use crate::harness::requests::fetch;
-use crate::harness::{Client, World};
 
 fn api_versions() -> ApiVersionsRequest {
     ApiVersionsRequest {
@@ -98,7 +97,7 @@ fn what_cannot_be_answered_closes_the_connection() {
 #[test]
 fn what_is_advertised_is_what_old_clients_probe_for() {
     let client = World::new().client();
-    let answer = client.ask(4, &api_versions());
+    let answer = client.call(4, &api_versions());
     let range = |key: ApiKey| {
         let row = answer.api_keys.iter().find(|row| row.api_key == key.code()).unwrap();
         (row.min_version, row.max_version)
@@ -129,7 +128,7 @@ fn what_is_advertised_is_what_kafka_advertises() {
             *max = 3;
         }
     }
-    let answer = World::new().client().ask(4, &api_versions());
+    let answer = World::new().client().call(4, &api_versions());
     let ours: Vec<_> =
         answer.api_keys.iter().map(|row| (row.api_key, row.min_version, row.max_version)).collect();
     assert_eq!(ours, kafka);
@@ -141,14 +140,14 @@ fn what_is_advertised_is_what_kafka_advertises() {
 /// Keys: unstable.api.versions.enable
 #[test]
 fn unstable_versions_are_served_where_they_are_enabled() {
-    let init = crate::harness::requests::init("x", 60_000);
+    let init = fencepost_kit::requests::init("x", 60_000);
     let world = World::with(&[("unstable.api.versions.enable", "true")]);
     let client = world.client();
-    let answer = client.ask(4, &api_versions());
+    let answer = client.call(4, &api_versions());
     let row = |key: ApiKey| answer.api_keys.iter().find(|row| row.api_key == key.code()).unwrap();
     assert_eq!(row(ApiKey::InitProducerId).max_version, 6);
     assert_eq!(row(ApiKey::EndTxn).max_version, 5);
-    let told = client.ask(6, &init);
+    let told = client.call(6, &init);
     assert_eq!((told.error_code, told.ongoing_txn_producer_id), (0, -1), "{told:?}");
     let frame = encode_request(1, None, 6, &init).into_bytes();
     assert_eq!(World::new().client().send_frame(frame).get(), Some(Outcome::Close));
@@ -160,9 +159,9 @@ fn unstable_versions_are_served_where_they_are_enabled() {
 #[test]
 fn features_from_level_0_are_kept_from_version_3() {
     let client = World::new().client();
-    let old = client.ask(3, &api_versions());
+    let old = client.call(3, &api_versions());
     assert!(old.supported_features.iter().all(|feature| feature.min_version > 0), "{old:?}");
-    let new = client.ask(4, &api_versions());
+    let new = client.call(4, &api_versions());
     assert!(new.supported_features.iter().any(|feature| feature.min_version == 0), "{new:?}");
     for answer in [old, new] {
         let version = answer.finalized_features.iter().find(|feature| feature.name == "transaction.version");
@@ -180,7 +179,7 @@ fn features_from_level_0_are_kept_from_version_3() {
 #[test]
 fn what_is_said_to_be_supported_can_be_finalized() {
     let client = World::new().client();
-    let told = client.ask(4, &api_versions());
+    let told = client.call(4, &api_versions());
     let level = |name: &str| {
         let found = told.finalized_features.iter().find(|feature| feature.name == name);
         found.map_or(0, |feature| feature.max_version_level)
@@ -193,7 +192,7 @@ fn what_is_said_to_be_supported_can_be_finalized() {
                 ..Default::default()
             };
             let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
-            let answer = client.ask(1, &request);
+            let answer = client.call(1, &request);
             assert_eq!(answer.error_code, 0, "{}: {:?}", feature.name, answer.error_message);
         }
     }
@@ -204,7 +203,7 @@ fn what_is_said_to_be_supported_can_be_finalized() {
 #[test]
 fn the_epoch_of_features_grows() {
     let world = World::new();
-    let epoch = |client: &Client| client.ask(4, &api_versions()).finalized_features_epoch;
+    let epoch = |client: &Client| client.call(4, &api_versions()).finalized_features_epoch;
     let first = epoch(&world.client());
     assert!(first >= 0);
     world.create_topic("t", 1);
@@ -220,12 +219,12 @@ fn the_epoch_of_features_grows() {
 #[test]
 fn api_versions_checks_whom_the_client_expects() {
     let client = World::new().client();
-    let cluster = client.ask(1, &MetadataRequest { topics: Some(Vec::new()), ..Default::default() });
+    let cluster = client.call(1, &MetadataRequest { topics: Some(Vec::new()), ..Default::default() });
     let node = cluster.brokers[0].node_id;
     let cluster_id =
-        client.ask(2, &MetadataRequest { topics: Some(Vec::new()), ..Default::default() }).cluster_id;
+        client.call(2, &MetadataRequest { topics: Some(Vec::new()), ..Default::default() }).cluster_id;
     let code = |cluster_id: Option<String>, node_id: i32| {
-        client.ask(5, &ApiVersionsRequest { cluster_id, node_id, ..api_versions() }).error_code
+        client.call(5, &ApiVersionsRequest { cluster_id, node_id, ..api_versions() }).error_code
     };
     assert_eq!(code(None, 0), ErrorCode::InvalidRequest.code());
     assert_eq!(code(cluster_id.clone(), -1), ErrorCode::InvalidRequest.code());
@@ -243,12 +242,12 @@ fn clients_are_told_the_address_of_their_own_listener() {
     for (client, host, port) in
         [(world.client(), "localhost", 9092), (world.client_via(outside), "broker.example", 19092)]
     {
-        let metadata = client.ask(12, &MetadataRequest { topics: None, ..Default::default() });
+        let metadata = client.call(12, &MetadataRequest { topics: None, ..Default::default() });
         let brokers: Vec<_> =
             metadata.brokers.iter().map(|broker| (broker.host.as_str(), broker.port)).collect();
         assert_eq!(brokers, [(host, port)]);
         let keys = vec!["g".to_owned()];
-        let found = client.ask(4, &FindCoordinatorRequest { coordinator_keys: keys, ..Default::default() });
+        let found = client.call(4, &FindCoordinatorRequest { coordinator_keys: keys, ..Default::default() });
         assert_eq!((found.coordinators[0].host.as_str(), found.coordinators[0].port), (host, port));
     }
 }
@@ -265,12 +264,12 @@ fn a_leader_hint_comes_with_its_endpoint() {
     let mut request = fetch("t", 0, 0, 0);
     request.topics[0].topic_id = id;
     // The restart raised the leader epoch, so the previous epoch is fenced.
-    let metadata = client.ask(12, &MetadataRequest { topics: None, ..Default::default() });
+    let metadata = client.call(12, &MetadataRequest { topics: None, ..Default::default() });
     let topic = metadata.topics.iter().find(|topic| topic.name.as_deref() == Some("t")).unwrap();
     let epoch = topic.partitions[0].leader_epoch;
     assert!(epoch > 0, "a restart is a new leadership");
     request.topics[0].partitions[0].current_leader_epoch = epoch - 1;
-    let answer = client.ask(16, &request);
+    let answer = client.call(16, &request);
     let row = &answer.responses[0].partitions[0];
     assert_eq!(row.error_code, ErrorCode::FencedLeaderEpoch.code());
     assert_eq!(
@@ -285,7 +284,7 @@ fn a_leader_hint_comes_with_its_endpoint() {
     );
     // UNKNOWN_LEADER_EPOCH never carries a leader hint.
     request.topics[0].partitions[0].current_leader_epoch = epoch + 1;
-    let answer = client.ask(16, &request);
+    let answer = client.call(16, &request);
     assert_eq!(answer.responses[0].partitions[0].error_code, ErrorCode::UnknownLeaderEpoch.code());
     assert_eq!(answer.responses[0].partitions[0].current_leader.leader_id, -1);
     assert!(answer.node_endpoints.is_empty());
@@ -298,7 +297,7 @@ fn topics_have_ids() {
     let world = World::new();
     let created = world.create_topic("t", 1);
     let ids = |client: &Client| {
-        let answer = client.ask(12, &MetadataRequest { topics: None, ..Default::default() });
+        let answer = client.call(12, &MetadataRequest { topics: None, ..Default::default() });
         let topics = answer.topics.into_iter();
         topics.map(|topic| (topic.name.unwrap(), topic.topic_id)).collect::<Vec<_>>()
     };
@@ -310,7 +309,8 @@ fn topics_have_ids() {
     assert_eq!(ids(&world.client()), before);
     // By id, from version 12 on.
     let by_id = metadata_request::Topics { topic_id: created, name: None };
-    let answer = world.client().ask(12, &MetadataRequest { topics: Some(vec![by_id]), ..Default::default() });
+    let answer =
+        world.client().call(12, &MetadataRequest { topics: Some(vec![by_id]), ..Default::default() });
     assert_eq!(answer.topics[0].error_code, 0);
 }
 
@@ -320,7 +320,7 @@ fn topics_have_ids() {
 fn a_running_broker_is_not_unregistered() {
     let world = World::new();
     let client = world.client();
-    let unregister = |broker_id| client.ask(0, &UnregisterBrokerRequest { broker_id });
+    let unregister = |broker_id| client.call(0, &UnregisterBrokerRequest { broker_id });
     let own = unregister(1);
     assert_eq!(own.error_code, ErrorCode::InvalidRequest.code());
     let other = unregister(99);
@@ -343,7 +343,7 @@ fn refusals_are_in_the_words_that_tools_look_for() {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 1_000, validate_only: true };
-        client.ask(7, &request).topics[0].error_message.clone().unwrap()
+        client.call(7, &request).topics[0].error_message.clone().unwrap()
     };
     assert_eq!(create("a.b", 1), "Topic 'a.b' already exists.");
     assert_eq!(create("a_b", 1), "Topic 'a_b' collides with existing topic: a.b");
@@ -351,11 +351,11 @@ fn refusals_are_in_the_words_that_tools_look_for() {
     let grow = |count| {
         let topic = create_partitions_request::Topics { name: "a.b".to_owned(), count, ..Default::default() };
         let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 1_000, validate_only: true };
-        client.ask(3, &request).results[0].error_message.clone().unwrap()
+        client.call(3, &request).results[0].error_message.clone().unwrap()
     };
     assert_eq!(grow(2), "The topic a.b currently has 3 partition(s); 2 would not be an increase.");
     assert_eq!(grow(-1), "The topic a.b currently has 3 partition(s); -1 would not be an increase.");
     assert_eq!(grow(3), "Topic already has 3 partition(s).");
-    let acls = client.ask(3, &DescribeAclsRequest::default());
+    let acls = client.call(3, &DescribeAclsRequest::default());
     assert_eq!(acls.error_message.as_deref(), Some("No Authorizer is configured on the broker"));
 }

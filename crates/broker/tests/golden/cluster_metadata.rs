@@ -69,7 +69,7 @@ fn levels(node: &Node) -> BTreeMap<String, i16> {
         client_software_version: "1".to_owned(),
         ..Default::default()
     };
-    let features = node.ask(4, &request).finalized_features.into_iter();
+    let features = node.call(4, &request).finalized_features.into_iter();
     features.map(|feature| (feature.name, feature.max_version_level)).collect()
 }
 
@@ -77,7 +77,7 @@ fn levels(node: &Node) -> BTreeMap<String, i16> {
 fn quorum(node: &Node) -> (i32, Vec<(i32, Uuid)>) {
     let partitions = vec![describe_quorum_request::Partitions { partition_index: 0 }];
     let topic = describe_quorum_request::Topics { topic_name: "__cluster_metadata".to_owned(), partitions };
-    let answer = node.ask(2, &DescribeQuorumRequest { topics: vec![topic] });
+    let answer = node.call(2, &DescribeQuorumRequest { topics: vec![topic] });
     let row = &answer.topics[0].partitions[0];
     let voters = row.current_voters.iter().map(|voter| (voter.replica_id, voter.replica_directory_id));
     (row.leader_epoch, voters.collect())
@@ -90,7 +90,7 @@ fn next_producer_id(node: &Node) -> i64 {
         producer_epoch: -1,
         ..Default::default()
     };
-    node.ask(5, &request).producer_id
+    node.call(5, &request).producer_id
 }
 
 /// Taking over a node with static voters keeps its topics, settings and levels, and continues its epochs and

@@ -109,7 +109,7 @@ fn topics_and_configs_are_kafkas() {
             configuration_keys: Some(vec![key.to_owned()]),
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        node.ask(4, &request).results[0].configs[0].value.clone().unwrap()
+        node.call(4, &request).results[0].configs[0].value.clone().unwrap()
     };
     assert_eq!(config("events", "retention.ms"), "-1");
     assert_eq!(config("compacted", "cleanup.policy"), "compact");
@@ -152,7 +152,7 @@ fn produce(
             ..Default::default()
         }],
     };
-    let answer = node.ask(version, &request);
+    let answer = node.call(version, &request);
     let row = &answer.responses[0].partition_responses[0];
     (row.error_code, row.base_offset)
 }
@@ -171,7 +171,7 @@ fn end(
         producer_epoch: producer.1,
         committed,
     };
-    let answer = node.ask(version, &request);
+    let answer = node.call(version, &request);
     assert_eq!(answer.error_code, 0, "{answer:?}");
     (answer.producer_id, answer.producer_epoch)
 }
@@ -228,9 +228,9 @@ fn an_open_transaction_is_fenced() {
             producer_epoch: -1,
             ..Default::default()
         };
-        let mut answer = node.ask(5, &request);
+        let mut answer = node.call(5, &request);
         if answer.error_code == CONCURRENT_TRANSACTIONS {
-            answer = node.ask(5, &request);
+            answer = node.call(5, &request);
         }
         assert_eq!((answer.error_code, answer.producer_id), (0, id), "{answer:?}");
         assert!(answer.producer_epoch > 0, "{answer:?}");
@@ -253,7 +253,7 @@ fn producer_ids_are_new() {
         producer_epoch: -1,
         ..Default::default()
     };
-    let answer = node.ask(5, &request);
+    let answer = node.call(5, &request);
     assert_eq!((answer.error_code, answer.producer_id, answer.producer_epoch), (0, 1_000, 0));
 }
 

@@ -69,13 +69,13 @@ impl Node {
     }
 
     /// Sends a request and returns the response.
-    pub fn ask<R: Request>(&self, version: i16, request: &R) -> R::Response {
-        self.client.ask(version, request)
+    pub fn call<R: Request>(&self, version: i16, request: &R) -> R::Response {
+        self.client.call(version, request)
     }
 
     /// All topics.
     pub fn metadata(&self) -> MetadataResponse {
-        self.ask(12, &MetadataRequest { topics: None, ..Default::default() })
+        self.call(12, &MetadataRequest { topics: None, ..Default::default() })
     }
 
     /// The error code of a ListOffsets for partition 0.
@@ -98,7 +98,7 @@ impl Node {
     ) -> list_offsets_response::Partitions {
         let mut request = requests::list_offsets(topic, timestamp, -1, isolation_level);
         request.topics[0].partitions[0].partition_index = partition;
-        let answer = self.ask(7, &request);
+        let answer = self.call(7, &request);
         answer.topics[0].partitions[0].clone()
     }
 
@@ -117,7 +117,7 @@ impl Node {
             name: topic.to_owned(),
             partition_indexes: vec![partition],
         }];
-        let answer = self.ask(0, &DescribeProducersRequest { topics });
+        let answer = self.call(0, &DescribeProducersRequest { topics });
         let row = &answer.topics[0].partitions[0];
         assert_eq!(row.error_code, 0, "{topic}-{partition}");
         let mut active = row.active_producers.clone();
@@ -177,7 +177,7 @@ impl Node {
             require_stable: true,
             ..Default::default()
         };
-        let answer = self.ask(9, &request);
+        let answer = self.call(9, &request);
         assert_eq!(answer.groups[0].error_code, 0, "{answer:?}");
         let rows = answer.groups[0].topics[0].partitions.iter();
         rows.map(|row| (format!("{topic}-{}", row.partition_index), (row.error_code, row.committed_offset)))
@@ -187,7 +187,7 @@ impl Node {
     /// A transaction as DescribeTransactions reports it, in the format of the expectation files.
     pub fn transaction(&self, transactional_id: &str) -> Value {
         let request = DescribeTransactionsRequest { transactional_ids: vec![transactional_id.to_owned()] };
-        let answer = self.ask(0, &request);
+        let answer = self.call(0, &request);
         let state = &answer.transaction_states[0];
         let partitions = state.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| json!([topic.topic, partition])).collect::<Vec<_>>()

@@ -51,7 +51,7 @@ fn hostile_clients_cost_next_to_nothing() {
     let mut client = server.client();
     assert_eq!(client.create_topic("t", 1), 0);
     fill(&mut client, 16, 900_000);
-    let one_answer = client.ask(12, &long_poll("t", 0, 0));
+    let one_answer = client.call(12, &long_poll("t", 0, 0));
     assert_eq!(one_answer.responses[0].partitions[0].error_code, 0);
     drop(one_answer);
 

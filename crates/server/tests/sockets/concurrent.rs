@@ -42,7 +42,7 @@ fn topic_code(client: &mut SocketClient, name: &str) -> i16 {
     let topic = metadata_request::Topics { name: Some(name.to_owned()), ..Default::default() };
     let request =
         MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: false, ..Default::default() };
-    client.ask(12, &request).topics[0].error_code
+    client.call(12, &request).topics[0].error_code
 }
 
 /// A topic is there as soon as its creation is confirmed, and gone as soon as its deletion is.
@@ -55,7 +55,7 @@ fn make_and_drop_topics(address: SocketAddr, number: usize) {
         assert_eq!(client.write(&name, 0, batch(b"value")), 0, "{name}");
         let delete =
             DeleteTopicsRequest { topic_names: vec![name.clone()], timeout_ms: 1_000, ..Default::default() };
-        assert_eq!(client.ask(5, &delete).responses[0].error_code, 0);
+        assert_eq!(client.call(5, &delete).responses[0].error_code, 0);
         assert_eq!(topic_code(&mut client, &name), ErrorCode::UnknownTopicOrPartition.code(), "{name}");
     }
 }
@@ -72,7 +72,7 @@ fn run_transactions(address: SocketAddr, number: usize) {
         producer_epoch: -1,
         ..Default::default()
     };
-    let started = client.ask(4, &init);
+    let started = client.call(4, &init);
     assert_eq!(started.error_code, 0);
     for round in 0..ROUNDS {
         let add = AddPartitionsToTxnRequest {
@@ -85,7 +85,7 @@ fn run_transactions(address: SocketAddr, number: usize) {
             }],
             ..Default::default()
         };
-        let added = client.ask(3, &add);
+        let added = client.call(3, &add);
         for row in &added.results_by_topic_v3_and_below[0].results_by_partition {
             assert_eq!(row.partition_error_code, 0, "round {round}");
         }
@@ -95,7 +95,7 @@ fn run_transactions(address: SocketAddr, number: usize) {
             producer_epoch: started.producer_epoch,
             committed: round % 2 == 0,
         };
-        assert_eq!(client.ask(4, &end).error_code, 0, "round {round}");
+        assert_eq!(client.call(4, &end).error_code, 0, "round {round}");
     }
 }
 
@@ -115,7 +115,7 @@ fn commit_offsets(address: SocketAddr, number: usize) {
             }],
             ..Default::default()
         };
-        assert_eq!(client.ask(8, &commit).topics[0].partitions[0].error_code, 0);
+        assert_eq!(client.call(8, &commit).topics[0].partitions[0].error_code, 0);
         let fetch = OffsetFetchRequest {
             group_id: group_id.clone(),
             topics: Some(vec![offset_fetch_request::Topics {
@@ -124,7 +124,7 @@ fn commit_offsets(address: SocketAddr, number: usize) {
             }]),
             ..Default::default()
         };
-        assert_eq!(client.ask(5, &fetch).topics[0].partitions[0].committed_offset, round);
+        assert_eq!(client.call(5, &fetch).topics[0].partitions[0].committed_offset, round);
     }
 }
 

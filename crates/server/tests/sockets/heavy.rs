@@ -32,7 +32,7 @@ fn bombs_hold_up_nobody() {
     let next = bomber.send(9, &produce("t", 0, batch(b"behind")));
     let mut answers = 0;
     while !bomber.has_answer() {
-        assert_eq!(bystander.ask(0, &ApiVersionsRequest::default()).error_code, 0);
+        assert_eq!(bystander.call(0, &ApiVersionsRequest::default()).error_code, 0);
         answers += 1;
     }
     assert!(answers >= ANSWERS_MIN, "{answers} answers");

@@ -38,7 +38,7 @@ fn garbage_closes_its_connection_alone() {
         client.half_close();
         assert!(client.is_closed(), "seed {seed}");
     }
-    bystander.ask(0, &ApiVersionsRequest::default());
+    bystander.call(0, &ApiVersionsRequest::default());
 }
 
 /// An invalid frame size closes the connection, but earlier requests are still answered.
@@ -159,7 +159,7 @@ fn an_idle_connection_is_closed() {
     let mut busy = server.client();
     let begun = Instant::now();
     while begun.elapsed() < Duration::from_millis(700) {
-        busy.ask(0, &ApiVersionsRequest::default());
+        busy.call(0, &ApiVersionsRequest::default());
     }
 }
 

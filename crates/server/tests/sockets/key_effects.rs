@@ -28,7 +28,7 @@ fn listeners() {
     ]);
     assert_eq!(server.address().ip(), Ipv4Addr::LOCALHOST);
     assert!(![9092, 9093].contains(&server.address().port()));
-    let node = server.client().ask(12, &MetadataRequest::default()).brokers.remove(0);
+    let node = server.client().call(12, &MetadataRequest::default()).brokers.remove(0);
     assert_eq!((node.host.as_str(), node.port), ("broker.example", 1234));
 }
 

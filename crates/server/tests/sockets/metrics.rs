@@ -46,7 +46,7 @@ fn the_page_shows_what_is_there() {
         producer_epoch: -1,
         ..Default::default()
     };
-    assert_eq!(client.ask(4, &init).error_code, 0);
+    assert_eq!(client.call(4, &init).error_code, 0);
     assert_eq!(client.write("seen", 0, batch(b"value")), 0);
     let after = get(address, "/metrics");
     assert_eq!(value(&after, "fencepost_transactional_ids"), Some("1"));
@@ -87,7 +87,7 @@ fn the_lag_of_groups_is_shown() {
             topics: vec![topic.clone()],
             ..Default::default()
         };
-        assert_eq!(client.ask(8, &request).topics[0].partitions[0].error_code, 0);
+        assert_eq!(client.call(8, &request).topics[0].partitions[0].error_code, 0);
     }
     let row = json!({
         "topic": "read", "partition": 0, "committed_offset": 1, "pending_transactions": 0, "log_start_offset": 0,

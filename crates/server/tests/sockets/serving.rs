@@ -35,7 +35,7 @@ fn connections_of_an_address_are_limited() {
         let server = TestServer::with(limits);
         let mut taken = [server.client(), server.client()];
         for client in &mut taken {
-            assert_eq!(client.ask(0, &ApiVersionsRequest::default()).error_code, 0);
+            assert_eq!(client.call(0, &ApiVersionsRequest::default()).error_code, 0);
         }
         assert!(server.client().is_closed());
     }
@@ -48,10 +48,10 @@ fn connections_of_an_address_are_limited() {
 fn connections_beyond_the_limit_wait() {
     let server = TestServer::with(&[("max.connections", "1")]);
     let mut first = server.client();
-    assert_eq!(first.ask(0, &ApiVersionsRequest::default()).error_code, 0);
+    assert_eq!(first.call(0, &ApiVersionsRequest::default()).error_code, 0);
     let mut second = server.client();
     let sent = second.send(0, &ApiVersionsRequest::default());
-    assert_eq!(first.ask(0, &ApiVersionsRequest::default()).error_code, 0);
+    assert_eq!(first.call(0, &ApiVersionsRequest::default()).error_code, 0);
     drop(first);
     assert_eq!(second.receive::<ApiVersionsRequest>(0, sent).error_code, 0);
 }
@@ -69,7 +69,7 @@ fn requests_are_as_large_as_is_said() {
     };
     let beside_the_name = server.client().encode(12, &named(200)).0.len() - 200 - size_of::<i32>();
     let mut client = server.client();
-    assert_eq!(client.ask(12, &named(BYTES_MAX - beside_the_name)).topics.len(), 1);
+    assert_eq!(client.call(12, &named(BYTES_MAX - beside_the_name)).topics.len(), 1);
     client.send(12, &named(BYTES_MAX - beside_the_name + 1));
     assert!(client.is_closed());
     server.check_alive();
@@ -84,7 +84,7 @@ fn few_clients_wait_where_the_backlog_is_short() {
     let waiting = |backlog: &str| {
         let server = TestServer::with(&[("max.connections", "1"), ("socket.listen.backlog.size", backlog)]);
         let mut served = server.client();
-        assert_eq!(served.ask(0, &ApiVersionsRequest::default()).error_code, 0);
+        assert_eq!(served.call(0, &ApiVersionsRequest::default()).error_code, 0);
         let connect = |_| TcpStream::connect_timeout(&server.address(), Duration::from_millis(150)).ok();
         (0..CLIENTS).filter_map(connect).collect::<Vec<_>>().len()
     };
@@ -101,7 +101,7 @@ fn little_is_taken_in_where_the_receive_buffer_is_small() {
     let taken_in = |buffer: &str| {
         let server = TestServer::with(&[("max.connections", "1"), ("socket.receive.buffer.bytes", buffer)]);
         let mut served = server.client();
-        assert_eq!(served.ask(0, &ApiVersionsRequest::default()).error_code, 0);
+        assert_eq!(served.call(0, &ApiVersionsRequest::default()).error_code, 0);
         let unread = server.client();
         unread.stream.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
         let mut bytes = 0;
@@ -119,7 +119,7 @@ fn little_is_taken_in_where_the_receive_buffer_is_small() {
 fn port_0_is_a_free_port() {
     let server = TestServer::ephemeral();
     assert_ne!(server.address().port(), 0);
-    let answer = server.client().ask(12, &MetadataRequest::default());
+    let answer = server.client().call(12, &MetadataRequest::default());
     let told: Vec<_> = answer.brokers.iter().map(|broker| (broker.host.as_str(), broker.port)).collect();
     assert_eq!(told, [("127.0.0.1", i32::from(server.address().port()))]);
 }
@@ -206,7 +206,7 @@ fn records_come_back_as_they_were() {
     for (offset, size) in sizes.into_iter().enumerate() {
         let mut request = long_poll("t", offset as i64, 0);
         request.max_bytes = 1;
-        let answer = client.ask(12, &request);
+        let answer = client.call(12, &request);
         let records = answer.responses[0].partitions[0].records.clone().unwrap().into_bytes();
         let sent = batch(&vec![size as u8; size]);
         assert_eq!(records.len(), sent.len());

@@ -25,7 +25,7 @@ fn end_offset(client: &mut SocketClient, topic: &str, index: i32) -> i64 {
         list_offsets_request::Partitions { partition_index: index, timestamp: -1, ..Default::default() };
     let topic = list_offsets_request::Topics { name: topic.to_owned(), partitions: vec![partition] };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-    client.ask(5, &request).topics[0].partitions[0].offset
+    client.call(5, &request).topics[0].partitions[0].offset
 }
 
 /// Reads Produce responses until the server closes, checks their order and returns their number.
@@ -120,7 +120,7 @@ fn a_stop_answers_long_polls_in_their_place() {
         protocols: vec![protocol.clone()],
         ..Default::default()
     };
-    assert_eq!(member.ask(3, &join("")).error_code, 0);
+    assert_eq!(member.call(3, &join("")).error_code, 0);
     let mut client = server.client();
     // The second member waits for the first to join again.
     let joined = client.send(3, &join(""));
@@ -213,7 +213,7 @@ fn a_directory_has_one_server_at_a_time() {
     server.check_alive();
     server.stop().unwrap();
     let server = TestServer::on(directory.path()).unwrap();
-    let answer = server.client().ask(12, &MetadataRequest { topics: None, ..Default::default() });
+    let answer = server.client().call(12, &MetadataRequest { topics: None, ..Default::default() });
     let kept = answer.topics.iter().find(|topic| topic.name.as_deref() == Some("kept")).unwrap();
     assert_eq!(kept.partitions.len(), 3);
 }

@@ -71,7 +71,7 @@ impl TestServer {
 
     /// Panics unless a new client is served.
     pub fn check_alive(&self) {
-        let answer = self.client().ask(0, &ApiVersionsRequest::default());
+        let answer = self.client().call(0, &ApiVersionsRequest::default());
         assert_eq!(answer.error_code, 0);
     }
 }

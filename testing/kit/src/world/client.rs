@@ -68,10 +68,10 @@ impl<D> Client<D> {
     }
 
     /// Sends a request, calls [`World::settle`] and returns the response.
-    pub fn ask<R: Request>(&self, version: i16, request: &R) -> R::Response {
+    pub fn call<R: Request>(&self, version: i16, request: &R) -> R::Response {
         let call = self.send(version, request);
         self.world.settle();
-        call.answer()
+        call.response()
     }
 }
 
@@ -110,7 +110,7 @@ impl<R: Request> Call<R> {
     }
 
     /// The response. Panics if there is none.
-    pub fn answer(&self) -> R::Response {
+    pub fn response(&self) -> R::Response {
         decode_response::<R>(self.version, self.correlation_id, self.outcome.frame())
     }
 }

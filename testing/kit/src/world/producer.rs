@@ -33,7 +33,7 @@ impl Producer {
     /// [`Self::start`] with a timeout for its transactions.
     pub fn start_with(client: Client, transactional_id: &str, timeout_ms: i32) -> Self {
         let request = init(transactional_id, timeout_ms);
-        let answer = client.ask(5, &request);
+        let answer = client.call(5, &request);
         assert_eq!(answer.error_code, 0, "{answer:?}");
         Self::holding(client, transactional_id, (answer.producer_id, answer.producer_epoch))
     }
@@ -65,14 +65,14 @@ impl Producer {
     /// Produces and asserts success. From version 12 on, this also adds the partition to the transaction.
     pub fn produce(&self, version: i16, topic: &str, partition: i32, values: &[&str]) {
         let request = self.produce_request(topic, partition, values);
-        let answer = self.client.ask(version, &request);
+        let answer = self.client.call(version, &request);
         let row = &answer.responses[0].partition_responses[0];
         assert_eq!(row.error_code, 0, "{answer:?}");
     }
 
     /// Adds a partition explicitly, as clients before transaction version 2 do.
     pub fn add_partition(&self, topic: &str, partition: i32) {
-        let answer = self.client.ask(3, &self.add_request(topic, partition));
+        let answer = self.client.call(3, &self.add_request(topic, partition));
         let row = &answer.results_by_topic_v3_and_below[0].results_by_partition[0];
         assert_eq!(row.partition_error_code, 0, "{answer:?}");
     }
@@ -141,7 +141,7 @@ impl Producer {
 
     /// Ends the transaction and asserts success.
     pub fn end(&self, version: i16, committed: bool) {
-        let answer = self.client.ask(version, &self.end_request(committed));
+        let answer = self.client.call(version, &self.end_request(committed));
         self.ended(&answer);
     }
 }

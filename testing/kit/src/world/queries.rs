@@ -16,7 +16,7 @@ pub fn read<D>(
     offset: i64,
     isolation_level: i8,
 ) -> fetch_response::Partitions {
-    let mut answer = client.ask(12, &fetch(topic, partition, offset, isolation_level));
+    let mut answer = client.call(12, &fetch(topic, partition, offset, isolation_level));
     assert_eq!(answer.error_code, 0);
     answer.responses.remove(0).partitions.remove(0)
 }
@@ -51,7 +51,7 @@ pub fn committed_offset<D>(
         require_stable,
         ..Default::default()
     };
-    let answer = client.ask(9, &request);
+    let answer = client.call(9, &request);
     assert_eq!(answer.groups[0].error_code, 0, "{answer:?}");
     let row = &answer.groups[0].topics[0].partitions[0];
     (row.committed_offset, row.error_code)
@@ -66,7 +66,7 @@ pub fn all_committed_offsets(client: &Client, group_id: &str, require_stable: bo
         topics: None,
     };
     let request = OffsetFetchRequest { groups: vec![group], require_stable, ..Default::default() };
-    let answer = client.ask(9, &request);
+    let answer = client.call(9, &request);
     assert_eq!(answer.groups[0].error_code, 0, "{answer:?}");
     let topics = answer.groups[0].topics.iter();
     topics.map(|topic| (topic.name.clone(), topic.partitions[0].committed_offset)).collect()
@@ -75,5 +75,5 @@ pub fn all_committed_offsets(client: &Client, group_id: &str, require_stable: bo
 /// The state of a transactional id, as DescribeTransactions names it.
 pub fn transaction_state(client: &Client, transactional_id: &str) -> String {
     let request = DescribeTransactionsRequest { transactional_ids: vec![transactional_id.to_owned()] };
-    client.ask(0, &request).transaction_states.remove(0).transaction_state
+    client.call(0, &request).transaction_states.remove(0).transaction_state
 }

@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use fencepost_broker::Outcome;
+use fencepost_kit::{Producer, World};
 use fencepost_protocol::messages::{
     ApiVersionsRequest, ConsumerGroupHeartbeatRequest, JoinGroupRequest, OffsetCommitRequest,
     OffsetDeleteRequest, SyncGroupRequest, join_group_request, offset_commit_request, offset_delete_request,
@@ -18,7 +19,6 @@ use fencepost_protocol::{ApiKey, encode_request};
 use fencepost_types::limits::DECODED_ELEMENTS_MAX;
 
 use crate::allocations;
-use crate::harness::{Producer, World};
 
 /// The page that shows the table.
 const PAGE: &str = include_str!("../../../../../docs/limits.md");
@@ -63,7 +63,7 @@ fn world() -> Rc<World> {
         topics: vec![topic],
         ..Default::default()
     };
-    world.client().ask(9, &commit);
+    world.client().call(9, &commit);
     let join = JoinGroupRequest {
         group_id: "g".to_owned(),
         session_timeout_ms: 60_000,
@@ -75,7 +75,7 @@ fn world() -> Rc<World> {
         }],
         ..Default::default()
     };
-    let joined = world.client().ask(3, &join);
+    let joined = world.client().call(3, &join);
     let assignment = sync_group_request::Assignments {
         member_id: joined.member_id.clone(),
         assignment: Bytes::from(vec![7; 100]),
@@ -87,7 +87,7 @@ fn world() -> Rc<World> {
         assignments: vec![assignment],
         ..Default::default()
     };
-    assert_eq!(world.client().ask(2, &sync).error_code, 0);
+    assert_eq!(world.client().call(2, &sync).error_code, 0);
     let heartbeat = ConsumerGroupHeartbeatRequest {
         group_id: "c".to_owned(),
         member_id: "m".to_owned(),
@@ -98,7 +98,7 @@ fn world() -> Rc<World> {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    assert_eq!(world.client().ask(1, &heartbeat).error_code, 0);
+    assert_eq!(world.client().call(1, &heartbeat).error_code, 0);
     world
 }
 
@@ -186,7 +186,7 @@ fn a_small_request_costs_little() {
             table.push(format!("| {name} | {} | {answer} | {memory} |", hostile.names));
         }
     }
-    let advertised = world.client().ask(
+    let advertised = world.client().call(
         4,
         &ApiVersionsRequest {
             client_software_name: "test".to_owned(),

@@ -2,8 +2,8 @@
 
 use super::every_point;
 use super::outcome::Outcome;
-use crate::harness::Producer;
-use crate::harness::requests::transaction_state;
+use fencepost_kit::Producer;
+use fencepost_kit::requests::transaction_state;
 
 /// New ids start at the last epoch that a client can hold.
 const LAST_EPOCH: [(&str, &str); 1] = [("fencepost.test.initial.producer.epoch", "32766")];

@@ -1,13 +1,13 @@
 //! Transactions that are ended by a timeout, a new producer instance or an operator.
 
+use fencepost_kit::Producer;
+use fencepost_kit::requests::{init, marker, write_markers};
 use fencepost_protocol::messages::{InitProducerIdRequest, WriteTxnMarkersResponse};
 use fencepost_types::ErrorCode;
 
 use super::every_point;
 use super::outcome::Outcome;
 use super::run::Run;
-use crate::harness::Producer;
-use crate::harness::requests::{init, marker, write_markers};
 
 const LAST_EPOCH: [(&str, &str); 1] = [("fencepost.test.initial.producer.epoch", "32766")];
 const TIMEOUT_MS: i32 = 1_000;

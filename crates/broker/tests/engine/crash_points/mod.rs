@@ -16,7 +16,7 @@ mod two_phase;
 use outcome::Outcome;
 use run::{Loss, Point, Run};
 
-use crate::harness::{Producer, TestDisk, World};
+use fencepost_kit::{Producer, TestDisk, World};
 
 /// A scenario with fewer disk calls cannot be testing what it should.
 const CALLS_MIN: u64 = 8;
@@ -70,7 +70,7 @@ fn beginning(settings: &[(&str, &str)]) -> TestDisk {
     world.create_topic("u", 1);
     // Use both coordinators once, so that their setup is not part of the scenario.
     let first = Producer::start(world.client(), "somebody");
-    let answer = first.client.ask(5, &first.offset_request("somebodys", "u", 1));
+    let answer = first.client.call(5, &first.offset_request("somebodys", "u", 1));
     assert_eq!(answer.topics[0].partitions[0].error_code, 0);
     first.end(5, true);
     world.settle();

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fencepost_kit::requests::{READ_COMMITTED, committed_offset, read};
 use fencepost_records::{Batches, EndTxnMarker};
 use fencepost_types::TransactionResult;
 
 use super::run::Run;
-use crate::harness::requests::{READ_COMMITTED, committed_offset, read};
 
 /// The visible values per partition, the offsets per group and the state per transactional id.
 #[derive(Default)]

@@ -2,12 +2,11 @@
 
 use std::rc::Rc;
 
+use fencepost_kit::requests::{init, transaction_state};
+use fencepost_kit::{Producer, World};
 use fencepost_protocol::Request;
 use fencepost_protocol::messages::EndTxnResponse;
 use fencepost_types::ErrorCode;
-
-use crate::harness::requests::{init, transaction_state};
-use crate::harness::{Producer, World};
 
 /// A request that needs more attempts counts as stuck.
 const ATTEMPTS_MAX: usize = 200;
@@ -85,13 +84,13 @@ impl Run {
     }
 
     /// Resends a request until it gets a response, like a client that lost its connection.
-    pub fn ask<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
+    pub fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         for _ in 0..ATTEMPTS_MAX {
             let call = self.world.client().send(version, request);
             for _ in 0..STEPS_MAX {
                 // A response sent before the crash counts as received.
                 if call.is_done() {
-                    let answer = call.answer();
+                    let answer = call.response();
                     self.revive();
                     return answer;
                 }
@@ -104,7 +103,7 @@ impl Run {
         panic!("a request is never answered");
     }
 
-    /// Like [`Self::ask`], but also retries on retriable errors.
+    /// Like [`Self::call`], but also retries on retriable errors.
     pub fn ask_until<R: Request>(
         &mut self,
         version: i16,
@@ -119,7 +118,7 @@ impl Run {
             ErrorCode::NotLeaderOrFollower,
         ];
         for _ in 0..ATTEMPTS_MAX {
-            let answer = self.ask(version, request);
+            let answer = self.call(version, request);
             if !AGAIN.iter().any(|again| again.code() == code(&answer)) {
                 return answer;
             }

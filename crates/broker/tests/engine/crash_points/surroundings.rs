@@ -3,9 +3,9 @@
 use super::every_point;
 use super::outcome::Outcome;
 use super::run::Run;
-use crate::harness::World;
-use crate::harness::requests::{all_committed_offsets, commit_offset, committed_offset};
 
+use fencepost_kit::World;
+use fencepost_kit::requests::{all_committed_offsets, commit_offset, committed_offset};
 use fencepost_protocol::messages::{
     CreateTopicsResponse, DeleteTopicsRequest, OffsetCommitResponse, UpdateFeaturesResponse,
 };
@@ -23,7 +23,7 @@ impl Run {
     fn delete_topic(&mut self, name: &str) {
         let topic_names = vec![name.to_owned()];
         let request = DeleteTopicsRequest { topic_names, timeout_ms: 1_000, ..Default::default() };
-        let answer = self.ask(5, &request);
+        let answer = self.call(5, &request);
         let code = answer.responses[0].error_code;
         let is_gone = self.deaths > 0 && code == ErrorCode::UnknownTopicOrPartition.code();
         assert!(code == 0 || is_gone, "{answer:?}");

@@ -1,14 +1,14 @@
 //! Two-phase commit (KIP-939, as far as Kafka 4.4 implements it). A prepared transaction is an open one that
 //! never times out. Any client with its producer id and epoch can end it, even after a crash.
 
+use fencepost_kit::Producer;
+use fencepost_kit::requests::init;
 use fencepost_protocol::messages::InitProducerIdRequest;
 use fencepost_types::ErrorCode;
 
 use super::every_point;
 use super::outcome::Outcome;
 use super::run::Run;
-use crate::harness::Producer;
-use crate::harness::requests::init;
 
 const SETTINGS: [(&str, &str); 5] = [
     ("transaction.two.phase.commit.enable", "true"),

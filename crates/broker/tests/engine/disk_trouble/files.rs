@@ -56,7 +56,7 @@ fn is_offline_and_whole(world: &Rc<World>, whole: &TestDisk, metadata: &str) -> 
     };
     let call = world.client().send(12, &request);
     settle_until(world, || call.is_done());
-    let rows = call.answer().topics.remove(0).partitions;
+    let rows = call.response().topics.remove(0).partitions;
     let row = rows.into_iter().find(|row| row.partition_index.to_string() == partition).unwrap();
     let log = format!("{directory}/00000000000000000000.log");
     let is_offline = row.leader_id == -1;
@@ -134,7 +134,7 @@ fn check_served(world: &Rc<World>, before: &View, context: &str) {
     for from in 0..before.last_stable_offset {
         let call = client.send(12, &fetch("t", 0, from, READ_UNCOMMITTED));
         settle_until(world, || call.is_done());
-        let row = call.answer().responses.remove(0).partitions.remove(0);
+        let row = call.response().responses.remove(0).partitions.remove(0);
         if row.error_code != 0 {
             assert!(
                 [ErrorCode::KafkaStorageError.code(), ErrorCode::OffsetOutOfRange.code()]

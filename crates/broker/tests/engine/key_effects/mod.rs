@@ -10,11 +10,11 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use fencepost_broker::{BrokerSettings, Durability};
+use fencepost_kit::World;
+use fencepost_kit::requests::{READ_UNCOMMITTED, produce, read};
 use fencepost_records::{Batch, BatchBuilder, Batches};
 use fencepost_types::{LeaderEpoch, Offset};
 
-use crate::harness::World;
-use crate::harness::requests::{READ_UNCOMMITTED, produce, read};
 use crate::settings::set_of_group;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -65,7 +65,7 @@ fn record(world: &World, ahead_ms: i64, key: &str, value: Option<&str>) -> Bytes
 
 /// Produces a batch to `t` and returns the error code.
 fn send(world: &Rc<World>, batch: Bytes) -> i16 {
-    world.client().ask(9, &produce(None, -1, vec![("t", 0, batch)])).responses[0].partition_responses[0]
+    world.client().call(9, &produce(None, -1, vec![("t", 0, batch)])).responses[0].partition_responses[0]
         .error_code
 }
 

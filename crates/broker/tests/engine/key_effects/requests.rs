@@ -1,5 +1,7 @@
 //! Keys for the node, for new topics, fetches, producers and groups.
 
+use fencepost_kit::batch;
+use fencepost_kit::requests::{fetch, init};
 use fencepost_protocol::messages::{
     ConsumerGroupHeartbeatRequest, DescribeConfigsRequest, DescribeProducersRequest, FetchRequest,
     InitProducerIdRequest, JoinGroupRequest, MetadataRequest, describe_configs_request,
@@ -8,8 +10,6 @@ use fencepost_protocol::messages::{
 use fencepost_types::ErrorCode;
 
 use super::*;
-use crate::harness::batch;
-use crate::harness::requests::{fetch, init};
 use crate::settings::enter;
 
 /// Metadata shows the node's id and rack.
@@ -17,7 +17,7 @@ use crate::settings::enter;
 /// Keys: node.id, broker.id, broker.rack
 #[test]
 fn node_identity() {
-    let node = |world: &Rc<World>| world.client().ask(12, &MetadataRequest::default()).brokers.remove(0);
+    let node = |world: &Rc<World>| world.client().call(12, &MetadataRequest::default()).brokers.remove(0);
     assert_effect(&[], &["node.id=7", "broker.id=7"], (1, 7), |world| node(world).node_id);
     assert_effect(&[], &["broker.rack=r"], (None, Some("r".to_owned())), |world| node(world).rack);
 }
@@ -35,7 +35,7 @@ fn topic_defaults() {
     assert_effect(&[], &["default.replication.factor=2"], (0, too_many), |world| {
         let mut request = World::create_topic_request("u", 1);
         request.topics[0].replication_factor = -1;
-        world.client().ask(7, &request).topics[0].error_code
+        world.client().call(7, &request).topics[0].error_code
     });
     let disabled = ErrorCode::TopicDeletionDisabled.code();
     assert_effect(&[], &["delete.topic.enable=false"], (0, disabled), |world| world.delete_topic("t"));
@@ -62,7 +62,8 @@ fn internal_topics() {
                 resource_name: topic.to_owned(),
                 configuration_keys: Some(vec!["segment.bytes".to_owned()]),
             }];
-            let response = world.client().ask(4, &DescribeConfigsRequest { resources, ..Default::default() });
+            let response =
+                world.client().call(4, &DescribeConfigsRequest { resources, ..Default::default() });
             response.results[0].configs[0].value.as_ref().unwrap().parse().unwrap()
         });
     }
@@ -100,7 +101,7 @@ fn fetch_limits() {
     let settings = ["max.incremental.fetch.session.cache.slots=1"];
     assert_effect(&[], &settings, ([true, true], [true, false]), |world| {
         let request = FetchRequest { session_epoch: 0, ..fetch("t", 0, 0, READ_UNCOMMITTED) };
-        [(); 2].map(|()| world.client().ask(12, &request).session_id != 0)
+        [(); 2].map(|()| world.client().call(12, &request).session_id != 0)
     });
 }
 
@@ -115,7 +116,7 @@ fn producer_expiration() {
         world.advance_ms(2_000);
         let topics =
             vec![describe_producers_request::Topics { name: "t".to_owned(), partition_indexes: vec![0] }];
-        world.client().send(0, &DescribeProducersRequest { topics }).answer().topics[0].partitions[0]
+        world.client().send(0, &DescribeProducersRequest { topics }).response().topics[0].partitions[0]
             .active_producers
             .len()
     };
@@ -132,12 +133,12 @@ fn producer_expiration() {
 fn transaction_limits() {
     let invalid = ErrorCode::InvalidTransactionTimeout.code();
     assert_effect(&[], &["transaction.max.timeout.ms=5000"], ([0, 0], [0, invalid]), |world| {
-        [5_000, 5_001].map(|timeout_ms| world.client().ask(5, &init("x", timeout_ms)).error_code)
+        [5_000, 5_001].map(|timeout_ms| world.client().call(5, &init("x", timeout_ms)).error_code)
     });
     let base = ["unstable.api.versions.enable=true"];
     let denied = ErrorCode::TransactionalIdAuthorizationFailed.code();
     assert_effect(&base, &["transaction.two.phase.commit.enable=true"], (denied, 0), |world| {
-        world.client().ask(6, &InitProducerIdRequest { enable2_pc: true, ..init("x", 5_000) }).error_code
+        world.client().call(6, &InitProducerIdRequest { enable2_pc: true, ..init("x", 5_000) }).error_code
     });
 }
 
@@ -176,7 +177,7 @@ fn migration_policy() {
     let inconsistent = ErrorCode::InconsistentGroupProtocol.code();
     assert_effect(&[], &["group.consumer.migration.policy=disabled"], (0, inconsistent), |world| {
         enter(world, "a");
-        world.client().ask(3, &classic_join()).error_code
+        world.client().call(3, &classic_join()).error_code
     });
 }
 
@@ -196,7 +197,7 @@ fn assignors() {
             topic_partitions: Some(Vec::new()),
             ..Default::default()
         };
-        world.client().ask(1, &request).error_code
+        world.client().call(1, &request).error_code
     });
 }
 
