@@ -387,7 +387,7 @@ def table(counts, options, reasons):
             print('| ' + ' | '.join((kind, *(str(counts[kind][outcome] or '') for outcome in OUTCOMES))) + ' |')
     for reason, count in reasons.items():
         print(f'known, {count} times: {reason}')
-    print(f'{number + 1} flipped bits, seed {options.seed}')
+    print(f'{sum(count.total() for count in counts.values())} flipped bits, seed {options.seed}')
 
 
 def templates(options):
