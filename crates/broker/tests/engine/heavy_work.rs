@@ -279,9 +279,9 @@ fn a_search_by_timestamp_is_heavy() {
     world.create_topic("t", 1);
     world.hold_works();
     for (timestamp, is_heavy) in [(-1, false), (-2, false), (-3, true), (0, true)] {
-        let call = world.client().send(7, &crate::harness::requests::list_offsets("t", timestamp, -1, 0));
+        let call = world.client().send(7, &fencepost_kit::requests::list_offsets("t", timestamp, -1, 0));
         assert_eq!(world.span_of_work(), is_heavy.then_some(Span::Long), "{timestamp}");
         world.work_one();
-        assert_eq!(call.answer().topics[0].partitions[0].error_code, 0);
+        assert_eq!(call.response().topics[0].partitions[0].error_code, 0);
     }
 }

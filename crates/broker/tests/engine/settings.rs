@@ -206,7 +206,7 @@ fn stored_quotas_are_reported_as_not_enforced() {
         ops: vec![quotas::Ops { key: "producer_byte_rate".to_owned(), value: 1_000.0, remove: false }],
     };
     let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
-    assert_eq!(world.client().ask(1, &request).entries[0].error_code, 0);
+    assert_eq!(world.client().call(1, &request).entries[0].error_code, 0);
     world.kill();
     assert_eq!(crate::damaged_logs::lines_of_start(&world, "not enforced").len(), 1);
 }
