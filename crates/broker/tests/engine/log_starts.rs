@@ -1,5 +1,5 @@
-//! An acknowledged DeleteRecords is durable. The new log start offset survives a process crash in every mode,
-//! and a machine crash in fsync mode.
+//! An acknowledged DeleteRecords is durable. The new log start offset survives a crash of the process or of the
+//! machine, in every mode.
 
 use std::rc::Rc;
 
@@ -363,4 +363,17 @@ fn a_recreated_topic_inherits_no_checkpoint() {
     world.restart();
     let standing = world.standing("t", 0);
     assert_eq!((standing.log_start_offset.0, standing.log_end_offset.0), (0, 3));
+}
+
+/// In page-cache mode, a power loss must not leave the log ending below its checkpointed start. That would look like damage.
+#[test]
+fn a_log_reaches_its_checkpointed_start() {
+    for seed in 0..8 {
+        let world = with_records(World::page_cache(), 1);
+        world.stop_and_start();
+        write(&world, "t", 0, RECORDS);
+        assert_eq!(delete(&world, &[(0, 2 * RECORDS)]), [(2 * RECORDS, 0)]);
+        Loss::Machine.happen(&world, seed);
+        assert_eq!(log_start(&world, "t", 0), 2 * RECORDS, "seed {seed}");
+    }
 }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use fencepost_storage::Checkpoint;
+use fencepost_storage::{Checkpoint, FlushScope, Shortage, StorageError};
 use fencepost_types::{ErrorCode, Offset};
 
 use super::set::Replicas;
@@ -50,7 +50,10 @@ impl LogStarts {
     fn write(&self, cx: &mut Cx) {
         // Taken before the offsets are read, so this write covers all of them.
         let waiting = std::mem::take(&mut *self.waiting.lock());
-        let written = self.replicas.write_checkpoints(cx, &[Checkpoint::LogStart]).map_err(|error| {
+        let mut moved = waiting.iter().flat_map(|request| &request.moved);
+        let synced = moved.try_for_each(|(replica, _)| replica.sync_to_log_start(cx));
+        let written = synced.and_then(|()| self.replicas.write_checkpoints(cx, &[Checkpoint::LogStart]));
+        let written = written.map_err(|error| {
             match error.shortage() {
                 Some(shortage) => tracing::error!(%error, "DeleteRecords fails: {shortage}"),
                 None => self.replicas.fail(cx, &error),
@@ -84,6 +87,26 @@ impl Replica {
             }
             Ok(start)
         })?
+    }
+
+    /// Syncs a log that starts above its durable end, which only the page cache rule allows. A power loss could otherwise leave
+    /// it ending below its checkpointed start, and recovery would take that for damage.
+    fn sync_to_log_start(&self, cx: &mut Cx) -> Result<(), StorageError> {
+        let ticket = self.with(|ReplicaState { log, .. }| {
+            if log.log_start_offset() > log.durable_end() { log.dirty(FlushScope::All) } else { None }
+        });
+        let Ok(Some(ticket)) = ticket else { return Ok(()) };
+        ticket.run().map_err(StorageError::from).inspect_err(|error| {
+            // Unlike a failed write, a sync that fails on a full disk may have lost data.
+            if error.shortage() != Some(Shortage::Handles) {
+                self.set.fail(cx, error);
+            }
+        })?;
+        self.visit(|state| {
+            let durable_end = state.log.mark_synced(&ticket);
+            state.advance_high_watermark(cx, durable_end);
+        });
+        Ok(())
     }
 }
 
