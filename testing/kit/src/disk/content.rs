@@ -65,34 +65,54 @@ impl Change for Edit {
                 let (whole, rest) = pending.split_at(rng.up_to(pending.len()));
                 whole.iter().for_each(|edit| edit.apply(content));
                 if let Some(edit) = rest.first() {
-                    edit.apply_torn(content, rng);
+                    edit.tear(rng, |position, bytes| write(content, position, bytes));
                 }
             }
-            Kept::Any => pending.iter().for_each(|edit| match rng.below(3) {
-                0 => {}
-                1 => edit.apply(content),
-                _ => edit.apply_torn(content, rng),
-            }),
+            Kept::Any => keep_any(pending, content, rng),
         }
     }
 }
 
 impl Edit {
-    /// Applies a write up to any byte, or any subset of its sectors.
-    fn apply_torn(&self, content: &mut Vec<u8>, rng: &mut Rng) {
+    /// Passes the surviving pieces of a write to `keep`: the write up to any byte, or any subset of its sectors.
+    fn tear(&self, rng: &mut Rng, mut keep: impl FnMut(usize, &[u8])) {
         let Self::Write { position, bytes } = self else { return };
         if rng.permille(500) {
-            return write(content, *position, &bytes[..rng.up_to(bytes.len())]);
+            return keep(*position, &bytes[..rng.up_to(bytes.len())]);
         }
         let mut from = 0;
         while from < bytes.len() {
             let to = bytes.len().min(from + SECTOR_BYTES - (position + from) % SECTOR_BYTES);
             if rng.permille(500) {
-                write(content, position + from, &bytes[from..to]);
+                keep(position + from, &bytes[from..to]);
             }
             from = to;
         }
     }
+}
+
+/// Keeps any subset of the edits, each perhaps torn. The cache writes back whole sectors, so a piece that survives brings along
+/// what else its sectors held at that moment. Only the file's length can end inside a sector.
+fn keep_any(pending: &[Edit], content: &mut Vec<u8>, rng: &mut Rng) {
+    let (mut cache, mut length) = (content.clone(), content.len());
+    for edit in pending {
+        edit.apply(&mut cache);
+        let mut keep = |position: usize, bytes: &[u8]| {
+            let (start, end) = (position - position % SECTOR_BYTES, position + bytes.len());
+            write(content, start, &cache[start..end.next_multiple_of(SECTOR_BYTES).min(cache.len())]);
+            length = length.max(end);
+        };
+        match (rng.below(3), edit) {
+            (0, _) => {}
+            (1, Edit::Write { position, bytes }) => keep(*position, bytes),
+            (1, Edit::Truncate { bytes }) => {
+                edit.apply(content);
+                length = *bytes;
+            }
+            (_, _) => edit.tear(rng, keep),
+        }
+    }
+    content.truncate(length);
 }
 
 /// Takes the length, and each sector, from any version that the file has had since its last sync.

@@ -18,8 +18,7 @@ impl CrashModel {
     pub const ORDERED_NAMES: Self = Self { names: &[Prefix], writes: &[Prefix], mixed_sectors_one_in: 4 };
     /// The same, but any subset of the changes to a directory may survive.
     pub const UNORDERED_NAMES: Self = Self { names: &[Any], ..Self::ORDERED_NAMES };
-    /// Nothing, everything, a prefix or any subset, equally likely. Harsher than a real disk: a write can survive without
-    /// an earlier one to the same sector. The simulator's saved seeds depend on these draws.
+    /// Nothing, everything, a prefix or any subset, equally likely. The simulator's saved seeds depend on these draws.
     pub const UNIFORM: Self = Self {
         names: &[Nothing, All, Prefix, Any],
         writes: &[Nothing, All, Prefix, Any],

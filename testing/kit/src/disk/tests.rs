@@ -418,3 +418,15 @@ fn a_seed_decides_everything() {
     assert_eq!(run(5), run(5));
     assert_ne!(run(5), run(6));
 }
+
+/// A sector is written whole, so a later append to it never survives without an earlier one.
+#[test]
+fn a_sector_has_no_hole() {
+    for seed in 0..SEEDS {
+        let disk = disk_with(b"");
+        let file = disk.open("t-0/a").unwrap();
+        (0..4).for_each(|number| file.write_at(number * 10, &[&[b'x'; 10]]).unwrap());
+        crash(&disk, seed);
+        assert!(!disk.content("t-0/a").contains(&0), "seed {seed}");
+    }
+}
