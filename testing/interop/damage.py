@@ -254,7 +254,7 @@ def check_cuts(said, template):
 
 
 def differences(before, now, said):
-    """(what is told to somebody, what nobody is told of, what was cut with a warning): sentences."""
+    """Returns three lists of messages: reported losses, silent losses, and truncations with a warning."""
     told, silent, cut = [], [], []
     if now['leaders'].keys() != before['leaders'].keys():
         silent.append(f'{GONE} {sorted(before["leaders"].keys() - now["leaders"].keys())}')
@@ -305,7 +305,7 @@ def lay_out(directory, files):
 
 
 def refused_twice(broker, before, why):
-    """A refusal leaves every file alone and comes again."""
+    """A failed startup changes no file, and the next one fails too."""
     if contents(broker.data) != before:
         raise Failure(f'files were changed by a start that was refused: {why}')
     try:

@@ -113,7 +113,7 @@ def write(probe, part, parts):
 
 
 def leave_open(probe):
-    """A transaction that nobody ends."""
+    """A transaction that is left open."""
     error, pid, epoch = probe.init_pid(OPEN, TRANSACTION_MAX_MS)
     wanted(error, 'InitProducerId')
     for partition in range(PARTITIONS):
