@@ -104,7 +104,7 @@ fn version_1_adds_first_and_keeps_its_epoch() {
 
 /// A request that fails with a retriable error is sent again.
 #[test]
-fn a_retriable_refusal_is_asked_again() {
+fn a_retriable_refusal_is_retried() {
     let fake = listen(2, true, agreeable(2));
     run_transaction(&fake);
     let produced = fake.seen.iter().filter(|(api_key, _)| *api_key == ApiKey::Produce).count();

@@ -85,7 +85,7 @@ fn defaults_work_alone() {
 ///
 /// Keys: offsets.topic.replication.factor, transaction.state.log.replication.factor, transaction.state.log.min.isr
 #[test]
-fn faults_are_one_sentence() {
+fn faults_give_one_error_message() {
     for (key, value) in [
         ("log.segment.bytes", "5"),
         ("num.partitions", "0"),
@@ -127,7 +127,7 @@ fn faults_are_one_sentence() {
 ///
 /// Keys: inter.broker.listener.name, process.roles, controller.quorum.voters, controller.quorum.bootstrap.servers
 #[test]
-fn what_cannot_be_honoured_is_refused() {
+fn unsupported_settings_are_rejected() {
     let combined = [
         ("process.roles", "broker,controller"),
         ("controller.listener.names", "CONTROLLER"),
@@ -231,7 +231,7 @@ fn a_combined_node_is_taken() {
 /// Unsupported settings are also rejected as dynamic changes, and when another broker left them in the
 /// metadata log.
 #[test]
-fn what_cannot_be_honoured_is_refused_later_too() {
+fn unsupported_settings_are_rejected_later_too() {
     for (name, value) in [
         ("config.providers", "file"),
         ("principal.builder.class", "com.example.Builder"),

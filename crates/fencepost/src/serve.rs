@@ -79,12 +79,12 @@ async fn serve(settings: ServerSettings, arguments: &ServeArguments) -> anyhow::
     let server = loop {
         tokio::select! {
             started = &mut starting => break started?,
-            asked = signals.next() => match asked {
-                Asked::End(signal) => {
+            action = signals.next() => match action {
+                SignalAction::End(signal) => {
                     tracing::info!(signal, "exiting before startup completed");
                     return Ok(());
                 }
-                Asked::Reload | Asked::Report(_) | Asked::Nothing(_) => {}
+                SignalAction::Reload | SignalAction::Report(_) | SignalAction::Nothing(_) => {}
             },
         }
     };
@@ -92,17 +92,17 @@ async fn serve(settings: ServerSettings, arguments: &ServeArguments) -> anyhow::
     say_ready(&server);
     loop {
         tokio::select! {
-            asked = signals.next() => match asked {
-                Asked::End(signal) => {
+            action = signals.next() => match action {
+                SignalAction::End(signal) => {
                     tracing::info!(signal, "stopping");
                     return stop(server, signals).await;
                 }
-                Asked::Reload => reload(&server, arguments),
-                Asked::Report(signal) => {
+                SignalAction::Reload => reload(&server, arguments),
+                SignalAction::Report(signal) => {
                     tracing::info!(signal, "the state of the broker:");
                     server.report().iter().for_each(|line| tracing::info!("{line}"));
                 }
-                Asked::Nothing(signal) => tracing::info!(signal, "ignoring signal"),
+                SignalAction::Nothing(signal) => tracing::info!(signal, "ignoring signal"),
             },
             failure = server.failure() => {
                 tracing::error!(error = %failure, "exiting after a fatal error");
@@ -135,7 +135,7 @@ async fn stop(server: Server, mut signals: Signals) -> anyhow::Result<()> {
                 tracing::info!(took_ms = begun.elapsed().as_millis() as u64, "stopped");
                 return Ok(());
             }
-            asked = signals.next() => if let Asked::End(signal) = asked {
+            action = signals.next() => if let SignalAction::End(signal) = action {
                 bail!("a second {signal} interrupted the shutdown; the next start will run recovery");
             },
         }
@@ -162,7 +162,7 @@ fn reload(server: &Server, arguments: &ServeArguments) {
 }
 
 /// What a signal asks for.
-enum Asked {
+enum SignalAction {
     /// SIGTERM, SIGINT: a clean shutdown.
     End(&'static str),
     /// SIGHUP: the settings are read again.
@@ -195,14 +195,14 @@ impl Signals {
         })
     }
 
-    async fn next(&mut self) -> Asked {
+    async fn next(&mut self) -> SignalAction {
         tokio::select! {
-            _ = self.terminate.recv() => Asked::End("SIGTERM"),
-            _ = self.interrupt.recv() => Asked::End("SIGINT"),
-            _ = self.hangup.recv() => Asked::Reload,
-            _ = self.quit.recv() => Asked::Report("SIGQUIT"),
-            _ = self.user1.recv() => Asked::Report("SIGUSR1"),
-            _ = self.user2.recv() => Asked::Nothing("SIGUSR2"),
+            _ = self.terminate.recv() => SignalAction::End("SIGTERM"),
+            _ = self.interrupt.recv() => SignalAction::End("SIGINT"),
+            _ = self.hangup.recv() => SignalAction::Reload,
+            _ = self.quit.recv() => SignalAction::Report("SIGQUIT"),
+            _ = self.user1.recv() => SignalAction::Report("SIGUSR1"),
+            _ = self.user2.recv() => SignalAction::Nothing("SIGUSR2"),
         }
     }
 }

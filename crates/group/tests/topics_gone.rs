@@ -145,7 +145,7 @@ fn an_offset_counts_for_the_topic_it_was_committed_for() {
 /// A commit that found its topic before the deletion and is decided after it is refused: it would restore a tombstoned
 /// offset, or replace an offset of the next topic of that name.
 #[test]
-fn a_commit_that_comes_late_is_refused() {
+fn a_late_commit_is_rejected() {
     let new = topics(&[("t", NEW)]);
     let mut log = Log::new();
     log.ask(&commit("g", offsets("t", NEW, 0, 1), -1, &new));
@@ -161,7 +161,7 @@ fn a_commit_that_comes_late_is_refused() {
 /// An offset without a topic id (one with an explicit expiry) is removed only when a topic with its name is deleted, or
 /// during loading if no such topic exists.
 #[test]
-fn an_offset_without_a_topic_id_goes_by_its_name() {
+fn an_offset_without_a_topic_id_is_matched_by_name() {
     let old = topics(&[("t", OLD)]);
     for (names, existing, written) in [
         (vec![], topics(&[("t", NEW)]), 0),

@@ -185,7 +185,7 @@ fn one_more_consumer_costs_no_copy_of_the_group() {
 /// Pending member ids are limited per group. Further requests get a retriable error until the pending ids expire.
 /// Covers: groups/pending-member-limit
 #[test]
-fn ids_that_nobody_uses_are_bounded() {
+fn unused_ids_are_bounded() {
     const PENDING_MEMBERS_MAX: usize = 100_000;
     let mut coordinator = Coordinator::new();
     let code = |coordinator: &mut Coordinator| match &coordinator.join(5, "").0[..] {

@@ -238,7 +238,7 @@ fn transaction_indexes_are_a_fold_of_the_log() {
 /// Covers: golden/idempotent/bytime-0, golden/idempotent/plain-0, golden/idempotent/expired-0
 /// Covers: golden/transactions/txns-0, golden/transactions/txns-1
 #[test]
-fn a_live_broker_says_the_same() {
+fn a_live_broker_responds_the_same() {
     for name in WHOLE.into_iter().chain([COMPACTED]) {
         let partition = Partition::read(name);
         let (mut states, _) = partition.fold(partition.high_watermark);

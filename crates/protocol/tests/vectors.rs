@@ -26,7 +26,7 @@ fn packed(text: &str) -> String {
 
 /// Vectors that round-trip through Kafka 4.4.0's own classes also round-trip here.
 #[test]
-fn what_kafka_has_confirmed_is_written_back_the_same() {
+fn data_confirmed_by_kafka_round_trips() {
     let text = include_str!("../testdata/kafka-4.4.txt");
     let mut seen = 0;
     for line in text.lines().filter(|line| !line.starts_with('#')) {

@@ -247,7 +247,7 @@ mod tests {
     /// Above the shared memory limit, a stalled connection that holds much memory is closed. Connections that
     /// hold little or keep reading stay open.
     #[test]
-    fn who_does_not_read_goes_first() {
+    fn a_client_that_does_not_read_is_closed_first() {
         // More than the socket buffers hold.
         const MUCH: usize = 40 << 20;
         run(async {

@@ -347,7 +347,7 @@ fn a_missing_segment_in_the_middle_is_damage() {
 /// Durable data without a readable `partition.metadata` is damage, because its topic cannot be verified.
 /// Covers: damage/partition-metadata
 #[test]
-fn data_of_nobody_is_damage() {
+fn unowned_data_is_damage() {
     for is_clean in [true, false] {
         let recovery = if is_clean { closed() } else { killed(RECORDS, RECORDS) };
         let disk = written(is_clean);

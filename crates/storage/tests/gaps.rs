@@ -67,7 +67,7 @@ fn offsets(log: &Log) -> BTreeSet<i64> {
 /// reused. The same holds if the log starts after the gap.
 /// Covers: disk/missing-segment
 #[test]
-fn what_was_acknowledged_stays_behind_a_gap() {
+fn acknowledged_writes_after_a_gap_are_kept() {
     let (disk, begin, end) = with_gap();
     let high_watermark = |offset: i64| Recovery { high_watermark: Offset(offset), ..unclean(0) };
     let log_start = Recovery { log_start_offset: Offset(end), ..unclean(0) };
@@ -105,7 +105,7 @@ fn a_gap_that_was_kept_is_kept_after_a_clean_stop() {
 /// The producer's retry of the lost batch must be next in the log.
 /// Covers: disk/truncated-segment
 #[test]
-fn what_a_crash_may_have_torn_goes() {
+fn a_possibly_torn_tail_is_truncated() {
     for noted in [0, 1] {
         let (disk, begin, end) = with_gap();
         let high_watermark = Offset(if noted == 0 { 0 } else { end - 1 });

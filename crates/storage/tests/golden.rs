@@ -564,7 +564,7 @@ fn a_torn_tail_is_cut() {
 /// Changed bytes above the recovery point are damage, whereas Kafka truncates them as a torn tail (decision 30).
 /// Covers: unclean/bad-crc, unclean/bad-crc-mid, unclean/bad-length
 #[test]
-fn what_was_changed_is_not_cut() {
+fn altered_data_is_not_truncated() {
     let refused = |name: &str, change: &dyn Fn(&mut Vec<u8>)| {
         let damaged = Damaged::new("as-killed-0").with(name, change);
         damaged.try_open(unclean(24)).map(|_| ()).expect_err(name)

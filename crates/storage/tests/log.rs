@@ -104,7 +104,7 @@ fn small_segments() -> LogConfig {
 /// L4: nothing is on the disk before the first batch, and then `partition.metadata` comes first (storage-formats trap 20).
 /// Covers: storage-formats trap 20
 #[test]
-fn a_directory_comes_with_the_first_batch() {
+fn the_first_batch_creates_the_directory() {
     let mut kept = Kept::new(LogConfig::default());
     assert!(names(&kept.disk, "").is_empty());
     assert!(kept.log.dirty(FlushScope::All).is_none());

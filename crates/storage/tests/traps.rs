@@ -113,7 +113,7 @@ fn known(log: &mut Log) -> usize {
 /// has rewritten, only the newest is restored, as in Kafka. An unusable file is reported (storage-formats trap 6).
 /// Covers: storage-formats trap 6
 #[test]
-fn windows_are_taken_or_told_of() {
+fn windows_are_loaded_or_reported() {
     let (disk, [snapshot, windows], open) = five_batches();
     let mut log = open(&disk);
     assert_eq!(log.unusable_windows(), None);
@@ -147,7 +147,7 @@ fn windows_are_taken_or_told_of() {
 
 /// If Kafka removes a snapshot and leaves its `.window` file, the next startup removes that too.
 #[test]
-fn windows_without_a_snapshot_go() {
+fn windows_without_a_snapshot_are_deleted() {
     let (disk, [snapshot, windows], open) = five_batches();
     let orphan = format!("t-0/{:020}.window", 3);
     write(&disk, &orphan, &read(&disk, &windows).unwrap());

@@ -20,7 +20,7 @@ use crate::state::TransactionalId;
 /// carried the same kind of work.
 const OLDER_MAX: usize = 8;
 /// Maximum rejected batches tracked per connection while waiting for their retries.
-const ASKED_MAX: usize = 16;
+const AWAITING_RETRY_MAX: usize = 16;
 /// An [`Arrivals`] retains at least this many recent producers, and at most twice as many.
 const PRODUCERS_MIN: usize = 256;
 
@@ -104,7 +104,7 @@ enum Standing {
     /// No request has arrived on the connection since it was superseded.
     Left,
     /// These requests arrived and got a retriable error.
-    Asked(Vec<Step>),
+    AwaitingRetry(Vec<Step>),
     /// A retry has shown that the client still reads responses on the connection.
     Alive,
 }
@@ -158,7 +158,7 @@ impl Seen {
     fn forget_batches(&mut self) {
         for (_, standing) in &mut self.older {
             match standing {
-                Standing::Asked(asked) => asked.retain(|step| !step.is_batch()),
+                Standing::AwaitingRetry(rejected) => rejected.retain(|step| !step.is_batch()),
                 Standing::Left | Standing::Alive => {}
             }
         }
@@ -172,7 +172,7 @@ impl Seen {
         match newest {
             Some(newest) if connection < newest => {
                 self.newest[step.work()] = Some(newest);
-                self.replaced(connection, Standing::Asked(Vec::from([step.clone()])));
+                self.replaced(connection, Standing::AwaitingRetry(Vec::from([step.clone()])));
                 Arrival::Doubtful
             }
             Some(left) if left < connection => {
@@ -189,7 +189,7 @@ impl Seen {
         for (_, standing) in &mut self.older {
             match standing {
                 Standing::Alive => *standing = Standing::Left,
-                Standing::Left | Standing::Asked(_) => {}
+                Standing::Left | Standing::AwaitingRetry(_) => {}
             }
         }
     }
@@ -209,16 +209,18 @@ impl Standing {
     fn arrive(&mut self, step: &Step) -> Arrival {
         match self {
             Self::Alive => return Arrival::InOrder,
-            Self::Asked(asked) if asked.contains(step) => {
+            Self::AwaitingRetry(rejected) if rejected.contains(step) => {
                 *self = Self::Alive;
                 return Arrival::InOrder;
             }
             // Not a retry: this request may already have been in flight after the rejected one.
-            Self::Asked(asked) if asked.len() < ASKED_MAX => asked.push(step.clone()),
-            Self::Asked(asked) if !step.is_batch() => asked.push(step.clone()),
+            Self::AwaitingRetry(rejected) if rejected.len() < AWAITING_RETRY_MAX => {
+                rejected.push(step.clone());
+            }
+            Self::AwaitingRetry(rejected) if !step.is_batch() => rejected.push(step.clone()),
             // The list is full. A retry of any tracked batch is enough to trust the connection.
-            Self::Asked(_) => {}
-            Self::Left => *self = Self::Asked(Vec::from([step.clone()])),
+            Self::AwaitingRetry(_) => {}
+            Self::Left => *self = Self::AwaitingRetry(Vec::from([step.clone()])),
         }
         Arrival::Doubtful
     }

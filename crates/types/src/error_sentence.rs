@@ -158,7 +158,7 @@ mod tests {
 
     /// Codes are contiguous, so each indexes its own message. Only NONE has no message.
     #[test]
-    fn each_code_has_its_sentence() {
+    fn each_code_has_an_error_message() {
         let codes = ErrorCode::ALL.iter().map(|code| code.code());
         assert!(codes.eq(-1..137), "{:?}", ErrorCode::ALL);
         assert_eq!(ErrorCode::ALL.len(), SENTENCES.len());

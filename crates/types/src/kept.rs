@@ -43,7 +43,7 @@ mod tests {
 
     /// A copy does not keep the source buffer alive, and its clones share one allocation.
     #[test]
-    fn a_copy_lets_go_of_the_whole() {
+    fn a_copy_releases_the_original_buffer() {
         let whole = Bytes::from(alloc::vec![7; 1_000]);
         let kept = KeptBytes::copy_of(&whole.slice(10..20));
         assert!(whole.is_unique(), "nothing but the test holds it");

@@ -138,7 +138,7 @@ mod tests {
 
     /// Clones change independently, and equality depends on the contents, not on their history.
     #[test]
-    fn a_copy_goes_its_own_way() {
+    fn a_copy_is_independent() {
         let mut first: SharedMap<i32, i32> = (0..100).map(|number| (number, number)).collect();
         let mut second = first.clone();
         assert_eq!((second.insert(5, 50), second.remove(&7), second.remove(&700)), (Some(5), Some(7), None));

@@ -55,7 +55,7 @@ pub(crate) struct Delivery {
 }
 
 /// A request that the broker is handling.
-pub(crate) struct Asked {
+pub(crate) struct InFlight {
     slot: Arc<Mutex<Slot>>,
     at: u64,
     label: Rc<str>,
@@ -156,7 +156,7 @@ impl World {
         let responder = Responder(Arc::clone(&slot));
         let at = self.now;
         let Some(node) = &mut self.node else { return };
-        node.asked.push(Asked { slot, at, label: delivery.label, arrival: delivery.arrival });
+        node.asked.push(InFlight { slot, at, label: delivery.label, arrival: delivery.arrival });
         let respond = Box::new(move |outcome| responder.answer(outcome));
         node.broker.handle(now, &delivery.connection, delivery.frame, respond);
     }
@@ -191,7 +191,7 @@ impl World {
         answered
     }
 
-    fn answer(&mut self, asked: &Asked, frame: Bytes) {
+    fn answer(&mut self, asked: &InFlight, frame: Bytes) {
         self.trace.bytes(&frame);
         let Some(arrival) = &asked.arrival else { return };
         if self.rng.one_in(self.faults.lose_answer) {

@@ -9,7 +9,7 @@ use fencepost_storage::{Disk, StorageError};
 use fencepost_types::{Nanos, Now};
 
 use crate::faults::Accident;
-use crate::network::{Asked, listener};
+use crate::network::{InFlight, listener};
 use crate::world::{Event, MS, World};
 
 /// The monotonic clock of each new process starts here.
@@ -25,7 +25,7 @@ const ACCIDENT_AT_START_ONE_IN: u64 = 4;
 pub(crate) struct Node {
     pub(crate) broker: Arc<Broker>,
     pub(crate) edge: Arc<TestEdge>,
-    pub(crate) asked: Vec<Asked>,
+    pub(crate) asked: Vec<InFlight>,
     /// The next deadline known to the edge, in the world's nanoseconds.
     pub(crate) wake_at: Option<u64>,
     /// The number of active sync threads.

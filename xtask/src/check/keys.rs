@@ -130,7 +130,7 @@ mod tests {
 
     /// A typed field that only its declaration or a test names, and a key that no literal names, are told.
     #[test]
-    fn unread_keys_are_told() {
+    fn unread_keys_are_reported() {
         let table = "[\n    key(\"a.b\", x).used(),\n    key(\"c.d\", x).used(),\n    key(\"e.f\", x),\n    key(\"g.h\", x).used(),\n]";
         let declared = "typed_config! {\n    BrokerConfig => {\n        a_b: i32 = \"a.b\",\n        g_h: i32 = \"g.h\",\n    }\n}\n";
         let reader = "fn f(config: &BrokerConfig) { config.g_h; }\n#[cfg(test)]\nmod tests { fn f() { config.a_b; g(\"c.d\"); } }\n";

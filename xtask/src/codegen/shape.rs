@@ -160,7 +160,7 @@ mod tests {
 
     /// Equal fields share a struct; other fields under the same name are told apart by the parent.
     #[test]
-    fn names_are_told_apart_by_the_parent() {
+    fn names_are_distinguished_by_parent() {
         let text = "request 9 R versions 1-9 flexible none\n  groups []struct 8+\n    topics []struct 8+\n      id uuid 8+\n      partitions []struct 8+\n        index int32 8+\n  topics []struct 1-7\n    partitions []struct 1-7\n      index int32 1-7\n";
         assert_eq!(names(text), ["R", "Groups", "GroupsTopics", "Partitions", "Topics"]);
     }

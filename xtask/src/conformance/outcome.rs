@@ -211,7 +211,7 @@ mod tests {
 
     // Below the threshold, an area at zero, a hang and a dead broker each fail the run, listed or not.
     #[test]
-    fn what_fails_a_run() {
+    fn conditions_that_fail_a_run() {
         let passing = ("a-1", Outcome::Passed);
         assert_eq!(verdict(&[passing.clone(), ("a-2", Outcome::Failed)], &["a-2"], 51.0).complaints.len(), 1);
         assert_eq!(

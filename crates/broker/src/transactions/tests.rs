@@ -77,7 +77,7 @@ fn owed_partitions(broker: &Broker) -> Option<Vec<TopicPartition>> {
 /// A marker is dropped only for a partition that the metadata does not know, not for one that is merely not served.
 /// Covers: coordinator trap 34, coordinator trap 35
 #[test]
-fn only_a_deleted_topic_lets_a_marker_go() {
+fn a_marker_is_dropped_only_for_a_deleted_topic() {
     let broker = broker();
     create_topic(&broker, "t");
     let host = &broker.node.transactions.host;

@@ -38,7 +38,7 @@ fn end_txn_is_answered_at_the_commit_point() {
 /// Requests parked on a completing transaction are answered as soon as it completes: a Produce with an
 /// implicit add, AddPartitionsToTxn, InitProducerId and a retried EndTxn.
 #[test]
-fn who_meets_a_completing_transaction_is_answered_when_it_has_completed() {
+fn a_request_waits_for_a_completing_transaction() {
     let (world, producer) = completing_world();
     let ended = producer.send_end(5, true);
     let repeated = producer.send_end(5, true);
@@ -166,7 +166,7 @@ fn only_so_many_are_parked() {
 /// decision stands.
 /// Covers: coordinator trap 18
 #[test]
-fn nobody_waits_for_a_marker_that_was_given_up() {
+fn no_request_waits_for_an_abandoned_marker() {
     let (world, producer) = completing_world();
     let (id, epoch) = producer.id.get();
     let fence = write_markers(vec![marker((id, epoch + 100), false, 0, &[("t", 0)])]);
@@ -190,7 +190,7 @@ fn nobody_waits_for_a_marker_that_was_given_up() {
 
 /// Parked requests are lost in a restart, but the decided transaction is completed.
 #[test]
-fn a_restart_forgets_who_was_parked_and_not_what_was_decided() {
+fn a_restart_drops_parked_requests_and_keeps_decisions() {
     let (world, producer) = completing_world();
     let ended = producer.send_end(5, true);
     world.sync_until(|| ended.is_done());

@@ -181,7 +181,7 @@ pub fn lines_of_start(world: &Rc<World>, about: &str) -> Vec<String> {
 /// names the file and the remedy. The line for a bad checkpoint says what is lost.
 /// Covers: damage/unreadable-log-start, damage/messages
 #[test]
-fn what_was_cut_is_said() {
+fn truncation_is_reported() {
     const LOG: &str = "t-0/00000000000000000000.log";
     let world = world();
     world.kill();

@@ -105,7 +105,7 @@ fn a_delayed_end_between_two_transactions_changes_nothing() {
 /// The response to an AddPartitionsToTxn without partitions has no place for an error code, so a rejection
 /// would look like success. The request is therefore accepted and starts a transaction, as in Kafka.
 #[test]
-fn an_add_of_no_partition_cannot_be_told_to_come_again() {
+fn an_add_without_partitions_cannot_get_a_retriable_error() {
     let run = Reconnecting::new();
     assert_eq!(run.end(1, true), 0);
     let mut request = run.producer.add_request("t", 0);
@@ -197,7 +197,7 @@ fn delayed_offsets_do_not_replace_newer_ones() {
 /// A client that uses several connections at once gets one retriable error, and after that may use any of
 /// them.
 #[test]
-fn a_client_with_several_connections_comes_again_once() {
+fn a_client_with_several_connections_retries_once() {
     let run = Reconnecting::new();
     let clients = [&run.next, &run.producer.client];
     let mut again = 0;
@@ -244,7 +244,7 @@ fn version_2_needs_no_order() {
 
 /// With verification disabled, a delayed EndTxn ends the next transaction, as in Kafka.
 #[test]
-fn without_verification_nobody_looks() {
+fn disabled_verification_checks_nothing() {
     let run = Reconnecting::with(&[("transaction.partition.verification.enable", "false")]);
     run.producer.produce(11, "t", 0, &["first"]);
     let late = run.producer.end_request(true);

@@ -199,7 +199,7 @@ fn a_failed_sync_acknowledges_nothing_ever() {
 
 /// A failed sync of the metadata log also fails the waiting requests.
 #[test]
-fn a_failed_sync_of_the_metadata_log_answers_who_waits() {
+fn a_failed_metadata_log_sync_completes_waiting_requests() {
     let world = World::new();
     let created = world.client().send(7, &create("u"));
     world.disk.faults.fail_syncs(true);

@@ -414,7 +414,7 @@ fn a_deleted_topic_ends_every_wait() {
 /// on another. The parked Fetch reports the deletion, the next one with the old id reports the id change, and
 /// a Fetch with the new id succeeds.
 #[test]
-fn a_session_hears_at_once_that_a_topic_was_made_again() {
+fn a_session_reports_a_recreated_topic_immediately() {
     let world = World::new();
     let kept = world.create_topic("kept", 1);
     let old = world.create_topic("t", 1);

@@ -115,7 +115,7 @@ fn a_fetch_of_an_older_segment_does_not_wait() {
 
 /// `min_bytes` is capped at `max_bytes`. Source: Kafka KafkaApis.handleFetchRequest.
 #[test]
-fn the_least_is_no_more_than_the_most() {
+fn the_minimum_does_not_exceed_the_maximum() {
     let world = World::new();
     world.create_topic("t", 1);
     write(&world.client(), "t", 0, 5_000);

@@ -109,7 +109,7 @@ fn a_commit_without_a_member_is_let_into_a_new_group() {
 /// or by topic id (coordinator §11.1, wire-apis §3).
 /// Covers: groups/unknown-topic-ids
 #[test]
-fn what_does_not_exist_is_told_beside_what_is_committed() {
+fn unknown_partitions_are_reported_beside_committed_ones() {
     let world = World::new();
     let (id, unknown_id) = (world.create_topic("t", 1), Uuid::from_random(42));
     let unknown = ErrorCode::UnknownTopicOrPartition.code();

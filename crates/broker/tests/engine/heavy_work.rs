@@ -41,7 +41,7 @@ fn works_of<R: Request>(world: &World, client: &Client, version: i16, request: &
 /// A highly compressed batch goes to a worker before any processing. Other clients are answered immediately,
 /// and the sender's connection is not read meanwhile.
 #[test]
-fn a_bomb_holds_up_nobody() {
+fn a_bomb_does_not_block_other_clients() {
     let world = World::new();
     world.create_topic("t", 2);
     world.hold_works();
@@ -63,7 +63,7 @@ fn a_bomb_holds_up_nobody() {
 
 /// A connection's later requests are processed after its heavy one.
 #[test]
-fn what_comes_after_heavy_work_waits_for_it() {
+fn a_request_after_heavy_work_waits_for_it() {
     for acks in [-1, 0] {
         let world = World::new();
         world.create_topic("t", 1);
@@ -90,7 +90,7 @@ fn what_comes_after_heavy_work_waits_for_it() {
 /// Jobs are classified as long or short, by decompressed batch size or by the size of a name list, so that
 /// short ones need not wait for long ones.
 #[test]
-fn long_work_is_told_from_short() {
+fn long_work_is_distinguished_from_short() {
     let world = World::new();
     world.create_topic("t", 1);
     world.hold_works();

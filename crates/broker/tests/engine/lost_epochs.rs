@@ -81,7 +81,7 @@ fn go(world: &World, goes: Goes) {
 /// any history. The producer can use them until a new instance fences it (coordinator traps 9 and 10).
 /// Covers: coordinator trap 9
 #[test]
-fn a_lost_pair_is_told_again_after_any_stop() {
+fn a_lost_id_and_epoch_are_returned_again_after_any_restart() {
     for level in LEVELS {
         for epoch in [0, LAST - 1, LAST] {
             for before in [Before::Nothing, Before::Commit, Before::Abort, Before::Bump] {

@@ -206,7 +206,7 @@ fn client_closes(client: &Client, session: i32) {
 /// Wire-apis §10: clients are not throttled, so `throttle_time_ms` is always 0.
 /// Covers: manners/throttle-time
 #[test]
-fn nobody_is_told_to_wait() {
+fn no_client_is_throttled() {
     let world = World::new();
     world.create_topic("t", 1);
     let client = world.client();

@@ -95,7 +95,7 @@ fn a_flipped_byte_stops_the_start() {
 
 /// The error message names the file, the position, the offset and the remedy.
 #[test]
-fn the_sentence_says_where_and_what_to_do() {
+fn the_error_message_gives_location_and_remedy() {
     let (world, whole) = stopped(true);
     let mut damaged = whole.content(LOG);
     let (offset, position) = batches(&damaged)[3];
@@ -301,7 +301,7 @@ fn side_files_of_the_metadata_log() {
 /// changes nothing (cluster §6.3).
 /// Covers: metadata-log/unknown-record
 #[test]
-fn a_record_that_nobody_knows() {
+fn an_unknown_record() {
     let (world, whole) = stopped(false);
     let content = whole.content(LOG);
     let end = Batches::new(content.clone().into()).map(Result::unwrap).last().unwrap().last_offset().next();

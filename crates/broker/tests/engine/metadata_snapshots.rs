@@ -222,7 +222,7 @@ fn the_directory_stays_bounded() {
 /// Covers: metadata-snapshot/retention-by-time
 /// Keys: metadata.max.retention.ms
 #[test]
-fn old_snapshots_go() {
+fn old_snapshots_are_deleted() {
     let world = World::with(&[BYTES_BETWEEN, (INTERVAL_MS, "0"), ("metadata.max.retention.ms", "3600000")]);
     world.create_topic("a", 1);
     live(&world, 0..200);

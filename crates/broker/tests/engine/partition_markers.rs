@@ -192,7 +192,7 @@ fn a_late_marker_and_the_next_transaction() {
 /// reject this marker.
 /// Covers: producer-state trap 7
 #[test]
-fn an_admin_abort_goes_by_the_old_rule() {
+fn an_admin_abort_follows_the_old_rule() {
     let world = World::new();
     world.create_topic("t", 1);
     let producer = Producer::start(world.client(), "x");
@@ -274,7 +274,7 @@ fn a_marker_fences_where_the_producer_never_was() {
 /// aborting, and not the fatal INVALID_TXN_STATE (KAFKA-19690, producer-state trap 3).
 /// Covers: producer-state trap 3
 #[test]
-fn a_late_batch_is_fenced_and_can_go_on() {
+fn a_late_batch_is_fenced_and_the_producer_can_continue() {
     for version in [PRODUCE_V1, PRODUCE_V2] {
         let world = World::new();
         world.create_topic("t", 1);

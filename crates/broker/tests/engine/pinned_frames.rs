@@ -149,7 +149,7 @@ fn logs_and_tables_hold_no_frame() {
 
 /// State loaded at startup is also copied out of its batch, and gives the same responses as before.
 #[test]
-fn what_was_kept_is_loaded() {
+fn persisted_state_is_loaded() {
     let world = World::with(&[("group.initial.rebalance.delay.ms", "0")]);
     let joined = ask(&world.client(), 3, &join("g", "", SUBSCRIPTION));
     let sync = SyncGroupRequest {

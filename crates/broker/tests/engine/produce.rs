@@ -26,7 +26,7 @@ fn acks_0_is_not_answered() {
 /// kept.
 /// Covers: manners/after-acks-0
 #[test]
-fn what_comes_after_acks_0_finds_its_records() {
+fn a_request_after_acks_0_sees_its_records() {
     let world = World::new();
     world.create_topic("t", 1);
     let client = world.client();

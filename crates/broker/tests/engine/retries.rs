@@ -258,7 +258,7 @@ proptest! {
     /// The property in the module documentation (producer-state trap 16).
     /// Covers: producer-state trap 16
     #[test]
-    fn what_is_sent_again_is_in_the_log_once(steps in prop::collection::vec(step(), 1..60)) {
+    fn a_retried_batch_is_in_the_log_once(steps in prop::collection::vec(step(), 1..60)) {
         let mut life = Life::new();
         steps.iter().for_each(|step| life.step(step));
         life.check();

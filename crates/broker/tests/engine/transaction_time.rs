@@ -96,7 +96,7 @@ fn a_restart_after_a_step_keeps_no_transaction_for_ever() {
 ///
 /// Keys: transactional.id.expiration.ms
 #[test]
-fn ids_expire_by_the_wall_clock_wherever_it_goes() {
+fn ids_expire_by_the_wall_clock_even_if_it_jumps() {
     const EXPIRATION_MS: i64 = 2 * HOUR_MS;
     const LOOK_AGAIN_MS: i64 = 600_000;
     let expiration = EXPIRATION_MS.to_string();

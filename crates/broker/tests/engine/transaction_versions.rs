@@ -116,7 +116,7 @@ fn a_level_changes_under_a_completing_transaction() {
 /// Coordinator §9.4: an abort by the coordinator follows the current level, regardless of how the transaction
 /// was opened. At level 2 the old instance can still learn the outcome; below 2 it is fenced.
 #[test]
-fn the_coordinators_own_aborts_go_by_the_level_in_force() {
+fn coordinator_aborts_follow_the_current_feature_level() {
     for (from, to) in [(2, 1), (2, 0), (1, 2), (0, 2)] {
         for is_version_2 in [false, true] {
             for by_timeout in [false, true] {

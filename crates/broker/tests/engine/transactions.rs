@@ -156,7 +156,7 @@ fn a_partition_named_twice_is_verified_once() {
 /// if several versions wait together.
 /// Covers: coordinator trap 23
 #[test]
-fn every_waiting_request_is_told_in_its_own_version() {
+fn every_waiting_request_gets_a_response_in_its_own_version() {
     let world = World::new();
     world.create_topic("t", 2);
     let producer = Producer::start(world.client(), "x");

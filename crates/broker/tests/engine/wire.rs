@@ -64,7 +64,7 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
 /// because the client could not decode any response.
 /// Covers: manners/unknown-request
 #[test]
-fn what_cannot_be_answered_closes_the_connection() {
+fn an_unanswerable_request_closes_the_connection() {
     let client = World::new().client();
     let header = |api_key: i16, version: i16| {
         let mut frame = Writer::new();
@@ -95,7 +95,7 @@ fn what_cannot_be_answered_closes_the_connection() {
 /// Wire-apis §3: AddPartitionsToTxn up to 3, InitProducerId up to 5.
 /// Covers: wire-apis trap 3
 #[test]
-fn what_is_advertised_is_what_old_clients_probe_for() {
+fn advertised_versions_satisfy_probes_of_old_clients() {
     let client = World::new().client();
     let answer = client.call(4, &api_versions());
     let range = |key: ApiKey| {
@@ -113,7 +113,7 @@ fn what_is_advertised_is_what_old_clients_probe_for() {
 /// The advertised APIs and versions equal those of a combined Kafka 4.4.0 node, except for the broker-only
 /// versions of AddPartitionsToTxn. Tools infer a broker's version from this list.
 #[test]
-fn what_is_advertised_is_what_kafka_advertises() {
+fn advertised_versions_match_kafka() {
     let recorded = include_str!("../../../../testing/conformance/api-versions.json");
     let row = |line: &str| -> Option<(i16, i16, i16)> {
         let inner = line.trim().trim_end_matches(',').strip_prefix('[')?.strip_suffix(']')?;
@@ -177,7 +177,7 @@ fn features_from_level_0_are_kept_from_version_3() {
 /// Every advertised feature can be finalized at its advertised levels. Features that this broker only
 /// tolerates in an existing log are not advertised.
 #[test]
-fn what_is_said_to_be_supported_can_be_finalized() {
+fn supported_feature_levels_can_be_finalized() {
     let client = World::new().client();
     let told = client.call(4, &api_versions());
     let level = |name: &str| {
@@ -217,7 +217,7 @@ fn the_epoch_of_features_grows() {
 /// REBOOTSTRAP_REQUIRED; ours is fine.
 /// Covers: wire-apis trap 24
 #[test]
-fn api_versions_checks_whom_the_client_expects() {
+fn api_versions_checks_the_expected_broker() {
     let client = World::new().client();
     let cluster = client.call(1, &MetadataRequest { topics: Some(Vec::new()), ..Default::default() });
     let node = cluster.brokers[0].node_id;
@@ -236,7 +236,7 @@ fn api_versions_checks_whom_the_client_expects() {
 /// Wire-apis trap 33: Metadata and FindCoordinator return the address of the listener that the client used.
 /// Covers: wire-apis trap 33
 #[test]
-fn clients_are_told_the_address_of_their_own_listener() {
+fn clients_get_the_address_of_their_own_listener() {
     let world = World::new();
     let outside = Listener { name: "OUTSIDE".to_owned(), host: "broker.example".to_owned(), port: 19092 };
     for (client, host, port) in

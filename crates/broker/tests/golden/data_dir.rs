@@ -180,7 +180,7 @@ fn end(
 /// follows. A batch that Kafka acknowledged is recognized as a duplicate.
 /// Covers: golden/data-dir
 #[test]
-fn open_transactions_go_on() {
+fn open_transactions_continue() {
     const OPEN_AT: i64 = 20;
     let expected = archive::expected(SET);
     let node = served(&expected);

@@ -126,7 +126,7 @@ fn every_fault_recovers() {
 /// aside and restarts at offset 0.
 /// Covers: unclean/no-metadata
 #[test]
-fn a_directory_of_nobody_is_offline() {
+fn an_unowned_directory_is_offline() {
     let mut node = Node::start(archive::disk(SET, "faults"), AS_OF_MS);
     for _ in 0..2 {
         assert_eq!(node.error_of("no-metadata"), STORAGE_ERROR);
@@ -141,7 +141,7 @@ fn a_directory_of_nobody_is_offline() {
 /// without truncating its log, also after another restart (decision 30).
 /// Covers: unclean/bad-crc, unclean/bad-crc-mid, unclean/bad-length
 #[test]
-fn what_was_changed_is_offline() {
+fn an_altered_log_is_offline() {
     let mut node = Node::start(archive::disk(SET, "faults"), AS_OF_MS);
     let logs = |disk: &MemoryDisk| -> Vec<_> {
         let names = OFFLINE.iter().flat_map(|topic| {

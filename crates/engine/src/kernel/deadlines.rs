@@ -82,7 +82,7 @@ mod tests {
 
     /// Due entries come out by time, ties in the order added. Cancelled entries, later ones and the other lane's do not.
     #[test]
-    fn what_is_due_runs_in_order() {
+    fn due_tasks_run_in_order() {
         let deadlines = Deadlines::new();
         let entries = [(15, "cancelled"), (20, "c"), (10, "a"), (10, "b"), (30, "later")];
         let [cancelled, ..] = entries.map(|(at, name)| deadlines.add(Lane::Prompt, Nanos(at), name));

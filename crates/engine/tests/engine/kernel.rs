@@ -61,7 +61,7 @@ fn none_are_there_at_once() {
 
 /// At the timeout the empty slots are filled in, and a later value is ignored.
 #[test]
-fn what_is_missing_is_filled_in() {
+fn missing_values_are_filled_in() {
     let engine = Engine::new();
     let (gather, seen) = gather(&engine, 3);
     engine.enter(|cx| gather.fill_after(cx, 100, |at| 70 + at as u32));

@@ -114,7 +114,7 @@ fn the_soft_limit_is_raised() {
 /// When other clients use up the connection limit, further connections are closed. Existing clients are still
 /// served, even if files must be opened, and new ones are accepted once the others disconnect.
 #[test]
-fn strangers_take_all_connections() {
+fn untrusted_clients_take_all_connections() {
     let directory = tempfile::tempdir().unwrap();
     let process = Serve::on(directory.path()).with_handles("256").start();
     let mut client = process.connect();

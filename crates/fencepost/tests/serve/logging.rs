@@ -73,7 +73,7 @@ fn stdout_may_be_closed() {
 
 /// Log lines about bad requests are rate-limited.
 #[test]
-fn a_stranger_does_not_fill_the_log() {
+fn an_untrusted_client_cannot_flood_the_log() {
     let process = Serve::ephemeral().with(&BACKLOG).start();
     let begun = Instant::now();
     flood(process.address);
@@ -86,7 +86,7 @@ fn a_stranger_does_not_fill_the_log() {
 
 /// A startup failure prints the OS error only once.
 #[test]
-fn no_reason_is_said_twice() {
+fn no_reason_is_repeated() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let stderr = Serve::ephemeral().with_listen(&taken.local_addr().unwrap().to_string()).refused();
     assert_eq!(stderr.matches("in use").count(), 1, "{stderr}");

@@ -59,7 +59,7 @@ fn one_line_and_a_quick_end() {
 
 /// An out-of-range value, a missing file or a malformed `-X` argument fails startup with a one-line error.
 #[test]
-fn a_wrong_setting_is_one_sentence() {
+fn an_invalid_setting_gives_one_error_message() {
     let one_sentence = |stderr: String, about: &str| {
         assert_eq!(stderr.lines().count(), 1, "{stderr}");
         assert!(stderr.starts_with("fencepost: ") && stderr.contains(about), "{stderr}");
@@ -97,7 +97,7 @@ fn a_wrong_setting_is_one_sentence() {
 
 /// Ignored settings are listed on stderr, with a suggestion for likely typos, and the broker starts.
 #[test]
-fn what_does_nothing_is_listed() {
+fn settings_without_effect_are_listed() {
     let directory = tempfile::tempdir().unwrap();
     let config = directory.path().join("server.properties");
     std::fs::write(&config, "log.retention.hour=5\nzookeeper.session.timeout.ms=18000\n").unwrap();
@@ -127,7 +127,7 @@ fn what_does_nothing_is_listed() {
 
 /// The command line overrides the environment, which overrides the file.
 #[test]
-fn the_command_line_goes_before_the_environment_before_the_file() {
+fn precedence_is_command_line_then_environment_then_file() {
     let directory = tempfile::tempdir().unwrap();
     let config = directory.path().join("server.properties");
     let data = directory.path().join("data");
@@ -173,7 +173,7 @@ fn a_port_has_one_process() {
 /// Committed transactions of either version survive kill -9. The records of a transaction left open never
 /// become visible.
 #[test]
-fn what_was_acknowledged_outlives_a_kill() {
+fn acknowledged_writes_survive_a_kill() {
     let directory = tempfile::tempdir().unwrap();
     let partition = TopicPartition::new("t", 0);
     let mut expected = Vec::new();
@@ -268,7 +268,7 @@ fn log_start(connection: &mut Connection) -> i64 {
 /// DescribeConfigs shows the effective listener, directory and ids, whether they come from an argument, a
 /// property, the environment, an OS-assigned port or a default.
 #[test]
-fn what_is_in_force_is_described() {
+fn effective_values_are_described() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().to_str().unwrap();
     let process = Serve::on(directory.path()).variable("KAFKA_NODE_ID", "7").start();

@@ -29,7 +29,7 @@ use fencepost_types::Uuid;
 /// Comparing only the touched entries gives the same delta as a full comparison, at any distance and across
 /// transactions and snapshots.
 #[test]
-fn what_is_touched_is_all_that_changed() {
+fn the_touched_set_covers_every_change() {
     let step = (0..12_u8, 0..6_u8, 0..3_u8);
     proptest!(ProptestConfig::with_cases(300), |(steps in prop::collection::vec(step, 1..60), between in 0..40_usize)| {
         let mut fold = ImageFold::default();
@@ -168,7 +168,7 @@ fn new_partitions() {
 
 /// A leader change counts as an election; an ISR change does not.
 #[test]
-fn elections_are_told_from_other_changes() {
+fn elections_are_distinguished_from_other_changes() {
     let records = [topic(OLD), partition(OLD, 0, 1)];
     let old = image(&records);
     let change = PartitionChangeRecord { partition_id: 0, topic_id: OLD, ..PartitionChangeRecord::default() };

@@ -15,7 +15,7 @@ fn ids(replica: &Replica) -> Vec<i64> {
 
 /// The longest-idle producer is evicted first. A recently active one is never evicted.
 #[test]
-fn the_longest_silent_go_first() {
+fn the_longest_idle_are_evicted_first() {
     let mut replica = Replica::new();
     for id in [3, 1, 2] {
         replica.produce(data(id, 0, 0, 1)).unwrap();
@@ -48,7 +48,7 @@ fn transactions_keep_their_producers() {
 
 /// An evicted producer is unknown, like an expired one: its next batch may have any sequence.
 #[test]
-fn who_was_evicted_is_unknown() {
+fn an_evicted_producer_is_unknown() {
     let mut replica = Replica::new();
     replica.produce(data(1, 4, 0, 2)).unwrap();
     replica.states.evict(START.plus(IDLE_MIN_MS), IDLE_MIN_MS, 1);

@@ -97,7 +97,7 @@ fn the_lowest_sequence_comes_first() {
 /// accepted (producer-state trap 20).
 /// Covers: producer-state trap 20
 #[test]
-fn the_lowest_sequence_is_told_across_the_wrap() {
+fn the_lowest_sequence_is_found_across_the_wrap() {
     let mut replica = Replica::new();
     replica.produce(data(1, 0, MAX - 1, 1)).unwrap();
     for producer_id in [1, 2] {
@@ -113,7 +113,7 @@ fn the_lowest_sequence_is_told_across_the_wrap() {
 /// Differs from Kafka (producer-state §4, producer-state trap 20).
 /// Covers: producer-state trap 20
 #[test]
-fn a_written_sequence_holds_nobody_up() {
+fn a_written_sequence_does_not_block_others() {
     let mut replica = Replica::new();
     replica.produce(txn(1, 0, 0, 1)).unwrap();
     replica.mark(commit(1, 0, 0), Some(1)).unwrap();
@@ -127,7 +127,7 @@ fn a_written_sequence_holds_nobody_up() {
 /// producer-state trap 20).
 /// Covers: producer-state trap 20
 #[test]
-fn a_refused_sequence_holds_nobody_up() {
+fn a_rejected_sequence_does_not_block_others() {
     let mut replica = Replica::new();
     replica.produce(data(1, 0, 0, 2)).unwrap();
     assert_eq!(replica.produce_v2(txn(1, 0, 1, 1)), OUT_OF_ORDER);
@@ -136,7 +136,7 @@ fn a_refused_sequence_holds_nobody_up() {
 
 /// A sequence under verification stops blocking others once a non-transactional batch has written it.
 #[test]
-fn a_sequence_written_meanwhile_holds_nobody_up() {
+fn a_sequence_written_meanwhile_does_not_block_others() {
     let mut replica = Replica::new();
     replica.verify(&txn(1, 0, 5, 1), false).unwrap();
     replica.produce(data(1, 0, 5, 1)).unwrap();

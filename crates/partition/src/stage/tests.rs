@@ -195,7 +195,7 @@ fn a_coordinators_batch_has_no_sequence() {
 
 /// Invalid content in a client batch is rejected before any state is checked (producer-state §2).
 #[test]
-fn content_comes_before_state() {
+fn content_is_checked_before_state() {
     let mut replica = Replica::new();
     replica.produce(data(1, 3, 0, 1)).unwrap();
     let control = BatchFacts { content: BatchContent::OtherControl, ..txn(1, 3, 1, 1) };

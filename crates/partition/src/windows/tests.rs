@@ -133,7 +133,7 @@ fn impossible_windows_are_refused() {
 
 /// Windows do not restore a producer that snapshot loading skipped as expired.
 #[test]
-fn windows_bring_nobody_back() {
+fn windows_do_not_revive_producers() {
     let replica = replica();
     let (snapshot, windows) = files(&replica);
     let mut states = ProducerStates::new(Offset(0));

@@ -11,7 +11,7 @@ fn empty_vector() -> Bytes {
 
 /// A batch truncated at any point is not returned, and no input is consumed.
 #[test]
-fn a_cut_off_batch_is_none() {
+fn a_truncated_batch_is_not_a_batch() {
     let whole = Bytes::from(data_vector());
     for length in 0..whole.len() {
         let mut rest = whole.slice(..length);
@@ -35,7 +35,7 @@ fn zeros_are_not_a_batch() {
 
 /// The checksum covers everything from the attributes on, and nothing before them (R4).
 #[test]
-fn what_the_checksum_covers() {
+fn checksum_coverage() {
     let whole = data_vector();
     for at in 0..whole.len() {
         let mut flipped = whole.clone();

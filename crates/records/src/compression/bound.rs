@@ -106,7 +106,7 @@ mod tests {
 
     /// No payload exceeds its bound, for any codec and level.
     #[test]
-    fn no_payload_inflates_beyond_the_bound() {
+    fn no_payload_decompresses_beyond_the_limit() {
         for plain in plains() {
             for codec in CompressionType::ALL {
                 for level in [None, Some(1), Some(9), Some(19)] {
@@ -138,7 +138,7 @@ mod tests {
 
     /// Truncated or unknown framing gets the largest bound.
     #[test]
-    fn what_is_not_understood_is_large() {
+    fn unparsable_input_counts_as_large() {
         let whole = Compression::new(CompressionType::Zstd).compress(&[7; 400_000]).unwrap();
         for end in 1..whole.len() {
             assert_eq!(inflated_bytes_max(CompressionType::Zstd, &whole[..end]), usize::MAX, "{end}");

@@ -616,7 +616,7 @@ mod with_codecs {
     /// A batch may decompress to any size, whether or not it is recompressed. If it is too large in the new codec, it
     /// gets the error that makes the Java client split the batch.
     #[test]
-    fn batches_inflate_to_any_size() {
+    fn batches_decompress_to_any_size() {
         let record = record(None, 16 * 1024 * 1024);
         let packed = Compression::new(CompressionType::Zstd).compress(&record).unwrap();
         assert!(packed.len() * 2_048 < record.len(), "{} bytes are no bomb", packed.len());

@@ -108,7 +108,7 @@ fn a_limit_is_shared_out() {
 
 /// Only EMFILE and ENFILE count as a lack of handles, which has its own error kind.
 #[test]
-fn a_lack_of_handles_is_told_apart() {
+fn handle_exhaustion_is_a_distinct_error() {
     let error = |code: Errno| io::Error::from_raw_os_error(code.raw_os_error());
     assert!(is_out_of_handles(&error(Errno::MFILE)) && is_out_of_handles(&error(Errno::NFILE)));
     assert!(!is_out_of_handles(&error(Errno::IO)) && !is_out_of_handles(&error(Errno::NOSPC)));

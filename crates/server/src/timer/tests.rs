@@ -50,7 +50,7 @@ impl Asleep {
 
 /// Only an earlier deadline wakes the thread, so the timeouts of back-to-back transactions cause no wake-ups.
 #[test]
-fn only_what_is_nearer_wakes_it() {
+fn only_an_earlier_deadline_wakes_the_timer() {
     let asleep = Asleep::until(2 * HOUR_NS);
     for later in 2..1_000 {
         asleep.due(later * HOUR_NS);
@@ -65,7 +65,7 @@ fn only_what_is_nearer_wakes_it() {
 
 /// Without a deadline the thread sleeps until one is set or the timer is stopped.
 #[test]
-fn whatever_comes_wakes_who_waits_for_nothing() {
+fn any_deadline_wakes_an_idle_timer() {
     let asleep = Asleep::until(NEVER.0);
     asleep.due(HOUR_NS);
     asleep.wait_for(2);
@@ -75,7 +75,7 @@ fn whatever_comes_wakes_who_waits_for_nothing() {
 
 /// An earlier deadline that is set while the thread is awake is not missed.
 #[test]
-fn what_comes_while_it_looks_is_not_missed() {
+fn a_deadline_set_while_awake_is_not_missed() {
     let (timer, looks) = (Timer::default(), AtomicU64::new(0));
     let look = || {
         // The first read returns a deadline that is stale by the time the thread would sleep.

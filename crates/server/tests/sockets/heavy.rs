@@ -23,7 +23,7 @@ fn bombs() -> ProduceRequest {
 
 /// With a single network thread, another connection is served while huge compressed batches are validated.
 #[test]
-fn bombs_hold_up_nobody() {
+fn bombs_do_not_block_other_clients() {
     let server = TestServer::on_one_thread();
     let (mut bystander, mut bomber) = (server.client(), server.client());
     assert_eq!(bystander.create_topic("t", BOMBS), 0);

@@ -106,7 +106,7 @@ fn the_lag_of_groups_is_shown() {
 ///
 /// Keys: fencepost.metrics.listener
 #[test]
-fn a_listener_is_asked_for_and_must_be_free() {
+fn the_listener_is_opt_in_and_its_port_must_be_free() {
     assert_eq!(TestServer::ephemeral().metrics_address(), None);
     let server = TestServer::ephemeral();
     let taken = server.address().to_string();

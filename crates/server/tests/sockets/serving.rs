@@ -97,7 +97,7 @@ fn few_clients_wait_where_the_backlog_is_short() {
 ///
 /// Keys: socket.receive.buffer.bytes
 #[test]
-fn little_is_taken_in_where_the_receive_buffer_is_small() {
+fn a_small_receive_buffer_limits_accepted_data() {
     let taken_in = |buffer: &str| {
         let server = TestServer::with(&[("max.connections", "1"), ("socket.receive.buffer.bytes", buffer)]);
         let mut served = server.client();

@@ -59,7 +59,7 @@ fn flood(client: &mut SocketClient, request: &ProduceRequest) {
 /// In a clean shutdown during pipelined Produce requests, every appended batch is acknowledged in order, and
 /// the stream ends without a reset.
 #[test]
-fn a_stop_answers_what_it_has_taken_in() {
+fn shutdown_responds_to_accepted_requests() {
     let directory = tempfile::tempdir().unwrap();
     let server = TestServer::on(directory.path()).unwrap();
     assert_eq!(server.client().create_topic("t", PRODUCERS as i32), 0);

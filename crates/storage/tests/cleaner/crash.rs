@@ -109,7 +109,7 @@ fn a_crash_at_every_call() {
 /// Even if nothing was synced before, as with page-cache durability, a record is removed only after its successor is
 /// durable. After a crash, the values match what was written up to the surviving log end.
 #[test]
-fn nothing_goes_before_its_successor_is_durable() {
+fn nothing_is_deleted_before_its_successor_is_durable() {
     let mut calls = 0;
     loop {
         let mut is_over = true;

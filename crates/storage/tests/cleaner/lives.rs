@@ -266,7 +266,7 @@ proptest! {
     /// Cleaning is invisible to readers in any random history.
     /// Covers: log/cleaning-is-invisible
     #[test]
-    fn nobody_sees_that_a_log_was_cleaned(seed in any::<u64>()) {
+    fn cleaning_a_log_is_not_observable(seed in any::<u64>()) {
         live(seed);
     }
 }

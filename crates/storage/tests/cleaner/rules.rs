@@ -51,7 +51,7 @@ fn the_newest_record_of_a_key_stays() {
 
 /// Keyless records, written before the topic was compacted, are removed.
 #[test]
-fn records_without_a_key_go() {
+fn records_without_a_key_are_removed() {
     let mut writer = writer();
     let mut builder = fencepost_records::BatchBuilder::new(Offset(0), fencepost_types::LeaderEpoch::NONE);
     builder.append(Millis(T), None, Some(b"v"), &[]);
@@ -129,7 +129,7 @@ fn a_marker_grows_with_its_distance_from_the_horizon() {
 /// horizon and record timestamps (storage-formats trap 22).
 /// Covers: storage-formats trap 22
 #[test]
-fn tombstones_go_after_their_horizon() {
+fn tombstones_are_removed_after_their_horizon() {
     let mut writer = writer();
     writer.plain(&[("a", Some("1"))]);
     writer.plain(&[("a", None), ("b", Some("1")), ("c", Some("1"))]);
@@ -504,7 +504,7 @@ fn when_a_log_is_due() {
 
 /// A checkpoint above the log end is ignored, and so is one below the log start, as after DeleteRecords.
 #[test]
-fn a_checkpoint_outside_the_log_says_nothing() {
+fn a_checkpoint_outside_the_log_is_ignored() {
     let config = LogConfig { cleanup_policy: CleanupPolicy { delete: true, compact: true }, ..compacted() };
     let mut writer = Writer::new(MemoryDisk::new(), config);
     writer.plain(&[("a", Some("1")), ("a", Some("2"))]);

@@ -39,7 +39,7 @@ impl Order {
 /// KAFKA-17754: once an EndTxn is retried on a newer connection, the original and all other requests in flight on the
 /// old connection are doubtful. Requests on the newer connection are not.
 #[test]
-fn what_comes_on_a_connection_that_was_left_is_doubted() {
+fn a_request_on_a_superseded_connection_is_doubtful() {
     let steps = [Step::Add, Step::End, Step::CommitOffsets, batch(0)];
     for late in &steps {
         let mut order = Order::after(&[(OLD, Step::Add), (NEW, Step::End), (NEW, Step::Add)]);
@@ -52,7 +52,7 @@ fn what_comes_on_a_connection_that_was_left_is_doubted() {
 
 /// A live client retries. Its connection is then trusted like the newer one.
 #[test]
-fn who_asks_again_is_believed() {
+fn a_retry_is_trusted() {
     let mut order = Order::after(&[(OLD, Step::Add), (NEW, Step::Add)]);
     assert!(!order.takes(OLD, &Step::End));
     assert!(order.takes(OLD, &Step::End));
@@ -63,7 +63,7 @@ fn who_asks_again_is_believed() {
 
 /// A client may abandon any of its connections, so opening a new one makes all older ones doubtful again.
 #[test]
-fn a_believed_connection_is_doubted_when_a_newer_one_comes() {
+fn a_newer_connection_makes_a_trusted_one_doubtful() {
     let newer = ConnectionNumber(3);
     let mut order = Order::after(&[(OLD, Step::Add), (NEW, Step::Add)]);
     assert!(!order.takes(OLD, &batch(0)) && order.takes(OLD, &batch(0)));
@@ -89,22 +89,22 @@ fn batches_in_flight_do_not_speak_for_one_another() {
 
 /// Only the first rejected batches are tracked, and a retry of one of them restores trust.
 #[test]
-fn however_many_are_doubted_the_first_can_come_again() {
+fn the_first_of_many_doubtful_requests_can_be_retried() {
     let mut order = Order::after(&[(OLD, Step::Add), (NEW, Step::Add)]);
-    for sequence in 0..10 * ASKED_MAX as i32 {
+    for sequence in 0..10 * AWAITING_RETRY_MAX as i32 {
         assert!(!order.takes(OLD, &batch(sequence)));
     }
-    let first: Vec<_> = (0..ASKED_MAX as i32).map(batch).collect();
-    assert_eq!(order.0.recent[&ID].older, [(OLD, Standing::Asked(first))]);
+    let first: Vec<_> = (0..AWAITING_RETRY_MAX as i32).map(batch).collect();
+    assert_eq!(order.0.recent[&ID].older, [(OLD, Standing::AwaitingRetry(first))]);
     assert!(order.takes(OLD, &batch(0)));
 }
 
 /// Rejected batches that a client never retries, and transactions that it aborts, do not use up the slots for its later
 /// requests.
 #[test]
-fn what_is_given_up_takes_no_room() {
+fn abandoned_entries_take_no_space() {
     let mut order = Order::after(&[(OLD, Step::Add), (NEW, Step::Add)]);
-    for sequence in 0..10 * ASKED_MAX as i32 {
+    for sequence in 0..10 * AWAITING_RETRY_MAX as i32 {
         assert!(!order.takes(OLD, &batch(sequence)));
     }
     let mut on_one = order.0.clone();
@@ -163,7 +163,7 @@ fn many_reconnections_are_bounded() {
 
 /// Long-idle producers are dropped and active ones are kept.
 #[test]
-fn what_is_remembered_is_bounded() {
+fn tracked_state_is_bounded() {
     let mut arrivals = Arrivals::default();
     let other = |number: usize| ProducerName {
         producer_id: ProducerId(1_000 + number as i64),

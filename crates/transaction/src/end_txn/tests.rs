@@ -128,7 +128,7 @@ fn the_decision_is_the_commit_point() {
 /// coordinator §9.3, the Prepare record: the epoch is bumped, the old epoch becomes the last epoch, and the rest is
 /// unchanged.
 #[test]
-fn what_version_2_prepares() {
+fn state_prepared_by_version_2() {
     let before = txn_in(Ongoing, V0);
     let mut coordinator = Coordinator::with(V2, before.clone());
     coordinator.end((P, 5), Abort, V2);
@@ -146,7 +146,7 @@ fn what_version_2_prepares() {
 /// coordinator §9.2, the Prepare record: producer id, epoch and last epoch are unchanged; the version is that of the
 /// request.
 #[test]
-fn what_version_0_prepares() {
+fn state_prepared_by_version_0() {
     let before = txn_in(Ongoing, V2);
     let mut coordinator = Coordinator::with(V2, before.clone());
     assert_eq!(coordinator.end((P, 5), Commit, V0), "NONE");
@@ -161,7 +161,7 @@ fn what_version_0_prepares() {
 
 /// coordinator §9.5: what completion keeps and what it clears.
 #[test]
-fn what_completion_makes() {
+fn state_after_completion() {
     for (version, state, complete) in [
         (V0, PrepareCommit, CompleteCommit),
         (V2, PrepareCommit, CompleteCommit),

@@ -21,7 +21,7 @@ fn old_versions_know_no_producer_fenced() {
 /// producer-state §6.4: each Produce request's error is mapped by its own version (coordinator trap 23).
 /// Covers: coordinator trap 23
 #[test]
-fn produce_hears_of_the_verification_by_its_version() {
+fn produce_verification_errors_depend_on_the_version() {
     use ErrorCode::*;
     for code in [CoordinatorNotAvailable, NotCoordinator, CoordinatorLoadInProgress, NetworkException] {
         assert!([3, 11, 12].map(|version| produce_code(version, code)) == [NotEnoughReplicas; 3]);
@@ -44,7 +44,7 @@ fn produce_hears_of_the_verification_by_its_version() {
 /// coordinator §11.2. Also maps COORDINATOR_LOAD_IN_PROGRESS, which crashes clients of versions 0 and 1
 /// (coordinator §11.1).
 #[test]
-fn txn_offset_commit_hears_of_the_verification_by_its_version() {
+fn txn_offset_commit_verification_errors_depend_on_the_version() {
     use ErrorCode::*;
     let by_version = |code| [1, 3, 4, 5].map(|version| txn_offset_commit_code(version, code));
     assert_eq!(

@@ -15,7 +15,7 @@ fn timed_out(level: TransactionVersion, txn: TxnMetadata) -> Coordinator {
 /// coordinator §9.4: the record bumps the epoch by one. Its other fields follow the finalized level, whichever version
 /// opened the transaction.
 #[test]
-fn what_the_coordinator_prepares() {
+fn state_prepared_by_the_coordinator() {
     for opened in [V0, V2] {
         let before = txn_in(Ongoing, opened);
         let after = timed_out(V2, before.clone());

@@ -51,7 +51,7 @@ fn every_state_by_every_expected_pair() {
 /// for both).
 /// Covers: coordinator trap 10
 #[test]
-fn exhausted_epochs_rotate_and_the_last_bump_can_be_asked_for_again() {
+fn exhausted_epochs_rotate_and_the_last_bump_can_be_retried() {
     let fenced = "PRODUCER_FENCED";
     let rotated = "Empty: NONE 101/0";
     for state in [Empty, CompleteCommit, CompleteAbort] {
@@ -69,7 +69,7 @@ fn exhausted_epochs_rotate_and_the_last_bump_can_be_asked_for_again() {
 /// a transaction or a new instance initializes (coordinator traps 9 and 10; KAFKA-20357).
 /// Covers: coordinator trap 10
 #[test]
-fn a_rotation_can_be_asked_for_until_it_is_heard_of() {
+fn a_rotation_can_be_retried_until_the_producer_has_seen_it() {
     for level in [V0, V1, V2] {
         let rotated = || {
             let mut coordinator = Coordinator::with(level, txn_at(Empty, V0, 32766));
@@ -154,7 +154,7 @@ fn a_failed_first_append_leaves_nothing() {
 
 /// coordinator §6, steps 1 to 6: the checks that need no state, and their order.
 #[test]
-fn what_is_checked_before_the_state() {
+fn checks_that_precede_the_state() {
     let asked = |change: &dyn Fn(&mut InitProducerId)| {
         let mut request = init(None);
         if let Request::InitProducerId(inner) = &mut request {
@@ -230,7 +230,7 @@ fn every_success_writes_an_empty_record() {
 /// KIP-360: a retry with the same expected epoch gets the same response, and an older epoch is fenced. A bump without
 /// an expected epoch clears the last epoch, which fences the old instance immediately.
 #[test]
-fn lost_answers_can_be_asked_for_again() {
+fn requests_can_be_retried_after_a_lost_response() {
     let mut coordinator = Coordinator::new();
     coordinator.init(None);
     for (epoch, answer) in
@@ -244,7 +244,7 @@ fn lost_answers_can_be_asked_for_again() {
 
 /// coordinator §6: a rotation can be retried with the old producer id and epoch if the original request carried them.
 #[test]
-fn a_rotation_can_be_asked_for_again() {
+fn a_rotation_can_be_retried() {
     let spent = txn_at(Empty, V0, 32766);
     let mut coordinator = Coordinator::with(V2, spent.clone());
     assert_eq!(coordinator.init(Some((P, 32766))), "NONE 101/0");

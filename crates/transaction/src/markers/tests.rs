@@ -21,7 +21,7 @@ fn owed(coordinator: &Coordinator) -> Vec<i32> {
 /// latest add or EndTxn, or the finalized level if the coordinator aborted.
 /// Covers: coordinator trap 19
 #[test]
-fn what_markers_carry() {
+fn marker_contents() {
     for (state, result, version) in [
         (PrepareCommit, Commit, V0),
         (PrepareAbort, Abort, V0),
@@ -219,7 +219,7 @@ fn each_decided_transaction_owes_its_own() {
 /// X4, X5: `check` detects marker progress that is inconsistent with the latest decision and its partitions.
 #[test]
 #[should_panic(expected = "X4: tx owes nothing and is not complete")]
-fn a_check_notices_what_nobody_completes() {
+fn a_check_notices_a_stalled_completion() {
     let mut coordinator = Coordinator::with(V2, txn_in(PrepareCommit, V2));
     let settled = MarkerProgress::Settled(about(&coordinator, &[0, 1]));
     coordinator.shard.absorb_progress(settled);

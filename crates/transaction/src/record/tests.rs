@@ -278,7 +278,7 @@ fn level_0_keeps_the_last_epoch() {
 /// coordinator §4: unknown tags below and above ours are skipped, and so are records with an unknown key or value
 /// version.
 #[test]
-fn what_is_not_known_is_skipped() {
+fn unknown_data_is_skipped() {
     let v1 = VECTOR_V1.replace(char::is_whitespace, "");
     let kafkas = v1.strip_suffix("0102020002").expect("the tagged fields");
     let more = format!("{kafkas}0302020002030200 09a08d0601ff");
@@ -290,7 +290,7 @@ fn what_is_not_known_is_skipped() {
 
 /// A missing key, a truncated value and a state that is never persisted are errors.
 #[test]
-fn what_is_broken_is_an_error() {
+fn malformed_input_is_an_error() {
     assert_eq!(TransactionRecord::decode(None, None), Err(DecodeError::UnexpectedNull));
     let v1 = VECTOR_V1.replace(char::is_whitespace, "");
     assert_eq!(decode(VECTOR_KEY, Some(&v1[..v1.len() - 2])), Err(DecodeError::Truncated));

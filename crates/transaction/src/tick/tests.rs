@@ -96,7 +96,7 @@ fn timeouts_come_in_order() {
 
 /// A timeout that is waiting for a producer id blocks neither later timeouts nor expiry.
 #[test]
-fn a_missing_producer_id_holds_up_nobody_else() {
+fn a_missing_producer_id_does_not_block_others() {
     let first = TxnMetadata { start: Millis(T - 30), ..txn_at(Ongoing, V2, 32766) };
     let mut coordinator = Coordinator::with(V2, first);
     coordinator.append(&record("later", with_producer(txn_in(Ongoing, V2), 1)));

@@ -41,7 +41,7 @@ fn a_step_of_the_wall_clock_changes_no_timeout() {
 /// X7: loading computes the remaining timeout from the wall clock. A future start time counts as now, so at most one
 /// full timeout remains. An overdue transaction is due immediately.
 #[test]
-fn a_load_asks_the_wall_clock_once() {
+fn a_load_reads_the_wall_clock_once() {
     for (age_ms, left_ms) in
         [(0, 60_001), (20_000, 40_001), (60_000, 1), (60_001, 0), (HOUR_MS, 0), (-HOUR_MS, 60_001)]
     {
@@ -55,7 +55,7 @@ fn a_load_asks_the_wall_clock_once() {
 
 /// A deadline is removed when its transaction ends, so it cannot affect the next one.
 #[test]
-fn a_deadline_goes_with_its_transaction() {
+fn a_deadline_is_removed_with_its_transaction() {
     let mut coordinator = Coordinator::with(V2, txn_in(TransactionState::Empty, V2));
     coordinator.add((P, 5), &[0], V2);
     let first = coordinator.shard.timeouts.next();

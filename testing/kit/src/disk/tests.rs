@@ -353,7 +353,7 @@ fn a_read_only_disk_panics_on_a_change() {
 
 /// The power fails after as many calls as were asked for, and stays off until the crash.
 #[test]
-fn the_power_fails_when_told() {
+fn the_power_fails_on_demand() {
     let disk = disk_with(b"");
     let file = disk.open("t-0/a").unwrap();
     disk.faults.power_off_at(1, true);

@@ -91,7 +91,7 @@ mod tests {
 
     // A failure that Apache Kafka shares is the client's own; reasons are numbered once; rows of other tasks come last.
     #[test]
-    fn cells_tell_whose_failure_it_is() {
+    fn cells_attribute_failures() {
         let last = ("a-streams".to_string(), vec![line("streams", "commit", "pass", "")]);
         let ours = vec![
             line("kcat", "produce", "pass", "gzip"),

@@ -153,7 +153,7 @@ mod tests {
 
     // A failed scenario is reported in the results, by its name or its error.
     #[test]
-    fn a_failure_is_told() {
+    fn a_failure_is_reported() {
         assert!(report(Some(2)).lines().contains(r#""detail":"streams 2""#));
         assert!(report(Some(ALL - 1)).lines().contains(r#""detail":"lost""#));
     }

@@ -350,7 +350,7 @@ mod tests {
     /// frees its share.
     /// Covers: manners/fetch-session-limit
     #[test]
-    fn what_is_remembered_is_bounded() {
+    fn tracked_state_is_bounded() {
         let sessions = FetchSessions::with_limits(10, 100);
         let many = wanted("t", 0..100);
         let (most, rest) = many.split_at(90);

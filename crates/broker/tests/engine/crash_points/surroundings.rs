@@ -62,7 +62,7 @@ impl Run {
 /// A topic with committed and pending offsets is deleted and recreated. The old offsets never appear for the
 /// new topic, before or after the transaction ends.
 #[test]
-fn offsets_go_with_their_topic() {
+fn offsets_are_deleted_with_their_topic() {
     every_point(&[], |run| {
         run.commit_plain_offset("plain", "u", 42);
         let producer = run.start("x");

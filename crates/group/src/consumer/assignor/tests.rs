@@ -58,7 +58,7 @@ fn uniform_moves_as_little_as_it_must() {
 
 /// A topic without subscribers is unassigned, and a member without subscriptions gets an empty entry.
 #[test]
-fn nobody_gets_what_it_does_not_read() {
+fn members_get_only_subscribed_topics() {
     let ids = ids(2);
     let topics = BTreeMap::from([(topic(1), 2), (topic(2), 2)]);
     for assignor in [Assignor::Range, Assignor::Uniform] {

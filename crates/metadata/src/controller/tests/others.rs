@@ -250,7 +250,7 @@ fn elections() {
 
 /// A partition without a leader gets one by an unclean election, once its broker is alive.
 #[test]
-fn an_unclean_election_elects_whom_there_is() {
+fn an_unclean_election_elects_any_available_replica() {
     let mut node = Node::running().with_topic("t");
     node.must(&Request::ShutDownBroker);
     let only = |code| (ErrorCode::None, Vec::from([("t".to_string(), Vec::from([(0, code)]))]));

@@ -191,7 +191,7 @@ fn deletions() {
 
 /// Deleting a topic deletes its settings. A recreated topic has a new id and leader epoch 0.
 #[test]
-fn a_name_comes_back_as_another_topic() {
+fn a_reused_name_is_a_new_topic() {
     let mut node = Node::running().with_topic("t");
     assert_eq!(node.alter(ConfigResource::topic("t"), &[("retention.ms", 0, Some("7"))]), ErrorCode::None);
     let old = node.controller.image().topic_by_name("t").unwrap().id;

@@ -260,7 +260,7 @@ fn config(name: &str, value: Option<&str>) -> ConfigRecord {
 /// A null value removes a key, RemoveTopic removes the topic's settings, and the name can be reused with
 /// another id.
 #[test]
-fn configs_go_with_their_topic() {
+fn configs_are_deleted_with_their_topic() {
     let mut log = Log::with_topic();
     let resource = ConfigResource::topic("t");
     log.put(config("retention.ms", Some("1")));

@@ -173,7 +173,7 @@ mod tests {
 
     /// The checker detects every kind of violation.
     #[test]
-    fn what_must_never_be_is_found() {
+    fn violations_are_detected() {
         let judge = |outcome, first: &[i64], second: &[i64]| ledger(outcome).judge_end(&sides(first, second));
         assert!(judge(Outcome::Committed, &[], &[]).is_err(), "a lost commit");
         assert!(judge(Outcome::Committed, &[5], &[]).is_err(), "half a commit");
@@ -188,7 +188,7 @@ mod tests {
 
     /// The checker accepts every legal outcome.
     #[test]
-    fn what_may_be_is_let_pass() {
+    fn legal_outcomes_pass() {
         let judge = |outcome, first: &[i64], second: &[i64]| ledger(outcome).judge_end(&sides(first, second));
         assert_eq!(judge(Outcome::Committed, &[5], &[-5]), Ok(()));
         assert_eq!(judge(Outcome::Unknown, &[5], &[-5]), Ok(()));
