@@ -108,10 +108,11 @@ async fn read_requests(
             Err(_) => return "it was idle",
         };
         let (sender, receiver) = oneshot::channel();
-        let handed_in = async {
-            wait_for_room(&load, &frame, &arriving).await?;
+        let room = async {
+            load.is_light_enough(&frame).await;
             answers.send(receiver).await.map_err(|_| CUT_OFF)
         };
+        let handed_in = wait_for_room(room, service.idle, &load, &arriving);
         tokio::select! {
             biased;
             () = stop.begun() => break STOPPED,
@@ -144,13 +145,18 @@ async fn read_requests(
     why
 }
 
-/// Waits until `frame` may be passed to the broker. Under memory pressure the wait of a large frame times
-/// out.
-async fn wait_for_room(load: &Load, frame: &Bytes, arriving: &Arriving) -> Result<(), &'static str> {
+/// Waits for `room` to pass a request to the broker. The connection is not read meanwhile, so the wait ends after `idle`; for
+/// a large request under memory pressure, sooner.
+async fn wait_for_room(
+    room: impl Future<Output = Result<(), &'static str>>,
+    idle: Duration,
+    load: &Load,
+    arriving: &Arriving,
+) -> Result<(), &'static str> {
     let waiting = Progress::begin();
     tokio::select! {
         biased;
-        () = load.is_light_enough(frame) => Ok(()),
+        room = timeout(idle, room) => room.unwrap_or(Err(TOO_SLOW)),
         () = arriving.is_too_slow(&waiting), if arriving.is_large() => {
             load.tell(&Lost::TooMuch);
             Err(TOO_SLOW)
@@ -186,7 +192,9 @@ async fn read_frame(
         }
         let missing = wanted - buffer.len();
         if buffer.capacity() - buffer.len() < missing.min(READ_AHEAD_BYTES) {
-            arriving.may_grow(&mut progress).await;
+            if !arriving.may_grow(&mut progress).await {
+                return Err(TOO_SLOW);
+            }
             // Doubling keeps the copying linear; the announced size is only an upper bound.
             buffer.reserve(missing.min(READ_AHEAD_BYTES.max(buffer.len())));
         } else if buffer.capacity() == buffer.len() {
@@ -375,6 +383,23 @@ mod tests {
             assert_eq!(third.await.len(), LARGE);
             drop(first);
             assert_eq!(all.bytes(), 0);
+        });
+    }
+
+    /// Far above the budget, requests that queue for the right to grow are closed together, not one after the other.
+    #[test]
+    fn a_queue_of_very_large_requests_is_evicted() {
+        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+            let (all, bytes) = (Held::new(1_000_000, Clock::start()), frame(8_000_000, 1));
+            let receive = async || {
+                let load = Arc::new(Load::new(&all, SocketAddr::from(([127, 0, 0, 1], 1))));
+                let mut arriving = Arriving::new(&load);
+                let read = read_frame(&mut &bytes[..], &mut BytesMut::new(), usize::MAX, &mut arriving).await;
+                read.map(|frame| arriving.hand_over(frame.unwrap()))
+            };
+            let _in_progress = receive().await.unwrap();
+            let queued = timeout(Duration::from_secs(5), async { tokio::join!(receive(), receive()) }).await;
+            assert_eq!(queued, Ok((Err(TOO_SLOW), Err(TOO_SLOW))));
         });
     }
 }

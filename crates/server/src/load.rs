@@ -250,17 +250,22 @@ impl Arriving {
     }
 
     /// Resolves when the request may take more memory. Time spent waiting here does not count against the client's `progress`.
-    pub(crate) async fn may_grow(&mut self, progress: &mut Progress) {
+    /// False if it has waited too long: a waiting request holds memory too, and its sender may have stalled.
+    pub(crate) async fn may_grow(&mut self, progress: &mut Progress) -> bool {
         let all = &self.load.all;
         if self.bytes < OVERDRAFT_FROM_BYTES || self.overdraft.is_some() || !*all.is_over.borrow() {
-            return;
+            return true;
         }
+        let is_far_over = all.bytes() / 2 > all.bytes_max;
+        let wait_max = if is_far_over { PROGRESS_WITHIN } else { OVERDRAFT_WITHIN };
         let mut is_over = all.is_over.subscribe();
         self.overdraft = tokio::select! {
             guard = Arc::clone(&all.overdraft).lock_owned() => Some((guard, Instant::now() + OVERDRAFT_WITHIN)),
             _ = is_over.wait_for(|is_over| !*is_over) => None,
+            () = tokio::time::sleep(wait_max) => return false,
         };
         *progress = Progress::begin();
+        true
     }
 
     /// Passes a complete request on. A large one counts against the budget until the broker drops the last slice of it.

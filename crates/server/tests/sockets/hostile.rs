@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
 use fencepost_protocol::ApiKey;
-use fencepost_protocol::messages::{ApiVersionsRequest, FetchRequest};
+use fencepost_protocol::messages::{ApiVersionsRequest, FetchRequest, ProduceRequest};
 
 use crate::support::{TestServer, long_poll};
 
@@ -91,17 +91,31 @@ fn a_half_closed_client_does_not_linger() {
 /// connection is closed, while clients with small requests are still served.
 #[test]
 fn large_requests_do_not_wait_behind_a_parked_fetch() {
+    one_of_two_large_requests_is_evicted(ApiKey::Fetch, 0);
+}
+
+/// The same for a request that waits because its connection has too many in flight.
+#[test]
+fn large_requests_do_not_wait_behind_a_full_queue() {
+    one_of_two_large_requests_is_evicted(ApiKey::Produce, 32);
+}
+
+/// On each of two connections: a parked Fetch, `unanswered` Produce requests with acks 0, and a large request.
+fn one_of_two_large_requests_is_evicted(api_key: ApiKey, unanswered: usize) {
     // Two such requests exceed the shared limit.
     const LARGE: usize = 90_000_000;
     let server = TestServer::ephemeral();
     assert_eq!(server.client().create_topic("t", 1), 0);
     let mut frame = (LARGE as u32).to_be_bytes().to_vec();
-    frame.extend_from_slice(&ApiKey::Fetch.code().to_be_bytes());
+    frame.extend_from_slice(&api_key.code().to_be_bytes());
     frame.resize(LARGE + 4, 0);
     let mut waiting = [server.client(), server.client()];
     let begun = Instant::now();
     for client in &mut waiting {
         client.send(12, &long_poll("t", 0, 3_600_000));
+        for _ in 0..unanswered {
+            client.send(9, &ProduceRequest { acks: 0, ..Default::default() });
+        }
         client.send_bytes(&frame);
     }
     server.check_alive();
@@ -179,4 +193,17 @@ fn a_client_that_never_reads_is_given_up() {
         assert!(begun.elapsed() < Duration::from_secs(25), "it is still served");
     }
     server.check_alive();
+}
+
+/// A connection is not read while a request waits for room, so its end goes unseen. The idle timeout applies there too.
+#[test]
+fn a_request_waits_for_room_no_longer_than_the_idle_timeout() {
+    let server = TestServer::with(&[("connections.max.idle.ms", "1000")]);
+    assert_eq!(server.client().create_topic("t", 1), 0);
+    let mut client = server.client();
+    client.stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    for _ in 0..2 {
+        client.send(12, &long_poll("t", 0, 3_600_000));
+    }
+    assert!(matches!(client.stream.read(&mut [0]), Ok(0)));
 }
