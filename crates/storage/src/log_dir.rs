@@ -87,8 +87,10 @@ impl LogOffsets {
         }
         // The first segment implies the log start only once a power loss cannot bring back removed segments.
         let begins_there = log.log_start_offset() == log.first_segment_base() && log.is_retirement_durable();
-        if !begins_there && log.log_start_offset() > Offset(0) {
-            self.log_starts.insert(partition.clone(), log.log_start_offset());
+        // After a power loss, a start beyond the end of the log would look like damage.
+        let start = log.log_start_offset().min(log.durable_end());
+        if !begins_there && start > Offset(0) {
+            self.log_starts.insert(partition.clone(), start);
         }
     }
 

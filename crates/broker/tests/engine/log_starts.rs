@@ -5,7 +5,9 @@ use std::rc::Rc;
 
 use fencepost_kit::requests::{READ_UNCOMMITTED, produce, read};
 use fencepost_kit::{Call, World, plain_batch, values_of};
-use fencepost_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, delete_records_request};
+use fencepost_protocol::messages::{
+    DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, delete_records_request,
+};
 use fencepost_types::ErrorCode;
 
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
@@ -376,4 +378,23 @@ fn a_log_reaches_its_checkpointed_start() {
         Loss::Machine.happen(&world, seed);
         assert_eq!(log_start(&world, "t", 0), 2 * RECORDS, "seed {seed}");
     }
+}
+
+/// Another checkpoint may come between the move of a log start and its sync. It records no more than is durable.
+#[test]
+fn no_checkpoint_is_ahead_of_its_log() {
+    let world = with_records(World::page_cache(), 1);
+    world.create_topic("other", 1);
+    world.stop_and_start();
+    write(&world, "t", 0, RECORDS);
+    let moving = send(&world, &[(0, 2 * RECORDS)]);
+    let request = DeleteTopicsRequest {
+        topic_names: vec!["other".to_owned()],
+        timeout_ms: 1_000,
+        ..Default::default()
+    };
+    let deletion = world.client().send(5, &request);
+    while world.sync_one() {}
+    assert!(deletion.is_done() && !moving.is_done());
+    assert_eq!(checkpoint(&world), format!("0\n1\nt 0 {RECORDS}\n"));
 }
