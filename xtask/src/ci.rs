@@ -9,13 +9,14 @@ use std::time::Instant;
 use anyhow::Result;
 
 use crate::summary::Summary;
-use crate::{check, conformance, interop, sim, test};
+use crate::{check, conformance, interop, sim, test, workspace};
 
 const LOWEST_PRIORITY: i32 = 19;
 
 /// Runs every part, even after a failure. Conformance failures that are listed as known do not count.
 pub fn run() -> Summary {
     let began = Instant::now();
+    workspace::build_quickly();
     let background = thread::spawn(|| {
         // On Linux this affects only the calling thread and the processes that it starts.
         if let Err(error) = rustix::process::nice(LOWEST_PRIORITY) {

@@ -43,13 +43,13 @@ pub fn build() -> Result<PathBuf> {
     release("fencepost")
 }
 
-/// Builds the broker or the simulator in release mode and returns its path.
+/// Builds the broker or the simulator with optimization and returns its path.
 ///
 /// Both packages are always selected, so that cargo resolves the same features for both and compiles the engine once.
 pub fn release(binary: &str) -> Result<PathBuf> {
-    let host = host()?;
+    let (host, profile) = (host()?, workspace::optimized_profile());
     let mut command = workspace::cargo();
-    command.args(["build", "--quiet", "--release", "--locked", "--target", &host, "--bin", binary]);
+    command.args(["build", "--quiet", "--profile", profile, "--locked", "--target", &host, "--bin", binary]);
     command.args(["--package", "fencepost", "--package", "fencepost-sim"]);
     let linux = host.contains("-linux-");
     if linux {
@@ -59,7 +59,7 @@ pub fn release(binary: &str) -> Result<PathBuf> {
         command.status()?.success(),
         "building {binary} failed; its linker needs the static C library (libc.a)"
     );
-    let built = workspace::target_dir().join(&host).join("release").join(binary);
+    let built = workspace::target_dir().join(&host).join(profile).join(binary);
     if linux {
         let content = fs::read(&built).with_context(|| built.display().to_string())?;
         is_whole(&content).with_context(|| built.display().to_string())?;

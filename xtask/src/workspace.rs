@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
@@ -42,10 +43,25 @@ pub fn lock(name: &str) -> Result<fs::File> {
     Ok(file)
 }
 
+static IS_QUICK: AtomicBool = AtomicBool::new(false);
+
+/// Makes all later builds of this process favor build time: less optimization, and no debug information.
+pub fn build_quickly() {
+    IS_QUICK.store(true, Ordering::Relaxed);
+}
+
+/// The profile of the broker and the simulator.
+pub fn optimized_profile() -> &'static str {
+    if IS_QUICK.load(Ordering::Relaxed) { "ci" } else { "release" }
+}
+
 /// The cargo that runs this task.
 pub fn cargo() -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root());
+    if IS_QUICK.load(Ordering::Relaxed) {
+        command.env("CARGO_PROFILE_DEV_DEBUG", "false");
+    }
     command
 }
 

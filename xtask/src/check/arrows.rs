@@ -188,7 +188,7 @@ mod tests {
         assert_eq!(found("fencepost-sim", Some("dev")), 1);
     }
 
-    // A crate that nobody put into the table is refused.
+    // A crate that is missing from the table is refused.
     #[test]
     fn an_unknown_crate_is_found() {
         assert_eq!(with("fencepost-extra", "crates/extra", ours("fencepost-types")).len(), 1);
