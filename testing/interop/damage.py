@@ -347,7 +347,7 @@ def judge(options, template, name, byte, bit, before):
         broker.kill()
     # A format number that a flip has made is put right by a start that recovers, and not by one after a clean stop: then all is there again.
     if again not in (view, before):
-        raise Failure('the second start shows something else than the first: ' + '; '.join(sum(differences(view, again, ''), [])))
+        raise Failure('the second start differs from the first and from the original: ' + '; '.join(sum(differences(before, again, ''), [])))
     if silent:
         if is_leader_epoch(options.directory / template / name, byte) and all(one.endswith(OTHER_EPOCHS) for one in silent):
             return 'known', 'epoch', silent[0]

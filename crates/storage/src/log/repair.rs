@@ -32,7 +32,6 @@ impl Log {
         for at in (0..first_recovered).filter(|at| faults[*at].positions) {
             let gaps = self.gaps_of(at, durable_end);
             let segment = &mut self.segments[at];
-            segment.clear_positions(&*disk)?;
             let log = segment.log.clone();
             let mut walk = Scan::walk(&*log, 0, segment.bytes);
             let (mut position, mut order) = (0, BatchOrder::new(segment.base_offset, gaps));
@@ -41,7 +40,6 @@ impl Log {
                     break;
                 }
                 order.pass(&batch.header);
-                segment.index_batch(&batch, interval_bytes);
                 position = batch.end();
             }
             let next_base = bases.get(at + 1).copied();
@@ -51,6 +49,12 @@ impl Log {
             };
             if is_damaged {
                 return Err(damaged(segment, position));
+            }
+            // Only now: the old index may be all that leads the next startup to the damage.
+            segment.clear_positions(&*disk)?;
+            let mut walk = Scan::walk(&*log, 0, position);
+            while let Some(batch) = walk.next()? {
+                segment.index_batch(&batch, interval_bytes);
             }
             segment.finish(&*disk)?;
             if segment.bytes > 0 {
