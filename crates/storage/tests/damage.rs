@@ -434,3 +434,12 @@ fn a_log_start_beyond_the_end_is_damage() {
         is_refused(&disk, wrong, "a log start beyond the end");
     }
 }
+
+/// Damage that only an index reveals is found again at the next startup.
+#[test]
+fn a_failed_index_repair_keeps_the_index() {
+    const LAST_OFFSET_DELTA_LOW_BYTE: usize = 26;
+    let disk = written(true);
+    flip_bit(&disk, 2, LAST_OFFSET_DELTA_LOW_BYTE, 2);
+    is_refused(&disk, closed(), "the indexed batch of the first segment");
+}
