@@ -141,10 +141,13 @@ impl Log {
             self.replay_segment(before, from)?;
         }
         let aborted = self.replay_segment(at, from.max(base))?;
-        let (disk, segment) = (self.disk.clone(), &mut self.segments[at]);
-        if segment.txn_index.entries() != aborted {
-            self.report.rebuilt.push(segment.txn_index.path().to_owned());
+        if self.segments[at].txn_index.entries() != aborted {
+            // The fault may be in a batch instead. An index built from a damaged marker would expose aborted records.
+            let first_replayed = self.floor_index(from).unwrap_or(0).min(at);
+            self.segments[first_replayed..=at].iter().try_for_each(verify_checksums)?;
+            self.report.rebuilt.push(self.segments[at].txn_index.path().to_owned());
         }
+        let (disk, segment) = (self.disk.clone(), &mut self.segments[at]);
         segment.txn_index.remove(&*disk)?;
         aborted.into_iter().for_each(|aborted| segment.txn_index.push(aborted));
         segment.txn_index.write_pending(&*disk)?;
@@ -176,4 +179,14 @@ impl Log {
         self.report.rebuilt.push(self.path(EPOCH_FILE));
         Ok(())
     }
+}
+
+fn verify_checksums(segment: &Segment) -> Result<(), StorageError> {
+    let mut walk = Scan::walk(&*segment.log, 0, segment.bytes);
+    while let Some(batch) = walk.next()? {
+        if !walk.is_intact(&batch)? {
+            return Err(damaged(segment, batch.position));
+        }
+    }
+    Ok(())
 }
