@@ -57,7 +57,7 @@ pub(crate) struct Service {
 pub(crate) async fn serve(service: Service, stream: TcpStream, peer: SocketAddr, id: ConnectionId) {
     // Responses are written whole, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
-    let connection = Connection::new(id, format!("/{}", peer.ip()), service.listener.clone());
+    let connection = Connection::new(id, peer, service.listener.clone());
     let (reading, writing) = stream.into_split();
     let (answers, queue) = mpsc::channel(IN_FLIGHT_MAX);
     let load = Arc::new(Load::new(&service.held, peer));

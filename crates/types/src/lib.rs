@@ -25,6 +25,7 @@ mod hash;
 mod ids;
 mod kept;
 pub mod limits;
+mod secret;
 mod shared_map;
 mod time;
 mod uuid;
@@ -37,6 +38,7 @@ pub use ids::{
     TopicName, TopicPartition, TransactionResult, TransactionVersion,
 };
 pub use kept::KeptBytes;
+pub use secret::Secret;
 pub use shared_map::{SharedMap, SharedSet};
 pub use time::{Deadline, Millis, Nanos, Now};
 pub use uuid::Uuid;

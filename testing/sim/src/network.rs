@@ -100,7 +100,7 @@ impl World {
         let id = ConnectionId(self.next_connection);
         SimConnection {
             generation: self.generation,
-            connection: Connection::new(id, "/127.0.0.1".to_owned(), listener()),
+            connection: Connection::new(id, ([127, 0, 0, 1], 0).into(), listener()),
             is_open: Rc::new(Cell::new(true)),
             bears_late,
         }

@@ -8,13 +8,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-types", &[]),
     ("fencepost-re2", &[]),
     ("fencepost-config", &["types"]),
+    ("fencepost-security", &["types", "re2"]),
     ("fencepost-protocol", &["types"]),
     ("fencepost-records", &["types"]),
     ("fencepost-coordinator", &["types"]),
     ("fencepost-partition", &["types", "records", "coordinator"]),
     ("fencepost-transaction", &["types", "records", "coordinator"]),
     ("fencepost-group", &["types", "re2", "records", "coordinator"]),
-    ("fencepost-metadata", &["types", "config", "records", "coordinator"]),
+    ("fencepost-metadata", &["types", "config", "records", "coordinator", "security"]),
     ("fencepost-storage", &["types", "records", "partition"]),
     ("fencepost-dump", &["types", "records", "partition", "storage"]),
     ("fencepost-engine", &["types", "records", "coordinator", "partition", "storage"]),
@@ -31,11 +32,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "metadata",
             "config",
             "re2",
+            "security",
             "storage",
             "engine",
         ],
     ),
-    ("fencepost-server", &["broker", "engine", "dump", "storage", "protocol", "config", "types"]),
+    ("fencepost-server", &["broker", "engine", "dump", "storage", "protocol", "config", "security", "types"]),
     ("fencepost-client", &["types", "protocol", "records"]),
     ("fencepost", &["server", "client"]),
     ("xtask", &[]),
@@ -45,7 +47,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const KIT: &str = "fencepost-kit";
 
 /// What the core crates may take from others; the engine may also log, swap pointers and compute digests.
-const CORE_TAKES: [&str; 12] = [
+const CORE_TAKES: [&str; 14] = [
+    "ring",
+    "subtle",
     "base64",
     "twox-hash",
     "bytes",
@@ -60,7 +64,8 @@ const CORE_TAKES: [&str; 12] = [
     "serde_json",
 ];
 const ENGINE_TAKES: [&str; 4] = ["tracing", "arc-swap", "hmac", "sha2"];
-const CORE: [&str; 10] = [
+const CORE: [&str; 11] = [
+    "security",
     "re2",
     "types",
     "config",

@@ -131,7 +131,7 @@ fn decode(node: &Node, cx: &Cx, exchange: &Exchange, mut reader: Reader) -> Opti
 fn log_close(node: &Node, cx: &Cx, connection: &Connection, why: fmt::Arguments<'_>) {
     if let Some(allowed) = node.bad_requests.allow(cx.now.mono) {
         let suppressed = allowed.suppressed;
-        tracing::warn!(peer = connection.client_host, suppressed, "closing a connection: {why}");
+        tracing::warn!(peer = %connection.peer, suppressed, "closing a connection: {why}");
     }
 }
 

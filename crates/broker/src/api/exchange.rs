@@ -5,17 +5,18 @@
 //! - Any other request waits while the connection has heavy work, or batches of acks 0 that are not yet acknowledged.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, OnceLock, Weak};
 use std::task::{Poll, Waker};
 
 use fencepost_engine::{ConnectionId, Cx, FetchWait, Kernel, Lane, Lock, Span, Task};
 use fencepost_protocol::{ApiKey, RequestHeader, ResponseBody, encode_response};
+use fencepost_security::Principal;
 use fencepost_storage::FilePart;
 use fencepost_types::Nanos;
 
 use super::frame::Frame;
-use super::rights::Principal;
 use crate::cluster::listeners::Listener;
 
 /// The most queued pieces of heavy work of one connection: a batch that has its turn, a Produce that is being decoded,
@@ -72,7 +73,7 @@ impl Exchange {
 
     /// On whose behalf the request is made.
     pub(crate) fn principal(&self) -> &Principal {
-        &self.connection.principal
+        self.connection.principal()
     }
 
     /// Keeps `turn` until [`Self::pass_turn`], or at the latest until the exchange ends.
@@ -154,10 +155,11 @@ impl Drop for ProduceTurn {
 pub struct Connection {
     /// Its id.
     pub id: ConnectionId,
-    /// The peer's address, as groups show it: `/127.0.0.1`.
-    pub client_host: String,
-    listener: Listener,
-    principal: Principal,
+    /// The client's address.
+    pub peer: SocketAddr,
+    pub(crate) listener: Listener,
+    /// Set by a client certificate or by the first login. A re-authentication cannot change it.
+    principal: OnceLock<Principal>,
     order: Lock<Order>,
     /// Whether `order.works` is above 0, readable without the lock.
     is_at_work: AtomicBool,
@@ -189,9 +191,20 @@ struct QueuedProduce {
 
 impl Connection {
     /// A new, anonymous connection that came through `listener`.
-    pub fn new(id: ConnectionId, client_host: String, listener: Listener) -> Arc<Self> {
-        let (principal, is_at_work) = (Principal::ANONYMOUS, AtomicBool::new(false));
-        Arc::new(Self { id, client_host, listener, principal, order: Lock::default(), is_at_work })
+    pub fn new(id: ConnectionId, peer: SocketAddr, listener: Listener) -> Arc<Self> {
+        let (principal, is_at_work) = (OnceLock::new(), AtomicBool::new(false));
+        Arc::new(Self { id, peer, listener, principal, order: Lock::default(), is_at_work })
+    }
+
+    /// On whose behalf its requests are made.
+    pub fn principal(&self) -> &Principal {
+        static ANONYMOUS: LazyLock<Principal> = LazyLock::new(Principal::anonymous);
+        self.principal.get().unwrap_or_else(|| &ANONYMOUS)
+    }
+
+    /// Binds the connection to `principal`. Returns false if it is already bound to another.
+    pub fn authenticate(&self, principal: &Principal) -> bool {
+        self.principal.get_or_init(|| principal.clone()) == principal
     }
 
     /// Notes a waiting Fetch for [`Self::close`]. Returns false if the connection is already closed.

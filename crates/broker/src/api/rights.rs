@@ -1,32 +1,9 @@
 //! Principals and rights. There are no logins and no authorizer: every client is anonymous and may do everything.
 
-use std::borrow::Cow;
-use std::fmt;
-
 use Operation::{
     Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
     Write,
 };
-
-/// On whose behalf a request is made.
-///
-/// Source: Kafka KafkaPrincipal.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Principal {
-    pub(crate) kind: Cow<'static, str>,
-    pub(crate) name: Cow<'static, str>,
-}
-
-impl Principal {
-    /// A client that has not authenticated.
-    pub(crate) const ANONYMOUS: Self = Self { kind: Cow::Borrowed("User"), name: Cow::Borrowed("ANONYMOUS") };
-}
-
-impl fmt::Display for Principal {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}:{}", self.kind, self.name)
-    }
-}
 
 /// An operation on a type of resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -62,7 +62,7 @@ fn wide_fetches_share_a_budget() {
 fn a_closed_connection_ends_the_wait() {
     let world = World::new();
     world.create_topic("t", 1);
-    let connection = Connection::new(ConnectionId(1_000), "/127.0.0.1".to_owned(), listener());
+    let connection = Connection::new(ConnectionId(1_000), ([127, 0, 0, 1], 0).into(), listener());
     let send = || {
         let (sender, outcome) = mpsc::channel();
         let frame = encode_request(1, None, 12, &wide_fetch(1)).into_bytes();

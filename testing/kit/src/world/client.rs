@@ -22,7 +22,7 @@ pub struct Client<D = TestDisk> {
 
 impl<D> Client<D> {
     pub(super) fn new(world: Rc<World<D>>, number: u64, listener: Listener) -> Self {
-        let connection = Connection::new(ConnectionId(number), "/127.0.0.1".to_owned(), listener);
+        let connection = Connection::new(ConnectionId(number), ([127, 0, 0, 1], 0).into(), listener);
         Self { world, connection, next_correlation_id: Cell::new(1) }
     }
 

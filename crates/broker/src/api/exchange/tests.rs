@@ -5,7 +5,7 @@ use crate::testing::{NOW, broker};
 
 fn connection() -> Arc<Connection> {
     let listener = Listener { name: "PLAINTEXT".to_owned(), host: "localhost".to_owned(), port: 9092 };
-    Connection::new(ConnectionId(1), "/127.0.0.1".to_owned(), listener)
+    Connection::new(ConnectionId(1), ([127, 0, 0, 1], 0).into(), listener)
 }
 
 /// The Produce that has the turn, by its number.

@@ -15,6 +15,6 @@ use super::exchange::Exchange;
 fn client_of(exchange: &Exchange) -> fencepost_group::Client {
     fencepost_group::Client {
         id: exchange.client_id().into(),
-        host: exchange.connection.client_host.as_str().into(),
+        host: format!("/{}", exchange.connection.peer.ip()).into(),
     }
 }

@@ -1,0 +1,1 @@
+//! A broker with logins, rights and quotas, without sockets.

@@ -1,0 +1,12 @@
+//! Who a client is and what it may do. Bytes, randomness and the time come in as arguments; bytes and decisions go out.
+
+#![no_std]
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
+
+extern crate alloc;
+#[cfg(test)]
+extern crate std;
+
+mod principal;
+
+pub use principal::Principal;
