@@ -25,10 +25,10 @@ pub(crate) fn create(_: &Node, _: &mut Cx, exchange: Exchange, request: CreateDe
         |given: Option<String>, own: &str| given.filter(|name| !name.is_empty()).unwrap_or(own.to_owned());
     exchange.respond(CreateDelegationTokenResponse {
         error_code: REFUSED,
-        principal_type: named(request.owner_principal_type, &requester.kind),
-        principal_name: named(request.owner_principal_name, &requester.name),
-        token_requester_principal_type: requester.kind.into_owned(),
-        token_requester_principal_name: requester.name.into_owned(),
+        principal_type: named(request.owner_principal_type, requester.kind()),
+        principal_name: named(request.owner_principal_name, requester.name()),
+        token_requester_principal_type: requester.kind().to_owned(),
+        token_requester_principal_name: requester.name().to_owned(),
         issue_timestamp_ms: NO_TIMESTAMP,
         expiry_timestamp_ms: NO_TIMESTAMP,
         max_timestamp_ms: NO_TIMESTAMP,
