@@ -30,7 +30,7 @@ pub(crate) fn broker_with(durability: Durability) -> Arc<Broker> {
     let pairs = pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let mut settings = BrokerSettings::new(StaticConfig::new(pairs).unwrap(), "/test".to_owned());
     settings.durability = durability;
-    let listener = Listener { name: "PLAINTEXT".to_owned(), host: "localhost".to_owned(), port: 9092 };
+    let listener = Listener::plaintext("localhost", 9092);
     let edge = Arc::new(TestEdge::panicking_on_stop());
     let broker = Broker::start(Arc::new(MemoryDisk::new()), edge, settings, listener, &|| NOW).unwrap();
     broker.tick(NOW);

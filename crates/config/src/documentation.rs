@@ -44,7 +44,9 @@ Keys have Kafka's names, units and defaults. They are read from the file given w
 variables (`KAFKA_LOG_RETENTION_MS` is `log.retention.ms`: a dot becomes `_`, an underscore `__`, a dash `___`), then from
 `-X key=value`. Later sources override earlier ones. An out-of-range value prevents startup. Ignored keys are logged at startup.
 
-Fencepost runs as a single node with one PLAINTEXT listener. It refuses to start with a second listener, an SSL or SASL listener,
+The `ssl.` and `sasl.` keys and some limits on connections can be set for one listener, as `listener.name.<name>.<key>` with the name in lower case.
+
+Fencepost runs as a single node. It refuses to start with
 a second log directory, a `metadata.log.dir` other than the log directory, `process.roles` that lacks
 `broker` or `controller`, quorum voters or bootstrap servers other than this node, or `zookeeper.connect`.
 

@@ -38,7 +38,7 @@ pub use internal_topics::{
     InternalTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, is_internal, offsets_topic,
     transaction_state_topic,
 };
-pub use keys::Durability;
+pub use keys::{Durability, split_listener_key};
 pub use overrides::{ConfigResource, ConfigValues, Configs, ResourceType};
 pub use properties::{PropertiesError, parse_properties};
 pub use resolve::{ConfigSource, ConfigView, SourcedValue, in_force};

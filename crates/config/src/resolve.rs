@@ -147,6 +147,31 @@ impl ConfigView<'_> {
         in_force(key, &self.broker_chain(key))
     }
 
+    /// The effective value of the broker key called `key` on one listener: the mechanism's own value, or else the listener's,
+    /// or else the broker's. Panics if the table has no such key.
+    ///
+    /// Source: Kafka AbstractConfig.valuesWithPrefixOverride.
+    pub fn listener_value(&self, listener: &str, mechanism: Option<&str>, key: &str) -> Option<Value> {
+        let of_mechanism = mechanism.and_then(|_| self.prefixed_value(listener, mechanism, key));
+        of_mechanism
+            .or_else(|| self.prefixed_value(listener, None, key))
+            .or_else(|| self.unprefixed_value(key))
+    }
+
+    /// The value of `key` under exactly this prefix, dynamic or static. Panics if the table has no such key.
+    pub fn prefixed_value(&self, listener: &str, mechanism: Option<&str>, key: &str) -> Option<Value> {
+        let (name, key) = (keys::listener_key(listener, mechanism, key), known(key));
+        let dynamic =
+            |broker: String| self.configs.value(&ConfigResource::new(ResourceType::BROKER, broker), &name);
+        let texts = [dynamic(self.node_id.to_string()), dynamic(String::new()), self.statics.get(&name)];
+        texts.into_iter().flatten().find_map(|text| key.parse(text).ok())
+    }
+
+    /// [`Self::broker_value`] by the key's name. Panics if the table has no such key.
+    pub fn unprefixed_value(&self, key: &str) -> Option<Value> {
+        self.broker_value(known(key))
+    }
+
     /// The effective value of a topic key.
     pub fn topic_value(&self, topic: &str, key: &'static Key) -> Option<Value> {
         in_force(key, &self.topic_chain(topic, key))
@@ -156,6 +181,10 @@ impl ConfigView<'_> {
     pub fn group_value(&self, group: &str, key: &'static Key) -> Option<Value> {
         in_force(key, &self.group_chain(group, key))
     }
+}
+
+fn known(name: &str) -> &'static Key {
+    Scope::Broker.find(name).unwrap_or_else(|| panic!("{name} is not a broker key"))
 }
 
 fn own_value(text: Option<&str>, key: &'static Key, source: ConfigSource) -> Option<SourcedValue> {

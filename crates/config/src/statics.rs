@@ -9,7 +9,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use crate::keys::{Key, Scope, Value};
+use crate::keys::{Key, Scope, Value, broker_key, split_listener_key};
+use listeners::ListenerAddress;
 
 /// An invalid or unsupported setting.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
@@ -51,23 +52,14 @@ impl StaticConfig {
     pub fn new(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Self, ConfigError> {
         let mut values: BTreeMap<String, String> = pairs.into_iter().collect();
         check_node_id(&mut values)?;
-        let mut ignored = Vec::new();
         for (name, value) in &values {
-            match Scope::Broker.find(name) {
-                Some(key) => {
-                    check_new_value(key, value).map_err(|message| ConfigError::new(name, message))?;
-                    if !key.used {
-                        ignored.push(IgnoredKey { name: name.clone(), is_known: true, suggestion: None });
-                    }
-                }
-                None => {
-                    let is_known = is_per_listener(name);
-                    let suggestion = if is_known { None } else { nearest(name) };
-                    ignored.push(IgnoredKey { name: name.clone(), is_known, suggestion });
-                }
+            if let Some(key) = broker_key(name) {
+                check_named_value(name, key, value).map_err(|message| ConfigError::new(name, message))?;
             }
         }
-        let config = Self { values, ignored };
+        let mut config = Self { values, ignored: Vec::new() };
+        let listeners = config.listeners()?;
+        config.ignored = config.values.keys().filter_map(|name| ignored_key(name, &listeners)).collect();
         config.check_internal_topics()?;
         config.check_group_protocols()?;
         config.check_idle_time()?;
@@ -180,9 +172,26 @@ fn check_node_id(values: &mut BTreeMap<String, String>) -> Result<(), ConfigErro
     Ok(())
 }
 
-/// Whether the name is a key for one listener, such as `listener.name.external.ssl.keystore.location`.
-fn is_per_listener(name: &str) -> bool {
-    name.starts_with("listener.name.")
+/// Describes the setting called `name`, unless it has an effect.
+fn ignored_key(name: &str, listeners: &[ListenerAddress]) -> Option<IgnoredKey> {
+    let has_effect = match split_listener_key(name) {
+        Some((owner, key)) => {
+            let owns =
+                |listener: &ListenerAddress| match owner.strip_prefix(&listener.name.to_ascii_lowercase()) {
+                    Some("") => key.is_per_listener(),
+                    Some(rest) => {
+                        rest.starts_with('.') && rest == rest.to_ascii_lowercase() && key.is_per_mechanism()
+                    }
+                    None => false,
+                };
+            key.used && listeners.iter().any(owns)
+        }
+        None => Scope::Broker.find(name).is_some_and(|key| key.used),
+    };
+    (!has_effect).then(|| {
+        let is_known = broker_key(name).is_some();
+        IgnoredKey { name: name.into(), is_known, suggestion: if is_known { None } else { nearest(name) } }
+    })
 }
 
 /// Maximum edit distance of a suggested key.
@@ -211,6 +220,11 @@ fn distance(a: &str, b: &str) -> usize {
         }
     }
     row[b.len()]
+}
+
+/// [`check_new_value`] for a key that is set as `name`, which may have a listener's prefix.
+pub(crate) fn check_named_value(name: &str, key: &Key, text: &str) -> Result<(), String> {
+    check_new_value(key, text).map_err(|message| message.replacen(key.name, name, 1))
 }
 
 /// Validates a static or dynamic broker value. The error is a one-line message.

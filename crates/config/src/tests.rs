@@ -125,7 +125,7 @@ fn faults_give_one_error_message() {
 
 /// An unsupported setting fails startup if ignoring it would weaken security or lose data.
 ///
-/// Keys: inter.broker.listener.name, process.roles, controller.quorum.voters, controller.quorum.bootstrap.servers
+/// Keys: security.inter.broker.protocol, inter.broker.listener.name, process.roles, controller.quorum.voters, controller.quorum.bootstrap.servers
 #[test]
 fn unsupported_settings_are_rejected() {
     let combined = [
@@ -134,19 +134,16 @@ fn unsupported_settings_are_rejected() {
         ("listeners", "PLAINTEXT://:9092,CONTROLLER://broker-1:9093"),
     ];
     let faults: [&[(&str, &str)]; 30] = [
-        &[("listeners", "SSL://127.0.0.1:9092")],
-        &[("listeners", "SASL_PLAINTEXT://127.0.0.1:9092")],
-        &[("listeners", "SASL_SSL://127.0.0.1:9092")],
-        &[("listeners", "OUT://127.0.0.1:9092"), ("listener.security.protocol.map", "OUT:SSL")],
+        &[("listeners", "SSL://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093")],
+        &[("listeners", "PLAINTEXT://127.0.0.1:9092,SSL://127.0.0.2:9092")],
         &[
-            ("listeners", "PLAINTEXT://127.0.0.1:9092"),
-            ("listener.security.protocol.map", "PLAINTEXT:SASL_SSL"),
+            ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+            ("inter.broker.listener.name", "CONTROLLER"),
         ],
-        &[("listeners", "PLAINTEXT://127.0.0.1:9092,SSL://127.0.0.1:9093")],
-        &[
-            ("listeners", "IN://127.0.0.1:9092,OUT://127.0.0.1:9093"),
-            ("listener.security.protocol.map", "IN:PLAINTEXT,OUT:PLAINTEXT"),
-        ],
+        &[("inter.broker.listener.name", "PLAINTEXT"), ("security.inter.broker.protocol", "PLAINTEXT")],
+        &[("listener.name.plaintext.principal.builder.class", "com.example.Builder")],
+        &[("listener.name.plaintext.ssl.client.auth", "yes")],
+        &[("advertised.listeners", "PLAINTEXT://0.0.0.0:9092")],
         &[("advertised.listeners", "SSL://a:9092")],
         &[("advertised.listeners", "PLAINTEXT://a:9092,SASL_SSL://b:9092")],
         &[("inter.broker.listener.name", "INTERNAL")],
@@ -217,7 +214,6 @@ fn a_combined_node_is_taken() {
         &[("controller.quorum.bootstrap.servers", "this-host:9093")],
         &[("metadata.log.dir", "kraft-combined-logs")],
         &[("authorizer.class.name", "")],
-        &[("security.inter.broker.protocol", "PLAINTEXT")],
         &[("remote.log.storage.system.enable", "FALSE")],
         &[("ssl.client.auth", "required"), ("sasl.enabled.mechanisms", "SCRAM-SHA-512")],
     ] {
@@ -296,9 +292,36 @@ fn listeners() {
         listeners.iter().map(|l| (l.name.as_str(), l.host.as_str(), l.port, l.security_protocol)).collect();
     assert_eq!(shown, [("INT", "::1", 0, SecurityProtocol::Plaintext)]);
     assert_eq!(config.controller_listeners().expect("good")[0].port, 9093);
-    let advertised = config.advertised_listeners().expect("good").expect("given");
+    let advertised = config.advertised_listeners().expect("good");
     assert_eq!((advertised.len(), advertised[0].host.as_str(), advertised[0].port), (1, "other", 2));
-    assert_eq!(StaticConfig::default().advertised_listeners(), Ok(None));
+    assert_eq!(StaticConfig::default().advertised_listeners(), Ok(Vec::new()));
+}
+
+/// The longest prefix wins, and under one prefix a dynamic value wins (security §14).
+#[test]
+fn settings_of_a_listener() {
+    const KEY: &str = "connections.max.reauth.ms";
+    let statics = given(&[
+        (KEY, "1"),
+        ("listener.name.a.connections.max.reauth.ms", "2"),
+        ("listener.name.a.plain.connections.max.reauth.ms", "3"),
+        ("listener.name.b.connections.max.reauth.ms", "4"),
+    ])
+    .expect("good");
+    let configs = values(&[(ResourceName::Broker("1"), "listener.name.b.connections.max.reauth.ms", "5")]);
+    let view = ConfigView { statics: &statics, configs: &configs, node_id: BrokerId(1) };
+    let asked = [("C", None), ("A", Some("OAUTHBEARER")), ("A", Some("PLAIN")), ("B", Some("PLAIN"))];
+    let found = asked.map(|(listener, mechanism)| view.listener_value(listener, mechanism, KEY)?.as_number());
+    assert_eq!(found, [1, 2, 3, 5].map(Some));
+    for (name, for_all, is_allowed) in [
+        ("listener.name.a.ssl.keystore.location", false, true),
+        ("listener.name.a.ssl.keystore.location", true, false),
+        ("ssl.keystore.location", false, false),
+        ("listener.name.a.max.connections", true, true),
+        ("listener.name.a.principal.builder.class", false, false),
+    ] {
+        assert_eq!(check_broker_changes(&[(name, "7")], for_all).is_ok(), is_allowed, "{name}");
+    }
 }
 
 fn values(pairs: &[(ResourceName, &str, &str)]) -> Configs {

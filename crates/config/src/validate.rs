@@ -9,10 +9,10 @@ use alloc::vec::Vec;
 
 use fencepost_types::{BrokerId, ErrorCode};
 
-use crate::keys::{InvalidValue, Key, Scope, Update, Value};
+use crate::keys::{InvalidValue, Key, Scope, Update, Value, broker_key};
 use crate::overrides::{ConfigResource, Configs, ResourceType};
 use crate::resolve::ConfigView;
-use crate::statics::{ConfigError, check_new_value};
+use crate::statics::{ConfigError, check_named_value};
 
 /// Why a change of a configuration is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -83,45 +83,51 @@ fn lag(values: &BTreeMap<String, String>, name: &str) -> i64 {
 /// Source: Kafka DynamicBrokerConfig.validate.
 pub fn check_broker_changes(changes: &[(&str, &str)], for_all: bool) -> Result<(), ConfigFault> {
     let code = ErrorCode::InvalidRequest;
-    let keys = changes.iter().filter_map(|(name, text)| Some((Scope::Broker.find(name)?, *text)));
-    let keys: Vec<(&'static Key, &str)> = keys.collect();
-    let named = |is_meant: &dyn Fn(&Key) -> bool| -> String {
-        let names = keys.iter().filter(|(key, _)| is_meant(key)).map(|(key, _)| key.name);
-        names.collect::<Vec<_>>().join(", ")
+    let keys = changes.iter().filter_map(|(name, text)| Some((*name, broker_key(name)?, *text)));
+    let keys: Vec<(&str, &'static Key, &str)> = keys.collect();
+    let refuse = |what: &str, is_meant: &dyn Fn(&str, &Key) -> bool| {
+        let names: Vec<&str> =
+            keys.iter().filter(|(name, key, _)| is_meant(name, key)).map(|(name, ..)| *name).collect();
+        if names.is_empty() {
+            Ok(())
+        } else {
+            Err(ConfigFault::new(code, format!("{what}: [{}]", names.join(", "))))
+        }
     };
-    let read_only =
-        named(&|key| key.update == Update::ReadOnly || (!for_all && LISTENERS.contains(&key.name)));
-    if !read_only.is_empty() {
-        let message = format!("Cannot update these configs dynamically: [{read_only}]");
-        return Err(ConfigFault::new(code, message));
-    }
-    let per_broker = named(&|key| for_all && key.update == Update::PerBroker);
-    if !per_broker.is_empty() {
-        let message = format!(
-            "Cannot update these configs at default cluster level, broker id must be specified: [{per_broker}]"
-        );
-        return Err(ConfigFault::new(code, message));
-    }
-    for (key, text) in keys {
-        check_new_value(key, text).map_err(|message| ConfigFault::new(code, message))?;
+    refuse("Cannot update these configs dynamically", &|name, key| {
+        key.update == Update::ReadOnly || (!for_all && LISTENERS.contains(&name))
+    })?;
+    refuse(
+        "These security configs can be dynamically updated only per-listener using the listener prefix",
+        &|name, _| {
+            ["ssl.keystore.", "ssl.truststore.", "ssl.key."].iter().any(|store| name.starts_with(store))
+        },
+    )?;
+    refuse(
+        "Cannot update these configs at default cluster level, broker id must be specified",
+        &|_, key| for_all && key.update == Update::PerBroker,
+    )?;
+    for (name, key, text) in keys {
+        check_named_value(name, key, text).map_err(|message| ConfigFault::new(code, message))?;
     }
     Ok(())
 }
 
-/// Keys that are dynamic in Kafka but not here, because the listener cannot be reconfigured.
+/// Keys that are dynamic in Kafka but not here, because listeners are opened only at startup.
 pub const LISTENERS: [&str; 2] = ["listeners", "listener.security.protocol.map"];
 
 /// Rejects unsupported dynamic settings that another broker left in the metadata log.
 pub fn check_dynamic_broker_configs(configs: &Configs, node_id: BrokerId) -> Result<(), ConfigError> {
     for name in [String::new(), node_id.0.to_string()] {
         let resource = ConfigResource::new(ResourceType::BROKER, &name);
-        for key in Scope::Broker.keys().into_iter().filter(|key| key.only.is_some()) {
-            let Some(text) = configs.value(&resource, key.name) else { continue };
-            if key.update != Update::ReadOnly
+        for (name, text) in configs.get(&resource).into_iter().flat_map(|values| values.iter()) {
+            let Some(key) = broker_key(name) else { continue };
+            // Kafka applies a listener's value at the next start, even that of a read-only key.
+            if (name != key.name || (key.only.is_some() && key.update != Update::ReadOnly))
                 && let Err(invalid) = key.parse_new(text)
             {
                 let message = format!("{} (It was set while the broker ran.)", invalid.sentence(key));
-                return Err(ConfigError::new(key.name, message));
+                return Err(ConfigError::new(name, message));
             }
         }
     }

@@ -64,6 +64,13 @@ pub fn settings_from(
         }
     });
     let listeners = statics.broker_listeners().map_err(|error| invalid(error.to_string()))?;
+    if listeners.len() > 1 || listeners[0].security_protocol != fencepost_config::SecurityProtocol::Plaintext
+    {
+        let asked = listeners[0].security_protocol.name();
+        return Err(invalid(format!(
+            "listeners asks for {asked} or for several, but only one PLAINTEXT listener is served"
+        )));
+    }
     let listen = listen.unwrap_or_else(|| match listeners.first() {
         Some(listener) if statics.get("listeners").is_some() => {
             let host = if listener.host.is_empty() { "0.0.0.0" } else { &listener.host };
@@ -72,7 +79,7 @@ pub fn settings_from(
         Some(_) | None => DEFAULT_LISTEN.to_owned(),
     });
     let advertised = statics.advertised_listeners().map_err(|error| invalid(error.to_string()))?;
-    let advertised = advertised.and_then(|listeners| listeners.into_iter().next());
+    let advertised = advertised.into_iter().find(|listener| !listener.is_controller);
     let statics = in_force(statics, &listen, &storage);
     let path = match &storage {
         Storage::Directory(path) => std::path::absolute(path).unwrap_or(path.clone()).display().to_string(),

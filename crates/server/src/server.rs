@@ -217,7 +217,7 @@ fn advertised(settings: &ServerSettings, address: SocketAddr) -> Listener {
     let host = settings.advertised_host.clone().unwrap_or_else(|| {
         if address.ip().is_unspecified() { "localhost".to_owned() } else { address.ip().to_string() }
     });
-    Listener { name: "PLAINTEXT".to_owned(), host, port: settings.advertised_port.unwrap_or(address.port()) }
+    Listener::plaintext(&host, settings.advertised_port.unwrap_or(address.port()))
 }
 
 async fn accept(service: Service, socket: TcpListener, handles: usize, mut stop: watch::Receiver<bool>) {

@@ -357,7 +357,7 @@ impl<D> World<D> {
 
 /// The listener that clients connect through by default.
 pub fn listener() -> Listener {
-    Listener { name: "PLAINTEXT".to_owned(), host: "localhost".to_owned(), port: 9092 }
+    Listener::plaintext("localhost", 9092)
 }
 
 fn update_request(level: i16, upgrade_type: i8) -> UpdateFeaturesRequest {

@@ -89,7 +89,7 @@ impl Drop for Responder {
 
 /// The broker's advertised address.
 pub(crate) fn listener() -> Listener {
-    Listener { name: "PLAINTEXT".to_owned(), host: "127.0.0.1".to_owned(), port: 9092 }
+    Listener::plaintext("127.0.0.1", 9092)
 }
 
 impl World {

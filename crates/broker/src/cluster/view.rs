@@ -122,7 +122,12 @@ impl ClusterView {
 
     /// Resolves the broker's settings again, after a change of one of their sources.
     pub(super) fn resolve_config(&self) {
-        self.config.store(Arc::new(BrokerConfig::resolve(self.config_view(&self.statics(), &self.image()))));
+        let (statics, image) = (self.statics(), self.image());
+        let view = self.config_view(&statics, &image);
+        self.config.store(Arc::new(BrokerConfig::resolve(view)));
+        if let Some(Err(why)) = self.listeners.edge.as_ref().map(|edge| edge.reconfigure(view)) {
+            tracing::error!("a listener keeps its previous settings: {why}");
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fencepost_config::keys::{Scope, Update};
+use fencepost_config::keys::{Update, broker_key};
 use fencepost_config::{ConfigError, LISTENERS, StaticConfig};
 
 use crate::broker::Broker;
@@ -29,6 +29,11 @@ impl Broker {
                 return Ok(None);
             }
             let statics = Arc::new(StaticConfig::new(pairs)?);
+            let cluster = &self.node.cluster;
+            if let Some(edge) = &cluster.listeners.edge {
+                edge.validate(cluster.config_view(&statics, &cluster.image()), &[])
+                    .map_err(|message| ConfigError { key: "listeners".to_owned(), message })?;
+            }
             self.controller.cell.configure(|controller| controller.set_statics(Arc::clone(&statics)));
             Ok(Some(statics))
         })?;
@@ -54,7 +59,7 @@ fn merge(old: &StaticConfig, given: &StaticConfig, reloaded: &mut Reloaded) -> V
 }
 
 fn can_change(name: &str) -> bool {
-    match Scope::Broker.find(name).map(|key| key.update) {
+    match broker_key(name).map(|key| key.update) {
         Some(Update::PerBroker | Update::ClusterWide | Update::Resource) => !LISTENERS.contains(&name),
         // An unknown key has no effect either way.
         Some(Update::ReadOnly) | None => false,

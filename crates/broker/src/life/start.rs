@@ -3,8 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use fencepost_config::{
-    BrokerConfig, Durability, OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, check_dynamic_broker_configs,
-    offsets_topic, transaction_state_topic,
+    BrokerConfig, ConfigView, Durability, OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC,
+    check_dynamic_broker_configs, offsets_topic, transaction_state_topic,
 };
 use fencepost_engine::{
     Cleaner, CleanerPace, Edge, Kernel, LogLimit, LogStarts, ProducerBudget, Replicas, Shards,
@@ -58,6 +58,12 @@ impl Broker {
         let checked = CheckedLog::of(&log_dir, &settings)?;
         check_dynamic_broker_configs(checked.image().configs(), settings.node_id)
             .map_err(|error| StartError::Setting(error.to_string()))?;
+        let listeners: Listeners = listeners.into();
+        if let Some(edge) = &listeners.edge {
+            let (statics, node_id) = (&settings.statics, settings.node_id);
+            edge.reconfigure(ConfigView { statics, configs: checked.image().configs(), node_id })
+                .map_err(StartError::Setting)?;
+        }
         for file in log_dir.unreadable_files() {
             tracing::warn!(file, "a checkpoint cannot be read and counts as missing: {}", lost_with(file));
         }
@@ -70,7 +76,7 @@ impl Broker {
         }
 
         let (is_suspect, budget) = (checked.is_suspect(), producer_budget(&config));
-        let cluster = ClusterView::new(&settings, config, &log_dir, listeners.into());
+        let cluster = ClusterView::new(&settings, config, &log_dir, listeners);
         let replicas = Replicas::new(log_dir, budget);
         let publisher = Publisher::new(Arc::clone(&cluster), Arc::clone(&replicas));
         let metadata_log = MetadataLog::open(&cluster, &replicas, &publisher, checked, clock())?;
@@ -121,7 +127,7 @@ impl Broker {
     pub(crate) fn register(&self, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
         let Node { cluster, replicas, .. } = &*self.node;
         let incarnation_id = Uuid::from_random(self.kernel.edge.random());
-        let endpoints = vec![cluster.listeners.controller_endpoint()];
+        let endpoints = cluster.listeners.controller_endpoints();
         self.drive(RegisterController { incarnation_id, endpoints }, clock)?;
         let registration = RegisterBroker {
             incarnation_id,

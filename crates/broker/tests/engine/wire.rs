@@ -238,7 +238,7 @@ fn api_versions_checks_the_expected_broker() {
 #[test]
 fn clients_get_the_address_of_their_own_listener() {
     let world = World::new();
-    let outside = Listener { name: "OUTSIDE".to_owned(), host: "broker.example".to_owned(), port: 19092 };
+    let outside = Listener { name: "OUTSIDE".to_owned(), ..Listener::plaintext("broker.example", 19092) };
     for (client, host, port) in
         [(world.client(), "localhost", 9092), (world.client_via(outside), "broker.example", 19092)]
     {

@@ -132,8 +132,7 @@ pub(super) const KEYS: &[Key] = &[
     key("sasl.server.max.receive.size", Int, Some("524288"), Any, ReadOnly,
         "Largest message of an authentication."),
     key("security.inter.broker.protocol", String, Some("PLAINTEXT"), OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), ReadOnly,
-        "Security protocol among brokers.")
-        .only(&["PLAINTEXT"], "needs encryption or authentication, which this broker does not have; leave the key out"),
+        "The older way to set inter.broker.listener.name, for a listener that is named after its protocol.").used(),
     key("security.providers", String, None, Any, ReadOnly,
         "Java classes that add security algorithms."),
     key("ssl.allow.dn.changes", Boolean, Some("false"), Any, ReadOnly,

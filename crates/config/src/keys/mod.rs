@@ -15,6 +15,7 @@ mod client_metrics;
 mod fencepost;
 mod from_value;
 mod group;
+mod prefixed;
 mod rule;
 mod synonyms;
 mod topic;
@@ -28,6 +29,7 @@ pub use choices::{
     TimestampChoice,
 };
 pub(crate) use from_value::FromValue;
+pub use prefixed::{broker_key, listener_key, split_listener_key};
 pub use rule::{Rule, connection_limits};
 pub use synonyms::{Synonym, group_synonym, topic_synonyms};
 pub(crate) use synonyms::{broker_synonyms, scaled};

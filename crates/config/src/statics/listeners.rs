@@ -4,9 +4,13 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::net::IpAddr;
 
 use crate::keys::Scope;
 use crate::statics::{ConfigError, StaticConfig};
+
+const INTER_BROKER_NAME: &str = "inter.broker.listener.name";
+const INTER_BROKER_PROTOCOL: &str = "security.inter.broker.protocol";
 
 /// A listener's security protocol, numbered as in broker registrations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,15 +29,28 @@ pub enum SecurityProtocol {
 impl SecurityProtocol {
     /// Parses Kafka's name, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
-        [
-            ("PLAINTEXT", Self::Plaintext),
-            ("SSL", Self::Ssl),
-            ("SASL_PLAINTEXT", Self::SaslPlaintext),
-            ("SASL_SSL", Self::SaslSsl),
-        ]
-        .into_iter()
-        .find(|(known, _)| known.eq_ignore_ascii_case(name.trim()))
-        .map(|(_, protocol)| protocol)
+        let all = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
+        all.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name.trim()))
+    }
+
+    /// Kafka's name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Plaintext => "PLAINTEXT",
+            Self::Ssl => "SSL",
+            Self::SaslPlaintext => "SASL_PLAINTEXT",
+            Self::SaslSsl => "SASL_SSL",
+        }
+    }
+
+    /// Whether a connection begins with a TLS handshake.
+    pub fn has_tls(self) -> bool {
+        matches!(self, Self::Ssl | Self::SaslSsl)
+    }
+
+    /// Whether a client must log in with SASL.
+    pub fn has_sasl(self) -> bool {
+        matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
 
     /// The number in a registration.
@@ -53,32 +70,66 @@ pub struct ListenerAddress {
     pub port: u16,
     /// The security protocol.
     pub security_protocol: SecurityProtocol,
+    /// Whether `controller.listener.names` lists it.
+    pub is_controller: bool,
+}
+
+impl ListenerAddress {
+    /// `host:port`, with an IPv6 host in brackets.
+    pub fn host_and_port(&self) -> String {
+        let Self { host, port, .. } = self;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+
+    /// The same listener at another `host:port`; `None` if `address` is not of that form.
+    pub fn at(&self, address: &str) -> Option<Self> {
+        let (host, port) = split_host_and_port(address)?;
+        Some(Self { host, port, ..self.clone() })
+    }
+
+    fn ip(&self) -> Option<IpAddr> {
+        self.host.parse().ok()
+    }
 }
 
 impl StaticConfig {
-    /// The listeners of the broker: `listeners` without those of the controllers.
+    /// All of `listeners`, in the order given.
+    pub fn listeners(&self) -> Result<Vec<ListenerAddress>, ConfigError> {
+        self.listeners_of("listeners")
+    }
+
+    /// The listeners of the broker: `listeners` without those of the controller.
     pub fn broker_listeners(&self) -> Result<Vec<ListenerAddress>, ConfigError> {
-        self.listeners_of("listeners", |is_controller| !is_controller)
+        Ok(self.listeners()?.into_iter().filter(|listener| !listener.is_controller).collect())
     }
 
     /// The listeners of the controller.
     pub fn controller_listeners(&self) -> Result<Vec<ListenerAddress>, ConfigError> {
-        self.listeners_of("listeners", |is_controller| is_controller)
+        Ok(self.listeners()?.into_iter().filter(|listener| listener.is_controller).collect())
     }
 
-    /// The advertised listeners, if they are set.
-    pub fn advertised_listeners(&self) -> Result<Option<Vec<ListenerAddress>>, ConfigError> {
-        if self.get("advertised.listeners").is_none() {
-            return Ok(None);
+    /// `advertised.listeners`; empty if it is not set.
+    pub fn advertised_listeners(&self) -> Result<Vec<ListenerAddress>, ConfigError> {
+        self.listeners_of("advertised.listeners")
+    }
+
+    /// The name of the listener that brokers use among themselves, in capitals. Unless it is set, there may be no such listener.
+    pub fn inter_broker_listener(&self) -> String {
+        let name = self.get(INTER_BROKER_NAME).or(self.get(INTER_BROKER_PROTOCOL));
+        name.unwrap_or(SecurityProtocol::Plaintext.name()).trim().to_ascii_uppercase()
+    }
+
+    /// Sets `listeners`, unless it already says the same.
+    pub fn with_listeners(self, listeners: &[ListenerAddress]) -> Self {
+        if self.listeners().is_ok_and(|known| known == listeners) {
+            return self;
         }
-        self.listeners_of("advertised.listeners", |is_controller| !is_controller).map(Some)
+        let texts: Vec<String> =
+            listeners.iter().map(|one| format!("{}://{}", one.name, one.host_and_port())).collect();
+        self.with_value_in_force("listeners", texts.join(","))
     }
 
-    fn listeners_of(
-        &self,
-        key: &'static str,
-        wanted: impl Fn(bool) -> bool,
-    ) -> Result<Vec<ListenerAddress>, ConfigError> {
+    fn listeners_of(&self, key: &'static str) -> Result<Vec<ListenerAddress>, ConfigError> {
         let controllers: Vec<String> =
             self.list("controller.listener.names").iter().map(|name| name.to_ascii_uppercase()).collect();
         let protocols = self.protocols()?;
@@ -90,16 +141,15 @@ impl StaticConfig {
             let is_controller = controllers.contains(&name);
             let security_protocol = match protocols.get(&name) {
                 Some(protocol) => *protocol,
-                // As in Kafka, controller listeners need no entry in the protocol map.
+                // `check` allows this only if no listener is secured.
                 None if is_controller => SecurityProtocol::Plaintext,
                 None => return Err(fault(format!("listener.security.protocol.map does not name {name}"))),
             };
             if listeners.iter().any(|known| known.name == name) {
                 return Err(fault(format!("the name {name} is used twice")));
             }
-            listeners.push(ListenerAddress { name, host, port, security_protocol });
+            listeners.push(ListenerAddress { name, host, port, security_protocol, is_controller });
         }
-        listeners.retain(|listener| wanted(controllers.contains(&listener.name)));
         Ok(listeners)
     }
 
@@ -129,71 +179,82 @@ impl StaticConfig {
     }
 }
 
-/// Checks that there is exactly one client listener, that it is PLAINTEXT, and that no other is advertised. A
-/// listener configured for TLS or SASL must never be served in plaintext.
+/// Checks that the keys about listeners agree with each other.
+///
+/// Source: Kafka KafkaConfig.validateValues, KIP-797.
 pub(crate) fn check(config: &StaticConfig) -> Result<(), ConfigError> {
-    let listeners = config.broker_listeners()?;
-    let Some((listener, others)) = listeners.split_first() else {
-        let message = "listeners must include a listener for clients.".to_string();
-        return Err(ConfigError::new("listeners", message));
+    let (listeners, protocols) = (config.listeners()?, config.protocols()?);
+    if listeners.iter().all(|listener| listener.is_controller) {
+        return Err(invalid(config, "listeners", "it has no listener for clients"));
+    }
+    let is_secured =
+        listeners.iter().any(|listener| listener.security_protocol != SecurityProtocol::Plaintext);
+    for (at, listener) in listeners.iter().enumerate() {
+        let ListenerAddress { name, port, .. } = listener;
+        if is_secured && !protocols.contains_key(name) {
+            let why = format!("listener.security.protocol.map does not name {name}");
+            return Err(invalid(config, "listeners", &why));
+        }
+        let clashes = |other: &ListenerAddress| {
+            other.port == *port
+                && other.ip().zip(listener.ip()).is_none_or(|(a, b)| a.is_ipv4() == b.is_ipv4())
+        };
+        if *port != 0 && listeners[..at].iter().any(clashes) {
+            let why = format!("port {port} is used twice; only an IPv4 and an IPv6 address can share one");
+            return Err(invalid(config, "listeners", &why));
+        }
+    }
+    for advertised in config.advertised_listeners()? {
+        if listeners.iter().all(|listener| listener.name != advertised.name) {
+            let why = format!("there is no listener named {}", advertised.name);
+            return Err(invalid(config, "advertised.listeners", &why));
+        }
+        if advertised.ip().is_some_and(|ip| ip.is_unspecified()) {
+            let why = format!("clients cannot connect to {}", advertised.host);
+            return Err(invalid(config, "advertised.listeners", &why));
+        }
+    }
+    check_inter_broker(config, &listeners)
+}
+
+/// Differs from Kafka: if neither key is set, no listener need be called PLAINTEXT, because there is no other broker.
+fn check_inter_broker(config: &StaticConfig, listeners: &[ListenerAddress]) -> Result<(), ConfigError> {
+    let key = match (config.get(INTER_BROKER_NAME), config.get(INTER_BROKER_PROTOCOL)) {
+        (None, None) => return Ok(()),
+        (Some(_), None) => INTER_BROKER_NAME,
+        (None, Some(_)) => INTER_BROKER_PROTOCOL,
+        (Some(_), Some(_)) => {
+            return Err(invalid(
+                config,
+                INTER_BROKER_PROTOCOL,
+                "inter.broker.listener.name is set too; keep only one",
+            ));
+        }
     };
-    for listener in &listeners {
-        must_be_plain(listener)?;
-    }
-    if let Some(other) = others.first() {
-        let message = format!(
-            "listeners={} is not supported: this broker opens only one client listener; remove {}.",
-            config.get("listeners").unwrap_or_default(),
-            other.name,
-        );
-        return Err(ConfigError::new("listeners", message));
-    }
-    for advertised in config.advertised_listeners()?.unwrap_or_default() {
-        if advertised.name != listener.name {
-            let message = format!(
-                "advertised.listeners={} is invalid: there is no listener named {}; the client listener \
-                 is {}.",
-                config.get("advertised.listeners").unwrap_or_default(),
-                advertised.name,
-                listener.name,
-            );
-            return Err(ConfigError::new("advertised.listeners", message));
+    let name = config.inter_broker_listener();
+    match listeners.iter().find(|listener| listener.name == name) {
+        None => Err(invalid(config, key, "there is no listener of that name")),
+        Some(listener) if listener.is_controller => {
+            Err(invalid(config, key, "it is the controller's listener"))
         }
-    }
-    match config.get("inter.broker.listener.name").map(str::trim) {
-        Some(name) if !name.eq_ignore_ascii_case(&listener.name) => {
-            let message = format!(
-                "inter.broker.listener.name={name} is invalid: there is no listener of that name; \
-                 remove the key."
-            );
-            Err(ConfigError::new("inter.broker.listener.name", message))
-        }
-        Some(_) | None => Ok(()),
+        Some(_) => Ok(()),
     }
 }
 
-fn must_be_plain(listener: &ListenerAddress) -> Result<(), ConfigError> {
-    let what = match listener.security_protocol {
-        SecurityProtocol::Plaintext => return Ok(()),
-        SecurityProtocol::Ssl => "SSL",
-        SecurityProtocol::SaslPlaintext => "SASL_PLAINTEXT",
-        SecurityProtocol::SaslSsl => "SASL_SSL",
-    };
-    let message = format!(
-        "listeners={}://{}:{} is not supported: it asks for {what}, but this broker has only PLAINTEXT \
-         so far, which would leave it unprotected.",
-        listener.name, listener.host, listener.port,
-    );
-    Err(ConfigError::new("listeners", message))
+fn invalid(config: &StaticConfig, key: &str, why: &str) -> ConfigError {
+    ConfigError::new(key, format!("{key}={} is invalid: {why}.", config.get(key).unwrap_or_default()))
 }
 
-/// Splits an address into name, host and port. An IPv6 host is in brackets.
+/// Splits an address into name, host and port.
 fn split_address(text: &str) -> Option<(String, String, u16)> {
-    let (name, address) = text.trim().split_once("://")?;
+    let (name, address) = text.trim().split_once("://").filter(|(name, _)| !name.is_empty())?;
+    let (host, port) = split_host_and_port(address)?;
+    Some((name.to_ascii_uppercase(), host, port))
+}
+
+/// An IPv6 host is in brackets.
+fn split_host_and_port(address: &str) -> Option<(String, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    if name.is_empty() || host.contains(['[', ']', '/']) {
-        return None;
-    }
-    Some((name.to_ascii_uppercase(), host.to_string(), port.parse().ok()?))
+    (!host.contains(['[', ']', '/', ','])).then_some((host.to_string(), port.parse().ok()?))
 }

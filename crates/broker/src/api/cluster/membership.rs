@@ -14,7 +14,6 @@ use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::fault::{Fault, call_controller};
 use crate::cluster::controller::asks::UnregisterBroker;
-use crate::cluster::listeners::CONTROLLER_LISTENER;
 
 /// Removes a broker's registration.
 ///
@@ -66,15 +65,14 @@ pub(crate) fn unregister_controller(
 /// Source: KIP-853; Kafka KafkaRaftClient.handleAddVoterRequest and AddVoterHandler.
 pub(crate) fn add_voter(node: &Node, _: &mut Cx, exchange: Exchange, request: AddRaftVoterRequest) {
     let valid = request.voter_id >= 0 && request.voter_directory_id != Uuid::ZERO;
-    let is_reachable = request.listeners.iter().any(|listener| listener.name == CONTROLLER_LISTENER);
+    let own = node.cluster.listeners.controller_endpoints().swap_remove(0).listener;
+    let is_reachable = request.listeners.iter().any(|listener| listener.name == own);
     let fault = if let Some(fault) = foreign_cluster(node, request.cluster_id.as_deref()) {
         fault
     } else if !valid {
         Fault::new(ErrorCode::InvalidRequest, "Add voter request didn't include a valid voter")
     } else if !is_reachable {
-        let text = format!(
-            "Add voter request didn't include the endpoint for the default listener {CONTROLLER_LISTENER}"
-        );
+        let text = format!("Add voter request didn't include the endpoint for the default listener {own}");
         Fault::new(ErrorCode::InvalidRequest, text)
     } else {
         unchangeable("adding")

@@ -4,7 +4,7 @@ use super::*;
 use crate::testing::{NOW, broker};
 
 fn connection() -> Arc<Connection> {
-    let listener = Listener { name: "PLAINTEXT".to_owned(), host: "localhost".to_owned(), port: 9092 };
+    let listener = Listener::plaintext("localhost", 9092);
     Connection::new(ConnectionId(1), ([127, 0, 0, 1], 0).into(), listener)
 }
 

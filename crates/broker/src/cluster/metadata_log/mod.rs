@@ -121,9 +121,10 @@ impl MetadataLog {
 }
 
 fn own_voter(cluster: &ClusterView) -> Voter {
-    let own = cluster.listeners.controller_endpoint();
-    let endpoint = VoterEndpoint { listener: own.listener, host: own.host, port: own.port };
-    Voter { id: cluster.node_id, directory_id: cluster.directory_id, endpoints: vec![endpoint] }
+    let endpoints = cluster.listeners.controller_endpoints().into_iter();
+    let endpoints =
+        endpoints.map(|own| VoterEndpoint { listener: own.listener, host: own.host, port: own.port });
+    Voter { id: cluster.node_id, directory_id: cluster.directory_id, endpoints: endpoints.collect() }
 }
 
 /// Whether any record has been replayed into `image`.
