@@ -1,20 +1,26 @@
 //! The broker as a whole: its parts, and the entry points that the edge calls.
 
+use core::net::{IpAddr, SocketAddr};
+use std::fmt::Display;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use fencepost_config::keys::connection_limits;
 use fencepost_engine::{Cleaner, Kernel, Lane, SyncRound};
 use fencepost_metadata::image::BrokerEpoch;
+use fencepost_security::Principal;
+use fencepost_security::quota::Windows;
 use fencepost_storage::StorageError;
 use fencepost_types::{Nanos, Now};
 
 use crate::api::Node;
+use crate::api::audit::Login;
 use crate::api::dispatch::dispatch;
 use crate::api::exchange::{Connection, Respond};
 use crate::cluster::appliers::Publisher;
 use crate::cluster::controller::embedded::EmbeddedController;
 use crate::cluster::metadata_log::MetadataSnapshots;
+use crate::quotas::QuotaKind;
 use crate::settings::{ConnectionLimits, SocketOptions};
 
 /// One broker, shared by all threads of the edge. Dropping it without [`Self::stop`] is a crash: nothing more is written,
@@ -39,6 +45,35 @@ impl Broker {
     /// Reports that a connection is closed, so that its Fetch stops waiting.
     pub fn disconnect(&self, now: Now, connection: &Connection) {
         self.kernel.enter(now, |cx| connection.close(cx));
+    }
+
+    /// Counts a new connection toward the `connection_creation_rate` of its address.
+    ///
+    /// Errors: the rate is exceeded. The edge holds the connection unread for that many milliseconds, and closes it.
+    ///
+    /// Source: KIP-612.
+    pub fn admit_address(&self, now: Now, address: IpAddr) -> Result<(), i64> {
+        self.node.quotas.admit_address(now.mono, address)
+    }
+
+    /// The span over which connection rates are measured.
+    pub fn quota_windows(&self) -> Windows {
+        self.node.quotas.windows(QuotaKind::Connection)
+    }
+
+    /// Audits a login by client certificate, or the reason why a TLS handshake failed.
+    pub fn audit_login(
+        &self,
+        now: Now,
+        peer: SocketAddr,
+        listener: &str,
+        result: Result<&Principal, &dyn Display>,
+    ) {
+        let (principal, login) = match result {
+            Ok(principal) => (principal.clone(), Login::Accepted),
+            Err(reason) => (Principal::anonymous(), Login::Refused { user: "", reason }),
+        };
+        self.node.audit.login_from(now, peer, listener, &principal, "SSL", login);
     }
 
     /// Runs everything that is due at `now`, in both lanes.

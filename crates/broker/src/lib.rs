@@ -9,6 +9,7 @@
 //! api/               the table of APIs, and their handlers by family
 //! transactions/      the transaction coordinator's host, markers, producer ids
 //! groups/            the group coordinator's host
+//! quotas.rs          the quotas in effect, and their accounts
 //! cluster/           the metadata image and its appliers, the controller, the metadata log
 //! ```
 //!
@@ -19,8 +20,8 @@
 //! - B3: a response never precedes what it promises. It waits for the high watermark, or for the checkpoint of a log start
 //!   offset.
 //! - B4: the Produce requests of a connection are appended in the order in which they arrived.
-//! - B5: locks are taken in the order publisher, shard, replica; and table of fetch sessions, session. Under any other
-//!   lock of this crate, at most a deadline is added or cancelled.
+//! - B5: locks are taken in the order publisher, shard, replica; table of fetch sessions, session; and quota ledger,
+//!   account. Under any other lock of this crate, at most a deadline is added or cancelled.
 //! - B6: whatever is kept for clients (parked requests, sessions, watches) has a limit and is freed with the response.
 //! - B7: a request that is heavy by its declared sizes runs through [`Edge::work`], never on the thread that read it.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
@@ -31,12 +32,14 @@ mod cluster;
 mod groups;
 mod life;
 mod observe;
+mod quotas;
 mod settings;
 mod start_error;
 #[cfg(test)]
 mod testing;
 mod transactions;
 
+pub use api::audit::AuditCount;
 pub use api::exchange::{Connection, Outcome, Respond, WORKS_OF_A_CONNECTION_MAX};
 pub use api::frame::{Chunk, Frame};
 pub use broker::Broker;
@@ -47,5 +50,6 @@ pub use life::reload::Reloaded;
 pub use observe::lag::{GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft};
 pub use observe::readings::Standing;
 pub use observe::verify::KnownWindows;
+pub use quotas::{QuotaKind, QuotaReport, QuotaUsage};
 pub use settings::{BrokerSettings, ConnectionLimits, SocketOptions};
 pub use start_error::StartError;

@@ -38,7 +38,7 @@ pub use kernel::gather::Gather;
 pub use kernel::health::Health;
 pub use kernel::lock::Lock;
 pub use kernel::log_limit::{Allowed, LogLimit};
-pub use kernel::{Cx, Kernel, Task};
+pub use kernel::{Cx, Kernel, Payer, Task};
 pub use replica::cleaning::{Cleaner, CleanerPace};
 pub use replica::config::{HighWatermarkRule, ReplicaConfig};
 pub use replica::fetch_wait::{Available, FetchPoint, FetchWait, FetchWatch};

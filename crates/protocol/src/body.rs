@@ -1764,3 +1764,89 @@ impl From<UnregisterControllerResponse> for ResponseBody {
         Self::UnregisterController(it)
     }
 }
+
+impl ResponseBody {
+    /// Sets `throttle_time_ms`, if the response has that field.
+    pub fn set_throttle_time_ms(&mut self, throttle_time_ms: i32) {
+        match self {
+            Self::Produce(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::Fetch(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::ListOffsets(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::Metadata(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::OffsetCommit(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::OffsetFetch(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::FindCoordinator(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::JoinGroup(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::Heartbeat(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::LeaveGroup(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::SyncGroup(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DescribeGroups(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::ListGroups(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::SaslHandshake(_) => {}
+            Self::ApiVersions(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::CreateTopics(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DeleteTopics(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DeleteRecords(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::InitProducerId(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::OffsetForLeaderEpoch(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::AddPartitionsToTxn(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::AddOffsetsToTxn(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::EndTxn(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::WriteTxnMarkers(_) => {}
+            Self::TxnOffsetCommit(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DescribeAcls(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::CreateAcls(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DeleteAcls(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DescribeConfigs(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::AlterConfigs(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::AlterReplicaLogDirs(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DescribeLogDirs(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::SaslAuthenticate(_) => {}
+            Self::CreatePartitions(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::CreateDelegationToken(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::RenewDelegationToken(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::ExpireDelegationToken(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DescribeDelegationToken(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DeleteGroups(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::ElectLeaders(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::IncrementalAlterConfigs(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::AlterPartitionReassignments(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::ListPartitionReassignments(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::OffsetDelete(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DescribeClientQuotas(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::AlterClientQuotas(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DescribeUserScramCredentials(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::AlterUserScramCredentials(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DescribeQuorum(_) => {}
+            Self::UpdateFeatures(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DescribeCluster(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DescribeProducers(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::UnregisterBroker(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DescribeTransactions(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::ListTransactions(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::ConsumerGroupHeartbeat(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::ConsumerGroupDescribe(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::GetTelemetrySubscriptions(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::ListConfigResources(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DescribeTopicPartitions(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::ShareGroupHeartbeat(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::ShareGroupDescribe(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::ShareFetch(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::ShareAcknowledge(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::AddRaftVoter(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::RemoveRaftVoter(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::InitializeShareGroupState(_) => {}
+            Self::ReadShareGroupState(_) => {}
+            Self::WriteShareGroupState(_) => {}
+            Self::DeleteShareGroupState(_) => {}
+            Self::ReadShareGroupStateSummary(_) => {}
+            Self::StreamsGroupHeartbeat(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::StreamsGroupDescribe(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DescribeShareGroupOffsets(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::AlterShareGroupOffsets(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::DeleteShareGroupOffsets(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::StreamsGroupTopologyDescriptionUpdate(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::UnregisterController(it) => it.throttle_time_ms = throttle_time_ms,
+        }
+    }
+}

@@ -8,5 +8,6 @@ extern crate alloc;
 extern crate std;
 
 mod principal;
+pub mod quota;
 
 pub use principal::Principal;

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 use fencepost_broker::{Broker, Edge, Lane, Work};
 use fencepost_types::Nanos;
@@ -20,6 +21,7 @@ const RANDOM_POOL_BYTES: usize = 512;
 
 /// Wakes the timers, the syncers and the workers on behalf of the engine.
 pub(crate) struct RealEdge {
+    started: Instant,
     prompt: Timer,
     chores: Timer,
     sync: Mutex<SyncSignal>,
@@ -47,6 +49,7 @@ impl RealEdge {
         let source = File::open("/dev/urandom")?;
         let pool = RandomPool { source, bytes: [0; RANDOM_POOL_BYTES], used: RANDOM_POOL_BYTES };
         Ok(Self {
+            started: Instant::now(),
             prompt: Timer::default(),
             chores: Timer::default(),
             sync: Mutex::new(SyncSignal::default()),
@@ -109,6 +112,10 @@ impl Edge for RealEdge {
 
     fn work(&self, work: Work) {
         self.workers.push(work);
+    }
+
+    fn stopwatch(&self) -> Nanos {
+        Nanos(self.started.elapsed().as_nanos() as u64)
     }
 
     fn random(&self) -> u128 {

@@ -21,6 +21,8 @@ struct State {
     works: VecDeque<Work>,
     stops: Vec<String>,
     panics_on_stop: bool,
+    stopwatch: Nanos,
+    stopwatch_step_ms: i64,
 }
 
 impl TestEdge {
@@ -47,6 +49,11 @@ impl TestEdge {
     /// Whether the engine has announced an earlier deadline since the last call. The first call returns true.
     pub fn take_deadline_changed(&self) -> bool {
         !std::mem::replace(&mut self.state().is_deadline_known, true)
+    }
+
+    /// Makes each reading of the stopwatch `step_ms` later than the previous one. By default the stopwatch stands still.
+    pub fn step_stopwatch_ms(&self, step_ms: i64) {
+        self.state().stopwatch_step_ms = step_ms;
     }
 
     /// The number of queued pieces of heavy work.
@@ -95,6 +102,12 @@ impl Edge for TestEdge {
 
     fn work(&self, work: Work) {
         self.state().works.push_back(work);
+    }
+
+    fn stopwatch(&self) -> Nanos {
+        let mut state = self.state();
+        state.stopwatch = state.stopwatch.plus_ms(state.stopwatch_step_ms);
+        state.stopwatch
     }
 
     fn random(&self) -> u128 {

@@ -118,7 +118,9 @@ fn definition(cx: &Context<'_>) -> Result<String> {
         writeln!(out, "/// In versions {}.", versions::text(&shape.versions, newest))?;
     }
     let default_derive = if derived { ", Default" } else { "" };
-    writeln!(out, "#[derive(Clone, Debug, PartialEq{default_derive})]\npub struct {} {{", shape.name)?;
+    let has_secret = shape.fields.iter().any(|member| is_secret(&member.field));
+    let debug_derive = if has_secret { "" } else { ", Debug" };
+    writeln!(out, "#[derive(Clone{debug_derive}, PartialEq{default_derive})]\npub struct {} {{", shape.name)?;
     for member in &shape.fields {
         writeln!(out, "/// {}.", field_doc(&member.field, newest))?;
         writeln!(out, "pub {}: {},", ident(&member.field.name), rust_type(member, cx.message.kind))?;
@@ -131,7 +133,34 @@ fn definition(cx: &Context<'_>) -> Result<String> {
         }
         writeln!(out, "}}\n}}\n}}\n")?;
     }
+    if has_secret {
+        out.push_str(&debug_without_secrets(shape)?);
+    }
     Ok(out)
+}
+
+/// Whether a field may hold a password, a key or a token. Any config value may.
+fn is_secret(field: &Field) -> bool {
+    const NAMES: [&str; 7] =
+        ["auth_bytes", "hmac", "salt", "salted_password", "server_key", "stored_key", "value"];
+    matches!(field.base, Base::String | Base::Bytes) && NAMES.contains(&field.name.as_str())
+}
+
+fn debug_without_secrets(shape: &Shape) -> Result<String> {
+    let mut out = format!(
+        "impl core::fmt::Debug for {0} {{
+        fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {{\nf.debug_struct(\"{0}\")",
+        shape.name
+    );
+    for Member { field, .. } in &shape.fields {
+        let value = if is_secret(field) {
+            "format_args!(\"[hidden]\")".to_string()
+        } else {
+            format!("self.{}", ident(&field.name))
+        };
+        write!(out, ".field(\"{}\", &{value})", field.name)?;
+    }
+    Ok(out + ".finish()\n}\n}\n\n")
 }
 
 /// A constant for each field that was added after the struct's first version, and for each that became nullable later.

@@ -162,7 +162,26 @@ pub fn bodies(messages: &[Message]) -> Result<String> {
             lower = side.to_lowercase(),
         )?;
     }
-    Ok(out)
+    Ok(out + &throttle_setter(&apis))
+}
+
+fn throttle_setter(apis: &[Api<'_>]) -> String {
+    let arm = |Api { name, response, .. }: &Api<'_>| {
+        if response.fields.iter().any(|field| field.name == "throttle_time_ms") {
+            format!("Self::{name}(it) => it.throttle_time_ms = throttle_time_ms,\n")
+        } else {
+            format!("Self::{name}(_) => {{}}\n")
+        }
+    };
+    format!(
+        "\nimpl ResponseBody {{
+            /// Sets `throttle_time_ms`, if the response has that field.
+            pub fn set_throttle_time_ms(&mut self, throttle_time_ms: i32) {{
+                match self {{\n{}}}
+            }}
+        }}\n",
+        apis.iter().map(arm).collect::<String>()
+    )
 }
 
 /// Sorted as rustfmt sorts modules.

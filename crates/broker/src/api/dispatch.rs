@@ -45,7 +45,7 @@ pub(crate) fn dispatch(
         log_close(node, cx, connection, format_args!("there is no API {}", header.api_key_code));
         return respond(Outcome::Close);
     };
-    let exchange = Exchange::new(Arc::clone(connection), header, api_key, respond);
+    let mut exchange = Exchange::new(Arc::clone(connection), header, api_key, respond);
     let (api, version, Row { gate, rights, .. }) = (api_key.name(), exchange.version(), row(api_key));
     tracing::trace!(api, version, listener = exchange.listener().name, principal = %exchange.principal(), ?rights, "request");
     if !node.versions.is_served(api_key, version) {
@@ -55,6 +55,7 @@ pub(crate) fn dispatch(
         log_close(node, cx, connection, format_args!("version {version} of {api} is not served"));
         return exchange.close();
     }
+    exchange.charge_frame(node, cx, frame_bytes);
     let body = if weight::is_heavy_frame(api_key, frame_bytes) {
         Body::Encoded(reader)
     } else {
@@ -99,21 +100,20 @@ impl Admitted {
             (Body::Encoded(_), Gate::InTurn) => Some(Span::Short),
             (Body::Encoded(reader), _) => Some(weight::span_of_frame(reader.remaining())),
         };
-        match span {
+        cx.billed_to(self.exchange.payer(), |cx| match span {
             None => self.run(&node, cx),
             Some(span) => Arc::clone(&self.exchange.connection).work(cx, span, move |cx| self.run(&node, cx)),
-        }
+        });
     }
 
-    fn run(self, node: &Arc<Node>, cx: &mut Cx) {
+    fn run(mut self, node: &Arc<Node>, cx: &mut Cx) {
         let body = match self.body {
             Body::Decoded(body) => Some(body),
             Body::Encoded(reader) => decode(node, cx, &self.exchange, reader),
         };
-        match body {
-            Some(body) => handle(node, cx, self.exchange, body),
-            None => self.exchange.close(),
-        }
+        let Some(body) = body else { return self.exchange.close() };
+        self.exchange.charge_request(node, cx, &body);
+        handle(node, cx, self.exchange, body);
     }
 }
 

@@ -7,10 +7,10 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock, OnceLock, Weak};
+use std::sync::{Arc, LazyLock, MutexGuard, OnceLock, Weak};
 use std::task::{Poll, Waker};
 
-use fencepost_engine::{ConnectionId, Cx, FetchWait, Kernel, Lane, Lock, Span, Task};
+use fencepost_engine::{ConnectionId, Cx, DeadlineKey, FetchWait, Kernel, Lane, Lock, Span, Task};
 use fencepost_protocol::{ApiKey, RequestHeader, ResponseBody, encode_response};
 use fencepost_security::Principal;
 use fencepost_storage::FilePart;
@@ -18,6 +18,7 @@ use fencepost_types::Nanos;
 
 use super::frame::Frame;
 use crate::cluster::listeners::Listener;
+use crate::quotas::ThreadTime;
 
 /// The most queued pieces of heavy work of one connection: a batch that has its turn, a Produce that is being decoded,
 /// and one other request.
@@ -44,6 +45,10 @@ pub(crate) struct Exchange {
     header: RequestHeader,
     respond: Respond,
     turn: Option<ProduceTurn>,
+    /// The throttle time of the response.
+    pub(super) throttle_ms: i32,
+    /// `None` unless the client has a request quota.
+    pub(super) thread_time: Option<Arc<ThreadTime>>,
 }
 
 impl Exchange {
@@ -53,7 +58,7 @@ impl Exchange {
         api_key: ApiKey,
         respond: Respond,
     ) -> Self {
-        Self { connection, api_key, header, respond, turn: None }
+        Self { connection, api_key, header, respond, turn: None, throttle_ms: 0, thread_time: None }
     }
 
     /// The version of the request and of its response.
@@ -96,12 +101,12 @@ impl Exchange {
     /// Sends a response whose records are still in files. `parts` are in the order in which the response omits them.
     pub(crate) fn respond_with_files(self, response: impl Into<ResponseBody>, parts: Vec<FilePart>) {
         let version = self.version();
-        self.send(version, &response.into(), parts);
+        self.send(version, response.into(), parts);
     }
 
     /// Responds in another version than the request's. Only ApiVersions does that.
     pub(crate) fn respond_in_version(self, version: i16, response: impl Into<ResponseBody>) {
-        self.send(version, &response.into(), Vec::new());
+        self.send(version, response.into(), Vec::new());
     }
 
     /// Ends the exchange without a response.
@@ -114,8 +119,9 @@ impl Exchange {
         (self.respond)(Outcome::Close);
     }
 
-    fn send(self, version: i16, response: &ResponseBody, parts: Vec<FilePart>) {
-        let body = encode_response(self.header.correlation_id, self.api_key, version, response);
+    fn send(self, version: i16, mut response: ResponseBody, parts: Vec<FilePart>) {
+        response.set_throttle_time_ms(self.throttle_ms);
+        let body = encode_response(self.header.correlation_id, self.api_key, version, &response);
         (self.respond)(Outcome::Frame(Frame::new(body.into_pieces(), parts)));
     }
 }
@@ -161,7 +167,7 @@ pub struct Connection {
     /// Set by a client certificate or by the first login. A re-authentication cannot change it.
     principal: OnceLock<Principal>,
     order: Lock<Order>,
-    /// Whether `order.works` is above 0, readable without the lock.
+    /// Whether `order.works` is above 0 or the connection is muted, readable without the lock.
     is_at_work: AtomicBool,
 }
 
@@ -177,7 +183,9 @@ struct Order {
     holds: usize,
     /// Unfinished pieces of heavy work.
     works: usize,
-    /// The edge's reader, waiting for `works` to reach 0.
+    /// Until when the connection is muted, and the deadline that ends that.
+    muted: Option<(Nanos, DeadlineKey)>,
+    /// The edge's reader, waiting for `works` to reach 0 and for the mute to end.
     reader: Option<Waker>,
     /// The latest Fetch that began to wait. The edge submits one Fetch at a time.
     fetch: Option<Weak<dyn FetchWait>>,
@@ -218,18 +226,40 @@ impl Connection {
     pub(crate) fn close(&self, cx: &mut Cx) {
         let mut order = self.order.lock();
         order.is_closed = true;
+        if let Some((_, deadline)) = order.muted {
+            cx.kernel.cancel(deadline);
+        }
         if let Some(fetch) = order.fetch.take().and_then(|fetch| fetch.upgrade()) {
             cx.push(move |cx| fetch.wake(cx));
         }
     }
 
-    /// Ready when the connection has no heavy work. The edge should not read from it until then. Only the last waker is kept.
+    /// Keeps the edge from submitting requests before `until`. A longer mute is not shortened.
+    pub(crate) fn mute(self: &Arc<Self>, kernel: &Kernel, until: Nanos) {
+        let mut order = self.order.lock();
+        if order.is_closed || order.muted.is_some_and(|(end, _)| end >= until) {
+            return;
+        }
+        let connection = Arc::clone(self);
+        let deadline = kernel.at(Lane::Prompt, until, move |_| {
+            let mut order = connection.order.lock();
+            order.muted.take_if(|(end, _)| *end == until);
+            connection.wake_reader(order);
+        });
+        if let Some((_, earlier)) = order.muted.replace((until, deadline)) {
+            kernel.cancel(earlier);
+        }
+        self.is_at_work.store(true, Ordering::Release);
+    }
+
+    /// Ready when the connection has no heavy work and is not muted. The edge must not submit a request until then.
+    /// Only the last waker is kept.
     pub fn poll_rest(&self, waker: &Waker) -> Poll<()> {
         if !self.is_at_work.load(Ordering::Acquire) {
             return Poll::Ready(());
         }
         let mut order = self.order.lock();
-        if order.works == 0 {
+        if order.works == 0 && order.muted.is_none() {
             return Poll::Ready(());
         }
         order.reader = Some(waker.clone());
@@ -291,8 +321,16 @@ impl Connection {
         if order.works > 0 {
             return;
         }
-        self.is_at_work.store(false, Ordering::Release);
         self.drain_if_clear(cx, &mut order);
+        self.wake_reader(order);
+    }
+
+    /// Wakes the edge's reader, unless it still has to wait.
+    fn wake_reader(&self, mut order: MutexGuard<'_, Order>) {
+        if order.works > 0 || order.muted.is_some() {
+            return;
+        }
+        self.is_at_work.store(false, Ordering::Release);
         let reader = order.reader.take();
         drop(order);
         if let Some(reader) = reader {

@@ -1,6 +1,7 @@
 //! The Kafka APIs. `dispatch.rs` has one row for each; the folders hold their handlers by family. A handler translates between
 //! wire messages and the core's types. The rules are in the core, and what depends on an API's version is here.
 
+pub(crate) mod audit;
 mod cluster;
 pub(crate) mod dispatch;
 mod duplicates;
@@ -14,6 +15,7 @@ mod response_size;
 mod rights;
 mod row;
 mod security;
+mod throttle;
 mod topics;
 mod transactions;
 pub(crate) mod versions;
@@ -27,6 +29,7 @@ use fencepost_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition, Uuid
 use crate::cluster::controller::ControllerClient;
 use crate::cluster::view::ClusterView;
 use crate::groups::GroupCoordinator;
+use crate::quotas::Quotas;
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::markers::LocalMarkers;
 use crate::transactions::peers::TxnPeers;
@@ -44,8 +47,10 @@ pub(crate) struct Node {
     pub(crate) transactions: Arc<TransactionCoordinator>,
     /// For requests that a client sends to a partition leader, which need not be its coordinator.
     pub(crate) txn_peers: Arc<dyn TxnPeers>,
+    pub(crate) quotas: Arc<Quotas>,
+    pub(crate) audit: Arc<audit::Audit>,
     pub(crate) markers: Arc<LocalMarkers>,
-    pub(crate) fetch_sessions: FetchSessions,
+    pub(crate) fetch_sessions: Arc<FetchSessions>,
     pub(crate) fetch_waits: fetch::WaitBudget,
     pub(crate) versions: ServedVersions,
     /// The path of the log directory, as DescribeLogDirs shows it.

@@ -135,7 +135,7 @@ impl ProduceJob {
                 let verdict = verdict.of(&part.replica.name);
                 self.verified(&*asked, &transactional_id, part, verdict);
             }
-            self.append(cx);
+            cx.billed_to(self.exchange.payer(), |cx| self.append(cx));
         };
         peers.add_or_verify(cx, producer, partitions, mode, Box::new(resume));
     }

@@ -120,10 +120,6 @@ impl Publisher {
         if ChangedConfigs::Of(&delta).touches(ResourceType::BROKER) {
             self.view.resolve_config();
         }
-        let count = image.client_quotas().len();
-        if delta.client_quotas && count > 0 {
-            tracing::warn!(count, "client quotas are stored but not enforced: no client is throttled");
-        }
         Change { image, local: delta.local_changes(self.view.node_id), delta, is_first: false }
     }
 

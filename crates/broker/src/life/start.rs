@@ -30,6 +30,7 @@ use crate::cluster::metadata_log::{CheckedLog, METADATA_TOPIC, MetadataLog};
 use crate::cluster::replicas::ReplicaApplier;
 use crate::cluster::view::ClusterView;
 use crate::groups::GroupHost;
+use crate::quotas::Quotas;
 use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
 use crate::transactions::TransactionHost;
@@ -105,7 +106,13 @@ impl Broker {
         let Node { cluster, replicas, groups, transactions, .. } = &*self.node;
         let replicas =
             ReplicaApplier { cluster: Arc::clone(cluster), replicas: Arc::clone(replicas), durability };
-        vec![Arc::new(replicas), groups.clone(), transactions.clone(), self.snapshots.clone()]
+        vec![
+            Arc::new(replicas),
+            groups.clone(),
+            transactions.clone(),
+            self.snapshots.clone(),
+            self.node.quotas.clone(),
+        ]
     }
 
     /// Becomes the leader of the metadata log, and writes the first records of an empty one.
@@ -213,9 +220,11 @@ fn node(
     let transactions = Shards::new(TRANSACTION_STATE_TOPIC, host);
     Arc::new(Node {
         txn_peers: transactions.clone(),
+        quotas: Quotas::new(&cluster.config()),
+        audit: Arc::default(),
         log_starts: LogStarts::new(replicas.clone()),
         fetch_waits: Default::default(),
-        fetch_sessions: FetchSessions::new(&cluster.config()),
+        fetch_sessions: Arc::new(FetchSessions::new(&cluster.config())),
         bad_requests: LogLimit::default(),
         cluster,
         replicas,

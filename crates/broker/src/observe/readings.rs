@@ -1,9 +1,11 @@
 //! The numbers that metrics show.
 
 use fencepost_engine::Replica;
-use fencepost_types::{ErrorCode, Offset, TopicPartition};
+use fencepost_types::{ErrorCode, Now, Offset, TopicPartition};
 
+use crate::api::audit::AuditCount;
 use crate::broker::Broker;
+use crate::quotas::{QuotaKind, QuotaReport};
 
 /// The current offsets of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +58,16 @@ impl Broker {
     /// The number of new transactional ids rejected because of that limit, since startup.
     pub fn transactional_ids_refused(&self) -> u64 {
         self.node.transactions.host.id_budget.refused()
+    }
+
+    /// The use of one kind of quota.
+    pub fn quota_report(&self, now: Now, kind: QuotaKind) -> QuotaReport {
+        self.node.quotas.report(now.mono, kind)
+    }
+
+    /// The counts of each kind of audit event.
+    pub fn audit_counts(&self) -> Vec<AuditCount> {
+        self.node.audit.counts()
     }
 
     /// The number of markers appended since startup.

@@ -6,9 +6,8 @@ use bytes::Bytes;
 use fencepost_kit::requests::{commit_offset, committed_offset, marker, write_markers};
 use fencepost_kit::{Producer, World};
 use fencepost_protocol::messages::{
-    AlterClientQuotasRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
-    DescribeTopicPartitionsRequest, IncrementalAlterConfigsRequest, JoinGroupRequest,
-    alter_client_quotas_request as quotas, describe_topic_partitions_request,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, DescribeTopicPartitionsRequest,
+    IncrementalAlterConfigsRequest, JoinGroupRequest, describe_topic_partitions_request,
     incremental_alter_configs_request, join_group_request,
 };
 use fencepost_types::ErrorCode;
@@ -195,18 +194,4 @@ fn a_page_of_partitions_has_a_size() {
     let answer = world.client().call(0, &DescribeTopicPartitionsRequest { topics, ..Default::default() });
     assert_eq!(answer.topics[0].partitions.len(), 3);
     assert_eq!(answer.next_cursor.map(|cursor| cursor.partition_index), Some(3));
-}
-
-/// Quotas are not enforced, and a broker that starts with one says so.
-#[test]
-fn stored_quotas_are_reported_as_not_enforced() {
-    let world = World::new();
-    let entry = quotas::Entries {
-        entity: vec![quotas::Entity { entity_type: "user".to_owned(), entity_name: Some("u".to_owned()) }],
-        ops: vec![quotas::Ops { key: "producer_byte_rate".to_owned(), value: 1_000.0, remove: false }],
-    };
-    let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
-    assert_eq!(world.client().call(1, &request).entries[0].error_code, 0);
-    world.kill();
-    assert_eq!(crate::damaged_logs::lines_of_start(&world, "not enforced").len(), 1);
 }

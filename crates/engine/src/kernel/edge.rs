@@ -25,6 +25,9 @@ pub trait Edge: Send + Sync {
         work.run(now);
     }
 
+    /// A monotonic time that keeps running within an entry. Only the difference between two readings has a meaning.
+    fn stopwatch(&self) -> Nanos;
+
     /// 128 random bits, for topic ids, member ids and incarnation ids.
     fn random(&self) -> u128;
 

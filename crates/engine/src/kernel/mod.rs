@@ -21,6 +21,12 @@ use turns::Turns;
 /// Something to run once no lock is held.
 pub type Task = Box<dyn FnOnce(&mut Cx) + Send>;
 
+/// Pays for thread time; see [`Cx::bill`].
+pub trait Payer: Send + Sync {
+    /// A thread has worked for `thread_ns` on the payer's behalf, until about `now`.
+    fn pay(&self, now: Nanos, thread_ns: u64);
+}
+
 /// The context of one entry into the engine: the time, the kernel, and the tasks woken so far.
 ///
 /// Code under a lock never calls a continuation. It pushes a task, and [`Kernel::enter`] runs the tasks in order after all
@@ -31,9 +37,32 @@ pub struct Cx<'k> {
     /// The kernel that was entered.
     pub kernel: &'k Arc<Kernel>,
     tasks: VecDeque<Task>,
+    /// Who pays for this thread's time, and since which reading of the stopwatch.
+    payer: Option<(Arc<dyn Payer>, Nanos)>,
 }
 
 impl Cx<'_> {
+    /// Bills the rest of this entry, and the work that it hands to worker threads, to `payer`. The previous payer pays up to
+    /// here and is returned. The stopwatch is read only if the payer changes.
+    pub fn bill(&mut self, payer: Option<Arc<dyn Payer>>) -> Option<Arc<dyn Payer>> {
+        let address = |payer: &Arc<dyn Payer>| Arc::as_ptr(payer).cast::<()>();
+        if self.payer.as_ref().map(|(current, _)| address(current)) == payer.as_ref().map(address) {
+            return payer;
+        }
+        let reading = self.kernel.edge.stopwatch();
+        let (previous, since) = std::mem::replace(&mut self.payer, payer.map(|payer| (payer, reading)))?;
+        let thread_ns = reading.0.saturating_sub(since.0);
+        previous.pay(Nanos(self.now.mono.0 + thread_ns), thread_ns);
+        Some(previous)
+    }
+
+    /// Runs `act` at the expense of `payer`, within an entry that may be another client's.
+    pub fn billed_to(&mut self, payer: Option<Arc<dyn Payer>>, act: impl FnOnce(&mut Self)) {
+        let outer = self.bill(payer);
+        act(self);
+        self.bill(outer);
+    }
+
     /// Runs `task` in this entry, after the tasks pushed before it.
     pub fn push(&mut self, task: impl FnOnce(&mut Cx) + Send + 'static) {
         self.push_boxed(Box::new(task));
@@ -65,9 +94,13 @@ impl Cx<'_> {
     /// Hands `task` to the edge's worker threads. The caller must hold no lock.
     pub fn work(&self, connection: ConnectionId, span: Span, task: impl FnOnce(&mut Cx) + Send + 'static) {
         let kernel = Arc::downgrade(self.kernel);
+        let payer = self.payer.as_ref().map(|(payer, _)| Arc::clone(payer));
         self.kernel.edge.work(Work::new(connection, span, self.now, move |now| {
             if let Some(kernel) = kernel.upgrade() {
-                kernel.enter(now, task);
+                kernel.enter(now, |cx| {
+                    cx.bill(payer);
+                    task(cx);
+                });
             }
         }));
     }
@@ -101,11 +134,12 @@ impl Kernel {
 
     /// The only way into the engine: runs `act`, then every task that it wakes, directly or not.
     pub fn enter<T>(self: &Arc<Self>, now: Now, act: impl FnOnce(&mut Cx) -> T) -> T {
-        let mut cx = Cx { now, kernel: self, tasks: VecDeque::new() };
+        let mut cx = Cx { now, kernel: self, tasks: VecDeque::new(), payer: None };
         let result = act(&mut cx);
         while let Some(task) = cx.tasks.pop_front() {
             task(&mut cx);
         }
+        cx.bill(None);
         result
     }
 
@@ -113,7 +147,7 @@ impl Kernel {
     /// sending a response, as the end of the process would.
     pub fn dismantle(self: &Arc<Self>, act: impl FnOnce(&mut Cx)) {
         let now = Now { wall: Millis::NONE, mono: Nanos(0) };
-        act(&mut Cx { now, kernel: self, tasks: VecDeque::new() });
+        act(&mut Cx { now, kernel: self, tasks: VecDeque::new(), payer: None });
     }
 
     /// Runs `task` in `lane` at `at`, unless it is cancelled first.

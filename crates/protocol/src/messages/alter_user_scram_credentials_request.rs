@@ -28,7 +28,7 @@ pub struct Deletions {
 }
 
 /// In versions 0+.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct Upsertions {
     /// Versions 0+.
     pub name: String,
@@ -40,6 +40,18 @@ pub struct Upsertions {
     pub salt: Bytes,
     /// Versions 0+.
     pub salted_password: Bytes,
+}
+
+impl core::fmt::Debug for Upsertions {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Upsertions")
+            .field("name", &self.name)
+            .field("mechanism", &self.mechanism)
+            .field("iterations", &self.iterations)
+            .field("salt", &format_args!("[hidden]"))
+            .field("salted_password", &format_args!("[hidden]"))
+            .finish()
+    }
 }
 
 impl AlterUserScramCredentialsRequest {

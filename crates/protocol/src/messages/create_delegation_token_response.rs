@@ -9,7 +9,7 @@ use fencepost_types::wire::Writer;
 use fencepost_types::wire::{DecodeError, Decoded, Reader};
 
 /// CreateDelegationTokenResponse, API key 38: versions 1–3, flexible from 2.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct CreateDelegationTokenResponse {
     /// Versions 1+.
     pub error_code: i16,
@@ -33,6 +33,24 @@ pub struct CreateDelegationTokenResponse {
     pub hmac: Bytes,
     /// Versions 1+.
     pub throttle_time_ms: i32,
+}
+
+impl core::fmt::Debug for CreateDelegationTokenResponse {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("CreateDelegationTokenResponse")
+            .field("error_code", &self.error_code)
+            .field("principal_type", &self.principal_type)
+            .field("principal_name", &self.principal_name)
+            .field("token_requester_principal_type", &self.token_requester_principal_type)
+            .field("token_requester_principal_name", &self.token_requester_principal_name)
+            .field("issue_timestamp_ms", &self.issue_timestamp_ms)
+            .field("expiry_timestamp_ms", &self.expiry_timestamp_ms)
+            .field("max_timestamp_ms", &self.max_timestamp_ms)
+            .field("token_id", &self.token_id)
+            .field("hmac", &format_args!("[hidden]"))
+            .field("throttle_time_ms", &self.throttle_time_ms)
+            .finish()
+    }
 }
 
 impl CreateDelegationTokenResponse {

@@ -50,7 +50,7 @@ pub struct Assignments {
 }
 
 /// In versions 2+.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct Configs {
     /// Versions 2+.
     pub name: String,
@@ -61,6 +61,12 @@ pub struct Configs {
 impl Default for Configs {
     fn default() -> Self {
         Self { name: String::new(), value: Some(String::new()) }
+    }
+}
+
+impl core::fmt::Debug for Configs {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Configs").field("name", &self.name).field("value", &format_args!("[hidden]")).finish()
     }
 }
 

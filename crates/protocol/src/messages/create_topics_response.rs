@@ -68,7 +68,7 @@ impl Topics {
 }
 
 /// In versions 5+.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct Configs {
     /// Versions 5+.
     pub name: String,
@@ -91,6 +91,18 @@ impl Default for Configs {
             config_source: -1,
             is_sensitive: false,
         }
+    }
+}
+
+impl core::fmt::Debug for Configs {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Configs")
+            .field("name", &self.name)
+            .field("value", &format_args!("[hidden]"))
+            .field("read_only", &self.read_only)
+            .field("config_source", &self.config_source)
+            .field("is_sensitive", &self.is_sensitive)
+            .finish()
     }
 }
 

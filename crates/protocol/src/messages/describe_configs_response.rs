@@ -45,7 +45,7 @@ impl Default for Results {
 }
 
 /// In versions 1+.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct Configs {
     /// Versions 1+.
     pub name: String,
@@ -80,6 +80,21 @@ impl Default for Configs {
     }
 }
 
+impl core::fmt::Debug for Configs {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Configs")
+            .field("name", &self.name)
+            .field("value", &format_args!("[hidden]"))
+            .field("read_only", &self.read_only)
+            .field("config_source", &self.config_source)
+            .field("is_sensitive", &self.is_sensitive)
+            .field("synonyms", &self.synonyms)
+            .field("config_type", &self.config_type)
+            .field("documentation", &self.documentation)
+            .finish()
+    }
+}
+
 impl Configs {
     /// The first version with `config_type`.
     pub const CONFIG_TYPE_FROM: i16 = 3;
@@ -88,7 +103,7 @@ impl Configs {
 }
 
 /// In versions 1+.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct Synonyms {
     /// Versions 1+.
     pub name: String,
@@ -101,6 +116,16 @@ pub struct Synonyms {
 impl Default for Synonyms {
     fn default() -> Self {
         Self { name: String::new(), value: Some(String::new()), source: 0 }
+    }
+}
+
+impl core::fmt::Debug for Synonyms {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Synonyms")
+            .field("name", &self.name)
+            .field("value", &format_args!("[hidden]"))
+            .field("source", &self.source)
+            .finish()
     }
 }
 

@@ -21,7 +21,7 @@ pub struct DescribeDelegationTokenResponse {
 }
 
 /// In versions 1+.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct Tokens {
     /// Versions 1+.
     pub principal_type: String,
@@ -43,6 +43,23 @@ pub struct Tokens {
     pub hmac: Bytes,
     /// Versions 1+.
     pub renewers: Vec<Renewers>,
+}
+
+impl core::fmt::Debug for Tokens {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Tokens")
+            .field("principal_type", &self.principal_type)
+            .field("principal_name", &self.principal_name)
+            .field("token_requester_principal_type", &self.token_requester_principal_type)
+            .field("token_requester_principal_name", &self.token_requester_principal_name)
+            .field("issue_timestamp", &self.issue_timestamp)
+            .field("expiry_timestamp", &self.expiry_timestamp)
+            .field("max_timestamp", &self.max_timestamp)
+            .field("token_id", &self.token_id)
+            .field("hmac", &format_args!("[hidden]"))
+            .field("renewers", &self.renewers)
+            .finish()
+    }
 }
 
 impl Tokens {

@@ -8,12 +8,21 @@ use fencepost_types::wire::Writer;
 use fencepost_types::wire::{DecodeError, Decoded, Reader};
 
 /// ExpireDelegationTokenRequest, API key 40: versions 1–2, flexible from 2.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct ExpireDelegationTokenRequest {
     /// Versions 1+.
     pub hmac: Bytes,
     /// Versions 1+.
     pub expiry_time_period_ms: i64,
+}
+
+impl core::fmt::Debug for ExpireDelegationTokenRequest {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("ExpireDelegationTokenRequest")
+            .field("hmac", &format_args!("[hidden]"))
+            .field("expiry_time_period_ms", &self.expiry_time_period_ms)
+            .finish()
+    }
 }
 
 impl ExpireDelegationTokenRequest {

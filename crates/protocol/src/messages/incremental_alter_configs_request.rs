@@ -29,7 +29,7 @@ pub struct Resources {
 }
 
 /// In versions 0+.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct Configs {
     /// Versions 0+.
     pub name: String,
@@ -42,6 +42,16 @@ pub struct Configs {
 impl Default for Configs {
     fn default() -> Self {
         Self { name: String::new(), config_operation: 0, value: Some(String::new()) }
+    }
+}
+
+impl core::fmt::Debug for Configs {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Configs")
+            .field("name", &self.name)
+            .field("config_operation", &self.config_operation)
+            .field("value", &format_args!("[hidden]"))
+            .finish()
     }
 }
 

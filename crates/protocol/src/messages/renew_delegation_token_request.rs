@@ -8,12 +8,21 @@ use fencepost_types::wire::Writer;
 use fencepost_types::wire::{DecodeError, Decoded, Reader};
 
 /// RenewDelegationTokenRequest, API key 39: versions 1–2, flexible from 2.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct RenewDelegationTokenRequest {
     /// Versions 1+.
     pub hmac: Bytes,
     /// Versions 1+.
     pub renew_period_ms: i64,
+}
+
+impl core::fmt::Debug for RenewDelegationTokenRequest {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("RenewDelegationTokenRequest")
+            .field("hmac", &format_args!("[hidden]"))
+            .field("renew_period_ms", &self.renew_period_ms)
+            .finish()
+    }
 }
 
 impl RenewDelegationTokenRequest {

@@ -8,10 +8,16 @@ use fencepost_types::wire::Writer;
 use fencepost_types::wire::{DecodeError, Decoded, Reader};
 
 /// SaslAuthenticateRequest, API key 36: versions 0–2, flexible from 2.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct SaslAuthenticateRequest {
     /// Versions 0+.
     pub auth_bytes: Bytes,
+}
+
+impl core::fmt::Debug for SaslAuthenticateRequest {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("SaslAuthenticateRequest").field("auth_bytes", &format_args!("[hidden]")).finish()
+    }
 }
 
 impl SaslAuthenticateRequest {

@@ -9,7 +9,7 @@ use fencepost_types::wire::Writer;
 use fencepost_types::wire::{DecodeError, Decoded, Reader};
 
 /// SaslAuthenticateResponse, API key 36: versions 0–2, flexible from 2.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct SaslAuthenticateResponse {
     /// Versions 0+.
     pub error_code: i16,
@@ -29,6 +29,17 @@ impl Default for SaslAuthenticateResponse {
             auth_bytes: Bytes::new(),
             session_lifetime_ms: 0,
         }
+    }
+}
+
+impl core::fmt::Debug for SaslAuthenticateResponse {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("SaslAuthenticateResponse")
+            .field("error_code", &self.error_code)
+            .field("error_message", &self.error_message)
+            .field("auth_bytes", &format_args!("[hidden]"))
+            .field("session_lifetime_ms", &self.session_lifetime_ms)
+            .finish()
     }
 }
 

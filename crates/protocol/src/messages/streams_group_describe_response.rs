@@ -112,12 +112,21 @@ pub struct StateChangelogTopics {
 }
 
 /// In versions 0+.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct TopicConfigs {
     /// Versions 0+.
     pub key: String,
     /// Versions 0+.
     pub value: String,
+}
+
+impl core::fmt::Debug for TopicConfigs {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("TopicConfigs")
+            .field("key", &self.key)
+            .field("value", &format_args!("[hidden]"))
+            .finish()
+    }
 }
 
 /// In versions 0+.
@@ -178,12 +187,21 @@ pub struct UserEndpoint {
 }
 
 /// In versions 0+.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct ClientTags {
     /// Versions 0+.
     pub key: String,
     /// Versions 0+.
     pub value: String,
+}
+
+impl core::fmt::Debug for ClientTags {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("ClientTags")
+            .field("key", &self.key)
+            .field("value", &format_args!("[hidden]"))
+            .finish()
+    }
 }
 
 /// In versions 0+.

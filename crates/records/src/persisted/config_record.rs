@@ -7,7 +7,7 @@ use fencepost_types::wire::Writer;
 use fencepost_types::wire::{DecodeError, Decoded, Reader};
 
 /// ConfigRecord, type 4: versions 0–0, flexible from 0.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct ConfigRecord {
     /// Versions 0+.
     pub resource_type: i8,
@@ -27,6 +27,17 @@ impl Default for ConfigRecord {
             name: String::new(),
             value: Some(String::new()),
         }
+    }
+}
+
+impl core::fmt::Debug for ConfigRecord {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("ConfigRecord")
+            .field("resource_type", &self.resource_type)
+            .field("resource_name", &self.resource_name)
+            .field("name", &self.name)
+            .field("value", &format_args!("[hidden]"))
+            .finish()
     }
 }
 

@@ -56,12 +56,21 @@ pub struct UserEndpoint {
 }
 
 /// In versions 0+.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct ClientTags {
     /// Versions 0+.
     pub key: String,
     /// Versions 0+.
     pub value: String,
+}
+
+impl core::fmt::Debug for ClientTags {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("ClientTags")
+            .field("key", &self.key)
+            .field("value", &format_args!("[hidden]"))
+            .finish()
+    }
 }
 
 impl StreamsGroupMemberMetadataValue {

@@ -38,12 +38,21 @@ impl Default for StreamsGroupMetadataValue {
 }
 
 /// In versions 0+.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct LastAssignmentConfigs {
     /// Versions 0+.
     pub key: String,
     /// Versions 0+.
     pub value: String,
+}
+
+impl core::fmt::Debug for LastAssignmentConfigs {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("LastAssignmentConfigs")
+            .field("key", &self.key)
+            .field("value", &format_args!("[hidden]"))
+            .finish()
+    }
 }
 
 impl StreamsGroupMetadataValue {

@@ -8,7 +8,7 @@ use fencepost_types::wire::Writer;
 use fencepost_types::wire::{DecodeError, Decoded, Reader};
 
 /// UserScramCredentialRecord, type 11: versions 0–0, flexible from 0.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, PartialEq, Default)]
 pub struct UserScramCredentialRecord {
     /// Versions 0+.
     pub name: String,
@@ -22,6 +22,19 @@ pub struct UserScramCredentialRecord {
     pub server_key: Bytes,
     /// Versions 0+.
     pub iterations: i32,
+}
+
+impl core::fmt::Debug for UserScramCredentialRecord {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("UserScramCredentialRecord")
+            .field("name", &self.name)
+            .field("mechanism", &self.mechanism)
+            .field("salt", &format_args!("[hidden]"))
+            .field("stored_key", &format_args!("[hidden]"))
+            .field("server_key", &format_args!("[hidden]"))
+            .field("iterations", &self.iterations)
+            .finish()
+    }
 }
 
 impl UserScramCredentialRecord {

@@ -10,6 +10,7 @@
 
 mod budget;
 pub(crate) mod list_offsets;
+mod quota;
 mod read;
 mod response;
 mod session;
@@ -28,6 +29,7 @@ use crate::cluster::view::ClusterView;
 
 pub(crate) use budget::WaitBudget;
 use budget::WaitPermit;
+use quota::FetchQuota;
 pub(crate) use read::check_epoch;
 pub(crate) use session::FetchSessions;
 use session::{FetchKey, FetchParams, Plan, Session, SessionClaim};
@@ -92,9 +94,15 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         node.fetch_sessions.remove(*id);
         plan = Plan::Sessionless;
     }
+    if exchange.throttle_ms > 0 {
+        return quota::respond_empty(&node.fetch_sessions, exchange, &plan);
+    }
+    // A replica's fetch is exempt, and gets no records.
+    let quota = if replica_id < 0 { FetchQuota::of(node, &exchange, wanted.len()) } else { None };
     let permit = node.fetch_waits.take(wanted.len()).filter(|_| may_be_kept);
     let bytes_max =
         (request.max_bytes.max(0) as usize).min(node.cluster.config().fetch_max_bytes.max(0) as usize);
+    let bytes_max = quota.as_ref().map_or(bytes_max, |quota| quota.bytes_max.min(bytes_max));
     let reading = Reading {
         read_committed: request.isolation_level == READ_COMMITTED,
         bytes_max,
@@ -106,7 +114,13 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         cluster: Arc::clone(&node.cluster),
         reading,
         available: AtomicU64::new(0),
-        pending: Lock::new(Some(Pending { exchange, plan, wanted: Arc::clone(&wanted), _permit: permit })),
+        pending: Lock::new(Some(Pending {
+            exchange,
+            plan,
+            wanted: Arc::clone(&wanted),
+            quota,
+            _permit: permit,
+        })),
         deadline: Lock::new(None),
     });
     parked.begin(cx, &wanted, &connection);
@@ -201,6 +215,7 @@ struct Pending {
     exchange: Exchange,
     plan: Plan,
     wanted: Arc<Vec<Wanted>>,
+    quota: Option<FetchQuota>,
     _permit: Option<WaitPermit>,
 }
 
@@ -260,13 +275,22 @@ impl Parked {
     }
 
     /// Reads the available records and responds. Only the first call has an effect.
-    fn respond(&self, cx: &Cx) {
+    fn respond(&self, cx: &mut Cx) {
         let pending = self.pending.lock().take();
-        if let Some(Pending { exchange, plan, wanted, .. }) = pending {
+        if let Some(Pending { exchange, plan, wanted, quota, .. }) = pending {
             if let Some(key) = self.deadline.lock().take() {
                 cx.kernel.cancel(key);
             }
-            response::respond(&self.cluster, exchange, plan, read::read_all(&self.reading, &wanted));
+            cx.billed_to(exchange.payer(), |cx| {
+                let parts = read::read_all(&self.reading, &wanted);
+                let admitted = match quota {
+                    Some(quota) => quota.admit(cx, exchange, &plan, &parts),
+                    None => Some(exchange),
+                };
+                if let Some(exchange) = admitted {
+                    response::respond(&self.cluster, exchange, plan, parts);
+                }
+            });
         }
     }
 }
