@@ -203,6 +203,45 @@ fn a_flipped_bit_in_a_transaction_index_is_made_good() {
     }
 }
 
+/// Flips the lowest bit of one byte in the first batch that is `wanted`.
+fn flip_in_batch(disk: &MemoryDisk, byte: usize, wanted: impl Fn(&Batch) -> bool) {
+    for base in bases(disk, NAME) {
+        let path = format!("{NAME}/{base:020}.log");
+        let batches = batches_of(disk, &path);
+        if let Some(at) = batches.iter().position(&wanted) {
+            let position: usize = batches[..at].iter().map(|batch| batch.bytes().len()).sum();
+            return damage(disk, &path, |content| content[position + byte] ^= 1);
+        }
+    }
+    panic!("no such batch");
+}
+
+/// An abort marker that a flipped bit has turned into a commit does not replace the intact transaction index.
+#[test]
+fn a_transaction_index_is_not_rebuilt_from_a_damaged_marker() {
+    const MARKER_TYPE_LOW_BYTE: usize = 69;
+    let (disk, batches) = stopped(true);
+    let is_abort = |batch: &Batch| batch.header().is_control() && batch.header().producer_id == ProducerId(2);
+    flip_in_batch(&disk, MARKER_TYPE_LOW_BYTE, is_abort);
+    assert_eq!(fold(&all_batches(&disk, NAME)).1.len() + 1, fold(&batches).1.len());
+    for _ in 0..2 {
+        assert!(matches!(reopen(&disk, end_of(&batches), &config()), Err(StorageError::Corrupt { .. })));
+    }
+}
+
+/// Without snapshots, a flipped producer id would leave a transaction open that no marker ever ends.
+#[test]
+fn producer_state_is_not_rebuilt_from_a_damaged_batch() {
+    const PRODUCER_ID_MIDDLE_BYTE: usize = 47;
+    let (disk, batches) = stopped(true);
+    for name in names(&disk, NAME).iter().filter(|name| name.ends_with(".snapshot")) {
+        disk.remove(&format!("{NAME}/{name}")).unwrap();
+    }
+    let last = ProducerId(TRANSACTIONS - 1);
+    flip_in_batch(&disk, PRODUCER_ID_MIDDLE_BYTE, |batch| batch.header().producer_id == last);
+    assert!(matches!(reopen(&disk, end_of(&batches), &config()), Err(StorageError::Corrupt { .. })));
+}
+
 /// A decreasing leader epoch is damage in the part of a closed log that startup reads, which begins at the last index
 /// entry.
 #[test]

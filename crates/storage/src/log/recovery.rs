@@ -13,6 +13,7 @@ use super::BatchOrder;
 use super::leftovers::{LiveFiles, settle};
 use super::old_format::refuse_old_format;
 use super::read::{damaged, find_batch, missing};
+use super::repair::verify_checksums;
 use super::report::Cut;
 use super::sync::{FlushScope, SyncStep};
 use super::torn::is_torn_tail;
@@ -274,6 +275,7 @@ impl Log {
             if at >= first_recovered {
                 self.recover_segment(at, recovery.durable_end())?;
             } else {
+                verify_checksums(&self.segments[at], from)?;
                 self.replay_segment(at, from)?;
             }
             at += 1;
@@ -462,6 +464,7 @@ impl Log {
     pub(super) fn rebuild_producers(&mut self, now: Millis) -> Result<(), StorageError> {
         let from = self.load_snapshot_below(self.log_end_offset, now)?;
         for at in self.floor_index(from).unwrap_or(0)..self.segments.len() {
+            verify_checksums(&self.segments[at], from)?;
             self.replay_segment(at, from)?;
         }
         self.producers.advance_map_end_offset(self.log_end_offset);

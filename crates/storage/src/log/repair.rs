@@ -3,7 +3,7 @@
 use fencepost_partition::AbortedTxn;
 use fencepost_types::{LeaderEpoch, Millis, Offset};
 
-use super::read::damaged;
+use super::read::{damaged, find_batch};
 use super::{BatchOrder, EPOCH_FILE, Log, segment_files};
 use crate::error::StorageError;
 use crate::leader_epochs::LeaderEpochs;
@@ -144,7 +144,9 @@ impl Log {
         if self.segments[at].txn_index.entries() != aborted {
             // The fault may be in a batch instead. An index built from a damaged marker would expose aborted records.
             let first_replayed = self.floor_index(from).unwrap_or(0).min(at);
-            self.segments[first_replayed..=at].iter().try_for_each(verify_checksums)?;
+            self.segments[first_replayed..=at]
+                .iter()
+                .try_for_each(|segment| verify_checksums(segment, from))?;
             self.report.rebuilt.push(self.segments[at].txn_index.path().to_owned());
         }
         let (disk, segment) = (self.disk.clone(), &mut self.segments[at]);
@@ -181,8 +183,10 @@ impl Log {
     }
 }
 
-fn verify_checksums(segment: &Segment) -> Result<(), StorageError> {
-    let mut walk = Scan::walk(&*segment.log, 0, segment.bytes);
+/// Verifies the batches from `from` on, before state that outlives them is derived from their headers.
+pub(super) fn verify_checksums(segment: &Segment, from: Offset) -> Result<(), StorageError> {
+    let Some(first) = find_batch(segment, from)? else { return Ok(()) };
+    let mut walk = Scan::walk(&*segment.log, first.position, segment.bytes);
     while let Some(batch) = walk.next()? {
         if !walk.is_intact(&batch)? {
             return Err(damaged(segment, batch.position));
