@@ -42,7 +42,7 @@ pub use recovery::Recovery;
 pub use report::{Cut, RecoveryReport};
 pub use retire::{RetentionReason, Retired};
 pub use sync::{FlushScope, FlushTicket};
-pub use timestamps::FoundTimestamp;
+pub use timestamps::{FoundTimestamp, TimestampSearch};
 
 use clean::Replacing;
 use position::KnownPositions;

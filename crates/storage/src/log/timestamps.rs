@@ -1,11 +1,11 @@
 //! Timestamp lookups for ListOffsets.
 
+use fencepost_records::Batch;
 use fencepost_types::{LeaderEpoch, Millis, Offset};
 
 use super::Log;
 use super::read::{damaged, find_batch};
 use crate::error::{ReadError, StorageError};
-use crate::scan::PlacedBatch;
 use crate::segment::Segment;
 
 /// A record found by its time.
@@ -19,131 +19,116 @@ pub struct FoundTimestamp {
     pub leader_epoch: LeaderEpoch,
 }
 
-impl Log {
-    /// The first record at or above the log start with a timestamp of at least `timestamp`. `None` if there is none.
-    ///
-    /// Source: Kafka UnifiedLog.fetchOffsetByTimestamp, LogSegment.findOffsetByTimestamp.
-    pub fn offset_for_timestamp(&self, timestamp: Millis) -> Result<Option<FoundTimestamp>, ReadError> {
-        self.check_online()?;
-        let start = self.log_start_offset;
-        let may_have = |segment: &&Segment| segment.largest.timestamp >= timestamp;
-        for segment in self.segments_from(start).filter(may_have) {
-            let earlier = segment.time_index.below(timestamp);
-            let from = earlier.map_or(segment.base_offset, |entry| {
-                segment.base_offset.plus(i64::from(entry.relative_offset))
-            });
-            let is_late = |_: Offset, found: Millis| found >= timestamp;
-            if let Some(found) = first_record(segment, from.max(start), start, timestamp, is_late)? {
-                return Ok(Some(found));
-            }
-        }
-        Ok(None)
+/// A search for a record by its time. It needs the log only to read the next batch. Decompressing a batch can take
+/// seconds, so the caller does that without the log's lock.
+///
+/// Source: Kafka UnifiedLog.fetchOffsetByTimestamp, LogSegment.findOffsetByTimestamp.
+#[derive(Debug)]
+pub struct TimestampSearch {
+    /// The offsets that are still to be searched. Records appended after the search began are left out.
+    from: Offset,
+    end: Offset,
+    at_least: Millis,
+    /// Lower values of `at_least` to begin again with if nothing is found, the last one first.
+    fallbacks: Vec<Millis>,
+    wants_largest: bool,
+    found: Option<FoundTimestamp>,
+}
+
+impl TimestampSearch {
+    /// Searches for the first record at or above the log start with a timestamp of at least `timestamp`.
+    pub fn first(log: &Log, timestamp: Millis) -> Self {
+        let (from, end) = (log.log_start_offset, log.log_end_offset);
+        Self { from, end, at_least: timestamp, fallbacks: Vec::new(), wants_largest: false, found: None }
     }
 
-    /// The first of the records that have the largest timestamp, among those at or above the log start. `None` if no
-    /// record has a timestamp.
+    /// Searches for the first of the records that have the largest timestamp (KIP-734).
     ///
     /// Differs from Kafka: records below the log start are ignored, because no fetch can read them.
+    pub fn largest(log: &Log) -> Self {
+        // The record with a segment's largest timestamp may be below the log start, or a cleaner may have removed it.
+        let largest = |skipped| {
+            let segments = log.segments_from(log.log_start_offset).skip(skipped);
+            segments.map(|segment| segment.largest.timestamp).fold(Millis(0), Millis::max)
+        };
+        Self { fallbacks: vec![Millis(0), largest(1)], wants_largest: true, ..Self::first(log, largest(0)) }
+    }
+
+    /// Reads the next batch for [`Self::visit`]; `None` if the search is over.
+    pub fn next_batch(&mut self, log: &Log) -> Result<Option<Batch>, ReadError> {
+        log.check_online()?;
+        loop {
+            self.from = self.from.max(log.log_start_offset);
+            for segment in log.segments_from(self.from) {
+                if let Some(batch) = self.next_batch_in(segment)? {
+                    return Ok(Some(batch));
+                }
+            }
+            let Some(lower) = self.fallbacks.pop_if(|_| self.found.is_none()) else { return Ok(None) };
+            (self.from, self.at_least) = (log.log_start_offset, lower);
+        }
+    }
+
+    fn next_batch_in(&self, segment: &Segment) -> Result<Option<Batch>, StorageError> {
+        if self.from >= self.end || segment.largest.timestamp < self.at_least {
+            return Ok(None);
+        }
+        let earlier = segment.time_index.below(self.at_least).map_or(0, |entry| entry.relative_offset);
+        let from = self.from.max(segment.base_offset.plus(i64::from(earlier)));
+        let Some(first) = find_batch(segment, from)? else { return Ok(None) };
+        let mut scan = segment.ordered_search_from(first.position);
+        while let Some(batch) = scan.next()? {
+            if batch.header.max_timestamp >= self.at_least {
+                return scan.batch(&batch)?.map(Some).ok_or_else(|| damaged(segment, batch.position));
+            }
+        }
+        if scan.position() < segment.bytes { Err(damaged(segment, scan.position())) } else { Ok(None) }
+    }
+
+    /// Looks through the records of the batch that [`Self::next_batch`] returned.
     ///
-    /// Source: KIP-734, Kafka UnifiedLog.fetchOffsetByTimestamp.
+    /// Errors: [`StorageError::Corrupt`] if they cannot be decoded.
+    pub fn visit(&mut self, batch: &Batch) -> Result<(), StorageError> {
+        let header = batch.header();
+        let walked = batch.walk_records(|record| {
+            let offset = header.record_offset(record.offset_delta);
+            let timestamp = header.record_timestamp(record.timestamp_delta);
+            if (self.from..self.end).contains(&offset) && timestamp >= self.at_least {
+                self.found = Some(FoundTimestamp { timestamp, offset, leader_epoch: header.leader_epoch });
+                match timestamp.0.checked_add(1).filter(|_| self.wants_largest) {
+                    Some(later) => self.at_least = Millis(later),
+                    None => self.end = offset,
+                }
+            }
+        });
+        self.from = header.next_offset();
+        walked.map_err(|error| StorageError::Corrupt {
+            path: format!("the batch at offset {}", header.base_offset),
+            problem: error.to_string(),
+        })
+    }
+
+    /// The result, once the search is over.
+    pub fn found(self) -> Option<FoundTimestamp> {
+        self.found
+    }
+
+    fn run(mut self, log: &Log) -> Result<Option<FoundTimestamp>, ReadError> {
+        while let Some(batch) = self.next_batch(log)? {
+            self.visit(&batch)?;
+        }
+        Ok(self.found)
+    }
+}
+
+impl Log {
+    /// Runs a whole [`TimestampSearch::first`].
+    pub fn offset_for_timestamp(&self, timestamp: Millis) -> Result<Option<FoundTimestamp>, ReadError> {
+        TimestampSearch::first(self, timestamp).run(self)
+    }
+
+    /// Runs a whole [`TimestampSearch::largest`].
     pub fn max_timestamp(&self) -> Result<Option<FoundTimestamp>, ReadError> {
-        self.check_online()?;
-        let start = self.log_start_offset;
-        let mut found: Option<FoundTimestamp> = None;
-        let mut candidates: Vec<&Segment> = self.segments_from(start).collect();
-        // Sort by largest timestamp, earliest segment first on ties. The search ends at the first segment whose maximum
-        // is not below the log start.
-        candidates.sort_by_key(|segment| (std::cmp::Reverse(segment.largest.timestamp), segment.base_offset));
-        for segment in candidates {
-            let largest = segment.largest;
-            if largest.timestamp.0 < 0 || found.is_some_and(|found| found.timestamp >= largest.timestamp) {
-                break;
-            }
-            let best = largest_record(segment, start)?;
-            let is_better =
-                |best: &FoundTimestamp| found.is_none_or(|found| best.timestamp > found.timestamp);
-            found = best.filter(is_better).or(found);
-        }
-        Ok(found)
+        TimestampSearch::largest(self).run(self)
     }
-}
-
-/// The record with the largest timestamp in a segment, among those at or above `start`.
-fn largest_record(segment: &Segment, start: Offset) -> Result<Option<FoundTimestamp>, StorageError> {
-    let largest = segment.largest;
-    if largest.offset >= start {
-        let is_it = |_: Offset, found: Millis| found == largest.timestamp;
-        let found = first_record(segment, largest.offset, start, largest.timestamp, is_it)?;
-        if found.is_some() {
-            return Ok(found);
-        }
-    }
-    // The maximum is below the log start, so scan the remaining batches.
-    let Some(first) = find_batch(segment, start)? else { return Ok(None) };
-    let mut best: Option<FoundTimestamp> = None;
-    let mut scan = segment.ordered_walk_from(first.position);
-    while let Some(batch) = scan.next()? {
-        if best.is_none_or(|best| batch.header.max_timestamp > best.timestamp) {
-            best_of_batch(segment, &batch, start, &mut best)?;
-        }
-    }
-    if scan.position() < segment.bytes { Err(damaged(segment, scan.position())) } else { Ok(best) }
-}
-
-fn best_of_batch(
-    segment: &Segment,
-    batch: &PlacedBatch,
-    start: Offset,
-    best: &mut Option<FoundTimestamp>,
-) -> Result<(), StorageError> {
-    visit_records(segment, batch, |offset, timestamp| {
-        if offset >= start && timestamp.0 >= 0 && best.is_none_or(|best| timestamp > best.timestamp) {
-            *best = Some(FoundTimestamp { timestamp, offset, leader_epoch: batch.header.leader_epoch });
-        }
-    })
-}
-
-/// The first record at or above `start` that is `wanted`, looking at the batches from `from` on whose largest timestamp is at
-/// least `timestamp`.
-fn first_record(
-    segment: &Segment,
-    from: Offset,
-    start: Offset,
-    timestamp: Millis,
-    wanted: impl Fn(Offset, Millis) -> bool,
-) -> Result<Option<FoundTimestamp>, StorageError> {
-    let Some(first) = find_batch(segment, from)? else { return Ok(None) };
-    let mut scan = segment.ordered_walk_from(first.position);
-    while let Some(batch) = scan.next()? {
-        if batch.header.max_timestamp < timestamp {
-            continue;
-        }
-        let mut found = None;
-        visit_records(segment, &batch, |offset, at| {
-            if found.is_none() && offset >= start && wanted(offset, at) {
-                let leader_epoch = batch.header.leader_epoch;
-                found = Some(FoundTimestamp { timestamp: at, offset, leader_epoch });
-            }
-        })?;
-        if found.is_some() {
-            return Ok(found);
-        }
-    }
-    if scan.position() < segment.bytes { Err(damaged(segment, scan.position())) } else { Ok(None) }
-}
-
-/// Calls `visit` with the offset and timestamp of each record of a batch, in order.
-fn visit_records(
-    segment: &Segment,
-    batch: &PlacedBatch,
-    mut visit: impl FnMut(Offset, Millis),
-) -> Result<(), StorageError> {
-    let corrupt = |problem: String| StorageError::Corrupt { path: segment.log_path().to_owned(), problem };
-    let whole = segment.walk_from(0).batch(batch)?;
-    let whole = whole.ok_or_else(|| corrupt(format!("the batch at byte {} is gone", batch.position)))?;
-    let header = *whole.header();
-    let walked = whole.walk_records(|record| {
-        visit(header.record_offset(record.offset_delta), header.record_timestamp(record.timestamp_delta));
-    });
-    walked.map_err(|error| corrupt(format!("the batch at byte {}: {error}", batch.position)))
 }

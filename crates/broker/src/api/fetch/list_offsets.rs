@@ -6,7 +6,7 @@ use fencepost_engine::{Cx, ReplicaState};
 use fencepost_protocol::RequestBody;
 use fencepost_protocol::messages::list_offsets_response::{Partitions, Topics};
 use fencepost_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, list_offsets_request};
-use fencepost_storage::FoundTimestamp;
+use fencepost_storage::{FoundTimestamp, TimestampSearch};
 use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Offset, PartitionIndex};
 
 use super::check_epoch;
@@ -115,7 +115,7 @@ fn look_up(
     requested: &list_offsets_request::Partitions,
 ) -> Result<FoundTimestamp, ErrorCode> {
     let replica = node.replica_by_name(topic, PartitionIndex(requested.partition_index))?;
-    replica.as_leader(|state| {
+    let lookup = replica.as_leader(|state| {
         // Only −1 means "none" here. Any other negative epoch counts as stale.
         match requested.current_leader_epoch {
             NO_EPOCH => {}
@@ -123,15 +123,26 @@ fn look_up(
             epoch => check_epoch(state, epoch)?,
         }
         find(state, version, bound, requested.timestamp)
-    })?
+    })??;
+    let (mut search, end) = match lookup {
+        Lookup::Known(found) => return Ok(found),
+        Lookup::Search(search, end) => (search, end),
+    };
+    while let Some(batch) =
+        replica.as_leader(|state| search.next_batch(&state.log))?.map_err(|error| error.code())?
+    {
+        search.visit(&batch).map_err(|error| error.code())?;
+    }
+    Ok(search.found().filter(|found| found.offset < end).unwrap_or(NOTHING))
 }
 
-fn find(
-    state: &ReplicaState,
-    version: i16,
-    bound: Bound,
-    timestamp: i64,
-) -> Result<FoundTimestamp, ErrorCode> {
+enum Lookup {
+    Known(FoundTimestamp),
+    /// The records must be read. The result counts if it is below this offset.
+    Search(TimestampSearch, Offset),
+}
+
+fn find(state: &ReplicaState, version: i16, bound: Bound, timestamp: i64) -> Result<Lookup, ErrorCode> {
     let log = &state.log;
     let end = match bound {
         Bound::LogEnd => log.log_end_offset(),
@@ -146,21 +157,17 @@ fn find(
         };
         FoundTimestamp { timestamp: Millis::NONE, offset, leader_epoch: epoch.unwrap_or(LeaderEpoch::NONE) }
     };
-    let below_end = |found: Option<FoundTimestamp>| match found {
-        Some(found) if found.offset < end => found,
-        Some(_) | None => NOTHING,
-    };
     match timestamp {
-        LATEST => Ok(at(end)),
-        EARLIEST => Ok(at(log.log_start_offset())),
-        EARLIEST_LOCAL if version >= EARLIEST_LOCAL_FROM => Ok(at(log.log_start_offset())),
+        LATEST => Ok(Lookup::Known(at(end))),
+        EARLIEST => Ok(Lookup::Known(at(log.log_start_offset()))),
+        EARLIEST_LOCAL if version >= EARLIEST_LOCAL_FROM => Ok(Lookup::Known(at(log.log_start_offset()))),
         MAX_TIMESTAMP if version >= MAX_TIMESTAMP_FROM => {
-            log.max_timestamp().map(below_end).map_err(|error| error.code())
+            Ok(Lookup::Search(TimestampSearch::largest(log), end))
         }
         // There is no tiered storage.
-        LATEST_TIERED if version >= LATEST_TIERED_FROM => Ok(NOTHING),
-        EARLIEST_PENDING_UPLOAD if version >= EARLIEST_PENDING_UPLOAD_FROM => Ok(NOTHING),
+        LATEST_TIERED if version >= LATEST_TIERED_FROM => Ok(Lookup::Known(NOTHING)),
+        EARLIEST_PENDING_UPLOAD if version >= EARLIEST_PENDING_UPLOAD_FROM => Ok(Lookup::Known(NOTHING)),
         ..0 => Err(ErrorCode::UnsupportedVersion),
-        time => log.offset_for_timestamp(Millis(time)).map(below_end).map_err(|error| error.code()),
+        time => Ok(Lookup::Search(TimestampSearch::first(log, Millis(time)), end)),
     }
 }
