@@ -41,20 +41,25 @@ fn made_up_partitions_are_not_kept() {
     }
 }
 
-/// Wide fetches share a budget. Beyond it they do not wait, while narrow ones still do, and it is free again afterwards.
+/// Wide fetches share a budget. Beyond it they wait only briefly, unlike narrow ones, and it is free again afterwards.
 #[test]
 fn wide_fetches_share_a_budget() {
     let world = World::new();
     world.create_topic("t", 1);
     let request = wide_fetch(2_000);
     let before = start_peak();
-    let waiting = (0..260).take_while(|_| !world.client().send(12, &request).is_done()).count();
-    assert_eq!(waiting, 250);
-    assert!(!world.client().send(12, &wide_fetch(1_000)).is_done());
+    let wide: Vec<_> = (0..252).map(|_| world.client().send(12, &request)).collect();
+    let narrow = world.client().send(12, &wide_fetch(1_000));
+    assert!(wide.iter().all(|sent| !sent.is_done()));
+    world.advance_ms(50);
+    assert_eq!(wide.into_iter().filter(|sent| !sent.is_done()).count(), 250);
+    assert!(!narrow.is_done());
     world.advance_ms(i64::from(WAIT_MS));
     let kept = start_peak() - before;
     assert!(kept < 1_000_000, "{kept} bytes after all waits have ended");
-    assert!(!world.client().send(12, &request).is_done());
+    let again = world.client().send(12, &request);
+    world.advance_ms(50);
+    assert!(!again.is_done());
 }
 
 /// A Fetch does not outlive its connection, or a client could reconnect and leave any number of them waiting for weeks.

@@ -9,6 +9,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 const PARTITIONS_FREE: usize = 1_000;
 /// The partitions of all wider fetches that wait, at about 200 bytes each.
 const PARTITIONS_MAX: usize = 500_000;
+/// How long a Fetch may wait beyond the budget. Without any wait, one client that uses the budget up would make all other
+/// wide consumers spin. The memory of these is bounded by what the broker can decode in this time.
+pub(super) const UNBUDGETED_WAIT_MS_MAX: i32 = 50;
 
 /// The partitions of the wide fetches that are waiting.
 #[derive(Default)]

@@ -28,7 +28,7 @@ use super::exchange::{Connection, Exchange};
 use crate::cluster::view::ClusterView;
 
 pub(crate) use budget::WaitBudget;
-use budget::WaitPermit;
+use budget::{UNBUDGETED_WAIT_MS_MAX, WaitPermit};
 use quota::FetchQuota;
 pub(crate) use read::check_epoch;
 pub(crate) use session::FetchSessions;
@@ -107,7 +107,11 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         read_committed: request.isolation_level == READ_COMMITTED,
         bytes_max,
         bytes_min: (request.min_bytes.max(0) as u64).min(bytes_max as u64),
-        max_wait_ms: if permit.is_some() { i64::from(request.max_wait_ms) } else { 0 },
+        max_wait_ms: i64::from(match permit {
+            Some(_) => request.max_wait_ms,
+            None if may_be_kept => request.max_wait_ms.min(UNBUDGETED_WAIT_MS_MAX),
+            None => 0,
+        }),
     };
     let (wanted, connection) = (Arc::new(wanted), Arc::clone(&exchange.connection));
     let parked = Arc::new(Parked {
