@@ -3,6 +3,7 @@
 //! The caller must append each batch at [`Controller::next_offset`]. It writes the quorum's control records
 //! itself and passes them to [`Controller::replay_batch`].
 
+mod acls;
 mod alter_configs;
 mod brokers;
 mod create_partitions;
@@ -30,6 +31,7 @@ use fencepost_records::persisted::producer_ids_record::ProducerIdsRecord;
 use fencepost_types::limits::PRODUCER_ID_BLOCK_SIZE;
 use fencepost_types::{BrokerId, Deadline, Now, Offset};
 
+pub use acls::{ACL_RESPONSE_BYTES_MAX, AclRefusal, CreatedAcl, DeletedAcls};
 pub use alter_configs::{AlterConfigs, AlterConfigsRefusal, AlterMode, ConfigChange, ConfigChanges};
 pub use create_partitions::{CreatePartitionsRefusal, MorePartitions};
 pub use create_topics::{CreateTopicRefusal, CreatedTopic, NewTopic};
@@ -184,6 +186,8 @@ impl Shard for Controller {
             Request::CreateTopics { topics, validate_only } => {
                 Ok(self.reply(token, Reply::CreateTopics, self.create_topics(topics, *validate_only)))
             }
+            Request::CreateAcls(acls) => Ok(self.reply(token, Reply::CreateAcls, self.create_acls(acls))),
+            Request::DeleteAcls(which) => Ok(self.reply(token, Reply::DeleteAcls, self.delete_acls(which))),
             Request::DeleteTopics(topics) => {
                 Ok(self.reply(token, Reply::DeleteTopics, self.delete_topics(topics)))
             }

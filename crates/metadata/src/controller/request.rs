@@ -6,8 +6,10 @@ use alloc::vec::Vec;
 
 use fencepost_config::ConfigResource;
 use fencepost_coordinator::Refusal;
+use fencepost_security::acl::{Acl, AclFilter};
 use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, ProducerId, TopicName, Uuid};
 
+use super::acls::{CreatedAcl, DeletedAcls};
 use super::{
     AlterConfigs, AlterConfigsRefusal, CreatePartitionsRefusal, CreateTopicRefusal, CreatedTopic,
     DeletedTopic, ElectionOutcome, ElectionType, FeatureUpdate, ItemResult, MorePartitions, NewTopic,
@@ -53,6 +55,10 @@ pub enum Request {
     },
     /// Changes configurations. Each resource succeeds or fails independently.
     AlterConfigs(AlterConfigs),
+    /// Creates ACLs, each with a random id. Invalid ones fail independently.
+    CreateAcls(Vec<(Uuid, Acl)>),
+    /// Deletes the ACLs that the filters select.
+    DeleteAcls(Vec<AclFilter>),
     /// Finalizes feature levels atomically.
     UpdateFeatures {
         /// The features.
@@ -109,6 +115,10 @@ pub enum Reply {
     CreatePartitions(Vec<ItemResult<String, (), CreatePartitionsRefusal>>),
     /// Results by resource, in request order. A duplicate resource appears once.
     AlterConfigs(Vec<ItemResult<ConfigResource, (), AlterConfigsRefusal>>),
+    /// By creation, in request order.
+    CreateAcls(Vec<CreatedAcl>),
+    /// By filter, in request order.
+    DeleteAcls(Vec<DeletedAcls>),
     /// For the request as a whole.
     UpdateFeatures(Result<(), UpdateFeaturesRefusal>),
     /// By entity, in order of the request.

@@ -15,6 +15,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use fencepost_config::Configs;
+use fencepost_security::acl::Acls;
 use fencepost_types::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, SharedMap, TopicName, TransactionVersion, Uuid,
 };
@@ -27,9 +28,9 @@ pub(crate) use recent::RECENT_RECORDS_MAX;
 use recent::Recent;
 pub(crate) use recent::Touched;
 pub use replay::{ReplayError, ReplayFault};
+pub(crate) use security::acl_record;
 pub use security::{
-    AccessControlEntry, ClientQuotas, DelegationToken, QuotaEntity, QuotaValue, ScramCredential,
-    ScramCredentials, ScramMechanism,
+    ClientQuotas, DelegationToken, QuotaEntity, QuotaValue, ScramCredential, ScramCredentials, ScramMechanism,
 };
 pub(crate) use snapshot::SnapshotRecords;
 pub(crate) use topic::numbers;
@@ -55,7 +56,7 @@ pub struct Image {
     pub(crate) configs: Configs,
     pub(crate) client_quotas: ClientQuotas,
     pub(crate) scram: ScramCredentials,
-    pub(crate) acls: SharedMap<Uuid, AccessControlEntry>,
+    pub(crate) acls: Acls,
     pub(crate) delegation_tokens: SharedMap<String, DelegationToken>,
     pub(crate) next_producer_id: ProducerId,
     recent: Recent,
@@ -75,7 +76,7 @@ impl Default for Image {
             configs: Configs::default(),
             client_quotas: ClientQuotas::default(),
             scram: ScramCredentials::default(),
-            acls: SharedMap::default(),
+            acls: Acls::default(),
             delegation_tokens: SharedMap::default(),
             next_producer_id: ProducerId(0),
             recent: Recent::default(),
@@ -195,8 +196,8 @@ impl Image {
         &self.scram
     }
 
-    /// All access control entries by id.
-    pub fn acls(&self) -> &SharedMap<Uuid, AccessControlEntry> {
+    /// All ACLs.
+    pub fn acls(&self) -> &Acls {
         &self.acls
     }
 

@@ -16,12 +16,13 @@ use fencepost_records::persisted::partition_change_record::PartitionChangeRecord
 use fencepost_records::persisted::partition_record::PartitionRecord;
 use fencepost_records::persisted::topic_record::TopicRecord;
 use fencepost_records::persisted::user_scram_credential_record::UserScramCredentialRecord;
+use fencepost_security::acl::Acl;
 use fencepost_types::{BrokerId, KeptBytes, LeaderEpoch, Offset, PartitionIndex, ProducerId, Uuid};
 
 use super::topic::{LeaderRecoveryState, brokers};
 use super::{
-    AccessControlEntry, Broker, BrokerEpoch, ControllerRegistration, DelegationToken, Image, MIGRATING,
-    Partition, PartitionEpoch, QuotaEntity, QuotaValue, ScramCredential, ScramMechanism, Topic,
+    Broker, BrokerEpoch, ControllerRegistration, DelegationToken, Image, MIGRATING, Partition,
+    PartitionEpoch, QuotaEntity, QuotaValue, ScramCredential, ScramMechanism, Topic,
 };
 use crate::features;
 use crate::level::MetadataVersion;
@@ -174,7 +175,7 @@ impl Image {
     }
 
     fn set_entry(&mut self, r: &AccessControlEntryRecord) {
-        let entry = AccessControlEntry {
+        let entry = Acl {
             resource_type: r.resource_type,
             resource_name: r.resource_name.clone(),
             pattern_type: r.pattern_type,

@@ -4,7 +4,11 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use fencepost_types::{KeptBytes, SharedMap};
+use fencepost_records::persisted::access_control_entry_record::AccessControlEntryRecord;
+use fencepost_security::acl::Acl;
+use fencepost_types::{KeptBytes, SharedMap, Uuid};
+
+use crate::record::MetadataRecord;
 
 /// A quota entity: names by entity type (`user`, `client-id`, `ip`). `None` means the default.
 pub type QuotaEntity = BTreeMap<String, Option<String>>;
@@ -60,23 +64,21 @@ pub struct ScramCredential {
 /// All SCRAM credentials by mechanism and user.
 pub type ScramCredentials = SharedMap<(ScramMechanism, String), ScramCredential>;
 
-/// An access control entry, as its record has it.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct AccessControlEntry {
-    /// Kafka's number of the resource type.
-    pub resource_type: i8,
-    /// The resource's name.
-    pub resource_name: String,
-    /// Kafka's number of the pattern type.
-    pub pattern_type: i8,
-    /// The principal that the entry applies to.
-    pub principal: String,
-    /// The client host that the entry applies to.
-    pub host: String,
-    /// Kafka's number of the operation.
-    pub operation: i8,
-    /// Kafka's number for allow or deny.
-    pub permission_type: i8,
+/// The record that creates `acl`.
+pub(crate) fn acl_record(id: Uuid, acl: &Acl) -> MetadataRecord {
+    let Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type } =
+        acl.clone();
+    AccessControlEntryRecord {
+        id,
+        resource_type,
+        resource_name,
+        pattern_type,
+        principal,
+        host,
+        operation,
+        permission_type,
+    }
+    .into()
 }
 
 /// A delegation token, as its record has it.

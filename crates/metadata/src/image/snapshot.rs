@@ -4,7 +4,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use fencepost_config::{ConfigResource, ConfigValues};
-use fencepost_records::persisted::access_control_entry_record::AccessControlEntryRecord;
 use fencepost_records::persisted::client_quota_record::{ClientQuotaRecord, Entity};
 use fencepost_records::persisted::config_record::ConfigRecord;
 use fencepost_records::persisted::delegation_token_record::DelegationTokenRecord;
@@ -173,18 +172,7 @@ impl Image {
     }
 
     fn security_records(&self) -> Vec<MetadataRecord> {
-        let entries = self.acls.iter().map(|(id, entry)| {
-            MetadataRecord::from(AccessControlEntryRecord {
-                id: *id,
-                resource_type: entry.resource_type,
-                resource_name: entry.resource_name.clone(),
-                pattern_type: entry.pattern_type,
-                principal: entry.principal.clone(),
-                host: entry.host.clone(),
-                operation: entry.operation,
-                permission_type: entry.permission_type,
-            })
-        });
+        let entries = self.acls.iter().map(|(id, acl)| super::acl_record(*id, acl));
         let credentials = self.scram.iter().map(|((mechanism, name), credential)| {
             MetadataRecord::from(UserScramCredentialRecord {
                 name: name.clone(),
