@@ -40,8 +40,10 @@ mod testing;
 mod transactions;
 
 pub use api::audit::AuditCount;
+pub use api::dispatch::rights_of;
 pub use api::exchange::{Connection, Outcome, Respond, WORKS_OF_A_CONNECTION_MAX};
 pub use api::frame::{Chunk, Frame};
+pub use api::rights::Right;
 pub use broker::Broker;
 pub use cluster::listeners::{Listener, Listeners, Reconfigurable};
 pub use fencepost_config::{Durability, SecurityProtocol};

@@ -148,7 +148,7 @@ fn unsupported_settings_are_rejected() {
         &[("advertised.listeners", "PLAINTEXT://a:9092,SASL_SSL://b:9092")],
         &[("inter.broker.listener.name", "INTERNAL")],
         &[("security.inter.broker.protocol", "SSL")],
-        &[("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")],
+        &[("authorizer.class.name", "kafka.security.authorizer.AclAuthorizer")],
         &[("principal.builder.class", "com.example.Builder")],
         &[("client.quota.callback.class", "com.example.Quotas")],
         &[("create.topic.policy.class.name", "com.example.Policy")],

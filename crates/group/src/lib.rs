@@ -72,7 +72,7 @@ pub use state::durable::{Durable, Group};
 pub use state::offsets::{LoggedOffset, Offsets, PartitionOffsets};
 pub use state::soft::{Expiry, Soft};
 pub use timers::{Timer, TimerKind};
-pub use topics::{TopicFacts, Topics};
+pub use topics::{TopicFacts, Topics, VisibleTopics};
 
 /// A group's name.
 pub type GroupId = Arc<str>;

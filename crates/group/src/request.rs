@@ -10,7 +10,7 @@ use fencepost_types::{
     Uuid,
 };
 
-use crate::{GroupId, InstanceId, MemberId, Topics};
+use crate::{GroupId, InstanceId, MemberId, Topics, VisibleTopics};
 
 /// A request to a group shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -327,6 +327,8 @@ pub struct ConsumerGroupHeartbeat {
     pub server_assignor: Option<Arc<str>>,
     /// The partitions it owns.
     pub owned_partitions: Option<BTreeMap<Uuid, Vec<PartitionIndex>>>,
+    /// The topics that the group's regular expressions may resolve to, if this request resolves them.
+    pub visible_topics: VisibleTopics,
     /// The existing topics.
     pub topics: Arc<Topics>,
 }

@@ -1,5 +1,9 @@
 //! The topic metadata that the group coordinator needs.
 
+use alloc::sync::Arc;
+use core::fmt;
+use core::hash::{Hash, Hasher};
+
 use fencepost_types::{SharedMap, TopicName, Uuid};
 
 /// The existing topics at one metadata version.
@@ -72,5 +76,45 @@ impl Topics {
     /// All topics, by name.
     pub fn iter(&self) -> impl Iterator<Item = (&TopicName, &TopicFacts)> {
         self.by_name.iter()
+    }
+}
+
+/// The topics that a client may know of. By default these are all.
+#[derive(Clone, Default)]
+pub struct VisibleTopics(Option<Arc<dyn Fn(&str) -> bool + Send + Sync>>);
+
+impl VisibleTopics {
+    /// The topics whose name passes `test`.
+    pub fn only(test: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(test)))
+    }
+
+    pub(crate) fn contains(&self, name: &str) -> bool {
+        self.0.as_ref().is_none_or(|test| test(name))
+    }
+
+    /// A test equals only its own clones.
+    fn identity(&self) -> Option<*const ()> {
+        self.0.as_ref().map(|test| Arc::as_ptr(test).cast())
+    }
+}
+
+impl PartialEq for VisibleTopics {
+    fn eq(&self, other: &Self) -> bool {
+        self.identity() == other.identity()
+    }
+}
+
+impl Eq for VisibleTopics {}
+
+impl Hash for VisibleTopics {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.0.is_some().hash(hasher);
+    }
+}
+
+impl fmt::Debug for VisibleTopics {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(if self.0.is_some() { "some topics" } else { "all topics" })
     }
 }

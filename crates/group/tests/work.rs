@@ -98,6 +98,7 @@ impl Coordinator {
     fn join848(&mut self) -> (Vec<Reply>, usize) {
         let member_id = self.count.to_string();
         let request = Request::ConsumerGroupHeartbeat(ConsumerGroupHeartbeat {
+            visible_topics: Default::default(),
             api_version: 1,
             client: client(),
             fresh_member_id: Uuid::ZERO,

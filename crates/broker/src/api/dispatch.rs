@@ -15,11 +15,12 @@ use fencepost_types::wire::Reader;
 use super::cluster::{
     self, api_versions, configs, find_coordinator, log_dirs, membership, metadata, telemetry,
 };
+use super::error_response::refuse;
 use super::exchange::{Connection, Exchange, Outcome, Respond};
 use super::fetch::{self, list_offsets};
 use super::groups::{self, classic, consumer, offset_fetch, offsets, share_state, switched_off};
 use super::produce;
-use super::rights::{Operation, Right};
+use super::rights::{CLUSTER, Operation, Right};
 use super::row::{Advertised, Gate, Row};
 use super::security::{acls, quotas, sasl, scram, tokens};
 use super::topics::{self, placement, records};
@@ -135,11 +136,29 @@ fn log_close(node: &Node, cx: &Cx, connection: &Connection, why: fmt::Arguments<
     }
 }
 
+/// Every right that a request of this API may be checked for; none if the API is public.
+pub fn rights_of(api_key: ApiKey) -> &'static [Right] {
+    row(api_key).rights
+}
+
+/// The name of a needed resource. Only the cluster has one that is not in the request.
+macro_rules! name {
+    (Cluster) => {
+        CLUSTER
+    };
+    ($kind:ident, $field:expr) => {
+        &$field
+    };
+}
+
 /// Turns the table into two exhaustive matches, so an API without a row does not compile.
 macro_rules! apis {
     ($(
         $key:ident: $versions:ident $(($max:literal))?, $gate:ident $(($test:path))?,
-        [$($resource:ident($operation:ident)),*] => $handler:path;
+        $(public)?
+        $(needs [$($kind:ident($needed:ident) $(on $field:ident)?),+])?
+        $(asks [$($resource:ident($operation:ident)),+])?
+        => $handler:path;
     )*) => {
         /// The row of an API.
         pub(crate) fn row(api_key: ApiKey) -> Row {
@@ -147,124 +166,142 @@ macro_rules! apis {
                 $(ApiKey::$key => Row {
                     versions: Advertised::$versions $(($max))?,
                     gate: Gate::$gate $(($test))?,
-                    rights: &[$(Right::$resource(Operation::$operation)),*],
+                    rights: &[
+                        $($(Right::$kind(Operation::$needed),)+)?
+                        $($(Right::$resource(Operation::$operation),)+)?
+                    ],
                 },)*
             }
         }
 
         fn handle(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, body: RequestBody) {
             match body {
-                $(RequestBody::$key(request) => $handler(node, cx, exchange, request),)*
+                $(RequestBody::$key(request) => {
+                    $($(
+                        let (right, name) = (Right::$kind(Operation::$needed), name!($kind $(, request.$field)?));
+                        if let Err(code) = node.rights(cx, &exchange).require(right, name) {
+                            return refuse(exchange, request, code);
+                        }
+                    )+)?
+                    $handler(node, cx, exchange, request)
+                })*
             }
         }
     };
 }
 
-// Key: advertised versions, gate, [rights] => handler;
+// Key: advertised versions, gate, rights => handler;
 apis! {
     // Records
-    Produce: FromZero, InTurn, [TransactionalId(Write), Topic(Write)] => produce::produce;
-    Fetch: All, Light, [Topic(Read), Cluster(ClusterAction)] => fetch::fetch;
-    ListOffsets: All, LongIf(list_offsets::searches_records), [Topic(Describe)] => list_offsets::list_offsets;
-    OffsetForLeaderEpoch: All, Light, [Topic(Describe), Cluster(ClusterAction)]
+    Produce: FromZero, InTurn, asks [TransactionalId(Write), Topic(Write)] => produce::produce;
+    Fetch: All, Light, asks [Topic(Read), Cluster(ClusterAction)] => fetch::fetch;
+    ListOffsets: All, LongIf(list_offsets::searches_records), asks [Topic(Describe)]
+        => list_offsets::list_offsets;
+    OffsetForLeaderEpoch: All, Light, asks [Topic(Describe), Cluster(ClusterAction)]
         => records::offset_for_leader_epoch;
-    DeleteRecords: All, Light, [Topic(Delete)] => records::delete_records;
+    DeleteRecords: All, Light, asks [Topic(Delete)] => records::delete_records;
 
     // Transactions
-    InitProducerId: All, Light, [TransactionalId(Write), Cluster(IdempotentWrite), Topic(Write)]
+    InitProducerId: All, Light,
+        asks [TransactionalId(Write), TransactionalId(TwoPhaseCommit), Cluster(IdempotentWrite), Topic(Write)]
         => transactions::init_producer_id;
-    AddPartitionsToTxn: UpTo(3), Light, [TransactionalId(Write), Topic(Write), Cluster(ClusterAction)]
+    AddPartitionsToTxn: UpTo(3), Light, asks [TransactionalId(Write), Topic(Write), Cluster(ClusterAction)]
         => add_partitions::add_partitions_to_txn;
-    AddOffsetsToTxn: All, Light, [TransactionalId(Write), Group(Read)] => transactions::add_offsets_to_txn;
-    TxnOffsetCommit: All, Light, [TransactionalId(Write), Group(Read), Topic(Read)]
+    AddOffsetsToTxn: All, Light, needs [TransactionalId(Write) on transactional_id, Group(Read) on group_id]
+        => transactions::add_offsets_to_txn;
+    TxnOffsetCommit: All, Light,
+        needs [TransactionalId(Write) on transactional_id, Group(Read) on group_id] asks [Topic(Read)]
         => offset_commit::txn_offset_commit;
-    EndTxn: All, Light, [TransactionalId(Write)] => transactions::end_txn;
-    WriteTxnMarkers: All, Light, [Cluster(Alter), Cluster(ClusterAction)] => write_markers::write_txn_markers;
-    DescribeProducers: All, Heavy, [Topic(Read)] => transactions::admin::describe_producers;
-    DescribeTransactions: All, Heavy, [TransactionalId(Describe), Topic(Describe)]
+    EndTxn: All, Light, needs [TransactionalId(Write) on transactional_id] => transactions::end_txn;
+    WriteTxnMarkers: All, Light, asks [Cluster(Alter), Cluster(ClusterAction)]
+        => write_markers::write_txn_markers;
+    DescribeProducers: All, Heavy, asks [Topic(Read)] => transactions::admin::describe_producers;
+    DescribeTransactions: All, Heavy, asks [TransactionalId(Describe), Topic(Describe)]
         => transactions::admin::describe_transactions;
-    ListTransactions: All, Heavy, [TransactionalId(Describe)] => transactions::admin::list_transactions;
+    ListTransactions: All, Heavy, asks [TransactionalId(Describe)] => transactions::admin::list_transactions;
 
     // Groups
-    JoinGroup: All, Light, [Group(Read)] => classic::join_group;
-    SyncGroup: All, Light, [Group(Read)] => classic::sync_group;
-    Heartbeat: All, Light, [Group(Read)] => classic::heartbeat;
-    LeaveGroup: All, Light, [Group(Read)] => classic::leave_group;
-    ConsumerGroupHeartbeat: All, HeavyIf(weight::has_pattern), [Group(Read), Topic(Describe)]
-        => consumer::heartbeat;
-    ConsumerGroupDescribe: All, Heavy, [Group(Describe)] => consumer::describe;
-    DescribeGroups: All, Heavy, [Group(Describe)] => groups::admin::describe_groups;
-    ListGroups: All, Heavy, [Cluster(Describe), Group(Describe)] => groups::admin::list_groups;
-    DeleteGroups: All, Light, [Group(Delete)] => groups::admin::delete_groups;
-    OffsetCommit: All, Light, [Group(Read), Topic(Read)] => offsets::offset_commit;
-    OffsetFetch: All, HeavyIf(weight::all_offsets), [Group(Describe), Topic(Describe)]
+    JoinGroup: All, Light, needs [Group(Read) on group_id] => classic::join_group;
+    SyncGroup: All, Light, needs [Group(Read) on group_id] => classic::sync_group;
+    Heartbeat: All, Light, needs [Group(Read) on group_id] => classic::heartbeat;
+    LeaveGroup: All, Light, needs [Group(Read) on group_id] => classic::leave_group;
+    ConsumerGroupHeartbeat: All, HeavyIf(weight::has_pattern),
+        needs [Group(Read) on group_id] asks [Topic(Describe)] => consumer::heartbeat;
+    ConsumerGroupDescribe: All, Heavy, asks [Group(Describe), Topic(Describe)] => consumer::describe;
+    DescribeGroups: All, Heavy, asks [Group(Describe)] => groups::admin::describe_groups;
+    ListGroups: All, Heavy, asks [Cluster(Describe), Group(Describe)] => groups::admin::list_groups;
+    DeleteGroups: All, Light, asks [Group(Delete)] => groups::admin::delete_groups;
+    OffsetCommit: All, Light, needs [Group(Read) on group_id] asks [Topic(Read)] => offsets::offset_commit;
+    OffsetFetch: All, HeavyIf(weight::all_offsets), asks [Group(Describe), Topic(Describe)]
         => offset_fetch::offset_fetch;
-    OffsetDelete: All, Light, [Group(Delete), Topic(Read)] => offsets::offset_delete;
+    OffsetDelete: All, Light, needs [Group(Delete) on group_id] asks [Topic(Read)] => offsets::offset_delete;
 
     // Topics
-    CreateTopics: All, Light, [Cluster(Create), Topic(Create), Topic(DescribeConfigs)]
+    CreateTopics: All, Light, asks [Cluster(Create), Topic(Create), Topic(DescribeConfigs)]
         => topics::create_topics;
-    DeleteTopics: All, Light, [Cluster(Delete), Topic(Delete), Topic(Describe)] => topics::delete_topics;
-    CreatePartitions: All, Light, [Topic(Alter)] => topics::create_partitions;
-    ElectLeaders: All, Light, [Cluster(Alter)] => placement::elect_leaders;
-    AlterPartitionReassignments: All, Light, [Cluster(Alter)] => placement::alter_reassignments;
-    ListPartitionReassignments: All, Heavy, [Cluster(Describe)] => placement::list_reassignments;
+    DeleteTopics: All, Light, asks [Cluster(Delete), Topic(Delete), Topic(Describe)] => topics::delete_topics;
+    CreatePartitions: All, Light, asks [Topic(Alter)] => topics::create_partitions;
+    ElectLeaders: All, Light, needs [Cluster(Alter)] => placement::elect_leaders;
+    AlterPartitionReassignments: All, Light, needs [Cluster(Alter)] => placement::alter_reassignments;
+    ListPartitionReassignments: All, Heavy, needs [Cluster(Describe)] => placement::list_reassignments;
 
     // Cluster
-    ApiVersions: All, Light, [] => api_versions::api_versions;
-    DescribeCluster: All, Light, [] => cluster::describe_cluster;
-    Metadata: All, HeavyIf(weight::many_partitions), [Topic(Describe), Cluster(Create), Topic(Create)]
-        => metadata::metadata;
-    DescribeTopicPartitions: All, Heavy, [Topic(Describe)] => metadata::describe_topic_partitions;
-    FindCoordinator: All, Light, [Group(Describe), TransactionalId(Describe)]
+    ApiVersions: All, Light, public => api_versions::api_versions;
+    DescribeCluster: All, Light, asks [Cluster(Describe), Cluster(Alter)] => cluster::describe_cluster;
+    Metadata: All, HeavyIf(weight::many_partitions),
+        asks [Topic(Describe), Cluster(Create), Topic(Create), Cluster(Describe)] => metadata::metadata;
+    DescribeTopicPartitions: All, Heavy, asks [Topic(Describe)] => metadata::describe_topic_partitions;
+    FindCoordinator: All, Light, asks [Group(Describe), TransactionalId(Describe), Cluster(ClusterAction)]
         => find_coordinator::find_coordinator;
-    DescribeQuorum: All, Light, [Cluster(Describe)] => cluster::describe_quorum;
-    UpdateFeatures: All, Light, [Cluster(Alter)] => cluster::update_features;
-    UnregisterBroker: All, Light, [Cluster(Alter)] => membership::unregister_broker;
-    UnregisterController: All, Light, [Cluster(Alter)] => membership::unregister_controller;
-    AddRaftVoter: All, Light, [Cluster(Alter)] => membership::add_voter;
-    RemoveRaftVoter: All, Light, [Cluster(Alter)] => membership::remove_voter;
-    AlterReplicaLogDirs: All, Light, [Cluster(Alter)] => log_dirs::alter_replica_log_dirs;
-    DescribeLogDirs: All, Heavy, [Cluster(Describe)] => log_dirs::describe_log_dirs;
+    DescribeQuorum: All, Light, needs [Cluster(Describe)] => cluster::describe_quorum;
+    UpdateFeatures: All, Light, needs [Cluster(Alter)] => cluster::update_features;
+    UnregisterBroker: All, Light, needs [Cluster(Alter)] => membership::unregister_broker;
+    UnregisterController: All, Light, needs [Cluster(Alter)] => membership::unregister_controller;
+    AddRaftVoter: All, Light, needs [Cluster(Alter)] => membership::add_voter;
+    RemoveRaftVoter: All, Light, needs [Cluster(Alter)] => membership::remove_voter;
+    AlterReplicaLogDirs: All, Light, needs [Cluster(Alter)] => log_dirs::alter_replica_log_dirs;
+    DescribeLogDirs: All, Heavy, needs [Cluster(Describe)] => log_dirs::describe_log_dirs;
     DescribeConfigs: All, HeavyIf(weight::many_resources),
-        [Topic(DescribeConfigs), Group(DescribeConfigs), Cluster(DescribeConfigs)]
+        asks [Topic(DescribeConfigs), Group(DescribeConfigs), Cluster(DescribeConfigs)]
         => configs::describe_configs;
-    AlterConfigs: All, Light, [Topic(AlterConfigs), Group(AlterConfigs), Cluster(AlterConfigs)]
+    AlterConfigs: All, Light, asks [Topic(AlterConfigs), Group(AlterConfigs), Cluster(AlterConfigs)]
         => configs::alter_configs;
-    IncrementalAlterConfigs: All, Light, [Topic(AlterConfigs), Group(AlterConfigs), Cluster(AlterConfigs)]
+    IncrementalAlterConfigs: All, Light,
+        asks [Topic(AlterConfigs), Group(AlterConfigs), Cluster(AlterConfigs)]
         => configs::incremental_alter_configs;
-    ListConfigResources: All, Heavy, [Cluster(DescribeConfigs)] => configs::list_config_resources;
-    GetTelemetrySubscriptions: Hidden, Light, [] => telemetry::get_subscriptions;
+    ListConfigResources: All, Heavy, needs [Cluster(DescribeConfigs)] => configs::list_config_resources;
+    GetTelemetrySubscriptions: Hidden, Light, public => telemetry::get_subscriptions;
 
     // Security
-    SaslHandshake: All, Light, [] => sasl::handshake;
-    SaslAuthenticate: All, Light, [] => sasl::authenticate;
-    DescribeAcls: All, Light, [Cluster(Describe)] => acls::describe_acls;
-    CreateAcls: All, Light, [Cluster(Alter)] => acls::create_acls;
-    DeleteAcls: All, Light, [Cluster(Alter)] => acls::delete_acls;
-    AlterUserScramCredentials: All, Light, [Cluster(Alter)] => scram::alter_credentials;
-    DescribeUserScramCredentials: All, Heavy, [Cluster(Describe)] => scram::describe_credentials;
-    DescribeClientQuotas: All, Heavy, [Cluster(DescribeConfigs)] => quotas::describe_client_quotas;
-    AlterClientQuotas: All, Light, [Cluster(AlterConfigs)] => quotas::alter_client_quotas;
+    SaslHandshake: All, Light, public => sasl::handshake;
+    SaslAuthenticate: All, Light, public => sasl::authenticate;
+    DescribeAcls: All, Heavy, needs [Cluster(Describe)] => acls::describe_acls;
+    CreateAcls: All, Light, needs [Cluster(Alter)] => acls::create_acls;
+    DeleteAcls: All, Heavy, needs [Cluster(Alter)] => acls::delete_acls;
+    AlterUserScramCredentials: All, Light, needs [Cluster(Alter)] => scram::alter_credentials;
+    DescribeUserScramCredentials: All, Heavy, needs [Cluster(Describe)] => scram::describe_credentials;
+    DescribeClientQuotas: All, Heavy, needs [Cluster(DescribeConfigs)] => quotas::describe_client_quotas;
+    AlterClientQuotas: All, Light, needs [Cluster(AlterConfigs)] => quotas::alter_client_quotas;
 
     // Features that are off. They are advertised because tools infer the Kafka release from the list, and always refused.
-    CreateDelegationToken: All, Light, [] => tokens::create;
-    RenewDelegationToken: All, Light, [] => tokens::renew;
-    ExpireDelegationToken: All, Light, [] => tokens::expire;
-    DescribeDelegationToken: All, Light, [] => tokens::describe;
-    ShareGroupHeartbeat: All, Light, [] => switched_off::share_group_heartbeat;
-    ShareGroupDescribe: All, Light, [] => switched_off::share_group_describe;
-    ShareFetch: All, Light, [] => switched_off::share_fetch;
-    ShareAcknowledge: All, Light, [] => switched_off::share_acknowledge;
-    DescribeShareGroupOffsets: All, Light, [] => switched_off::describe_share_group_offsets;
-    AlterShareGroupOffsets: All, Light, [] => switched_off::alter_share_group_offsets;
-    DeleteShareGroupOffsets: All, Light, [] => switched_off::delete_share_group_offsets;
-    InitializeShareGroupState: All, Light, [] => share_state::initialize;
-    ReadShareGroupState: All, Light, [] => share_state::read;
-    WriteShareGroupState: All, Light, [] => share_state::write;
-    DeleteShareGroupState: All, Light, [] => share_state::delete;
-    ReadShareGroupStateSummary: All, Light, [] => share_state::read_summary;
-    StreamsGroupHeartbeat: All, Light, [] => switched_off::streams_group_heartbeat;
-    StreamsGroupDescribe: All, Light, [] => switched_off::streams_group_describe;
-    StreamsGroupTopologyDescriptionUpdate: All, Light, [] => switched_off::streams_group_topology;
+    CreateDelegationToken: All, Light, asks [User(CreateTokens)] => tokens::create;
+    RenewDelegationToken: All, Light, public => tokens::renew;
+    ExpireDelegationToken: All, Light, public => tokens::expire;
+    DescribeDelegationToken: All, Light, asks [DelegationToken(Describe), User(DescribeTokens)]
+        => tokens::describe;
+    ShareGroupHeartbeat: All, Light, public => switched_off::reject;
+    ShareGroupDescribe: All, Light, public => switched_off::reject;
+    ShareFetch: All, Light, public => switched_off::reject;
+    ShareAcknowledge: All, Light, public => switched_off::reject;
+    DescribeShareGroupOffsets: All, Light, public => switched_off::reject;
+    AlterShareGroupOffsets: All, Light, public => switched_off::reject;
+    DeleteShareGroupOffsets: All, Light, public => switched_off::reject;
+    InitializeShareGroupState: All, Light, needs [Cluster(ClusterAction)] => share_state::initialize;
+    ReadShareGroupState: All, Light, needs [Cluster(ClusterAction)] => share_state::read;
+    WriteShareGroupState: All, Light, needs [Cluster(ClusterAction)] => share_state::write;
+    DeleteShareGroupState: All, Light, needs [Cluster(ClusterAction)] => share_state::delete;
+    ReadShareGroupStateSummary: All, Light, needs [Cluster(ClusterAction)] => share_state::read_summary;
+    StreamsGroupHeartbeat: All, Light, public => switched_off::reject;
+    StreamsGroupDescribe: All, Light, public => switched_off::reject;
+    StreamsGroupTopologyDescriptionUpdate: All, Light, public => switched_off::reject;
 }

@@ -5,6 +5,7 @@ pub(crate) mod audit;
 mod cluster;
 pub(crate) mod dispatch;
 mod duplicates;
+mod error_response;
 pub(crate) mod exchange;
 mod fault;
 pub(crate) mod fetch;
@@ -12,7 +13,7 @@ pub(crate) mod frame;
 mod groups;
 mod produce;
 mod response_size;
-mod rights;
+pub(crate) mod rights;
 mod row;
 mod security;
 mod throttle;
@@ -23,7 +24,7 @@ mod weight;
 
 use std::sync::Arc;
 
-use fencepost_engine::{LogLimit, LogStarts, Replica, Replicas};
+use fencepost_engine::{Cx, LogLimit, LogStarts, Replica, Replicas};
 use fencepost_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition, Uuid};
 
 use crate::cluster::controller::ControllerClient;
@@ -33,13 +34,17 @@ use crate::quotas::Quotas;
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::markers::LocalMarkers;
 use crate::transactions::peers::TxnPeers;
+use exchange::Exchange;
 use fetch::FetchSessions;
+use rights::{Authorization, Rights};
 use versions::ServedVersions;
 
 /// The parts of this broker that request handlers use. None of them refers back to it.
 pub(crate) struct Node {
     pub(crate) cluster: Arc<ClusterView>,
     pub(crate) controller: Arc<dyn ControllerClient>,
+    /// `None` without an authorizer.
+    pub(crate) authorization: Option<Arc<Authorization>>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) log_starts: Arc<LogStarts>,
     pub(crate) groups: Arc<GroupCoordinator>,
@@ -60,6 +65,11 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    /// What the sender of a request may do.
+    fn rights(&self, cx: &Cx, exchange: &Exchange) -> Rights {
+        Rights::new(self.authorization.as_ref(), cx.now, exchange)
+    }
+
     /// The replica of a partition that a request names by topic name.
     fn replica_by_name(&self, topic: &str, index: PartitionIndex) -> Result<Arc<Replica>, ErrorCode> {
         // The image's name is shared, so the lookup allocates nothing.

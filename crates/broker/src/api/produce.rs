@@ -28,6 +28,7 @@ use fencepost_types::{
 
 use super::Node;
 use super::exchange::Exchange;
+use super::rights::{Operation::Write, Right, Rights};
 use super::weight::{COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records};
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 
@@ -43,6 +44,7 @@ const WAIT_MS_MIN: i64 = 30_000;
 
 /// Handles a Produce whose turn it is.
 pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: ProduceRequest) {
+    let rights = node.rights(cx, &exchange);
     let mut job = ProduceJob {
         exchange,
         acks: request.acks,
@@ -51,11 +53,11 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
         ready: VecDeque::new(),
         appended: Vec::new(),
     };
-    if let Err(code) = check_request(&request) {
+    if let Err(code) = check_request(&rights, &request) {
         job.results.all(code);
         return job.wait(cx);
     }
-    let parts = job.resolve(node, request.topic_data);
+    let parts = job.resolve(node, &rights, request.topic_data);
     job.verify(cx, &node.txn_peers, request.transactional_id.unwrap_or_default(), parts);
 }
 
@@ -91,16 +93,17 @@ struct Appended {
 }
 
 impl ProduceJob {
-    /// Step 1: finds the replica of each partition.
-    fn resolve(&mut self, node: &Node, topics: Vec<TopicData>) -> Vec<Part> {
+    /// Step 1: finds the replica of each partition that the client may write to.
+    fn resolve(&mut self, node: &Node, rights: &Rights, topics: Vec<TopicData>) -> Vec<Part> {
         let (mut parts, mut slots) = (Vec::new(), 0..);
         for topic in topics {
+            let id = (self.exchange.version() >= TopicData::TOPIC_ID_FROM).then_some(topic.topic_id);
+            let allowed = rights.require_topic(Write, &topic.name, id);
             for (data, slot) in topic.partition_data.into_iter().zip(&mut slots) {
-                let found = if self.exchange.version() >= TopicData::TOPIC_ID_FROM {
-                    node.replica_by_id(topic.topic_id, PartitionIndex(data.index))
-                } else {
-                    node.replica_by_name(&topic.name, PartitionIndex(data.index))
-                };
+                let found = allowed.and_then(|()| match id {
+                    Some(id) => node.replica_by_id(id, PartitionIndex(data.index)),
+                    None => node.replica_by_name(&topic.name, PartitionIndex(data.index)),
+                });
                 let (transactional, records) = (transactional_producer(data.records.as_ref()), data.records);
                 match found {
                     Ok(replica) => parts.push(Part { slot, replica, records, transactional, guard: None }),
@@ -296,7 +299,7 @@ impl Part {
 }
 
 /// The checks that fail the whole request. After them, transactional batches have one producer and a transactional id.
-fn check_request(request: &ProduceRequest) -> Result<(), ErrorCode> {
+fn check_request(rights: &Rights, request: &ProduceRequest) -> Result<(), ErrorCode> {
     let batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let mut producers = batches
         .clone()
@@ -305,8 +308,9 @@ fn check_request(request: &ProduceRequest) -> Result<(), ErrorCode> {
     let first = producers.next();
     let are_several = producers.any(|producer| Some(producer) != first);
     let mut headers = batches.filter_map(|data| BatchHeader::parse(data.records.as_ref()?).ok());
-    if headers.any(|header| header.is_transactional()) && request.transactional_id.is_none() {
-        return Err(ErrorCode::TransactionalIdAuthorizationFailed);
+    if headers.any(|header| header.is_transactional()) {
+        let id = request.transactional_id.as_ref().ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
+        rights.require(Right::TransactionalId(Write), id)?;
     }
     if are_several {
         return Err(ErrorCode::InvalidProducerIdMapping);

@@ -11,7 +11,12 @@ use super::rights::Right;
 pub(crate) struct Row {
     pub(super) versions: Advertised,
     pub(super) gate: Gate,
-    /// Every right that Kafka may check for a request of this API. There is no authorizer, so each principal has them all.
+    /// The only rights that can be checked for a request of this API. The table lists them in two parts:
+    /// - `needs`: checked in order before the handler runs; the first denial fails the whole request. A right is on the
+    ///   resource that a field of the request names, or on the cluster.
+    /// - `asks`: the handler checks them, because they concern a part of the request or have alternatives.
+    ///
+    /// An API with neither is marked `public`.
     pub(super) rights: &'static [Right],
 }
 

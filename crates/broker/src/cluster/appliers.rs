@@ -120,6 +120,11 @@ impl Publisher {
         if ChangedConfigs::Of(&delta).touches(ResourceType::BROKER) {
             self.view.resolve_config();
         }
+        if delta.acls && self.view.config().authorizer_class_name.is_empty() {
+            tracing::warn!(
+                "the metadata has ACLs, but they are not enforced: authorizer.class.name is not set"
+            );
+        }
         Change { image, local: delta.local_changes(self.view.node_id), delta, is_first: false }
     }
 

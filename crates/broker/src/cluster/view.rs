@@ -58,6 +58,11 @@ impl ClusterView {
         self.image.load_full()
     }
 
+    /// [`Self::image`] without a reference count. Do not keep the guard in a continuation.
+    pub(crate) fn borrow_image(&self) -> arc_swap::Guard<Arc<Image>> {
+        self.image.load()
+    }
+
     /// The topics of the image, in the form that the group coordinator takes.
     pub(crate) fn topic_facts(&self) -> Arc<Topics> {
         self.topic_facts.load_full()
@@ -111,9 +116,15 @@ impl ClusterView {
     }
 
     pub(super) fn set_image(&self, image: Arc<Image>, delta: &Delta) {
-        // In this order, a request that finds a topic in the image also finds it among the facts.
-        self.topic_facts.store(topic_facts(&self.topic_facts(), &image, delta));
+        // In this order, a request that finds a topic in the image also finds it among the facts. A delta of both topics and
+        // ACLs has at least two records, and so two versions to give.
+        let version = image.offset().0;
+        self.topic_facts.store(topic_facts(&self.topic_facts(), version - i64::from(delta.acls), delta));
         self.image.store(image);
+        if delta.acls {
+            // A new version makes the groups resolve their regular expressions again, now that the new ACLs are visible.
+            self.topic_facts.store(Arc::new(self.topic_facts().changed(version, [], [])));
+        }
     }
 
     pub(super) fn set_statics(&self, statics: Arc<StaticConfig>) {
@@ -131,8 +142,8 @@ impl ClusterView {
     }
 }
 
-/// The facts of `image`; `before` itself if `delta` touches no topic.
-fn topic_facts(before: &Arc<Topics>, image: &Image, delta: &Delta) -> Arc<Topics> {
+/// The facts after `delta`; `before` itself if `delta` touches no topic.
+fn topic_facts(before: &Arc<Topics>, version: i64, delta: &Delta) -> Arc<Topics> {
     if delta.topics_created.is_empty() && delta.topics_deleted.is_empty() && delta.partitions.is_empty() {
         return Arc::clone(before);
     }
@@ -142,5 +153,5 @@ fn topic_facts(before: &Arc<Topics>, image: &Image, delta: &Delta) -> Arc<Topics
         let facts = TopicFacts { id: topic.id, partition_count: topic.partitions.len() as i32 };
         (topic.name.clone(), facts)
     });
-    Arc::new(before.changed(image.offset().0, gone, put))
+    Arc::new(before.changed(version, gone, put))
 }

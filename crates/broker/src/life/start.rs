@@ -13,13 +13,16 @@ use fencepost_metadata::Controller;
 use fencepost_metadata::controller::{NewTopic, RegisterBroker, RegisterController};
 use fencepost_metadata::image::BrokerEpoch;
 use fencepost_protocol::ApiKey;
+use fencepost_security::acl::Authorizer;
 use fencepost_storage::{Checkpoint, Disk, LogDir, MetaProperties, StorageError};
 use fencepost_types::{Now, Uuid};
 
 use super::chores;
 use crate::api::Node;
+use crate::api::audit::Audit;
 use crate::api::dispatch;
 use crate::api::fetch::FetchSessions;
+use crate::api::rights::{Authorization, configured_authorizer};
 use crate::api::versions::ServedVersions;
 use crate::broker::Broker;
 use crate::cluster::appliers::{Applier, Publisher};
@@ -55,6 +58,7 @@ impl Broker {
         };
         let config = BrokerConfig::from_static(&settings.statics);
         let versions = ServedVersions::new(dispatch::row, &config).map_err(StartError::Setting)?;
+        let authorizer = configured_authorizer(&config).map_err(StartError::Setting)?;
         let log_dir = LogDir::look(disk, if_unformatted)?;
         let checked = CheckedLog::of(&log_dir, &settings)?;
         check_dynamic_broker_configs(checked.image().configs(), settings.node_id)
@@ -81,10 +85,11 @@ impl Broker {
         let replicas = Replicas::new(log_dir, budget);
         let publisher = Publisher::new(Arc::clone(&cluster), Arc::clone(&replicas));
         let metadata_log = MetadataLog::open(&cluster, &replicas, &publisher, checked, clock())?;
+        let controller = Arc::clone(&metadata_log.controller);
         let broker = Self {
             kernel: Kernel::new(edge),
             cleaner: cleaner(Arc::clone(&cluster), Arc::clone(&replicas)),
-            node: node(cluster, replicas, metadata_log.controller.clone(), versions, settings.log_dir_path),
+            node: node(cluster, replicas, controller, versions, authorizer, settings.log_dir_path),
             publisher,
             controller: Arc::clone(&metadata_log.controller),
             snapshots: Arc::clone(&metadata_log.snapshots),
@@ -210,6 +215,7 @@ fn node(
     replicas: Arc<Replicas>,
     controller: Arc<dyn ControllerClient>,
     versions: ServedVersions,
+    authorizer: Option<Authorizer>,
     log_dir_path: String,
 ) -> Arc<Node> {
     let groups =
@@ -218,10 +224,13 @@ fn node(
     let markers = LocalMarkers::new(cluster.node_id, marker_versions, replicas.clone(), groups.clone());
     let host = TransactionHost::new(cluster.clone(), replicas.clone(), controller.clone(), markers.clone());
     let transactions = Shards::new(TRANSACTION_STATE_TOPIC, host);
+    let audit: Arc<Audit> = Arc::default();
     Arc::new(Node {
         txn_peers: transactions.clone(),
         quotas: Quotas::new(&cluster.config()),
-        audit: Arc::default(),
+        authorization: authorizer
+            .map(|it| Authorization::new(it, dispatch::rights_of, cluster.clone(), audit.clone())),
+        audit,
         log_starts: LogStarts::new(replicas.clone()),
         fetch_waits: Default::default(),
         fetch_sessions: Arc::new(FetchSessions::new(&cluster.config())),

@@ -8,9 +8,12 @@ use super::{Key, key};
 /// The keys, in order of name.
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
+    // Kafka's authorizer reads this key and super.users itself, so DescribeConfigs lists them only if they are set.
+    key("allow.everyone.if.no.acl.found", Boolean, Some("false"), Any, ReadOnly,
+        "Whether everybody may use a resource that no ACL applies to.").internal().used(),
     key("authorizer.class.name", String, Some(""), Any, ReadOnly,
-        "Class that decides who may do what; empty means everybody may do everything.")
-        .only(&[""], "needs an authorizer, which this broker does not have: everybody could do everything; leave the key out"),
+        "The name of Kafka's StandardAuthorizer turns ACLs on; empty means everybody may do everything.").used()
+        .only(&["", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"], "names an authorizer that this broker cannot load; use org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     key("config.providers", List, Some(""), Any, ClusterWide,
         "Names of providers that resolve placeholders in values.")
         .only(&[""], "needs configuration providers, which this broker does not have: placeholders would be taken by the letter; put the values themselves in their place"),
@@ -181,4 +184,6 @@ pub(super) const KEYS: &[Key] = &[
         "Password of the trust store."),
     key("ssl.truststore.type", String, Some("JKS"), Any, PerBroker,
         "Format of the trust store."),
+    key("super.users", Password, None, Any, ReadOnly,
+        "Principals that may do everything whatever the ACLs say, separated by semicolons.").internal().used(),
 ];

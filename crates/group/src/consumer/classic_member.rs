@@ -24,7 +24,7 @@ use crate::timers::TimerKind;
 use crate::{
     ClassicMemberProtocols, ConsumerMemberMetadata, GroupRefusal, GroupShard, Heartbeat, InstanceId,
     JoinGroup, JoinReply, LeaveGroup, LeavingMember, MemberId, MemberState, MigrationPolicy, Reply, Soft,
-    SyncGroup, SyncReply,
+    SyncGroup, SyncReply, VisibleTopics,
 };
 
 impl GroupShard {
@@ -62,7 +62,8 @@ impl GroupShard {
         let owned = Some(subscription.owned_by_id(&request.topics));
         let known = draft.group.members.get(&member_id).map(|member| &member.metadata);
         let metadata = described(known, request, subscription);
-        let has_changed = draft.describe_member(&member_id, metadata, &request.topics)?;
+        let has_changed =
+            draft.describe_member(&member_id, metadata, &request.topics, &VisibleTopics::default())?;
         let topics = self.newest(&request.topics);
         let has_seen = self.volatile.has_seen(&request.group, topics);
         if self.is_downgraded_without(&draft.group, &BTreeSet::new()) {
@@ -75,6 +76,10 @@ impl GroupShard {
             return Ok(decision);
         }
         draft.follow_topics(has_changed, has_seen, topics);
+        // As in Kafka, only a ConsumerGroupHeartbeat resolves regular expressions again.
+        if draft.group.regexes.is_empty() {
+            draft.note_topics(topics);
+        }
         let current = draft.reconcile(&member_id, &owned, topics);
         draft.disarm(TimerKind::MemberJoin(member_id.clone()));
         draft.arm(TimerKind::Session(member_id.clone()), request.session_timeout_ms);

@@ -15,6 +15,7 @@ use crate::timers::TimerKind;
 use crate::{
     Assignment, ConsumerGroupEpoch, ConsumerMemberMetadata, CurrentAssignment, GroupConfig, GroupId,
     GroupRecord, GroupRefusal, MemberId, MemberState, Reply, Soft, TargetAssignmentEpoch, Topics,
+    VisibleTopics,
 };
 
 /// A working copy of a group, with the records, soft-state changes and replies produced so far.
@@ -78,6 +79,7 @@ impl<'a> ConsumerDraft<'a> {
         member_id: &MemberId,
         metadata: ConsumerMemberMetadata,
         topics: &Topics,
+        visible: &VisibleTopics,
     ) -> Result<bool, GroupRefusal> {
         let before = self.group.members.get(member_id).map(|member| &member.metadata);
         if before == Some(&metadata) {
@@ -92,7 +94,7 @@ impl<'a> ConsumerDraft<'a> {
         let assignor = has_other_vote.then(|| self.group.assignor(self.config));
         let resolved = match regex.is_empty() || self.group.regexes.contains_key(&regex) {
             true => None,
-            false => Some(pattern::resolve(&regex, topics, self.now.wall)?),
+            false => Some(pattern::resolve(&regex, topics, visible, self.now.wall)?),
         };
         let (group, member) = (self.id.clone(), member_id.clone());
         self.push(GroupRecord::ConsumerGroupMember { group, member, value: Some(metadata) });
@@ -116,12 +118,12 @@ impl<'a> ConsumerDraft<'a> {
         }
     }
 
-    /// Resolves the group's regular expressions again after the topics have changed.
-    pub fn refresh_regexes(&mut self, topics: &Topics) {
+    /// Resolves the group's regular expressions again after the topics or the ACLs have changed.
+    pub fn refresh_regexes(&mut self, topics: &Topics, visible: &VisibleTopics) {
         let patterns: Vec<Arc<str>> = self.group.regexes.keys().cloned().collect();
         for regex in patterns {
             // An expression that Kafka accepted but we reject keeps its previous resolution.
-            let Ok(resolved) = pattern::resolve(&regex, topics, self.now.wall) else { continue };
+            let Ok(resolved) = pattern::resolve(&regex, topics, visible, self.now.wall) else { continue };
             if resolved.topics != self.group.regexes[&regex].topics {
                 let group = self.id.clone();
                 self.push(GroupRecord::RegularExpression { group, regex, value: Some(resolved) });

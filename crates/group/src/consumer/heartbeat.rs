@@ -56,9 +56,15 @@ impl GroupShard {
         let before = draft.group.members.get(&member_id).map(|member| member.current.assigned.clone());
         let known = draft.group.members.get(&member_id).map(|member| &member.metadata);
         let metadata = described(known, request);
-        let has_changed = draft.describe_member(&member_id, metadata, &request.topics)?;
+        let has_changed =
+            draft.describe_member(&member_id, metadata, &request.topics, &request.visible_topics)?;
         let topics = self.newest(&request.topics);
-        draft.follow_topics(has_changed, self.volatile.has_seen(&request.group, topics), topics);
+        let has_seen = self.volatile.has_seen(&request.group, topics);
+        if !has_seen {
+            draft.refresh_regexes(topics, &request.visible_topics);
+        }
+        draft.follow_topics(has_changed, has_seen, topics);
+        draft.note_topics(topics);
         let current = draft.reconcile(&member_id, &request.owned_partitions, topics);
         let config = self.config.consumer_group(&request.group);
         draft.arm(TimerKind::Session(member_id.clone()), config.session_timeout_ms);
@@ -192,17 +198,13 @@ impl ConsumerDraft<'_> {
     }
 
     /// Updates the group epoch and target assignment after a change to a member or to the topics.
-    pub fn follow_topics(&mut self, has_changed: bool, has_seen: bool, topics: &Arc<Topics>) {
+    pub fn follow_topics(&mut self, has_changed: bool, has_seen: bool, topics: &Topics) {
         self.follow_change(has_changed, has_seen, topics);
         self.assign_if_due(topics);
-        self.note_topics(topics);
     }
 
     /// Updates the group epoch after a change to a member or to the topics.
     pub fn follow_change(&mut self, has_changed: bool, has_seen: bool, topics: &Topics) {
-        if !has_seen {
-            self.refresh_regexes(topics);
-        }
         if has_changed || !has_seen {
             self.bump_epoch_if_changed(has_changed, topics);
         }

@@ -332,6 +332,7 @@ impl Clients {
         let (epoch, owned) = self.epochs.get(&(group, client)).cloned().unwrap_or_default();
         let is_joining = epoch == 0;
         let request = Request::ConsumerGroupHeartbeat(ConsumerGroupHeartbeat {
+            visible_topics: Default::default(),
             api_version: 1,
             client: Client { id: "k".into(), host: "/127.0.0.1".into() },
             fresh_member_id: Uuid::ZERO,

@@ -132,6 +132,7 @@ impl World {
         let is_joining = epoch == 0;
         let says_all = is_joining || me.has_news || me.is_lost;
         Request::ConsumerGroupHeartbeat(ConsumerGroupHeartbeat {
+            visible_topics: Default::default(),
             api_version: 1,
             client: fencepost_group::Client { id: "c".into(), host: "/127.0.0.1".into() },
             fresh_member_id: Uuid::ZERO,

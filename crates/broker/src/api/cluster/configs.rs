@@ -20,6 +20,7 @@ use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::fault::{Fault, call_controller, code_and_message};
 use crate::api::response_size::ResponseSize;
+use crate::api::rights::{CLUSTER, Operation, Right, Rights, take_refused};
 
 /// The most resources that one request may describe. The response is many times larger than the request.
 const RESOURCES_DESCRIBED_MAX: usize = 20_000;
@@ -27,16 +28,26 @@ const RESOURCES_DESCRIBED_MAX: usize = 20_000;
 /// Describes each distinct resource, in request order.
 ///
 /// Source: KIP-133, KIP-226, KIP-569.
-pub(crate) fn describe_configs(node: &Node, _: &mut Cx, exchange: Exchange, request: DescribeConfigsRequest) {
+pub(crate) fn describe_configs(
+    node: &Node,
+    cx: &mut Cx,
+    exchange: Exchange,
+    request: DescribeConfigsRequest,
+) {
     let (statics, image) = (node.cluster.statics(), node.cluster.image());
     let shown = Shown { synonyms: request.include_synonyms, documentation: request.include_documentation };
     let mut seen = BTreeSet::new();
     let size =
         ResponseSize::new(exchange.version(), |response: &mut DescribeConfigsResponse| &mut response.results);
-    let mut results = Vec::new();
+    let rights = node.rights(cx, &exchange);
+    let (mut results, mut denied) = (Vec::new(), Vec::new());
     for requested in request.resources {
         let resource = ConfigResource::new(ResourceType(requested.resource_type), requested.resource_name);
         if !seen.insert(resource.clone()) {
+            continue;
+        }
+        if let Err(code) = require(&rights, Operation::DescribeConfigs, &resource) {
+            denied.push(row(resource, Err(Fault::new(code, code.sentence())), shown));
             continue;
         }
         let described = if let Err(code) = size.admit(()) {
@@ -51,7 +62,17 @@ pub(crate) fn describe_configs(node: &Node, _: &mut Cx, exchange: Exchange, requ
         };
         results.push(size.count(row(resource, described, shown)));
     }
+    results.append(&mut denied);
     exchange.respond(DescribeConfigsResponse { results, ..Default::default() });
+}
+
+/// Everything but topics and groups belongs to the cluster.
+fn require(rights: &Rights, operation: Operation, resource: &ConfigResource) -> Result<(), ErrorCode> {
+    match resource.kind {
+        ResourceType::TOPIC => rights.require(Right::Topic(operation), &resource.name),
+        ResourceType::GROUP => rights.require(Right::Group(operation), &resource.name),
+        ResourceType(_) => rights.require(Right::Cluster(operation), CLUSTER),
+    }
 }
 
 /// The optional details to return for each key.
@@ -117,7 +138,7 @@ pub(crate) fn alter_configs(node: &Node, cx: &mut Cx, exchange: Exchange, reques
         mode: AlterMode::ReplaceAll,
         validate_only: request.validate_only,
     };
-    alter(node, cx, request, move |rows| {
+    alter(node, cx, &node.rights(cx, &exchange), request, move |rows| {
         let responses = rows.into_iter().map(|row| Responses {
             error_code: row.error_code,
             error_message: row.error_message,
@@ -155,7 +176,7 @@ pub(crate) fn incremental_alter_configs(
         mode: AlterMode::Incremental,
         validate_only: request.validate_only,
     };
-    alter(node, cx, request, move |rows| {
+    alter(node, cx, &node.rights(cx, &exchange), request, move |rows| {
         let responses = rows.into_iter().map(|row| Responses {
             error_code: row.error_code,
             error_message: row.error_message,
@@ -176,7 +197,16 @@ struct Altered {
     error_message: Option<String>,
 }
 
-fn alter(node: &Node, cx: &mut Cx, request: AlterConfigs, then: impl FnOnce(Vec<Altered>) + Send + 'static) {
+fn alter(
+    node: &Node,
+    cx: &mut Cx,
+    rights: &Rights,
+    mut request: AlterConfigs,
+    then: impl FnOnce(Vec<Altered>) + Send + 'static,
+) {
+    let denied = take_refused(&mut request.resources, |ConfigChanges { resource, .. }| {
+        require(rights, Operation::AlterConfigs, resource).map_err(|code| (resource.clone(), code))
+    });
     let named: Vec<ConfigResource> =
         request.resources.iter().map(|changes| changes.resource.clone()).collect();
     call_controller(node, cx, request, move |_, reply| {
@@ -187,7 +217,9 @@ fn alter(node: &Node, cx: &mut Cx, request: AlterConfigs, then: impl FnOnce(Vec<
                 .collect(),
             Err(fault) => named.into_iter().map(|resource| (resource, Err(fault.clone()))).collect(),
         };
-        let rows = results.into_iter().map(|(resource, result)| {
+        let denied =
+            denied.into_iter().map(|(resource, code)| (resource, Err(Fault::new(code, code.sentence()))));
+        let rows = denied.chain(results).map(|(resource, result)| {
             let (error_code, error_message) = code_and_message(result);
             Altered { resource, error_code, error_message }
         });

@@ -7,32 +7,43 @@ use fencepost_types::{BrokerId, ErrorCode};
 
 use crate::api::Node;
 use crate::api::duplicates::limit_duplicates;
+use crate::api::error_response::refuse;
 use crate::api::exchange::Exchange;
+use crate::api::rights::{CLUSTER, Operation, Right, Rights};
 
 const KEY_TYPE_GROUP: i8 = 0;
 const KEY_TYPE_TRANSACTION: i8 = 1;
 /// Share groups, which this broker does not serve.
 const KEY_TYPE_SHARE: i8 = 2;
+/// From this version on brokers look up share coordinators (KIP-932).
+const KEY_TYPE_SHARE_FROM: i16 = 6;
 /// The error message on success in versions 1 to 3. Later versions send an empty one.
 const NO_ERROR: &str = "NONE";
 
 /// Finds the coordinator of each key, in request order. An unknown key type fails every key.
 pub(crate) fn find_coordinator(
     node: &Node,
-    _: &mut Cx,
+    cx: &mut Cx,
     exchange: Exchange,
     mut request: FindCoordinatorRequest,
 ) {
     let version = exchange.version();
     let key_type =
         if version < FindCoordinatorRequest::KEY_TYPE_FROM { KEY_TYPE_GROUP } else { request.key_type };
+    let rights = node.rights(cx, &exchange);
+    if key_type == KEY_TYPE_SHARE
+        && version >= KEY_TYPE_SHARE_FROM
+        && let Err(code) = rights.require(Right::Cluster(Operation::ClusterAction), CLUSTER)
+    {
+        return refuse(exchange, request, code);
+    }
     if version >= FindCoordinatorRequest::COORDINATOR_KEYS_FROM {
         limit_duplicates(&mut request.coordinator_keys);
         let keys = request.coordinator_keys.into_iter();
-        let coordinators = keys.map(|key| find(node, &exchange, key_type, key)).collect();
+        let coordinators = keys.map(|key| find(node, &exchange, &rights, key_type, key)).collect();
         return exchange.respond(FindCoordinatorResponse { coordinators, ..Default::default() });
     }
-    let found = find(node, &exchange, key_type, request.key);
+    let found = find(node, &exchange, &rights, key_type, request.key);
     let error_message = if found.error_code == 0 { Some(NO_ERROR.to_owned()) } else { found.error_message };
     exchange.respond(FindCoordinatorResponse {
         error_code: found.error_code,
@@ -44,10 +55,14 @@ pub(crate) fn find_coordinator(
     });
 }
 
-fn find(node: &Node, exchange: &Exchange, key_type: i8, key: String) -> Coordinators {
+fn find(node: &Node, exchange: &Exchange, rights: &Rights, key_type: i8, key: String) -> Coordinators {
     let leader = match key_type {
-        KEY_TYPE_GROUP => coordinator_of(node, &node.groups, &key),
-        KEY_TYPE_TRANSACTION => coordinator_of(node, &node.transactions, &key),
+        KEY_TYPE_GROUP => rights
+            .require(Right::Group(Operation::Describe), &key)
+            .and_then(|()| coordinator_of(node, &node.groups, &key)),
+        KEY_TYPE_TRANSACTION => rights
+            .require(Right::TransactionalId(Operation::Describe), &key)
+            .and_then(|()| coordinator_of(node, &node.transactions, &key)),
         _ => Err(ErrorCode::InvalidRequest),
     };
     let address =

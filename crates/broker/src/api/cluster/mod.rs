@@ -23,9 +23,10 @@ use fencepost_protocol::messages::{
 use fencepost_types::{ErrorCode, Uuid};
 
 use super::Node;
+use super::error_response::refuse;
 use super::exchange::Exchange;
 use super::fault::{Fault, call_controller, code_and_message};
-use super::rights::{OPERATIONS_OF_CLUSTER, if_requested};
+use super::rights::{CLUSTER, Operation, Right};
 use crate::cluster::controller::asks::UpdateFeatures;
 use crate::cluster::metadata_log::METADATA_TOPIC;
 
@@ -36,7 +37,19 @@ const ENDPOINTS_OF_CONTROLLERS: i8 = 2;
 /// Lists the brokers, with their addresses on the client's listener.
 ///
 /// Source: KIP-700, KIP-919, KIP-1073.
-pub(crate) fn describe_cluster(node: &Node, _: &mut Cx, exchange: Exchange, request: DescribeClusterRequest) {
+pub(crate) fn describe_cluster(
+    node: &Node,
+    cx: &mut Cx,
+    exchange: Exchange,
+    request: DescribeClusterRequest,
+) {
+    let rights = node.rights(cx, &exchange);
+    // Only administrators may bootstrap from a controller.
+    if exchange.listener().is_controller
+        && let Err(code) = rights.require(Right::Cluster(Operation::Alter), CLUSTER)
+    {
+        return refuse(exchange, request, code);
+    }
     if let Err(fault) = check_endpoint_type(request.endpoint_type) {
         return exchange.respond(DescribeClusterResponse {
             error_code: fault.code.code(),
@@ -61,10 +74,8 @@ pub(crate) fn describe_cluster(node: &Node, _: &mut Cx, exchange: Exchange, requ
         cluster_id: node.cluster.cluster_id.clone(),
         controller_id: node.cluster.node_id.0,
         brokers: brokers.collect(),
-        cluster_authorized_operations: if_requested(
-            request.include_cluster_authorized_operations,
-            OPERATIONS_OF_CLUSTER,
-        ),
+        cluster_authorized_operations: rights
+            .cluster_operations(request.include_cluster_authorized_operations),
         ..Default::default()
     };
     exchange.respond(response);

@@ -12,6 +12,7 @@ use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Offset, PartitionIndex};
 use super::check_epoch;
 use crate::api::Node;
 use crate::api::exchange::Exchange;
+use crate::api::rights::{Operation, Right};
 
 /// Special timestamps, and the versions from which they are known.
 const LATEST: i64 = -1;
@@ -44,7 +45,7 @@ enum Bound {
 /// Looks up each partition. One that is named twice gets a single row with `INVALID_REQUEST`.
 ///
 /// Source: wire-apis §7, producer-state §9 and trap 31.
-pub(crate) fn list_offsets(node: &Node, _: &mut Cx, exchange: Exchange, request: ListOffsetsRequest) {
+pub(crate) fn list_offsets(node: &Node, cx: &mut Cx, exchange: Exchange, request: ListOffsetsRequest) {
     let version = exchange.version();
     let bound = match (request.replica_id, request.isolation_level) {
         (CLIENT, 0) => Ok(Bound::HighWatermark),
@@ -60,8 +61,14 @@ pub(crate) fn list_offsets(node: &Node, _: &mut Cx, exchange: Exchange, request:
         }
     }
     let mut reported = std::collections::BTreeSet::new();
+    let rights = node.rights(cx, &exchange);
     let mut topics = Vec::new();
     for topic in &request.topics {
+        if let Err(code) = rights.require(Right::Topic(Operation::Describe), &topic.name) {
+            let rows = topic.partitions.iter().map(|requested| refused(requested.partition_index, code));
+            topics.push(Topics { name: topic.name.clone(), partitions: rows.collect() });
+            continue;
+        }
         let mut rows = Vec::new();
         for requested in &topic.partitions {
             let key = (topic.name.as_str(), requested.partition_index);

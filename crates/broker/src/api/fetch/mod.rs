@@ -21,10 +21,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use fencepost_engine::{Available, Cx, DeadlineKey, FetchPoint, FetchWait, FetchWatch, Lane, Lock, Replica};
 use fencepost_protocol::messages::{FetchRequest, FetchResponse, fetch_request};
-use fencepost_types::{ErrorCode, Offset, PartitionIndex, TopicName};
+use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicName};
 
 use super::Node;
 use super::exchange::{Connection, Exchange};
+use super::rights::{CLUSTER, Operation, Right, Rights};
 use crate::cluster::view::ClusterView;
 
 pub(crate) use budget::WaitBudget;
@@ -36,6 +37,8 @@ use session::{FetchKey, FetchParams, Plan, Session, SessionClaim};
 
 /// From this version on an error can name the current leader (KIP-951).
 const CURRENT_LEADER_FROM: i16 = FetchResponse::NODE_ENDPOINTS_FROM;
+/// What a consumer needs.
+const READ: Right = Right::Topic(Operation::Read);
 /// The isolation level of read_committed.
 const READ_COMMITTED: i8 = 1;
 /// A Fetch whose unknown partitions take more memory than this does not wait and loses its session.
@@ -70,7 +73,8 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         request.replica_id
     };
     let (wanted, forgotten) = named(&request);
-    let claim = SessionClaim { id: request.session_id, epoch: request.session_epoch };
+    let claim =
+        SessionClaim { id: request.session_id, epoch: request.session_epoch, owner: exchange.principal() };
     let by_id = version >= fetch_request::Topics::TOPIC_ID_FROM;
     let random = cx.random();
     let plan = node.fetch_sessions.plan(cx.now, random, claim, by_id, &wanted, &forgotten);
@@ -84,10 +88,10 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         Plan::Sessionless => wanted,
         Plan::Session { session, .. } => session.lock().partitions(),
     };
-    let mut wanted: Vec<Wanted> =
-        partitions.into_iter().map(|(key, params)| find(node, by_id, replica_id, key, params)).collect();
+    let (rights, authorized_at) = (node.rights(cx, &exchange), node.cluster.borrow_image().offset());
+    let mut wanted = find_all(node, &rights, by_id, replica_id >= 0, partitions);
     if let (Plan::Session { session, .. }, true) = (&plan, by_id) {
-        name_topics(node, session, &mut wanted);
+        name_topics(node, &rights, session, &mut wanted);
     }
     let may_be_kept = unknown_bytes(&wanted) <= UNKNOWN_BYTES_MAX;
     if let (Plan::Session { id, .. }, false) = (&plan, may_be_kept) {
@@ -114,17 +118,13 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         }),
     };
     let (wanted, connection) = (Arc::new(wanted), Arc::clone(&exchange.connection));
+    let pending =
+        Pending { exchange, rights, authorized_at, plan, wanted: wanted.clone(), quota, _permit: permit };
     let parked = Arc::new(Parked {
         cluster: Arc::clone(&node.cluster),
         reading,
         available: AtomicU64::new(0),
-        pending: Lock::new(Some(Pending {
-            exchange,
-            plan,
-            wanted: Arc::clone(&wanted),
-            quota,
-            _permit: permit,
-        })),
+        pending: Lock::new(Some(pending)),
         deadline: Lock::new(None),
     });
     parked.begin(cx, &wanted, &connection);
@@ -176,28 +176,56 @@ fn named(request: &FetchRequest) -> (Vec<(FetchKey, FetchParams)>, Vec<FetchKey>
     (wanted, forgotten.collect())
 }
 
-fn find(node: &Node, by_id: bool, replica_id: i32, key: FetchKey, params: FetchParams) -> Wanted {
-    let found = if by_id {
-        node.replica_by_id(key.topic_id, key.partition)
-    } else {
-        node.replica_by_name(&key.topic, key.partition)
-    };
-    // A standalone node has no followers, so it rejects replica fetches.
-    let found = match found {
-        Ok(_) if replica_id >= 0 => Err(ErrorCode::NotLeaderOrFollower),
-        found => found,
-    };
-    Wanted { key, params, found }
+/// Finds the replica of each partition that the client may read. This includes those that only its session names.
+fn find_all(
+    node: &Node,
+    rights: &Rights,
+    by_id: bool,
+    is_follower: bool,
+    partitions: Vec<(FetchKey, FetchParams)>,
+) -> Vec<Wanted> {
+    let mut allowed = Ok(());
+    if is_follower && rights.require(Right::Cluster(Operation::ClusterAction), CLUSTER).is_err() {
+        allowed = Err(ErrorCode::TopicAuthorizationFailed);
+    }
+    let mut wanted: Vec<Wanted> = Vec::with_capacity(partitions.len());
+    for (key, params) in partitions {
+        let is_other_topic = |last: &Wanted| last.key.topic_id != key.topic_id || last.key.topic != key.topic;
+        if !is_follower && wanted.last().is_none_or(is_other_topic) {
+            allowed = rights.require_topic(Operation::Read, &key.topic, by_id.then_some(key.topic_id));
+        }
+        let found = allowed.and_then(|()| match by_id {
+            true => node.replica_by_id(key.topic_id, key.partition),
+            false => node.replica_by_name(&key.topic, key.partition),
+        });
+        // A standalone node has no followers, so it rejects replica fetches.
+        let found = if is_follower { found.and(Err(ErrorCode::NotLeaderOrFollower)) } else { found };
+        wanted.push(Wanted { key, params, found });
+    }
+    wanted
+}
+
+/// Differs from Kafka, where a Fetch that is already waiting returns records written after its right was revoked.
+fn withhold_revoked(rights: &Rights, wanted: &[Wanted], parts: &mut [read::Part]) {
+    for (wanted, part) in wanted.iter().zip(parts) {
+        if let Ok(replica) = &wanted.found
+            && let Err(code) = rights.require(READ, &replica.name.topic)
+        {
+            part.outcome = read::Outcome::Refused { code, leader_epoch: LeaderEpoch::NONE, by_log: false };
+        }
+    }
 }
 
 /// Within a session, a topic that was deleted and recreated gets `INCONSISTENT_TOPIC_ID` instead of `UNKNOWN_TOPIC_ID`.
-fn name_topics(node: &Node, session: &Arc<Lock<Session>>, wanted: &mut [Wanted]) {
+fn name_topics(node: &Node, rights: &Rights, session: &Arc<Lock<Session>>, wanted: &mut [Wanted]) {
     let image = node.cluster.image();
     let mut session = session.lock();
     for one in wanted {
         let id = one.key.topic_id;
         let name = session.name_of(id, image.topic_name(id));
-        let again = name.is_some_and(|name| image.topic_by_name(&name).is_some_and(|topic| topic.id != id));
+        let again = name.is_some_and(|name| {
+            image.topic_by_name(&name).is_some_and(|topic| topic.id != id) && rights.allows(READ, &name)
+        });
         if again && one.found.is_err() {
             one.found = Err(ErrorCode::InconsistentTopicId);
         }
@@ -217,6 +245,9 @@ struct Parked {
 /// What is freed with the response. Idle partitions keep the rest of a [`Parked`] until they next sweep their lists.
 struct Pending {
     exchange: Exchange,
+    rights: Rights,
+    /// The offset of the metadata when the rights were checked.
+    authorized_at: Offset,
     plan: Plan,
     wanted: Arc<Vec<Wanted>>,
     quota: Option<FetchQuota>,
@@ -281,12 +312,15 @@ impl Parked {
     /// Reads the available records and responds. Only the first call has an effect.
     fn respond(&self, cx: &mut Cx) {
         let pending = self.pending.lock().take();
-        if let Some(Pending { exchange, plan, wanted, quota, .. }) = pending {
+        if let Some(Pending { exchange, rights, authorized_at, plan, wanted, quota, .. }) = pending {
             if let Some(key) = self.deadline.lock().take() {
                 cx.kernel.cancel(key);
             }
             cx.billed_to(exchange.payer(), |cx| {
-                let parts = read::read_all(&self.reading, &wanted);
+                let mut parts = read::read_all(&self.reading, &wanted);
+                if self.cluster.borrow_image().offset() != authorized_at {
+                    withhold_revoked(&rights, &wanted, &mut parts);
+                }
                 let admitted = match quota {
                     Some(quota) => quota.admit(cx, exchange, &plan, &parts),
                     None => Some(exchange),

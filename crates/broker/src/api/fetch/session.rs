@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fencepost_config::BrokerConfig;
 use fencepost_engine::Lock;
+use fencepost_security::Principal;
 use fencepost_types::{ErrorCode, Nanos, Now, Offset, PartitionIndex, TopicName, Uuid};
 
 /// The client's parameters for one partition.
@@ -34,7 +35,9 @@ pub(crate) struct FetchKey {
 
 /// The session id and epoch of a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SessionClaim {
+pub(crate) struct SessionClaim<'a> {
+    /// Differs from Kafka, where anyone who guesses the id of a session can close it or list its partitions.
+    pub(crate) owner: &'a Principal,
     pub(crate) id: i32,
     pub(crate) epoch: i32,
 }
@@ -52,6 +55,7 @@ pub(crate) enum Plan {
 
 /// One client's partitions, in the order in which they are read.
 pub(crate) struct Session {
+    owner: Principal,
     next_epoch: i32,
     uses_topic_ids: bool,
     last_used: Nanos,
@@ -129,21 +133,21 @@ impl FetchSessions {
         &self,
         now: Now,
         random: u128,
-        claim: SessionClaim,
+        claim: SessionClaim<'_>,
         uses_topic_ids: bool,
         wanted: &[(FetchKey, FetchParams)],
         forgotten: &[FetchKey],
     ) -> Result<Plan, ErrorCode> {
         if claim.epoch == EPOCH_NONE || claim.epoch == EPOCH_INITIAL {
-            if claim.id != 0 {
+            if claim.id != 0 && self.get(claim).is_some() {
                 self.remove(claim.id);
             }
             if claim.epoch == EPOCH_NONE {
                 return Ok(Plan::Sessionless);
             }
-            return Ok(self.create(now, random, uses_topic_ids, wanted));
+            return Ok(self.create(now, random, claim.owner, uses_topic_ids, wanted));
         }
-        let session = self.get(claim.id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let session = self.get(claim).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let updated = {
             let mut session = lock(&session);
             if session.next_epoch != claim.epoch {
@@ -175,6 +179,7 @@ impl FetchSessions {
         &self,
         now: Now,
         random: u128,
+        owner: &Principal,
         uses_topic_ids: bool,
         wanted: &[(FetchKey, FetchParams)],
     ) -> Plan {
@@ -187,6 +192,7 @@ impl FetchSessions {
             id = id.wrapping_add(1) & i32::MAX;
         }
         let mut session = Session {
+            owner: owner.clone(),
             next_epoch: 1,
             uses_topic_ids,
             last_used: now.mono,
@@ -204,8 +210,9 @@ impl FetchSessions {
         Plan::Session { session, id, is_full: true }
     }
 
-    fn get(&self, id: i32) -> Option<Arc<Lock<Session>>> {
-        self.state.lock().by_id.get(&id).cloned()
+    fn get(&self, claim: SessionClaim<'_>) -> Option<Arc<Lock<Session>>> {
+        let session = self.state.lock().by_id.get(&claim.id).cloned();
+        session.filter(|session| session.lock().owner == *claim.owner)
     }
 
     pub(super) fn remove(&self, id: i32) {
@@ -338,7 +345,7 @@ mod tests {
     }
 
     fn create(sessions: &FetchSessions, now: Now, wanted: &[(FetchKey, FetchParams)]) -> Option<i32> {
-        let claim = SessionClaim { id: 0, epoch: EPOCH_INITIAL };
+        let claim = SessionClaim { owner: &Principal::anonymous(), id: 0, epoch: EPOCH_INITIAL };
         match sessions.plan(now, 7, claim, false, wanted, &[]) {
             Ok(Plan::Session { id, .. }) => Some(id),
             Ok(Plan::Sessionless) => None,
@@ -358,13 +365,13 @@ mod tests {
         assert_eq!(create(&sessions, NOW, &wanted("u", 0..11)), None);
         let second = create(&sessions, NOW, &wanted("u", 0..10)).unwrap();
         // One more partition drops the session, and its client must start over.
-        let claim = SessionClaim { id: second, epoch: 1 };
+        let claim = SessionClaim { owner: &Principal::anonymous(), id: second, epoch: 1 };
         let lost = sessions.plan(NOW, 7, claim, false, &wanted("u", 10..11), &[]);
         assert!(matches!(lost, Err(ErrorCode::FetchSessionIdNotFound)));
         assert_eq!(sessions.budget.count.load(Ordering::Relaxed), most.len());
         // Forgotten partitions make room.
         let forgotten: Vec<_> = most.iter().map(|(key, _)| key.clone()).collect();
-        let claim = SessionClaim { id: first, epoch: 1 };
+        let claim = SessionClaim { owner: &Principal::anonymous(), id: first, epoch: 1 };
         let kept = sessions.plan(NOW, 7, claim, false, rest, &forgotten);
         assert!(matches!(kept, Ok(Plan::Session { .. })));
         drop(kept);

@@ -14,13 +14,14 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::ErrorCode;
 
+use super::take_denied;
 use crate::api::Node;
 use crate::api::duplicates::limit_duplicates;
 use crate::api::exchange::Exchange;
 use crate::api::response_size::ResponseSize;
-use crate::api::rights::{OPERATIONS_OF_GROUP, OPERATIONS_UNKNOWN, if_requested};
+use crate::api::rights::{CLUSTER, OPERATIONS_UNKNOWN, Operation, Right};
 
-/// Describes each requested group through its shard, in request order.
+/// Describes each requested group through its shard, in request order. As in Kafka, denied groups come first.
 pub(crate) fn describe_groups(
     node: &Node,
     cx: &mut Cx,
@@ -29,13 +30,17 @@ pub(crate) fn describe_groups(
 ) {
     limit_duplicates(&mut request.groups);
     let version = exchange.version();
-    let operations = if_requested(request.include_authorized_operations, OPERATIONS_OF_GROUP);
+    let rights = node.rights(cx, &exchange);
+    let denied = take_denied(&rights, Operation::Describe, &mut request.groups).into_iter();
     let gather = Gather::new(cx, request.groups.len(), move |_, groups: Vec<Groups>| {
+        let groups =
+            denied.map(|id| not_described(id, ErrorCode::GroupAuthorizationFailed)).chain(groups).collect();
         exchange.respond(DescribeGroupsResponse { groups, ..Default::default() });
     });
     let size = ResponseSize::new(version, |response: &mut DescribeGroupsResponse| &mut response.groups);
     for (at, id) in request.groups.into_iter().enumerate() {
         let (gather, size) = (Arc::clone(&gather), Arc::clone(&size));
+        let operations = rights.group_operations(request.include_authorized_operations, &id);
         let ask = group::DescribeGroups { api_version: version, groups: vec![id.as_str().into()] };
         let group_id = id.clone();
         node.groups.call(cx, &group_id, ask, move |cx, reply| {
@@ -85,13 +90,18 @@ pub(crate) fn list_groups(node: &Node, cx: &mut Cx, exchange: Exchange, request:
     let names = |names: Vec<String>| names.into_iter().map(Into::into).collect();
     let filter =
         group::ListGroups { states: names(request.states_filter), types: names(request.types_filter) };
+    let rights = node.rights(cx, &exchange);
+    let sees_all = rights.allows(Right::Cluster(Operation::Describe), CLUSTER);
+    let is_visible = move |row: &group::ListedGroup| {
+        sees_all || rights.allows(Right::Group(Operation::Describe), &row.group)
+    };
     let cells = node.groups.all();
     type Rows = Result<Vec<group::ListedGroup>, ErrorCode>;
     let gather = Gather::new(cx, cells.len(), move |_, replies: Vec<Rows>| {
         let response = match replies.into_iter().collect::<Result<Vec<_>, _>>() {
             Err(code) => ListGroupsResponse { error_code: code.code(), ..Default::default() },
             Ok(rows) => ListGroupsResponse {
-                groups: rows.into_iter().flatten().map(listed).collect(),
+                groups: rows.into_iter().flatten().filter(is_visible).map(listed).collect(),
                 ..Default::default()
             },
         };
@@ -115,9 +125,12 @@ fn listed(row: group::ListedGroup) -> ListedGroups {
 /// Deletes each group through its shard. A group that is named twice gets one result.
 pub(crate) fn delete_groups(node: &Node, cx: &mut Cx, exchange: Exchange, request: DeleteGroupsRequest) {
     let mut seen = BTreeMap::new();
-    let names: Vec<String> =
+    let mut names: Vec<String> =
         request.groups_names.into_iter().filter(|name| seen.insert(name.clone(), ()).is_none()).collect();
-    let gather = Gather::new(cx, names.len(), move |_, results: Vec<Results>| {
+    let denied = take_denied(&node.rights(cx, &exchange), Operation::Delete, &mut names).into_iter();
+    let gather = Gather::new(cx, names.len(), move |_, mut results: Vec<Results>| {
+        let error_code = ErrorCode::GroupAuthorizationFailed.code();
+        results.extend(denied.map(|group_id| Results { group_id, error_code, error_message: None }));
         exchange.respond(DeleteGroupsResponse { results, ..Default::default() });
     });
     for (at, id) in names.into_iter().enumerate() {

@@ -14,15 +14,17 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::{ErrorCode, PartitionIndex, Uuid};
 
-use super::client_of;
+use super::{client_of, take_denied};
 use crate::api::Node;
 use crate::api::duplicates::limit_duplicates;
+use crate::api::error_response::refuse;
 use crate::api::exchange::Exchange;
 use crate::api::response_size::ResponseSize;
-use crate::api::rights::{OPERATIONS_OF_GROUP, OPERATIONS_UNKNOWN, if_requested};
+use crate::api::rights::{OPERATIONS_UNKNOWN, Operation, Right, Rights};
 
 /// The least level of `group.version` at which there are consumer groups (KIP-848).
 const CONSUMER_GROUPS_FROM: i16 = 1;
+const DESCRIBE_TOPIC: Right = Right::Topic(Operation::Describe);
 
 /// Whether both `group.version` and `group.coordinator.rebalance.protocols` allow the consumer protocol. If not,
 /// existing groups are kept but cannot be reached through it.
@@ -49,10 +51,12 @@ pub(crate) fn heartbeat(
     request: ConsumerGroupHeartbeatRequest,
 ) {
     if !is_enabled(node) {
-        return exchange.respond(ConsumerGroupHeartbeatResponse {
-            error_code: ErrorCode::UnsupportedVersion.code(),
-            ..Default::default()
-        });
+        return refuse(exchange, request, ErrorCode::UnsupportedVersion);
+    }
+    let rights = node.rights(cx, &exchange);
+    let mut subscribed = request.subscribed_topic_names.iter().flatten();
+    if let Err(code) = subscribed.try_for_each(|name| rights.require(DESCRIBE_TOPIC, name)) {
+        return refuse(exchange, request, code);
     }
     let group_id = request.group_id.clone();
     let names = |names: Vec<String>| names.into_iter().map(Into::into).collect();
@@ -73,6 +77,7 @@ pub(crate) fn heartbeat(
         subscribed_topic_regex: request.subscribed_topic_regex.map(Into::into),
         server_assignor: request.server_assignor.map(Into::into),
         owned_partitions: owned,
+        visible_topics: rights.visible_topics(),
         topics: node.cluster.topic_facts(),
     };
     node.groups.call(cx, &group_id, ask, move |_, reply| match reply {
@@ -107,7 +112,7 @@ fn heartbeat_response(reply: group::ConsumerHeartbeatReply) -> ConsumerGroupHear
     }
 }
 
-/// Describes each requested group, in request order.
+/// Describes each requested group, in request order. As in Kafka, denied groups come first.
 pub(crate) fn describe(
     node: &Node,
     cx: &mut Cx,
@@ -120,16 +125,20 @@ pub(crate) fn describe(
         let groups = request.group_ids.into_iter().map(refused).collect();
         return exchange.respond(ConsumerGroupDescribeResponse { groups, ..Default::default() });
     }
-    let operations = if_requested(request.include_authorized_operations, OPERATIONS_OF_GROUP);
+    let rights = Arc::new(node.rights(cx, &exchange));
+    let denied = take_denied(&rights, Operation::Describe, &mut request.group_ids).into_iter();
     let version = exchange.version();
     let count = request.group_ids.len();
     let gather = Gather::new(cx, count, move |_, groups: Vec<described::Groups>| {
+        let groups =
+            denied.map(|id| failed_row(id, ErrorCode::GroupAuthorizationFailed)).chain(groups).collect();
         exchange.respond(ConsumerGroupDescribeResponse { groups, ..Default::default() });
     });
     let size =
         ResponseSize::new(version, |response: &mut ConsumerGroupDescribeResponse| &mut response.groups);
     for (at, id) in request.group_ids.into_iter().enumerate() {
-        let (gather, size) = (Arc::clone(&gather), Arc::clone(&size));
+        let (gather, size, rights) = (Arc::clone(&gather), Arc::clone(&size), Arc::clone(&rights));
+        let operations = rights.group_operations(request.include_authorized_operations, &id);
         let ask = group::ConsumerGroupDescribe {
             groups: vec![id.as_str().into()],
             topics: node.cluster.topic_facts(),
@@ -140,9 +149,21 @@ pub(crate) fn describe(
                 Ok(mut rows) => rows.pop().map(|row| group_row(row, operations, version)).unwrap_or_default(),
                 Err(code) => failed_row(id, code),
             };
-            gather.put(cx, at, size.count(row));
+            gather.put(cx, at, size.count(unless_hidden(&rights, row)));
         });
     }
+}
+
+/// Withholds a group that is assigned a topic which the client may not describe.
+fn unless_hidden(rights: &Rights, row: described::Groups) -> described::Groups {
+    let mut assigned = row.members.iter().flat_map(|member| {
+        member.assignment.topic_partitions.iter().chain(&member.target_assignment.topic_partitions)
+    });
+    let Err(code) = assigned.try_for_each(|topic| rights.require(DESCRIBE_TOPIC, &topic.topic_name)) else {
+        return row;
+    };
+    let error_message = Some("The group is assigned topics that the client may not describe.".to_owned());
+    described::Groups { error_message, ..failed_row(row.group_id, code) }
 }
 
 fn failed_row(group_id: String, error: ErrorCode) -> described::Groups {

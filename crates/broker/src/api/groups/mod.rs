@@ -9,12 +9,20 @@ pub(crate) mod offsets;
 pub(crate) mod share_state;
 pub(crate) mod switched_off;
 
+use fencepost_security::acl::java_text;
+
 use super::exchange::Exchange;
+use super::rights::{Operation, Right, Rights};
 
 /// The client of a request, as a group records it.
 fn client_of(exchange: &Exchange) -> fencepost_group::Client {
     fencepost_group::Client {
         id: exchange.client_id().into(),
-        host: format!("/{}", exchange.connection.peer.ip()).into(),
+        host: format!("/{}", java_text(exchange.connection.peer.ip())).into(),
     }
+}
+
+/// Removes and returns the groups on which the client lacks `operation`.
+fn take_denied(rights: &Rights, operation: Operation, ids: &mut Vec<String>) -> Vec<String> {
+    ids.extract_if(.., |id| rights.require(Right::Group(operation), id).is_err()).collect()
 }

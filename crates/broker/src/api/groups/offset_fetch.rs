@@ -14,6 +14,7 @@ use crate::api::Node;
 use crate::api::duplicates::Duplicates;
 use crate::api::exchange::Exchange;
 use crate::api::response_size::ResponseSize;
+use crate::api::rights::{Operation::Describe, Right, Rights};
 use crate::cluster::view::ClusterView;
 
 /// Reads committed offsets.
@@ -26,17 +27,22 @@ pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request
     groups.retain(|group| duplicates.allow(group.group_id.clone()));
     groups.iter_mut().for_each(limit_duplicate_partitions);
     let count = groups.len();
+    let rights = Arc::new(node.rights(cx, &exchange));
     let gather = Gather::new(cx, count, move |_, groups: Vec<Groups>| {
         exchange.respond(response(version, groups));
     });
     let size = ResponseSize::new(version, |response: &mut OffsetFetchResponse| &mut response.groups);
     for (at, wanted) in groups.into_iter().enumerate() {
+        if let Err(code) = rights.require(Right::Group(Describe), &wanted.group_id) {
+            gather.put(cx, at, failed(version, wanted, code));
+            continue;
+        }
         let (gather, size) = (Arc::clone(&gather), Arc::clone(&size));
-        let (job, ask) = GroupFetch::resolve(&node.cluster, version, wanted, require_stable);
+        let (job, ask) = GroupFetch::resolve(&node.cluster, &rights, version, wanted, require_stable);
         node.groups.call(cx, &Arc::clone(&ask.group), ask, move |cx, reply| {
             match reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply)) {
                 Ok(topics) => gather.put(cx, at, size.count(job.fetched(topics))),
-                Err(code) => gather.put(cx, at, job.failed(code)),
+                Err(code) => gather.put(cx, at, failed(version, job.wanted, code)),
             }
         });
     }
@@ -69,29 +75,33 @@ fn limit_duplicate_partitions(wanted: &mut requested::Groups) {
 /// The part of a request that concerns one group.
 struct GroupFetch {
     cluster: Arc<ClusterView>,
+    rights: Arc<Rights>,
     version: i16,
     wanted: requested::Groups,
-    /// For each wanted topic, whether the shard is asked about it. It is not if the topic id is unknown.
-    is_resolved: Vec<bool>,
+    /// For each wanted topic, why the shard is not asked about it: it is denied, or its id is unknown.
+    errors: Vec<Option<ErrorCode>>,
 }
 
 impl GroupFetch {
     /// Step 1: resolves topic ids to names, and builds the ask for the group's shard.
     fn resolve(
         cluster: &Arc<ClusterView>,
+        rights: &Arc<Rights>,
         version: i16,
         wanted: requested::Groups,
         require_stable: bool,
     ) -> (Self, group::OffsetFetch) {
-        let (image, mut is_resolved) = (cluster.image(), Vec::new());
+        let (image, mut errors) = (cluster.image(), Vec::new());
         let resolve = |topic: &requested::GroupsTopics| {
             let by_id = version >= requested::GroupsTopics::TOPIC_ID_FROM;
             let name =
                 if by_id { image.topic_name(topic.topic_id) } else { Some(topic.name.as_str().into()) };
-            is_resolved.push(name.is_some());
+            let name = name.ok_or(ErrorCode::UnknownTopicId);
+            let name = name.and_then(|name| rights.require(Right::Topic(Describe), &name).map(|()| name));
+            errors.push(name.as_ref().err().copied());
             let partitions = topic.partition_indexes.iter().copied().map(PartitionIndex);
             Some(group::TopicPartitions {
-                topic: name?,
+                topic: name.ok()?,
                 topic_id: topic.topic_id,
                 partitions: partitions.collect(),
             })
@@ -104,18 +114,22 @@ impl GroupFetch {
             require_stable,
             existing: cluster.topic_facts(),
         };
-        (Self { cluster: Arc::clone(cluster), version, wanted, is_resolved }, ask)
+        (Self { cluster: Arc::clone(cluster), rights: Arc::clone(rights), version, wanted, errors }, ask)
     }
 
     /// Step 2: merges the shard's reply with the unknown topics, in the order of the request.
-    fn fetched(self, topics: Vec<TopicFetched>) -> Groups {
+    fn fetched(self, mut topics: Vec<TopicFetched>) -> Groups {
+        if self.wanted.topics.is_none() {
+            topics.retain(|fetched| self.rights.allows(Right::Topic(Describe), &fetched.topic));
+        }
         let mut rows = topics.into_iter().map(topic_row);
         let topics = match &self.wanted.topics {
             Some(wanted) => {
-                let row = |(topic, is_resolved)| {
-                    if is_resolved { rows.next() } else { Some(refused(topic, ErrorCode::UnknownTopicId)) }
+                let row = |(topic, error)| match error {
+                    None => rows.next(),
+                    Some(code) => Some(refused(topic, code)),
                 };
-                wanted.iter().zip(self.is_resolved).filter_map(row).collect()
+                wanted.iter().zip(self.errors).filter_map(row).collect()
             }
             // All committed offsets, by id: a topic that no longer has one is left out (wire-apis §3, rule 5).
             None if self.version >= requested::GroupsTopics::TOPIC_ID_FROM => {
@@ -129,18 +143,13 @@ impl GroupFetch {
         };
         Groups { group_id: self.wanted.group_id, topics, error_code: 0 }
     }
+}
 
-    /// Step 2 after an error of the whole group. The oldest versions can report it only in the partitions.
-    fn failed(self, code: ErrorCode) -> Groups {
-        let topics = self
-            .wanted
-            .topics
-            .iter()
-            .flatten()
-            .filter(|_| self.version < OffsetFetchResponse::ERROR_CODE_FROM);
-        let topics = topics.map(|topic| refused(topic, code)).collect();
-        Groups { group_id: self.wanted.group_id, topics, error_code: code.code() }
-    }
+/// The row for an error of the whole group. The oldest versions can report it only in the partitions.
+fn failed(version: i16, wanted: requested::Groups, code: ErrorCode) -> Groups {
+    let topics = wanted.topics.iter().flatten().filter(|_| version < OffsetFetchResponse::ERROR_CODE_FROM);
+    let topics = topics.map(|topic| refused(topic, code)).collect();
+    Groups { group_id: wanted.group_id, topics, error_code: code.code() }
 }
 
 fn topic_row(topic: TopicFetched) -> GroupsTopics {

@@ -5,6 +5,8 @@ use fencepost_group as group;
 use fencepost_metadata::Image;
 use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Uuid};
 
+use crate::api::rights::{Operation, Rights};
+
 /// One topic of a request, with its offsets in request order.
 pub(crate) struct Named {
     pub(crate) topic_id: Uuid,
@@ -41,9 +43,10 @@ pub(crate) struct Places {
     unknown_topic: ErrorCode,
 }
 
-/// Splits a request into the offsets for the group, and the response rows with the errors of unknown partitions.
+/// Splits a request into the offsets for the group, and the response rows with the errors of denied or unknown partitions.
 pub(crate) fn split_by_existence(
     image: &Image,
+    rights: &Rights,
     by_id: bool,
     named: Vec<Named>,
 ) -> (Vec<group::TopicOffsets>, Places) {
@@ -52,16 +55,18 @@ pub(crate) fn split_by_existence(
     for Named { topic_id, name, offsets } in named {
         let topics = image.topics();
         let found = if by_id { topics.by_id(topic_id) } else { topics.by_name(&name) };
+        let allowed = rights.require_topic(Operation::Read, &name, by_id.then_some(topic_id));
+        let found = allowed.and(found.ok_or(unknown_topic));
         let code = |partition: PartitionIndex| match found {
-            None => unknown_topic,
-            Some(found) if found.partitions.contains_key(&partition) => ErrorCode::None,
-            Some(_) => ErrorCode::UnknownTopicOrPartition,
+            Err(code) => code,
+            Ok(found) if found.partitions.contains_key(&partition) => ErrorCode::None,
+            Ok(_) => ErrorCode::UnknownTopicOrPartition,
         };
         let codes: Vec<_> =
             offsets.iter().map(|requested| (requested.partition, code(requested.partition))).collect();
         let exist = offsets.into_iter().zip(&codes).filter(|(_, (_, code))| code.is_none());
         let partitions: Vec<_> = exist.map(|(requested, _)| requested).collect();
-        if let Some(found) = found.filter(|_| !partitions.is_empty()) {
+        if let Some(found) = found.ok().filter(|_| !partitions.is_empty()) {
             let topic = group::TopicOffsets { topic: found.name.clone(), topic_id: found.id, partitions };
             known.push(topic);
         }

@@ -13,6 +13,7 @@ use fencepost_types::{ErrorCode, PartitionIndex, Uuid};
 use super::offset_places::{Named, Place, offset, split_by_existence};
 use crate::api::Node;
 use crate::api::exchange::Exchange;
+use crate::api::rights::{Operation, Right};
 
 /// Commits the offsets of existing partitions. The others get an error, and if none exists the group is not involved.
 pub(crate) fn offset_commit(node: &Node, cx: &mut Cx, exchange: Exchange, request: OffsetCommitRequest) {
@@ -24,6 +25,7 @@ pub(crate) fn offset_commit(node: &Node, cx: &mut Cx, exchange: Exchange, reques
     });
     let (known, places) = split_by_existence(
         &node.cluster.image(),
+        &node.rights(cx, &exchange),
         version >= offset_commit_request::Topics::TOPIC_ID_FROM,
         named.collect(),
     );
@@ -71,14 +73,17 @@ fn committed(places: impl Iterator<Item = Place>) -> OffsetCommitResponse {
 pub(crate) fn offset_delete(node: &Node, cx: &mut Cx, exchange: Exchange, request: OffsetDeleteRequest) {
     let image = node.cluster.image();
     let (mut known, mut topics) = (Vec::new(), Vec::new());
+    let rights = node.rights(cx, &exchange);
     for topic in &request.topics {
-        let found = image.topics().by_name(&topic.name);
+        let denied = rights.require(Right::Topic(Operation::Read), &topic.name).err();
+        let found = image.topics().by_name(&topic.name).filter(|_| denied.is_none());
         let mut existing = Vec::new();
         let mut partitions = Vec::new();
         for partition in &topic.partitions {
             let index = PartitionIndex(partition.partition_index);
             let exists = found.is_some_and(|found| found.partitions.contains_key(&index));
-            let code = if exists { ErrorCode::None } else { ErrorCode::UnknownTopicOrPartition };
+            let code =
+                if exists { ErrorCode::None } else { denied.unwrap_or(ErrorCode::UnknownTopicOrPartition) };
             if exists {
                 existing.push(index);
             }

@@ -4,8 +4,8 @@ pub(crate) mod placement;
 pub(crate) mod records;
 
 use fencepost_engine::Cx;
-use fencepost_metadata::ConfigEntry;
 use fencepost_metadata::controller::{CreatedTopic, DeletedTopic, MorePartitions, NewTopic, TopicRef};
+use fencepost_metadata::{ConfigEntry, Image};
 use fencepost_protocol::messages::create_topics_response::{Configs, Topics};
 use fencepost_protocol::messages::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
@@ -17,31 +17,48 @@ use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, Uuid};
 use super::Node;
 use super::exchange::Exchange;
 use super::fault::{ControllerTimeout, Fault, call_controller_within, code_and_message, has_unique};
+use super::rights::{CLUSTER, Operation, Right, Rights, take_refused};
 use crate::cluster::controller::asks::{CreatePartitions, CreateTopics, DeleteTopics};
 use crate::cluster::metadata_log::METADATA_TOPIC;
+
+const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
 /// Creates topics. Each succeeds or fails independently.
 ///
 /// Source: KIP-4, KIP-464, KIP-525, KIP-516.
-pub(crate) fn create_topics(node: &Node, cx: &mut Cx, exchange: Exchange, request: CreateTopicsRequest) {
+pub(crate) fn create_topics(node: &Node, cx: &mut Cx, exchange: Exchange, mut request: CreateTopicsRequest) {
+    let rights = node.rights(cx, &exchange);
+    let may_create_all = rights.allows(Right::Cluster(Operation::Create), CLUSTER);
+    let denied = take_refused(&mut request.topics, |topic| match may_create_all {
+        true => Ok(()),
+        false => require(&rights, Operation::Create, &topic.name),
+    });
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let may_be_created = names.iter().filter(|name| *name != METADATA_TOPIC);
     let timeout = ControllerTimeout { timeout_ms: request.timeout_ms, is_needed: has_unique(may_be_created) };
     let topics = request.topics.into_iter().map(|topic| new_topic(cx, topic));
     let create = CreateTopics { topics: topics.collect(), validate_only: request.validate_only };
     call_controller_within(node, cx, timeout, create, move |_, reply| {
-        let topics = match reply {
+        let mut topics: Vec<_> = match reply {
             Ok(results) => results
                 .into_iter()
                 .map(|(name, result)| match result {
-                    Ok(topic) => created(name, topic),
+                    Ok(topic) => created(&rights, name, topic),
                     Err(refusal) => not_created(name, Fault::of(&refusal)),
                 })
                 .collect(),
             Err(fault) => names.into_iter().map(|name| not_created(name, fault.clone())).collect(),
         };
+        topics.extend(
+            denied.into_iter().map(|name| not_created(name, Fault::new(DENIED, "Authorization failed."))),
+        );
         exchange.respond(CreateTopicsResponse { topics, ..Default::default() });
     });
+}
+
+/// Errors: the name, if the right is denied.
+fn require(rights: &Rights, operation: Operation, name: &str) -> Result<(), String> {
+    rights.require(Right::Topic(operation), name).map_err(|_| name.to_owned())
 }
 
 fn new_topic(cx: &Cx, topic: create_topics_request::Topics) -> NewTopic {
@@ -62,7 +79,12 @@ fn brokers(ids: Vec<i32>) -> Vec<BrokerId> {
     ids.into_iter().map(BrokerId).collect()
 }
 
-fn created(name: String, topic: CreatedTopic) -> Topics {
+fn created(rights: &Rights, name: String, topic: CreatedTopic) -> Topics {
+    if !rights.allows(Right::Topic(Operation::DescribeConfigs), &name) {
+        let hidden =
+            Topics { topic_config_error_code: DENIED.code(), error_message: None, ..Default::default() };
+        return Topics { name, topic_id: topic.id, ..hidden };
+    }
     Topics {
         name,
         topic_id: topic.id,
@@ -97,12 +119,18 @@ const DELETION_DISABLED_FROM: i16 = 3;
 /// Source: KIP-4, KIP-516.
 pub(crate) fn delete_topics(node: &Node, cx: &mut Cx, exchange: Exchange, request: DeleteTopicsRequest) {
     let (version, timeout_ms) = (exchange.version(), request.timeout_ms);
-    let topics = named(version, request);
+    let mut topics = named(version, request);
+    let (rights, image) = (node.rights(cx, &exchange), node.cluster.image());
+    let may_delete_all = rights.allows(Right::Cluster(Operation::Delete), CLUSTER);
+    let refused = take_refused(&mut topics, |topic| match may_delete_all {
+        true => Ok(()),
+        false => check_deletion(&rights, &image, topic),
+    });
     let well_named = topics.iter().filter(|topic| topic.name.is_some() == (topic.id == Uuid::ZERO));
     let timeout = ControllerTimeout { timeout_ms, is_needed: has_unique(well_named) };
     let requested = topics.clone();
     call_controller_within(node, cx, timeout, DeleteTopics(topics), move |_, reply| {
-        let responses = match reply {
+        let mut responses: Vec<_> = match reply {
             Ok(results) => results
                 .into_iter()
                 .map(|DeletedTopic { name, id, result }| {
@@ -114,8 +142,32 @@ pub(crate) fn delete_topics(node: &Node, cx: &mut Cx, exchange: Exchange, reques
                 .map(|topic| deleted(version, topic.name, topic.id, Err(fault.clone())))
                 .collect(),
         };
+        for (topic, code) in refused {
+            responses.push(deleted(version, topic.name, topic.id, Err(Fault::new(code, code.sentence()))));
+        }
         exchange.respond(DeleteTopicsResponse { responses, ..Default::default() });
     });
+}
+
+/// Whether a client without the right on the cluster may have the controller delete `topic`.
+///
+/// Errors: as much of the topic as the client may know, and the code (security §11).
+fn check_deletion(rights: &Rights, image: &Image, topic: &TopicRef) -> Result<(), (TopicRef, ErrorCode)> {
+    let (describe, delete) = (Right::Topic(Operation::Describe), Right::Topic(Operation::Delete));
+    let as_named = |code| (topic.clone(), code);
+    match (&topic.name, topic.id.is_zero()) {
+        (Some(name), true) => {
+            rights.require(describe, name).map_err(as_named)?;
+            image.topic_by_name(name).ok_or_else(|| as_named(ErrorCode::UnknownTopicOrPartition))?;
+            rights.require(delete, name).map_err(as_named)
+        }
+        (None, false) => {
+            let name = image.topic_name(topic.id).ok_or_else(|| as_named(ErrorCode::UnknownTopicId))?;
+            let shown = rights.allows(describe, &name).then(|| name.to_string());
+            rights.require(delete, &name).map_err(|code| (TopicRef { name: shown, id: topic.id }, code))
+        }
+        (Some(_), false) | (None, true) => Err(as_named(ErrorCode::InvalidRequest)),
+    }
 }
 
 fn named(version: i16, request: DeleteTopicsRequest) -> Vec<TopicRef> {
@@ -150,8 +202,10 @@ pub(crate) fn create_partitions(
     node: &Node,
     cx: &mut Cx,
     exchange: Exchange,
-    request: CreatePartitionsRequest,
+    mut request: CreatePartitionsRequest,
 ) {
+    let rights = node.rights(cx, &exchange);
+    let denied = take_refused(&mut request.topics, |topic| require(&rights, Operation::Alter, &topic.name));
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let timeout = ControllerTimeout { timeout_ms: request.timeout_ms, is_needed: has_unique(names.iter()) };
     let topics = request.topics.into_iter().map(|topic| MorePartitions {
@@ -163,7 +217,7 @@ pub(crate) fn create_partitions(
     });
     let create = CreatePartitions { topics: topics.collect(), validate_only: request.validate_only };
     call_controller_within(node, cx, timeout, create, move |_, reply| {
-        let results = match reply {
+        let results: Vec<_> = match reply {
             Ok(results) => results
                 .into_iter()
                 .map(|(name, result)| {
@@ -172,6 +226,7 @@ pub(crate) fn create_partitions(
                 .collect(),
             Err(fault) => names.into_iter().map(|name| grown(name, Err(fault.clone()))).collect(),
         };
+        let results = denied.into_iter().map(|name| grown(name, Err(DENIED.into()))).chain(results).collect();
         exchange.respond(CreatePartitionsResponse { results, ..Default::default() });
     });
 }

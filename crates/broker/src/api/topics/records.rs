@@ -13,6 +13,7 @@ use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::fetch::check_epoch;
+use crate::api::rights::{CLUSTER, Operation, Right};
 
 /// In DeleteRecords: up to the high watermark.
 const UP_TO_HIGH_WATERMARK: i64 = -1;
@@ -24,10 +25,14 @@ const UP_TO_HIGH_WATERMARK: i64 = -1;
 /// Source: KIP-107, wire-apis §7.
 pub(crate) fn delete_records(node: &Node, cx: &mut Cx, exchange: Exchange, request: DeleteRecordsRequest) {
     let (mut topics, mut pending) = (Vec::new(), Vec::new());
+    let rights = node.rights(cx, &exchange);
     for topic in request.topics {
+        let allowed = rights.require(Right::Topic(Operation::Delete), &topic.name);
         let mut partitions = Vec::new();
         for requested in topic.partitions {
-            let moved = delete_one(node, cx, &topic.name, requested.partition_index, requested.offset);
+            let moved = allowed.and_then(|()| {
+                delete_one(node, cx, &topic.name, requested.partition_index, requested.offset)
+            });
             if let Ok(Moved { replica, log_start, is_checkpointed: false }) = &moved {
                 pending.push((Arc::clone(replica), *log_start));
             }
@@ -92,20 +97,26 @@ fn delete_one(node: &Node, cx: &mut Cx, topic: &str, index: i32, offset: i64) ->
 /// Source: KIP-101, KIP-320, storage-formats §7.6.
 pub(crate) fn offset_for_leader_epoch(
     node: &Node,
-    _: &mut Cx,
+    cx: &mut Cx,
     exchange: Exchange,
     request: OffsetForLeaderEpochRequest,
 ) {
     use offset_for_leader_epoch_response::{Partitions, Topics};
+    let rights = node.rights(cx, &exchange);
+    let is_broker = rights.allows(Right::Cluster(Operation::ClusterAction), CLUSTER);
     let topics = request.topics.into_iter().map(|topic| {
+        let allowed =
+            if is_broker { Ok(()) } else { rights.require(Right::Topic(Operation::Describe), &topic.topic) };
         let rows = topic.partitions.iter().map(|requested| {
-            let found = epoch_end(
-                node,
-                &topic.topic,
-                requested.partition,
-                requested.current_leader_epoch,
-                LeaderEpoch(requested.leader_epoch),
-            );
+            let found = allowed.and_then(|()| {
+                epoch_end(
+                    node,
+                    &topic.topic,
+                    requested.partition,
+                    requested.current_leader_epoch,
+                    LeaderEpoch(requested.leader_epoch),
+                )
+            });
             let (code, leader_epoch, end_offset) = match found {
                 Ok(Some((epoch, offset))) => (ErrorCode::None, epoch.0, offset.0),
                 Ok(None) => (ErrorCode::None, -1, -1),

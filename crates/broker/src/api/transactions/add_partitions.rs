@@ -14,7 +14,9 @@ use fencepost_transaction::{CoordinatorApi, ProducerName, Step, code_for_version
 use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, TopicName, TopicPartition, TransactionVersion};
 
 use crate::api::Node;
+use crate::api::error_response::refuse;
 use crate::api::exchange::Exchange;
+use crate::api::rights::{CLUSTER, Operation, Right, Rights};
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 
 /// Topics with the code of each partition.
@@ -31,6 +33,15 @@ pub(crate) fn add_partitions_to_txn(
     request: AddPartitionsToTxnRequest,
 ) {
     let version = exchange.version();
+    let rights = node.rights(cx, &exchange);
+    let allowed = if version >= AddPartitionsToTxnRequest::TRANSACTIONS_FROM {
+        rights.require(Right::Cluster(Operation::ClusterAction), CLUSTER)
+    } else {
+        rights.require(Right::TransactionalId(Operation::Write), &request.v3_and_below_transactional_id)
+    };
+    if let Err(code) = allowed {
+        return refuse(exchange, request, code);
+    }
     let transactions = if version >= AddPartitionsToTxnRequest::TRANSACTIONS_FROM {
         request.transactions
     } else {
@@ -41,7 +52,7 @@ pub(crate) fn add_partitions_to_txn(
     let client = (version < AddPartitionsToTxnRequest::TRANSACTIONS_FROM).then_some(exchange.connection.id);
     let results = Gather::new(cx, transactions.len(), move |_, results| respond(exchange, ids, results));
     for (slot, entry) in transactions.into_iter().enumerate() {
-        AddPartitionsJob { entry, client, results: Arc::clone(&results), slot }.check(node, cx);
+        AddPartitionsJob { entry, client, results: Arc::clone(&results), slot }.check(node, cx, &rights);
     }
 }
 
@@ -68,16 +79,19 @@ struct AddPartitionsJob {
 }
 
 impl AddPartitionsJob {
-    /// Step 1: checks the partitions against the metadata. If one fails, none is added.
-    fn check(self, node: &Node, cx: &mut Cx) {
+    /// Step 1: checks the partitions against the client's rights and the metadata. If one fails, none is added.
+    fn check(self, node: &Node, cx: &mut Cx, rights: &Rights) {
         let image = node.cluster.image();
         let (mut partitions, mut refused) = (Vec::new(), BTreeMap::new());
         for topic in &self.entry.topics {
             let topic_name = TopicName::from(topic.name.as_str());
+            // Clients add offsets through AddOffsetsToTxn; internal topics count as unauthorized.
+            let is_denied = self.client.is_some()
+                && (is_internal(&topic.name)
+                    || rights.require(Right::Topic(Operation::Write), &topic.name).is_err());
             for partition in &topic.partitions {
                 let name = TopicPartition::new(topic_name.clone(), *partition);
-                if self.client.is_some() && is_internal(&topic.name) {
-                    // Clients add offsets through AddOffsetsToTxn; internal topics count as unauthorized.
+                if is_denied {
                     refused.insert(name.clone(), ErrorCode::TopicAuthorizationFailed);
                 } else if image.partition(&topic.name, *partition).is_none() {
                     refused.insert(name.clone(), ErrorCode::UnknownTopicOrPartition);

@@ -21,6 +21,7 @@ use crate::api::Node;
 use crate::api::duplicates::{Duplicates, limit_duplicates};
 use crate::api::exchange::Exchange;
 use crate::api::response_size::ResponseSize;
+use crate::api::rights::{Operation, Right, Rights};
 use crate::transactions::asks::Describe;
 use crate::transactions::cell_for_id;
 
@@ -32,13 +33,15 @@ const PRODUCERS_DESCRIBED_MAX: usize = 500_000;
 /// Source: KIP-664, producer-state §15.
 pub(crate) fn describe_producers(
     node: &Node,
-    _: &mut Cx,
+    cx: &mut Cx,
     exchange: Exchange,
     request: DescribeProducersRequest,
 ) {
     let (mut duplicates, mut rows) = (Duplicates::new(), 0);
     let mut topics = Vec::with_capacity(request.topics.len());
+    let rights = node.rights(cx, &exchange);
     for topic in request.topics {
+        let allowed = rights.require(Right::Topic(Operation::Read), &topic.name);
         let topic_name = TopicName::from(topic.name.as_str());
         let partitions = topic.partition_indexes.iter().filter_map(|index| {
             let name = TopicPartition { topic: topic_name.clone(), partition: PartitionIndex(*index) };
@@ -46,7 +49,7 @@ pub(crate) fn describe_producers(
             if is_requested && rows >= PRODUCERS_DESCRIBED_MAX {
                 return Some(producers_refused(&name, ErrorCode::InvalidRequest));
             }
-            let row = is_requested.then(|| producers_of(node, &name))?;
+            let row = is_requested.then(|| producers_of(node, &name, allowed))?;
             rows += row.active_producers.len();
             Some(row)
         });
@@ -59,11 +62,14 @@ fn producers_refused(name: &TopicPartition, code: ErrorCode) -> Partitions {
     Partitions { partition_index: name.partition.0, error_code: code.code(), ..Default::default() }
 }
 
-fn producers_of(node: &Node, name: &TopicPartition) -> Partitions {
+fn producers_of(node: &Node, name: &TopicPartition, allowed: Result<(), ErrorCode>) -> Partitions {
     let refused = |code: ErrorCode| producers_refused(name, code);
     if let Err(fault) = fencepost_metadata::check_topic_name(&name.topic) {
         let error_message = Some(fault.to_string());
         return Partitions { error_message, ..refused(ErrorCode::InvalidTopicException) };
+    }
+    if let Err(code) = allowed {
+        return Partitions { error_message: Some(code.sentence().to_owned()), ..refused(code) };
     }
     let Some(replica) = node.replicas.get(name) else {
         let code = ErrorCode::UnknownTopicOrPartition;
@@ -104,6 +110,7 @@ pub(crate) fn describe_transactions(
 ) {
     let mut ids = request.transactional_ids;
     limit_duplicates(&mut ids);
+    let rights = Arc::new(node.rights(cx, &exchange));
     let version = exchange.version();
     let gather = Gather::new(cx, ids.len(), move |_, transaction_states: Vec<DescribedStates>| {
         exchange.respond(DescribeTransactionsResponse { transaction_states, ..Default::default() });
@@ -112,12 +119,14 @@ pub(crate) fn describe_transactions(
         &mut response.transaction_states
     });
     for (at, id) in ids.into_iter().enumerate() {
-        let (gather, size) = (Arc::clone(&gather), Arc::clone(&size));
-        match cell_for_id(&node.transactions, &id) {
+        let (gather, size, rights) = (Arc::clone(&gather), Arc::clone(&size), Arc::clone(&rights));
+        let allowed = rights.require(Right::TransactionalId(Operation::Describe), &id);
+        match allowed.and_then(|()| cell_for_id(&node.transactions, &id)) {
             Err(code) => gather.put(cx, at, not_described(id, code)),
             Ok(cell) => cell.call(cx, Describe(id.as_str().into()), move |cx, reply| {
                 let reply = reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply));
-                gather.put(cx, at, size.count(reply.map_or_else(|code| not_described(id, code), described)));
+                let row = reply.map_or_else(|code| not_described(id, code), |it| described(&rights, it));
+                gather.put(cx, at, size.count(row));
             }),
         }
     }
@@ -137,12 +146,13 @@ fn not_described(transactional_id: String, code: ErrorCode) -> DescribedStates {
     }
 }
 
-fn described(description: TransactionDescription) -> DescribedStates {
+fn described(rights: &Rights, description: TransactionDescription) -> DescribedStates {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for name in &description.partitions {
         topics.entry(&name.topic).or_default().push(name.partition.0);
     }
-    let topics = topics.into_iter();
+    let topics =
+        topics.into_iter().filter(|(topic, _)| rights.allows(Right::Topic(Operation::Describe), topic));
     DescribedStates {
         error_code: 0,
         transactional_id: description.transactional_id.to_string(),
@@ -180,6 +190,7 @@ pub(crate) fn list_transactions(
         duration_ms: request.duration_filter,
     };
     let cells = node.transactions.all();
+    let rights = node.rights(cx, &exchange);
     let count = cells.len();
     type Rows = Result<Vec<TransactionListing>, ErrorCode>;
     let gather = Gather::new(cx, count, move |_, replies: Vec<Rows>| {
@@ -189,7 +200,8 @@ pub(crate) fn list_transactions(
             Ok(rows) => {
                 let rows = rows.into_iter().flatten();
                 let matching = rows.filter(|row| {
-                    pattern.as_ref().is_none_or(|pattern| pattern.matches(&row.transactional_id))
+                    rights.allows(Right::TransactionalId(Operation::Describe), &row.transactional_id)
+                        && pattern.as_ref().is_none_or(|pattern| pattern.matches(&row.transactional_id))
                 });
                 exchange.respond(ListTransactionsResponse {
                     unknown_state_filters: unknown.into_iter().collect(),

@@ -17,6 +17,7 @@ use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionResult, T
 
 use super::Node;
 use super::exchange::Exchange;
+use super::rights::{CLUSTER, Operation, Right, Rights};
 use crate::transactions::asks::Initialized;
 use crate::transactions::cell_for_id;
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
@@ -25,6 +26,9 @@ use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 ///
 /// Source: KIP-98, KIP-360. Checks in the order of coordinator §6.
 pub(crate) fn init_producer_id(node: &Node, cx: &mut Cx, exchange: Exchange, request: InitProducerIdRequest) {
+    if let Err(code) = authorize_init(&node.rights(cx, &exchange), &request) {
+        return respond_init(exchange, Err(code));
+    }
     let expected =
         ExpectedProducer::from_wire(ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
     let Ok(expected) = expected else {
@@ -52,6 +56,21 @@ pub(crate) fn init_producer_id(node: &Node, cx: &mut Cx, exchange: Exchange, req
         Ok(Initialized::Fencing) => respond_init(exchange, Err(ErrorCode::ConcurrentTransactions)),
         Err(error) => respond_init(exchange, Err(error.code())),
     });
+}
+
+/// Source: KIP-679, KIP-939.
+fn authorize_init(rights: &Rights, request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
+    match &request.transactional_id {
+        Some(id) => {
+            rights.require(Right::TransactionalId(Operation::Write), id)?;
+            if request.enable2_pc {
+                rights.require(Right::TransactionalId(Operation::TwoPhaseCommit), id)?;
+            }
+            Ok(())
+        }
+        None if rights.allows_any(Right::Topic(Operation::Write)) => Ok(()),
+        None => rights.require(Right::Cluster(Operation::IdempotentWrite), CLUSTER),
+    }
 }
 
 fn respond_init(exchange: Exchange, producer: Result<(ProducerId, ProducerEpoch), ErrorCode>) {

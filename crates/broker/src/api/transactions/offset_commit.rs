@@ -38,6 +38,7 @@ pub(crate) fn txn_offset_commit(
     });
     let (known, places) = split_by_existence(
         &node.cluster.image(),
+        &node.rights(cx, &exchange),
         version >= txn_offset_commit_request::Topics::TOPIC_ID_FROM,
         named.collect(),
     );

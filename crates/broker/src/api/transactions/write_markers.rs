@@ -8,7 +8,9 @@ use fencepost_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersRespon
 use fencepost_types::{ErrorCode, ProducerId, TopicPartition};
 
 use crate::api::Node;
+use crate::api::error_response::refuse;
 use crate::api::exchange::Exchange;
+use crate::api::rights::{CLUSTER, Operation, Right};
 use crate::transactions::markers::{MarkerPeers, marker_appends};
 
 /// Writes each marker to each of its partitions, in request order, and responds once all are durable.
@@ -21,6 +23,12 @@ pub(crate) fn write_txn_markers(
     exchange: Exchange,
     request: WriteTxnMarkersRequest,
 ) {
+    let rights = node.rights(cx, &exchange);
+    if !rights.allows(Right::Cluster(Operation::Alter), CLUSTER)
+        && let Err(code) = rights.require(Right::Cluster(Operation::ClusterAction), CLUSTER)
+    {
+        return refuse(exchange, request, code);
+    }
     let named: Vec<_> = marker_appends(&request).map(|(name, marker)| (marker.producer_id, name)).collect();
     let codes = Gather::new(cx, named.len(), move |_, codes| exchange.respond(response(named, codes)));
     node.markers.write(cx, node.cluster.node_id, &request, &codes, 0);

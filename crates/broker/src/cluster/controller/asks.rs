@@ -5,14 +5,15 @@ use std::ops::Range;
 use fencepost_config::ConfigResource;
 use fencepost_engine::asks;
 use fencepost_metadata::controller::{
-    AlterConfigs, AlterConfigsRefusal, CreatePartitionsRefusal, CreateTopicRefusal, CreatedTopic,
-    DeletedTopic, ElectionOutcome, ElectionType, FeatureUpdate, ItemResult, MorePartitions, NewTopic,
-    QuotaChanges, QuotaRefusal, Reassignment, ReassignmentRefusal, RegisterBroker, RegisterController,
-    ScramChanges, ScramRefusal, TopicRef, UpdateFeaturesRefusal,
+    AlterConfigs, AlterConfigsRefusal, CreatePartitionsRefusal, CreateTopicRefusal, CreatedAcl, CreatedTopic,
+    DeletedAcls, DeletedTopic, ElectionOutcome, ElectionType, FeatureUpdate, ItemResult, MorePartitions,
+    NewTopic, QuotaChanges, QuotaRefusal, Reassignment, ReassignmentRefusal, RegisterBroker,
+    RegisterController, ScramChanges, ScramRefusal, TopicRef, UpdateFeaturesRefusal,
 };
 use fencepost_metadata::image::BrokerEpoch;
 use fencepost_metadata::{Image, Reply, Request};
-use fencepost_types::{BrokerId, PartitionIndex, TopicName};
+use fencepost_security::acl::{Acl, AclFilter};
+use fencepost_types::{BrokerId, PartitionIndex, TopicName, Uuid};
 
 use super::host::ControllerHost;
 
@@ -22,6 +23,8 @@ pub(crate) struct UnfenceBroker;
 pub(crate) struct ShutDownBroker;
 pub(crate) struct UnregisterBroker(pub(crate) BrokerId);
 pub(crate) struct AllocateProducerIds;
+pub(crate) struct CreateAcls(pub(crate) Vec<(Uuid, Acl)>);
+pub(crate) struct DeleteAcls(pub(crate) Vec<AclFilter>);
 pub(crate) struct DeleteTopics(pub(crate) Vec<TopicRef>);
 pub(crate) struct AlterPartitionReassignments(pub(crate) Vec<Reassignment>);
 
@@ -79,6 +82,8 @@ asks! {
         |ask| Request::AlterConfigs(ask),
         Reply::AlterConfigs(results) => results,
     }
+    CreateAcls => Vec<CreatedAcl> { |ask| Request::CreateAcls(ask.0), Reply::CreateAcls(results) => results }
+    DeleteAcls => Vec<DeletedAcls> { |ask| Request::DeleteAcls(ask.0), Reply::DeleteAcls(results) => results }
     UpdateFeatures => Result<(), UpdateFeaturesRefusal> {
         |ask| Request::UpdateFeatures { updates: ask.updates, validate_only: ask.validate_only },
         Reply::UpdateFeatures(result) => result,

@@ -266,6 +266,7 @@ impl World {
             .map(|_| line.list("owned").iter().map(|item| self.owned(item)).collect::<BTreeMap<_, _>>());
         let topics = line.options.get("topics").map(|_| line.list("topics"));
         Request::ConsumerGroupHeartbeat(ConsumerGroupHeartbeat {
+            visible_topics: Default::default(),
             api_version: line.number("v", 1),
             client: Self::client(line),
             fresh_member_id: self.fresh(),

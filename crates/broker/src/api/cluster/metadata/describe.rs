@@ -16,7 +16,7 @@ use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition};
 use super::rows::{numbers, partition_facts};
 use crate::api::Node;
 use crate::api::exchange::Exchange;
-use crate::api::rights::OPERATIONS_OF_TOPIC;
+use crate::api::rights::{Operation, Right, Rights};
 
 /// The smallest page size, whatever the request and `max.request.partition.size.limit` say.
 const PARTITIONS_MIN: usize = 1;
@@ -24,14 +24,14 @@ const PARTITIONS_MIN: usize = 1;
 /// Responds with one page of partitions and the cursor of the next.
 pub(crate) fn describe_topic_partitions(
     node: &Node,
-    _: &mut Cx,
+    cx: &mut Cx,
     exchange: Exchange,
     request: DescribeTopicPartitionsRequest,
 ) {
     let image = node.cluster.image();
     let configured = usize::try_from(node.cluster.config().max_request_partition_size_limit).unwrap_or(0);
     let limit = page_limit(request.response_partition_limit, configured);
-    let response = page(&image, &request, limit, &node.replicas.damaged());
+    let response = page(&image, &node.rights(cx, &exchange), &request, limit, &node.replicas.damaged());
     exchange.respond(response);
 }
 
@@ -41,6 +41,7 @@ fn page_limit(requested: i32, configured: usize) -> usize {
 
 fn page(
     image: &Image,
+    rights: &Rights,
     request: &DescribeTopicPartitionsRequest,
     limit: usize,
     damaged: &BTreeSet<TopicPartition>,
@@ -59,7 +60,12 @@ fn page(
     let from = cursor.map_or("", |cursor| cursor.topic_name.as_str());
     let mut response = DescribeTopicPartitionsResponse::default();
     let mut left = limit;
-    for name in names.range(from..) {
+    let (describe, is_all) = (Right::Topic(Operation::Describe), request.topics.is_empty());
+    let (visible, hidden): (Vec<&&str>, Vec<_>) = names.range(from..).partition(|name| match is_all {
+        true => rights.allows(describe, name),
+        false => rights.require(describe, name).is_ok(),
+    });
+    for name in visible {
         if left == 0 {
             response.next_cursor = next_cursor(name, PartitionIndex(0));
             break;
@@ -88,13 +94,15 @@ fn page(
             topic_id: topic.id,
             is_internal: is_internal(name),
             partitions,
-            topic_authorized_operations: OPERATIONS_OF_TOPIC,
+            topic_authorized_operations: rights.topic_operations(true, name),
         });
         if let Some((index, _)) = rest.next() {
             response.next_cursor = next_cursor(name, *index);
             break;
         }
     }
+    let denied = hidden.into_iter().filter(|_| !is_all);
+    response.topics.extend(denied.map(|name| without_partitions(name, ErrorCode::TopicAuthorizationFailed)));
     response
 }
 

@@ -3,7 +3,7 @@
 mod describe;
 mod rows;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fencepost_config::is_internal;
@@ -19,7 +19,7 @@ use fencepost_types::{ErrorCode, Uuid};
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::fault::call_controller;
-use crate::api::rights::{OPERATIONS_OF_CLUSTER, OPERATIONS_OF_TOPIC, if_requested};
+use crate::api::rights::{CLUSTER, Operation, Right, Rights};
 use crate::cluster::controller::asks::CreateTopics;
 use crate::cluster::listeners::Listener;
 pub(crate) use describe::describe_topic_partitions;
@@ -29,6 +29,7 @@ pub(crate) use rows::numbers;
 const TOPIC_IDS_FROM: i16 = 12;
 /// As a partition count or replication factor: use the broker's default.
 const DEFAULT_COUNT: i32 = -1;
+const DESCRIBE: Right = Right::Topic(Operation::Describe);
 
 /// The topics that a request names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,32 +53,35 @@ enum Named {
 /// Source: wire-apis §7, KIP-516.
 pub(crate) fn metadata(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, request: MetadataRequest) {
     let wanted = wanted(exchange.version(), request.topics);
-    let requested = Requested {
-        topic_operations: if_requested(request.include_topic_authorized_operations, OPERATIONS_OF_TOPIC),
-        cluster_operations: if_requested(
-            request.include_cluster_authorized_operations,
-            OPERATIONS_OF_CLUSTER,
-        ),
-        wanted,
-    };
+    let rights = node.rights(cx, &exchange);
     let may_create = request.allow_auto_topic_creation && node.cluster.config().auto_create_topics_enable;
-    let missing = if may_create { missing(&node.cluster.image(), &requested.wanted) } else { Vec::new() };
-    if missing.is_empty() {
-        return respond(node, exchange, &requested, &BTreeSet::new());
+    let missing = if may_create { missing(&node.cluster.image(), &rights, &wanted) } else { Vec::new() };
+    let to_create = missing.iter().filter(|(_, code)| *code == ErrorCode::UnknownTopicOrPartition);
+    let topics: Vec<_> = to_create.map(|(name, _)| auto_created(cx, name.clone())).collect();
+    let requested = Requested {
+        wanted,
+        missing: missing.into_iter().collect(),
+        with_topic_operations: request.include_topic_authorized_operations,
+        cluster_operations: rights.cluster_operations(request.include_cluster_authorized_operations),
+        rights,
+    };
+    if topics.is_empty() {
+        return respond(node, exchange, &requested);
     }
-    let created: BTreeSet<String> = missing.iter().cloned().collect();
-    let topics = missing.into_iter().map(|name| auto_created(cx, name)).collect();
     let create = CreateTopics { topics, validate_only: false };
     // As in Kafka, this response reports the topics as unknown even if they were created. It waits for the creation, so
     // the next request is sure to find them.
     let responder = Arc::clone(node);
-    call_controller(node, cx, create, move |_, _| respond(&responder, exchange, &requested, &created));
+    call_controller(node, cx, create, move |_, _| respond(&responder, exchange, &requested));
 }
 
 /// What a request asks for.
 struct Requested {
     wanted: Wanted,
-    topic_operations: i32,
+    /// The result of [`missing`].
+    missing: BTreeMap<String, ErrorCode>,
+    rights: Rights,
+    with_topic_operations: bool,
     cluster_operations: i32,
 }
 
@@ -98,14 +102,29 @@ fn wanted(version: i16, topics: Option<Vec<metadata_request::Topics>>) -> Wanted
     Wanted::These(named.filter(|named| seen.insert(named.clone())).collect())
 }
 
-/// The requested names that are valid but belong to no topic.
-fn missing(image: &Image, wanted: &Wanted) -> Vec<String> {
+/// The requested names that the client may describe and that belong to no topic, each with its error code. Those with
+/// `UNKNOWN_TOPIC_OR_PARTITION` are to be created.
+fn missing(image: &Image, rights: &Rights, wanted: &Wanted) -> Vec<(String, ErrorCode)> {
     let Wanted::These(named) = wanted else { return Vec::new() };
     let names = named.iter().filter_map(|named| match named {
         Named::Name(name) => Some(name),
         Named::Id(_) | Named::Invalid(_, _) => None,
     });
-    names.filter(|name| image.topic_by_name(name).is_none() && is_valid_topic_name(name)).cloned().collect()
+    let code = |name: &str| {
+        let may_create = rights.allows(Right::Cluster(Operation::Create), CLUSTER)
+            || rights.require(Right::Topic(Operation::Create), name).is_ok();
+        if may_create { unknown_code(name) } else { ErrorCode::TopicAuthorizationFailed }
+    };
+    let missing = names.filter(|name| image.topic_by_name(name).is_none() && rights.allows(DESCRIBE, name));
+    missing.map(|name| (name.clone(), code(name))).collect()
+}
+
+fn unknown_code(name: &str) -> ErrorCode {
+    if is_valid_topic_name(name) {
+        ErrorCode::UnknownTopicOrPartition
+    } else {
+        ErrorCode::InvalidTopicException
+    }
 }
 
 fn auto_created(cx: &Cx, name: String) -> NewTopic {
@@ -119,20 +138,29 @@ fn auto_created(cx: &Cx, name: String) -> NewTopic {
     }
 }
 
-/// Sends the response, reporting the topics in `created` as unknown.
-fn respond(node: &Node, exchange: Exchange, requested: &Requested, created: &BTreeSet<String>) {
+/// Sends the response. A request for all topics gets those that the client may describe.
+fn respond(node: &Node, exchange: Exchange, requested: &Requested) {
     let image = node.cluster.image();
     let version = exchange.version();
-    let known = |topic| rows::topic_row(node, &image, topic, requested.topic_operations);
+    let known = |topic: &Arc<Topic>| {
+        let operations = requested.rights.topic_operations(requested.with_topic_operations, &topic.name);
+        rows::topic_row(node, &image, topic, operations)
+    };
     let topics = match &requested.wanted {
-        Wanted::All => image.topics().iter().map(known).collect(),
+        Wanted::All => image
+            .topics()
+            .iter()
+            .filter(|topic| requested.rights.allows(DESCRIBE, &topic.name))
+            .map(known)
+            .collect(),
         Wanted::These(named) => {
             let mut listed = BTreeSet::new();
-            let rows = named.iter().filter_map(|named| match find(&image, version, created, named) {
+            let rows = named.iter().filter_map(|named| match find(&image, version, requested, named) {
                 // A topic that is named both by id and by name is listed once.
                 Ok(topic) => listed.insert(topic.id).then(|| known(topic)),
                 Err(row) => {
-                    let is_internal = row.name.as_deref().is_some_and(is_internal);
+                    let is_denied = row.error_code == ErrorCode::TopicAuthorizationFailed.code();
+                    let is_internal = !is_denied && row.name.as_deref().is_some_and(is_internal);
                     Some(Topics { is_internal, ..row })
                 }
             });
@@ -154,16 +182,22 @@ fn respond(node: &Node, exchange: Exchange, requested: &Requested, created: &BTr
 fn find<'a>(
     image: &'a Image,
     version: i16,
-    created: &BTreeSet<String>,
+    requested: &Requested,
     named: &Named,
 ) -> Result<&'a Arc<Topic>, Topics> {
     match named {
-        Named::Name(name) => match image.topic_by_name(name).filter(|_| !created.contains(name)) {
-            Some(topic) => Ok(topic),
-            None if is_valid_topic_name(name) => Err(unknown_name(name, ErrorCode::UnknownTopicOrPartition)),
-            None => Err(unknown_name(name, ErrorCode::InvalidTopicException)),
-        },
-        Named::Id(id) => image.topic(*id).ok_or_else(|| unknown_id(*id)),
+        Named::Name(name) => {
+            requested.rights.require(DESCRIBE, name).map_err(|code| unknown_name(name, code))?;
+            if let Some(code) = requested.missing.get(name) {
+                return Err(unknown_name(name, *code));
+            }
+            image.topic_by_name(name).ok_or_else(|| unknown_name(name, unknown_code(name)))
+        }
+        Named::Id(id) => {
+            let topic = image.topic(*id).ok_or_else(|| unknown_id(*id, ErrorCode::UnknownTopicId))?;
+            requested.rights.require(DESCRIBE, &topic.name).map_err(|code| unknown_id(*id, code))?;
+            Ok(topic)
+        }
         Named::Invalid(name, id) => Err(invalid_row(version, name.clone(), *id)),
     }
 }
@@ -172,8 +206,8 @@ fn unknown_name(name: &str, code: ErrorCode) -> Topics {
     Topics { error_code: code.code(), name: Some(name.to_owned()), ..Default::default() }
 }
 
-fn unknown_id(topic_id: Uuid) -> Topics {
-    Topics { error_code: ErrorCode::UnknownTopicId.code(), name: None, topic_id, ..Default::default() }
+fn unknown_id(topic_id: Uuid, code: ErrorCode) -> Topics {
+    Topics { error_code: code.code(), name: None, topic_id, ..Default::default() }
 }
 
 /// Differs from Kafka, which returns `UNKNOWN_SERVER_ERROR` for a topic with neither name nor id.
