@@ -25,6 +25,7 @@ mod environment;
 mod internal_topics;
 mod overrides;
 mod properties;
+mod redact;
 mod resolve;
 mod statics;
 mod topic;
@@ -41,6 +42,7 @@ pub use internal_topics::{
 pub use keys::{Durability, split_listener_key};
 pub use overrides::{ConfigResource, ConfigValues, Configs, ResourceType};
 pub use properties::{PropertiesError, parse_properties};
+pub use redact::{is_stray_line, redact};
 pub use resolve::{ConfigSource, ConfigView, SourcedValue, in_force};
 pub use statics::listeners::{ListenerAddress, SecurityProtocol};
 pub use statics::{ConfigError, IgnoredKey, StaticConfig};

@@ -7,6 +7,8 @@ use core::ops::Bound;
 
 use fencepost_types::SharedMap;
 
+use crate::redact::Redacted;
+
 /// What a configuration belongs to; the numbers are Kafka's.
 ///
 /// Source: Kafka ConfigResource.Type.
@@ -56,8 +58,14 @@ impl ConfigResource {
 pub type ConfigValues = BTreeMap<String, String>;
 
 /// All configurations.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Configs(SharedMap<ConfigResource, Arc<ConfigValues>>);
+
+impl core::fmt::Debug for Configs {
+fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+f.debug_map().entries(self.iter().map(|(resource, values)| (resource, Redacted(values)))).finish()
+}
+}
 
 impl Configs {
     /// The keys set for that resource; `None` when there are none.

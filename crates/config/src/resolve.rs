@@ -9,6 +9,7 @@ use fencepost_types::BrokerId;
 
 use crate::keys::{self, Key, Scope, Value};
 use crate::overrides::{ConfigResource, Configs, ResourceType};
+use crate::redact::redact;
 use crate::statics::StaticConfig;
 
 /// Where a value comes from; the numbers are those of DescribeConfigs.
@@ -41,7 +42,7 @@ impl ConfigSource {
 }
 
 /// A value with its origin.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct SourcedValue {
     /// The key that supplied it.
     pub name: &'static str,
@@ -51,6 +52,12 @@ pub struct SourcedValue {
     pub factor: i64,
     /// Where it comes from.
     pub source: ConfigSource,
+}
+
+impl core::fmt::Debug for SourcedValue {
+fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+write!(f, "{}={} ({:?})", self.name, redact(self.name, &self.value), self.source)
+}
 }
 
 /// The inputs for resolving a value: the static and the dynamic configuration.

@@ -10,6 +10,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::keys::{Key, Scope, Value, broker_key, split_listener_key};
+use crate::redact::Redacted;
 use listeners::ListenerAddress;
 
 /// An invalid or unsupported setting.
@@ -40,10 +41,16 @@ pub struct IgnoredKey {
 }
 
 /// The static configuration of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct StaticConfig {
     values: BTreeMap<String, String>,
     ignored: Vec<IgnoredKey>,
+}
+
+impl core::fmt::Debug for StaticConfig {
+fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+Redacted(&self.values).fmt(f)
+}
 }
 
 impl StaticConfig {

@@ -2,12 +2,12 @@
 //!
 //! Source: KIP-133, KIP-226, KIP-569, Kafka ConfigHelper.describeConfigs.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use fencepost_config::keys::{self, Key, Kind, Scope, Update};
-use fencepost_config::{ConfigResource, ConfigSource, ConfigView, ResourceType, SourcedValue, in_force};
+use fencepost_config::{ConfigResource, ConfigSource, ConfigView, ResourceType, SourcedValue, in_force, is_stray_line, split_listener_key};
 use fencepost_coordinator::Refusal;
 use fencepost_types::{BrokerId, ErrorCode};
 
@@ -29,8 +29,8 @@ pub struct ConfigEntry {
     pub is_sensitive: bool,
     /// All candidate values in order of precedence, starting with the effective one.
     pub synonyms: Vec<SynonymEntry>,
-    /// The value type.
-    pub kind: Kind,
+    /// The value type; `None` for an unknown key.
+    pub kind: Option<Kind>,
     /// The key's description.
     pub documentation: &'static str,
 }
@@ -39,7 +39,7 @@ pub struct ConfigEntry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SynonymEntry {
     /// The key that supplies it.
-    pub name: &'static str,
+    pub name: String,
     /// The value, in that key's unit; `None` for a secret.
     pub value: Option<String>,
     /// Where it comes from.
@@ -196,20 +196,22 @@ fn broker_entries(view: ConfigView<'_>, is_wanted: impl Fn(&str) -> bool) -> Vec
             entry(key, if is_set { chain } else { Vec::new() }, key.update == Update::ReadOnly, true)
         })
         .collect();
-    for name in [view.node_id.to_string(), String::new()] {
-        let resource = ConfigResource::new(ResourceType::BROKER, name);
-        for key in view.configs.get(&resource).into_iter().flat_map(|values| values.keys()) {
-            let is_new = Scope::Broker.find(key).is_none() && !entries.iter().any(|entry| entry.name == *key);
-            if is_new && is_wanted(key) {
-                let source = if resource.name.is_empty() {
-                    ConfigSource::DynamicDefaultBroker
-                } else {
-                    ConfigSource::DynamicBroker
-                };
-                let value = view.configs.value(&resource, key).unwrap_or_default();
-                entries.push(dynamic_entry(key, value, source));
-            }
-        }
+    let dynamic = |name: String, source| {
+        let values = view.configs.get(&ConfigResource::new(ResourceType::BROKER, name)).into_iter();
+        values.flat_map(|values| values.iter()).map(move |(name, text)| (name.as_str(), text.as_str(), source))
+    };
+    let statics = view.statics.iter().filter(|(name, text)| !is_stray_line(name, text));
+    let set = dynamic(view.node_id.to_string(), ConfigSource::DynamicBroker)
+        .chain(dynamic(String::new(), ConfigSource::DynamicDefaultBroker))
+        .chain(statics.map(|(name, text)| (name, text, ConfigSource::StaticBroker)));
+    let mut others: BTreeMap<&str, Vec<SynonymEntry>> = BTreeMap::new();
+    for (name, text, source) in set.filter(|(name, ..)| is_wanted(name) && Scope::Broker.find(name).is_none()) {
+        others.entry(name).or_default().push(synonym(name, text, source));
+    }
+    for (name, mut synonyms) in others {
+        let general = split_listener_key(name).into_iter().flat_map(|(_, key)| view.broker_chain(key));
+        synonyms.extend(general.map(|sourced| synonym(sourced.name, &sourced.value, sourced.source)));
+        entries.push(other_entry(name, synonyms));
     }
     entries
 }
@@ -225,7 +227,7 @@ fn default_entries(view: ConfigView<'_>, is_wanted: impl Fn(&str) -> bool) -> Ve
             let sourced = SourcedValue { name: key.name, value, factor: 1, source };
             entry(key, [sourced].into(), key.update == Update::ReadOnly, true)
         }
-        None => dynamic_entry(name, text, source),
+        None => other_entry(name, [synonym(name, text, source)].into()),
     })
     .collect()
 }
@@ -238,7 +240,7 @@ fn entry(key: &'static Key, chain: Vec<SourcedValue>, read_only: bool, shows_syn
         .into_iter()
         .filter(|_| shows_synonyms)
         .map(|sourced| SynonymEntry {
-            name: sourced.name,
+            name: sourced.name.to_string(),
             value: Some(sourced.value).filter(|_| !is_sensitive),
             source: sourced.source,
         })
@@ -251,7 +253,7 @@ fn entry(key: &'static Key, chain: Vec<SourcedValue>, read_only: bool, shows_syn
         source,
         is_sensitive,
         synonyms,
-        kind: key.kind,
+        kind: Some(key.kind),
         documentation: key.documentation,
     }
 }
@@ -265,31 +267,32 @@ const DYNAMIC_RATES: [&str; 3] = [
     "replica.alter.log.dirs.io.max.bytes.per.second",
 ];
 
-/// The entry of a dynamically set key that is not in the table.
-fn dynamic_entry(name: &str, value: &str, source: ConfigSource) -> ConfigEntry {
-    let unknown = unknown_entry(name, source);
-    let Some(name) = DYNAMIC_RATES.into_iter().find(|rate| *rate == name) else { return unknown };
-    let value = Some(value.to_string());
-    ConfigEntry {
-        synonyms: [SynonymEntry { name, value: value.clone(), source }].into(),
-        value,
-        is_sensitive: false,
-        kind: Kind::Long,
-        documentation: "Most bytes a second for throttled replicas; one node has none, so it has no effect.",
-        ..unknown
-    }
+fn synonym(name: &str, value: &str, source: ConfigSource) -> SynonymEntry {
+    SynonymEntry { name: name.to_string(), value: Some(value.to_string()), source }
 }
 
-/// The entry of an unknown key. Its value is hidden, because it might be sensitive.
-fn unknown_entry(name: &str, source: ConfigSource) -> ConfigEntry {
+/// The entry of a name that is set but is not in the table. With a listener's prefix it has the type of its key. A value of
+/// unknown type is hidden, because it might be a secret (security §14).
+fn other_entry(name: &str, mut synonyms: Vec<SynonymEntry>) -> ConfigEntry {
+    let is_rate = DYNAMIC_RATES.contains(&name);
+    let (kind, documentation) = match split_listener_key(name) {
+        Some((_, key)) => (Some(key.kind), key.documentation),
+        None if is_rate => (Some(Kind::Long), "Most bytes a second for throttled replicas; one node has none, so it has no effect."),
+        None => (None, "Not a key of this broker."),
+    };
+    let is_sensitive = kind.is_none_or(|kind| kind == Kind::Password);
+    if is_sensitive {
+        synonyms.iter_mut().for_each(|synonym| synonym.value = None);
+    }
     ConfigEntry {
         name: name.to_string(),
-        value: None,
-        read_only: false,
-        source,
-        is_sensitive: true,
-        synonyms: Vec::new(),
-        kind: Kind::String,
-        documentation: "Not a key of this broker.",
+        value: synonyms.first().and_then(|first| first.value.clone()),
+        // Kafka looks up the whole name among its dynamic keys, so it reports even a listener's keystore as read-only.
+        read_only: !is_rate,
+        source: synonyms.first().map_or(ConfigSource::Default, |first| first.source),
+        is_sensitive,
+        synonyms,
+        kind,
+        documentation,
     }
 }

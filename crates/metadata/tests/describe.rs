@@ -108,7 +108,7 @@ fn golden(name: &str) -> BTreeMap<String, Value> {
 }
 
 fn entry(e: &ConfigEntry) -> Value {
-    json!([e.value, e.kind.code(), e.source.code(), e.read_only, e.is_sensitive])
+    json!([e.value, e.kind.unwrap().code(), e.source.code(), e.read_only, e.is_sensitive])
 }
 
 /// Value, type, source, read-only and sensitive of every topic key, and their names.

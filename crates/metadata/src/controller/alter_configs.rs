@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use fencepost_config::keys::{Key, Kind, Scope};
 use fencepost_config::{
     ConfigFault, ConfigResource, ResourceType, check_broker_changes, check_client_metrics,
-    check_group_config, check_topic_config,
+    check_group_config, check_topic_config, redact,
 };
 use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::clear_elr_record::ClearElrRecord;
@@ -50,7 +50,7 @@ pub struct ConfigChanges {
 }
 
 /// The change of one key.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ConfigChange {
     /// The key.
     pub key: String,
@@ -58,6 +58,13 @@ pub struct ConfigChange {
     pub operation: i8,
     /// The value; none to delete.
     pub value: Option<String>,
+}
+
+impl core::fmt::Debug for ConfigChange {
+fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+let value = self.value.as_deref().map(|value| redact(&self.key, value));
+f.debug_struct("ConfigChange").field("key", &self.key).field("operation", &self.operation).field("value", &value).finish()
+}
 }
 
 impl ConfigChange {

@@ -34,7 +34,7 @@ pub struct ScramDeletion {
 }
 
 /// A credential to make or change.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ScramUpsertion {
     /// The user.
     pub user: String,
@@ -48,6 +48,12 @@ pub struct ScramUpsertion {
     pub stored_key: KeptBytes,
     /// Derived from the salted password: authenticates the server.
     pub server_key: KeptBytes,
+}
+
+impl core::fmt::Debug for ScramUpsertion {
+fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+f.debug_struct("ScramUpsertion").field("user", &self.user).field("mechanism", &self.mechanism).finish_non_exhaustive()
+}
 }
 
 /// The minimum hash iteration count.

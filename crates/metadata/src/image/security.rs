@@ -49,7 +49,7 @@ impl ScramMechanism {
 }
 
 /// A user's stored SCRAM credential.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ScramCredential {
     /// The salt.
     pub salt: KeptBytes,
@@ -59,6 +59,12 @@ pub struct ScramCredential {
     pub server_key: KeptBytes,
     /// The hash iteration count.
     pub iterations: i32,
+}
+
+impl core::fmt::Debug for ScramCredential {
+fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+f.debug_struct("ScramCredential").field("iterations", &self.iterations).finish_non_exhaustive()
+}
 }
 
 /// All SCRAM credentials by mechanism and user.

@@ -107,13 +107,13 @@ fn config(entry: ConfigEntry, shown: Shown) -> Configs {
         config_source: entry.source.code(),
         is_sensitive: entry.is_sensitive,
         synonyms: synonyms.map(synonym).collect(),
-        config_type: entry.kind as i8,
+        config_type: entry.kind.map_or(0, |kind| kind.code()),
         documentation: shown.documentation.then(|| entry.documentation.to_owned()),
     }
 }
 
 fn synonym(synonym: SynonymEntry) -> Synonyms {
-    Synonyms { name: synonym.name.to_owned(), value: synonym.value, source: synonym.source.code() }
+    Synonyms { name: synonym.name, value: synonym.value, source: synonym.source.code() }
 }
 
 /// AlterConfigs: keys that the request omits are reset to their defaults.
