@@ -38,6 +38,7 @@ typed_config! {
         super_users: Option<String> = "super.users",
         allow_everyone_if_no_acl_found: bool = "allow.everyone.if.no.acl.found",
         auto_create_topics_enable: bool = "auto.create.topics.enable",
+        num_partitions: i32 = "num.partitions",
         quota_window_num: i32 = "quota.window.num",
         quota_window_size_seconds: i32 = "quota.window.size.seconds",
         controller_quota_window_num: i32 = "controller.quota.window.num",

@@ -62,9 +62,9 @@ pub type ConfigValues = BTreeMap<String, String>;
 pub struct Configs(SharedMap<ConfigResource, Arc<ConfigValues>>);
 
 impl core::fmt::Debug for Configs {
-fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-f.debug_map().entries(self.iter().map(|(resource, values)| (resource, Redacted(values)))).finish()
-}
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_map().entries(self.iter().map(|(resource, values)| (resource, Redacted(values)))).finish()
+    }
 }
 
 impl Configs {

@@ -55,9 +55,9 @@ pub struct SourcedValue {
 }
 
 impl core::fmt::Debug for SourcedValue {
-fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-write!(f, "{}={} ({:?})", self.name, redact(self.name, &self.value), self.source)
-}
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        write!(f, "{}={} ({:?})", self.name, redact(self.name, &self.value), self.source)
+    }
 }
 
 /// The inputs for resolving a value: the static and the dynamic configuration.

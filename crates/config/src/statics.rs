@@ -48,9 +48,9 @@ pub struct StaticConfig {
 }
 
 impl core::fmt::Debug for StaticConfig {
-fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-Redacted(&self.values).fmt(f)
-}
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        Redacted(&self.values).fmt(f)
+    }
 }
 
 impl StaticConfig {

@@ -7,7 +7,10 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use fencepost_config::keys::{self, Key, Kind, Scope, Update};
-use fencepost_config::{ConfigResource, ConfigSource, ConfigView, ResourceType, SourcedValue, in_force, is_stray_line, split_listener_key};
+use fencepost_config::{
+    ConfigResource, ConfigSource, ConfigView, ResourceType, SourcedValue, in_force, is_stray_line,
+    split_listener_key,
+};
 use fencepost_coordinator::Refusal;
 use fencepost_types::{BrokerId, ErrorCode};
 
@@ -198,14 +201,17 @@ fn broker_entries(view: ConfigView<'_>, is_wanted: impl Fn(&str) -> bool) -> Vec
         .collect();
     let dynamic = |name: String, source| {
         let values = view.configs.get(&ConfigResource::new(ResourceType::BROKER, name)).into_iter();
-        values.flat_map(|values| values.iter()).map(move |(name, text)| (name.as_str(), text.as_str(), source))
+        values
+            .flat_map(|values| values.iter())
+            .map(move |(name, text)| (name.as_str(), text.as_str(), source))
     };
     let statics = view.statics.iter().filter(|(name, text)| !is_stray_line(name, text));
     let set = dynamic(view.node_id.to_string(), ConfigSource::DynamicBroker)
         .chain(dynamic(String::new(), ConfigSource::DynamicDefaultBroker))
         .chain(statics.map(|(name, text)| (name, text, ConfigSource::StaticBroker)));
     let mut others: BTreeMap<&str, Vec<SynonymEntry>> = BTreeMap::new();
-    for (name, text, source) in set.filter(|(name, ..)| is_wanted(name) && Scope::Broker.find(name).is_none()) {
+    for (name, text, source) in set.filter(|(name, ..)| is_wanted(name) && Scope::Broker.find(name).is_none())
+    {
         others.entry(name).or_default().push(synonym(name, text, source));
     }
     for (name, mut synonyms) in others {
@@ -277,7 +283,10 @@ fn other_entry(name: &str, mut synonyms: Vec<SynonymEntry>) -> ConfigEntry {
     let is_rate = DYNAMIC_RATES.contains(&name);
     let (kind, documentation) = match split_listener_key(name) {
         Some((_, key)) => (Some(key.kind), key.documentation),
-        None if is_rate => (Some(Kind::Long), "Most bytes a second for throttled replicas; one node has none, so it has no effect."),
+        None if is_rate => (
+            Some(Kind::Long),
+            "Most bytes a second for throttled replicas; one node has none, so it has no effect.",
+        ),
         None => (None, "Not a key of this broker."),
     };
     let is_sensitive = kind.is_none_or(|kind| kind == Kind::Password);

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use fencepost_protocol::messages::{
-    AddPartitionsToTxnRequest, CreateTopicsRequest, FetchRequest, InitProducerIdRequest, ListOffsetsRequest,
-    OffsetCommitRequest, ProduceRequest, WriteTxnMarkersRequest, add_partitions_to_txn_request,
-    create_topics_request, fetch_request, list_offsets_request, offset_commit_request, produce_request,
-    write_txn_markers_request,
+    AddPartitionsToTxnRequest, AlterClientQuotasRequest, CreateTopicsRequest, FetchRequest,
+    InitProducerIdRequest, ListOffsetsRequest, OffsetCommitRequest, ProduceRequest, WriteTxnMarkersRequest,
+    add_partitions_to_txn_request, alter_client_quotas_request, create_topics_request, fetch_request,
+    list_offsets_request, offset_commit_request, produce_request, write_txn_markers_request,
 };
 
 #[cfg(feature = "world")]
@@ -160,6 +160,23 @@ pub fn add_batch(
     transactions: Vec<add_partitions_to_txn_request::Transactions>,
 ) -> AddPartitionsToTxnRequest {
     AddPartitionsToTxnRequest { transactions, ..Default::default() }
+}
+
+/// An AlterClientQuotas for one key of an entity. A name of `None` is the default, and a value of `None` removes the quota.
+pub fn alter_quota(
+    entity: &[(&str, Option<&str>)],
+    key: &str,
+    value: Option<f64>,
+) -> AlterClientQuotasRequest {
+    use alter_client_quotas_request::{Entity, Entries, Ops};
+    let parts = entity
+        .iter()
+        .map(|(kind, name)| Entity { entity_type: (*kind).to_owned(), entity_name: name.map(str::to_owned) });
+    let op = Ops { key: key.to_owned(), value: value.unwrap_or_default(), remove: value.is_none() };
+    AlterClientQuotasRequest {
+        entries: vec![Entries { entity: parts.collect(), ops: vec![op] }],
+        validate_only: false,
+    }
 }
 
 /// A CreateTopics for one topic with one replica.

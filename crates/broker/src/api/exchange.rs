@@ -183,8 +183,10 @@ struct Order {
     holds: usize,
     /// Unfinished pieces of heavy work.
     works: usize,
-    /// Until when the connection is muted, and the deadline that ends that.
-    muted: Option<(Nanos, DeadlineKey)>,
+    /// The deadline that ends the current mute.
+    muted: Option<DeadlineKey>,
+    /// The end of the latest mute.
+    mute_end: Nanos,
     /// The edge's reader, waiting for `works` to reach 0 and for the mute to end.
     reader: Option<Waker>,
     /// The latest Fetch that began to wait. The edge submits one Fetch at a time.
@@ -226,7 +228,7 @@ impl Connection {
     pub(crate) fn close(&self, cx: &mut Cx) {
         let mut order = self.order.lock();
         order.is_closed = true;
-        if let Some((_, deadline)) = order.muted {
+        if let Some(deadline) = order.muted {
             cx.kernel.cancel(deadline);
         }
         if let Some(fetch) = order.fetch.take().and_then(|fetch| fetch.upgrade()) {
@@ -237,19 +239,28 @@ impl Connection {
     /// Keeps the edge from submitting requests before `until`. A longer mute is not shortened.
     pub(crate) fn mute(self: &Arc<Self>, kernel: &Kernel, until: Nanos) {
         let mut order = self.order.lock();
-        if order.is_closed || order.muted.is_some_and(|(end, _)| end >= until) {
+        if order.is_closed || order.mute_end >= until {
             return;
         }
         let connection = Arc::clone(self);
         let deadline = kernel.at(Lane::Prompt, until, move |_| {
             let mut order = connection.order.lock();
-            order.muted.take_if(|(end, _)| *end == until);
+            if order.mute_end == until {
+                order.muted = None;
+            }
             connection.wake_reader(order);
         });
-        if let Some((_, earlier)) = order.muted.replace((until, deadline)) {
+        order.mute_end = until;
+        if let Some(earlier) = order.muted.replace(deadline) {
             kernel.cancel(earlier);
         }
         self.is_at_work.store(true, Ordering::Release);
+        order.reader.iter().for_each(Waker::wake_by_ref);
+    }
+
+    /// When the latest mute ends or ended; 0 if there was none. A pending [`Self::poll_rest`] is woken when this changes.
+    pub fn mute_end(&self) -> Nanos {
+        self.order.lock().mute_end
     }
 
     /// Ready when the connection has no heavy work and is not muted. The edge must not submit a request until then.

@@ -257,7 +257,7 @@ impl Sender {
 /// Removes the items that `check` refuses, and returns the distinct refusals.
 pub(crate) fn take_refused<T, E: Ord>(
     items: &mut Vec<T>,
-    check: impl Fn(&T) -> Result<(), E>,
+    mut check: impl FnMut(&T) -> Result<(), E>,
 ) -> BTreeSet<E> {
     let mut refusals = BTreeSet::new();
     items.retain(|item| check(item).map_err(|refusal| refusals.insert(refusal)).is_ok());

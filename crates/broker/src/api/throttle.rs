@@ -13,6 +13,7 @@ use fencepost_protocol::{ApiKey, RequestBody};
 
 use super::Node;
 use super::exchange::Exchange;
+use super::rights::{CLUSTER, Operation, Right};
 use crate::quotas::{Meter, QuotaKind, ThreadTime};
 
 impl Exchange {
@@ -59,7 +60,18 @@ impl Exchange {
         self.thread_time.clone().map(|thread_time| thread_time as _)
     }
 
-    fn is_exempt(&self, _node: &Node, _cx: &Cx, body: &RequestBody) -> bool {
-        matches!(body, RequestBody::Produce(request) if request.acks == 0)
+    /// Whether the request is exempt from the request quota. Anybody can claim to be a broker, so that takes the right.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "a new API is not exempt")]
+    fn is_exempt(&self, node: &Node, cx: &Cx, body: &RequestBody) -> bool {
+        let may = |operation| node.rights(cx, self).allows(Right::Cluster(operation), CLUSTER);
+        match body {
+            RequestBody::Produce(request) => request.acks == 0,
+            // Each version has one of the two fields, and the other is −1.
+            RequestBody::Fetch(request) => {
+                request.replica_id.max(request.replica_state.replica_id) >= 0 && may(Operation::ClusterAction)
+            }
+            RequestBody::WriteTxnMarkers(_) => may(Operation::ClusterAction) || may(Operation::Alter),
+            _ => false,
+        }
     }
 }

@@ -203,7 +203,7 @@ fn client_closes(client: &Client, session: i32) {
     assert_eq!((answer.error_code, answer.session_id), (0, 0));
 }
 
-/// Wire-apis §10: clients are not throttled, so `throttle_time_ms` is always 0.
+/// Wire-apis §10: without quotas, `throttle_time_ms` is 0.
 /// Covers: manners/throttle-time
 #[test]
 fn no_client_is_throttled() {

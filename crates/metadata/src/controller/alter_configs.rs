@@ -61,10 +61,14 @@ pub struct ConfigChange {
 }
 
 impl core::fmt::Debug for ConfigChange {
-fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-let value = self.value.as_deref().map(|value| redact(&self.key, value));
-f.debug_struct("ConfigChange").field("key", &self.key).field("operation", &self.operation).field("value", &value).finish()
-}
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        let value = self.value.as_deref().map(|value| redact(&self.key, value));
+        f.debug_struct("ConfigChange")
+            .field("key", &self.key)
+            .field("operation", &self.operation)
+            .field("value", &value)
+            .finish()
+    }
 }
 
 impl ConfigChange {

@@ -23,7 +23,7 @@ use crate::topic_name::{self, TopicNameFault};
 /// The metadata log's topic, which clients cannot create.
 pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Partitions that one request may create.
-pub(crate) const NEW_PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
+pub const NEW_PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
 /// Selects the broker's default partition count or replication factor.
 const DEFAULT_COUNT: i32 = -1;
 

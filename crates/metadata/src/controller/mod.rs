@@ -34,7 +34,7 @@ use fencepost_types::{BrokerId, Deadline, Now, Offset};
 pub use acls::{ACL_RESPONSE_BYTES_MAX, AclRefusal, CreatedAcl, DeletedAcls};
 pub use alter_configs::{AlterConfigs, AlterConfigsRefusal, AlterMode, ConfigChange, ConfigChanges};
 pub use create_partitions::{CreatePartitionsRefusal, MorePartitions};
-pub use create_topics::{CreateTopicRefusal, CreatedTopic, NewTopic};
+pub use create_topics::{CreateTopicRefusal, CreatedTopic, NEW_PARTITIONS_PER_REQUEST_MAX, NewTopic};
 pub use delete_topics::{DeleteTopicRefusal, DeletedTopic, TopicRef};
 pub use elections::{ElectionOutcome, ElectionRefusal, ElectionType};
 pub use placement::AssignmentFault;

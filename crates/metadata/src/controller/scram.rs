@@ -51,9 +51,12 @@ pub struct ScramUpsertion {
 }
 
 impl core::fmt::Debug for ScramUpsertion {
-fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-f.debug_struct("ScramUpsertion").field("user", &self.user).field("mechanism", &self.mechanism).finish_non_exhaustive()
-}
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("ScramUpsertion")
+            .field("user", &self.user)
+            .field("mechanism", &self.mechanism)
+            .finish_non_exhaustive()
+    }
 }
 
 /// The minimum hash iteration count.

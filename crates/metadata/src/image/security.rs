@@ -62,9 +62,9 @@ pub struct ScramCredential {
 }
 
 impl core::fmt::Debug for ScramCredential {
-fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-f.debug_struct("ScramCredential").field("iterations", &self.iterations).finish_non_exhaustive()
-}
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("ScramCredential").field("iterations", &self.iterations).finish_non_exhaustive()
+    }
 }
 
 /// All SCRAM credentials by mechanism and user.

@@ -1,8 +1,9 @@
 //! Configurations: DescribeConfigs, AlterConfigs, IncrementalAlterConfigs, ListConfigResources.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use fencepost_config::{ConfigResource, ResourceType};
+use fencepost_config::{ConfigResource, ResourceType, redact};
 use fencepost_engine::Cx;
 use fencepost_metadata::controller::{AlterConfigs, AlterMode, ConfigChange, ConfigChanges};
 use fencepost_metadata::describe::{SynonymEntry, describe};
@@ -17,6 +18,7 @@ use fencepost_protocol::messages::{
 use fencepost_types::ErrorCode;
 
 use crate::api::Node;
+use crate::api::audit::{Audit, Changed};
 use crate::api::exchange::Exchange;
 use crate::api::fault::{Fault, call_controller, code_and_message};
 use crate::api::response_size::ResponseSize;
@@ -138,7 +140,7 @@ pub(crate) fn alter_configs(node: &Node, cx: &mut Cx, exchange: Exchange, reques
         mode: AlterMode::ReplaceAll,
         validate_only: request.validate_only,
     };
-    alter(node, cx, &node.rights(cx, &exchange), request, move |rows| {
+    alter(node, cx, exchange, request, |exchange, rows| {
         let responses = rows.into_iter().map(|row| Responses {
             error_code: row.error_code,
             error_message: row.error_message,
@@ -176,7 +178,7 @@ pub(crate) fn incremental_alter_configs(
         mode: AlterMode::Incremental,
         validate_only: request.validate_only,
     };
-    alter(node, cx, &node.rights(cx, &exchange), request, move |rows| {
+    alter(node, cx, exchange, request, |exchange, rows| {
         let responses = rows.into_iter().map(|row| Responses {
             error_code: row.error_code,
             error_message: row.error_message,
@@ -200,22 +202,28 @@ struct Altered {
 fn alter(
     node: &Node,
     cx: &mut Cx,
-    rights: &Rights,
+    exchange: Exchange,
     mut request: AlterConfigs,
-    then: impl FnOnce(Vec<Altered>) + Send + 'static,
+    then: impl FnOnce(Exchange, Vec<Altered>) + Send + 'static,
 ) {
+    let rights = node.rights(cx, &exchange);
     let denied = take_refused(&mut request.resources, |ConfigChanges { resource, .. }| {
-        require(rights, Operation::AlterConfigs, resource).map_err(|code| (resource.clone(), code))
+        require(&rights, Operation::AlterConfigs, resource).map_err(|code| (resource.clone(), code))
     });
-    let named: Vec<ConfigResource> =
-        request.resources.iter().map(|changes| changes.resource.clone()).collect();
-    call_controller(node, cx, request, move |_, reply| {
+    let audit = Arc::clone(&node.audit);
+    call_controller(node, cx, request.clone(), move |cx, reply| {
+        let succeeded = reply.iter().flatten().filter(|(_, result)| result.is_ok() && !request.validate_only);
+        let succeeded: BTreeSet<_> = succeeded.map(|(resource, _)| resource).collect();
+        for changes in request.resources.iter().filter(|changes| succeeded.contains(&changes.resource)) {
+            audit_changes(&audit, cx, &exchange, request.mode, changes);
+        }
+        let named = request.resources.into_iter().map(|changes| changes.resource);
         let results: Vec<(ConfigResource, Result<(), Fault>)> = match reply {
             Ok(results) => results
                 .into_iter()
                 .map(|(resource, result)| (resource, result.map_err(|refusal| Fault::of(&refusal))))
                 .collect(),
-            Err(fault) => named.into_iter().map(|resource| (resource, Err(fault.clone()))).collect(),
+            Err(fault) => named.map(|resource| (resource, Err(fault.clone()))).collect(),
         };
         let denied =
             denied.into_iter().map(|(resource, code)| (resource, Err(Fault::new(code, code.sentence()))));
@@ -223,8 +231,27 @@ fn alter(
             let (error_code, error_message) = code_and_message(result);
             Altered { resource, error_code, error_message }
         });
-        then(rows.collect());
+        then(exchange, rows.collect());
     });
+}
+
+/// One event for each key, so that a long value cannot push another key out of the line.
+fn audit_changes(audit: &Audit, cx: &Cx, exchange: &Exchange, mode: AlterMode, changes: &ConfigChanges) {
+    let log = |operation, detail: &str| {
+        audit.changed(cx.now, exchange, Changed::Config, operation, &changes.resource, detail)
+    };
+    if mode == AlterMode::ReplaceAll {
+        log("replace", "all keys");
+    }
+    for ConfigChange { key, operation, value } in &changes.changes {
+        let pair = format!("{key}={}", redact(key, value.as_deref().unwrap_or_default()));
+        match *operation {
+            ConfigChange::DELETE => log("delete", key),
+            ConfigChange::APPEND => log("append", &pair),
+            ConfigChange::SUBTRACT => log("subtract", &pair),
+            _ => log("set", &pair),
+        }
+    }
 }
 
 /// The kinds that can be listed.

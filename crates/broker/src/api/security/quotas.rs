@@ -1,6 +1,7 @@
 //! Client quotas: DescribeClientQuotas, AlterClientQuotas.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use fencepost_engine::Cx;
 use fencepost_metadata::controller::{QuotaChange, QuotaChanges};
@@ -14,6 +15,7 @@ use fencepost_protocol::messages::{
 use fencepost_types::ErrorCode;
 
 use crate::api::Node;
+use crate::api::audit::{Audit, Changed};
 use crate::api::exchange::Exchange;
 use crate::api::fault::{Fault, call_controller, code_and_message};
 use crate::cluster::controller::asks::AlterClientQuotas;
@@ -154,18 +156,40 @@ pub(crate) fn alter_client_quotas(
             .collect(),
     });
     let entries: Vec<QuotaChanges> = entries.collect();
-    let entities: Vec<_> = entries.iter().map(|entry| entry.entity.clone()).collect();
-    let alter = AlterClientQuotas { entries, validate_only: request.validate_only };
-    call_controller(node, cx, alter, move |_, reply| {
+    let (audit, validate_only) = (Arc::clone(&node.audit), request.validate_only);
+    let alter = AlterClientQuotas { entries: entries.clone(), validate_only };
+    call_controller(node, cx, alter, move |cx, reply| {
+        for (entry, (_, result)) in entries.iter().zip(reply.iter().flatten()) {
+            if result.is_ok() && !validate_only {
+                audit_changes(&audit, cx, &exchange, entry);
+            }
+        }
         let results: Vec<_> = match reply {
             Ok(results) => results
                 .into_iter()
                 .map(|(entity, result)| altered(entity, result.map_err(|refusal| Fault::of(&refusal))))
                 .collect(),
-            Err(fault) => entities.into_iter().map(|entity| altered(entity, Err(fault.clone()))).collect(),
+            Err(fault) => {
+                entries.into_iter().map(|entry| altered(entry.entity, Err(fault.clone()))).collect()
+            }
         };
         exchange.respond(AlterClientQuotasResponse { entries: results, ..Default::default() });
     });
+}
+
+fn audit_changes(audit: &Audit, cx: &Cx, exchange: &Exchange, entry: &QuotaChanges) {
+    // As in the controller, the last name of a type counts. The user comes first, because the text may be cut.
+    let entity: QuotaEntity = entry.entity.iter().cloned().collect();
+    let parts = entity.iter().rev().map(|(kind, name)| match name {
+        Some(name) => format!("{kind} {name}"),
+        None => format!("default {kind}"),
+    });
+    let resource = parts.collect::<Vec<_>>().join(", ");
+    for QuotaChange { key, value } in &entry.changes {
+        let (operation, detail) =
+            value.map_or_else(|| ("delete", key.clone()), |value| ("set", format!("{key}={value}")));
+        audit.changed(cx.now, exchange, Changed::Quota, operation, &resource, detail);
+    }
 }
 
 fn altered(

@@ -1,6 +1,7 @@
 //! SCRAM credentials: DescribeUserScramCredentials, AlterUserScramCredentials.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use fencepost_engine::Cx;
 use fencepost_metadata::controller::{ScramChanges, ScramDeletion, ScramUpsertion};
@@ -16,6 +17,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256, Sha512};
 
 use crate::api::Node;
+use crate::api::audit::Changed;
 use crate::api::exchange::Exchange;
 use crate::api::fault::{Fault, call_controller, code_and_message};
 
@@ -98,16 +100,30 @@ pub(crate) fn alter_credentials(
             .collect(),
         upsertions: upsertions.map(upsertion).collect(),
     };
-    let users = changes.deletions.iter().map(|deletion| &deletion.user);
-    let users = users.chain(changes.upsertions.iter().map(|upsertion| &upsertion.user));
-    let users: Vec<String> = users.cloned().collect();
-    call_controller(node, cx, changes, move |_, reply| {
+    let deleted = changes.deletions.iter().map(|one| (one.user.clone(), "delete", one.mechanism));
+    let set = changes.upsertions.iter().map(|one| (one.user.clone(), "set", one.mechanism));
+    let (users, audit): (Vec<_>, _) = (deleted.chain(set).collect(), Arc::clone(&node.audit));
+    call_controller(node, cx, changes, move |cx, reply| {
+        let succeeded = reply.iter().flatten().filter(|(_, result)| result.is_ok());
+        let succeeded: BTreeSet<_> = succeeded.map(|(user, _)| user).collect();
+        for (user, operation, mechanism) in users.iter().filter(|(user, ..)| succeeded.contains(user)) {
+            let mechanism =
+                if *mechanism == ScramMechanism::SHA_256 { "SCRAM-SHA-256" } else { "SCRAM-SHA-512" };
+            audit.changed(
+                cx.now,
+                &exchange,
+                Changed::Credential,
+                operation,
+                format_args!("User:{user}"),
+                mechanism,
+            );
+        }
         let results = match reply {
             Ok(results) => results
                 .into_iter()
                 .map(|(user, result)| altered(user, result.map_err(|refusal| Fault::of(&refusal))))
                 .collect(),
-            Err(fault) => users.into_iter().map(|user| altered(user, Err(fault.clone()))).collect(),
+            Err(fault) => users.into_iter().map(|(user, ..)| altered(user, Err(fault.clone()))).collect(),
         };
         exchange.respond(AlterUserScramCredentialsResponse { results, ..Default::default() });
     });

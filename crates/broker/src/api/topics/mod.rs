@@ -17,28 +17,40 @@ use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, Uuid};
 use super::Node;
 use super::exchange::Exchange;
 use super::fault::{ControllerTimeout, Fault, call_controller_within, code_and_message, has_unique};
+use super::mutations::Mutations;
 use super::rights::{CLUSTER, Operation, Right, Rights, take_refused};
 use crate::cluster::controller::asks::{CreatePartitions, CreateTopics, DeleteTopics};
 use crate::cluster::metadata_log::METADATA_TOPIC;
 
 const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
+/// From these versions on a client understands `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
+const CREATE_STRICT_FROM: i16 = 6;
+const DELETE_STRICT_FROM: i16 = 5;
+const GROW_STRICT_FROM: i16 = 3;
 
 /// Creates topics. Each succeeds or fails independently.
 ///
 /// Source: KIP-4, KIP-464, KIP-525, KIP-516.
-pub(crate) fn create_topics(node: &Node, cx: &mut Cx, exchange: Exchange, mut request: CreateTopicsRequest) {
+pub(crate) fn create_topics(
+    node: &Node,
+    cx: &mut Cx,
+    mut exchange: Exchange,
+    mut request: CreateTopicsRequest,
+) {
     let rights = node.rights(cx, &exchange);
     let may_create_all = rights.allows(Right::Cluster(Operation::Create), CLUSTER);
     let denied = take_refused(&mut request.topics, |topic| match may_create_all {
         true => Ok(()),
         false => require(&rights, Operation::Create, &topic.name),
     });
-    let names: Vec<String> = request.topics.iter().map(|topic| topic.name.clone()).collect();
+    let mut topics: Vec<_> = request.topics.into_iter().map(|topic| new_topic(cx, topic)).collect();
+    let mut mutations = Mutations::new(node, cx, &exchange, exchange.version() >= CREATE_STRICT_FROM);
+    let over_quota = take_refused(&mut topics, |topic| mutations.create(node, topic));
+    let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let may_be_created = names.iter().filter(|name| *name != METADATA_TOPIC);
     let timeout = ControllerTimeout { timeout_ms: request.timeout_ms, is_needed: has_unique(may_be_created) };
-    let topics = request.topics.into_iter().map(|topic| new_topic(cx, topic));
-    let create = CreateTopics { topics: topics.collect(), validate_only: request.validate_only };
-    call_controller_within(node, cx, timeout, create, move |_, reply| {
+    let create = CreateTopics { topics, validate_only: request.validate_only };
+    call_controller_within(node, cx, timeout, create, move |cx, reply| {
         let mut topics: Vec<_> = match reply {
             Ok(results) => results
                 .into_iter()
@@ -52,6 +64,9 @@ pub(crate) fn create_topics(node: &Node, cx: &mut Cx, exchange: Exchange, mut re
         topics.extend(
             denied.into_iter().map(|name| not_created(name, Fault::new(DENIED, "Authorization failed."))),
         );
+        topics.extend(over_quota.into_iter().map(|name| not_created(name, Mutations::fault())));
+        let succeeded = topics.iter().filter(|row| row.error_code == 0).map(|row| &row.name);
+        exchange.throttle(cx, mutations.settle(cx, succeeded));
         exchange.respond(CreateTopicsResponse { topics, ..Default::default() });
     });
 }
@@ -117,7 +132,7 @@ const DELETION_DISABLED_FROM: i16 = 3;
 /// Deletes topics. Each succeeds or fails independently.
 ///
 /// Source: KIP-4, KIP-516.
-pub(crate) fn delete_topics(node: &Node, cx: &mut Cx, exchange: Exchange, request: DeleteTopicsRequest) {
+pub(crate) fn delete_topics(node: &Node, cx: &mut Cx, mut exchange: Exchange, request: DeleteTopicsRequest) {
     let (version, timeout_ms) = (exchange.version(), request.timeout_ms);
     let mut topics = named(version, request);
     let (rights, image) = (node.rights(cx, &exchange), node.cluster.image());
@@ -126,10 +141,12 @@ pub(crate) fn delete_topics(node: &Node, cx: &mut Cx, exchange: Exchange, reques
         true => Ok(()),
         false => check_deletion(&rights, &image, topic),
     });
+    let mut mutations = Mutations::new(node, cx, &exchange, version >= DELETE_STRICT_FROM);
+    let over_quota = take_refused(&mut topics, |topic| mutations.delete(node, topic));
     let well_named = topics.iter().filter(|topic| topic.name.is_some() == (topic.id == Uuid::ZERO));
     let timeout = ControllerTimeout { timeout_ms, is_needed: has_unique(well_named) };
     let requested = topics.clone();
-    call_controller_within(node, cx, timeout, DeleteTopics(topics), move |_, reply| {
+    call_controller_within(node, cx, timeout, DeleteTopics(topics), move |cx, reply| {
         let mut responses: Vec<_> = match reply {
             Ok(results) => results
                 .into_iter()
@@ -145,6 +162,11 @@ pub(crate) fn delete_topics(node: &Node, cx: &mut Cx, exchange: Exchange, reques
         for (topic, code) in refused {
             responses.push(deleted(version, topic.name, topic.id, Err(Fault::new(code, code.sentence()))));
         }
+        for topic in over_quota {
+            responses.push(deleted(version, topic.name, topic.id, Err(Mutations::fault())));
+        }
+        let succeeded = responses.iter().filter(|row| row.error_code == 0).flat_map(|row| &row.name);
+        exchange.throttle(cx, mutations.settle(cx, succeeded));
         exchange.respond(DeleteTopicsResponse { responses, ..Default::default() });
     });
 }
@@ -201,13 +223,11 @@ fn deleted(
 pub(crate) fn create_partitions(
     node: &Node,
     cx: &mut Cx,
-    exchange: Exchange,
+    mut exchange: Exchange,
     mut request: CreatePartitionsRequest,
 ) {
     let rights = node.rights(cx, &exchange);
     let denied = take_refused(&mut request.topics, |topic| require(&rights, Operation::Alter, &topic.name));
-    let names: Vec<String> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-    let timeout = ControllerTimeout { timeout_ms: request.timeout_ms, is_needed: has_unique(names.iter()) };
     let topics = request.topics.into_iter().map(|topic| MorePartitions {
         name: topic.name,
         count: topic.count,
@@ -215,9 +235,14 @@ pub(crate) fn create_partitions(
             .assignments
             .map(|given| given.into_iter().map(|replicas| brokers(replicas.broker_ids)).collect()),
     });
-    let create = CreatePartitions { topics: topics.collect(), validate_only: request.validate_only };
-    call_controller_within(node, cx, timeout, create, move |_, reply| {
-        let results: Vec<_> = match reply {
+    let mut topics: Vec<_> = topics.collect();
+    let mut mutations = Mutations::new(node, cx, &exchange, exchange.version() >= GROW_STRICT_FROM);
+    let over_quota = take_refused(&mut topics, |topic| mutations.grow(node, topic));
+    let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+    let timeout = ControllerTimeout { timeout_ms: request.timeout_ms, is_needed: has_unique(names.iter()) };
+    let create = CreatePartitions { topics, validate_only: request.validate_only };
+    call_controller_within(node, cx, timeout, create, move |cx, reply| {
+        let mut results: Vec<_> = match reply {
             Ok(results) => results
                 .into_iter()
                 .map(|(name, result)| {
@@ -226,6 +251,9 @@ pub(crate) fn create_partitions(
                 .collect(),
             Err(fault) => names.into_iter().map(|name| grown(name, Err(fault.clone()))).collect(),
         };
+        results.extend(over_quota.into_iter().map(|name| grown(name, Err(Mutations::fault()))));
+        let succeeded = results.iter().filter(|row| row.error_code == 0).map(|row| &row.name);
+        exchange.throttle(cx, mutations.settle(cx, succeeded));
         let results = denied.into_iter().map(|name| grown(name, Err(DENIED.into()))).chain(results).collect();
         exchange.respond(CreatePartitionsResponse { results, ..Default::default() });
     });

@@ -19,6 +19,7 @@ use fencepost_types::{ErrorCode, Uuid};
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::fault::call_controller;
+use crate::api::mutations::Mutations;
 use crate::api::rights::{CLUSTER, Operation, Right, Rights};
 use crate::cluster::controller::asks::CreateTopics;
 use crate::cluster::listeners::Listener;
@@ -57,7 +58,7 @@ pub(crate) fn metadata(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, reques
     let may_create = request.allow_auto_topic_creation && node.cluster.config().auto_create_topics_enable;
     let missing = if may_create { missing(&node.cluster.image(), &rights, &wanted) } else { Vec::new() };
     let to_create = missing.iter().filter(|(_, code)| *code == ErrorCode::UnknownTopicOrPartition);
-    let topics: Vec<_> = to_create.map(|(name, _)| auto_created(cx, name.clone())).collect();
+    let mut topics: Vec<_> = to_create.map(|(name, _)| auto_created(cx, name.clone())).collect();
     let requested = Requested {
         wanted,
         missing: missing.into_iter().collect(),
@@ -68,11 +69,18 @@ pub(crate) fn metadata(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, reques
     if topics.is_empty() {
         return respond(node, exchange, &requested);
     }
+    let mut mutations = Mutations::new(node, cx, &exchange, true);
+    topics.retain(|topic| mutations.create(node, topic).is_ok());
     let create = CreateTopics { topics, validate_only: false };
     // As in Kafka, this response reports the topics as unknown even if they were created. It waits for the creation, so
     // the next request is sure to find them.
     let responder = Arc::clone(node);
-    call_controller(node, cx, create, move |_, _| respond(&responder, exchange, &requested));
+    call_controller(node, cx, create, move |cx, reply| {
+        // Topics over the quota stay unknown. The request is not throttled for them.
+        mutations
+            .settle(cx, reply.iter().flatten().filter(|(_, result)| result.is_ok()).map(|(name, _)| name));
+        respond(&responder, exchange, &requested);
+    });
 }
 
 /// What a request asks for.
