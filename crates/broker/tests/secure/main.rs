@@ -1,1 +1,4 @@
 //! A broker with logins, rights and quotas, without sockets.
+
+mod audit;
+mod quotas;

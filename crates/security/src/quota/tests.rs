@@ -1,7 +1,6 @@
 use alloc::string::ToString;
 
 use fencepost_types::Nanos;
-use proptest::prelude::*;
 
 use super::EntityPart::{Absent, Default, Named};
 use super::*;
@@ -106,19 +105,19 @@ fn a_ledger_is_bounded() {
     assert_eq!(kept + ledger.evicted() as usize, 3 * ACCOUNTS_MAX + 1);
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
-
-    /// Whatever the size of its responses, a consumer gets about its quota, also if it ignores the throttle time.
-    #[test]
-    fn a_consumer_gets_its_quota(bytes in 500.0..40_000.0, wait_ms_max in prop_oneof![Just(200), Just(i64::MAX)]) {
-        let (mut account, mut now_ms, mut total) = (Account::new(WINDOWS), 0, 0.0);
-        while now_ms < 1_000_000 {
-            match account.at(at(now_ms), 1_000.0).admit_or_save(bytes) {
-                Ok(()) => total += bytes,
-                Err(throttle_ms) => now_ms += throttle_ms.min(wait_ms_max),
+/// Whatever the size of its responses, a consumer gets about its quota, also if it ignores the throttle time.
+#[test]
+fn a_consumer_gets_its_quota() {
+    for bytes in [500.0, 1_300.0, 3_400.0, 5_100.0, 7_000.0, 10_000.0, 10_001.0, 11_500.0, 40_000.0] {
+        for wait_ms_max in [200, i64::MAX] {
+            let (mut account, mut now_ms, mut total) = (Account::new(WINDOWS), 0, 0.0);
+            while now_ms < 1_000_000 {
+                match account.at(at(now_ms), 1_000.0).admit_or_save(bytes) {
+                    Ok(()) => total += bytes,
+                    Err(throttle_ms) => now_ms += throttle_ms.min(wait_ms_max),
+                }
             }
+            assert!((900_000.0..1_100_000.0).contains(&total), "{total} in responses of {bytes}");
         }
-        prop_assert!((850_000.0..1_150_000.0).contains(&total), "{total}");
     }
 }
