@@ -8,6 +8,7 @@ extern crate alloc;
 extern crate std;
 
 pub mod acl;
+pub mod certificate;
 mod principal;
 pub mod quota;
 
