@@ -5,7 +5,6 @@ use std::fmt::Display;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use fencepost_config::keys::connection_limits;
 use fencepost_engine::{Cleaner, Kernel, Lane, SyncRound};
 use fencepost_metadata::image::BrokerEpoch;
 use fencepost_security::Principal;
@@ -21,7 +20,7 @@ use crate::cluster::appliers::Publisher;
 use crate::cluster::controller::embedded::EmbeddedController;
 use crate::cluster::metadata_log::MetadataSnapshots;
 use crate::quotas::QuotaKind;
-use crate::settings::{ConnectionLimits, SocketOptions};
+use crate::settings::SocketOptions;
 
 /// One broker, shared by all threads of the edge. Dropping it without [`Self::stop`] is a crash: nothing more is written,
 /// and waiting requests get no response.
@@ -134,15 +133,9 @@ impl Broker {
         self.node.cluster.config().connections_max_idle_ms
     }
 
-    /// The current connection limits. They can change, so the edge reads them for each new connection.
-    pub fn connection_limits(&self) -> ConnectionLimits {
-        let config = self.node.cluster.config();
-        let overrides = connection_limits(&config.max_connections_per_ip_overrides);
-        ConnectionLimits {
-            connections_max: config.max_connections.max(0) as usize,
-            per_address_max: config.max_connections_per_ip.max(0) as usize,
-            per_address_overrides: overrides.unwrap_or_default(),
-        }
+    /// `queued.max.request.bytes`; `None` if there is no limit.
+    pub fn queued_request_bytes_max(&self) -> Option<usize> {
+        usize::try_from(self.node.cluster.config().queued_max_request_bytes).ok().filter(|bytes| *bytes > 0)
     }
 
     /// Backlog and buffers of the listener's socket.

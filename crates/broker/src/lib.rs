@@ -53,5 +53,5 @@ pub use observe::lag::{GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft
 pub use observe::readings::Standing;
 pub use observe::verify::KnownWindows;
 pub use quotas::{QuotaKind, QuotaReport, QuotaUsage};
-pub use settings::{BrokerSettings, ConnectionLimits, SocketOptions};
+pub use settings::{BrokerSettings, SocketOptions};
 pub use start_error::StartError;

@@ -1,7 +1,5 @@
 //! The broker's startup settings, and the translation of topic settings into those of logs and replicas.
 
-use core::net::IpAddr;
-
 use fencepost_config::keys::CompressionChoice;
 use fencepost_config::{BrokerConfig, Durability, StaticConfig, TopicConfig};
 use fencepost_engine::{HighWatermarkRule, ReplicaConfig};
@@ -27,27 +25,6 @@ impl BrokerSettings {
     pub fn new(statics: StaticConfig, log_dir_path: String) -> Self {
         let config = BrokerConfig::from_static(&statics);
         Self { node_id: BrokerId(config.node_id), statics, durability: config.durability, log_dir_path }
-    }
-}
-
-/// How many connections may be open at once.
-///
-/// Source: KIP-402, KIP-612, Kafka ConnectionQuotas.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConnectionLimits {
-    /// `max.connections`: at this limit, new connections wait to be accepted.
-    pub connections_max: usize,
-    /// `max.connections.per.ip`: at this limit, new connections are closed at once.
-    pub per_address_max: usize,
-    /// `max.connections.per.ip.overrides`.
-    pub per_address_overrides: Vec<(IpAddr, usize)>,
-}
-
-impl ConnectionLimits {
-    /// The most connections from that address.
-    pub fn of(&self, address: IpAddr) -> usize {
-        let own = self.per_address_overrides.iter().find(|(known, _)| *known == address);
-        own.map_or(self.per_address_max, |(_, limit)| *limit)
     }
 }
 

@@ -99,9 +99,11 @@ impl Configs {
     pub fn set(&mut self, resource: ConfigResource, key: &str, value: Option<&str>) {
         match value {
             Some(value) => {
-                let mut values = self.0.get(&resource).cloned().unwrap_or_default();
-                Arc::make_mut(&mut values).insert(key.into(), value.into());
-                self.0.insert(resource, values);
+                if let Some(values) = self.0.get_mut(&resource) {
+                    Arc::make_mut(values).insert(key.into(), value.into());
+                } else {
+                    self.0.insert(resource, Arc::new([(key.into(), value.into())].into()));
+                }
             }
             None => {
                 let Some(values) = self.0.get_mut(&resource) else { return };

@@ -70,6 +70,7 @@ impl StaticConfig {
         config.check_internal_topics()?;
         config.check_group_protocols()?;
         config.check_idle_time()?;
+        config.check_queued_bytes()?;
         listeners::check(&config)?;
         alone::check(&config)?;
         Ok(config)
@@ -142,6 +143,21 @@ impl StaticConfig {
              ({delay_ms}), or below 0 for no limit."
         );
         Err(ConfigError::new(KEY, message))
+    }
+
+    /// The largest request must fit into the queue.
+    ///
+    /// Source: KIP-72.
+    fn check_queued_bytes(&self) -> Result<(), ConfigError> {
+        const KEY: &str = "queued.max.request.bytes";
+        let (queued, largest) = (self.number(KEY), self.number("socket.request.max.bytes"));
+        if queued <= 0 || queued >= largest {
+            return Ok(());
+        }
+        Err(ConfigError::new(
+            KEY,
+            format!("{KEY}={queued} is invalid: it is below socket.request.max.bytes ({largest})."),
+        ))
     }
 
     /// The consumer protocol can be switched off, the classic one cannot.

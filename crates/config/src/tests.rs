@@ -111,6 +111,7 @@ fn faults_give_one_error_message() {
         ("log.cleanup.policy", "compact,forget"),
         ("group.coordinator.rebalance.protocols", "classic,other"),
         ("log.roll.ms", "0"),
+        ("queued.max.request.bytes", "1000"),
         ("log.roll.jitter.ms", "-1"),
         ("max.connections.per.ip.overrides", "127.0.0.1"),
         ("max.connections.per.ip.overrides", "127.0.0.1:-1"),

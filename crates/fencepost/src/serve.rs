@@ -7,7 +7,9 @@ use std::time::Instant;
 
 use anyhow::{Context, bail};
 use clap::Args;
-use fencepost_server::{Server, ServerSettings, Storage, settings_from, start_logging};
+use fencepost_server::{
+    Server, ServerSettings, Storage, check_mode_of_properties, settings_from, start_logging,
+};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The default data directory.
@@ -25,7 +27,7 @@ pub struct ServeArguments {
     /// Keep the data in memory; it is lost when the process exits.
     #[arg(long)]
     ephemeral: bool,
-    /// Where to listen [default: listeners of the configuration, or 127.0.0.1:9092]; port 0 picks a free one.
+    /// The address of the first listener [default: listeners of the configuration, or 127.0.0.1:9092]; port 0 picks a free one.
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
     /// Set a Kafka property; overrides the environment (KAFKA_…) and the file.
@@ -52,6 +54,9 @@ fn settings(arguments: &ServeArguments) -> anyhow::Result<ServerSettings> {
         }
         None => String::new(),
     };
+    if let Some(path) = &arguments.config {
+        check_mode_of_properties(path, &file);
+    }
     let mut given = Vec::new();
     for property in &arguments.properties {
         let Some((key, value)) = property.split_once('=') else {

@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use fencepost_broker::{Chunk, Frame, Outcome};
 use fencepost_storage::DiskError;
-use tokio::io::AsyncWriteExt;
-use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::farewell::{LINGER, Stop};
 use crate::load::{Load, Lost, Progress};
+use crate::transport::Writing;
 
 /// Maximum number of slices in one vectored write.
 const SLICES_MAX: usize = 64;
@@ -31,7 +30,7 @@ thread_local! {
 
 /// Writes the responses from `queue` until the queue or the connection closes.
 pub(crate) async fn write_answers(
-    mut writing: OwnedWriteHalf,
+    mut writing: Writing,
     mut queue: mpsc::Receiver<oneshot::Receiver<Outcome>>,
     load: Arc<Load>,
     mut patience: Patience,
@@ -40,7 +39,7 @@ pub(crate) async fn write_answers(
         let Ok(outcome) = answer.await else { break };
         match &outcome {
             Outcome::Frame(frame) => {
-                if let Err(lost) = write_frame(&writing, frame, &mut patience).await {
+                if let Err(lost) = write_frame(&mut writing, frame, &mut patience).await {
                     load.tell(&lost);
                     return;
                 }
@@ -50,7 +49,6 @@ pub(crate) async fn write_answers(
         }
         load.written(&outcome);
     }
-    let _ = writing.shutdown().await;
 }
 
 /// Decides when to disconnect a client that does not read its response.
@@ -78,23 +76,32 @@ impl Patience {
 }
 
 /// Writes a frame. Fails if the client stops reading for too long.
-async fn write_frame(writing: &OwnedWriteHalf, frame: &Frame, patience: &mut Patience) -> Result<(), Lost> {
+pub(crate) async fn write_frame(
+    writing: &mut Writing,
+    frame: &Frame,
+    patience: &mut Patience,
+) -> Result<(), Lost> {
     patience.progress = Progress::begin();
-    let (mut rest, mut piece_bytes) = (Rest::new(frame), PIECE_BYTES_MAX);
-    while !rest.is_empty() {
+    let piece_bytes_max = PIECE_BYTES_MAX.min(writing.write_bytes_max());
+    let (mut rest, mut piece_bytes) = (Rest::new(frame), piece_bytes_max);
+    while !rest.is_empty() || writing.has_unsent() {
         tokio::select! {
             biased;
-            writable = writing.writable() => writable?,
+            writable = writing.socket.writable() => writable?,
             why = patience.ends() => return Err(why),
+        }
+        if writing.has_unsent() {
+            writing.try_flush()?;
+            continue;
         }
         match PIECE.with_borrow_mut(|piece| rest.try_write(writing, piece, piece_bytes)) {
             Ok((0, _)) => return Err(io::Error::from(io::ErrorKind::WriteZero).into()),
             Ok((written, offered)) => {
                 rest.advance(written);
                 patience.progress.made(written);
-                let is_fast = written == offered;
+                let is_fast = written == offered.min(writing.write_bytes_max());
                 piece_bytes = if is_fast { piece_bytes * 2 } else { written };
-                piece_bytes = piece_bytes.clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX);
+                piece_bytes = piece_bytes.clamp(PIECE_BYTES_MIN, piece_bytes_max);
                 if is_fast && !rest.is_empty() {
                     // A fast reader must not monopolize the thread.
                     tokio::task::yield_now().await;
@@ -131,14 +138,14 @@ impl<'a> Rest<'a> {
     /// bytes offered.
     fn try_write(
         &self,
-        writing: &OwnedWriteHalf,
+        writing: &mut Writing,
         piece: &mut Vec<u8>,
         piece_bytes: usize,
     ) -> Result<(usize, usize), Lost> {
         let mut slices = [IoSlice::new(&[]); SLICES_MAX];
         let count = self.slices(&mut slices, piece, piece_bytes)?;
         let offered = slices[..count].iter().map(|slice| slice.len()).sum();
-        Ok((writing.try_write_vectored(&slices[..count])?, offered))
+        Ok((writing.try_write(&slices[..count])?, offered))
     }
 
     fn slices<'b>(
@@ -218,7 +225,7 @@ mod tests {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
             let address: SocketAddr = listener.local_addr().unwrap();
             let (client, accepted) = tokio::join!(TcpStream::connect(address), listener.accept());
-            let (_, writing) = accepted.unwrap().0.into_split();
+            let (_, writing) = crate::transport::split(accepted.unwrap().0);
             let (answers, queue) = mpsc::channel(4);
             let (stop, told) = watch::channel(false);
             let load = Arc::new(Load::new(all, address));
@@ -251,7 +258,7 @@ mod tests {
         // More than the socket buffers hold.
         const MUCH: usize = 40 << 20;
         run(async {
-            let all = Held::new(MUCH, Clock::start());
+            let all = Held::new(MUCH, None, Clock::start());
             let little = Answering::start(&all).await;
             little.answer(held(1_000)).await;
             let unread = Answering::start(&all).await;

@@ -7,8 +7,6 @@ use fencepost_config::{BrokerConfig, StaticConfig, key_of_variable, parse_proper
 
 use crate::error::ServerError;
 
-/// The default listen address.
-const DEFAULT_LISTEN: &str = "127.0.0.1:9092";
 /// Maximum number of connections; further ones are closed immediately.
 pub(crate) const CONNECTIONS_MAX: usize = 10_000;
 
@@ -26,18 +24,12 @@ pub enum Storage {
 pub struct ServerSettings {
     /// Where the data is kept.
     pub storage: Storage,
-    /// Where to listen; port 0 picks a free one.
-    pub listen: String,
-    /// The advertised host, if it differs from the one in `listen`.
-    pub advertised_host: Option<String>,
-    /// The advertised port, if it differs from the bound one.
-    pub advertised_port: Option<u16>,
     /// The engine's settings.
     pub broker: BrokerSettings,
 }
 
 /// Merges the settings: the command line overrides the environment, which overrides the file. An invalid
-/// value yields a one-line error.
+/// value yields a one-line error. `listen` (HOST:PORT) moves the first listener for clients.
 pub fn settings_from(
     file: &str,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -63,69 +55,32 @@ pub fn settings_from(
             Some(_) | None => default_storage,
         }
     });
-    let listeners = statics.broker_listeners().map_err(|error| invalid(error.to_string()))?;
-    if listeners.len() > 1 || listeners[0].security_protocol != fencepost_config::SecurityProtocol::Plaintext
+    let mut listeners = statics.listeners()?;
+    if let (Some(listen), Some(first)) =
+        (listen, listeners.iter_mut().find(|listener| !listener.is_controller))
     {
-        let asked = listeners[0].security_protocol.name();
-        return Err(invalid(format!(
-            "listeners asks for {asked} or for several, but only one PLAINTEXT listener is served"
-        )));
+        *first = first
+            .at(&listen)
+            .ok_or_else(|| invalid(format!("cannot listen on {listen}: it is not HOST:PORT")))?;
     }
-    let listen = listen.unwrap_or_else(|| match listeners.first() {
-        Some(listener) if statics.get("listeners").is_some() => {
-            let host = if listener.host.is_empty() { "0.0.0.0" } else { &listener.host };
-            format!("{host}:{}", listener.port)
-        }
-        Some(_) | None => DEFAULT_LISTEN.to_owned(),
-    });
-    let advertised = statics.advertised_listeners().map_err(|error| invalid(error.to_string()))?;
-    let advertised = advertised.into_iter().find(|listener| !listener.is_controller);
-    let statics = in_force(statics, &listen, &storage);
+    let statics = with_directory(statics.with_listeners(&listeners), &storage);
     let path = match &storage {
         Storage::Directory(path) => std::path::absolute(path).unwrap_or(path.clone()).display().to_string(),
         Storage::Ephemeral => "memory".to_owned(),
     };
-    Ok(ServerSettings {
-        storage,
-        listen,
-        advertised_host: advertised
-            .as_ref()
-            .map(|listener| listener.host.clone())
-            .filter(|host| !host.is_empty()),
-        advertised_port: advertised.map(|listener| listener.port),
-        broker: BrokerSettings::new(statics, path),
-    })
+    Ok(ServerSettings { storage, broker: BrokerSettings::new(statics, path) })
 }
 
-/// Records the effective listener and directory in the settings, so that DescribeConfigs shows them.
-fn in_force(statics: StaticConfig, listen: &str, storage: &Storage) -> StaticConfig {
-    let statics = match storage {
+/// Records the effective directory in the settings, so that DescribeConfigs shows it.
+fn with_directory(statics: StaticConfig, storage: &Storage) -> StaticConfig {
+    match storage {
         Storage::Directory(path) => {
             let path = path.display().to_string();
             let is_shown = BrokerConfig::from_static(&statics).log_directories() == [path.as_str()];
             if is_shown { statics } else { statics.with_value_in_force("log.dirs", path) }
         }
         Storage::Ephemeral => statics,
-    };
-    listening_on(statics, listen)
-}
-
-/// Sets the client listener to `address`. An empty host, which means all interfaces, stays empty.
-pub(crate) fn listening_on(statics: StaticConfig, address: &str) -> StaticConfig {
-    let (Ok(clients), Ok(controllers)) = (statics.broker_listeners(), statics.controller_listeners()) else {
-        return statics;
-    };
-    let Some(client) = clients.first() else { return statics };
-    let host_is_any = client.host.is_empty() && address.starts_with("0.0.0.0:");
-    let address = if host_is_any { &address["0.0.0.0".len()..] } else { address };
-    let is_v6 = client.host.contains(':');
-    let host = if is_v6 { format!("[{}]", client.host) } else { client.host.clone() };
-    if format!("{host}:{}", client.port) == address {
-        return statics;
     }
-    let mut listeners = vec![format!("{}://{address}", client.name)];
-    listeners.extend(controllers.iter().map(|one| format!("{}://{}:{}", one.name, one.host, one.port)));
-    statics.with_value_in_force("listeners", listeners.join(","))
 }
 
 /// Renders the configuration reference.

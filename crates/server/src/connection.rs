@@ -9,16 +9,13 @@
 //! At shutdown no further requests are read, and those already accepted are answered ([`crate::farewell`]).
 
 use std::future::poll_fn;
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use fencepost_broker::{Broker, Connection, ConnectionId, Listener, Outcome};
+use fencepost_broker::{Broker, Connection, Outcome};
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::net::TcpStream;
-use tokio::net::tcp::OwnedReadHalf;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -27,6 +24,7 @@ use crate::answers::{Patience, write_answers};
 use crate::clock::Clock;
 use crate::farewell::{LINGER, STOPPED, Stop, say_farewell};
 use crate::load::{Arriving, Held, Load, Lost, Progress, is_fetch};
+use crate::transport::{Reading, Writing};
 
 /// Maximum number of in-flight requests per connection.
 const IN_FLIGHT_MAX: usize = 32;
@@ -43,29 +41,26 @@ const CUT_OFF: &str = "the response writer closed it";
 pub(crate) struct Service {
     pub(crate) broker: Arc<Broker>,
     pub(crate) clock: Clock,
-    pub(crate) listener: Listener,
     pub(crate) request_bytes_max: usize,
     pub(crate) idle: Duration,
-    /// The number of open connections, for the state report.
-    pub(crate) connections: Arc<AtomicUsize>,
     /// The memory held by all connections.
     pub(crate) held: Arc<Held>,
     pub(crate) stop: Stop,
 }
 
-/// Serves a connection until it ends.
-pub(crate) async fn serve(service: Service, stream: TcpStream, peer: SocketAddr, id: ConnectionId) {
-    // Responses are written whole, so Nagle's algorithm would only delay them.
-    let _ = stream.set_nodelay(true);
-    let connection = Connection::new(id, peer, service.listener.clone());
-    let (reading, writing) = stream.into_split();
+/// Serves a client that has logged in, until its connection ends. `last_request` gets the monotonic time of each request.
+pub(crate) async fn serve(
+    service: &Service,
+    connection: &Arc<Connection>,
+    (reading, writing): (Reading, Writing),
+    last_request: &AtomicU64,
+) {
     let (answers, queue) = mpsc::channel(IN_FLIGHT_MAX);
-    let load = Arc::new(Load::new(&service.held, peer));
+    let load = Arc::new(Load::new(&service.held, connection.peer));
     let patience = Patience::new(service.idle, service.stop.clone(), Arc::clone(&load));
     let writer = Writer(tokio::spawn(write_answers(writing, queue, Arc::clone(&load), patience)));
-    let why = read_requests(&service, &connection, reading, answers, load, writer).await;
-    service.broker.disconnect(service.clock.now(), &connection);
-    tracing::debug!(%peer, reason = why, "connection closed");
+    let why = read_requests(service, connection, reading, answers, load, writer, last_request).await;
+    tracing::debug!(peer = %connection.peer, reason = why, "connection closed");
 }
 
 /// The writer task. It is aborted when the connection ends.
@@ -80,10 +75,11 @@ impl Drop for Writer {
 async fn read_requests(
     service: &Service,
     connection: &Arc<Connection>,
-    mut reading: OwnedReadHalf,
+    mut reading: Reading,
     answers: mpsc::Sender<oneshot::Receiver<Outcome>>,
     load: Arc<Load>,
     mut writer: Writer,
+    last_request: &AtomicU64,
 ) -> &'static str {
     let (mut buffer, mut stop) = (BytesMut::new(), service.stop.clone());
     let mut arriving = Arriving::new(&load);
@@ -127,7 +123,9 @@ async fn read_requests(
             // The connection may have closed before the response is ready.
             let _ = sender.send(outcome);
         });
-        service.broker.handle(service.clock.now(), connection, frame, respond);
+        let now = service.clock.now();
+        last_request.store(now.mono.0, Ordering::Relaxed);
+        service.broker.handle(now, connection, frame, respond);
         tokio::select! {
             biased;
             () = poll_fn(|cx| connection.poll_rest(cx.waker())) => {}
@@ -138,7 +136,7 @@ async fn read_requests(
     // A client that has only half-closed still gets the responses to its earlier requests.
     drop(answers);
     if why == STOPPED {
-        say_farewell(&mut reading, &mut writer.0).await;
+        say_farewell(&mut reading.socket, &mut writer.0).await;
     } else {
         let _ = timeout(LINGER, &mut writer.0).await;
     }
@@ -189,6 +187,9 @@ async fn read_frame(
                 return Ok(Some(frame));
             }
             wanted = 4 + size;
+            if size > READ_AHEAD_BYTES {
+                arriving.reserve(size, &mut progress).await;
+            }
         }
         let missing = wanted - buffer.len();
         if buffer.capacity() - buffer.len() < missing.min(READ_AHEAD_BYTES) {
@@ -220,6 +221,8 @@ async fn read_frame(
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+
     use super::*;
 
     /// A reader that returns `step` bytes at a time.
@@ -247,7 +250,7 @@ mod tests {
     }
 
     fn arriving() -> Arriving {
-        let all = Held::new(usize::MAX, Clock::start());
+        let all = Held::new(usize::MAX, None, Clock::start());
         Arriving::new(&Arc::new(Load::new(&all, SocketAddr::from(([127, 0, 0, 1], 1)))))
     }
 
@@ -341,7 +344,7 @@ mod tests {
         let bytes = frame(2 * LARGE, 1);
         let read = |sent: usize, all_max: usize| {
             tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-                let all = Held::new(all_max, Clock::start());
+                let all = Held::new(all_max, None, Clock::start());
                 let load = Arc::new(Load::new(&all, SocketAddr::from(([127, 0, 0, 1], 1))));
                 let mut arriving = Arriving::new(&load);
                 let mut stops = Stops(Slowly { bytes: &bytes[..sent], step: 10_000 });
@@ -367,7 +370,7 @@ mod tests {
     fn requests_in_progress_hold_back_very_large_ones() {
         const LARGE: usize = 8_000_000;
         tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-            let all = Held::new(LARGE * 5 / 4, Clock::start());
+            let all = Held::new(LARGE * 5 / 4, None, Clock::start());
             let receive = async |size: usize| {
                 let load = Arc::new(Load::new(&all, SocketAddr::from(([127, 0, 0, 1], 1))));
                 let (mut arriving, bytes) = (Arriving::new(&load), frame(size, 1));
@@ -390,7 +393,7 @@ mod tests {
     #[test]
     fn a_queue_of_very_large_requests_is_evicted() {
         tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-            let (all, bytes) = (Held::new(1_000_000, Clock::start()), frame(8_000_000, 1));
+            let (all, bytes) = (Held::new(1_000_000, None, Clock::start()), frame(8_000_000, 1));
             let receive = async || {
                 let load = Arc::new(Load::new(&all, SocketAddr::from(([127, 0, 0, 1], 1))));
                 let mut arriving = Arriving::new(&load);

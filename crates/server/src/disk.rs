@@ -13,6 +13,7 @@ use fencepost_storage::{
 use fencepost_types::Millis;
 use rustix::fs::{FlockOperation, fcntl_lock, statvfs};
 
+use crate::file_modes::create_private_directory;
 use crate::handles::{CachedFile, HandleLimits, Handles, is_out_of_handles};
 
 /// A directory on the file system. Clones share the same directory.
@@ -23,7 +24,7 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// Opens the directory at `root`, creating it and its parents if needed. Open files are limited to a
+    /// Opens the directory at `root`, creating it with mode 0700 if needed. Open files are limited to a
     /// share of the process's file handles.
     pub fn open(root: impl AsRef<Path>) -> DiskResult<Self> {
         Self::open_within(root, HandleLimits::current().open_files_max)
@@ -33,7 +34,7 @@ impl RealDisk {
     pub(crate) fn open_within(root: impl AsRef<Path>, open_files_max: usize) -> DiskResult<Self> {
         let root = root.as_ref();
         let failed = |error: io::Error| disk_error("open", &root.display().to_string(), &error);
-        fs::create_dir_all(root).map_err(failed)?;
+        create_private_directory(root).map_err(failed)?;
         let root = root.canonicalize().map_err(failed)?;
         if let Some(parent) = root.parent() {
             // Make a newly created directory durable. If the parent cannot be opened, we did not create it.

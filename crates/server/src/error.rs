@@ -1,6 +1,7 @@
 //! The errors that keep a server from starting, or stop it.
 
 use fencepost_broker::StartError;
+use fencepost_config::ConfigError;
 
 /// Why a server did not start, or stopped by itself.
 #[derive(Debug, thiserror::Error)]
@@ -33,4 +34,10 @@ pub enum ServerError {
     /// The engine stopped after a fatal error.
     #[error("stopped: {0}")]
     Failed(String),
+}
+
+impl From<ConfigError> for ServerError {
+    fn from(error: ConfigError) -> Self {
+        Self::Configuration(error.message)
+    }
 }

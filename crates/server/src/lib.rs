@@ -2,7 +2,8 @@
 //! nothing.
 //!
 //! ```text
-//! socket ─► connection.rs: frame ─► Broker::handle ─► Outcome ─► answers.rs ─► socket (in the order of the requests)
+//! socket ─► listeners/: limits, TLS handshake, login
+//!           connection.rs: frame ─► Broker::handle ─► Outcome ─► answers.rs ─► socket (in the order of the requests)
 //!           edge.rs: timer ─► Broker::tick      syncers ─► Broker::sync_next
 //!           metrics.rs, lag.rs: what the broker shows of itself ─► HTTP
 //! ```
@@ -12,6 +13,7 @@
 //! - E2: the ready line is printed when, and only when, the first request of every kind would succeed.
 //! - E3: a connection's responses are sent in request order.
 //! - E4: the memory held for one client is bounded, however much it requests and however slowly it reads.
+//! - E5: clients that have not logged in are bounded in number, memory, threads and time, apart from those that have.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod answers;
@@ -23,14 +25,19 @@ pub mod dump;
 mod edge;
 mod error;
 mod farewell;
+mod file_modes;
 mod handles;
 mod http;
 mod lag;
+mod listeners;
 mod load;
 mod logging;
 mod metrics;
+mod pending_logins;
 mod server;
 mod timer;
+mod tls;
+mod transport;
 mod workers;
 
 pub use clock::Clock;
@@ -39,5 +46,7 @@ pub use disk::RealDisk;
 pub use error::ServerError;
 pub use fencepost_broker::Reloaded;
 pub use fencepost_config::ConfigError;
+pub use file_modes::check_mode_of_properties;
 pub use logging::{Logging, start_logging};
 pub use server::Server;
+pub use tls::{read_keystore, read_truststore};

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use fencepost_broker::{LogLimit, Outcome};
 use fencepost_protocol::ApiKey;
 use fencepost_storage::DiskError;
-use tokio::sync::{Mutex, Notify, OwnedMutexGuard, watch};
+use tokio::sync::{Mutex, Notify, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 
 use crate::clock::Clock;
@@ -45,19 +45,24 @@ pub(crate) struct Held {
     is_over: watch::Sender<bool>,
     /// Locked by the one request that may grow while the budget is exceeded, until its memory is freed.
     overdraft: Arc<Mutex<()>>,
+    /// One permit per byte of `queued.max.request.bytes`, if that is set.
+    queued: Option<Arc<Semaphore>>,
     clock: Clock,
     lost: LogLimit,
 }
 
 impl Held {
-    /// Starts at zero. `bytes_max` is the shared limit.
-    pub(crate) fn new(bytes_max: usize, clock: Clock) -> Arc<Self> {
+    /// Starts at zero. `bytes_max` is the shared limit. `queued_bytes_max` must allow the largest request.
+    pub(crate) fn new(bytes_max: usize, queued_bytes_max: Option<usize>, clock: Clock) -> Arc<Self> {
         let is_over = watch::Sender::new(false);
         Arc::new(Self {
             bytes: AtomicUsize::new(0),
             bytes_max,
             is_over,
             overdraft: Arc::default(),
+            // With a spare permit, a single request never exhausts them. One that waits takes all that are left.
+            queued: queued_bytes_max
+                .map(|bytes| Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS - 1) + 1))),
             clock,
             lost: LogLimit::default(),
         })
@@ -241,12 +246,24 @@ pub(crate) struct Arriving {
     bytes: usize,
     /// The right to grow beyond the budget, and when it expires.
     overdraft: Option<(OwnedMutexGuard<()>, Instant)>,
+    /// Its share of `queued.max.request.bytes`.
+    reserved: Option<OwnedSemaphorePermit>,
 }
 
 impl Arriving {
     /// Starts at zero.
     pub(crate) fn new(load: &Arc<Load>) -> Self {
-        Self { load: Arc::clone(load), bytes: 0, overdraft: None }
+        Self { load: Arc::clone(load), bytes: 0, overdraft: None, reserved: None }
+    }
+
+    /// Resolves when `queued.max.request.bytes` has room for the whole request. The wait does not count against `progress`.
+    ///
+    /// Source: KIP-72.
+    pub(crate) async fn reserve(&mut self, size: usize, progress: &mut Progress) {
+        if let (Some(queued), None) = (&self.load.all.queued, &self.reserved) {
+            self.reserved = Arc::clone(queued).acquire_many_owned(size as u32).await.ok();
+            *progress = Progress::begin();
+        }
     }
 
     /// Resolves when the request may take more memory. Time spent waiting here does not count against the client's `progress`.
@@ -277,7 +294,13 @@ impl Arriving {
         let (all, bytes) = (Arc::clone(&self.load.all), std::mem::take(&mut self.bytes));
         // It is no longer the client that keeps this memory, so its connection is not closed for it.
         self.load.held_bytes.fetch_sub(bytes, Ordering::AcqRel);
-        Bytes::from_owner(CountedFrame { frame, bytes, all, _overdraft: overdraft })
+        Bytes::from_owner(CountedFrame {
+            frame,
+            bytes,
+            all,
+            _overdraft: overdraft,
+            _reserved: self.reserved.take(),
+        })
     }
 
     /// Sets the request's current size in memory.
@@ -293,18 +316,26 @@ impl Arriving {
 
     /// Whether the request is large enough to count.
     pub(crate) fn is_large(&self) -> bool {
-        self.bytes > 0
+        self.bytes > 0 || self.reserved.is_some()
     }
 
-    /// Resolves when the request is stalled while the shared limit is exceeded.
+    /// Resolves when the request is stalled while the shared limit is exceeded, or while others wait for what it has reserved.
     pub(crate) async fn is_too_slow(&self, progress: &Progress) {
         let overdraft_expires = async {
             let Some((_, deadline)) = &self.overdraft else { return std::future::pending().await };
             tokio::time::sleep_until(*deadline).await;
             self.load.all_hold_too_much().await;
         };
+        let holds_up_others = async {
+            let Some(reserved) = &self.reserved else { return std::future::pending().await };
+            tokio::time::sleep_until(progress.since + PROGRESS_WITHIN).await;
+            while reserved.semaphore().available_permits() > 0 {
+                tokio::time::sleep(PROGRESS_WITHIN).await;
+            }
+        };
         tokio::select! {
             () = progress.is_too_slow(&self.load) => {}
+            () = holds_up_others => {}
             () = overdraft_expires => {}
         }
     }
@@ -316,6 +347,7 @@ struct CountedFrame {
     bytes: usize,
     all: Arc<Held>,
     _overdraft: Option<OwnedMutexGuard<()>>,
+    _reserved: Option<OwnedSemaphorePermit>,
 }
 
 impl AsRef<[u8]> for CountedFrame {
@@ -385,7 +417,7 @@ mod tests {
     /// `is_over` follows the total as connections take memory, release it and close.
     #[test]
     fn the_sum_decides() {
-        let all = Held::new(1_000, Clock::start());
+        let all = Held::new(1_000, None, Clock::start());
         let (first, second) = (Load::new(&all, PEER), Load::new(&all, PEER));
         let is_over = || *all.is_over.borrow();
         first.hold(600);
@@ -407,7 +439,7 @@ mod tests {
     /// responses is read.
     #[test]
     fn who_holds_little_stays() {
-        let all = Held::new(1_000_000, Clock::start());
+        let all = Held::new(1_000_000, None, Clock::start());
         let [little, nothing, much] = [HELD_BYTES_FREE, 0, 1_000_000].map(|bytes| {
             let load = Load::new(&all, PEER);
             load.answered(false, &answer(bytes));

@@ -29,6 +29,7 @@ use tokio::task::JoinHandle;
 use crate::edge::RealEdge;
 use crate::http::{self, HttpLimits};
 use crate::lag::{self, LagPage};
+use crate::listeners::{ListenerMetrics, ListenerSet};
 use crate::logging::log_lines_dropped;
 
 const CONTENT: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -45,6 +46,7 @@ impl Metrics {
     pub(crate) async fn serve(
         broker: &Arc<Broker>,
         edge: &RealEdge,
+        listeners: &Arc<ListenerSet>,
         listen: &str,
         stop: watch::Receiver<bool>,
     ) -> std::io::Result<Self> {
@@ -55,6 +57,7 @@ impl Metrics {
         let help = "From a deadline until what was due then has been decided";
         registry.register_with_unit("fencepost_deadline_lateness", help, Unit::Seconds, lateness);
         registry.register_collector(Box::new(Readings(Arc::downgrade(broker))));
+        registry.register_collector(Box::new(ListenerMetrics(Arc::clone(listeners))));
         let lag = LagPage::new(broker);
         let router = Router::new()
             .route("/metrics", get(page).with_state(Arc::new(registry)))

@@ -49,7 +49,7 @@ pub(crate) fn dispatch(
     let mut exchange = Exchange::new(Arc::clone(connection), header, api_key, respond);
     let (api, version, Row { gate, rights, .. }) = (api_key.name(), exchange.version(), row(api_key));
     tracing::trace!(api, version, listener = exchange.listener().name, principal = %exchange.principal(), ?rights, "request");
-    if !node.versions.is_served(api_key, version) {
+    if !node.versions.is_served(api_key, version) || !exchange.listener().serves(api_key) {
         if api_key == ApiKey::ApiVersions {
             return api_versions::unknown_version(node, exchange);
         }
@@ -264,9 +264,10 @@ apis! {
     DescribeConfigs: All, HeavyIf(weight::many_resources),
         asks [Topic(DescribeConfigs), Group(DescribeConfigs), Cluster(DescribeConfigs)]
         => configs::describe_configs;
-    AlterConfigs: All, Light, asks [Topic(AlterConfigs), Group(AlterConfigs), Cluster(AlterConfigs)]
+    AlterConfigs: All, HeavyIf(weight::alters_broker),
+        asks [Topic(AlterConfigs), Group(AlterConfigs), Cluster(AlterConfigs)]
         => configs::alter_configs;
-    IncrementalAlterConfigs: All, Light,
+    IncrementalAlterConfigs: All, HeavyIf(weight::alters_broker),
         asks [Topic(AlterConfigs), Group(AlterConfigs), Cluster(AlterConfigs)]
         => configs::incremental_alter_configs;
     ListConfigResources: All, Heavy, needs [Cluster(DescribeConfigs)] => configs::list_config_resources;

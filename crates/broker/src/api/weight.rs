@@ -1,5 +1,6 @@
 //! Which requests are too heavy for the thread that reads them. This is decided from declared sizes, before any work is done.
 
+use fencepost_config::ResourceType;
 use fencepost_engine::Span;
 use fencepost_protocol::{ApiKey, RequestBody};
 
@@ -69,6 +70,14 @@ pub(super) fn many_partitions(node: &Node, body: &RequestBody) -> bool {
         listed += known.map_or(0, |topic| topic.partitions.len());
         listed > PARTITIONS_LIGHT_MAX
     })
+}
+
+/// A change of the broker's settings is heavy if checking it may have to read and decrypt key stores.
+pub(super) fn alters_broker(node: &Node, body: &RequestBody) -> bool {
+    let is_broker = |kind| ResourceType(kind) == ResourceType::BROKER;
+    let names_broker = matches!(body, RequestBody::AlterConfigs(all) if all.resources.iter().any(|one| is_broker(one.resource_type)))
+        || matches!(body, RequestBody::IncrementalAlterConfigs(all) if all.resources.iter().any(|one| is_broker(one.resource_type)));
+    names_broker && node.cluster.listeners.iter().any(|listener| listener.protocol.has_tls())
 }
 
 /// OffsetFetch is heavy if it asks for all offsets of a group.

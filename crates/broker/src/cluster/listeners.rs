@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use fencepost_config::{ConfigView, SecurityProtocol};
 use fencepost_metadata::image::Endpoint;
+use fencepost_protocol::ApiKey;
 
 /// The name under which a controller without a listener registers.
 const CONTROLLER_LISTENER: &str = "CONTROLLER";
@@ -28,6 +29,11 @@ impl Listener {
     pub fn plaintext(host: &str, port: u16) -> Self {
         let protocol = SecurityProtocol::Plaintext;
         Self { name: protocol.name().to_owned(), protocol, is_controller: false, host: host.to_owned(), port }
+    }
+
+    /// Whether it serves an API. On a Kafka controller, Fetch replicates the metadata log; here it would read topics.
+    pub(crate) fn serves(&self, api_key: ApiKey) -> bool {
+        !self.is_controller || (api_key.on_controller_listener() && api_key != ApiKey::Fetch)
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) const KEYS: &[Key] = &[
     key("controlled.shutdown.enable", Boolean, Some("true"), Any, ReadOnly,
         "Whether leadership is handed over before a stop."),
     key("controller.listener.names", List, Some("CONTROLLER"), Any, ReadOnly,
-        "Names of the listeners that controllers use among themselves.").used().differs(None),
+        "Listeners that serve only administrative requests, as for --bootstrap-controller, and are not advertised to clients.").used().differs(None),
     key("controller.performance.always.log.threshold.ms", Long, Some("2000"), AtLeast(0), ReadOnly,
         "Controller events slower than this are logged.").internal(),
     key("controller.performance.sample.period.ms", Long, Some("60000"), AtLeast(100), ReadOnly,

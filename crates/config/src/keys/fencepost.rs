@@ -12,6 +12,8 @@ pub(super) const KEYS: &[Key] = &[
         "NAME:VERSION for each API that clients are shown, and served, up to a lower version than the broker knows.").used(),
     key("fencepost.durability", String, Some("fsync"), OneOf(Durability::NAMES), ReadOnly,
         "What an acknowledged record survives: fsync a crash of the machine, page-cache one of the process.").used(),
+    key("fencepost.login.timeout.ms", Long, Some("10000"), AtLeast(1), ClusterWide,
+        "Time for a new connection's TLS handshake and SASL login together; then it is closed. A listener can have its own.").used(),
     key("fencepost.metrics.listener", String, None, Any, ReadOnly,
         "HOST:PORT where metrics are served over HTTP as Prometheus text, under /metrics, and the lag of groups as JSON, under /lag; without it nowhere.").used(),
     key("fencepost.producer.entries.max", Long, Some("4000000"), AtLeast(1), ReadOnly,

@@ -75,7 +75,7 @@ fn an_invalid_setting_gives_one_error_message() {
     );
     one_sentence(ephemeral("nonsense"), "nonsense");
     // An unsupported setting fails startup instead of falling back to something weaker.
-    one_sentence(ephemeral("listeners=SASL_SSL://127.0.0.1:9092"), "asks for SASL_SSL");
+    one_sentence(ephemeral("listeners=SSL://127.0.0.1:9092"), "needs ssl.keystore.location");
     one_sentence(ephemeral("authorizer.class.name=A"), "value A for configuration authorizer.class.name:");
     one_sentence(ephemeral("log.dirs=a,b"), "log.dirs=a,b");
     one_sentence(ephemeral("process.roles=broker"), "process.roles=broker");
@@ -284,7 +284,7 @@ fn effective_values_are_described() {
     let process = Serve::ephemeral()
         .with(&[
             "-X",
-            "listeners=IN://127.0.0.1:0,CONTROLLER://:9093",
+            "listeners=IN://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
             "-X",
             "controller.listener.names=CONTROLLER",
         ])
@@ -292,6 +292,8 @@ fn effective_values_are_described() {
         .start();
     let mut client = process.connect();
     let mut shown = |key: &str| process::broker_config(&mut client, key);
-    assert_eq!(shown("listeners"), format!("IN://{},CONTROLLER://:9093", process.address));
+    let listeners = shown("listeners");
+    let port = listeners.strip_prefix(&format!("IN://{},CONTROLLER://127.0.0.1:", process.address));
+    assert!(port.is_some_and(|port| port != "0"), "{listeners}");
     assert_eq!((shown("node.id"), shown("broker.id")), ("1".to_owned(), "1".to_owned()));
 }

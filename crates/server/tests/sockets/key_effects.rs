@@ -15,19 +15,19 @@ fn start(properties: &[&str]) -> TestServer {
     TestServer::start(settings.unwrap()).unwrap()
 }
 
-/// The server binds the listener that is not the controller's, and gives clients the advertised address.
+/// The server's address is that of the listener that is not the controller's. Clients get the advertised address.
 ///
 /// Keys: listeners, controller.listener.names, listener.security.protocol.map, advertised.listeners
 #[test]
 fn listeners() {
     let server = start(&[
-        "listeners=QUORUM://127.0.0.1:9093,CLIENTS://127.0.0.1:0",
+        "listeners=QUORUM://127.0.0.1:0,CLIENTS://127.0.0.1:0",
         "controller.listener.names=QUORUM",
         "listener.security.protocol.map=QUORUM:PLAINTEXT,CLIENTS:PLAINTEXT",
         "advertised.listeners=CLIENTS://broker.example:1234",
     ]);
     assert_eq!(server.address().ip(), Ipv4Addr::LOCALHOST);
-    assert!(![9092, 9093].contains(&server.address().port()));
+    assert_eq!(server.address(), server.address_of("CLIENTS"));
     let node = server.client().call(12, &MetadataRequest::default()).brokers.remove(0);
     assert_eq!((node.host.as_str(), node.port), ("broker.example", 1234));
 }

@@ -128,8 +128,8 @@ fn port_0_is_a_free_port() {
 #[test]
 fn a_port_that_is_taken_is_refused() {
     let server = TestServer::ephemeral();
-    let mut again = settings(Storage::Ephemeral, &[]);
-    again.listen = server.address().to_string();
+    let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://{}", server.address());
+    let again = settings(Storage::Ephemeral, &[("listeners", &listeners)]);
     let Err(error) = TestServer::start(again) else { panic!("two servers on one port") };
     assert!(matches!(error, ServerError::Listen { .. }), "{error}");
     assert!(error.to_string().contains(&server.address().to_string()), "{error}");

@@ -54,6 +54,11 @@ impl TestServer {
         self.server.as_ref().unwrap().address()
     }
 
+    /// Where one of its listeners is bound.
+    pub fn address_of(&self, name: &str) -> SocketAddr {
+        self.server.as_ref().unwrap().address_of(name).unwrap()
+    }
+
     /// Where it serves metrics.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.server.as_ref().unwrap().metrics_address()

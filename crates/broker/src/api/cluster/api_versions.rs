@@ -24,12 +24,10 @@ pub(crate) fn api_versions(node: &Node, _: &mut Cx, exchange: Exchange, request:
     // List only levels that can be finalized, although the broker's registration may claim more.
     let supported = features::SUPPORTED.iter().filter(|(name, range)| shown(name, range.min));
     let finalized = image.finalized_features().into_iter().filter(|(_, level)| *level > 0);
+    let served = node.versions.advertised().filter(|(key, _)| exchange.listener().serves(*key));
+    let api_keys = served.map(|(key, range)| row(key, *range.start(), *range.end())).collect();
     exchange.respond(ApiVersionsResponse {
-        api_keys: node
-            .versions
-            .advertised()
-            .map(|(key, range)| row(key, *range.start(), *range.end()))
-            .collect(),
+        api_keys,
         supported_features: supported
             .map(|&(name, range)| SupportedFeatures {
                 name: name.to_owned(),

@@ -17,6 +17,7 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::ErrorCode;
 
+use super::reconfigure::take_unusable;
 use crate::api::Node;
 use crate::api::audit::{Audit, Changed};
 use crate::api::exchange::Exchange;
@@ -210,6 +211,9 @@ fn alter(
     let denied = take_refused(&mut request.resources, |ConfigChanges { resource, .. }| {
         require(&rights, Operation::AlterConfigs, resource).map_err(|code| (resource.clone(), code))
     });
+    let unusable = take_unusable(&node.cluster, &mut request)
+        .into_iter()
+        .map(|(resource, fault)| (resource, Err(fault)));
     let audit = Arc::clone(&node.audit);
     call_controller(node, cx, request.clone(), move |cx, reply| {
         let succeeded = reply.iter().flatten().filter(|(_, result)| result.is_ok() && !request.validate_only);
@@ -227,7 +231,7 @@ fn alter(
         };
         let denied =
             denied.into_iter().map(|(resource, code)| (resource, Err(Fault::new(code, code.sentence()))));
-        let rows = denied.chain(results).map(|(resource, result)| {
+        let rows = denied.chain(unusable).chain(results).map(|(resource, result)| {
             let (error_code, error_message) = code_and_message(result);
             Altered { resource, error_code, error_message }
         });

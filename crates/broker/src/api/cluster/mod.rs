@@ -6,6 +6,7 @@ pub(crate) mod find_coordinator;
 pub(crate) mod log_dirs;
 pub(crate) mod membership;
 pub(crate) mod metadata;
+mod reconfigure;
 pub(crate) mod telemetry;
 
 use fencepost_engine::Cx;
@@ -34,7 +35,7 @@ use crate::cluster::metadata_log::METADATA_TOPIC;
 const ENDPOINTS_OF_BROKERS: i8 = 1;
 const ENDPOINTS_OF_CONTROLLERS: i8 = 2;
 
-/// Lists the brokers, with their addresses on the client's listener.
+/// Lists the brokers, with their addresses on the client's listener. On the controller's listener that is this node alone.
 ///
 /// Source: KIP-700, KIP-919, KIP-1073.
 pub(crate) fn describe_cluster(
@@ -50,7 +51,7 @@ pub(crate) fn describe_cluster(
     {
         return refuse(exchange, request, code);
     }
-    if let Err(fault) = check_endpoint_type(request.endpoint_type) {
+    if let Err(fault) = check_endpoint_type(request.endpoint_type, exchange.listener().is_controller) {
         return exchange.respond(DescribeClusterResponse {
             error_code: fault.code.code(),
             error_message: fault.message,
@@ -81,17 +82,22 @@ pub(crate) fn describe_cluster(
     exchange.respond(response);
 }
 
-fn check_endpoint_type(endpoint_type: i8) -> Result<(), Fault> {
-    match endpoint_type {
-        ENDPOINTS_OF_BROKERS => Ok(()),
-        ENDPOINTS_OF_CONTROLLERS => Err(Fault::new(
-            ErrorCode::MismatchedEndpointType,
-            "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER",
-        )),
-        other => {
-            Err(Fault::new(ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {other}")))
+fn check_endpoint_type(endpoint_type: i8, is_controller: bool) -> Result<(), Fault> {
+    let (own, wanted) = match (endpoint_type, is_controller) {
+        (ENDPOINTS_OF_BROKERS, false) | (ENDPOINTS_OF_CONTROLLERS, true) => return Ok(()),
+        (ENDPOINTS_OF_CONTROLLERS, false) => ("BROKER", "CONTROLLER"),
+        (ENDPOINTS_OF_BROKERS, true) => ("CONTROLLER", "BROKER"),
+        (other, _) => {
+            return Err(Fault::new(
+                ErrorCode::UnsupportedEndpointType,
+                format!("Unsupported endpoint type {other}"),
+            ));
         }
-    }
+    };
+    let message = format!(
+        "The request was sent to an endpoint of type {own}, but we wanted an endpoint of type {wanted}"
+    );
+    Err(Fault::new(ErrorCode::MismatchedEndpointType, message))
 }
 
 /// Describes the metadata quorum, whose only voter is this node.
@@ -204,11 +210,11 @@ mod tests {
 
     use super::*;
 
-    /// Only broker endpoints are described. The controller type is a mismatch, and other types are unsupported
+    /// A broker's listener describes only brokers. The controller type is a mismatch, and other types are unsupported
     /// (KIP-919).
     #[test]
     fn endpoint_types() {
-        let code = |kind| check_endpoint_type(kind).map_err(|fault| fault.code);
+        let code = |kind| check_endpoint_type(kind, false).map_err(|fault| fault.code);
         assert_eq!(code(1), Ok(()));
         assert_eq!(code(2), Err(ErrorCode::MismatchedEndpointType));
         assert_eq!(code(0), Err(ErrorCode::UnsupportedEndpointType));

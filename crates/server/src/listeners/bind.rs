@@ -1,0 +1,87 @@
+//! Opens the listening sockets.
+
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use fencepost_broker::SocketOptions;
+use fencepost_config::ListenerAddress;
+use socket2::SockRef;
+use tokio::net::{TcpListener, TcpSocket};
+
+use crate::error::ServerError;
+
+/// A socket that does not listen yet. Its port is then known before the first record is written, and no client can connect before
+/// recovery has finished (E2).
+pub(crate) struct Bound {
+    pub(super) configured: ListenerAddress,
+    pub(super) address: SocketAddr,
+    socket: TcpSocket,
+}
+
+/// Binds a socket for each listener.
+pub(crate) async fn bind_all(listeners: &[ListenerAddress]) -> Result<Vec<Bound>, ServerError> {
+    let mut bound = Vec::new();
+    for listener in listeners {
+        let shares_port =
+            listener.port != 0 && listeners.iter().filter(|other| other.port == listener.port).count() > 1;
+        let socket = bind(listener, shares_port).await.map_err(|source| cannot_listen(listener, source))?;
+        let mut address = socket.local_addr()?;
+        if listener.host.is_empty() {
+            // The ready line must not depend on whether the machine has IPv6.
+            address.set_ip(Ipv4Addr::UNSPECIFIED.into());
+        }
+        bound.push(Bound { configured: listener.clone(), address, socket });
+    }
+    Ok(bound)
+}
+
+/// An empty host and `[::]` take both IPv4 and IPv6, unless an IPv4 listener shares the port.
+async fn bind(listener: &ListenerAddress, shares_port: bool) -> io::Result<TcpSocket> {
+    let mut addresses: Vec<SocketAddr> =
+        vec![(Ipv6Addr::UNSPECIFIED, listener.port).into(), (Ipv4Addr::UNSPECIFIED, listener.port).into()];
+    if !listener.host.is_empty() {
+        addresses = tokio::net::lookup_host((listener.host.as_str(), listener.port)).await?.collect();
+        // Java clients prefer a name's IPv4 address.
+        addresses.sort_by_key(SocketAddr::is_ipv6);
+    }
+    let mut refused = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    for address in addresses {
+        match bind_to(address, shares_port) {
+            Err(error) if error.kind() != io::ErrorKind::AddrInUse => refused = error,
+            bound => return bound,
+        }
+    }
+    Err(refused)
+}
+
+fn bind_to(address: SocketAddr, shares_port: bool) -> io::Result<TcpSocket> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    if address.is_ipv6() {
+        SockRef::from(&socket).set_only_v6(shares_port)?;
+    }
+    // A restarted broker must not wait for its old connections to leave TIME_WAIT.
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    Ok(socket)
+}
+
+/// Lets clients connect.
+pub(crate) fn listen_all(bound: Vec<Bound>, options: SocketOptions) -> Result<Vec<TcpListener>, ServerError> {
+    let listen = |Bound { configured, address, socket }| {
+        // Accepted sockets inherit the listener's buffer sizes.
+        if let Some(bytes) = options.send_buffer_bytes {
+            socket.set_send_buffer_size(bytes)?;
+        }
+        if let Some(bytes) = options.receive_buffer_bytes {
+            socket.set_recv_buffer_size(bytes)?;
+        }
+        let socket = socket.listen(options.backlog).map_err(|source| cannot_listen(&configured, source))?;
+        tracing::info!(listener = %configured.name, protocol = %configured.security_protocol.name(), %address, "listening");
+        Ok(socket)
+    };
+    bound.into_iter().map(listen).collect()
+}
+
+fn cannot_listen(listener: &ListenerAddress, source: io::Error) -> ServerError {
+    ServerError::Listen { address: listener.host_and_port(), source }
+}

@@ -1,0 +1,174 @@
+//! A connection from its acceptance until the client has logged in: the TLS handshake, then SASL, under one deadline.
+//!
+//! Until then the connection has one request at a time, and neither a writer task nor a buffer to read ahead.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fencepost_broker::{Connection, ConnectionId, Outcome};
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use super::set::{Dropped, OpenListener};
+use crate::answers::{Patience, write_frame};
+use crate::connection::{Service, serve};
+use crate::load::Load;
+use crate::pending_logins::{Entered, HandshakeThreads};
+use crate::tls::{HandshakeError, handshake};
+use crate::transport::{Reading, Writing, split};
+
+/// The most bytes that are discarded behind a failed login.
+const DISCARD_BYTES_MAX: usize = 16 * 1024;
+
+/// A connection that is within the limits.
+pub(super) struct Accepted {
+    pub(super) service: Service,
+    pub(super) listener: Arc<OpenListener>,
+    pub(super) id: ConnectionId,
+    pub(super) peer: SocketAddr,
+    pub(super) login_timeout: Duration,
+}
+
+/// The broker's side of a connection. Dropping it tells the broker, also when the task is aborted.
+struct Connected<'a>(&'a Service, Arc<Connection>);
+
+impl Drop for Connected<'_> {
+    fn drop(&mut self) {
+        self.0.broker.disconnect(self.0.clock.now(), &self.1);
+    }
+}
+
+impl Accepted {
+    /// Serves the connection until it ends. `pending` is `None` on a listener without TLS and SASL.
+    pub(super) async fn run(self, stream: TcpStream, pending: Option<Entered>, last_request: Arc<AtomicU64>) {
+        // Responses are written whole, so Nagle's algorithm would only delay them.
+        let _ = stream.set_nodelay(true);
+        let (mut reading, mut writing) = split(stream);
+        let connected = match pending {
+            Some(pending) => self.log_in_within_limits(pending, &mut reading, &mut writing).await,
+            None => Some(self.connect(&reading, None)),
+        };
+        if let Some(connected) = connected {
+            serve(&self.service, &connected.1, (reading, writing), &last_request).await;
+        } else {
+            // Closing with unread bytes resets the connection, and the client might lose the refusal.
+            let _ = reading.socket.try_read(&mut [0; DISCARD_BYTES_MAX]);
+        }
+    }
+
+    async fn log_in_within_limits(
+        &self,
+        pending: Entered,
+        reading: &mut Reading,
+        writing: &mut Writing,
+    ) -> Option<Connected<'_>> {
+        let (Entered { login, threads, mut evicted }, mut stop) = (pending, self.service.stop.clone());
+        reading.login = Some(login);
+        let connected = tokio::select! {
+            biased;
+            () = stop.begun() => None,
+            _ = &mut evicted => None,
+            () = tokio::time::sleep(self.login_timeout.min(self.service.idle)) => {
+                self.listener.note(Dropped::LoginTimeout, self.peer);
+                None
+            }
+            connected = self.log_in(&threads, reading, writing) => connected,
+        };
+        if evicted.try_recv() == Err(TryRecvError::Closed) {
+            self.listener.note(Dropped::LoginEvicted, self.peer);
+            return None;
+        }
+        reading.login = None;
+        connected
+    }
+
+    async fn log_in(
+        &self,
+        threads: &HandshakeThreads,
+        reading: &mut Reading,
+        writing: &mut Writing,
+    ) -> Option<Connected<'_>> {
+        let (Service { broker, clock, .. }, name) = (&self.service, &self.listener.advertised.name);
+        let (principal, server_name) = match &self.listener.tls {
+            None => (None, None),
+            Some(tls) => match handshake(tls, threads, reading, writing).await {
+                Ok(peer) => (peer.principal, peer.server_name),
+                Err(HandshakeError::Closed) => return None,
+                Err(HandshakeError::Refused(why)) => {
+                    broker.audit_login(clock.now(), self.peer, name, Err(&why));
+                    return None;
+                }
+            },
+        };
+        let connected = self.connect(reading, server_name);
+        if let Some(principal) = principal {
+            assert!(connected.1.authenticate(&principal), "a new connection has no principal");
+            broker.audit_login(clock.now(), self.peer, name, Ok(&principal));
+        }
+        while self.listener.advertised.protocol.has_sasl() && !connected.1.is_logged_in() {
+            self.exchange(&connected.1, reading, writing).await?;
+        }
+        Some(connected)
+    }
+
+    /// One request of the SASL login and its response; `None` if the connection must close.
+    async fn exchange(
+        &self,
+        connection: &Arc<Connection>,
+        reading: &mut Reading,
+        writing: &mut Writing,
+    ) -> Option<()> {
+        let Service { broker, clock, held, idle, stop, .. } = &self.service;
+        let frame = read_exact_frame(reading, broker.login_frame_bytes_max(connection)?).await?;
+        let (sender, outcome) = oneshot::channel();
+        // The connection may have closed before the response is ready.
+        broker.handle(clock.now(), connection, frame, Box::new(|outcome| drop(sender.send(outcome))));
+        match outcome.await.ok()? {
+            Outcome::Frame(frame) => {
+                let mut patience = Patience::new(*idle, stop.clone(), Arc::new(Load::new(held, self.peer)));
+                write_frame(writing, &frame, &mut patience).await.ok().filter(|()| !frame.is_last())
+            }
+            Outcome::Nothing => Some(()),
+            Outcome::Close => None,
+        }
+    }
+
+    /// `server_name` is the host that a TLS client asked for. It will verify the certificate against the host that it is given.
+    fn connect(&self, reading: &Reading, server_name: Option<String>) -> Connected<'_> {
+        let mut listener = self.listener.advertised.clone();
+        if self.listener.echoes_host {
+            let local = || Some(reading.socket.local_addr().ok()?.ip().to_canonical().to_string());
+            listener.host = server_name.or_else(local).unwrap_or(listener.host);
+        }
+        Connected(&self.service, Connection::new(self.id, self.peer, listener))
+    }
+}
+
+/// Reads one frame and nothing behind it. The buffer grows with the bytes that arrive (E1).
+async fn read_exact_frame(reading: &mut Reading, bytes_max: usize) -> Option<Bytes> {
+    let size = usize::try_from(reading.read_i32().await.ok()?).ok().filter(|size| *size <= bytes_max)?;
+    let mut frame = Vec::new();
+    reading.take(size as u64).read_to_end(&mut frame).await.ok()?;
+    (frame.len() == size).then(|| frame.into())
+}
+
+/// The broker has no SASL yet, so a SASL listener closes every connection.
+trait WithoutSasl {
+    fn is_logged_in(&self) -> bool {
+        false
+    }
+    fn is_last(&self) -> bool {
+        true
+    }
+    fn login_frame_bytes_max(&self, _: &Connection) -> Option<usize> {
+        None
+    }
+}
+
+impl WithoutSasl for Connection {}
+impl WithoutSasl for fencepost_broker::Broker {}
+impl WithoutSasl for fencepost_broker::Frame {}

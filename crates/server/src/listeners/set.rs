@@ -1,0 +1,209 @@
+//! The state of all listeners, and how settings reach it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use fencepost_broker::{Listener, Listeners, LogLimit, Reconfigurable, SecurityProtocol};
+use fencepost_config::keys::listener_key;
+use fencepost_config::{ConfigError, ConfigView, StaticConfig};
+use tokio::sync::watch;
+
+use super::bind::Bound;
+use super::limits::Limits;
+use crate::clock::Clock;
+use crate::pending_logins::PendingLogins;
+use crate::tls::{TlsListener, TlsSettings};
+
+/// All listeners, in the order of `listeners`.
+pub(crate) struct ListenerSet {
+    pub(super) all: Vec<Arc<OpenListener>>,
+    pub(super) limits: watch::Sender<Arc<Limits>>,
+    pub(super) pending: Arc<PendingLogins>,
+}
+
+/// One listener.
+pub(super) struct OpenListener {
+    pub(super) advertised: Listener,
+    address: SocketAddr,
+    /// Whether it has a wildcard address and no advertised host. Each client is then given the host that it connected to.
+    pub(super) echoes_host: bool,
+    /// Whether it is the inter-broker listener and clients have another. The broker's quota then does not hold it back.
+    pub(super) is_protected: bool,
+    pub(super) tls: Option<Arc<TlsListener>>,
+    pub(super) connections: AtomicUsize,
+    pub(super) accepted: AtomicU64,
+    pub(super) dropped: [(AtomicU64, LogLimit); Dropped::ALL.len()],
+    clock: Clock,
+}
+
+/// Why a limit closed a connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Dropped {
+    AddressLimit,
+    AddressRate,
+    ProcessLimit,
+    ForBroker,
+    LoginTimeout,
+    LoginEvicted,
+}
+
+impl Dropped {
+    pub(super) const ALL: [Self; 6] = [
+        Self::AddressLimit,
+        Self::AddressRate,
+        Self::ProcessLimit,
+        Self::ForBroker,
+        Self::LoginTimeout,
+        Self::LoginEvicted,
+    ];
+
+    /// The label of its metric, and the text of its log line.
+    pub(super) fn label_and_text(self) -> (&'static str, &'static str) {
+        match self {
+            Self::AddressLimit => ("address_limit", "too many connections from one address"),
+            Self::AddressRate => ("address_rate", "its address is over its connection_creation_rate"),
+            Self::ProcessLimit => ("process_limit", "too many connections"),
+            Self::ForBroker => {
+                ("inter_broker", "the inter-broker listener needs its place within max.connections")
+            }
+            Self::LoginTimeout => ("login_timeout", "it did not log in within fencepost.login.timeout.ms"),
+            Self::LoginEvicted => ("login_evicted", "unfinished logins are too many or too large"),
+        }
+    }
+}
+
+impl ListenerSet {
+    /// The listeners have neither limits nor certificates until the broker's startup configures them.
+    pub(crate) fn new(
+        bound: &[Bound],
+        statics: &StaticConfig,
+        clock: Clock,
+    ) -> Result<Arc<Self>, ConfigError> {
+        let (advertised, inter_broker) = (statics.advertised_listeners()?, statics.inter_broker_listener());
+        let has_several = bound.iter().filter(|bound| !bound.configured.is_controller).count() > 1;
+        let open = |Bound { configured, address, .. }: &Bound| {
+            let (name, protocol) = (&configured.name, configured.security_protocol);
+            let own = advertised.iter().find(|listener| listener.name == *name);
+            let bound_host = (!address.ip().is_unspecified()).then_some(configured.host.as_str());
+            let host = own.map(|own| own.host.as_str()).filter(|host| !host.is_empty()).or(bound_host);
+            Arc::new(OpenListener {
+                advertised: Listener {
+                    name: name.clone(),
+                    protocol,
+                    is_controller: configured.is_controller,
+                    // The registration needs some host.
+                    host: host.unwrap_or("localhost").to_owned(),
+                    port: own.map(|own| own.port).filter(|port| *port != 0).unwrap_or(address.port()),
+                },
+                address: *address,
+                echoes_host: host.is_none(),
+                is_protected: has_several && !configured.is_controller && *name == inter_broker,
+                tls: protocol.has_tls().then(|| TlsListener::new(name, clock)),
+                connections: AtomicUsize::new(0),
+                accepted: AtomicU64::new(0),
+                dropped: Default::default(),
+                clock,
+            })
+        };
+        let limits = watch::Sender::default();
+        Ok(Arc::new(Self { all: bound.iter().map(open).collect(), limits, pending: PendingLogins::new() }))
+    }
+
+    /// The listeners as the broker sees them.
+    pub(crate) fn for_broker(self: &Arc<Self>) -> Listeners {
+        Listeners::new(self.all.iter().map(|open| open.advertised.clone()).collect(), self.clone())
+    }
+
+    /// Where the first listener that `is_meant` is bound.
+    pub(crate) fn address(&self, is_meant: impl Fn(&Listener) -> bool) -> Option<SocketAddr> {
+        self.all.iter().find(|open| is_meant(&open.advertised)).map(|open| open.address)
+    }
+
+    /// Replaces each port 0 in `listeners` with the bound port, so that DescribeConfigs shows it.
+    pub(crate) fn with_bound_ports(&self, statics: StaticConfig) -> Result<StaticConfig, ConfigError> {
+        let mut listeners = statics.listeners()?;
+        for listener in listeners.iter_mut().filter(|listener| listener.port == 0) {
+            listener.port =
+                self.address(|open| open.name == listener.name).map_or(0, |address| address.port());
+        }
+        Ok(statics.with_listeners(&listeners))
+    }
+
+    /// The number of open connections.
+    pub(crate) fn connections(&self) -> usize {
+        self.all.iter().map(|open| open.connections.load(Ordering::Relaxed)).sum()
+    }
+
+    /// Reads changed stores, and warns about certificates that expire.
+    pub(crate) fn check_certificates(&self) {
+        self.all.iter().filter_map(|open| open.tls.as_ref()).for_each(|tls| tls.check_expiry(&tls.context()));
+    }
+
+    /// On a secured broker, warns about the two unauthenticated ports that are easily overlooked, if other machines can reach them.
+    pub(crate) fn warn_of_open_ports(&self, metrics: Option<SocketAddr>) {
+        let is_plain = |open: &Arc<OpenListener>| open.advertised.protocol == SecurityProtocol::Plaintext;
+        if self.all.iter().all(is_plain) {
+            return;
+        }
+        let is_exposed = |address: &SocketAddr| !address.ip().is_loopback();
+        let controllers = self.all.iter().filter(|open| is_plain(open) && open.advertised.is_controller);
+        for address in controllers.map(|open| open.address).filter(is_exposed) {
+            tracing::warn!(%address, "the controller's listener takes administrative requests without authentication");
+        }
+        if let Some(address) = metrics.filter(is_exposed) {
+            tracing::warn!(%address, "fencepost.metrics.listener shows topics, groups and users without authentication or ACLs");
+        }
+    }
+
+    fn limits(&self, view: ConfigView<'_>) -> Result<Limits, String> {
+        Limits::read(view, self.all.iter().map(|open| open.advertised.name.as_str()))
+    }
+
+    /// Calls `visit` for every TLS listener, also after an error, and returns the first error.
+    fn each_tls(
+        &self,
+        view: ConfigView<'_>,
+        visit: impl Fn(&str, &TlsListener, TlsSettings) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let mut result = Ok(());
+        for open in &self.all {
+            let (name, Some(tls)) = (&open.advertised.name, &open.tls) else { continue };
+            let visited =
+                TlsSettings::read(view, &open.advertised).and_then(|settings| visit(name, tls, settings));
+            result = result.and(visited.map_err(|why| format!("listener {name}: {why}.")));
+        }
+        result
+    }
+}
+
+impl Reconfigurable for ListenerSet {
+    fn validate(&self, proposed: ConfigView<'_>, requested: &[&str]) -> Result<(), String> {
+        self.limits(proposed)?;
+        self.each_tls(proposed, |name, tls, settings| {
+            // Setting the same location again is Kafka's way to ask for a reload, so it reports a bad file.
+            let prefix = listener_key(name, None, "ssl.");
+            if tls.has(&settings) && !requested.iter().any(|key| key.starts_with(&prefix)) {
+                return Ok(());
+            }
+            tls.validate(&settings, !requested.is_empty())
+        })
+    }
+
+    fn reconfigure(&self, current: ConfigView<'_>) -> Result<(), String> {
+        let limited = self.limits(current).map(|limits| self.limits.send_replace(Arc::new(limits)));
+        limited.and(self.each_tls(current, |_, tls, settings| tls.configure(settings)))
+    }
+}
+
+impl OpenListener {
+    /// Counts and logs a connection that a limit closes.
+    pub(super) fn note(&self, why: Dropped, peer: SocketAddr) {
+        let (count, lines) = &self.dropped[why as usize];
+        count.fetch_add(1, Ordering::Relaxed);
+        if let Some(allowed) = lines.allow(self.clock.now().mono) {
+            let (listener, suppressed) = (&self.advertised.name, allowed.suppressed);
+            tracing::warn!(%peer, listener, suppressed, "closing a connection: {}", why.label_and_text().1);
+        }
+    }
+}

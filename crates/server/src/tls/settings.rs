@@ -1,0 +1,162 @@
+//! The `ssl.` settings of one listener.
+//!
+//! Source: KIP-651, KIP-684, security §6.
+
+use std::path::{Path, PathBuf};
+
+use fencepost_broker::Listener;
+use fencepost_config::ConfigView;
+use fencepost_config::keys::Value;
+use fencepost_types::Secret;
+
+/// The largest key store or trust store. A system's whole bundle of authorities has about 200 KiB.
+const STORE_BYTES_MAX: u64 = 16 << 20;
+
+/// `ssl.client.auth`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ClientAuth {
+    None,
+    Requested,
+    Required,
+}
+
+/// Where keys or certificates come from.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Store {
+    File(PathBuf),
+    Inline(Secret<String>),
+}
+
+/// Everything that a listener's TLS depends on, apart from the content of files. A password that is not set is empty.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct TlsSettings {
+    pub(super) keystore: Store,
+    pub(super) keystore_password: Secret<String>,
+    pub(super) key_password: Secret<String>,
+    pub(super) truststore: Option<Store>,
+    pub(super) truststore_password: Secret<String>,
+    pub(super) client_auth: ClientAuth,
+    pub(super) protocols: Vec<String>,
+    pub(super) cipher_suites: Vec<String>,
+    /// `None` if the principal comes from SASL.
+    pub(super) mapping_rules: Option<String>,
+    pub(super) allows_dn_changes: bool,
+    pub(super) allows_san_changes: bool,
+}
+
+impl TlsSettings {
+    /// The error is a message for the operator.
+    pub(crate) fn read(view: ConfigView<'_>, listener: &Listener) -> Result<Self, String> {
+        let value = |key| view.listener_value(&listener.name, None, key);
+        let text =
+            |key| value(key).map(|value| value.to_text().trim().to_owned()).filter(|text| !text.is_empty());
+        let secret = |key| Secret::new(text(key).unwrap_or_default());
+        let list = |key| value(key).as_ref().and_then(Value::as_list).unwrap_or_default().to_vec();
+        let store = |type_key, location_key, inline: Option<String>| {
+            let kind = text(type_key).unwrap_or_default().to_ascii_uppercase();
+            match (text(location_key), inline) {
+                (None, None) => Ok(None),
+                (Some(_), Some(_)) => {
+                    Err(format!("{location_key} is set, but the store is also given as text"))
+                }
+                // The content tells the format, as in Java, where the type JKS also reads PKCS#12.
+                _ if !["JKS", "PEM", "PKCS12"].contains(&kind.as_str()) => {
+                    Err(format!("{type_key}={kind} is not supported; use PEM or PKCS12"))
+                }
+                (Some(path), None) => Ok(Some(Store::File(path.into()))),
+                (None, Some(pem)) => Ok(Some(Store::Inline(Secret::new(pem)))),
+            }
+        };
+        let inline = match (text("ssl.keystore.key"), text("ssl.keystore.certificate.chain")) {
+            (Some(key), Some(chain)) => Some(key + &chain),
+            (None, None) => None,
+            _ => {
+                return Err(
+                    "ssl.keystore.key and ssl.keystore.certificate.chain must be set together".to_owned()
+                );
+            }
+        };
+        let has_sasl = listener.protocol.has_sasl();
+        // Only its own setting makes a SASL listener ask for certificates.
+        let client_auth = if has_sasl {
+            view.prefixed_value(&listener.name, None, "ssl.client.auth")
+        } else {
+            value("ssl.client.auth")
+        };
+        Ok(Self {
+            keystore: store("ssl.keystore.type", "ssl.keystore.location", inline)?.ok_or(
+                "TLS needs ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
+            )?,
+            keystore_password: secret("ssl.keystore.password"),
+            key_password: secret("ssl.key.password"),
+            truststore: store(
+                "ssl.truststore.type",
+                "ssl.truststore.location",
+                text("ssl.truststore.certificates"),
+            )?,
+            truststore_password: secret("ssl.truststore.password"),
+            client_auth: match client_auth.as_ref().and_then(Value::as_text) {
+                None | Some("none") => ClientAuth::None,
+                Some("requested") => ClientAuth::Requested,
+                Some(_) => ClientAuth::Required,
+            },
+            protocols: list("ssl.enabled.protocols"),
+            cipher_suites: list("ssl.cipher.suites"),
+            mapping_rules: (!has_sasl).then(|| text("ssl.principal.mapping.rules").unwrap_or_default()),
+            allows_dn_changes: value("ssl.allow.dn.changes") == Some(Value::Boolean(true)),
+            allows_san_changes: value("ssl.allow.san.changes") == Some(Value::Boolean(true)),
+        })
+    }
+
+    /// The stores that are files.
+    pub(super) fn paths(&self) -> impl Iterator<Item = &Path> {
+        [&self.keystore].into_iter().chain(&self.truststore).filter_map(Store::path)
+    }
+
+    /// Reads both stores.
+    pub(super) fn contents(&self) -> Result<Contents, String> {
+        let truststore = self.truststore.as_ref().map(|store| store.read("trust")).transpose()?;
+        Ok(Contents { keystore: self.keystore.read("key")?, truststore: truststore.unwrap_or_default() })
+    }
+}
+
+/// The bytes of the stores.
+#[derive(PartialEq, Eq)]
+pub(super) struct Contents {
+    pub(super) keystore: Vec<u8>,
+    pub(super) truststore: Vec<u8>,
+}
+
+impl Store {
+    pub(super) fn path(&self) -> Option<&Path> {
+        match self {
+            Self::File(path) => Some(path),
+            Self::Inline(_) => None,
+        }
+    }
+
+    /// The message that this store, of the `kind` "key" or "trust", is unusable.
+    pub(super) fn fault(&self, kind: &str, why: &str) -> String {
+        match self {
+            Self::File(path) => format!("ssl.{kind}store.location={} {why}", path.display()),
+            Self::Inline(_) => format!("the text of the {kind} store {why}"),
+        }
+    }
+
+    fn read(&self, kind: &str) -> Result<Vec<u8>, String> {
+        let unreadable = |error| self.fault(kind, &format!("cannot be read: {error}"));
+        match self {
+            Self::Inline(pem) => Ok(pem.expose().clone().into_bytes()),
+            Self::File(path) => {
+                // A request can name the path, and a pipe or a device might never end.
+                let metadata = std::fs::metadata(path).map_err(unreadable)?;
+                if !metadata.is_file() || !(1..=STORE_BYTES_MAX).contains(&metadata.len()) {
+                    return Err(
+                        self.fault(kind, &format!("is not a regular file of 1 to {STORE_BYTES_MAX} bytes"))
+                    );
+                }
+                std::fs::read(path).map_err(unreadable)
+            }
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! Decides whether a client's certificate is trusted.
+//!
+//! Path validation is webpki's. Java also accepts three kinds of client certificate that webpki does not, and common recipes for
+//! Kafka produce them: one that is itself in the trust store, one of X.509 version 1, and one that is marked as an authority. Only
+//! these are checked here, and whatever this check does not understand is refused.
+//!
+//! Source: RFC 5280 §6.
+
+use std::sync::Arc;
+
+use fencepost_security::certificate::der::{self, SEQUENCE};
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
+};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::ParsedExtension;
+use x509_parser::x509::X509Version;
+
+use super::stores::parse;
+
+/// The most certificates that a client may send, as in Java.
+const CHAIN_MAX: usize = 10;
+/// The most bytes of issuer names that a client is given to choose its certificate by. Java rejects a message over 32 KiB.
+const HINT_BYTES_MAX: usize = 24 * 1024;
+
+/// A trust store.
+#[derive(Debug)]
+pub(super) struct ClientVerifier {
+    trusted: Vec<CertificateDer<'static>>,
+    /// Those that may issue certificates, with their subjects. A client that is trusted by itself must not vouch for others.
+    authorities: Vec<(Vec<u8>, CertificateDer<'static>)>,
+    /// `None` without authorities.
+    webpki: Option<Arc<dyn ClientCertVerifier>>,
+    hints: Vec<DistinguishedName>,
+    algorithms: WebPkiSupportedAlgorithms,
+    is_required: bool,
+}
+
+impl ClientVerifier {
+    pub(super) fn new(
+        trusted: Vec<CertificateDer<'static>>,
+        provider: &Arc<CryptoProvider>,
+        is_required: bool,
+    ) -> Result<Self, Error> {
+        let (mut roots, mut authorities, mut hints) = (RootCertStore::empty(), Vec::new(), Vec::new());
+        for bytes in &trusted {
+            let certificate = parsed(bytes)?;
+            let subject = certificate.subject().as_raw().to_vec();
+            let is_old_root =
+                certificate.version() == X509Version::V1 && certificate.issuer().as_raw() == subject;
+            if is_old_root || may_issue(&certificate, 0) {
+                roots.add(bytes.clone())?;
+                authorities.push((subject.clone(), bytes.clone()));
+            }
+            hints.push(DistinguishedName::from(subject));
+        }
+        if hints.iter().map(|hint| hint.as_ref().len() + 2).sum::<usize>() > HINT_BYTES_MAX {
+            hints.clear();
+        }
+        let webpki =
+            WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(provider)).build().ok();
+        Ok(Self {
+            trusted,
+            authorities,
+            webpki,
+            hints,
+            algorithms: provider.signature_verification_algorithms,
+            is_required,
+        })
+    }
+
+    /// Follows the chain in the order sent, up to the first certificate that an authority has signed.
+    fn verify_in_order(
+        &self,
+        leaf: &[u8],
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), CertificateError> {
+        let (mut current, mut issuers) = (leaf, intermediates.iter().zip(0..));
+        loop {
+            let certificate = parsed(current)?;
+            check_validity(&certificate, now)?;
+            if !is_understood(&certificate) {
+                return Err(CertificateError::UnhandledCriticalExtension);
+            }
+            let named =
+                self.authorities.iter().filter(|(subject, _)| subject == certificate.issuer().as_raw());
+            let mut authorities = named.filter_map(|(_, bytes)| parse(bytes)).filter(is_understood);
+            if authorities.any(|authority| self.has_signed(&authority, &certificate, current)) {
+                return Ok(());
+            }
+            let (next, below) = issuers.next().ok_or(CertificateError::UnknownIssuer)?;
+            let issuer = parsed(next)?;
+            if !(may_issue(&issuer, below)
+                && is_for_clients(&issuer)
+                && self.has_signed(&issuer, &certificate, current))
+            {
+                return Err(CertificateError::UnknownIssuer);
+            }
+            current = next;
+        }
+    }
+
+    /// `bytes` is the encoding of `certificate`.
+    fn has_signed(
+        &self,
+        issuer: &X509Certificate<'_>,
+        certificate: &X509Certificate<'_>,
+        bytes: &[u8],
+    ) -> bool {
+        let Some(&[signed, algorithm, _]) = der::children(SEQUENCE, bytes).as_deref() else { return false };
+        let mut named =
+            self.algorithms.all.iter().filter(|known| *known.signature_alg_id() == *algorithm.content);
+        issuer.subject().as_raw() == certificate.issuer().as_raw()
+            && certificate.signature_algorithm == certificate.tbs_certificate.signature
+            && named.any(|known| verifies(*known, issuer, signed.bytes, &certificate.signature_value.data))
+    }
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_required
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.hints
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        if intermediates.len() >= CHAIN_MAX {
+            return Err(Error::General("the certificate chain is too long".to_owned()));
+        }
+        let certificate = parsed(leaf)?;
+        let may_sign = certificate
+            .key_usage()
+            .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.digital_signature()));
+        if !may_sign || !is_for_clients(&certificate) {
+            return Err(CertificateError::InvalidPurpose.into());
+        }
+        if self.trusted.iter().any(|trusted| trusted[..] == leaf[..]) {
+            check_validity(&certificate, now)?;
+        } else if certificate.version() == X509Version::V1 || certificate.is_ca() {
+            self.verify_in_order(leaf, intermediates, now)?;
+        } else {
+            self.webpki.as_ref().ok_or(CertificateError::UnknownIssuer)?.verify_client_cert(
+                leaf,
+                intermediates,
+                now,
+            )?;
+        }
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let certificate = parsed(leaf)?;
+        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let mut algorithms = schemes.flat_map(|(_, algorithms)| algorithms.iter());
+        if algorithms.any(|algorithm| verifies(*algorithm, &certificate, message, signed.signature())) {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        Err(CertificateError::BadSignature.into())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature_with_raw_key(
+            message,
+            &parsed(leaf)?.public_key().raw.into(),
+            signed,
+            &self.algorithms,
+        )
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+fn parsed(bytes: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
+    parse(bytes).ok_or(CertificateError::BadEncoding)
+}
+
+/// Whether the key of `signer` is one for `algorithm`, and has made the signature.
+fn verifies(
+    algorithm: &dyn SignatureVerificationAlgorithm,
+    signer: &X509Certificate<'_>,
+    message: &[u8],
+    signature: &[u8],
+) -> bool {
+    let key = signer.public_key();
+    let Some(&[kind, _]) = der::children(SEQUENCE, key.raw).as_deref() else { return false };
+    *algorithm.public_key_alg_id() == *kind.content
+        && algorithm.verify_signature(&key.subject_public_key.data, message, signature).is_ok()
+}
+
+fn check_validity(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
+    match now.as_secs() as i64 {
+        now if now < certificate.validity().not_before.timestamp() => Err(CertificateError::NotValidYet),
+        now if now > certificate.validity().not_after.timestamp() => Err(CertificateError::Expired),
+        _ => Ok(()),
+    }
+}
+
+/// Whether it is an authority that allows `below` further authorities under it.
+fn may_issue(certificate: &X509Certificate<'_>, below: u32) -> bool {
+    let Ok(Some(basic)) = certificate.basic_constraints() else { return false };
+    basic.value.ca
+        && basic.value.path_len_constraint.is_none_or(|most| below <= most)
+        && certificate.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+}
+
+fn is_for_clients(certificate: &X509Certificate<'_>) -> bool {
+    certificate
+        .extended_key_usage()
+        .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.client_auth || usage.value.any))
+}
+
+/// Whether it has no extension whose restrictions [`ClientVerifier::verify_in_order`] would miss.
+fn is_understood(certificate: &X509Certificate<'_>) -> bool {
+    use ParsedExtension::{
+        BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints, ParseError, SubjectAlternativeName,
+    };
+    certificate.extensions().iter().all(|extension| {
+        let parsed = extension.parsed_extension();
+        matches!(parsed, BasicConstraints(_) | KeyUsage(_) | ExtendedKeyUsage(_) | SubjectAlternativeName(_))
+            || !(extension.critical || matches!(parsed, NameConstraints(_) | ParseError { .. }))
+    })
+}

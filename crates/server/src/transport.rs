@@ -1,0 +1,199 @@
+//! The two halves of a client's socket, with or without TLS.
+//!
+//! TLS is driven here and not through a stream adapter. The writer must know that the socket has room before it reads records from
+//! their files (decision 39), and rustls by itself reads only 4 KiB per system call.
+
+use std::io::{self, BufRead, ErrorKind, IoSlice, Write};
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf, BytesMut};
+use rustls::ServerConnection;
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+
+use crate::pending_logins::PendingLogin;
+
+/// The most encrypted bytes that a connection buffers in each direction.
+const TLS_BUFFER_BYTES_MAX: usize = 64 * 1024;
+/// The least that is asked of a TLS socket, so that a small request takes one system call.
+const TLS_READ_BYTES_MIN: usize = 4 * 1024;
+
+/// The TLS state that a connection's halves share.
+#[derive(Clone)]
+struct Session(Arc<Mutex<ServerConnection>>);
+
+impl Session {
+    fn lock(&self) -> MutexGuard<'_, ServerConnection> {
+        self.0.lock().expect("no holder of this lock panics")
+    }
+}
+
+/// Splits a new connection, which has no TLS yet.
+pub(crate) fn split(stream: TcpStream) -> (Reading, Writing) {
+    let (reading, writing) = stream.into_split();
+    (
+        Reading { socket: reading, login: None, session: None, encrypted: BytesMut::new() },
+        Writing { socket: writing, session: None, has_unsent: false },
+    )
+}
+
+/// From now on both halves go through `tls`, whose handshake is complete.
+pub(crate) fn encrypt(reading: &mut Reading, writing: &mut Writing, mut tls: ServerConnection) {
+    tls.set_buffer_limit(Some(TLS_BUFFER_BYTES_MAX));
+    reading.session = Some(Session(Arc::new(Mutex::new(tls))));
+    writing.session = reading.session.clone();
+}
+
+/// The half that reads requests.
+pub(crate) struct Reading {
+    pub(crate) socket: OwnedReadHalf,
+    /// Until the client has logged in, every byte from the socket is counted here.
+    pub(crate) login: Option<PendingLogin>,
+    session: Option<Session>,
+    /// Received and not yet decrypted. Freed whenever the socket has nothing more.
+    encrypted: BytesMut,
+}
+
+impl Reading {
+    fn count(&self, bytes: usize) -> io::Result<()> {
+        let counted = self.login.as_ref().map_or(Some(()), |login| login.received(bytes));
+        counted.ok_or(ErrorKind::ConnectionAborted.into())
+    }
+}
+
+impl AsyncRead for Reading {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let (this, before) = (self.get_mut(), into.filled().len());
+        let Some(session) = &this.session else {
+            ready!(Pin::new(&mut this.socket).poll_read(cx, into))?;
+            return Poll::Ready(this.count(into.filled().len() - before));
+        };
+        loop {
+            let wants_more = decrypt(&mut session.lock(), &mut this.encrypted, into, this.socket.as_ref())?;
+            if !wants_more || into.filled().len() > before {
+                return Poll::Ready(Ok(()));
+            }
+            let wanted = into.remaining().clamp(TLS_READ_BYTES_MIN, TLS_BUFFER_BYTES_MAX);
+            if !this.encrypted.try_reclaim(wanted) {
+                this.encrypted = BytesMut::with_capacity(wanted);
+            }
+            let read = pin!(this.socket.read_buf(&mut this.encrypted)).poll(cx)?;
+            match read {
+                // Frames carry their length, so an end without close_notify cannot truncate one unnoticed.
+                Poll::Ready(0) => return Poll::Ready(Ok(())),
+                Poll::Ready(bytes) => this.count(bytes)?,
+                Poll::Pending => {
+                    this.encrypted = BytesMut::new();
+                    return Poll::Pending;
+                }
+            }
+        }
+    }
+}
+
+/// Fills `into`. Returns true if `encrypted` ran out first, and false if `into` is full or the client has said goodbye.
+fn decrypt(
+    tls: &mut ServerConnection,
+    encrypted: &mut BytesMut,
+    into: &mut ReadBuf<'_>,
+    socket: &TcpStream,
+) -> io::Result<bool> {
+    while into.remaining() > 0 {
+        match tls.reader().into_first_chunk() {
+            Ok([]) => break,
+            Ok(plain) => {
+                let count = plain.len().min(into.remaining());
+                into.put_slice(&plain[..count]);
+                tls.reader().consume(count);
+            }
+            Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
+            Err(_) if encrypted.is_empty() => return Ok(true),
+            Err(_) => {
+                tls.read_tls(&mut (&mut *encrypted).reader())?;
+                let processed = tls.process_new_packets();
+                // An alert, such as the refusal to renegotiate.
+                flush(tls, socket)?;
+                processed.map_err(io::Error::other)?;
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// The half that writes responses. Dropping it ends the stream.
+pub(crate) struct Writing {
+    pub(crate) socket: OwnedWriteHalf,
+    session: Option<Session>,
+    has_unsent: bool,
+}
+
+impl Writing {
+    /// The most that one write takes.
+    pub(crate) fn write_bytes_max(&self) -> usize {
+        if self.session.is_some() { TLS_BUFFER_BYTES_MAX } else { usize::MAX }
+    }
+
+    /// Whether bytes that a write has taken still wait for [`Self::try_flush`].
+    pub(crate) fn has_unsent(&self) -> bool {
+        self.has_unsent
+    }
+
+    /// Takes what it can without waiting, and returns how much. Nothing may be unsent.
+    pub(crate) fn try_write(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        let Some(session) = &self.session else { return self.socket.try_write_vectored(slices) };
+        let taken = session.lock().writer().write_vectored(slices)?;
+        self.try_flush().map(|()| taken)
+    }
+
+    /// Sends what the socket takes of the unsent bytes.
+    pub(crate) fn try_flush(&mut self) -> io::Result<()> {
+        if let Some(session) = &self.session {
+            let mut tls = session.lock();
+            flush(&mut tls, self.socket.as_ref())?;
+            self.has_unsent = tls.wants_write();
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Writing {
+    fn drop(&mut self) {
+        if let Some(session) = &self.session {
+            session.lock().send_close_notify();
+            // The client may be gone.
+            let _ = self.try_flush();
+        }
+    }
+}
+
+/// Writes until nothing is left or the socket is full.
+fn flush(tls: &mut ServerConnection, socket: &TcpStream) -> io::Result<()> {
+    while tls.wants_write() {
+        match tls.write_tls(&mut WithoutWaiting(socket)) {
+            Ok(0) => return Err(ErrorKind::WriteZero.into()),
+            Ok(_) => {}
+            Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+struct WithoutWaiting<'a>(&'a TcpStream);
+
+impl Write for WithoutWaiting<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.try_write(bytes)
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.0.try_write_vectored(slices)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
