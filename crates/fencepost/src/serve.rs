@@ -60,7 +60,9 @@ fn settings(arguments: &ServeArguments) -> anyhow::Result<ServerSettings> {
     let mut given = Vec::new();
     for property in &arguments.properties {
         let Some((key, value)) = property.split_once('=') else {
-            bail!("-X takes kafka.property=value, not {property:?}");
+            // What follows the key may be a secret.
+            let key = property.split([' ', ':']).next().unwrap_or_default();
+            bail!("-X takes kafka.property=value, but no = follows {key:?}");
         };
         given.push((key.trim().to_owned(), value.trim().to_owned()));
     }

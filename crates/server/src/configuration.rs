@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use fencepost_broker::BrokerSettings;
-use fencepost_config::{BrokerConfig, StaticConfig, key_of_variable, parse_properties};
+use fencepost_config::{BrokerConfig, StaticConfig, is_stray_line, key_of_variable, parse_properties};
 
 use crate::error::ServerError;
 
@@ -44,6 +44,10 @@ pub fn settings_from(
     pairs.extend(given);
     let statics = StaticConfig::new(pairs).map_err(|error| invalid(error.to_string()))?;
     for ignored in statics.ignored() {
+        if is_stray_line(&ignored.name, statics.get(&ignored.name).unwrap_or_default()) {
+            tracing::warn!("ignored a line that is not a setting; does the line before it lack a backslash?");
+            continue;
+        }
         let hint = ignored.suggestion.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
         tracing::warn!("ignored setting {}{hint}", ignored.name);
     }

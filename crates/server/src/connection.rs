@@ -4,11 +4,10 @@
 //! requests and unsent responses are limited, only one Fetch runs at a time ([`crate::load`]), and the read
 //! buffer grows only with the bytes received.
 //!
-//! A connection is not read while it has heavy work pending ([`crate::workers`]).
+//! A connection is not read while it has heavy work pending ([`crate::workers`]), or is muted ([`crate::rest`]).
 //!
 //! At shutdown no further requests are read, and those already accepted are answered ([`crate::farewell`]).
 
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -24,6 +23,7 @@ use crate::answers::{Patience, write_answers};
 use crate::clock::Clock;
 use crate::farewell::{LINGER, STOPPED, Stop, say_farewell};
 use crate::load::{Arriving, Held, Load, Lost, Progress, is_fetch};
+use crate::rest::{rest, was_muted_within};
 use crate::transport::{Reading, Writing};
 
 /// Maximum number of in-flight requests per connection.
@@ -33,6 +33,8 @@ const READ_AHEAD_BYTES: usize = 64 * 1024;
 
 /// Close reason: a request arrives too slowly, or waits too long for the client to read earlier responses.
 const TOO_SLOW: &str = "its request takes too long";
+/// Close reason: `connections.max.idle.ms` has passed.
+const IDLE: &str = "it was idle";
 /// Close reason: the writer task has ended.
 const CUT_OFF: &str = "the response writer closed it";
 
@@ -88,27 +90,26 @@ async fn read_requests(
             biased;
             () = stop.begun() => break STOPPED,
             _ = &mut writer.0 => return CUT_OFF,
-            frame = timeout(
-                service.idle,
-                read_frame(&mut reading, &mut buffer, service.request_bytes_max, &mut arriving),
-            ) => frame,
+            frame = next_frame(service, connection, &mut reading, &mut buffer, &mut arriving) => frame,
         };
         let frame = match frame {
-            Ok(Ok(Some(frame))) => frame,
-            Ok(Ok(None)) => break "the client closed it",
-            Ok(Err(TOO_SLOW)) => {
+            Ok(Some(frame)) => frame,
+            Ok(None) => break "the client closed it",
+            Err(TOO_SLOW) => {
                 load.tell(&Lost::TooMuch);
                 return TOO_SLOW;
             }
-            Ok(Err(why)) => break why,
-            Err(_) => return "it was idle",
+            Err(IDLE) => return IDLE,
+            Err(why) => break why,
         };
         let (sender, receiver) = oneshot::channel();
         let room = async {
             load.is_light_enough(&frame).await;
             answers.send(receiver).await.map_err(|_| CUT_OFF)
         };
-        let handed_in = wait_for_room(room, service.idle, &load, &arriving);
+        // An earlier request may have ended with a throttle meanwhile.
+        let rested = rest(connection, service.clock, &mut reading, &mut buffer, true);
+        let handed_in = wait_for_room(room, rested, service.idle, &load, &arriving);
         tokio::select! {
             biased;
             () = stop.begun() => break STOPPED,
@@ -126,12 +127,6 @@ async fn read_requests(
         let now = service.clock.now();
         last_request.store(now.mono.0, Ordering::Relaxed);
         service.broker.handle(now, connection, frame, respond);
-        tokio::select! {
-            biased;
-            () = poll_fn(|cx| connection.poll_rest(cx.waker())) => {}
-            () = stop.begun() => break STOPPED,
-            _ = &mut writer.0 => return CUT_OFF,
-        }
     };
     // A client that has only half-closed still gets the responses to its earlier requests.
     drop(answers);
@@ -143,18 +138,41 @@ async fn read_requests(
     why
 }
 
-/// Waits for `room` to pass a request to the broker. The connection is not read meanwhile, so the wait ends after `idle`; for
-/// a large request under memory pressure, sooner.
+/// Reads a frame once the broker is ready for it.
+async fn next_frame(
+    service: &Service,
+    connection: &Connection,
+    reading: &mut Reading,
+    buffer: &mut BytesMut,
+    arriving: &mut Arriving,
+) -> Result<Option<Bytes>, &'static str> {
+    rest(connection, service.clock, reading, buffer, false).await?;
+    loop {
+        match timeout(service.idle, read_frame(reading, buffer, service.request_bytes_max, arriving)).await {
+            Ok(frame) => return frame,
+            Err(_) if was_muted_within(connection, service.clock, service.idle) => {}
+            Err(_) => return Err(IDLE),
+        }
+    }
+}
+
+/// Waits for `room` to pass a request to the broker, and then for `rested`. The connection is not read meanwhile, so the wait for
+/// room ends after `idle`. For a large request under memory pressure, both end sooner.
 async fn wait_for_room(
     room: impl Future<Output = Result<(), &'static str>>,
+    rested: impl Future<Output = Result<(), &'static str>>,
     idle: Duration,
     load: &Load,
     arriving: &Arriving,
 ) -> Result<(), &'static str> {
     let waiting = Progress::begin();
+    let ready = async {
+        timeout(idle, room).await.unwrap_or(Err(TOO_SLOW))?;
+        rested.await
+    };
     tokio::select! {
         biased;
-        room = timeout(idle, room) => room.unwrap_or(Err(TOO_SLOW)),
+        ready = ready => ready,
         () = arriving.is_too_slow(&waiting), if arriving.is_large() => {
             load.tell(&Lost::TooMuch);
             Err(TOO_SLOW)

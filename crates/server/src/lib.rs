@@ -34,6 +34,7 @@ mod load;
 mod logging;
 mod metrics;
 mod pending_logins;
+mod rest;
 mod server;
 mod timer;
 mod tls;

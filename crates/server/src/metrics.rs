@@ -4,6 +4,8 @@
 //! Metrics that Kafka also has are named as by the usual JMX exporter rules, so that existing dashboards
 //! work.
 
+mod clients;
+
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -26,6 +28,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::clock::Clock;
 use crate::edge::RealEdge;
 use crate::http::{self, HttpLimits};
 use crate::lag::{self, LagPage};
@@ -46,6 +49,7 @@ impl Metrics {
     pub(crate) async fn serve(
         broker: &Arc<Broker>,
         edge: &RealEdge,
+        clock: Clock,
         listeners: &Arc<ListenerSet>,
         listen: &str,
         stop: watch::Receiver<bool>,
@@ -56,7 +60,7 @@ impl Metrics {
         let lateness = edge.timer(Lane::Prompt).lateness().clone();
         let help = "From a deadline until what was due then has been decided";
         registry.register_with_unit("fencepost_deadline_lateness", help, Unit::Seconds, lateness);
-        registry.register_collector(Box::new(Readings(Arc::downgrade(broker))));
+        registry.register_collector(Box::new(Readings(Arc::downgrade(broker), clock)));
         registry.register_collector(Box::new(ListenerMetrics(Arc::clone(listeners))));
         let lag = LagPage::new(broker);
         let router = Router::new()
@@ -84,7 +88,7 @@ async fn page(State(registry): State<Arc<Registry>>) -> Response {
 
 /// Collects the broker's metrics. The reference is weak, because a scraper's connection may outlive the
 /// broker and must not keep its directory locked.
-struct Readings(Weak<Broker>);
+struct Readings(Weak<Broker>, Clock);
 
 impl fmt::Debug for Readings {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -158,6 +162,6 @@ impl Collector for Readings {
                 ConstGauge::new(reading(at)).encode(family.encode_family(&labels)?)?;
             }
         }
-        Ok(())
+        clients::encode(&broker, self.1.now(), &mut encoder)
     }
 }

@@ -31,7 +31,8 @@ pub(crate) async fn rest(
 ) -> Result<(), &'static str> {
     let abandoned = async {
         // `poll_rest` has this task's waker.
-        poll_fn(|_| if connection.mute_end() > clock.now().mono { Poll::Ready(()) } else { Poll::Pending }).await;
+        poll_fn(|_| if connection.mute_end() > clock.now().mono { Poll::Ready(()) } else { Poll::Pending })
+            .await;
         if !reaches_end(reading, buffer).await {
             tokio::time::sleep(BACKLOG_GRACE).await;
         } else if has_frame || !buffer.is_empty() {

@@ -61,7 +61,7 @@ impl Server {
         let metrics = match broker.metrics_listener() {
             None => None,
             Some(listen) => {
-                let serving = Metrics::serve(&broker, &edge, &listeners, &listen, stop.clone()).await;
+                let serving = Metrics::serve(&broker, &edge, clock, &listeners, &listen, stop.clone()).await;
                 Some(serving.map_err(|source| ServerError::Listen { address: listen, source })?)
             }
         };

@@ -44,7 +44,8 @@ pub(super) fn encode(broker: &Broker, now: Now, encoder: &mut DescriptorEncoder<
 
 fn gauges(kind: QuotaKind) -> Vec<AccountGauge> {
     let rate = |name, help| -> AccountGauge { (name, help, |account| account.usage.rate) };
-    let throttle = |name| -> AccountGauge { (name, "Mean throttle time in ms", |account| account.usage.throttle_ms) };
+    let throttle =
+        |name| -> AccountGauge { (name, "Mean throttle time in ms", |account| account.usage.throttle_ms) };
     match kind {
         QuotaKind::Produce => vec![
             rate("kafka_server_produce_byte_rate", "Bytes produced per second"),

@@ -5,6 +5,7 @@ mod heavy;
 mod hostile;
 mod key_effects;
 mod metrics;
+mod quotas;
 mod serving;
 mod stopping;
 mod support;
