@@ -11,5 +11,6 @@ pub mod acl;
 pub mod certificate;
 mod principal;
 pub mod quota;
+pub mod sasl;
 
 pub use principal::Principal;
