@@ -18,6 +18,7 @@ use crate::api::dispatch::dispatch;
 use crate::api::exchange::{Connection, Respond};
 use crate::cluster::appliers::Publisher;
 use crate::cluster::controller::embedded::EmbeddedController;
+use crate::cluster::logins::jwks::JwksSource;
 use crate::cluster::metadata_log::MetadataSnapshots;
 use crate::quotas::QuotaKind;
 use crate::settings::SocketOptions;
@@ -121,6 +122,18 @@ impl Broker {
     /// `socket.request.max.bytes`: the largest frame.
     pub fn request_bytes_max(&self) -> usize {
         self.node.cluster.config().socket_request_max_bytes.max(0) as usize
+    }
+
+    /// `sasl.server.max.receive.size` while the connection logs in or re-authenticates; otherwise `None`.
+    pub fn login_frame_bytes_max(&self, connection: &Connection) -> Option<usize> {
+        connection.login.as_ref().filter(|login| !login.lock().is_complete())?;
+        let settings = self.node.cluster.logins.of(&connection.listener.name);
+        Some(settings.map_or(0, |settings| settings.frame_bytes_max.min(self.request_bytes_max())))
+    }
+
+    /// The listeners that need a JWKS, by name. The edge must fetch the keys.
+    pub fn jwks_sources(&self) -> impl Iterator<Item = (&String, &Arc<JwksSource>)> {
+        self.node.cluster.logins.jwks.iter()
     }
 
     /// The address of the metrics endpoint as HOST:PORT; `None` if it is disabled.

@@ -20,8 +20,8 @@
 //! - B3: a response never precedes what it promises. It waits for the high watermark, or for the checkpoint of a log start
 //!   offset.
 //! - B4: the Produce requests of a connection are appended in the order in which they arrived.
-//! - B5: locks are taken in the order publisher, shard, replica; table of fetch sessions, session; and quota ledger,
-//!   account. Under any other lock of this crate, at most a deadline is added or cancelled.
+//! - B5: locks are taken in the order publisher, shard, replica; table of fetch sessions, session; quota ledger,
+//!   account; and login, token credentials. Under any other lock of this crate, at most a deadline is added or cancelled.
 //! - B6: whatever is kept for clients (parked requests, sessions, watches) has a limit and is freed with the response.
 //! - B7: a request that is heavy by its declared sizes runs through [`Edge::work`], never on the thread that read it.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
@@ -46,6 +46,8 @@ pub use api::frame::{Chunk, Frame};
 pub use api::rights::Right;
 pub use broker::Broker;
 pub use cluster::listeners::{Listener, Listeners, Reconfigurable};
+pub use cluster::logins::jwks::{JwksSettings, JwksSource};
+pub use cluster::metadata_log::format::Format;
 pub use fencepost_config::{Durability, SecurityProtocol};
 pub use fencepost_engine::{Allowed, ConnectionId, Edge, Lane, LogLimit, Span, SyncRound, Work};
 pub use life::reload::Reloaded;

@@ -46,6 +46,7 @@ typed_config! {
         max_request_partition_size_limit: i32 = "max.request.partition.size.limit",
         log_retention_check_interval_ms: i64 = "log.retention.check.interval.ms",
         log_flush_offset_checkpoint_interval_ms: i32 = "log.flush.offset.checkpoint.interval.ms",
+        delegation_token_expiry_check_interval_ms: i64 = "delegation.token.expiry.check.interval.ms",
         log_cleaner_enable: bool = "log.cleaner.enable",
         log_cleaner_backoff_ms: i64 = "log.cleaner.backoff.ms",
         log_cleaner_dedupe_buffer_size: i64 = "log.cleaner.dedupe.buffer.size",

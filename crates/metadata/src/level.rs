@@ -9,6 +9,10 @@ pub struct MetadataVersion(pub i16);
 impl MetadataVersion {
     /// 3.3-IV3: the lowest level that 4.x software runs at.
     pub const MIN: Self = Self(7);
+    /// 3.5-IV2: SCRAM credentials have records.
+    pub const SCRAM: Self = Self(11);
+    /// 3.6-IV2: delegation tokens have records.
+    pub const DELEGATION_TOKENS: Self = Self(14);
     /// 4.0-IV1: partitions name eligible leader replicas.
     pub const ELIGIBLE_LEADER_REPLICAS: Self = Self(23);
     /// 4.1-IV1: the level of a new Fencepost node, so that any Kafka controller from 4.1 on can read its log.

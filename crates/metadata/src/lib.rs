@@ -27,6 +27,7 @@
 
 extern crate alloc;
 
+pub mod bootstrap;
 pub mod controller;
 pub mod describe;
 pub mod features;

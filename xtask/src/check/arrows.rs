@@ -63,7 +63,7 @@ const CORE_TAKES: [&str; 14] = [
     "regex",
     "serde_json",
 ];
-const ENGINE_TAKES: [&str; 4] = ["tracing", "arc-swap", "hmac", "sha2"];
+const ENGINE_TAKES: [&str; 3] = ["tracing", "arc-swap", "sha2"];
 const CORE: [&str; 11] = [
     "security",
     "re2",

@@ -1,7 +1,7 @@
 //! From a frame to its handler, by the table of APIs at the end of this file.
 //!
 //! ```text
-//! frame ─► header ─► version served? ─► the connection's gate ─► handler, here or on a worker thread
+//! frame ─► logged in? ─► header ─► version served? ─► the connection's gate ─► handler, here or on a worker thread
 //! ```
 
 use std::fmt;
@@ -25,7 +25,7 @@ use super::row::{Advertised, Gate, Row};
 use super::security::{acls, quotas, sasl, scram, tokens};
 use super::topics::{self, placement, records};
 use super::transactions::{self, add_partitions, offset_commit, write_markers};
-use super::{Node, weight};
+use super::{Node, login, weight};
 
 /// Takes one frame. If it cannot be decoded, or its version is not served, the connection is closed: the client could not
 /// decode any response (wire-apis §2).
@@ -36,6 +36,11 @@ pub(crate) fn dispatch(
     frame: Bytes,
     respond: Respond,
 ) {
+    if let Some(login) = &connection.login
+        && !login::admits(login, cx.now.mono, &frame)
+    {
+        return login::step(node, cx, connection, login, frame, respond);
+    }
     let frame_bytes = frame.len();
     let mut reader = Reader::new(frame);
     let Ok(header) = RequestHeader::decode(&mut reader) else {
@@ -51,7 +56,7 @@ pub(crate) fn dispatch(
     tracing::trace!(api, version, listener = exchange.listener().name, principal = %exchange.principal(), ?rights, "request");
     if !node.versions.is_served(api_key, version) || !exchange.listener().serves(api_key) {
         if api_key == ApiKey::ApiVersions {
-            return api_versions::unknown_version(node, exchange);
+            return exchange.respond_in_version(0, api_versions::unknown_version(node));
         }
         log_close(node, cx, connection, format_args!("version {version} of {api} is not served"));
         return exchange.close();
@@ -283,13 +288,13 @@ apis! {
     DescribeUserScramCredentials: All, Heavy, needs [Cluster(Describe)] => scram::describe_credentials;
     DescribeClientQuotas: All, Heavy, needs [Cluster(DescribeConfigs)] => quotas::describe_client_quotas;
     AlterClientQuotas: All, Light, needs [Cluster(AlterConfigs)] => quotas::alter_client_quotas;
+    CreateDelegationToken: All, Light, asks [User(CreateTokens)] => tokens::create;
+    RenewDelegationToken: All, Heavy, public => tokens::renew;
+    ExpireDelegationToken: All, Heavy, public => tokens::expire;
+    DescribeDelegationToken: All, Heavy, asks [DelegationToken(Describe), User(DescribeTokens)]
+        => tokens::describe;
 
     // Features that are off. They are advertised because tools infer the Kafka release from the list, and always refused.
-    CreateDelegationToken: All, Light, asks [User(CreateTokens)] => tokens::create;
-    RenewDelegationToken: All, Light, public => tokens::renew;
-    ExpireDelegationToken: All, Light, public => tokens::expire;
-    DescribeDelegationToken: All, Light, asks [DelegationToken(Describe), User(DescribeTokens)]
-        => tokens::describe;
     ShareGroupHeartbeat: All, Light, public => switched_off::reject;
     ShareGroupDescribe: All, Light, public => switched_off::reject;
     ShareFetch: All, Light, public => switched_off::reject;

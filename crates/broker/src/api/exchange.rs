@@ -13,6 +13,7 @@ use std::task::{Poll, Waker};
 use fencepost_engine::{ConnectionId, Cx, DeadlineKey, FetchWait, Kernel, Lane, Lock, Span, Task};
 use fencepost_protocol::{ApiKey, RequestHeader, ResponseBody, encode_response};
 use fencepost_security::Principal;
+use fencepost_security::sasl::Login;
 use fencepost_storage::FilePart;
 use fencepost_types::Nanos;
 
@@ -27,7 +28,7 @@ pub const WORKS_OF_A_CONNECTION_MAX: usize = 3;
 /// What the edge does for one request, in the order of its connection's requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Sends this frame, preceded by its length.
+    /// Sends this frame, preceded by its length. If it [is the last](Frame::is_last), closes the connection afterwards.
     Frame(Frame),
     /// Sends nothing: a Produce with acks 0.
     Nothing,
@@ -166,6 +167,8 @@ pub struct Connection {
     pub(crate) listener: Listener,
     /// Set by a client certificate or by the first login. A re-authentication cannot change it.
     principal: OnceLock<Principal>,
+    /// `None` on a listener without SASL.
+    pub(crate) login: Option<Box<Lock<Login>>>,
     order: Lock<Order>,
     /// Whether `order.works` is above 0 or the connection is muted, readable without the lock.
     is_at_work: AtomicBool,
@@ -203,7 +206,8 @@ impl Connection {
     /// A new, anonymous connection that came through `listener`.
     pub fn new(id: ConnectionId, peer: SocketAddr, listener: Listener) -> Arc<Self> {
         let (principal, is_at_work) = (OnceLock::new(), AtomicBool::new(false));
-        Arc::new(Self { id, peer, listener, principal, order: Lock::default(), is_at_work })
+        let login = listener.protocol.has_sasl().then(Box::default);
+        Arc::new(Self { id, peer, listener, principal, login, order: Lock::default(), is_at_work })
     }
 
     /// On whose behalf its requests are made.
@@ -215,6 +219,11 @@ impl Connection {
     /// Binds the connection to `principal`. Returns false if it is already bound to another.
     pub fn authenticate(&self, principal: &Principal) -> bool {
         self.principal.get_or_init(|| principal.clone()) == principal
+    }
+
+    /// Whether a SASL login has ever succeeded, or none is needed.
+    pub fn is_logged_in(&self) -> bool {
+        self.login.as_ref().is_none_or(|login| login.lock().identity().is_some())
     }
 
     /// Notes a waiting Fetch for [`Self::close`]. Returns false if the connection is already closed.
@@ -264,8 +273,11 @@ impl Connection {
     }
 
     /// Ready when the connection has no heavy work and is not muted. The edge must not submit a request until then.
-    /// Only the last waker is kept.
+    /// Only the last waker is kept. After a failed login it is never ready; that login's outcome ends the connection.
     pub fn poll_rest(&self, waker: &Waker) -> Poll<()> {
+        if self.login.as_ref().is_some_and(|login| login.lock().is_closed()) {
+            return Poll::Pending;
+        }
         if !self.is_at_work.load(Ordering::Acquire) {
             return Poll::Ready(());
         }

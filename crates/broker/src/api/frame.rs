@@ -25,7 +25,10 @@ impl Chunk {
 
 /// An encoded response, without its length prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Frame(Vec<Chunk>);
+pub struct Frame {
+    chunks: Vec<Chunk>,
+    is_last: bool,
+}
 
 impl Frame {
     /// Fills each `Piece::Elsewhere` of `pieces` with the next of `parts`. Panics if their number or sizes differ.
@@ -40,17 +43,26 @@ impl Frame {
         };
         let chunks = pieces.into_iter().map(chunk).collect();
         assert!(parts.next().is_none(), "more file parts than omitted pieces");
-        Self(chunks)
+        Self { chunks, is_last: false }
+    }
+
+    pub(crate) fn into_last(self) -> Self {
+        Self { is_last: true, ..self }
+    }
+
+    /// Whether the connection is closed once this frame has been sent.
+    pub fn is_last(&self) -> bool {
+        self.is_last
     }
 
     /// Its pieces, in order. None is empty.
     pub fn chunks(&self) -> &[Chunk] {
-        &self.0
+        &self.chunks
     }
 
     /// Its length in bytes.
     pub fn bytes(&self) -> usize {
-        self.0.iter().map(Chunk::bytes).sum()
+        self.chunks.iter().map(Chunk::bytes).sum()
     }
 
     /// The number of its bytes that are in memory.
@@ -59,7 +71,7 @@ impl Frame {
             Chunk::Held(bytes) => bytes.len(),
             Chunk::File(_) => 0,
         };
-        self.0.iter().map(held).sum()
+        self.chunks.iter().map(held).sum()
     }
 
     /// Copies the whole frame into memory, for callers without a socket.
@@ -68,7 +80,7 @@ impl Frame {
     pub fn read(&self) -> DiskResult<Bytes> {
         let mut whole = vec![0; self.bytes()];
         let mut rest = &mut whole[..];
-        for chunk in &self.0 {
+        for chunk in &self.chunks {
             let (this, behind) = rest.split_at_mut(chunk.bytes());
             match chunk {
                 Chunk::Held(bytes) => this.copy_from_slice(bytes),
@@ -82,6 +94,6 @@ impl Frame {
 
 impl From<Bytes> for Frame {
     fn from(bytes: Bytes) -> Self {
-        Self(if bytes.is_empty() { Vec::new() } else { vec![Chunk::Held(bytes)] })
+        Self { chunks: if bytes.is_empty() { Vec::new() } else { vec![Chunk::Held(bytes)] }, is_last: false }
     }
 }

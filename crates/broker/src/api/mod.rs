@@ -11,6 +11,7 @@ mod fault;
 pub(crate) mod fetch;
 pub(crate) mod frame;
 mod groups;
+mod login;
 mod mutations;
 mod produce;
 mod response_size;

@@ -7,6 +7,7 @@
 pub(crate) mod appliers;
 pub(crate) mod controller;
 pub(crate) mod listeners;
+pub(crate) mod logins;
 pub(crate) mod metadata_log;
 pub(crate) mod replicas;
 pub(crate) mod view;

@@ -10,6 +10,7 @@ use fencepost_storage::LogDir;
 use fencepost_types::{BrokerId, TopicPartition, Uuid};
 
 use super::listeners::{Listener, Listeners};
+use super::logins::Logins;
 use crate::settings::BrokerSettings;
 
 /// This broker's view of the cluster. Only the publisher changes it.
@@ -18,6 +19,7 @@ pub(crate) struct ClusterView {
     pub(crate) cluster_id: String,
     pub(crate) directory_id: Uuid,
     pub(crate) listeners: Listeners,
+    pub(crate) logins: Logins,
     image: ArcSwap<Image>,
     topic_facts: ArcSwap<Topics>,
     statics: ArcSwap<StaticConfig>,
@@ -40,12 +42,14 @@ impl ClusterView {
         config: BrokerConfig,
         log_dir: &LogDir,
         listeners: Listeners,
+        logins: Logins,
     ) -> Arc<Self> {
         Arc::new(Self {
             node_id: settings.node_id,
             cluster_id: log_dir.meta().cluster_id.clone(),
             directory_id: log_dir.directory_id(),
             listeners,
+            logins,
             image: ArcSwap::default(),
             topic_facts: ArcSwap::default(),
             statics: ArcSwap::from_pointee(settings.statics.clone()),
@@ -136,6 +140,7 @@ impl ClusterView {
         let (statics, image) = (self.statics(), self.image());
         let view = self.config_view(&statics, &image);
         self.config.store(Arc::new(BrokerConfig::resolve(view)));
+        self.logins.reconfigure(view);
         if let Some(Err(why)) = self.listeners.edge.as_ref().map(|edge| edge.reconfigure(view)) {
             tracing::error!("a listener keeps its previous settings: {why}");
         }

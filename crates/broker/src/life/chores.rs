@@ -1,4 +1,4 @@
-//! The recurring work of a broker: producer expiry, retention, checkpoints and compaction.
+//! The recurring work of a broker: producer expiry, retention, checkpoints, token expiry and compaction.
 
 use std::sync::Arc;
 
@@ -6,6 +6,8 @@ use fencepost_engine::Cx;
 use fencepost_storage::Checkpoint;
 
 use crate::broker::Broker;
+use crate::cluster::controller::ControllerClient;
+use crate::cluster::controller::asks::RemoveExpiredTokens;
 
 /// Schedules every chore.
 pub(super) fn start(broker: &Broker, cx: &Cx) {
@@ -26,7 +28,25 @@ pub(super) fn start(broker: &Broker, cx: &Cx) {
         replicas.checkpoint(cx, &Checkpoint::ALL);
     });
 
+    if broker.node.cluster.logins.token_key.is_some() {
+        let controller = Arc::clone(&broker.node.controller);
+        cx.every(config.delegation_token_expiry_check_interval_ms, move |cx| {
+            remove_expired_tokens(cx, &controller)
+        });
+    }
+
     if config.log_cleaner_enable {
         broker.cleaner.start(cx);
     }
+}
+
+/// Asks until none is left. After a failure, the next interval tries again.
+fn remove_expired_tokens(cx: &mut Cx, controller: &Arc<dyn ControllerClient>) {
+    let again = Arc::clone(controller);
+    controller.call(cx, RemoveExpiredTokens, move |cx, removed| {
+        if let Ok(count @ 1..) = removed {
+            tracing::info!(count, "removed expired delegation tokens");
+            remove_expired_tokens(cx, &again);
+        }
+    });
 }

@@ -9,9 +9,9 @@ use fencepost_config::{
 use fencepost_engine::{
     Cleaner, CleanerPace, Edge, Kernel, LogLimit, LogStarts, ProducerBudget, Replicas, Shards,
 };
-use fencepost_metadata::Controller;
 use fencepost_metadata::controller::{NewTopic, RegisterBroker, RegisterController};
 use fencepost_metadata::image::BrokerEpoch;
+use fencepost_metadata::{Controller, Image};
 use fencepost_protocol::ApiKey;
 use fencepost_security::acl::Authorizer;
 use fencepost_storage::{Checkpoint, Disk, LogDir, MetaProperties, StorageError};
@@ -29,6 +29,7 @@ use crate::cluster::appliers::{Applier, Publisher};
 use crate::cluster::controller::ControllerClient;
 use crate::cluster::controller::asks::{Bootstrap, CreateTopics, UnfenceBroker};
 use crate::cluster::listeners::Listeners;
+use crate::cluster::logins::Logins;
 use crate::cluster::metadata_log::{CheckedLog, METADATA_TOPIC, MetadataLog};
 use crate::cluster::replicas::ReplicaApplier;
 use crate::cluster::view::ClusterView;
@@ -64,10 +65,12 @@ impl Broker {
         check_dynamic_broker_configs(checked.image().configs(), settings.node_id)
             .map_err(|error| StartError::Setting(error.to_string()))?;
         let listeners: Listeners = listeners.into();
+        let (statics, node_id) = (&settings.statics, settings.node_id);
+        let view = ConfigView { statics, configs: checked.image().configs(), node_id };
+        let logins = Logins::new(view).map_err(StartError::Setting)?;
+        let first_image = checked.first_image(statics, &|| edge.random())?;
         if let Some(edge) = &listeners.edge {
-            let (statics, node_id) = (&settings.statics, settings.node_id);
-            edge.reconfigure(ConfigView { statics, configs: checked.image().configs(), node_id })
-                .map_err(StartError::Setting)?;
+            edge.reconfigure(view).map_err(StartError::Setting)?;
         }
         for file in log_dir.unreadable_files() {
             tracing::warn!(file, "a checkpoint cannot be read and counts as missing: {}", lost_with(file));
@@ -81,7 +84,7 @@ impl Broker {
         }
 
         let (is_suspect, budget) = (checked.is_suspect(), producer_budget(&config));
-        let cluster = ClusterView::new(&settings, config, &log_dir, listeners);
+        let cluster = ClusterView::new(&settings, config, &log_dir, listeners, logins);
         let replicas = Replicas::new(log_dir, budget);
         let publisher = Publisher::new(Arc::clone(&cluster), Arc::clone(&replicas));
         let metadata_log = MetadataLog::open(&cluster, &replicas, &publisher, checked, clock())?;
@@ -96,7 +99,7 @@ impl Broker {
             epoch: OnceLock::new(),
         };
 
-        broker.lead_metadata(metadata_log, clock)?;
+        broker.lead_metadata(metadata_log, first_image, clock)?;
         broker.register(clock)?;
         broker.create_internal_topics(clock)?;
         broker.set_aside_strays(is_suspect)?;
@@ -121,13 +124,18 @@ impl Broker {
     }
 
     /// Becomes the leader of the metadata log, and writes the first records of an empty one.
-    fn lead_metadata(&self, log: MetadataLog, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
+    fn lead_metadata(
+        &self,
+        log: MetadataLog,
+        first_image: Option<Image>,
+        clock: &dyn Fn() -> Now,
+    ) -> Result<(), StartError> {
         let Node { cluster, replicas, .. } = &*self.node;
         self.kernel.enter(clock(), |cx| log.begin_leadership(cx, cluster, &**replicas.log_dir.disk()))?;
         // The metadata log has at most one unsynced write.
         while self.sync_next(clock) {}
         if !self.controller.cell.read(Controller::is_bootstrapped) {
-            self.drive(Bootstrap(log.bootstrap.map(Box::new)), clock)?;
+            self.drive(Bootstrap(first_image.map(Box::new)), clock)?;
             // These files show a later startup that the directory has been in use.
             let in_use = [Checkpoint::RecoveryPoint, Checkpoint::HighWatermark];
             self.kernel.enter(clock(), |cx| replicas.write_checkpoints(cx, &in_use))?;

@@ -1,6 +1,6 @@
 //! Fencepost-specific keys.
 
-use super::Kind::{List, Long, Short, String};
+use super::Kind::{List, Long, Password, Short, String};
 use super::Rule::{Any, AtLeast, Between, OneOf};
 use super::Update::{ClusterWide, ReadOnly};
 use super::{Durability, Key, key};
@@ -10,6 +10,8 @@ use super::{Durability, Key, key};
 pub(super) const KEYS: &[Key] = &[
     key("fencepost.api.versions.max", List, Some(""), Any, ReadOnly,
         "NAME:VERSION for each API that clients are shown, and served, up to a lower version than the broker knows.").used(),
+    key("fencepost.bootstrap.scram", Password, None, Any, ReadOnly,
+        "First SCRAM users of a new data directory, as for `fencepost format --add-scram`, separated by semicolons.").used(),
     key("fencepost.durability", String, Some("fsync"), OneOf(Durability::NAMES), ReadOnly,
         "What an acknowledged record survives: fsync a crash of the machine, page-cache one of the process.").used(),
     key("fencepost.login.timeout.ms", Long, Some("10000"), AtLeast(1), ClusterWide,

@@ -16,6 +16,7 @@ mod quotas;
 mod reassignments;
 mod request;
 mod scram;
+mod tokens;
 mod update_features;
 
 use alloc::collections::BTreeMap;
@@ -42,6 +43,7 @@ pub use quotas::{QuotaChange, QuotaChanges, QuotaRefusal};
 pub use reassignments::{Reassignment, ReassignmentRefusal};
 pub use request::{ControllerRefusal, RegisterBroker, RegisterController, Reply, Request};
 pub use scram::{ScramChanges, ScramDeletion, ScramRefusal, ScramUpsertion};
+pub use tokens::{TokenAction, TokenChange, TokenRefusal};
 pub use update_features::{FeatureFault, FeatureUpdate, UpdateFeaturesRefusal};
 
 use crate::image::{BrokerEpoch, Image, ImageFold, ReplayError};
@@ -162,7 +164,7 @@ impl Shard for Controller {
     type Reply = Reply;
     type Refusal = ControllerRefusal;
 
-    fn decide(&self, _now: Now, token: Token, request: &Request) -> Result<Decided, ControllerRefusal> {
+    fn decide(&self, now: Now, token: Token, request: &Request) -> Result<Decided, ControllerRefusal> {
         if let Some(failure) = &self.failure {
             return Err(ControllerRefusal::Broken(failure.clone()));
         }
@@ -218,6 +220,12 @@ impl Shard for Controller {
                 Reply::AlterPartitionReassignments,
                 self.alter_partition_reassignments(reassignments),
             )),
+            Request::ChangeToken(change) => {
+                Ok(self.reply(token, Reply::Token, self.change_token(now.wall, change)))
+            }
+            Request::RemoveExpiredTokens => {
+                Ok(self.reply(token, Reply::TokensRemoved, self.remove_expired_tokens(now.wall)))
+            }
             Request::NoOp => Ok(self.write([NoOpRecord {}.into()].into(), token, Reply::Done)),
             Request::Tick => Ok(Decision::nothing()),
         }

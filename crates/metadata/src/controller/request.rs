@@ -13,10 +13,10 @@ use super::acls::{CreatedAcl, DeletedAcls};
 use super::{
     AlterConfigs, AlterConfigsRefusal, CreatePartitionsRefusal, CreateTopicRefusal, CreatedTopic,
     DeletedTopic, ElectionOutcome, ElectionType, FeatureUpdate, ItemResult, MorePartitions, NewTopic,
-    QuotaChanges, QuotaRefusal, Reassignment, ReassignmentRefusal, ScramChanges, ScramRefusal, TopicRef,
-    UpdateFeaturesRefusal,
+    QuotaChanges, QuotaRefusal, Reassignment, ReassignmentRefusal, ScramChanges, ScramRefusal, TokenChange,
+    TokenRefusal, TopicRef, UpdateFeaturesRefusal,
 };
-use crate::image::{BrokerEpoch, Endpoint, Image, LevelRange, ReplayError};
+use crate::image::{BrokerEpoch, DelegationToken, Endpoint, Image, LevelRange, ReplayError};
 
 /// A request.
 #[derive(Clone, Debug, PartialEq)]
@@ -84,6 +84,10 @@ pub enum Request {
     },
     /// Moves partitions to other brokers, or cancels that.
     AlterPartitionReassignments(Vec<Reassignment>),
+    /// Creates, renews or expires a delegation token.
+    ChangeToken(TokenChange),
+    /// Removes expired delegation tokens, as many as fit one write.
+    RemoveExpiredTokens,
     /// Writes an empty record.
     NoOp,
     /// Does nothing.
@@ -127,6 +131,10 @@ pub enum Reply {
     AlterScramCredentials(Vec<ItemResult<String, (), ScramRefusal>>),
     /// The outcome of elections.
     ElectLeaders(ElectionOutcome),
+    /// The delegation token after the change.
+    Token(Result<DelegationToken, TokenRefusal>),
+    /// How many delegation tokens were removed.
+    TokensRemoved(usize),
     /// By topic and partition, in order of the request.
     AlterPartitionReassignments(Vec<ItemResult<(TopicName, PartitionIndex), (), ReassignmentRefusal>>),
 }

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::remove_user_scram_credential_record::RemoveUserScramCredentialRecord;
 use fencepost_records::persisted::user_scram_credential_record::UserScramCredentialRecord;
+use fencepost_security::sasl::{ITERATIONS_MAX, ITERATIONS_MIN, SALT_BYTES_MAX};
 use fencepost_types::{ErrorCode, KeptBytes};
 
 use super::{Controller, ItemResult, Planned};
@@ -59,10 +60,6 @@ impl core::fmt::Debug for ScramUpsertion {
     }
 }
 
-/// The minimum hash iteration count.
-const ITERATIONS_MIN: i32 = 4_096;
-const ITERATIONS_MAX: i32 = 16_384;
-
 /// Why a user's credentials are not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ScramRefusal {
@@ -84,6 +81,9 @@ pub enum ScramRefusal {
     /// Too many iterations.
     #[error("Too many iterations")]
     TooManyIterations,
+    /// Differs from Kafka, which takes a salt of any length.
+    #[error("The salt is longer than {SALT_BYTES_MAX} bytes")]
+    SaltTooLong,
 }
 
 impl Refusal for ScramRefusal {
@@ -91,7 +91,7 @@ impl Refusal for ScramRefusal {
         match self {
             Self::Duplicate => ErrorCode::DuplicateResource,
             Self::UnknownMechanism => ErrorCode::UnsupportedSaslMechanism,
-            Self::NoName | Self::TooFewIterations | Self::TooManyIterations => {
+            Self::NoName | Self::TooFewIterations | Self::TooManyIterations | Self::SaltTooLong => {
                 ErrorCode::UnacceptableCredential
             }
             Self::NotFound => ErrorCode::ResourceNotFound,
@@ -152,6 +152,9 @@ fn upsert_credential(upsertion: &ScramUpsertion) -> Result<MetadataRecord, Scram
         ITERATIONS_MIN..=ITERATIONS_MAX => {}
         ..ITERATIONS_MIN => return Err(ScramRefusal::TooFewIterations),
         _ => return Err(ScramRefusal::TooManyIterations),
+    }
+    if upsertion.salt.len() > SALT_BYTES_MAX {
+        return Err(ScramRefusal::SaltTooLong);
     }
     let record = UserScramCredentialRecord {
         name: upsertion.user.clone(),

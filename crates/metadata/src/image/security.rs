@@ -5,8 +5,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use fencepost_records::persisted::access_control_entry_record::AccessControlEntryRecord;
+use fencepost_records::persisted::delegation_token_record::DelegationTokenRecord;
 use fencepost_security::acl::Acl;
-use fencepost_types::{KeptBytes, SharedMap, Uuid};
+use fencepost_types::{KeptBytes, Millis, SharedMap, Uuid};
 
 use crate::record::MetadataRecord;
 
@@ -102,4 +103,28 @@ pub struct DelegationToken {
     pub max_timestamp: i64,
     /// The expiry time unless it is renewed, in milliseconds.
     pub expiration_timestamp: i64,
+}
+
+impl DelegationToken {
+    /// When it expires unless it is renewed.
+    pub fn expires(&self) -> Millis {
+        Millis(self.expiration_timestamp.min(self.max_timestamp))
+    }
+
+    /// Its owner, its requester and its renewers.
+    pub fn parties(&self) -> impl Iterator<Item = &str> {
+        [&self.owner, &self.requester].into_iter().chain(&self.renewers).map(String::as_str)
+    }
+
+    pub(crate) fn to_record(&self, id: &str) -> DelegationTokenRecord {
+        DelegationTokenRecord {
+            owner: self.owner.clone(),
+            requester: self.requester.clone(),
+            renewers: self.renewers.clone(),
+            issue_timestamp: self.issue_timestamp,
+            max_timestamp: self.max_timestamp,
+            expiration_timestamp: self.expiration_timestamp,
+            token_id: id.into(),
+        }
+    }
 }

@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 use fencepost_config::{ConfigResource, ConfigValues};
 use fencepost_records::persisted::client_quota_record::{ClientQuotaRecord, Entity};
 use fencepost_records::persisted::config_record::ConfigRecord;
-use fencepost_records::persisted::delegation_token_record::DelegationTokenRecord;
 use fencepost_records::persisted::feature_level_record::FeatureLevelRecord;
 use fencepost_records::persisted::producer_ids_record::ProducerIdsRecord;
 use fencepost_records::persisted::topic_record::TopicRecord;
@@ -183,17 +182,7 @@ impl Image {
                 iterations: credential.iterations,
             })
         });
-        let tokens = self.delegation_tokens.iter().map(|(id, token)| {
-            MetadataRecord::from(DelegationTokenRecord {
-                owner: token.owner.clone(),
-                requester: token.requester.clone(),
-                renewers: token.renewers.clone(),
-                issue_timestamp: token.issue_timestamp,
-                max_timestamp: token.max_timestamp,
-                expiration_timestamp: token.expiration_timestamp,
-                token_id: id.clone(),
-            })
-        });
+        let tokens = self.delegation_tokens.iter().map(|(id, token)| token.to_record(id).into());
         entries.chain(credentials).chain(tokens).collect()
     }
 

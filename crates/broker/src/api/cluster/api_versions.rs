@@ -8,25 +8,35 @@ use fencepost_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use fencepost_types::ErrorCode;
 
 use crate::api::Node;
-use crate::api::exchange::Exchange;
+use crate::api::exchange::{Connection, Exchange};
 
 /// Below this version features whose lowest level is 0 are left out: old clients choke on them (KAFKA-17011).
 const LEVEL_0_FROM: i16 = 4;
 
 /// Responds with the advertised versions of every API, and the features.
 pub(crate) fn api_versions(node: &Node, _: &mut Cx, exchange: Exchange, request: ApiVersionsRequest) {
-    let version = exchange.version();
-    if let Err(code) = check(node, version, &request) {
-        return exchange.respond(ApiVersionsResponse { error_code: code.code(), ..no_features() });
+    let response = response(node, &exchange.connection, exchange.version(), &request);
+    exchange.respond(response);
+}
+
+/// The response, which is the same before and after a login.
+pub(crate) fn response(
+    node: &Node,
+    connection: &Connection,
+    version: i16,
+    request: &ApiVersionsRequest,
+) -> ApiVersionsResponse {
+    if let Err(code) = check(node, version, request) {
+        return ApiVersionsResponse { error_code: code.code(), ..no_features() };
     }
     let image = node.cluster.image();
     let shown = |name: &str, lowest: i16| version >= LEVEL_0_FROM || (lowest > 0 && !name.is_empty());
     // List only levels that can be finalized, although the broker's registration may claim more.
     let supported = features::SUPPORTED.iter().filter(|(name, range)| shown(name, range.min));
     let finalized = image.finalized_features().into_iter().filter(|(_, level)| *level > 0);
-    let served = node.versions.advertised().filter(|(key, _)| exchange.listener().serves(*key));
+    let served = node.versions.advertised().filter(|(key, _)| connection.listener.serves(*key));
     let api_keys = served.map(|(key, range)| row(key, *range.start(), *range.end())).collect();
-    exchange.respond(ApiVersionsResponse {
+    ApiVersionsResponse {
         api_keys,
         supported_features: supported
             .map(|&(name, range)| SupportedFeatures {
@@ -44,21 +54,18 @@ pub(crate) fn api_versions(node: &Node, _: &mut Cx, exchange: Exchange, request:
             })
             .collect(),
         ..no_features()
-    });
+    }
 }
 
-/// Responds to an unsupported version in version 0, listing only the versions of ApiVersions itself. The client then
-/// retries (wire-apis §2, trap 2).
-pub(crate) fn unknown_version(node: &Node, exchange: Exchange) {
+/// The response to an unsupported version, to be sent in version 0. It lists only the versions of ApiVersions itself, and
+/// the client retries (wire-apis §2, trap 2).
+pub(crate) fn unknown_version(node: &Node) -> ApiVersionsResponse {
     let range = node.versions.advertised_range(ApiKey::ApiVersions);
-    exchange.respond_in_version(
-        0,
-        ApiVersionsResponse {
-            error_code: ErrorCode::UnsupportedVersion.code(),
-            api_keys: vec![row(ApiKey::ApiVersions, *range.start(), *range.end())],
-            ..no_features()
-        },
-    );
+    ApiVersionsResponse {
+        error_code: ErrorCode::UnsupportedVersion.code(),
+        api_keys: vec![row(ApiKey::ApiVersions, *range.start(), *range.end())],
+        ..no_features()
+    }
 }
 
 fn row(api_key: ApiKey, min_version: i16, max_version: i16) -> ApiKeys {

@@ -1,4 +1,5 @@
-//! SaslHandshake and SaslAuthenticate. No listener uses SASL, so both return `ILLEGAL_SASL_STATE`.
+//! SaslHandshake and SaslAuthenticate outside a login: on a listener without SASL, or within a session. Both return
+//! `ILLEGAL_SASL_STATE`, and the connection stays open. The requests of a login are taken by `api/login.rs`.
 
 use fencepost_engine::Cx;
 use fencepost_protocol::messages::{
@@ -19,7 +20,7 @@ pub(crate) fn handshake(_: &Node, _: &mut Cx, exchange: Exchange, _: SaslHandsha
 pub(crate) fn authenticate(_: &Node, _: &mut Cx, exchange: Exchange, _: SaslAuthenticateRequest) {
     exchange.respond(SaslAuthenticateResponse {
         error_code: ErrorCode::IllegalSaslState.code(),
-        error_message: Some("this listener has no SASL".to_owned()),
+        error_message: Some("no SASL exchange is in progress".to_owned()),
         ..Default::default()
     });
 }

@@ -12,9 +12,8 @@ use fencepost_protocol::messages::{
     DescribeUserScramCredentialsResponse, alter_user_scram_credentials_request,
     alter_user_scram_credentials_response,
 };
-use fencepost_types::{ErrorCode, KeptBytes};
-use hmac::{Hmac, KeyInit, Mac};
-use sha2::{Digest, Sha256, Sha512};
+use fencepost_security::sasl::{Credential, ScramHash};
+use fencepost_types::ErrorCode;
 
 use crate::api::Node;
 use crate::api::audit::Changed;
@@ -136,62 +135,25 @@ fn altered(user: String, result: Result<(), Fault>) -> alter_user_scram_credenti
 
 fn upsertion(requested: alter_user_scram_credentials_request::Upsertions) -> ScramUpsertion {
     let mechanism = ScramMechanism(requested.mechanism);
-    let keys = ScramKeys::derive(mechanism, &requested.salted_password);
+    let derive =
+        |hash| Credential::derive(hash, &requested.salted_password, &requested.salt, requested.iterations);
+    // The controller rejects an unknown mechanism.
+    let credential = ScramHash::from_code(mechanism.0).map(derive).unwrap_or_default();
     ScramUpsertion {
         user: requested.name,
         mechanism,
         iterations: requested.iterations,
-        salt: KeptBytes::copy_of(&requested.salt),
-        stored_key: keys.stored_key,
-        server_key: keys.server_key,
+        salt: credential.salt,
+        stored_key: credential.stored_key.expose().clone(),
+        server_key: credential.server_key.expose().clone(),
     }
-}
-
-/// The keys that are stored in place of a salted password.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct ScramKeys {
-    stored_key: KeptBytes,
-    server_key: KeptBytes,
-}
-
-impl ScramKeys {
-    /// The keys are empty for an unknown mechanism, which the controller rejects.
-    ///
-    /// Source: RFC 5802 §3.
-    fn derive(mechanism: ScramMechanism, salted_password: &[u8]) -> Self {
-        match mechanism {
-            ScramMechanism::SHA_256 => Self {
-                stored_key: KeptBytes::copy_of(&Sha256::digest(&*hmac_sha_256(salted_password, CLIENT_KEY))),
-                server_key: hmac_sha_256(salted_password, SERVER_KEY),
-            },
-            ScramMechanism::SHA_512 => Self {
-                stored_key: KeptBytes::copy_of(&Sha512::digest(&*hmac_sha_512(salted_password, CLIENT_KEY))),
-                server_key: hmac_sha_512(salted_password, SERVER_KEY),
-            },
-            ScramMechanism(_) => Self::default(),
-        }
-    }
-}
-
-const CLIENT_KEY: &[u8] = b"Client Key";
-const SERVER_KEY: &[u8] = b"Server Key";
-
-fn hmac_sha_256(key: &[u8], text: &[u8]) -> KeptBytes {
-    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("a key of any length will do");
-    mac.update(text);
-    KeptBytes::copy_of(&mac.finalize().into_bytes())
-}
-
-fn hmac_sha_512(key: &[u8], text: &[u8]) -> KeptBytes {
-    let mut mac = Hmac::<Sha512>::new_from_slice(key).expect("a key of any length will do");
-    mac.update(text);
-    KeptBytes::copy_of(&mac.finalize().into_bytes())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use fencepost_metadata::image::ScramCredential;
+    use fencepost_types::KeptBytes;
 
     fn credential(iterations: i32) -> ScramCredential {
         ScramCredential {
@@ -224,29 +186,5 @@ mod tests {
         assert_eq!(brief(&[]), [(a.clone(), 0, vec![(1, 5000)]), (b.clone(), 0, both.clone())]);
         assert_eq!(brief(&["b"]), [(b.clone(), 0, both)]);
         assert_eq!(brief(&["c", "b", "b"]), [(b, 92, vec![]), ("c".to_owned(), 91, vec![])]);
-    }
-
-    /// The exchange of RFC 7677 §3: the client's proof xored with its signature gives a key whose hash is the stored key,
-    /// and the server's signature is made with the server key.
-    #[test]
-    fn keys_are_those_of_the_rfc() {
-        let salted = hex("c4a49510323ab4f952cac1fa99441939e78ea74d6be81ddf7096e87513dc615d");
-        let keys = ScramKeys::derive(ScramMechanism::SHA_256, &salted);
-        let auth_message = b"n=user,r=rOprNGfwEbeRWgbNEkqO,\
-            r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096,\
-            c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-        let server_signature = hmac_sha_256(&keys.server_key, auth_message);
-        assert_eq!(
-            server_signature[..],
-            hex("eabae24d1062db75a9451ff0b6ea7e98c8546549ff741e672d3251b2397de46e")
-        );
-        let client_signature = hmac_sha_256(&keys.stored_key, auth_message);
-        let proof = hex("747cdb65aa56224e2352137e52d7bdcad6a0f738df30782caa69a2cfb0277554");
-        let client_key: Vec<u8> = proof.iter().zip(client_signature.iter()).map(|(a, b)| a ^ b).collect();
-        assert_eq!(Sha256::digest(client_key)[..], keys.stored_key[..]);
-    }
-
-    fn hex(text: &str) -> Vec<u8> {
-        (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap()).collect()
     }
 }

@@ -8,9 +8,10 @@ use fencepost_metadata::controller::{
     AlterConfigs, AlterConfigsRefusal, CreatePartitionsRefusal, CreateTopicRefusal, CreatedAcl, CreatedTopic,
     DeletedAcls, DeletedTopic, ElectionOutcome, ElectionType, FeatureUpdate, ItemResult, MorePartitions,
     NewTopic, QuotaChanges, QuotaRefusal, Reassignment, ReassignmentRefusal, RegisterBroker,
-    RegisterController, ScramChanges, ScramRefusal, TopicRef, UpdateFeaturesRefusal,
+    RegisterController, ScramChanges, ScramRefusal, TokenChange, TokenRefusal, TopicRef,
+    UpdateFeaturesRefusal,
 };
-use fencepost_metadata::image::BrokerEpoch;
+use fencepost_metadata::image::{BrokerEpoch, DelegationToken};
 use fencepost_metadata::{Image, Reply, Request};
 use fencepost_security::acl::{Acl, AclFilter};
 use fencepost_types::{BrokerId, PartitionIndex, TopicName, Uuid};
@@ -23,6 +24,7 @@ pub(crate) struct UnfenceBroker;
 pub(crate) struct ShutDownBroker;
 pub(crate) struct UnregisterBroker(pub(crate) BrokerId);
 pub(crate) struct AllocateProducerIds;
+pub(crate) struct RemoveExpiredTokens;
 pub(crate) struct CreateAcls(pub(crate) Vec<(Uuid, Acl)>);
 pub(crate) struct DeleteAcls(pub(crate) Vec<AclFilter>);
 pub(crate) struct DeleteTopics(pub(crate) Vec<TopicRef>);
@@ -100,6 +102,11 @@ asks! {
         |ask| Request::ElectLeaders { election: ask.election, partitions: ask.partitions },
         Reply::ElectLeaders(outcome) => outcome,
     }
+    TokenChange => Result<DelegationToken, TokenRefusal> {
+        |ask| Request::ChangeToken(ask),
+        Reply::Token(result) => result,
+    }
+    RemoveExpiredTokens => usize { |_| Request::RemoveExpiredTokens, Reply::TokensRemoved(count) => count }
     AlterPartitionReassignments => Vec<ItemResult<(TopicName, PartitionIndex), (), ReassignmentRefusal>> {
         |ask| Request::AlterPartitionReassignments(ask.0),
         Reply::AlterPartitionReassignments(results) => results,

@@ -11,8 +11,9 @@ use fencepost_types::{LeaderEpoch, Millis, Offset};
 
 use crate::start_error::StartError;
 
-/// Written by Kafka's format tool up to version 4.3. Later versions write a snapshot with end offset 0.
-const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
+/// Written by `fencepost format`, and by Kafka's tool up to version 4.3. The snapshot with end offset 0 then holds only the
+/// voters. Later versions of Kafka put everything into that snapshot.
+pub(super) const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
 /// The size limit of a snapshot. A million partitions take a tenth of it.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 /// `quorum-state` is one short line.
@@ -117,15 +118,12 @@ impl Formatted {
 /// Source: KIP-1170, Kafka BootstrapDirectory.
 pub(super) fn read_bootstrap(disk: &dyn Disk, directory: &str) -> Result<Formatted, StartError> {
     let path = snapshot_path(directory, (Offset(0), LeaderEpoch(0)));
-    if let Some(bytes) = read_whole(disk, &path, SNAPSHOT_BYTES_MAX)? {
-        return match read_snapshot(bytes, Offset(0), LeaderEpoch(0)) {
-            Ok(image) => Ok(Formatted::by(image)),
-            Err(error) => Err(StartError::Metadata(format!("{path}: {error}"))),
-        };
-    }
-    let Some(bytes) = read_whole(disk, BOOTSTRAP_FILE, SNAPSHOT_BYTES_MAX)? else {
-        return Ok(Formatted::default());
-    };
+    let snapshot = read_whole(disk, &path, SNAPSHOT_BYTES_MAX)?
+        .map(|bytes| read_snapshot(bytes, Offset(0), LeaderEpoch(0)));
+    let snapshot = snapshot.transpose().map_err(|error| StartError::Metadata(format!("{path}: {error}")))?;
+    let is_complete = snapshot.as_ref().is_some_and(|image| image.metadata_version().is_some());
+    let records = if is_complete { None } else { read_whole(disk, BOOTSTRAP_FILE, SNAPSHOT_BYTES_MAX)? };
+    let Some(bytes) = records else { return Ok(snapshot.map(Formatted::by).unwrap_or_default()) };
     let mut fold = ImageFold::default();
     let broken = |error: String| StartError::Metadata(format!("{BOOTSTRAP_FILE}: {error}"));
     for batch in Batches::new(bytes) {
@@ -133,7 +131,9 @@ pub(super) fn read_bootstrap(disk: &dyn Disk, directory: &str) -> Result<Formatt
         batch.verify_crc().map_err(|error| broken(error.to_string()))?;
         fold.replay_batch(&batch).map_err(|error| broken(error.to_string()))?;
     }
-    Ok(Formatted::by(fold.image().clone().as_of(Offset(0), LeaderEpoch(0))))
+    let quorum = snapshot.unwrap_or_default();
+    let image = fold.image().clone().with_quorum(quorum.kraft_version(), quorum.voters().to_vec());
+    Ok(Formatted::by(image.as_of(Offset(0), LeaderEpoch(0))))
 }
 
 /// Reads `quorum-state`; `None` if it does not exist.

@@ -4,6 +4,7 @@
 
 mod checks;
 mod files;
+pub(crate) mod format;
 mod snapshots;
 
 use std::sync::Arc;
@@ -36,7 +37,7 @@ pub(crate) struct MetadataLog {
     pub(crate) controller: Arc<EmbeddedController>,
     pub(crate) snapshots: Arc<MetadataSnapshots>,
     /// The format tool's initial metadata, if the log is empty.
-    pub(crate) bootstrap: Option<Image>,
+    bootstrap: Option<Image>,
     /// The epoch in which this node leads.
     epoch: LeaderEpoch,
 }

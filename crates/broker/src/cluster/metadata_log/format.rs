@@ -1,0 +1,139 @@
+//! The first metadata of a new cluster: `fencepost format`, and `fencepost.bootstrap.scram`.
+//!
+//! Source: KIP-900, KIP-1022, Kafka Formatter.
+
+use std::sync::Arc;
+
+use fencepost_config::StaticConfig;
+use fencepost_metadata::bootstrap;
+use fencepost_metadata::quorum::{Voter, VoterEndpoint};
+use fencepost_metadata::{Image, SnapshotWriter, features};
+use fencepost_security::sasl::NewUser;
+use fencepost_storage::{Disk, LogDir, MetaProperties, StorageError, write_atomically};
+use fencepost_types::{LeaderEpoch, Millis, Offset, Secret, TopicPartition, Uuid};
+
+use super::files::{BOOTSTRAP_FILE, snapshot_path};
+use super::{CheckedLog, METADATA_TOPIC};
+use crate::cluster::listeners::{Listener, Listeners};
+use crate::settings::BrokerSettings;
+use crate::start_error::StartError;
+
+const BOOTSTRAP_SCRAM: &str = "fencepost.bootstrap.scram";
+
+/// The arguments of Kafka's `kafka-storage format`.
+#[derive(Clone, Debug, Default)]
+pub struct Format {
+    /// The cluster's id; `None` for a random one.
+    pub cluster_id: Option<String>,
+    /// The first users, in the syntax of [`NewUser::parse`].
+    pub scram: Secret<Vec<String>>,
+    /// The release whose feature levels to begin with, such as `4.1` or `4.1-IV1`.
+    pub release: Option<String>,
+    /// Single levels, as `NAME=LEVEL`.
+    pub features: Vec<String>,
+    /// Records this node as the only voter, which is the default unless `controller.quorum.voters` is set.
+    pub is_standalone: bool,
+}
+
+impl Format {
+    /// Formats the log directory and returns its cluster id; `None` if it is formatted already, and was left alone.
+    /// `meta.properties` comes last, so an interrupted run can be repeated.
+    ///
+    /// Errors: an argument is invalid; the directory is locked, belongs to another node or cluster, or has data without
+    /// `meta.properties`; the disk fails.
+    pub fn run(
+        &self,
+        disk: &Arc<dyn Disk>,
+        settings: &BrokerSettings,
+        now: Millis,
+        random: &dyn Fn() -> u128,
+    ) -> Result<Option<String>, StartError> {
+        let has_voters =
+            settings.statics.get("controller.quorum.voters").is_some_and(|list| !list.trim().is_empty());
+        let levels =
+            bootstrap::levels(self.release.as_deref(), &self.features, self.is_standalone || !has_voters);
+        let levels = levels.map_err(StartError::Setting)?;
+        let users = self.scram.expose().iter().map(String::as_str);
+        let image = with_users(Image::with_features(&levels), "--add-scram", users, random)?;
+        let cluster_id = self.cluster_id.clone().unwrap_or_else(|| Uuid::from_random(random()).to_text());
+        let meta = MetaProperties::new(&cluster_id, settings.node_id, Uuid::from_random(random()));
+        let log_dir = LogDir::look(Arc::clone(disk), meta)?;
+        let found = log_dir.meta().cluster_id.clone();
+        if self.cluster_id.is_some() && found != cluster_id {
+            return Err(StorageError::WrongOwner { what: "cluster.id", expected: cluster_id, found }.into());
+        }
+        if !log_dir.is_new() {
+            return Ok(None);
+        }
+        let directory = TopicPartition::new(METADATA_TOPIC, 0).to_string();
+        let voters_file = snapshot_path(&directory, (Offset(0), LeaderEpoch(0)));
+        // An interrupted run may have left the voters with another directory id.
+        if disk.open(&voters_file).is_ok() && disk.list(&directory).is_ok_and(|files| files.len() == 1) {
+            disk.remove(&voters_file).map_err(StorageError::from)?;
+        }
+        CheckedLog::of(&log_dir, settings)?;
+        write_snapshot(&**disk, BOOTSTRAP_FILE, image, now)?;
+        if levels[features::KRAFT_VERSION] > 0 {
+            let endpoints = voter_endpoints(&settings.statics)?;
+            let voter = Voter { id: settings.node_id, directory_id: log_dir.directory_id(), endpoints };
+            disk.create_dir(&directory).map_err(StorageError::from)?;
+            write_snapshot(&**disk, &voters_file, Image::default().with_quorum(1, vec![voter]), now)?;
+        }
+        log_dir.take_over()?;
+        Ok(Some(cluster_id))
+    }
+}
+
+impl CheckedLog {
+    /// The first metadata of an empty log: a format tool's, plus the users of `fencepost.bootstrap.scram`. `None` stands for
+    /// the defaults. A log in use is never changed, so a deleted user does not come back.
+    pub(crate) fn first_image(
+        &self,
+        statics: &StaticConfig,
+        random: &dyn Fn() -> u128,
+    ) -> Result<Option<Image>, StartError> {
+        let formatted = self.bootstrap.clone();
+        let Some(list) = statics.get(BOOTSTRAP_SCRAM).filter(|list| !list.trim().is_empty()) else {
+            return Ok(formatted);
+        };
+        if self.controller.is_bootstrapped() {
+            tracing::warn!("{BOOTSTRAP_SCRAM} has no effect after the first startup; remove it");
+            return Ok(formatted);
+        }
+        let defaults = features::BOOTSTRAP.map(|(name, level)| (name.to_owned(), level));
+        let image = formatted.unwrap_or_else(|| Image::with_features(&defaults.into()));
+        let users = list.trim().split_inclusive("];").map(|user| user.trim_end_matches(';'));
+        with_users(image, BOOTSTRAP_SCRAM, users, random).map(Some)
+    }
+}
+
+fn with_users<'a>(
+    image: Image,
+    origin: &str,
+    users: impl Iterator<Item = &'a str>,
+    random: &dyn Fn() -> u128,
+) -> Result<Image, StartError> {
+    users.zip(1..).try_fold(image, |image, (text, number)| {
+        let added = NewUser::parse(text, random()).and_then(|user| image.with_user(user));
+        added.map_err(|why| StartError::Setting(format!("credential {number} of {origin} is invalid: {why}")))
+    })
+}
+
+fn write_snapshot(disk: &dyn Disk, path: &str, image: Image, now: Millis) -> Result<(), StorageError> {
+    let mut bytes = Vec::new();
+    SnapshotWriter::new(image, now).for_each(|batch| bytes.extend_from_slice(batch.bytes()));
+    Ok(write_atomically(disk, path, &bytes)?)
+}
+
+fn voter_endpoints(statics: &StaticConfig) -> Result<Vec<VoterEndpoint>, StartError> {
+    let configured = statics.listeners().map_err(|error| StartError::Setting(error.to_string()))?;
+    let mut all = configured.into_iter().map(|own| {
+        let host = if ["", "0.0.0.0", "::"].contains(&own.host.as_str()) { "localhost" } else { &own.host };
+        Listener { is_controller: own.is_controller, name: own.name, ..Listener::plaintext(host, own.port) }
+    });
+    let first = Listeners::from(all.next().expect("the settings have a listener"));
+    let endpoints = all.fold(first, Listeners::with).controller_endpoints().into_iter();
+    Ok(endpoints
+        .map(|own| VoterEndpoint { listener: own.listener, host: own.host, port: own.port })
+        .collect())
+}
