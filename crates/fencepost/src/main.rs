@@ -13,6 +13,7 @@
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod dump_log;
+mod format;
 mod memory;
 mod serve;
 
@@ -32,6 +33,8 @@ struct Arguments {
 enum Command {
     /// Runs the broker.
     Serve(serve::ServeArguments),
+    /// Formats a data directory, with a cluster id and the first users.
+    Format(format::FormatArguments),
     /// Prints and checks the files of a log directory.
     DumpLog(dump_log::DumpLogArguments),
     /// Prints the configuration reference.
@@ -43,6 +46,7 @@ fn main() -> std::process::ExitCode {
     memory::give_large_buffers_back();
     let done = match Arguments::parse().command {
         Command::Serve(arguments) => serve::run(&arguments),
+        Command::Format(arguments) => format::run(arguments),
         Command::DumpLog(arguments) => dump_log::run(&arguments),
         Command::ConfigDoc => {
             let page = fencepost_server::configuration_page();

@@ -18,18 +18,25 @@ const DEFAULT_DATA: &str = "fencepost-data";
 /// Command-line arguments.
 #[derive(Args)]
 pub struct ServeArguments {
-    /// A Kafka broker properties file.
-    #[arg(long, value_name = "server.properties")]
-    config: Option<PathBuf>,
-    /// The data directory [default: log.dirs of the configuration, or ./fencepost-data].
-    #[arg(long, value_name = "DIR", conflicts_with = "ephemeral")]
-    data: Option<PathBuf>,
+    #[command(flatten)]
+    settings: SettingsArguments,
     /// Keep the data in memory; it is lost when the process exits.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "data")]
     ephemeral: bool,
     /// The address of the first listener [default: listeners of the configuration, or 127.0.0.1:9092]; port 0 picks a free one.
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
+}
+
+/// Where the settings come from.
+#[derive(Args)]
+pub struct SettingsArguments {
+    /// A Kafka broker properties file.
+    #[arg(long, short = 'c', value_name = "server.properties")]
+    config: Option<PathBuf>,
+    /// The data directory [default: log.dirs of the configuration, or ./fencepost-data].
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
     /// Set a Kafka property; overrides the environment (KAFKA_…) and the file.
     #[arg(short = 'X', value_name = "kafka.property=value")]
     properties: Vec<String>,
@@ -48,9 +55,25 @@ pub fn run(arguments: &ServeArguments) -> anyhow::Result<()> {
 }
 
 fn settings(arguments: &ServeArguments) -> anyhow::Result<ServerSettings> {
+    read_settings(
+        &arguments.settings,
+        arguments.ephemeral.then_some(Storage::Ephemeral),
+        arguments.listen.clone(),
+    )
+}
+
+/// Merges the file, the environment and the command line.
+pub fn read_settings(
+    arguments: &SettingsArguments,
+    storage: Option<Storage>,
+    listen: Option<String>,
+) -> anyhow::Result<ServerSettings> {
     let file = match &arguments.config {
         Some(path) => {
-            std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?
+            let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+            // Java reads these files as Latin-1.
+            String::from_utf8(bytes)
+                .unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect())
         }
         None => String::new(),
     };
@@ -69,13 +92,9 @@ fn settings(arguments: &ServeArguments) -> anyhow::Result<ServerSettings> {
     // A variable that is not UTF-8 cannot be a setting.
     let environment = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let storage = if arguments.ephemeral {
-        Some(Storage::Ephemeral)
-    } else {
-        arguments.data.clone().map(Storage::Directory)
-    };
+    let storage = storage.or(arguments.data.clone().map(Storage::Directory));
     let default = Storage::Directory(DEFAULT_DATA.into());
-    Ok(settings_from(&file, environment, given, storage, default, arguments.listen.clone())?)
+    Ok(settings_from(&file, environment, given, storage, default, listen)?)
 }
 
 async fn serve(settings: ServerSettings, arguments: &ServeArguments) -> anyhow::Result<()> {

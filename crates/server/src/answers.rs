@@ -43,6 +43,9 @@ pub(crate) async fn write_answers(
                     load.tell(&lost);
                     return;
                 }
+                if frame.is_last() {
+                    break;
+                }
             }
             Outcome::Nothing => {}
             Outcome::Close => break,

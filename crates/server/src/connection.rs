@@ -147,8 +147,9 @@ async fn next_frame(
     arriving: &mut Arriving,
 ) -> Result<Option<Bytes>, &'static str> {
     rest(connection, service.clock, reading, buffer, false).await?;
+    let bytes_max = service.broker.login_frame_bytes_max(connection).unwrap_or(service.request_bytes_max);
     loop {
-        match timeout(service.idle, read_frame(reading, buffer, service.request_bytes_max, arriving)).await {
+        match timeout(service.idle, read_frame(reading, buffer, bytes_max, arriving)).await {
             Ok(frame) => return frame,
             Err(_) if was_muted_within(connection, service.clock, service.idle) => {}
             Err(_) => return Err(IDLE),

@@ -8,7 +8,7 @@ use fencepost_broker::{Broker, Listeners, Reloaded};
 use fencepost_config::ConfigError;
 use fencepost_storage::{Disk, MemoryDisk};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
 use crate::clock::Clock;
 use crate::configuration::{ServerSettings, Storage};
@@ -18,6 +18,7 @@ use crate::edge::{RealEdge, Threads};
 use crate::error::ServerError;
 use crate::farewell::Stop;
 use crate::handles::HandleLimits;
+use crate::jwks;
 use crate::listeners::{Acceptor, ListenerSet, bind_all, listen_all};
 use crate::load::{HELD_BYTES_MAX, Held};
 use crate::logging::{log_lines_dropped, tell_dropped};
@@ -35,6 +36,8 @@ pub struct Server {
     accepting: JoinHandle<()>,
     metrics: Option<Metrics>,
     telling: JoinHandle<()>,
+    /// The tasks that refresh the keys of OAUTHBEARER. They end with the server.
+    _jwks: JoinSet<()>,
 }
 
 impl Server {
@@ -47,6 +50,8 @@ impl Server {
         settings.broker.statics = listeners.with_bound_ports(settings.broker.statics)?;
         let edge = Arc::new(RealEdge::new()?);
         let broker = load(settings, listeners.for_broker(), Arc::clone(&edge), clock).await?;
+        // A clean stop spares the next start a recovery.
+        let jwks = jwks::start(&broker).await.inspect_err(|_| drop(broker.stop(&|| clock.now())))?;
         let threads = Threads::start(&broker, &edge, clock)?;
         let (stopping, stop) = watch::channel(false);
         let held = Held::new(HELD_BYTES_MAX, broker.queued_request_bytes_max(), clock);
@@ -72,7 +77,19 @@ impl Server {
         listeners.warn_of_open_ports(metrics.as_ref().map(|metrics| metrics.address));
         limits.tell();
         let telling = tell_dropped();
-        Ok(Self { broker, edge, threads, clock, listeners, held, stopping, accepting, metrics, telling })
+        Ok(Self {
+            broker,
+            edge,
+            threads,
+            clock,
+            listeners,
+            held,
+            stopping,
+            accepting,
+            metrics,
+            telling,
+            _jwks: jwks,
+        })
     }
 
     /// Where the first listener for clients is bound.
@@ -157,7 +174,7 @@ async fn load(
     loading.await.map_err(std::io::Error::from)?
 }
 
-fn open_disk(storage: &Storage) -> Result<Arc<dyn Disk>, ServerError> {
+pub(crate) fn open_disk(storage: &Storage) -> Result<Arc<dyn Disk>, ServerError> {
     match storage {
         Storage::Ephemeral => Ok(Arc::new(MemoryDisk::new())),
         Storage::Directory(path) => {

@@ -92,6 +92,12 @@ impl ClusterView {
         ConfigView { statics, configs: image.configs(), node_id: self.node_id }
     }
 
+    /// Checks that the listeners can work with `proposed`. `requested` are the keys that a request names.
+    pub(crate) fn validate(&self, proposed: ConfigView<'_>, requested: &[&str]) -> Result<(), String> {
+        self.logins.validate(proposed)?;
+        self.listeners.edge.as_ref().map_or(Ok(()), |edge| edge.validate(proposed, requested))
+    }
+
     /// The leader of a partition; `None` if it has none or does not exist.
     pub(crate) fn leader_of(&self, name: &TopicPartition) -> Option<BrokerId> {
         let image = self.image.load();

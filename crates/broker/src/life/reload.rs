@@ -31,13 +31,8 @@ impl Broker {
             let statics = Arc::new(StaticConfig::new(pairs)?);
             let cluster = &self.node.cluster;
             cluster
-                .logins
-                .validate(cluster.config_view(&statics, &cluster.image()))
+                .validate(cluster.config_view(&statics, &cluster.image()), &[])
                 .map_err(|message| ConfigError { key: "listeners".to_owned(), message })?;
-            if let Some(edge) = &cluster.listeners.edge {
-                edge.validate(cluster.config_view(&statics, &cluster.image()), &[])
-                    .map_err(|message| ConfigError { key: "listeners".to_owned(), message })?;
-            }
             self.controller.cell.configure(|controller| controller.set_statics(Arc::clone(&statics)));
             Ok(Some(statics))
         })?;

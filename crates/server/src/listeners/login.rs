@@ -109,7 +109,7 @@ impl Accepted {
             assert!(connected.1.authenticate(&principal), "a new connection has no principal");
             broker.audit_login(clock.now(), self.peer, name, Ok(&principal));
         }
-        while self.listener.advertised.protocol.has_sasl() && !connected.1.is_logged_in() {
+        while !connected.1.is_logged_in() {
             self.exchange(&connected.1, reading, writing).await?;
         }
         Some(connected)
@@ -155,20 +155,3 @@ async fn read_exact_frame(reading: &mut Reading, bytes_max: usize) -> Option<Byt
     reading.take(size as u64).read_to_end(&mut frame).await.ok()?;
     (frame.len() == size).then(|| frame.into())
 }
-
-/// The broker has no SASL yet, so a SASL listener closes every connection.
-trait WithoutSasl {
-    fn is_logged_in(&self) -> bool {
-        false
-    }
-    fn is_last(&self) -> bool {
-        true
-    }
-    fn login_frame_bytes_max(&self, _: &Connection) -> Option<usize> {
-        None
-    }
-}
-
-impl WithoutSasl for Connection {}
-impl WithoutSasl for fencepost_broker::Broker {}
-impl WithoutSasl for fencepost_broker::Frame {}

@@ -18,7 +18,6 @@ pub(super) fn take_unusable(
     cluster: &ClusterView,
     request: &mut AlterConfigs,
 ) -> Vec<(ConfigResource, Fault)> {
-    let Some(edge) = &cluster.listeners.edge else { return Vec::new() };
     let (statics, image) = (cluster.statics(), cluster.image());
     let current = cluster.config_view(&statics, &image);
     let mut unusable = Vec::new();
@@ -32,7 +31,7 @@ pub(super) fn take_unusable(
         };
         let keys: Vec<&str> = changes.changes.iter().map(|change| change.key.as_str()).collect();
         let configs = proposed(current, changes, request.mode);
-        if let Err(why) = edge.validate(ConfigView { configs: &configs, ..current }, &keys) {
+        if let Err(why) = cluster.validate(ConfigView { configs: &configs, ..current }, &keys) {
             request.resources.retain(|changes| changes.resource != resource);
             unusable.push((resource, Fault::new(ErrorCode::InvalidRequest, why)));
         }

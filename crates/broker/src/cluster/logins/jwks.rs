@@ -1,5 +1,6 @@
 //! An identity provider's keys. The edge fetches them, and a login never waits for that.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
@@ -20,7 +21,7 @@ pub struct JwksSettings {
     /// The longest such pause.
     pub backoff_ms_max: i64,
     /// The `ssl.truststore.…` options of the login module, for `https`.
-    pub truststore: Secret<Vec<(String, String)>>,
+    pub truststore: Secret<BTreeMap<String, String>>,
 }
 
 /// The keys of one listener. There are none until the edge installs them.

@@ -1,6 +1,8 @@
 //! Reads one listener's SASL settings. Whatever would need Java code, or would let in more than the operator has asked for, is
 //! an error (decision 48).
 
+use std::collections::BTreeMap;
+
 use fencepost_config::ConfigView;
 use fencepost_config::keys::{Value, listener_key};
 use fencepost_security::sasl::{JwtRules, LoginModule, Mechanism, Offer, PlainUsers, Verifier};
@@ -93,11 +95,14 @@ impl LoginSettings {
 }
 
 fn jwks(keys: &Keys<'_>, url: String, module: &LoginModule) -> Result<JwksSettings, String> {
+    let is_known = |key: &String| {
+        matches!(key.strip_prefix("ssl.truststore."), Some("location" | "password" | "type" | "certificates"))
+    };
     let tls = module.options().filter(|(key, _)| key.starts_with("ssl."));
-    let truststore: Vec<_> = tls.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    if truststore.iter().any(|(key, _)| !key.starts_with("ssl.truststore.")) {
+    let truststore: BTreeMap<_, _> = tls.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    if !truststore.keys().all(is_known) {
         return Err(format!(
-            "of the ssl options in {}, only ssl.truststore.* are supported",
+            "of the ssl options in {}, only those of the trust store are supported",
             keys.name(JAAS)
         ));
     }

@@ -60,6 +60,7 @@ fn users_change_at_run_time() {
         world.client().call(1, &request).responses[0].error_code == 0
     };
     assert!(alter(PLAIN_JAAS, &USERS.replace("ann", "dan")));
+    assert!(!alter(PLAIN_JAAS, "nonsense") && !alter("sasl.enabled.mechanisms", "GSSAPI"));
     assert_eq!(accepted(), [false, false, true]);
     world.restart();
     assert_eq!(accepted(), [false, false, true]);

@@ -1,0 +1,55 @@
+//! `fencepost format`: Kafka's `kafka-storage format`. `serve` formats an empty directory by itself, so this is needed only to
+//! choose the cluster id, the first users or the feature levels.
+
+use std::io::Write;
+
+use anyhow::bail;
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use fencepost_server::{Format, Secret, format_directory};
+
+use crate::serve::{SettingsArguments, read_settings};
+
+/// Command-line arguments.
+#[derive(Args)]
+pub struct FormatArguments {
+    #[command(flatten)]
+    settings: SettingsArguments,
+    /// The cluster's id [default: a random one].
+    #[arg(long, short = 't', value_name = "ID", allow_hyphen_values = true, value_parser = NonEmptyStringValueParser::new())]
+    cluster_id: Option<String>,
+    /// A first user: 'SCRAM-SHA-512=[name=admin,password=secret]', or with salt and saltedpassword in base64.
+    #[arg(long, short = 'S', value_name = "CREDENTIAL")]
+    add_scram: Vec<String>,
+    /// Succeed without a change if the directory is already formatted.
+    #[arg(long, short = 'g')]
+    ignore_formatted: bool,
+    /// Begin with the feature levels of this Kafka release, such as 4.0 or 4.0-IV3.
+    #[arg(long, short = 'r', value_name = "RELEASE")]
+    release_version: Option<String>,
+    /// Begin with this level of one feature.
+    #[arg(long, short = 'f', value_name = "NAME=LEVEL")]
+    feature: Vec<String>,
+    /// Record this node as the only voter [default unless controller.quorum.voters is set].
+    #[arg(long, short = 's')]
+    standalone: bool,
+}
+
+/// Formats the data directory.
+pub fn run(arguments: FormatArguments) -> anyhow::Result<()> {
+    let settings = read_settings(&arguments.settings, None, None)?;
+    let format = Format {
+        cluster_id: arguments.cluster_id,
+        scram: Secret::new(arguments.add_scram),
+        release: arguments.release_version,
+        features: arguments.feature,
+        is_standalone: arguments.standalone,
+    };
+    let path = &settings.broker.log_dir_path;
+    let line = match format_directory(&settings, &format)? {
+        Some(cluster_id) => format!("formatted {path} with cluster id {cluster_id}"),
+        None if arguments.ignore_formatted => format!("{path} is already formatted; nothing was changed"),
+        None => bail!("{path} is already formatted; use --ignore-formatted to accept that"),
+    };
+    Ok(writeln!(std::io::stdout(), "{line}")?)
+}
