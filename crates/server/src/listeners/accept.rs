@@ -23,6 +23,7 @@ use super::set::{Dropped, ListenerSet, OpenListener};
 use crate::configuration::CONNECTIONS_MAX;
 use crate::connection::Service;
 use crate::farewell::FAREWELL_MAX;
+use crate::pending_logins::Entered;
 
 /// Pause after a failed accept, for example when no file handles are left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
@@ -147,32 +148,26 @@ impl Acceptor {
         if self.by_address.get(&peer.ip()).copied().unwrap_or(0) >= limits.of_address(peer.ip()) {
             return listener.note(Dropped::AddressLimit, peer);
         }
-        let rate = self.service.broker.admit_address(now, peer.ip());
         if !self.make_room().await {
             return listener.note(Dropped::ProcessLimit, peer);
         }
+        self.last_id += 1;
+        let id = ConnectionId(self.last_id);
+        if let Err(delay_ms) = self.service.broker.admit_address(now, peer.ip()) {
+            self.tasks.spawn(close_later(stream, delay_ms, self.listeners.pending.enter(peer.ip(), id)));
+            return listener.note(Dropped::AddressRate, peer);
+        }
+        self.record_rates(at, limits);
+        if listener.is_protected && self.connections_beside(&listener) >= limits.broker.connections_max {
+            self.close_least_recently_used();
+        }
+        let must_log_in = listener.advertised.protocol != SecurityProtocol::Plaintext;
+        let pending = must_log_in.then(|| self.listeners.pending.enter(peer.ip(), id));
+        let (service, login_timeout) = (self.service.clone(), limits.listeners[at].login_timeout);
+        let accepted = Accepted { service, listener: Arc::clone(&listener), id, peer, login_timeout };
         let last_request = Arc::new(AtomicU64::new(now.mono.0));
-        let task = if let Err(delay_ms) = rate {
-            listener.note(Dropped::AddressRate, peer);
-            self.tasks.spawn(async move {
-                // Closing at once would only make the client reconnect sooner.
-                tokio::time::sleep(Duration::from_millis(delay_ms as u64)).await;
-                drop(stream);
-            })
-        } else {
-            self.record_rates(at, limits);
-            if listener.is_protected && self.connections_beside(&listener) >= limits.broker.connections_max {
-                self.close_least_recently_used();
-            }
-            self.last_id += 1;
-            let (id, must_log_in) =
-                (ConnectionId(self.last_id), listener.advertised.protocol != SecurityProtocol::Plaintext);
-            let pending = must_log_in.then(|| self.listeners.pending.enter(peer.ip(), id));
-            let (service, login_timeout) = (self.service.clone(), limits.listeners[at].login_timeout);
-            let accepted = Accepted { service, listener: Arc::clone(&listener), id, peer, login_timeout };
-            listener.accepted.fetch_add(1, Ordering::Relaxed);
-            self.tasks.spawn(accepted.run(stream, pending, Arc::clone(&last_request)))
-        };
+        let task = self.tasks.spawn(accepted.run(stream, pending, Arc::clone(&last_request)));
+        listener.accepted.fetch_add(1, Ordering::Relaxed);
         listener.connections.fetch_add(1, Ordering::Relaxed);
         *self.by_address.entry(peer.ip()).or_default() += 1;
         self.open.insert(task.id(), Open { peer, listener, last_request, task });
@@ -231,6 +226,13 @@ impl Acceptor {
             self.by_address.insert(peer.ip(), count - 1);
         }
     }
+}
+
+/// Closing at once would only make the client reconnect sooner. Meanwhile the connection can be evicted like an unfinished login,
+/// and takes no place within `max.connections`.
+async fn close_later(stream: TcpStream, delay_ms: i64, mut pending: Entered) {
+    let _ = timeout(Duration::from_millis(delay_ms as u64), &mut pending.evicted).await;
+    drop(stream);
 }
 
 fn is_for_clients(listener: &OpenListener) -> bool {
