@@ -2,6 +2,7 @@
 //! kill.
 
 mod handles;
+mod listeners;
 mod logging;
 mod memory;
 mod process;

@@ -5,14 +5,12 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use fencepost_protocol::messages::MetadataRequest;
-use fencepost_server::{Storage, settings_from};
 
 use crate::support::{TestServer, batch, long_poll};
 
 /// A server that is configured by properties alone, without command-line arguments.
 fn start(properties: &[&str]) -> TestServer {
-    let settings = settings_from(&properties.join("\n"), [], Vec::new(), None, Storage::Ephemeral, None);
-    TestServer::start(settings.unwrap()).unwrap()
+    TestServer::from_lines(properties).unwrap()
 }
 
 /// The server's address is that of the listener that is not the controller's. Clients get the advertised address.

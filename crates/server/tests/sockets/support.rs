@@ -5,9 +5,12 @@ use std::path::Path;
 
 use bytes::Bytes;
 use fencepost_kit::{SocketClient, requests, single_batch};
-use fencepost_protocol::messages::{ApiVersionsRequest, FetchRequest, ProduceRequest};
+use fencepost_protocol::messages::{
+    ApiVersionsRequest, FetchRequest, IncrementalAlterConfigsRequest, ProduceRequest,
+    incremental_alter_configs_request,
+};
 use fencepost_server::{Server, ServerError, ServerSettings, Storage, settings_from};
-use fencepost_types::Millis;
+use fencepost_types::{ErrorCode, Millis};
 use tokio::runtime::Runtime;
 
 /// A running server on a port of its own.
@@ -25,6 +28,21 @@ impl TestServer {
     /// [`Self::ephemeral`] with settings of its own.
     pub fn with(given: &[(&str, &str)]) -> Self {
         Self::start(settings(Storage::Ephemeral, given)).unwrap()
+    }
+
+    /// [`Self::ephemeral`] with the lines of a properties file, which must name the listeners.
+    pub fn from_lines(lines: &[&str]) -> Result<Self, ServerError> {
+        Self::start(from_lines(lines)?)
+    }
+
+    /// What SIGHUP does with this file.
+    pub fn reload(&self, lines: &[&str]) -> Result<(), ServerError> {
+        Ok(self.server.as_ref().unwrap().reload(&from_lines(lines)?).map(drop)?)
+    }
+
+    /// A client of one of its listeners.
+    pub fn client_of(&self, listener: &str) -> SocketClient {
+        SocketClient::connect(self.address_of(listener))
     }
 
     /// A server on a directory.
@@ -101,6 +119,32 @@ pub fn settings(storage: Storage, given: &[(&str, &str)]) -> ServerSettings {
     let pairs = pairs.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     let listen = Some("127.0.0.1:0".to_owned());
     settings_from("", [], pairs, Some(storage.clone()), storage, listen).unwrap()
+}
+
+fn from_lines(lines: &[&str]) -> Result<ServerSettings, ServerError> {
+    let file =
+        [&["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"], lines].concat();
+    settings_from(&file.join("\n"), [], Vec::new(), None, Storage::Ephemeral, None)
+}
+
+/// Whether the connection answers a request.
+pub fn is_served(client: &mut SocketClient) -> bool {
+    let (request, _) = client.encode(0, &ApiVersionsRequest::default());
+    client.send_bytes(&request);
+    !client.is_closed()
+}
+
+/// Sets a key of broker 1. The error is the message of an INVALID_REQUEST.
+pub fn set_config(client: &mut SocketClient, name: &str, value: &str) -> Result<(), String> {
+    use incremental_alter_configs_request::{Configs, Resources};
+    let configs = vec![Configs { name: name.into(), config_operation: 0, value: Some(value.into()) }];
+    let resources = vec![Resources { resource_type: 4, resource_name: "1".into(), configs }];
+    let row = client
+        .call(1, &IncrementalAlterConfigsRequest { resources, validate_only: false })
+        .responses
+        .remove(0);
+    assert!([0, ErrorCode::InvalidRequest.code()].contains(&row.error_code), "{row:?}");
+    if row.error_code == 0 { Ok(()) } else { Err(row.error_message.unwrap()) }
 }
 
 /// A Fetch of partition 0 without a size limit that waits for one byte.
