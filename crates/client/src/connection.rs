@@ -83,7 +83,7 @@ impl Connection {
     /// Source: KIP-511, wire-apis §2.
     fn ask_versions(&mut self) -> Result<Apis, ClientError> {
         let request = ApiVersionsRequest {
-            client_software_name: self.client_id.clone(),
+            client_software_name: "fencepost".to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
             ..ApiVersionsRequest::default()
         };
