@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 use fencepost_engine::Cx;
 use fencepost_metadata::controller::{MorePartitions, NEW_PARTITIONS_PER_REQUEST_MAX, NewTopic, TopicRef};
 use fencepost_security::quota::Account;
-use fencepost_types::{ErrorCode, Nanos};
+use fencepost_types::Nanos;
 
 use super::Node;
 use super::exchange::Exchange;
-use super::fault::Fault;
 use crate::quotas::{Meter, QuotaKind};
 
 /// The partitions that one request creates or deletes.
@@ -31,11 +30,6 @@ impl Mutations {
     pub(super) fn new(node: &Node, cx: &Cx, exchange: &Exchange, is_strict: bool) -> Self {
         let meter = exchange.meter(node, QuotaKind::ControllerMutation);
         Self { meter, now: cx.now.mono, is_strict, has_refused: false, costs: BTreeMap::new(), taken: 0 }
-    }
-
-    /// The error of a topic that is over the quota.
-    pub(super) fn fault() -> Fault {
-        Fault::new(ErrorCode::ThrottlingQuotaExceeded, ErrorCode::ThrottlingQuotaExceeded.sentence())
     }
 
     /// Errors: the topic's name, if it is over the quota.

@@ -23,6 +23,7 @@ use crate::cluster::controller::asks::{CreatePartitions, CreateTopics, DeleteTop
 use crate::cluster::metadata_log::METADATA_TOPIC;
 
 const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
+const OVER_QUOTA: ErrorCode = ErrorCode::ThrottlingQuotaExceeded;
 /// From these versions on a client understands `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
 const CREATE_STRICT_FROM: i16 = 6;
 const DELETE_STRICT_FROM: i16 = 5;
@@ -64,7 +65,7 @@ pub(crate) fn create_topics(
         topics.extend(
             denied.into_iter().map(|name| not_created(name, Fault::new(DENIED, "Authorization failed."))),
         );
-        topics.extend(over_quota.into_iter().map(|name| not_created(name, Mutations::fault())));
+        topics.extend(over_quota.into_iter().map(|name| not_created(name, OVER_QUOTA.into())));
         let succeeded = topics.iter().filter(|row| row.error_code == 0).map(|row| &row.name);
         exchange.throttle(cx, mutations.settle(cx, succeeded));
         exchange.respond(CreateTopicsResponse { topics, ..Default::default() });
@@ -163,7 +164,7 @@ pub(crate) fn delete_topics(node: &Node, cx: &mut Cx, mut exchange: Exchange, re
             responses.push(deleted(version, topic.name, topic.id, Err(Fault::new(code, code.sentence()))));
         }
         for topic in over_quota {
-            responses.push(deleted(version, topic.name, topic.id, Err(Mutations::fault())));
+            responses.push(deleted(version, topic.name, topic.id, Err(OVER_QUOTA.into())));
         }
         let succeeded = responses.iter().filter(|row| row.error_code == 0).flat_map(|row| &row.name);
         exchange.throttle(cx, mutations.settle(cx, succeeded));
@@ -251,7 +252,7 @@ pub(crate) fn create_partitions(
                 .collect(),
             Err(fault) => names.into_iter().map(|name| grown(name, Err(fault.clone()))).collect(),
         };
-        results.extend(over_quota.into_iter().map(|name| grown(name, Err(Mutations::fault()))));
+        results.extend(over_quota.into_iter().map(|name| grown(name, Err(OVER_QUOTA.into()))));
         let succeeded = results.iter().filter(|row| row.error_code == 0).map(|row| &row.name);
         exchange.throttle(cx, mutations.settle(cx, succeeded));
         let results = denied.into_iter().map(|name| grown(name, Err(DENIED.into()))).chain(results).collect();
