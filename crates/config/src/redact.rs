@@ -15,10 +15,9 @@ pub fn redact<'a>(name: &str, value: &'a str) -> &'a str {
 /// Whether a pair from a properties file may be a piece of a secret. If a backslash is missing in a PEM key or a JAAS
 /// entry, each of its further lines is read as a setting, and not even its name may be shown.
 pub fn is_stray_line(name: &str, value: &str) -> bool {
-    if name.contains('.') {
-        return !name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
-    }
-    value.trim_matches('=').is_empty() && broker_key(name).is_none()
+    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    let is_like_setting = is_plain && (name.contains('.') || !value.trim_matches('=').is_empty());
+    !is_like_setting && broker_key(name).is_none()
 }
 
 /// Formats settings without their secrets.
@@ -26,7 +25,6 @@ pub(crate) struct Redacted<'a>(pub(crate) &'a BTreeMap<String, String>);
 
 impl fmt::Debug for Redacted<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let pairs = self.0.iter().filter(|(name, value)| !is_stray_line(name, value));
-        formatter.debug_map().entries(pairs.map(|(name, value)| (name, redact(name, value)))).finish()
+        formatter.debug_map().entries(self.0.iter().map(|(name, value)| (name, redact(name, value)))).finish()
     }
 }

@@ -8,8 +8,7 @@ use alloc::vec::Vec;
 
 use fencepost_config::keys::{self, Key, Kind, Scope, Update};
 use fencepost_config::{
-    ConfigResource, ConfigSource, ConfigView, ResourceType, SourcedValue, in_force, is_stray_line,
-    split_listener_key,
+    ConfigResource, ConfigSource, ConfigView, ResourceType, SourcedValue, in_force, split_listener_key,
 };
 use fencepost_coordinator::Refusal;
 use fencepost_types::{BrokerId, ErrorCode};
@@ -205,10 +204,9 @@ fn broker_entries(view: ConfigView<'_>, is_wanted: impl Fn(&str) -> bool) -> Vec
             .flat_map(|values| values.iter())
             .map(move |(name, text)| (name.as_str(), text.as_str(), source))
     };
-    let statics = view.statics.iter().filter(|(name, text)| !is_stray_line(name, text));
     let set = dynamic(view.node_id.to_string(), ConfigSource::DynamicBroker)
         .chain(dynamic(String::new(), ConfigSource::DynamicDefaultBroker))
-        .chain(statics.map(|(name, text)| (name, text, ConfigSource::StaticBroker)));
+        .chain(view.statics.iter().map(|(name, text)| (name, text, ConfigSource::StaticBroker)));
     let mut others: BTreeMap<&str, Vec<SynonymEntry>> = BTreeMap::new();
     for (name, text, source) in set.filter(|(name, ..)| is_wanted(name) && Scope::Broker.find(name).is_none())
     {

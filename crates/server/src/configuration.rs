@@ -40,14 +40,14 @@ pub fn settings_from(
 ) -> Result<ServerSettings, ServerError> {
     let invalid = |text: String| ServerError::Configuration(text);
     let mut pairs = parse_properties(file).map_err(|error| invalid(error.to_string()))?;
+    let lines = pairs.extract_if(.., |(name, value)| is_stray_line(name, value)).count();
+    if lines > 0 {
+        tracing::warn!(lines, "ignored lines that are not settings; does a long value lack its backslashes?");
+    }
     pairs.extend(environment.into_iter().filter_map(|(name, value)| Some((key_of_variable(&name)?, value))));
     pairs.extend(given);
     let statics = StaticConfig::new(pairs).map_err(|error| invalid(error.to_string()))?;
     for ignored in statics.ignored() {
-        if is_stray_line(&ignored.name, statics.get(&ignored.name).unwrap_or_default()) {
-            tracing::warn!("ignored a line that is not a setting; does the line before it lack a backslash?");
-            continue;
-        }
         let hint = ignored.suggestion.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
         tracing::warn!("ignored setting {}{hint}", ignored.name);
     }

@@ -1,6 +1,7 @@
 //! Black-box tests of `fencepost serve`: the ready line, signals, settings, directories and recovery after a
 //! kill.
 
+mod audit;
 mod handles;
 mod listeners;
 mod logging;
