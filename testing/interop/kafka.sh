@@ -6,6 +6,7 @@
 #   kafka.sh serve --data DIR [--listen HOST:PORT] [-X K=V]…  format, then run one combined node; port 0 picks a free one
 #   kafka.sh tool NAME [ARGUMENT]…                            run one of Kafka's tools: topics, configs, …
 #   kafka.sh steps NAME [ARGUMENT]…                           run a tool once per input line of arguments, in one process
+#   kafka.sh grid SEED SETS                                   print decisions of Kafka's authorizer on random ACLs
 #   kafka.sh classpath                                        print the class path
 #
 # `serve` keeps its process id, prints `fencepost ready HOST:PORT` once the port is open, and logs to stderr. KAFKA_HEAP sets the heap
@@ -95,6 +96,7 @@ serve() {
 # Sets `class`.
 class_of() {
   case $1 in
+    acls) class=AclCommand ;;
     topics) class=TopicCommand ;;
     transactions) class=TransactionsCommand ;;
     consumer-groups) class=consumer.group.ConsumerGroupCommand ;;
@@ -129,6 +131,7 @@ case $command in
   serve) install; serve "$@" ;;
   tool) install; tool "$@" ;;
   steps) install; steps "$@" ;;
+  grid) install; run "$here/kafka/AuthorizerGrid.java" "$@" ;;
   classpath) install; echo "$cache/jars/*" ;;
-  *) sed -n '2,12p' "$0"; exit 2 ;;
+  *) sed -n '2,13p' "$0"; exit 2 ;;
 esac

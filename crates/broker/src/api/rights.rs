@@ -2,8 +2,8 @@
 //!
 //! Source: security §10, Kafka AuthHelper.
 
+use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use fencepost_config::BrokerConfig;

@@ -7,6 +7,9 @@ use std::cell::Cell;
 
 use fencepost_kit::{Producer, World};
 use fencepost_protocol::encode_request;
+use fencepost_security::Principal;
+use fencepost_security::acl::{Acl, Acls, Authorizer, Operation, Requester, ResourceType};
+use fencepost_types::Uuid;
 
 thread_local! {
     static ALLOCATIONS: Cell<usize> = const { Cell::new(0) };
@@ -91,4 +94,25 @@ fn an_older_clients_batch_is_judged_without_allocation() {
     let without = allocations_of_a_batch(&[("transaction.partition.verification.enable", "false")]);
     assert!(without > 0);
     assert_eq!(allocations_of_a_batch(&[]), without);
+}
+
+/// A decision of the authorizer allocates nothing, and a change copies only a small part of its index.
+#[test]
+fn acls_are_read_without_allocation() {
+    let (write, topic) = (Operation::Write, ResourceType::Topic);
+    let acl = |number: u128| Acl {
+        resource_type: topic as i8,
+        resource_name: format!("t{number}"),
+        pattern_type: Acl::PREFIXED,
+        principal: "User:*".to_owned(),
+        host: "10.0.0.0/8".to_owned(),
+        operation: write as i8,
+        permission_type: if number < 9 { Acl::DENY } else { Acl::ALLOW },
+    };
+    let (authorizer, mut acls) = (Authorizer::new("User:root", false).unwrap(), Acls::default());
+    (0..2_000).for_each(|number| acls.insert(Uuid::from_u128(number), acl(number)));
+    let who = Requester { principal: &Principal::user("alice"), address: [10, 0, 0, 1].into() };
+    assert_eq!(allocations_in(|| assert!(authorizer.allows(&acls, who, write, topic, "t999"))), 0);
+    assert_eq!(allocations_in(|| assert!(authorizer.allows_any(&acls, who, write, topic))), 0);
+    assert!(allocations_in(|| acls.clone().insert(Uuid::from_u128(2_000), acl(2_000))) < 150);
 }

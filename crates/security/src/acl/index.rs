@@ -142,6 +142,8 @@ pub(super) fn prefixes<'a>(kind: Subset<'a>, name: &str) -> impl Iterator<Item =
 }
 
 /// All ACLs of a type that apply to `name`, each once.
+///
+/// Differs from Kafka, which overlooks the wildcard if a longer name starts with `*`.
 pub(super) fn about<'a>(kind: Subset<'a>, name: &str) -> impl Iterator<Item = Subset<'a>> {
     let wildcard = named(kind, WILDCARD, LITERAL).filter(|_| name != WILDCARD);
     prefixes(kind, name).map(|(_, subset)| subset).chain(named(kind, name, LITERAL)).chain(wildcard)

@@ -12,6 +12,8 @@ mod entry;
 mod filter;
 mod host;
 mod index;
+#[cfg(test)]
+mod tests;
 mod trie;
 
 pub use authorizer::{Authorizer, InvalidSuperUser, Requester};

@@ -9,6 +9,7 @@ use std::task::Waker;
 use bytes::Bytes;
 use fencepost_broker::{Connection, ConnectionId, Listener, Outcome};
 use fencepost_protocol::{Request, encode_request};
+use fencepost_security::Principal;
 
 use super::World;
 use crate::{TestDisk, decode_response};
@@ -39,6 +40,12 @@ impl<D> Client<D> {
     /// The world that it is connected to.
     pub fn world(&self) -> &Rc<World<D>> {
         &self.world
+    }
+
+    /// Makes it the user called `name`, as a client certificate does.
+    pub fn certified_as(self, name: &str) -> Self {
+        assert!(self.connection.authenticate(&Principal::user(name)));
+        self
     }
 
     /// Sends a request without running syncs or deadlines.
