@@ -1,5 +1,6 @@
 //! `cargo xtask bench`: benchmarks against Apache Kafka on the same machine.
 
+mod authorizer;
 mod compaction;
 mod machine;
 mod metadata;
@@ -45,6 +46,8 @@ pub enum Name {
     Start,
     /// Back-to-back transactions of three clients; writes its section of docs/performance.md.
     Txn,
+    /// Decisions among 100,000 ACLs, beside a naive model; writes its section of docs/performance.md.
+    Authorizer,
     /// Log sizes after a million offset commits and transactions; writes its section of docs/performance.md.
     Compaction,
     /// Time and log size for a million metadata changes; writes its section of docs/performance.md.
@@ -56,6 +59,7 @@ pub fn run(options: &Bench) -> Result<Summary> {
     match options.name {
         Name::Start => start::run(options.runs, options.transactions),
         Name::Txn => txn::run(options.runs, options.executable.as_deref()),
+        Name::Authorizer => authorizer::run(),
         Name::Compaction => compaction::run(options.count),
         Name::Metadata => metadata::run(options.count),
     }

@@ -8,6 +8,7 @@ mod dependencies;
 mod key_tests;
 mod keys;
 mod linters;
+pub mod rights;
 mod rust_text;
 mod tidy;
 
@@ -27,6 +28,7 @@ const STEPS: &[Step] = &[
     ("ban", ban_list),
     ("tidy", tidy),
     ("keys", keys),
+    ("rights", rights::check),
     ("citations", citations),
     ("covers", covers),
     ("deny", dependencies::deny),

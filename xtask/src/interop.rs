@@ -1,5 +1,6 @@
 //! `cargo xtask interop`: unmodified clients and Kafka's own tools against a broker of this tree.
 
+mod authorizer;
 mod bounce;
 mod connections;
 mod crash;

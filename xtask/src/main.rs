@@ -105,8 +105,9 @@ fn generate(check: bool) -> Result<summary::Summary> {
     let line = match check {
         true => "codegen: generated code is fresh",
         false => {
+            check::rights::write_page()?;
             check::write_configuration_page()?;
-            "codegen: generated code and docs/configuration.md are written"
+            "codegen: generated code, the table of rights and docs/configuration.md are written"
         }
     };
     Ok(summary::Summary { line: line.into(), passed: 1, failed: 0 })

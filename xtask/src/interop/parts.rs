@@ -79,6 +79,11 @@ pub const PARTS: &[Part] = &[
         run: |setup, options| versions::features(setup, options.against),
     },
     Part {
+        name: "authorizer",
+        about: "A million decisions of Kafka's authorizer and ours, and Kafka's ACL tool",
+        run: |setup, options| Ok(super::authorizer::run(setup, options.seed)),
+    },
+    Part {
         name: "two-phase",
         about: "Two-phase commit, enabled and disabled",
         run: |setup, _| versions::two_phase(&setup),

@@ -11,6 +11,7 @@ pub const CI_TO_NIGHTLY: f64 = 5.0;
 pub const PARTS: &[Part] = &[
     task("advisories", "check advisories", 20, "Dependencies against the RustSec database"),
     interop("two-phase", 10),
+    interop("authorizer", 20),
     interop("groups-tool", 10),
     interop("transactions-tool", 10),
     interop("delayed-requests", 15),
@@ -38,6 +39,7 @@ pub const PARTS: &[Part] = &[
     task("bench-txn", "bench txn", 90, "Transactions per second, against Kafka").alone(),
     task("bench-compaction", "bench compaction", 45, "Disk use after a million commits").alone(),
     task("bench-metadata", "bench metadata", 45, "The cost of a million metadata changes").alone(),
+    task("bench-authorizer", "bench authorizer", 20, "A decision among 100,000 ACLs").alone(),
     task("mutate", "mutate", 240, "Injected bugs must fail their tests").scaled("--percent", 100),
     interop("suites", 250),
     interop("kafka-tests", 250),
