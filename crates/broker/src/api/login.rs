@@ -90,6 +90,7 @@ fn end(cx: &Cx, settings: &LoginSettings, message: Message, farewell: Farewell, 
 }
 
 /// A frame of a login.
+#[expect(clippy::large_enum_variant, reason = "there is one at a time, on the stack")]
 enum Message {
     Bare(Bytes),
     /// ApiVersions with its response. The header has the version of the response.

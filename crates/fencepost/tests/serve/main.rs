@@ -2,6 +2,7 @@
 //! kill.
 
 mod audit;
+mod format;
 mod handles;
 mod listeners;
 mod logging;

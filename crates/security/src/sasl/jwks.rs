@@ -1,6 +1,6 @@
 //! An identity provider's public keys. The key decides which algorithms a token may name, never the token.
 //!
-//! Source: RFC 7517, RFC 7518 §3 and §6, RFC 8037, RFC 8725 §3.1.
+//! Source: RFC 7517, RFC 7518, RFC 8037, RFC 8725 §3.1.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,6 +1,6 @@
 //! The server's side of a SCRAM exchange. As in Kafka, names and passwords are not normalized.
 //!
-//! Source: RFC 5802 §5 and §7, security §3. Differs from Kafka where Kafka departs from the RFC (security §15).
+//! Source: RFC 5802 §5, security §3. Differs from Kafka where Kafka departs from the RFC (security §15).
 
 use alloc::format;
 use alloc::string::String;

@@ -9,6 +9,7 @@ mod listeners;
 mod metrics;
 mod pki;
 mod quotas;
+mod sasl;
 mod serving;
 mod stopping;
 mod support;

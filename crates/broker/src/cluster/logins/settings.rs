@@ -12,6 +12,8 @@ use super::jwks::JwksSettings;
 
 const JAAS: &str = "sasl.jaas.config";
 const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
+const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
 /// The package of Kafka's own classes, which the other class names here leave out.
 const PACKAGE: &str = "org.apache.kafka.common.security.";
 const UNSECURED_HANDLER: &str =
@@ -118,10 +120,9 @@ fn jwks(keys: &Keys<'_>, url: String, module: &LoginModule) -> Result<JwksSettin
 /// Differs from Kafka: the URL is enough. Kafka also needs the handler's class.
 fn signed_rules(keys: &Keys<'_>) -> Result<JwtRules, String> {
     keys.names_handler(&JWKS_HANDLERS)?;
-    let (issuer, audience) = ("sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.expected.audience");
     for (expected, waiver) in [
-        (issuer, "sasl.oauthbearer.allow.unverified.issuer"),
-        (audience, "sasl.oauthbearer.allow.unverified.audience"),
+        (ISSUER, "sasl.oauthbearer.allow.unverified.issuer"),
+        (AUDIENCE, "sasl.oauthbearer.allow.unverified.audience"),
     ] {
         if keys.text(expected).is_none() && keys.value(waiver) != Some(Value::Boolean(true)) {
             return Err(format!("{JWKS_URL} needs {expected}, or else {waiver}=true"));
@@ -129,8 +130,8 @@ fn signed_rules(keys: &Keys<'_>) -> Result<JwtRules, String> {
     }
     let claim = |key| keys.text(key).ok_or_else(|| format!("{key} must not be empty"));
     Ok(JwtRules {
-        issuer: keys.text(issuer),
-        audiences: keys.list(audience),
+        issuer: keys.text(ISSUER),
+        audiences: keys.list(AUDIENCE),
         clock_skew_ms: keys.number("sasl.oauthbearer.clock.skew.seconds").max(0) * 1_000,
         subject_claim: claim("sasl.oauthbearer.sub.claim.name")?,
         scope_claim: claim("sasl.oauthbearer.scope.claim.name")?,
@@ -142,6 +143,9 @@ fn signed_rules(keys: &Keys<'_>) -> Result<JwtRules, String> {
 fn unsecured_rules(keys: &Keys<'_>, module: &LoginModule) -> Result<JwtRules, String> {
     if keys.names_handler(&JWKS_HANDLERS) == Ok(true) {
         return Err(format!("OAuthBearerValidatorCallbackHandler needs {JWKS_URL}"));
+    }
+    if let Some(key) = [ISSUER, AUDIENCE].into_iter().find(|key| keys.text(key).is_some()) {
+        return Err(format!("{key} needs {JWKS_URL}"));
     }
     if !keys.names_handler(&[UNSECURED_HANDLER])?
         && !module.options().any(|(key, _)| key.starts_with("unsecured"))

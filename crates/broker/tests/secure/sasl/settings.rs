@@ -25,6 +25,7 @@ fn unsupported_settings_stop_the_start() {
         (&[(handler, "com.example.Handler")], "cannot run Java classes"),
         (&[ENABLED, UNSECURED, (handler, "com.example.Handler")], "cannot run Java classes"),
         (&[ENABLED, UNSECURED, (handler, validator)], "needs sasl.oauthbearer.jwks.endpoint.url"),
+        (&[ENABLED, UNSECURED, ("sasl.oauthbearer.expected.issuer", "idp")], "issuer needs"),
         (&[ENABLED, ("sasl.jaas.config", UNSECURED.1)], "needs sasl.oauthbearer.jwks.endpoint.url"),
         (&[("fencepost.bootstrap.scram", "SCRAM-SHA-256=[password=hush]")], "has no name"),
     ] {

@@ -1,0 +1,52 @@
+//! `fencepost format`, followed by `fencepost serve`.
+
+use std::process::Command;
+
+use fencepost_client::protocol::messages::{
+    ApiVersionsRequest, DescribeClusterRequest, DescribeUserScramCredentialsRequest,
+};
+
+use crate::process::Serve;
+
+/// The flags are those of Kafka's storage tool. A failure changes nothing and repeats no password.
+#[test]
+fn a_formatted_directory_is_served() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("server.properties"), b"# Latin-1: \xe9\nlog.dirs=data").unwrap();
+    let format = |arguments: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_fencepost"));
+        command.env_clear().current_dir(&directory).args(["format", "--config", "server.properties"]);
+        let output = command.args(arguments.split(' ')).output().unwrap();
+        if output.status.success() { Ok(()) } else { Err(String::from_utf8(output.stderr).unwrap()) }
+    };
+    let malformed = format("-S SCRAM-SHA-512=[name=a,password=hush,hush]").unwrap_err();
+    assert!(malformed.contains("credential 1 of --add-scram") && !malformed.contains("hush"), "{malformed}");
+    format(
+        "--cluster-id one --standalone --release-version 4.0 --feature transaction.version=1 \
+         --add-scram SCRAM-SHA-512=[name=admin,password=p]",
+    )
+    .unwrap();
+    assert!(format("-t one").unwrap_err().contains("already formatted"));
+    assert!(format("-t two --ignore-formatted").unwrap_err().contains("cluster.id"));
+    format("-t one --ignore-formatted").unwrap();
+
+    let broker = Serve::on(&directory.path().join("data")).start();
+    let mut client = broker.connect();
+    assert_eq!(client.call(&DescribeClusterRequest::default()).unwrap().cluster_id, "one");
+    assert_eq!(
+        client.call(&DescribeUserScramCredentialsRequest::default()).unwrap().results[0].user,
+        "admin"
+    );
+    let request = ApiVersionsRequest {
+        client_software_name: "a".into(),
+        client_software_version: "1".into(),
+        ..Default::default()
+    };
+    let features = client.call(&request).unwrap().finalized_features;
+    let levels: Vec<_> =
+        features.iter().map(|feature| (feature.name.as_str(), feature.max_version_level)).collect();
+    assert_eq!(
+        levels,
+        [("group.version", 1), ("kraft.version", 1), ("metadata.version", 25), ("transaction.version", 1)]
+    );
+}
