@@ -3,13 +3,15 @@
 #[path = "../../../crates/security/src/acl/tests/model.rs"]
 mod model;
 
+use std::hint::black_box;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use criterion::Criterion;
+use criterion::{Bencher, Criterion};
 use fencepost_security::Principal;
 use fencepost_security::acl::{Acl, Acls, Authorizer, Operation, Requester, ResourceType};
 use fencepost_types::Uuid;
+use rustix::time::{ClockId, clock_gettime};
 
 use Operation::Write;
 use ResourceType::Topic;
@@ -65,7 +67,7 @@ fn measure(criterion: &mut Criterion, shape: &str, make: fn(u32) -> Acl) {
     let mut group = criterion.benchmark_group(shape);
     let mut ask = |name: &str, decide: &dyn Fn(Requester<'_>, &str) -> bool| {
         group.bench_function(name, |bencher| {
-            bencher.iter(|| {
+            time(bencher, || {
                 questions.next().map(|(principal, address, topic)| {
                     decide(Requester { principal, address: *address }, topic)
                 })
@@ -77,6 +79,16 @@ fn measure(criterion: &mut Criterion, shape: &str, make: fn(u32) -> Acl) {
     ask("any", &|who, _| authorizer.allows_any(&acls, who, Write, Topic));
     ask("any-model", &|who, _| model.allows_any(who, Write, Topic));
     let mut changes = scattered.cycle().map(|n| acls.clone().insert(Uuid::from_u128(n.into()), make(n)));
-    group.bench_function("change", |bencher| bencher.iter(|| changes.next()));
+    group.bench_function("change", |bencher| time(bencher, || changes.next()));
     group.finish();
+}
+
+/// Counts the thread's processor time, so that other processes on the machine matter less.
+fn time<T>(bencher: &mut Bencher<'_>, mut step: impl FnMut() -> T) {
+    let now = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
+    bencher.iter_custom(|steps| {
+        let start = now();
+        (0..steps).for_each(|_| drop(black_box(step())));
+        now() - start
+    });
 }

@@ -27,7 +27,7 @@ pub fn run() -> Result<Summary> {
     bench.arg(workspace::target_dir().join("criterion-build")).env("CRITERION_HOME", &results);
     ensure!(bench.status()?.success(), "the benchmark failed");
     let mut text = format!(
-        "## The authorizer with 100,000 ACLs\n\n`cargo xtask bench authorizer`, on {}.\n\nMedians in µs, over 100,000 different questions \
+        "## The authorizer with 100,000 ACLs\n\n`cargo xtask bench authorizer`, on {}.\n\nMedian processor time in µs, over 100,000 different questions \
          in scattered order. The target for a decision is {DECISION_US_MAX} µs. *Model* is the list that the\nproperty tests compare the \
          index with. *Any topic* is the question of InitProducerId. *Change* copies the index and replaces one ACL.\n\n\
          | ACLs | Decision | Model | Any topic | Model | Change |\n|---|---|---|---|---|---|\n",

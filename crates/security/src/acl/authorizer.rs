@@ -9,7 +9,7 @@ use super::entry::Operation::{
     self, All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write,
 };
 use super::entry::{Acl, ResourceType, WILDCARD};
-use super::index::{ALLOW, Acls, DENY, LITERAL, Subset, about, named, of_client, prefixes};
+use super::index::{ALLOW, Acls, DENY, LITERAL, Subset, about, any_of_client, named, prefixes};
 use crate::principal::Principal;
 
 /// Kafka asks about a resource of this name to learn whether a client needs no ACL for a whole type.
@@ -60,11 +60,12 @@ impl Authorizer {
         let (mut has_acls, mut is_allowed) = (false, false);
         for pattern in about(of_type, name) {
             has_acls = true;
-            for rules in who.rules(pattern) {
-                if has(rules, DENY, &[operation, All]) {
-                    return false;
-                }
+            let is_denied = who.any_rules(pattern, |rules| {
                 is_allowed |= has(rules, ALLOW, &[operation, All]) || has(rules, ALLOW, implying(operation));
+                has(rules, DENY, &[operation, All])
+            });
+            if is_denied {
+                return false;
             }
         }
         if has_acls { is_allowed } else { self.allows_if_no_acl }
@@ -86,25 +87,24 @@ impl Authorizer {
         }
         let Some(of_type) = acls.of_type(kind) else { return false };
         let fits = |pattern: Subset<'_>, permission| {
-            who.rules(pattern).any(|rules| has(rules, permission, &[operation, All]))
+            who.any_rules(pattern, |rules| has(rules, permission, &[operation, All]))
         };
         match named(of_type, WILDCARD, LITERAL) {
             Some(wildcard) if fits(wildcard, DENY) => return false,
             Some(wildcard) if fits(wildcard, ALLOW) => return true,
             Some(_) | None => {}
         }
-        who.rules(acls.by_principal())
-            .flat_map(|rules| {
-                [operation, All].map(|operation| rules.descend([ALLOW, operation as u8, kind as u8]))
-            })
-            .flatten()
-            .any(|allowed| has_uncovered(allowed, of_type, |pattern| fits(pattern, DENY)))
+        who.any_rules(acls.by_principal(), |rules| {
+            let allowed =
+                [operation, All].map(|operation| rules.descend([ALLOW, operation as u8, kind as u8]));
+            allowed.into_iter().flatten().any(|allowed| has_uncovered(allowed, of_type, |it| fits(it, DENY)))
+        })
     }
 }
 
 impl Requester<'_> {
-    fn rules<'a>(self, subset: Subset<'a>) -> impl Iterator<Item = Subset<'a>> {
-        of_client(subset, self.principal.as_str(), self.address)
+    fn any_rules(self, subset: Subset<'_>, test: impl FnMut(Subset<'_>) -> bool) -> bool {
+        any_of_client(subset, self.principal.as_str(), self.address, test)
     }
 }
 

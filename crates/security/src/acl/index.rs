@@ -138,7 +138,7 @@ pub(super) fn named<'a>(kind: Subset<'a>, name: &str, pattern: u8) -> Option<Sub
 
 /// The prefixed ACLs of a type that apply to `name`, by the length of the prefix.
 pub(super) fn prefixes<'a>(kind: Subset<'a>, name: &str) -> impl Iterator<Item = (usize, Subset<'a>)> {
-    kind.path(name.bytes()).enumerate().filter_map(|(length, subset)| Some((length, subset.step(PREFIXED)?)))
+    kind.marked(name.bytes(), PREFIXED)
 }
 
 /// All ACLs of a type that apply to `name`, each once.
@@ -149,17 +149,17 @@ pub(super) fn about<'a>(kind: Subset<'a>, name: &str) -> impl Iterator<Item = Su
     prefixes(kind, name).map(|(_, subset)| subset).chain(named(kind, name, LITERAL)).chain(wildcard)
 }
 
-/// The ACLs in `subset` that apply to a client. Their permissions and operations come next.
-pub(super) fn of_client<'a>(
-    subset: Subset<'a>,
+/// Whether `test` holds for some of the ACLs in `subset` that apply to a client. Their permissions and operations come next.
+pub(super) fn any_of_client(
+    subset: Subset<'_>,
     principal: &str,
     address: IpAddr,
-) -> impl Iterator<Item = Subset<'a>> {
-    let principals =
-        [principal, "User:*"].into_iter().filter_map(move |text| subset.descend(text.bytes())?.step(END));
+    mut test: impl FnMut(Subset<'_>) -> bool,
+) -> bool {
+    let mut principals =
+        [principal, "User:*"].into_iter().filter_map(|text| subset.descend(text.bytes())?.step(END));
     principals
-        .flat_map(move |hosts| hosts.path(address_key(address.to_canonical())))
-        .filter_map(|host| host.step(END))
+        .any(|hosts| hosts.marked(address_key(address.to_canonical()), END).any(|(_, rules)| test(rules)))
 }
 
 /// As in Kafka, an unknown pattern type acts as a prefix and an unknown permission type as a denial.

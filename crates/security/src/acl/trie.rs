@@ -2,23 +2,31 @@
 //!
 //! No key is a prefix of another, so values are in the leaves. Nothing here recurses, because the keys decide the depth.
 
-use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::{iter, mem};
+use core::iter;
+
+/// The most bytes that a node holds in itself. The rest of a usual key fits.
+const INLINE_BYTES_MAX: usize = 70;
 
 /// A map from byte strings that is searched a byte at a time.
 #[derive(Clone)]
 pub(super) struct Trie<V>(Arc<Node<V>>);
 
-/// A leaf with a value, or a node with at least two children. Only the root may have fewer.
+/// A leaf with a value, or a node with at least two children. Only the root may have fewer. A search spends its time on
+/// cache misses, so the layout has one pointer per level.
 #[derive(Clone)]
 struct Node<V> {
-    /// What all keys below have in common, after the byte that selects this node.
-    label: Box<[u8]>,
-    /// Sorted by their byte.
-    children: Vec<(u8, Arc<Node<V>>)>,
+    /// The label, which all keys below have in common, and then the byte of each child in ascending order.
+    text: Text,
+    children: Option<Arc<[Node<V>]>>,
     value: Option<V>,
+}
+
+#[derive(Clone)]
+enum Text {
+    Inline(u8, [u8; INLINE_BYTES_MAX]),
+    Shared(Arc<[u8]>),
 }
 
 /// The keys that begin with the bytes read so far. After the first byte there is at least one.
@@ -30,7 +38,7 @@ pub(super) struct Cursor<'a, V> {
 
 impl<V> Default for Trie<V> {
     fn default() -> Self {
-        Self(Arc::new(Node::new(&[], None)))
+        Self(Arc::new(Node { text: Text::of(&[]), children: None, value: None }))
     }
 }
 
@@ -39,15 +47,18 @@ impl<V: Clone> Trie<V> {
     pub(super) fn insert(&mut self, mut key: &[u8], value: V) {
         let mut node = Arc::make_mut(&mut self.0);
         loop {
-            let common = iter::zip(&node.label, key).take_while(|(ours, new)| ours == new).count();
-            if common < node.label.len() {
+            let common = iter::zip(node.label(), key).take_while(|(ours, new)| ours == new).count();
+            if common < node.label().len() {
                 node.split(common);
             }
             let byte = key[common];
             key = &key[common + 1..];
             match node.find(byte) {
-                Ok(at) => node = Arc::make_mut(&mut node.children[at].1),
-                Err(at) => return node.children.insert(at, (byte, Arc::new(Node::new(key, Some(value))))),
+                Some(at) => node = node.child_mut(at),
+                None => {
+                    return node
+                        .add_child(byte, Node { text: Text::of(key), children: None, value: Some(value) });
+                }
             }
         }
     }
@@ -57,18 +68,17 @@ impl<V: Clone> Trie<V> {
         let (mut node, mut depth) = (Arc::make_mut(&mut self.0), 0);
         loop {
             let at = node.find(key[depth]).expect("the key is present");
-            if node.children[at].1.value.is_some() {
-                node.children.remove(at);
+            if node.children()[at].value.is_some() {
+                node.remove_child(at);
                 break;
             }
-            node = Arc::make_mut(&mut node.children[at].1);
-            depth += 1 + node.label.len();
+            node = node.child_mut(at);
+            depth += 1 + node.label().len();
         }
-        if depth > 0 && node.children.len() == 1 {
-            let (byte, only) = node.children.remove(0);
-            let label = [&node.label[..], &[byte], &only.label[..]].concat();
-            *node = Arc::unwrap_or_clone(only);
-            node.label = label.into();
+        if let (1.., [only]) = (depth, node.children()) {
+            let text = Text::of(&[node.text.bytes(), only.text.bytes()].concat());
+            *node = only.clone();
+            node.text = text;
         }
     }
 
@@ -78,35 +88,82 @@ impl<V: Clone> Trie<V> {
     }
 }
 
-impl<V> Node<V> {
-    fn new(label: &[u8], value: Option<V>) -> Self {
-        Self { label: label.into(), children: Vec::new(), value }
-    }
-
+impl<V: Clone> Node<V> {
     /// Keeps `length` bytes of the label, and moves everything else into a child.
     fn split(&mut self, length: usize) {
-        let parent = Self::new(&self.label[..length], None);
-        let mut child = mem::replace(self, parent);
-        let byte = child.label[length];
-        child.label = child.label[length + 1..].into();
-        self.children.push((byte, Arc::new(child)));
+        let (head, tail) = self.text.bytes().split_at(length + 1);
+        let child = Self { text: Text::of(tail), children: self.children.take(), value: self.value.take() };
+        (self.text, self.children) = (Text::of(head), Some(Arc::from([child])));
     }
 
-    fn find(&self, byte: u8) -> Result<usize, usize> {
-        self.children.binary_search_by_key(&byte, |(byte, _)| *byte)
+    fn add_child(&mut self, byte: u8, child: Self) {
+        let at = self.child_bytes().partition_point(|other| *other < byte);
+        let (head, tail) = self.text.bytes().split_at(self.label().len() + at);
+        self.text = Text::of(&[head, &[byte], tail].concat());
+        let (before, after) = self.children().split_at(at);
+        self.children = Some(before.iter().cloned().chain([child]).chain(after.iter().cloned()).collect());
+    }
+
+    fn remove_child(&mut self, at: usize) {
+        let (head, tail) = self.text.bytes().split_at(self.label().len() + at);
+        self.text = Text::of(&[head, &tail[1..]].concat());
+        let (before, after) = self.children().split_at(at);
+        self.children = Some(before.iter().chain(&after[1..]).cloned().collect());
+    }
+
+    fn child_mut(&mut self, at: usize) -> &mut Self {
+        &mut Arc::make_mut(self.children.as_mut().expect("the child was found"))[at]
+    }
+}
+
+impl<V> Node<V> {
+    fn children(&self) -> &[Self] {
+        self.children.as_deref().unwrap_or_default()
+    }
+
+    fn label(&self) -> &[u8] {
+        let text = self.text.bytes();
+        &text[..text.len() - self.children().len()]
+    }
+
+    fn child_bytes(&self) -> &[u8] {
+        let text = self.text.bytes();
+        &text[text.len() - self.children().len()..]
+    }
+
+    fn find(&self, byte: u8) -> Option<usize> {
+        self.child_bytes().iter().position(|other| *other == byte)
     }
 
     fn cursor(&self) -> Cursor<'_, V> {
-        Cursor { node: self, label: &self.label }
+        Cursor { node: self, label: self.label() }
     }
 }
 
 impl<V> Drop for Node<V> {
     fn drop(&mut self) {
-        while let Some((_, child)) = self.children.pop() {
-            if let Some(mut child) = Arc::into_inner(child) {
-                self.children.append(&mut child.children);
-            }
+        let mut stack = Vec::new();
+        while let Some(mut nodes) = self.children.take().or_else(|| stack.pop()) {
+            stack.extend(
+                Arc::get_mut(&mut nodes).into_iter().flatten().filter_map(|node| node.children.take()),
+            );
+        }
+    }
+}
+
+impl Text {
+    fn of(bytes: &[u8]) -> Self {
+        let mut inline = [0; INLINE_BYTES_MAX];
+        let Some(start) = inline.get_mut(..bytes.len()) else { return Self::Shared(bytes.into()) };
+        start.copy_from_slice(bytes);
+        Self::Inline(bytes.len() as u8, inline)
+    }
+
+    #[inline]
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Inline(length, bytes) => &bytes[..usize::from(*length)],
+            Self::Shared(bytes) => bytes,
         }
     }
 }
@@ -121,26 +178,45 @@ impl<V> Copy for Cursor<'_, V> {}
 
 impl<'a, V> Cursor<'a, V> {
     /// The keys that continue with `byte`.
+    #[inline(always)]
     pub(super) fn step(self, byte: u8) -> Option<Self> {
         match self.label {
             [next, label @ ..] => (*next == byte).then_some(Self { label, ..self }),
-            [] => self.node.find(byte).ok().map(|at| self.node.children[at].1.cursor()),
+            [] => self.node.find(byte).map(|at| self.node.children()[at].cursor()),
         }
     }
 
     /// The keys that continue with `bytes`.
-    pub(super) fn descend(self, bytes: impl IntoIterator<Item = u8>) -> Option<Self> {
-        bytes.into_iter().try_fold(self, Self::step)
+    #[inline(always)]
+    pub(super) fn descend(mut self, bytes: impl IntoIterator<Item = u8>) -> Option<Self> {
+        for byte in bytes {
+            self = self.step(byte)?;
+        }
+        Some(self)
     }
 
-    /// This cursor, and the one after each of `bytes` as long as there is one.
-    pub(super) fn path(self, mut bytes: impl Iterator<Item = u8>) -> impl Iterator<Item = Self> {
-        iter::successors(Some(self), move |cursor| cursor.step(bytes.next()?))
+    /// The keys that continue with some beginning of `bytes` and then with `mark`, by the length of that beginning.
+    pub(super) fn marked(
+        self,
+        mut bytes: impl Iterator<Item = u8>,
+        mark: u8,
+    ) -> impl Iterator<Item = (usize, Self)> {
+        let mut resume = Some((0, self));
+        iter::from_fn(move || {
+            let (mut length, mut cursor) = resume.take()?;
+            loop {
+                if let Some(found) = cursor.step(mark) {
+                    resume = bytes.next().and_then(|byte| Some((length + 1, cursor.step(byte)?)));
+                    return Some((length, found));
+                }
+                (length, cursor) = (length + 1, cursor.step(bytes.next()?)?);
+            }
+        })
     }
 
     /// The value of the least key.
     pub(super) fn first(self) -> Option<&'a V> {
-        iter::successors(Some(self.node), |node| Some(&*node.children.first()?.1)).last()?.value.as_ref()
+        iter::successors(Some(self.node), |node| node.children().first()).last()?.value.as_ref()
     }
 
     /// The value of the least key above those that continue with `bytes`. At least one key must do so.
@@ -148,11 +224,11 @@ impl<'a, V> Cursor<'a, V> {
         let mut next = None;
         for byte in bytes {
             if self.label.is_empty() {
-                next = self.node.children.get(self.node.find(byte).ok()? + 1).or(next);
+                next = self.node.children().get(self.node.find(byte)? + 1).or(next);
             }
             self = self.step(byte)?;
         }
-        next?.1.cursor().first()
+        next?.cursor().first()
     }
 
     /// The values, in order of key.
@@ -160,7 +236,7 @@ impl<'a, V> Cursor<'a, V> {
         let mut stack = Vec::from([self.node]);
         let nodes = iter::from_fn(move || {
             let node = stack.pop()?;
-            stack.extend(node.children.iter().rev().map(|(_, child)| &**child));
+            stack.extend(node.children().iter().rev());
             Some(node)
         });
         nodes.filter_map(|node| node.value.as_ref())

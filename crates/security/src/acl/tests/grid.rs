@@ -10,7 +10,6 @@ use crate::Principal;
 use crate::acl::{Acl, Acls, Authorizer, Operation, Requester, ResourceType};
 
 /// The recorded grid, or the one that `cargo xtask interop authorizer` has just made.
-#[expect(clippy::disallowed_methods, reason = "the grid is a file")]
 fn grid() -> String {
     match std::env::var_os("FENCEPOST_GRID") {
         Some(path) => std::fs::read_to_string(path).unwrap(),

@@ -136,6 +136,7 @@ fn addresses_are_printed_as_in_java() {
 
 /// Nested prefixes make a tree as deep as they are many. Building, reading and dropping it fit on a small stack.
 #[test]
+#[expect(clippy::disallowed_methods, reason = "only a new thread can have a small stack")]
 fn a_deep_tree_needs_no_deep_stack() {
     let run = || {
         let nested =
