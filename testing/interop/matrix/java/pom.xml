@@ -21,6 +21,17 @@
       <artifactId>gson</artifactId>
       <version>2.13.1</version>
     </dependency>
+    <!-- The client needs these two for an OAUTHBEARER login. -->
+    <dependency>
+      <groupId>com.fasterxml.jackson.core</groupId>
+      <artifactId>jackson-databind</artifactId>
+      <version>2.21.7</version>
+    </dependency>
+    <dependency>
+      <groupId>org.bitbucket.b_c</groupId>
+      <artifactId>jose4j</artifactId>
+      <version>0.9.6</version>
+    </dependency>
     <!-- Discards the client's log. -->
     <dependency>
       <groupId>org.slf4j</groupId>

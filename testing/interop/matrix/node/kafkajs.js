@@ -1,4 +1,6 @@
 // kafkajs
+import { readFileSync } from 'node:fs'
+
 import kafkajs from 'kafkajs'
 
 import { END, Inbox, Lacks, ensure, pinned, steps } from './contract.js'
@@ -7,6 +9,17 @@ const { CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = kafkajs
 
 export const NAME = 'kafkajs'
 export const VERSION = pinned(NAME)
+
+function security () {
+  const { MATRIX_CA: ca, MATRIX_KEYSTORE: keystore, MATRIX_USER: username, MATRIX_PASSWORD: password } = process.env
+  const own = keystore && readFileSync(keystore)
+  return {
+    ssl: ca && { ca: readFileSync(ca), key: own, cert: own },
+    sasl: username && { mechanism: 'scram-sha-512', username, password },
+    // The default of ten seconds is longer than the sessions under test.
+    reauthenticationThreshold: 1000
+  }
+}
 
 function arrived (partition, { offset, key, value, headers }) {
   const header = Object.keys(headers).join() === 'h' ? headers.h.toString() : ''
@@ -49,6 +62,7 @@ class Member {
     Object.assign(this, { inner, topic })
     inner.on(inner.events.GROUP_JOIN, ({ payload }) => { this.own = payload.memberAssignment[topic] ?? [] })
     inner.on(inner.events.REBALANCING, () => { this.own = [] })
+    inner.on(inner.events.CRASH, ({ payload }) => { this.failure = payload.restart ? undefined : payload.error })
   }
 
   async start () {
@@ -62,6 +76,9 @@ class Member {
   }
 
   async poll () {
+    if (this.failure) {
+      throw this.failure
+    }
     const came = await this.inbox.poll()
     for (const r of came) {
       this.next.set(r.partition, r.offset + 1)
@@ -114,7 +131,7 @@ class Client {
   codecs = ['none', 'gzip']
 
   constructor (bootstrap) {
-    this.kafka = new Kafka({ clientId: 'matrix', brokers: [bootstrap], logLevel: logLevel.NOTHING })
+    this.kafka = new Kafka({ clientId: 'matrix', brokers: [bootstrap], logLevel: logLevel.NOTHING, ...security() })
     this.inner = this.kafka.admin()
   }
 

@@ -1,9 +1,10 @@
 """aiokafka."""
 import asyncio
+import os
 
 import aiokafka as ak
 import aiokafka.admin as ad
-from aiokafka import errors
+from aiokafka import errors, helpers
 
 import contract
 from contract import PAUSE_S, Adapter, Lacks, Reading, ensure, incoming, steps
@@ -19,6 +20,15 @@ async def connect(bootstrap):
     client = Client(bootstrap)
     await client.inner.start()
     return client
+
+
+def security():
+    conf = {}
+    if ca := os.getenv('MATRIX_CA'):
+        conf.update(security_protocol='SSL', ssl_context=helpers.create_ssl_context(cafile=ca, certfile=os.getenv('MATRIX_KEYSTORE')))
+    if user := os.getenv('MATRIX_USER'):
+        conf.update(security_protocol='SASL_SSL', sasl_mechanism='SCRAM-SHA-512', sasl_plain_username=user, sasl_plain_password=os.environ['MATRIX_PASSWORD'])
+    return conf
 
 
 def unpacked(response):
@@ -57,7 +67,15 @@ class Producer:
 
 
 class Member(contract.Member):
+    def __init__(self, inner, starting):
+        super().__init__(inner)
+        self.starting = starting
+
     async def poll(self):
+        await asyncio.wait([self.starting], timeout=PAUSE_S)
+        if not self.starting.done():
+            return []
+        self.starting.result()
         found = await self.inner.getmany(timeout_ms=int(PAUSE_S * 1000), max_records=20)
         return [arrived(m) for messages in found.values() for m in messages]
 
@@ -80,7 +98,7 @@ class Etl(contract.Etl):
 
 class Client(Adapter):
     def __init__(self, bootstrap):
-        self.conf = {'bootstrap_servers': bootstrap}
+        self.conf = {'bootstrap_servers': bootstrap, **security()}
         self.inner = ad.AIOKafkaAdminClient(**self.conf)
 
     async def close(self):
@@ -118,7 +136,7 @@ class Client(Adapter):
         # It joins on its own; `start` would wait for the first assignment, and that for the other members' polls.
         starting = asyncio.create_task(consumer.start())
         await asyncio.wait([starting], timeout=PAUSE_S)
-        return Member(consumer)
+        return Member(consumer, starting)
 
     async def etl(self, group, source, txn):
         return Etl(await self.member(group, source, 'classic'), await self.producer(txn=txn), group)

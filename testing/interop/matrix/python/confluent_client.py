@@ -1,5 +1,6 @@
 """librdkafka, through confluent-kafka."""
 import logging
+import os
 import uuid
 
 import confluent_kafka as ck
@@ -18,6 +19,17 @@ def version():
 
 async def connect(bootstrap):
     return Client(bootstrap)
+
+
+def security():
+    conf = {}
+    if ca := os.getenv('MATRIX_CA'):
+        conf |= {'security.protocol': 'SSL', 'ssl.ca.location': ca}
+    if keystore := os.getenv('MATRIX_KEYSTORE'):
+        conf |= {'ssl.key.location': keystore, 'ssl.certificate.location': keystore}
+    if user := os.getenv('MATRIX_USER'):
+        conf |= {'security.protocol': 'SASL_SSL', 'sasl.mechanism': 'SCRAM-SHA-512', 'sasl.username': user, 'sasl.password': os.environ['MATRIX_PASSWORD']}
+    return conf
 
 
 def arrived(message):
@@ -80,7 +92,7 @@ class Client(Adapter):
         quiet = logging.getLogger('librdkafka')  # being fenced is expected here, and librdkafka would shout about it
         quiet.addHandler(logging.NullHandler())
         quiet.propagate = False
-        self.conf = {'bootstrap.servers': bootstrap, 'logger': quiet}
+        self.conf = {'bootstrap.servers': bootstrap, 'logger': quiet, **security()}
         self.inner = ad.AdminClient(self.conf)
 
     async def close(self):

@@ -15,6 +15,13 @@ An adapter is a module `NAME_client` with NAME, version() and `async connect(boo
   async close()
 
 What a client cannot do raises Lacks.
+
+The adapters that ../../secure/clients.py uses also read these environment variables when they connect:
+
+  MATRIX_CA                       use TLS and trust this PEM file
+  MATRIX_KEYSTORE                 a PEM file with the client's key and certificate
+  MATRIX_USER, MATRIX_PASSWORD    log in with SCRAM-SHA-512
+  MATRIX_PROPERTIES               for Java, a properties file in place of the above
 """
 import asyncio
 import dataclasses

@@ -27,9 +27,14 @@ async def run(adapter, bootstrap, capability):
         await client.close()
 
 
+def load(kind, *rest):
+    """The adapter that the last arguments name."""
+    return remote.Process(rest) if kind == 'process' else importlib.import_module(rest[0].replace('-', '_') + '_client')
+
+
 def main():
-    bootstrap, capabilities, kind, *rest = sys.argv[1:]
-    adapter = remote.Process(rest) if kind == 'process' else importlib.import_module(rest[0].replace('-', '_') + '_client')
+    bootstrap, capabilities, *rest = sys.argv[1:]
+    adapter = load(*rest)
     signal.signal(signal.SIGALRM, expired)
     for capability in capabilities.split(','):
         signal.alarm(contract.PATIENCE_S)

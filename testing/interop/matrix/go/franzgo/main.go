@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
 const pause = 200 * time.Millisecond
@@ -20,18 +21,23 @@ func main() {
 }
 
 func connect(bootstrap string) (contract.Client, error) {
-	seeds := kgo.SeedBrokers(bootstrap)
-	plain, err := kgo.NewClient(seeds)
+	connection := []kgo.Opt{kgo.SeedBrokers(bootstrap), kgo.DialTLSConfig(contract.TLS())}
+	if user, password := contract.Scram(); user != "" {
+		connection = append(connection, kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism()))
+	}
+	plain, err := kgo.NewClient(connection...)
 	if err != nil {
 		return nil, err
 	}
-	return &client{seeds, kadm.NewClient(plain)}, nil
+	return &client{connection, kadm.NewClient(plain)}, nil
 }
 
 type client struct {
-	seeds kgo.Opt
-	admin *kadm.Client
+	connection []kgo.Opt
+	admin      *kadm.Client
 }
+
+func (c *client) with(options ...kgo.Opt) []kgo.Opt { return append(options, c.connection...) }
 
 func (c *client) Codecs() []string { return []string{"none", "gzip", "snappy", "lz4", "zstd"} }
 
@@ -65,7 +71,7 @@ type producer struct {
 }
 
 func (c *client) NewProducer(ctx context.Context, o contract.ProducerOptions) (contract.Producer, error) {
-	options := []kgo.Opt{c.seeds, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(codec(o.Codec))}
+	options := c.with(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(codec(o.Codec)))
 	if o.Txn != "" {
 		options = append(options, kgo.TransactionalID(o.Txn))
 	} else if !o.Idempotent {
@@ -125,8 +131,8 @@ func (c *client) Read(ctx context.Context, topic string, partitions int, committ
 	if committed {
 		level = kgo.ReadCommitted()
 	}
-	reader, err := kgo.NewClient(c.seeds, kgo.FetchIsolationLevel(level),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}))
+	reader, err := kgo.NewClient(c.with(kgo.FetchIsolationLevel(level),
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}))...)
 	if err != nil {
 		return nil, err
 	}
@@ -155,10 +161,10 @@ type member struct {
 }
 
 func (c *client) group(group, topic, protocol string) []kgo.Opt {
-	options := []kgo.Opt{
-		c.seeds, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(),
+	options := c.with(
+		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-	}
+	)
 	if protocol == "consumer" {
 		return append(options, kgo.Balancers(kgo.RangeBalancer()), kgo.ServerSideBalancer())
 	}

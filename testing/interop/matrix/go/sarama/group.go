@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -20,6 +21,7 @@ type member struct {
 	lock     sync.Mutex
 	session  sarama.ConsumerGroupSession
 	topic    string
+	failed   chan error
 }
 
 func (c *client) member(group, topic string) (*member, error) {
@@ -30,12 +32,18 @@ func (c *client) member(group, topic string) (*member, error) {
 		return nil, err
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	m := &member{group: made, messages: make(chan *sarama.ConsumerMessage), stop: stop, ended: make(chan struct{}), topic: topic}
+	m := &member{group: made, messages: make(chan *sarama.ConsumerMessage), stop: stop, ended: make(chan struct{}), topic: topic, failed: make(chan error)}
 	go func() {
 		defer close(m.ended)
 		for ctx.Err() == nil {
-			// What goes wrong shows in records that do not come.
-			_ = made.Consume(ctx, []string{topic}, m)
+			// The next poll reports an error code of the broker. A lost connection is retried.
+			var code sarama.KError
+			if err := made.Consume(ctx, []string{topic}, m); errors.As(err, &code) {
+				select {
+				case m.failed <- err:
+				case <-ctx.Done():
+				}
+			}
 		}
 	}()
 	return m, nil
@@ -95,30 +103,33 @@ func (m *member) Assigned() []int32 {
 	return nil
 }
 
-func (m *member) poll(ctx context.Context) (came []*sarama.ConsumerMessage) {
+func (m *member) poll(ctx context.Context) (came []*sarama.ConsumerMessage, err error) {
 	moment := time.After(pause)
 	for {
 		select {
 		case message := <-m.messages:
 			came = append(came, message)
 			if len(came) == 20 {
-				return came
+				return came, nil
 			}
+		case err := <-m.failed:
+			return nil, err
 		case <-moment:
-			return came
+			return came, nil
 		case <-ctx.Done():
-			return came
+			return came, nil
 		}
 	}
 }
 
 func (m *member) Poll(ctx context.Context) ([]contract.Record, error) {
 	var records []contract.Record
-	for _, message := range m.poll(ctx) {
+	came, err := m.poll(ctx)
+	for _, message := range came {
 		m.held().MarkMessage(message, "")
 		records = append(records, incoming(message))
 	}
-	return records, nil
+	return records, err
 }
 
 func (m *member) Commit(context.Context) error {
@@ -149,9 +160,9 @@ func (c *client) NewEtl(_ context.Context, group, input, txn string) (contract.E
 }
 
 func (e *etl) Step(ctx context.Context, output string, commit bool) (int, error) {
-	came := e.poll(ctx)
+	came, err := e.poll(ctx)
 	if len(came) == 0 {
-		return 0, nil
+		return 0, err
 	}
 	if err := e.BeginTxn(); err != nil {
 		return 0, err

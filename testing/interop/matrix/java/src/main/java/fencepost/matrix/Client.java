@@ -1,5 +1,6 @@
 package fencepost.matrix;
 
+import java.io.IOException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -17,17 +18,22 @@ import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
+import org.apache.kafka.common.utils.Utils;
 
 /** Makes producers and consumers, and reads whole topics. */
 final class Client {
     static final Duration PAUSE = Duration.ofMillis(200);
 
     final Admin admin;
-    private final String bootstrap;
+    private final Map<String, Object> connection = new HashMap<>();
 
-    Client(String bootstrap) {
-        this.bootstrap = bootstrap;
-        admin = Admin.create(Map.of("bootstrap.servers", bootstrap));
+    Client(String bootstrap) throws IOException {
+        connection.put("bootstrap.servers", bootstrap);
+        String security = System.getenv("MATRIX_PROPERTIES");
+        if (security != null) {
+            connection.putAll(Utils.propsToMap(Utils.loadProps(security)));
+        }
+        admin = Admin.create(connection);
     }
 
     /** Makes topics and waits a moment: with Apache Kafka a broker hears of them later than the controller answers. */
@@ -40,7 +46,7 @@ final class Client {
 
     KafkaProducer<String, String> producer(Map<String, Object> settings) {
         Map<String, Object> all = new HashMap<>(settings);
-        all.put("bootstrap.servers", bootstrap);
+        all.putAll(connection);
         all.putIfAbsent("enable.idempotence", false);
         KafkaProducer<String, String> producer = new KafkaProducer<>(all, new StringSerializer(), new StringSerializer());
         if (settings.containsKey("transactional.id")) {
@@ -55,7 +61,7 @@ final class Client {
 
     KafkaConsumer<String, String> consumer(Map<String, Object> settings) {
         Map<String, Object> all = new HashMap<>(settings);
-        all.put("bootstrap.servers", bootstrap);
+        all.putAll(connection);
         all.put("enable.auto.commit", false);
         all.put("auto.offset.reset", "earliest");
         return new KafkaConsumer<>(all, new StringDeserializer(), new StringDeserializer());

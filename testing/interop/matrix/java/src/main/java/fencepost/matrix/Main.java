@@ -65,7 +65,7 @@ public final class Main {
         } catch (Exception e) {
             Throwable cause = e instanceof ExecutionException ? e.getCause() : e;
             boolean fenced = cause instanceof ProducerFencedException || cause instanceof InvalidProducerEpochException;
-            return Map.of("error", cause.toString(), "fenced", fenced);
+            return Map.of("error", cause + (cause.getCause() == null ? "" : ": " + cause.getCause()), "fenced", fenced);
         }
     }
 
