@@ -10,7 +10,7 @@
 #   kafka.sh classpath                                        print the class path
 #
 # `serve` keeps its process id, prints `fencepost ready HOST:PORT` once the port is open, and logs to stderr. KAFKA_HEAP sets the heap
-# (default 1g, as in Kafka's start script). CARGO_TARGET_DIR moves the cache.
+# (default 1g, as in Kafka's start script). CARGO_TARGET_DIR moves the cache. `--config FILE` adds the settings of a file.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cache=${CARGO_TARGET_DIR:-$here/../../target}/xtask/kafka
@@ -37,6 +37,11 @@ for port in random.sample(range(20000, 32000), 100):
 P
 }
 
+# The port of a listener. A setting may have replaced the default listeners.
+port_of() {
+  sed -n "s|^listeners=\(.*,\)\?$1://[^:]*:\([0-9]*\).*|\2|p" "$properties" | tail -1
+}
+
 # Parses the arguments of format and serve, and formats the directory if it is new.
 format() {
   data='' host=127.0.0.1 port=9092
@@ -45,6 +50,7 @@ format() {
     case $1 in
       --data) data=$2 ;;
       --listen) host=${2%:*} port=${2##*:} ;;
+      --config) mapfile -t -O "${#settings[@]}" settings < "$2" ;;
       -X) settings+=("$2") ;;
       *) echo "no option named $1" >&2; exit 2 ;;
     esac
@@ -53,7 +59,7 @@ format() {
   [ -n "$data" ] || { echo "--data is missing" >&2; exit 2; }
   properties=$data/server.properties
   if [ -e "$properties" ]; then
-    port=$(sed -n 's|^advertised.listeners=.*:||p' "$properties")
+    port=$(port_of PLAINTEXT)
     return 0
   fi
   mkdir -p "$data"
@@ -74,6 +80,7 @@ share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 P
   for setting in "${settings[@]}"; do echo "$setting" >> "$properties"; done
+  port=$(port_of PLAINTEXT) controller=$(port_of CONTROLLER)
   # Use the last node.id, since a setting may override the default.
   echo "controller.quorum.voters=$(sed -n 's/^node.id=//p' "$properties" | tail -1)@$host:$controller" >> "$properties"
   java "$logging" -cp "$cache/jars/*" kafka.tools.StorageTool format -c "$properties" -t AAAAAAAAAAAAAAAAAAAAAQ > "$data/format.log" 2>&1 ||
@@ -96,13 +103,14 @@ serve() {
 # Sets `class`.
 class_of() {
   case $1 in
-    acls) class=AclCommand ;;
     topics) class=TopicCommand ;;
     transactions) class=TransactionsCommand ;;
     consumer-groups) class=consumer.group.ConsumerGroupCommand ;;
     console-consumer) class=consumer.ConsoleConsumer ;;
     console-producer) class=ConsoleProducer ;;
     configs) class=ConfigCommand ;;
+    acls) class=AclCommand ;;
+    delegation-tokens) class=DelegationTokenCommand ;;
     features) class=FeatureCommand ;;
     dump-log) class=DumpLogSegments ;;
     *) echo "no tool named $1" >&2; exit 2 ;;

@@ -1,22 +1,32 @@
 #!/usr/bin/env python3
 """The bystander: a well-behaved client that produces a small record to its own topic every 20 ms.
 
-  neighbour.py PORT
+  neighbour.py PORT [CA]
+
+With CA it uses TLS and logs in with SCRAM.
 
 When stdin closes, prints the count, the p99 and maximum latency in milliseconds, and the errors as JSON.
 """
 import json
+import pathlib
 import select
 import sys
 import time
 
 from wire import Client, create, produce, simple
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+
+import secured  # noqa: E402
+
 EVERY_S, PATIENCE_S, TOPIC = 0.02, 20, 'neighbour'
 
 
 def connect(port):
     client = Client(port, timeout=PATIENCE_S)
+    if sys.argv[2:]:
+        client.close()
+        client.socket = secured.log_in(port, sys.argv[2]).sock
     create(client, [(TOPIC, 1)])
     return client
 

@@ -24,7 +24,9 @@ HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent))
 
 import cases  # noqa: E402
+import logins  # noqa: E402
 from process import Node  # noqa: E402
+from secured import Secured  # noqa: E402
 
 # Generous even for a busy machine. Without the broker's limits, a produce took 2 to 14 s.
 NEIGHBOUR_MAX_MS = 1_500
@@ -48,6 +50,17 @@ CASES = [
     ('B9 frames pinned', cases.pinned, 100),
     ('B10 gzip bombs', cases.bombs, 200),
     ('B15 memory returned', cases.comes_back, 100),
+    ('S1 slow handshakes', logins.slow_handshakes, 100),
+    ('S1 large hellos', logins.large_hellos, 200),
+    ('S2 handshake flood', logins.handshake_flood, 30),
+    ('S3 renegotiation', logins.renegotiation, 30),
+    ('S4 wrong passwords', logins.wrong_passwords, 30),
+    ('S5 giant SCRAM', logins.giant_scram, 100),
+    ('S6 truncated JWTs', logins.truncated_tokens, 30),
+    ('S7 ALPN', logins.alpn, 30),
+    ('S8 wrong protocol', logins.wrong_protocol, 30),
+    ('S9 half-open logins', logins.half_open, 100),
+    ('S9 half-sent frames', logins.half_sent, 200),
 ]
 
 
@@ -74,8 +87,9 @@ class Watch(threading.Thread):
 class Neighbour:
     """The bystander, in its own process."""
 
-    def __init__(self, port):
-        self.process = subprocess.Popen([sys.executable, '-B', HERE / 'neighbour.py', str(port)], stdin=subprocess.PIPE,
+    def __init__(self, node):
+        where = [str(node.ports['SASLTLS']), node.ca] if isinstance(node, Secured) else [str(node.port)]
+        self.process = subprocess.Popen([sys.executable, '-B', HERE / 'neighbour.py', *where], stdin=subprocess.PIPE,
                                         stdout=subprocess.PIPE, text=True)
         if self.process.stdout.readline().strip() != 'ready':
             raise cases.Hurt('the neighbour is not served')
@@ -137,16 +151,17 @@ def ended(node):
 
 def run(options, name, case, bound_mb):
     """Runs a case and returns its table row and its failure, if any."""
-    node = Node(options.executable, f'{options.data}/{name.replace(" ", "-")}', NEW_GROUPS)
+    is_secured = case.__module__ == 'logins'
+    node = (logins.Target if is_secured else Node)(options.executable, f'{options.data}/{name.replace(" ", "-")}', NEW_GROUPS)
     unread, wrong, words, held = started(node, name), None, '', []
     pid = node.process.pid
     try:
-        before_mb, watch, neighbour = resident_mb(pid), Watch(pid), Neighbour(node.port)
+        before_mb, watch, neighbour = resident_mb(pid), Watch(pid), Neighbour(node)
         watch.start()
         try:
             more = (node.process, SIGNALS[options.against]) if case is cases.signals else ()
-            held, words = case(node.port, *more)
-        except (cases.Hurt, OSError) as e:
+            held, words = logins.attack(case, node) if is_secured else case(node.port, *more)
+        except (cases.Hurt, OSError, logins.Closed) as e:
             wrong = f'{type(e).__name__}: {e}'
         time.sleep(SETTLE_S)
         figures = neighbour.figures()
@@ -172,14 +187,14 @@ def main():
     parser.add_argument('executable')
     parser.add_argument('data')
     parser.add_argument('--against', choices=SIGNALS, default='fencepost')
-    parser.add_argument('--case', help='the words before the case: B6')
+    parser.add_argument('--case', help='the words before the case, such as B6, or their letter')
     options = parser.parse_args()
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     print('| case | what | MB before | peak | end | handles | neighbour p99 ms | max ms | |', flush=True)
     failed, ran = 0, 0
     for name, case, bound_mb in CASES:
-        if options.case and name.split()[0] != options.case:
+        if options.case and options.case not in (name.split()[0], name[0]):
             continue
         row, wrong = run(options, name, case, bound_mb)
         print('|', ' | '.join(str(cell) for cell in row), '|', flush=True)

@@ -9,9 +9,9 @@ use super::{Checks, Interop, check_within, interpreter, python_program};
 use crate::broker::{Program, Setup};
 
 /// Time limit for all cases together.
-const ALL_MAX: Duration = Duration::from_secs(300);
+const ALL_MAX: Duration = Duration::from_secs(600);
 
-/// Every case, or those of the scenario that is named (B6 to B15).
+/// Every case, or those of the scenario that is named (such as B6 or S1; S names all attacks on TLS and logins).
 pub fn run(setup: &Setup, options: &Interop) -> Result<Checks> {
     let name = match options.against {
         Program::Fencepost => "fencepost",
