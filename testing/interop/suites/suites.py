@@ -136,6 +136,9 @@ class Librdkafka(Suite):
     fetch = staticmethod(sources.librdkafka)
     # The broker setting for each test scenario. All scenarios assume an initial rebalance delay.
     scenarios = {'default': 'true', 'noautocreate': 'false'}
+    # These tests create ACLs. They get a broker of their own, with an authorizer.
+    with_acls = {'0081', '0109', '0115', '0119'}
+    authorizer = {'authorizer_class_name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer', 'allow_everyone_if_no_acl_found': 'true'}
 
     def tests(self):
         """Lists the non-manual tests with their scenarios."""
@@ -160,12 +163,16 @@ class Librdkafka(Suite):
 
     def pass_over(self, numbers, jobs):
         """Runs the given test numbers once in each of their scenarios."""
+        return self.on_brokers(numbers - self.with_acls, jobs) | self.on_brokers(numbers & self.with_acls, 1, **self.authorizer)
+
+    def on_brokers(self, numbers, jobs, **settings):
+        """Starts one broker per scenario with these settings."""
         results = {}
         for scenario, create in self.scenarios.items():
             mine = sorted(numbers & {name[:4] for name, where in self.tests().items() if scenario in where})
             if not mine:
                 continue
-            with self.program.serve(auto_create_topics_enable=create, num_partitions='4', group_initial_rebalance_delay_ms='3000') as port:
+            with self.program.serve(auto_create_topics_enable=create, num_partitions='4', group_initial_rebalance_delay_ms='3000', **settings) as port:
                 environment = self.environment(scenario, port)
                 with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
                     for part in pool.map(lambda n, e=environment, s=scenario: self.process(n, s, e), mine):
@@ -176,10 +183,10 @@ class Librdkafka(Suite):
         """Provides the broker address and a directory of wrappers for Kafka's tools."""
         tools = self.scratch / 'kafka' / 'bin'
         tools.mkdir(parents=True, exist_ok=True)
-        topics, run_class = tools / 'kafka-topics.sh', tools / 'kafka-run-class.sh'
-        topics.write_text('#!/bin/sh\nexec "%s" tool topics "$@"\n' % KAFKA)
-        run_class.write_text('#!/bin/sh\nexec java -cp "$CLASSPATH:%s" "$@"\n' % sources.kafka_jars())
-        for script in (topics, run_class):
+        for tool in ('topics', 'acls'):
+            (tools / ('kafka-%s.sh' % tool)).write_text('#!/bin/sh\nexec "%s" tool %s "$@"\n' % (KAFKA, tool))
+        (tools / 'kafka-run-class.sh').write_text('#!/bin/sh\nexec java -cp "$CLASSPATH:%s" "$@"\n' % sources.kafka_jars())
+        for script in tools.iterdir():
             script.chmod(0o755)
         conf = self.scratch / ('%s.conf' % scenario)
         conf.write_text('bootstrap.servers=127.0.0.1:%d\ntest.timeout.multiplier=3\n' % port)
