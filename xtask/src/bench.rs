@@ -5,6 +5,7 @@ mod compaction;
 mod machine;
 mod metadata;
 mod page;
+mod security;
 mod start;
 mod txn;
 
@@ -34,7 +35,7 @@ pub struct Bench {
     /// `metadata` run.
     #[arg(long, default_value_t = 1_000_000)]
     count: u32,
-    /// For `txn`: use this Fencepost executable instead of building one.
+    /// For `txn` and `security`: use this Fencepost executable instead of building one.
     #[arg(long)]
     executable: Option<PathBuf>,
 }
@@ -52,6 +53,8 @@ pub enum Name {
     Compaction,
     /// Time and log size for a million metadata changes; writes its section of docs/performance.md.
     Metadata,
+    /// TLS against plaintext, and ACLs on against off; writes its section of docs/performance.md.
+    Security,
 }
 
 /// Runs the benchmark.
@@ -60,6 +63,7 @@ pub fn run(options: &Bench) -> Result<Summary> {
         Name::Start => start::run(options.runs, options.transactions),
         Name::Txn => txn::run(options.runs, options.executable.as_deref()),
         Name::Authorizer => authorizer::run(),
+        Name::Security => security::run(options.runs, options.executable.as_deref()),
         Name::Compaction => compaction::run(options.count),
         Name::Metadata => metadata::run(options.count),
     }
