@@ -72,6 +72,8 @@ pub struct Setup {
     pub executable: PathBuf,
     /// Its data directory.
     pub data: PathBuf,
+    /// A properties file that names the listeners. Without one, the broker gets a free port.
+    pub config: Option<PathBuf>,
     /// Kafka properties, as `name=value`.
     pub settings: Vec<String>,
     /// The file that its standard error is appended to.
@@ -86,7 +88,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Starts a broker on a free port of 127.0.0.1 and waits until it is ready.
+    /// Starts a broker on 127.0.0.1 and waits until it is ready.
     pub fn start(setup: Setup) -> Result<Broker> {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let (child, address) = launch(&setup, any)?;
@@ -162,7 +164,11 @@ impl Drop for Broker {
 fn launch(setup: &Setup, listen: SocketAddr) -> Result<(Child, SocketAddr)> {
     let log = OpenOptions::new().create(true).append(true).open(&setup.log)?;
     let mut command = Command::new(&setup.executable);
-    command.arg("serve").arg("--data").arg(&setup.data).arg("--listen").arg(listen.to_string());
+    command.arg("serve").arg("--data").arg(&setup.data);
+    match &setup.config {
+        Some(file) => command.arg("--config").arg(file),
+        None => command.arg("--listen").arg(listen.to_string()),
+    };
     for setting in &setup.settings {
         command.args(["-X", setting]);
     }

@@ -26,14 +26,18 @@ pub fn run() -> Summary {
         test::build();
         [check, part("sim", || sim::run(&sim::Sim::default()))]
     });
+    let secure = thread::spawn(|| {
+        part("conformance-secure", || conformance::run(&conformance::Conformance::secure()))
+    });
     let conformance = part("conformance", || conformance::run(&conformance::Conformance::default()));
+    let secure = secure.join().expect("a part does not panic");
     let interop = part("interop", || interop::run(&interop::Interop::default()));
     let [check, sim] = background.join().expect("a part does not panic");
     let test = part("test", || test::run(None, None));
 
     println!("\nci took {} s; the times below overlap", began.elapsed().as_secs());
     let (mut passed, mut failed) = (0, 0);
-    for summary in [check, test, sim, conformance, interop] {
+    for summary in [check, test, sim, conformance, secure, interop] {
         println!("{}", summary.line);
         passed += summary.passed;
         failed += summary.failed;

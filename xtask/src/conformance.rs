@@ -9,6 +9,7 @@ mod outcome;
 mod report;
 mod restart;
 mod runner;
+mod secure;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -28,7 +29,6 @@ pub use restart::ask as restart_broker;
 
 pub const REQUIREMENTS: &str = "testing/conformance/requirements.txt";
 const SUITE: &str = "testing/conformance";
-const PAGE: &str = "docs/conformance.md";
 /// The slowest scenarios wait 20 s on purpose; a restart may take a while on a busy machine.
 const SCENARIO_MAX: Duration = Duration::from_secs(60);
 /// Time limit for the whole run. Scenarios not run by then count as failed.
@@ -43,6 +43,9 @@ const RESIDENT_BYTES_MAX: u64 = 1 << 30;
 pub struct Conformance {
     /// Scenario names; a trailing * matches a prefix. By default all run, and the results page is written.
     names: Vec<String>,
+    /// Run the secure suite instead: SASL, TLS, ACLs and quotas.
+    #[arg(long)]
+    secure: bool,
     /// The broker to talk to.
     #[arg(long, value_enum, default_value = "fencepost")]
     against: Program,
@@ -53,8 +56,15 @@ pub struct Conformance {
     #[arg(long)]
     keep: bool,
     /// Rewrite the list of known failures from this run.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "secure")]
     accept: bool,
+}
+
+impl Conformance {
+    /// The whole secure suite.
+    pub fn secure() -> Self {
+        Self { secure: true, ..Self::default() }
+    }
 }
 
 /// Runs the scenarios and returns the summary.
@@ -66,28 +76,32 @@ pub fn run(options: &Conformance) -> Result<Summary> {
         None => options.against.prepare()?,
     };
     let python = python::environment(&[REQUIREMENTS])?;
-    let scenarios = list(&python, &suite, &options.names)?;
+    let (name, flags): (_, &[_]) =
+        if options.secure { ("conformance-secure", &["--secure"]) } else { ("conformance", &[]) };
+    let scenarios = list(&python, &suite, flags, &options.names)?;
     ensure!(!scenarios.is_empty(), "no scenario of that name");
-    let scratch = workspace::scratch("conformance")?;
+    let scratch = workspace::scratch(name)?;
     let settings = settings(&suite)?;
 
-    let lanes = match options.against {
-        Program::Fencepost => LANES,
-        Program::Kafka => 1,
-    };
+    let lanes = if options.secure || options.against == Program::Kafka { 1 } else { LANES };
     let in_lane = |lane: usize| {
         let scratch = scratch.join(format!("lane-{lane}"));
         fs::create_dir_all(&scratch)?;
         let place = runner::Place {
             python: python.clone(),
             suite: suite.clone(),
+            flags,
+            environment: Vec::new(),
             scratch: scratch.clone(),
             restart_command: restart_command(&scratch)?,
             scenario_max: SCENARIO_MAX,
             ends_at: began + RUN_MAX,
         };
         let chosen: Vec<&Scenario> = scenarios.iter().skip(lane).step_by(lanes).collect();
-        run_lane(place, &executable, &settings, &chosen)
+        match options.secure {
+            true => secure::run_lane(place, &executable, &chosen),
+            false => run_lane(place, &executable, &settings, &chosen),
+        }
     };
     let mut seen = outcome::Seen::default();
     thread::scope(|scope| {
@@ -100,18 +114,18 @@ pub fn run(options: &Conformance) -> Result<Summary> {
     let verdict = judge(options, &suite, &scenarios, &seen)?;
     if options.names.is_empty() {
         let page = if options.against == Program::Fencepost {
-            workspace::root().join(PAGE)
+            workspace::root().join(format!("docs/{name}.md"))
         } else {
             scratch.join("page.md")
         };
-        fs::write(&page, report::page(&scenarios, &seen, &verdict))
+        fs::write(&page, report::page(options.secure, &scenarios, &seen, &verdict))
             .with_context(|| page.display().to_string())?;
     }
     if !options.keep {
         (0..lanes).try_for_each(|lane| runner::clear(&scratch.join(format!("lane-{lane}"))))?;
     }
-    println!("conformance: every result, and what differed: {}", scratch.join("lane-*/run.log").display());
-    Ok(verdict.summary(&seen, began.elapsed()))
+    println!("{name}: every result, and what differed: {}", scratch.join("lane-*/run.log").display());
+    Ok(verdict.summary(name, &seen, began.elapsed()))
 }
 
 /// Runs some scenarios, one after the other.
@@ -135,6 +149,7 @@ fn run_lane(
         let setup = Setup {
             executable: executable.to_owned(),
             data: scratch.join(pass),
+            config: None,
             settings,
             log: scratch.join("broker.log"),
         };
@@ -167,8 +182,9 @@ fn judge(
     Ok(Verdict::new(scenarios, seen, &known, wanted_percent, bytes_max))
 }
 
-fn list(python: &Path, suite: &Path, names: &[String]) -> Result<Vec<Scenario>> {
-    let out = Command::new(python).arg(suite.join("run.py")).arg("--list").args(names).output()?;
+fn list(python: &Path, suite: &Path, flags: &[&str], names: &[String]) -> Result<Vec<Scenario>> {
+    let out =
+        Command::new(python).arg(suite.join("run.py")).arg("--list").args(flags).args(names).output()?;
     ensure!(out.status.success(), "listing the scenarios: {}", String::from_utf8_lossy(&out.stderr));
     Ok(String::from_utf8(out.stdout)?.lines().filter_map(Scenario::parse).collect())
 }

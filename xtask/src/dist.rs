@@ -24,6 +24,7 @@ pub fn run() -> Result<Summary> {
     let setup = Setup {
         executable: binary.clone(),
         data: scratch.join("data"),
+        config: None,
         settings: Vec::new(),
         log: scratch.join("broker.log"),
     };

@@ -11,6 +11,7 @@ mod kafka_tests;
 mod matrix;
 pub mod parts;
 mod races;
+mod secure;
 mod streams;
 mod swap;
 mod versions;
@@ -46,7 +47,7 @@ const ROUNDS: u32 = 10;
 /// Default number of flipped bits in each kind of file.
 const FLIPS: u32 = 200;
 /// Parts that are about Fencepost's files.
-const FILES: [&str; 2] = ["swap", "dump"];
+const FILES: [&str; 3] = ["swap", "dump", "security-guide"];
 
 /// What to run.
 #[derive(Args, Debug, Default)]
@@ -66,7 +67,7 @@ pub struct Interop {
     /// in each scenario of bounce: 20; flipped bits of damage, for each kind of file: 200.
     #[arg(long)]
     rounds: Option<u32>,
-    /// Clients of the crash runner, of the matrix or of the suites; all by default.
+    /// Clients of the crash runner, of the matrix, of secure or of the suites; all by default.
     #[arg(long = "client")]
     clients: Vec<String>,
     /// Classes of Apache Kafka's tests; all of kafka-tests or quick-kafka-tests where none is named.
@@ -75,7 +76,7 @@ pub struct Interop {
     /// Only the test methods that match this regular expression.
     #[arg(short = 'm', long)]
     methods: Option<String>,
-    /// The one scenario of streams or of bounce to run, or the cases of hostile (B6).
+    /// The one scenario of streams or of bounce to run, or the cases of hostile (B6, S1).
     #[arg(long)]
     scenario: Option<String>,
     /// Number of swaps: by default 20 if swap is named, otherwise 4.
@@ -127,6 +128,7 @@ pub fn run(options: &Interop) -> Result<Summary> {
         let setup = Setup {
             executable: executable.clone(),
             data: scratch.join(part.name),
+            config: None,
             // New groups start at once; Kafka's own quick start has the same.
             settings: vec!["group.initial.rebalance.delay.ms=0".into()],
             log: scratch.join("broker.log"),

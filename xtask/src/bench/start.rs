@@ -60,6 +60,7 @@ pub fn run(runs: usize, transactions: u32) -> Result<Summary> {
         let setup = Setup {
             executable: contender.program.prepare()?,
             data: scratch.join(n.to_string()),
+            config: None,
             settings: contender.settings.iter().map(|s| (*s).to_string()).collect(),
             log: scratch.join("broker.log"),
         };

@@ -187,8 +187,13 @@ impl Answering {
             Some(path) if program == Program::Fencepost => path.to_owned(),
             _ => program.prepare()?,
         };
-        let broker =
-            Broker::start(Setup { executable, data: data.to_owned(), settings, log: log.to_owned() })?;
+        let broker = Broker::start(Setup {
+            executable,
+            data: data.to_owned(),
+            config: None,
+            settings,
+            log: log.to_owned(),
+        })?;
         let Some(front) = front else {
             let address = broker.address();
             return Ok(Self { broker, address, _memory: None });

@@ -154,7 +154,7 @@ impl Verdict {
     }
 
     /// The summary line. Known failures are counted separately.
-    pub fn summary(&self, seen: &Seen, took: Duration) -> Summary {
+    pub fn summary(&self, task: &str, seen: &Seen, took: Duration) -> Summary {
         for name in &self.new_failures {
             println!("conformance: FAILED {name}");
         }
@@ -167,7 +167,7 @@ impl Verdict {
         let passed: usize = self.areas.values().map(|(passed, _)| passed).sum();
         let skipped = seen.outcomes.values().filter(|o| matches!(o, Outcome::Skipped(_))).count();
         let line = format!(
-            "conformance: {passed} of {} scenarios pass ({:.1}%), {} new failures, {} known failures, {skipped} skipped; broker at most {} MiB resident; {} s",
+            "{task}: {passed} of {} scenarios pass ({:.1}%), {} new failures, {} known failures, {skipped} skipped; broker at most {} MiB resident; {} s",
             seen.outcomes.len(),
             self.percent,
             self.new_failures.len(),

@@ -37,7 +37,8 @@ pub fn socket_path(scratch: &Path) -> PathBuf {
         inside
     } else {
         let lane = scratch.file_name().unwrap_or_default().display();
-        env::temp_dir().join(format!("fencepost-{}-{lane}.sock", process::id()))
+        let task = scratch.parent().and_then(Path::file_name).unwrap_or_default().display();
+        env::temp_dir().join(format!("fencepost-{}-{task}-{lane}.sock", process::id()))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Runs scenarios in a Python process, watches it and the broker, and replaces whichever fails.
 
 use std::collections::VecDeque;
+use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -25,6 +26,10 @@ pub struct Place {
     pub python: PathBuf,
     /// The directory of the suite.
     pub suite: PathBuf,
+    /// The flags of `run.py` that select the scenarios' folder.
+    pub flags: &'static [&'static str],
+    /// Variables that the scenarios read.
+    pub environment: Vec<(&'static str, OsString)>,
     /// Data directories and logs.
     pub scratch: PathBuf,
     /// How scenarios have the broker restarted.
@@ -122,7 +127,9 @@ impl Runner {
             .arg("-B")
             .arg(self.place.suite.join("run.py"))
             .args(["--bootstrap", &address.to_string(), "--restart-cmd", &self.place.restart_command.shell()])
+            .args(self.place.flags)
             .args(left)
+            .envs(self.place.environment.iter().cloned())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()?;

@@ -4,7 +4,7 @@
 //! gets its own broker. The results are kept in `testing/interop/matrix/results`, one file per client and broker, and the table in
 //! `docs/clients.md` is generated from all of those files.
 
-mod clients;
+pub mod clients;
 mod page;
 mod results;
 

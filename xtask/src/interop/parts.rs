@@ -3,13 +3,23 @@
 use anyhow::Result;
 
 use super::{
-    Checks, Interop, bounce, connections, crash, dump, hostile, kafka_tests, matrix, races, streams, swap,
-    versions,
+    Checks, Interop, bounce, connections, crash, dump, hostile, kafka_tests, matrix, races, secure, streams,
+    swap, versions,
 };
 use crate::broker::{Broker, Setup};
 
 /// The parts that run when none is named.
-pub const QUICK: [&str; 7] = ["python", "java", "tools", "connections", "swap", "dump", "quick-matrix"];
+pub const QUICK: [&str; 9] = [
+    "python",
+    "java",
+    "tools",
+    "connections",
+    "swap",
+    "dump",
+    "quick-matrix",
+    "quick-secure",
+    "security-guide",
+];
 
 /// One named group of checks.
 pub struct Part {
@@ -57,6 +67,21 @@ pub const PARTS: &[Part] = &[
         name: "quick-matrix",
         about: "The client matrix for four clients",
         run: |setup, options| matrix::run(&setup, options.against, &options.clients, true),
+    },
+    Part {
+        name: "quick-secure",
+        about: "A selection of the secure part, with librdkafka and franz-go",
+        run: |setup, options| secure::run(&setup, options, true),
+    },
+    Part {
+        name: "security-guide",
+        about: "Every block of docs/security.md",
+        run: |setup, _| secure::with_tools(&setup, "guide"),
+    },
+    Part {
+        name: "secure",
+        about: "Six clients and Kafka's tools with TLS, logins, least rights and short sessions",
+        run: |setup, options| secure::run(&setup, options, false),
     },
     Part {
         name: "matrix",

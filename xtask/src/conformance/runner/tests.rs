@@ -52,13 +52,20 @@ fn outcomes(test: &str, names: &[&str]) -> Vec<(String, Outcome)> {
     let mut runner = Runner::new(Place {
         python: "python3".into(),
         suite: scratch.clone(),
+        flags: &[],
+        environment: Vec::new(),
         scratch: scratch.clone(),
         restart_command: restart::Command { program: ask, socket: restart::socket_path(&scratch) },
         scenario_max: Duration::from_secs(3),
         ends_at: Instant::now() + Duration::from_secs(60),
     });
-    let setup =
-        Setup { executable, data: scratch.join("data"), settings: Vec::new(), log: scratch.join("log") };
+    let setup = Setup {
+        executable,
+        data: scratch.join("data"),
+        config: None,
+        settings: Vec::new(),
+        log: scratch.join("log"),
+    };
     runner.pass(&setup, names.iter().map(|name| (*name).to_string()).collect()).unwrap();
     runner.finish().outcomes.into_iter().collect()
 }

@@ -39,13 +39,18 @@ impl Adapter {
         let interpreter = python::environment(&["testing/interop/matrix/python/requirements.txt"])?;
         let mut command = python_program(&interpreter, "testing/interop/matrix/python/main.py");
         command.args([bootstrap, &capabilities.join(",")]);
+        self.append_to(&mut command);
+        Ok(command)
+    }
+
+    /// Adds the last arguments of a driver, which name this adapter.
+    pub fn append_to<'a>(&self, command: &'a mut Command) -> &'a mut Command {
         match self {
             Adapter::Module(name) => command.args(["module", name]),
             Adapter::Process(program) => {
                 command.arg("process").arg(program.get_program()).args(program.get_args())
             }
-        };
-        Ok(command)
+        }
     }
 }
 
