@@ -40,20 +40,22 @@ pub fn java_text(address: IpAddr) -> impl fmt::Display {
     })
 }
 
-/// The bits of an address as 0 and 1, the most significant first.
-pub(super) fn bits(address: IpAddr) -> impl ExactSizeIterator<Item = u8> {
+/// The digits of an address from bit `start` on, the most significant first. Each has `digit_bits` bits.
+pub(super) fn digits(address: IpAddr, start: usize, digit_bits: usize) -> impl ExactSizeIterator<Item = u8> {
     let (number, width) = match address {
-        IpAddr::V4(address) => (u128::from(address.to_bits()), u32::BITS),
-        IpAddr::V6(address) => (address.to_bits(), u128::BITS),
+        IpAddr::V4(address) => (u128::from(address.to_bits()), 32),
+        IpAddr::V6(address) => (address.to_bits(), 128),
     };
-    (0..width).rev().map(move |at| (number >> at) as u8 & 1)
+    (0..(width - start) / digit_bits)
+        .rev()
+        .map(move |at| (number >> (at * digit_bits)) as u8 & !(u8::MAX << digit_bits))
 }
 
 /// Differs from Kafka: the zone of a link-local address is not compared.
 fn single(text: &str) -> Option<Host> {
     let text = if text.starts_with("fe80:") { without_zone(text) } else { text };
     let address = text.parse().ok()?;
-    (java_text(address).to_string() == text).then(|| Host::Network(address, bits(address).len()))
+    (java_text(address).to_string() == text).then(|| Host::Network(address, digits(address, 0, 1).len()))
 }
 
 fn without_zone(address: &str) -> &str {

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! The pattern and `END` are bytes that UTF-8 does not have, so one walk along a name passes every prefixed ACL that applies
-//! to it. A network is its family and one byte per bit, so a walk along an address passes every network that contains it.
+//! to it. A network is its family, its whole hex digits, `END` and its remaining bits, so a walk along an address
+//! passes every network that contains it.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -18,7 +19,7 @@ use fencepost_types::{SharedMap, Uuid};
 
 use super::entry::{Acl, ResourceType, WILDCARD};
 use super::filter::AclFilter;
-use super::host::{Host, bits};
+use super::host::{Host, digits};
 use super::trie::{Cursor, Trie};
 
 pub(super) const PREFIXED: u8 = 0xfd;
@@ -158,8 +159,13 @@ pub(super) fn any_of_client(
 ) -> bool {
     let mut principals =
         [principal, "User:*"].into_iter().filter_map(|text| subset.descend(text.bytes())?.step(END));
-    principals
-        .any(|hosts| hosts.marked(address_key(address.to_canonical()), END).any(|(_, rules)| test(rules)))
+    let address = address.to_canonical();
+    principals.any(|hosts| {
+        hosts.marked(address_key(address), END).any(|(length, networks)| {
+            let bits = digits(address, 4 * length.saturating_sub(1), 1);
+            networks.marked(bits, END).any(|(_, rules)| test(rules))
+        })
+    })
 }
 
 /// As in Kafka, an unknown pattern type acts as a prefix and an unknown permission type as a denial.
@@ -174,14 +180,17 @@ fn keys(acl: &Acl, id: &[u8]) -> [Vec<u8>; 2] {
 
 fn host_key(host: &str) -> Vec<u8> {
     match Host::parse(host) {
-        Host::Anybody => [END].into(),
-        Host::Network(address, length) => address_key(address).take(1 + length).chain([END]).collect(),
+        Host::Anybody => [END, END].into(),
+        Host::Network(address, length) => {
+            let bits = digits(address, length / 4 * 4, 1).take(length % 4);
+            address_key(address).take(1 + length / 4).chain([END]).chain(bits).chain([END]).collect()
+        }
         Host::Nobody => [NOBODY, END].into(),
     }
 }
 
 fn address_key(address: IpAddr) -> impl Iterator<Item = u8> {
-    core::iter::once(if address.is_ipv4() { 4 } else { 6 }).chain(bits(address))
+    core::iter::once(if address.is_ipv4() { 4 } else { 6 }).chain(digits(address, 0, 4))
 }
 
 /// The trees follow from the ACLs by id.
