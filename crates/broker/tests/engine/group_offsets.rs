@@ -72,6 +72,27 @@ fn every_version_commits_and_fetches() {
     }
 }
 
+/// Source: Kafka OffsetFetchRequestTest, which compares the order.
+#[test]
+fn topics_with_an_unknown_id_are_listed_last() {
+    let world = World::new();
+    let id = world.create_topic("t", 1);
+    let topic = |topic_id| offset_fetch_request::GroupsTopics {
+        topic_id,
+        partition_indexes: vec![0],
+        ..Default::default()
+    };
+    let group = offset_fetch_request::Groups {
+        group_id: "g".to_owned(),
+        member_id: None,
+        member_epoch: -1,
+        topics: Some(vec![topic(Uuid::ZERO), topic(id)]),
+    };
+    let answer = world.client().call(10, &OffsetFetchRequest { groups: vec![group], ..Default::default() });
+    let rows = answer.groups[0].topics.iter().map(|topic| (topic.topic_id, topic.partitions[0].error_code));
+    assert_eq!(rows.collect::<Vec<_>>(), [(id, 0), (Uuid::ZERO, ErrorCode::UnknownTopicId.code())]);
+}
+
 /// KAFKA-17507, coordinator §11.4: a marker is acknowledged only once it is durable and its transaction's
 /// offsets are visible. Until then a fetch with `require_stable` gets UNSTABLE_OFFSET_COMMIT.
 /// Covers: groups/marker-response

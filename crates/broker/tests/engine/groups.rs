@@ -212,6 +212,16 @@ fn a_group_lives_where_java_would_look_for_it() {
     }
 }
 
+/// Source: Kafka ConsumerGroupHeartbeatRequestTest, which compares the message.
+#[test]
+fn a_heartbeat_without_a_group_id_gets_kafkas_message() {
+    let world = World::new();
+    let request = ConsumerGroupHeartbeatRequest { member_id: "m".to_owned(), ..Default::default() };
+    let answer = world.client().call(1, &request);
+    assert_eq!(answer.error_code, ErrorCode::InvalidRequest.code());
+    assert_eq!(answer.error_message.as_deref(), Some("GroupId can't be empty."));
+}
+
 /// The error code of a ConsumerGroupHeartbeat join, and the per-group codes of ConsumerGroupDescribe.
 fn consumer_protocol(world: &std::rc::Rc<World>) -> (i16, Vec<(String, i16)>) {
     let join = ConsumerGroupHeartbeatRequest {

@@ -80,7 +80,7 @@ impl GroupShard {
         Ok(draft.answer(token, Reply::ConsumerHeartbeat(reply)))
     }
 
-    /// The checks that do not depend on group state.
+    /// The checks that do not depend on group state. The messages are Kafka's, because clients show them.
     fn validate_heartbeat(&self, request: &ConsumerGroupHeartbeat) -> Result<(), GroupRefusal> {
         let invalid = |why| Err(GroupRefusal::InvalidRequest(why));
         let is_blank = |text: &Option<Arc<str>>| text.as_ref().is_some_and(|text| text.trim().is_empty());
@@ -88,29 +88,34 @@ impl GroupShard {
         let needs_id =
             request.api_version >= CLIENT_MADE_ID_FROM || epoch > JOIN_EPOCH || epoch == LEAVE_EPOCH;
         if needs_id && request.member_id.trim().is_empty() {
-            return invalid("The member id is missing.");
+            return invalid("MemberId can't be empty.");
         }
         if request.group.trim().is_empty() {
-            return invalid("The group id is missing.");
+            return invalid("GroupId can't be empty.");
         }
-        if is_blank(&request.instance_id) || is_blank(&request.rack_id) {
-            return invalid("Instance id and rack must not be empty.");
+        if is_blank(&request.instance_id) {
+            return invalid("InstanceId can't be empty.");
+        }
+        if is_blank(&request.rack_id) {
+            return invalid("RackId can't be empty.");
         }
         if epoch < LEAVE_STATIC_EPOCH {
-            return invalid("There is no such member epoch.");
+            return invalid("MemberEpoch is invalid.");
         }
         if epoch == LEAVE_STATIC_EPOCH && request.instance_id.is_none() {
-            return invalid("Only a static member can leave for a while.");
+            return invalid("InstanceId can't be null.");
         }
         if epoch == JOIN_EPOCH {
             if request.rebalance_timeout_ms == -1 {
-                return invalid("A member that joins has a rebalance timeout.");
+                return invalid("RebalanceTimeoutMs must be provided in first request.");
             }
             if request.owned_partitions.as_ref().is_none_or(|owned| !owned.is_empty()) {
-                return invalid("A member that joins owns no partitions.");
+                return invalid("TopicPartitions must be empty when (re-)joining.");
             }
             if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() {
-                return invalid("A member that joins says which topics it reads.");
+                return invalid(
+                    "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
+                );
             }
         }
         match &request.server_assignor {

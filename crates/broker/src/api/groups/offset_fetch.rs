@@ -117,19 +117,16 @@ impl GroupFetch {
         (Self { cluster: Arc::clone(cluster), rights: Arc::clone(rights), version, wanted, errors }, ask)
     }
 
-    /// Step 2: merges the shard's reply with the unknown topics, in the order of the request.
+    /// Step 2: lists the shard's reply and then, as Kafka does, the unknown and denied topics.
     fn fetched(self, mut topics: Vec<TopicFetched>) -> Groups {
         if self.wanted.topics.is_none() {
             topics.retain(|fetched| self.rights.allows(Right::Topic(Describe), &fetched.topic));
         }
-        let mut rows = topics.into_iter().map(topic_row);
+        let rows = topics.into_iter().map(topic_row);
         let topics = match &self.wanted.topics {
             Some(wanted) => {
-                let row = |(topic, error)| match error {
-                    None => rows.next(),
-                    Some(code) => Some(refused(topic, code)),
-                };
-                wanted.iter().zip(self.errors).filter_map(row).collect()
+                let errors = wanted.iter().zip(self.errors);
+                rows.chain(errors.filter_map(|(topic, error)| Some(refused(topic, error?)))).collect()
             }
             // All committed offsets, by id: a topic that no longer has one is left out (wire-apis §3, rule 5).
             None if self.version >= requested::GroupsTopics::TOPIC_ID_FROM => {
