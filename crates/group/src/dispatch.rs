@@ -2,7 +2,7 @@
 
 use alloc::borrow::Cow;
 
-use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
+use fencepost_coordinator::{Decision, LogPosition, Refusal, Shard, Token};
 use fencepost_types::{Deadline, Now, TransactionResult};
 
 use crate::classic::draft::{Decided, Draft, GroupDecision, forget};
@@ -13,7 +13,9 @@ use crate::shard::{Found, GroupShard};
 use crate::state::classic_group::ClassicGroup;
 use crate::state::durable::Group;
 use crate::timers::{Timer, TimerKind};
-use crate::{GroupRecord, GroupRefusal, Heartbeat, JoinGroup, LeaveGroup, Reply, Request, Soft, SyncGroup};
+use crate::{
+    GroupRecord, GroupRefusal, Heartbeat, JoinGroup, JoinReply, LeaveGroup, Reply, Request, Soft, SyncGroup,
+};
 
 impl Shard for GroupShard {
     type Request = Request;
@@ -87,7 +89,15 @@ impl GroupShard {
             }
             Found::Nothing => self.new_classic_group(now, &request.group).join(token, request),
             Found::Classic(group) => self.draft(now, group).join(token, request),
-            Found::Consumer(group) => self.join_consumer_group(now, token, group, request),
+            Found::Consumer(group) if group.members.is_empty() => {
+                self.join_instead_of(now, token, group, request)
+            }
+            // As in Kafka, a consumer group's errors do not repeat the member id.
+            Found::Consumer(group) => {
+                self.join_consumer_group(now, token, group, request).or_else(|refusal| {
+                    Ok(Decision::answer(token, Reply::Join(JoinReply::error(refusal.code(), "".into()))))
+                })
+            }
         }
     }
 

@@ -222,6 +222,17 @@ fn a_heartbeat_without_a_group_id_gets_kafkas_message() {
     assert_eq!(answer.error_message.as_deref(), Some("GroupId can't be empty."));
 }
 
+/// Source: Kafka ConsumerProtocolMigrationTest, which compares the whole response.
+#[test]
+fn a_consumer_group_refuses_a_classic_member_without_repeating_its_id() {
+    let world = World::new();
+    assert_eq!(consumer_protocol(&world).0, 0);
+    let request = JoinGroupRequest { protocol_type: "connect".to_owned(), ..join("g", "other") };
+    let answer = world.client().call(9, &request);
+    assert_eq!(answer.error_code, ErrorCode::InconsistentGroupProtocol.code());
+    assert_eq!((answer.member_id.as_str(), answer.generation_id, answer.protocol_name), ("", -1, None));
+}
+
 /// The error code of a ConsumerGroupHeartbeat join, and the per-group codes of ConsumerGroupDescribe.
 fn consumer_protocol(world: &std::rc::Rc<World>) -> (i16, Vec<(String, i16)>) {
     let join = ConsumerGroupHeartbeatRequest {

@@ -28,7 +28,7 @@ use crate::{
 };
 
 impl GroupShard {
-    /// A classic member joins a consumer group. An empty one becomes a classic group.
+    /// A classic member joins a consumer group that has members.
     pub(crate) fn join_consumer_group(
         &self,
         now: Now,
@@ -36,9 +36,6 @@ impl GroupShard {
         group: &ConsumerGroup,
         request: &JoinGroup,
     ) -> Decided {
-        if group.members.is_empty() {
-            return self.join_instead_of(now, token, group, request);
-        }
         if self.config.migration_policy == MigrationPolicy::Disabled {
             return Err(GroupRefusal::InconsistentGroupProtocol);
         }
@@ -89,7 +86,13 @@ impl GroupShard {
     }
 
     /// Replaces an empty consumer group with a classic group when a classic member joins.
-    fn join_instead_of(&self, now: Now, token: Token, group: &ConsumerGroup, request: &JoinGroup) -> Decided {
+    pub(crate) fn join_instead_of(
+        &self,
+        now: Now,
+        token: Token,
+        group: &ConsumerGroup,
+        request: &JoinGroup,
+    ) -> Decided {
         if !request.member_id.is_empty() {
             return Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() });
         }
