@@ -1,19 +1,23 @@
 #!/usr/bin/env python3
 """Runs Apache Kafka's unmodified integration tests on one broker and compares the results with the expected list.
 
-  run.py --executable PATH --work DIR [--quick] [--methods REGEX] [--write] [CLASS…]
+  run.py --executable PATH --work DIR [--quick] [--jobs N] [--first-port N] [--scratch DIR] [--methods REGEX] [--write] [CLASS…]
 
 The tests come from Kafka's published jars (pom.xml). The adapter in `java` replaces in-JVM brokers with processes. Each class runs
 in its own JVM. CLASS is a name from `classes.tsv`, with or without its package, and the default is all of them.
+Most classes mainly wait, so `--jobs` of them run at once. `--scratch` is where the brokers keep their data.
 
-Many tests are timing-sensitive, so an unexpected failure is retried alone. Exits with 1 if it fails again. Unexpected passes are
+Many tests are timing-sensitive, so an unexpected failure is retried in a new JVM. Exits with 1 if it fails again. Unexpected passes are
 reported. `--write` updates the list.
 """
 import argparse
 import collections
+import concurrent.futures
 import os
 import pathlib
+import queue
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -22,7 +26,15 @@ import time
 HERE = pathlib.Path(__file__).resolve().parent
 EXPECTED = HERE / 'expected.tsv'
 CLASS_S = 1800
+PORTS_PER_JOB = 100
+# Reasons of listed failures for which the runner does not wait long.
+HOPELESS = ('needs cluster', 'documented: no streams or share groups')
+# One short test of each of Kafka's two kits. The classes that they load are archived, so that later JVMs start faster.
+TRAINING = ['^(testSimpleProduceRequest|test(Async|Classic)AssignAndConsume)$',
+            'kafka.server.ProduceRequestTest', 'org.apache.kafka.clients.consumer.PlaintextConsumerAssignTest']
+# Verification is slow, and would need the jars of a Kerberos server that the SASL tests mention but do not use.
 JAVA = ['-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1', '-Xmx1300m', '-Djava.net.preferIPv4Stack=true', '-Dkafka.log.level=OFF',
+        '-XX:+UnlockDiagnosticVMOptions', '-XX:-BytecodeVerificationRemote',
         '-Dlog4j2.configurationFile=%s' % (HERE.parent / 'kafka' / 'log4j2.properties')]
 
 Test = collections.namedtuple('Test', 'type method case')
@@ -61,40 +73,55 @@ def keep(listed):
     EXPECTED.write_text('\n'.join(['class\tmethod\tcase\toutcome\treason', *rows]) + '\n')
 
 
-def prepare(work):
-    """Fetches the jars and compiles the adapter, unless they are up to date."""
-    source = ''.join(str(file.relative_to(HERE)) + '\n' + file.read_text() for file in sorted([HERE / 'pom.xml', *(HERE / 'java').rglob('*.java')]))
-    mark, jars = work / 'source.txt', work / 'jars'
-    if mark.exists() and mark.read_text() == source:
+def holds(mark, text):
+    """Whether the file `mark` exists and holds `text`."""
+    return mark.exists() and mark.read_text() == text
+
+
+def prepare(arguments):
+    """Fetches the jars, builds the adapter and archives the loaded classes, unless they are up to date."""
+    work = arguments.work
+    jars, built, patched = work / 'jars', work / 'classes', work / 'patched'
+    pom, sources = (HERE / 'pom.xml').read_text(), sorted((HERE / 'java').rglob('*.java'))
+    everything = pom + ''.join(file.read_text() for file in sources)
+    if not holds(work / 'fetched', pom):
+        shutil.rmtree(jars, ignore_errors=True)
+        subprocess.run(['mvn', '-q', '-B', '-Dstyle.color=never', '-f', HERE / 'pom.xml', 'dependency:copy-dependencies', '-DincludeScope=runtime',
+                        '-DoutputDirectory=%s' % jars], check=True)
+        (work / 'fetched').write_text(pom)
+    if holds(work / 'built', everything):
         return
-    subprocess.run(['mvn', '-q', '-B', '-Dstyle.color=never', '-f', HERE / 'pom.xml', 'dependency:copy-dependencies', '-DincludeScope=runtime',
-                    '-DoutputDirectory=%s' % jars], check=True)
-    services = work / 'runner' / 'META-INF' / 'services'
-    services.mkdir(parents=True, exist_ok=True)
-    (services / 'org.junit.jupiter.api.extension.Extension').write_text('org.fencepost.apache.OneType\n')
-    for part, path in [('runner', '%s/*' % jars), ('broker', '%s:%s/*' % (work / 'runner', jars))]:
-        files = sorted((HERE / 'java' / part).rglob('*.java'))
-        subprocess.run(['javac', '-nowarn', '-cp', path, '-d', work / part, *files], check=True)
-    (work / 'manifest').write_text('Premain-Class: org.fencepost.apache.Agent\n')
-    subprocess.run(['jar', 'cfm', work / 'agent.jar', work / 'manifest'], check=True)
-    mark.write_text(source)
+    for folder in (built, patched):
+        shutil.rmtree(folder, ignore_errors=True)
+    services = built / 'META-INF' / 'services'
+    services.mkdir(parents=True)
+    (services / 'org.junit.jupiter.api.extension.Extension').write_text('org.fencepost.apache.OneType\norg.fencepost.apache.Excluded\n')
+    subprocess.run(['javac', '-J-XX:TieredStopAtLevel=1', '-nowarn', '-proc:none', '-cp', jars / '*', '-d', built, *sources], check=True)
+    subprocess.run(['java', *JAVA, '-cp', '%s:%s/*' % (built, jars), 'org.fencepost.apache.Patches', patched], check=True)
+    shutil.copytree(patched, built, dirs_exist_ok=True)
+    subprocess.run(['jar', 'cf', work / 'adapter.jar', '-C', built, '.'], check=True)
+    launch(arguments, 'training', ['-XX:ArchiveClassesAtExit=%s' % (work / 'classes.jsa')], TRAINING)
+    (work / 'built').write_text(everything)
 
 
-def run(work, executable, name, methods):
-    """Runs one class in its own JVM and returns each test's result."""
-    out, log = work / 'out' / (name + '.tsv'), work / 'logs' / (name + '.log')
-    for folder in (out.parent, log.parent, work / 'tmp'):
-        folder.mkdir(exist_ok=True)
-    out.unlink(missing_ok=True)
-    with tempfile.TemporaryDirectory(dir=work / 'tmp') as scratch, open(log, 'wb') as said:
-        path = '%s:%s:%s/*' % (work / 'broker', work / 'runner', work / 'jars')
-        command = ['java', *JAVA, '-Djava.io.tmpdir=%s' % scratch, '-javaagent:%s' % (work / 'agent.jar'), '-Dfencepost.bin=%s' % executable,
-                   '-Dfencepost.logs=%s' % (work / 'logs'), '-cp', path, 'org.fencepost.apache.Runner', out, log.with_suffix('.trace'), methods, name]
-        try:
-            # Some tests write files relative to the working directory.
-            subprocess.run(command, cwd=scratch, stdin=subprocess.DEVNULL, stdout=said, stderr=subprocess.STDOUT, timeout=CLASS_S, check=False)
-        except subprocess.TimeoutExpired:
-            print('%s: no end within %d s' % (name, CLASS_S), flush=True)
+def launch(arguments, title, options, selection):
+    """Runs a JVM with ports of its own and returns each test's result. The output of the JVM and its brokers goes to `logs/TITLE`."""
+    work, logs = arguments.work, arguments.work / 'logs' / title
+    shutil.rmtree(logs, ignore_errors=True)
+    logs.mkdir(parents=True)
+    out, port = logs / 'results.tsv', arguments.ports.get()
+    with tempfile.TemporaryDirectory(dir=arguments.scratch) as scratch, open(logs / 'jvm.log', 'wb') as said:
+        command = ['java', *JAVA, *options, '-Djava.io.tmpdir=%s' % scratch, '-Dfencepost.bin=%s' % arguments.executable, '-Dfencepost.logs=%s' % logs,
+                   '-Dfencepost.ports.first=%d' % port, '-Dfencepost.ports.count=%d' % PORTS_PER_JOB,
+                   '-cp', '%s:%s/*' % (work / 'adapter.jar', work / 'jars'), 'org.fencepost.apache.Runner', out, logs / 'traces.log', *selection]
+        # Some tests write files relative to the working directory.
+        with subprocess.Popen(command, cwd=scratch, stdin=subprocess.DEVNULL, stdout=said, stderr=subprocess.STDOUT) as jvm:
+            try:
+                jvm.wait(CLASS_S)
+            except subprocess.TimeoutExpired:
+                print('%s: no end within %d s' % (title, CLASS_S), flush=True)
+                jvm.terminate()  # its shutdown hooks end the brokers
+    arguments.ports.put(port)
     return read(out) if out.exists() else {}
 
 
@@ -114,25 +141,28 @@ def read(path):
     return found
 
 
-def examine(work, executable, name, methods, listed):
-    """Runs a class and retries each unexpected failure alone."""
-    results = run(work, executable, name, methods)
-    pattern = re.compile(methods)
-    wanted = {test for test, outcome in listed.items() if test.type == name and outcome.verdict == 'pass' and pattern.search(test.method)}
+def examine(arguments, name, listed):
+    """Runs a class and retries each unexpected failure. Returns the results, the tests that should pass, the retried methods and the seconds."""
+    began = time.monotonic()
+    own = {test: outcome for test, outcome in listed.items() if test.type == name and re.search(arguments.methods, test.method)}
+    wanted = {test for test, outcome in own.items() if outcome.verdict == 'pass'}
+    hopeless = {test.method for test, outcome in own.items() if outcome.reason.startswith(HOPELESS)} - {test.method for test in wanted}
+    options = ['-XX:SharedArchiveFile=%s' % (arguments.work / 'classes.jsa'), '-Dhopeless=%s' % ','.join(hopeless)]
+    results = launch(arguments, name, options, [arguments.methods, name])
     again = sorted({test.method for test in wanted if results.get(test, Outcome('', '')).verdict != 'pass'})
     if again:
-        print('  by themselves: %s' % ', '.join(again), flush=True)
-        alone = run(work, executable, name, '^(%s)$' % '|'.join(again))
+        alone = launch(arguments, name + '/again', options, ['^(%s)$' % '|'.join(again), name])
         results.update((test, outcome) for test, outcome in alone.items() if results.get(test, outcome).verdict != 'pass' or outcome.verdict == 'pass')
-    return results, wanted
+    return results, wanted, again, time.monotonic() - began
 
 
-def one_class(arguments, name, listed):
-    """Runs a class, prints the differences from the list, and returns whether all expected tests passed."""
-    began = time.monotonic()
-    results, wanted = examine(arguments.work, arguments.executable, name, arguments.methods, listed)
+def report(name, examined, listed):
+    """Prints how a class differs from `listed`, updates it, and returns whether all expected tests passed."""
+    results, wanted, again, seconds = examined
     count = collections.Counter(outcome.verdict for outcome in results.values())
-    print('%s: %d passed, %d failed, %d skipped; %d s' % (name, count['pass'], count['fail'], count['skip'], time.monotonic() - began))
+    print('%s: %d passed, %d failed, %d skipped; %d s' % (name, count['pass'], count['fail'], count['skip'], seconds))
+    if again:
+        print('  retried: %s' % ', '.join(again))
     missing = sorted(test for test in wanted if test not in results or results[test].verdict != 'pass')
     for test in missing:
         print('  listed, and not passed: %s %s: %s' % (test.method, test.case, results.get(test, Outcome('', 'not run')).reason[:300]))
@@ -143,10 +173,9 @@ def one_class(arguments, name, listed):
         if outcome.verdict != 'pass' and before is None:
             print('  failed, and not listed: %s %s: %s' % (test.method, test.case, outcome.reason[:300]))
     sys.stdout.flush()
-    if arguments.write:
-        for test, outcome in results.items():
-            reason = listed[test].reason if test in listed else outcome.reason[:200]
-            listed[test] = Outcome(outcome.verdict, '' if outcome.verdict == 'pass' else reason)
+    for test, outcome in results.items():
+        reason = listed.get(test, outcome).reason or outcome.reason
+        listed[test] = Outcome(outcome.verdict, '' if outcome.verdict == 'pass' else reason[:200])
     return bool(results) and not missing
 
 
@@ -156,6 +185,9 @@ def main():
     parser.add_argument('--executable', type=pathlib.Path, required=True)
     parser.add_argument('--work', type=pathlib.Path, required=True)
     parser.add_argument('--quick', action='store_true')
+    parser.add_argument('--jobs', type=int, default=3)
+    parser.add_argument('--first-port', type=int, default=26000)
+    parser.add_argument('--scratch', type=pathlib.Path)
     parser.add_argument('--methods', default='.')
     parser.add_argument('--write', action='store_true')
     parser.add_argument('classes', nargs='*')
@@ -163,9 +195,18 @@ def main():
     arguments.work, arguments.executable = arguments.work.resolve(), arguments.executable.resolve()
     arguments.work.mkdir(parents=True, exist_ok=True)
     os.environ.pop('JAVA_TOOL_OPTIONS', None)
-    prepare(arguments.work)
+    arguments.scratch = (arguments.scratch or arguments.work).resolve()
+    arguments.ports = queue.SimpleQueue()
+    for job in range(arguments.jobs):
+        arguments.ports.put(arguments.first_port + job * PORTS_PER_JOB)
+    prepare(arguments)
     listed = expected()
-    good = [one_class(arguments, name, listed) for name in chosen(arguments.classes, arguments.quick)]
+    pool = concurrent.futures.ThreadPoolExecutor(arguments.jobs)
+    try:
+        runs = {pool.submit(examine, arguments, name, dict(listed)): name for name in chosen(arguments.classes, arguments.quick)}
+        good = [report(runs[done], done.result(), listed) for done in concurrent.futures.as_completed(runs)]
+    finally:
+        pool.shutdown(cancel_futures=True)
     if arguments.write:
         keep(listed)
     print('%d of %d classes as wanted' % (sum(good), len(good)))

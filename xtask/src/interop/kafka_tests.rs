@@ -9,7 +9,7 @@ use super::{Checks, Interop, check_within, interpreter, python_program};
 use crate::broker::Setup;
 use crate::workspace;
 
-/// Time limit for all classes. They take half of this on an idle machine.
+/// Time limit for all classes.
 const ALL_MAX: Duration = Duration::from_secs(4 * 3600);
 
 /// Runs the classes that are named, or the quick set, or all.
