@@ -4,8 +4,8 @@
 //!   producer has up to five in flight, and their order is the order of their sequences.
 //! - Any other request waits while the connection has heavy work, or batches of acks 0 that are not yet acknowledged.
 
+use core::net::SocketAddr;
 use std::collections::VecDeque;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, MutexGuard, OnceLock, Weak};
 use std::task::{Poll, Waker};
