@@ -16,7 +16,7 @@ pub fn redact<'a>(name: &str, value: &'a str) -> &'a str {
 /// entry, each of its further lines is read as a setting, and not even its name may be shown.
 pub fn is_stray_line(name: &str, value: &str) -> bool {
     let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
-    let is_like_setting = is_plain && (name.contains('.') || !value.trim_matches('=').is_empty());
+    let is_like_setting = is_plain && !value.trim_matches('=').is_empty();
     !is_like_setting && broker_key(name).is_none()
 }
 

@@ -67,6 +67,7 @@ impl StaticConfig {
         let mut config = Self { values, ignored: Vec::new() };
         let listeners = config.listeners()?;
         config.ignored = config.values.keys().filter_map(|name| ignored_key(name, &listeners)).collect();
+        config.ignored.iter().try_for_each(|ignored| check_prefix(&ignored.name, &listeners))?;
         config.check_internal_topics()?;
         config.check_group_protocols()?;
         config.check_idle_time()?;
@@ -215,6 +216,25 @@ fn ignored_key(name: &str, listeners: &[ListenerAddress]) -> Option<IgnoredKey> 
         let is_known = broker_key(name).is_some();
         IgnoredKey { name: name.into(), is_known, suggestion: if is_known { None } else { nearest(name) } }
     })
+}
+
+/// Refuses an ignored security setting that is plainly meant for one of the listeners. Kafka ignores it, which can leave
+/// that listener open.
+fn check_prefix(name: &str, listeners: &[ListenerAddress]) -> Result<(), ConfigError> {
+    let Some((owner, key)) = split_listener_key(name) else { return Ok(()) };
+    let fold = |text: &str| text.to_ascii_lowercase().replace(['_', '-'], ".") + ".";
+    let is_meant = |listener: &ListenerAddress| match fold(owner).strip_prefix(&fold(&listener.name)) {
+        Some("") => key.name.starts_with("ssl.") || key.is_per_mechanism(),
+        Some("plain." | "scram.sha.256." | "scram.sha.512." | "oauthbearer.") => key.is_per_mechanism(),
+        Some(_) | None => false,
+    };
+    if key.used && listeners.iter().any(is_meant) {
+        let message = format!(
+            "{name} would have no effect: write the exact names of listener and mechanism in lower case."
+        );
+        return Err(ConfigError::new(name, message));
+    }
+    Ok(())
 }
 
 /// Maximum edit distance of a suggested key.

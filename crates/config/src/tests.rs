@@ -279,6 +279,23 @@ fn ignored_keys_are_listed() {
     );
 }
 
+/// A slip that would leave a listener more open than intended stops the start.
+#[test]
+fn slips_in_security_settings_are_refused() {
+    let with = |name, value| given(&[("listeners", "SASL_SSL://:1"), (name, value)]);
+    with("listener.name.sasl_ssl.ssl.client.auth", "required").unwrap();
+    with("listener.name.sasl_ssl_old.ssl.client.auth", "required").unwrap();
+    for (name, value) in [
+        ("listener.name.SASL_SSL.ssl.client.auth", "required"),
+        ("listener.name.sasl.ssl.ssl.client.auth", "required"),
+        ("listener.name.sasl_ssl.OAUTHBEARER.sasl.oauthbearer.jwks.endpoint.url", "file:keys"),
+        ("listener.security.protocol.map", "SASL_SSL:SASL_SSL,SASL_SSL:PLAINTEXT"),
+    ] {
+        assert_eq!(with(name, value).unwrap_err().key, name);
+    }
+    assert!(is_stray_line("a.password.on.its.own.line", ""));
+}
+
 /// Listener parsing: names, IPv6, port 0, controller listeners and the protocol map.
 #[test]
 fn listeners() {

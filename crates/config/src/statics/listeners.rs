@@ -168,7 +168,12 @@ impl StaticConfig {
                     format!("{KEY}={pair} is invalid: it is not of the form NAME:PROTOCOL."),
                 )
             })?;
-            protocols.insert(name, protocol);
+            if protocols.insert(name.clone(), protocol).is_some_and(|earlier| earlier != protocol) {
+                return Err(ConfigError::new(
+                    KEY,
+                    format!("{KEY} is invalid: it gives {name} two protocols."),
+                ));
+            }
         }
         Ok(protocols)
     }

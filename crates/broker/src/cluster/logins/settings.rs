@@ -51,7 +51,11 @@ impl LoginSettings {
                 "GSSAPI" => {
                     format!("GSSAPI (Kerberos), which is Kafka's default, is not supported; {SUPPORTED}")
                 }
-                _ => format!("the mechanism {name} is not supported; {SUPPORTED}"),
+                _ => {
+                    // A stray backslash joins the next line to the name, and that line may hold passwords.
+                    let name = name.split([' ', '=']).next().unwrap_or_default();
+                    format!("the mechanism {name} is not supported; {SUPPORTED}")
+                }
             })?;
             if settings.offers.iter().all(|offer| offer.mechanism() != mechanism) {
                 settings.add(mechanism, &Keys { mechanism: Some(mechanism.name()), ..keys })?;
