@@ -24,13 +24,15 @@ pub fn check_mode_of_properties(path: &Path, text: &str) {
     }
 }
 
-/// Warns if the file, which holds `what`, is open to other users.
+/// Warns if the file or directory, which holds `what`, is open to other users.
 pub(crate) fn check_mode(path: &Path, what: &str) {
-    let mode = std::fs::metadata(path).map_or(0, |metadata| metadata.permissions().mode() & 0o777);
+    let Ok(metadata) = std::fs::metadata(path) else { return };
+    let (mode, private) =
+        (metadata.permissions().mode() & 0o777, if metadata.is_dir() { "0700" } else { "0600" });
     if mode & NOT_THE_OWNER != 0 {
         let path = path.display();
         tracing::warn!(
-            "{path} holds {what} and has mode {mode:04o}, which opens it to other users; make it 0600"
+            "{path} holds {what} and has mode {mode:04o}, which opens it to other users; make it {private}"
         );
     }
 }

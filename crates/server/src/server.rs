@@ -17,6 +17,7 @@ use crate::disk::RealDisk;
 use crate::edge::{RealEdge, Threads};
 use crate::error::ServerError;
 use crate::farewell::Stop;
+use crate::file_modes::check_mode;
 use crate::handles::HandleLimits;
 use crate::jwks;
 use crate::listeners::{Acceptor, ListenerSet, bind_all, listen_all};
@@ -48,6 +49,11 @@ impl Server {
         let bound = bind_all(&settings.broker.statics.listeners()?).await?;
         let listeners = ListenerSet::new(&bound, &settings.broker.statics, clock)?;
         settings.broker.statics = listeners.with_bound_ports(settings.broker.statics)?;
+        if let Storage::Directory(path) = &settings.storage
+            && listeners.is_secured()
+        {
+            check_mode(path, "records and credentials");
+        }
         let edge = Arc::new(RealEdge::new()?);
         let broker = load(settings, listeners.for_broker(), Arc::clone(&edge), clock).await?;
         // A clean stop spares the next start a recovery.

@@ -14,6 +14,7 @@ use std::time::Duration;
 use fencepost_broker::{ConnectionId, LogLimit, SecurityProtocol};
 use fencepost_security::quota::Rate;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Notify;
 use tokio::task::{self, AbortHandle, JoinSet};
 use tokio::time::{Instant, interval_at, sleep_until, timeout};
 
@@ -44,6 +45,7 @@ pub(crate) struct Acceptor {
     open: BTreeMap<task::Id, Open>,
     by_address: BTreeMap<IpAddr, usize>,
     broker_rate: Rate,
+    broker_admitted: Arc<Notify>,
     last_id: u64,
     failures: LogLimit,
 }
@@ -86,6 +88,7 @@ impl Acceptor {
             open: BTreeMap::new(),
             by_address: BTreeMap::new(),
             broker_rate: Rate::default(),
+            broker_admitted: Arc::default(),
             last_id: 0,
             failures: LogLimit::default(),
         }
@@ -107,6 +110,7 @@ impl Acceptor {
                 biased;
                 () = stop.begun() => break,
                 Some(ended) = self.tasks.join_next_with_id() => self.ended(ended),
+                () = self.broker_admitted.notified() => self.make_room_for_broker(&limits),
                 _ = changes.changed() => {}
                 () = sleep_until(resume.unwrap_or(now)), if resume.is_some() => {}
                 _ = expiry_checks.tick() => self.listeners.check_certificates(),
@@ -158,13 +162,17 @@ impl Acceptor {
             return listener.note(Dropped::AddressRate, peer);
         }
         self.record_rates(at, limits);
-        if listener.is_protected && self.connections_beside(&listener) >= limits.broker.connections_max {
-            self.close_least_recently_used();
-        }
         let must_log_in = listener.advertised.protocol != SecurityProtocol::Plaintext;
         let pending = must_log_in.then(|| self.listeners.pending.enter(peer.ip(), id));
         let (service, login_timeout) = (self.service.clone(), limits.listeners[at].login_timeout);
-        let accepted = Accepted { service, listener: Arc::clone(&listener), id, peer, login_timeout };
+        let accepted = Accepted {
+            service,
+            listener: Arc::clone(&listener),
+            id,
+            peer,
+            login_timeout,
+            broker_admitted: Arc::clone(&self.broker_admitted),
+        };
         let last_request = Arc::new(AtomicU64::new(now.mono.0));
         let task = self.tasks.spawn(accepted.run(stream, pending, Arc::clone(&last_request)));
         listener.accepted.fetch_add(1, Ordering::Relaxed);
@@ -199,9 +207,19 @@ impl Acceptor {
         socket.paused_until = Instant::now() + Duration::from_millis(pause_ms as u64);
     }
 
-    fn close_least_recently_used(&mut self) {
-        let clients = self.open.values().filter(|open| is_for_clients(&open.listener));
-        if let Some(open) = clients.min_by_key(|open| open.last_request.load(Ordering::Relaxed)) {
+    /// Closes the least recently used clients down to `max.connections`.
+    ///
+    /// Differs from Kafka, which does so before the login, so that any stranger can disconnect clients.
+    fn make_room_for_broker(&mut self, limits: &Limits) {
+        let Some(protected) = self.listeners.all.iter().find(|listener| listener.is_protected) else {
+            return;
+        };
+        let (pending, _) = self.listeners.pending.count_and_bytes();
+        for _ in limits.broker.connections_max..self.connections_beside(protected).saturating_sub(pending) {
+            let clients = self.open.values().filter(|open| is_for_clients(&open.listener));
+            let Some(open) = clients.min_by_key(|open| open.last_request.load(Ordering::Relaxed)) else {
+                return;
+            };
             open.listener.note(Dropped::ForBroker, open.peer);
             open.task.abort();
             self.forget(open.task.id());

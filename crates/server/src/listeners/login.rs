@@ -11,6 +11,7 @@ use bytes::Bytes;
 use fencepost_broker::{Connection, ConnectionId, Outcome};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::set::{Dropped, OpenListener};
@@ -23,6 +24,8 @@ use crate::transport::{Reading, Writing, split};
 
 /// The most bytes that are discarded behind a failed login.
 const DISCARD_BYTES_MAX: usize = 16 * 1024;
+/// The most requests before the login. A client needs five, but Kafka lets it repeat a refused ApiVersions without end.
+const LOGIN_REQUESTS_MAX: usize = 16;
 
 /// A connection that is within the limits.
 pub(super) struct Accepted {
@@ -31,6 +34,8 @@ pub(super) struct Accepted {
     pub(super) id: ConnectionId,
     pub(super) peer: SocketAddr,
     pub(super) login_timeout: Duration,
+    /// Told when a client of the inter-broker listener is in.
+    pub(super) broker_admitted: Arc<Notify>,
 }
 
 /// The broker's side of a connection. Dropping it tells the broker, also when the task is aborted.
@@ -53,6 +58,9 @@ impl Accepted {
             None => Some(self.connect(&reading, None)),
         };
         if let Some(connected) = connected {
+            if self.listener.is_protected {
+                self.broker_admitted.notify_one();
+            }
             serve(&self.service, &connected.1, (reading, writing), &last_request).await;
         } else {
             // Closing with unread bytes resets the connection, and the client might lose the refusal.
@@ -109,10 +117,13 @@ impl Accepted {
             assert!(connected.1.authenticate(&principal), "a new connection has no principal");
             broker.audit_login(clock.now(), self.peer, name, Ok(&principal));
         }
-        while !connected.1.is_logged_in() {
+        for _ in 0..LOGIN_REQUESTS_MAX {
+            if connected.1.is_logged_in() {
+                break;
+            }
             self.exchange(&connected.1, reading, writing).await?;
         }
-        Some(connected)
+        connected.1.is_logged_in().then_some(connected)
     }
 
     /// One request of the SASL login and its response; `None` if the connection must close.

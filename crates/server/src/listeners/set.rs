@@ -110,6 +110,14 @@ impl ListenerSet {
         Ok(Arc::new(Self { all: bound.iter().map(open).collect(), limits, pending: PendingLogins::new() }))
     }
 
+    /// Whether any listener has TLS or SASL.
+    pub(crate) fn is_secured(&self) -> bool {
+        self.all
+            .iter()
+            .map(|listener| listener.advertised.protocol)
+            .any(|protocol| protocol.has_tls() || protocol.has_sasl())
+    }
+
     /// The listeners as the broker sees them.
     pub(crate) fn for_broker(self: &Arc<Self>) -> Listeners {
         Listeners::new(self.all.iter().map(|open| open.advertised.clone()).collect(), self.clone())

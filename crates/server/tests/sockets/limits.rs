@@ -86,6 +86,29 @@ fn the_inter_broker_listener_is_protected() {
     assert!(silent.is_closed() && is_served(&mut active) && !third.has_answer());
 }
 
+const SASL_BESIDE_PLAINTEXT: &str = "listeners=SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0
+                                     inter.broker.listener.name=SASL_PLAINTEXT";
+
+/// Only a login on the inter-broker listener takes a client's place.
+#[test]
+fn a_stranger_displaces_nobody() {
+    let server = TestServer::from_lines(&[SECURED, SASL_BESIDE_PLAINTEXT, "max.connections=1"]).unwrap();
+    let mut client = served(&server, "PLAINTEXT");
+    let [broker, _stranger] = [(); 2].map(|()| half_logged_in(&server));
+    assert!(is_served(&mut client));
+    let _broker = log_in(broker);
+    assert!(client.is_closed());
+}
+
+/// A refused ApiVersions may be repeated, but not without end.
+#[test]
+fn requests_before_the_login_are_counted() {
+    let server = TestServer::from_lines(&[SECURED, SASL_BESIDE_PLAINTEXT]).unwrap();
+    let mut client = server.client();
+    (0..16).for_each(|_| assert_eq!(client.call(3, &ApiVersionsRequest::default()).error_code, 42));
+    assert!(client.is_closed());
+}
+
 /// Connections over the rate are delayed and not refused. The inter-broker listener is exempt from the broker's rate (KIP-612).
 ///
 /// Keys: max.connection.creation.rate
