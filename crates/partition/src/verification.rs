@@ -12,6 +12,10 @@ use crate::producer_states::ProducerStates;
 use crate::sequence::{could_be_accepted, expected_sequence, is_before};
 use crate::stage::ProduceRefusal;
 
+/// The most entries of a partition. A refused batch leaves its entry behind, and a client can invent producer ids. At the
+/// limit the older half goes; a batch that still waits with one of their guards is refused, as after a marker.
+const VERIFICATIONS_MAX: usize = 16_384;
+
 /// Ties a coordinator's response to the append that requested it. Unique within one [`ProducerStates`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VerificationGuard(pub u64);
@@ -70,6 +74,10 @@ impl ProducerStates {
         let expected = expected_sequence(known, epoch, bumps);
         let sequence = Some(base_sequence).filter(|sequence| could_be_accepted(expected, *sequence));
 
+        if waiting.is_none() && self.verifications.len() >= VERIFICATIONS_MAX {
+            let newest_dropped = self.next_guard.saturating_sub(VERIFICATIONS_MAX as u64 / 2);
+            self.verifications.retain(|_, entry| entry.guard.0 > newest_dropped);
+        }
         let next_guard = &mut self.next_guard;
         let entry = self.verifications.entry(producer_id).or_insert_with(|| {
             *next_guard += 1;

@@ -19,6 +19,16 @@ fn first_batches_share_a_guard() {
     assert_eq!(replica.produce_with(txn(1, 0, 1, 1), two), Ok(1));
 }
 
+/// Invented producer ids leave a bounded number of entries, and a recent guard survives them.
+#[test]
+fn entries_are_bounded() {
+    let (mut replica, max) = (Replica::new(), super::VERIFICATIONS_MAX as i64);
+    let guards: Vec<_> = (0..=max).map(|id| replica.verify(&txn(id, 0, 0, 1), false).unwrap()).collect();
+    assert!(replica.states.verifications.len() < super::VERIFICATIONS_MAX);
+    assert_eq!(replica.produce_with(txn(0, 0, 0, 1), guards[0]), NOT_IN_TRANSACTION);
+    assert_eq!(replica.produce_with(txn(max - 1, 0, 0, 1), guards[max as usize - 1]), Ok(0));
+}
+
 /// An append is rejected without a guard, or with another producer's guard.
 #[test]
 fn the_guard_must_match() {
