@@ -55,6 +55,12 @@ impl MessageBudget {
         Self { bytes_left: MESSAGE_BYTES_MAX }
     }
 
+    /// One more copy of the fault's message, if it fits.
+    pub(crate) fn repeat(&mut self, fault: &Fault) -> Option<String> {
+        self.bytes_left = self.bytes_left.checked_sub(fault.message.as_ref()?.len())?;
+        fault.message.clone()
+    }
+
     /// Charges the fault's message to the budget, or drops the message if it does not fit.
     pub(crate) fn charge(&mut self, fault: Fault) -> Fault {
         let bytes = fault.message.as_ref().map_or(0, String::len);

@@ -94,7 +94,10 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         name_topics(node, &rights, session, &mut wanted);
     }
     let may_be_kept = unknown_bytes(&wanted) <= UNKNOWN_BYTES_MAX;
-    if let (Plan::Session { id, .. }, false) = (&plan, may_be_kept) {
+    // A client that may read nothing must not use up the slots.
+    let may_have_session =
+        request.session_epoch != 0 || wanted.iter().any(|one| one.found.is_ok()) || rights.allows_any(READ);
+    if let (Plan::Session { id, .. }, false) = (&plan, may_be_kept && may_have_session) {
         node.fetch_sessions.remove(*id);
         plan = Plan::Sessionless;
     }

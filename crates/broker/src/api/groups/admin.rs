@@ -1,6 +1,7 @@
 //! The admin APIs for groups: DescribeGroups, ListGroups, DeleteGroups.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Gather};
@@ -85,11 +86,23 @@ fn described(row: group::DescribedGroup, operations: i32) -> Groups {
     }
 }
 
+/// The most distinct states and types in a ListGroups. Each is compared with every group, and Kafka knows about a dozen.
+const FILTER_NAMES_MAX: usize = 64;
+
 /// All groups that this broker coordinates and that pass the filters.
 pub(crate) fn list_groups(node: &Node, cx: &mut Cx, exchange: Exchange, request: ListGroupsRequest) {
-    let names = |names: Vec<String>| names.into_iter().map(Into::into).collect();
+    let names = |names: Vec<String>| -> Vec<Arc<str>> {
+        let distinct: BTreeSet<String> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
+        distinct.into_iter().map(Into::into).collect()
+    };
     let filter =
         group::ListGroups { states: names(request.states_filter), types: names(request.types_filter) };
+    if filter.states.len() + filter.types.len() > FILTER_NAMES_MAX {
+        return exchange.respond(ListGroupsResponse {
+            error_code: ErrorCode::InvalidRequest.code(),
+            ..Default::default()
+        });
+    }
     let rights = node.rights(cx, &exchange);
     let sees_all = rights.allows(Right::Cluster(Operation::Describe), CLUSTER);
     let is_visible = move |row: &group::ListedGroup| {

@@ -68,7 +68,8 @@ fn limit_duplicate_partitions(wanted: &mut requested::Groups) {
     let mut duplicates = Duplicates::new();
     for requested::GroupsTopics { topic_id, name, partition_indexes } in wanted.topics.iter_mut().flatten() {
         let (topic_id, name) = (*topic_id, name.as_str());
-        partition_indexes.retain(|index| duplicates.allow((name, topic_id, *index)));
+        // The name comes last, because it may be long.
+        partition_indexes.retain(|index| duplicates.allow((*index, topic_id, name)));
     }
 }
 

@@ -20,6 +20,7 @@ use fencepost_types::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPar
 use crate::api::Node;
 use crate::api::duplicates::{Duplicates, limit_duplicates};
 use crate::api::exchange::Exchange;
+use crate::api::fault::{Fault, MessageBudget};
 use crate::api::response_size::ResponseSize;
 use crate::api::rights::{Operation, Right, Rights};
 use crate::transactions::asks::Describe;
@@ -37,19 +38,25 @@ pub(crate) fn describe_producers(
     exchange: Exchange,
     request: DescribeProducersRequest,
 ) {
-    let (mut duplicates, mut rows) = (Duplicates::new(), 0);
+    let (mut duplicates, mut messages, mut rows) = (Duplicates::new(), MessageBudget::new(), 0);
     let mut topics = Vec::with_capacity(request.topics.len());
     let rights = node.rights(cx, &exchange);
     for topic in request.topics {
-        let allowed = rights.require(Right::Topic(Operation::Read), &topic.name);
+        let refusal = check_readable(&rights, &topic.name).err();
         let topic_name = TopicName::from(topic.name.as_str());
         let partitions = topic.partition_indexes.iter().filter_map(|index| {
             let name = TopicPartition { topic: topic_name.clone(), partition: PartitionIndex(*index) };
-            let is_requested = duplicates.allow(name.clone());
-            if is_requested && rows >= PRODUCERS_DESCRIBED_MAX {
+            duplicates.allow((*index, topic_name.clone())).then_some(())?;
+            if let Some(fault) = &refusal {
+                return Some(Partitions {
+                    error_message: messages.repeat(fault),
+                    ..producers_refused(&name, fault.code)
+                });
+            }
+            if rows >= PRODUCERS_DESCRIBED_MAX {
                 return Some(producers_refused(&name, ErrorCode::InvalidRequest));
             }
-            let row = is_requested.then(|| producers_of(node, &name, allowed))?;
+            let row = producers_of(node, &name);
             rows += row.active_producers.len();
             Some(row)
         });
@@ -62,15 +69,18 @@ fn producers_refused(name: &TopicPartition, code: ErrorCode) -> Partitions {
     Partitions { partition_index: name.partition.0, error_code: code.code(), ..Default::default() }
 }
 
-fn producers_of(node: &Node, name: &TopicPartition, allowed: Result<(), ErrorCode>) -> Partitions {
+fn check_readable(rights: &Rights, topic: &str) -> Result<(), Fault> {
+    fencepost_metadata::check_topic_name(topic).map_err(|fault| Fault {
+        code: ErrorCode::InvalidTopicException,
+        message: Some(fault.to_string()),
+    })?;
+    rights
+        .require(Right::Topic(Operation::Read), topic)
+        .map_err(|code| Fault { code, message: Some(code.sentence().to_owned()) })
+}
+
+fn producers_of(node: &Node, name: &TopicPartition) -> Partitions {
     let refused = |code: ErrorCode| producers_refused(name, code);
-    if let Err(fault) = fencepost_metadata::check_topic_name(&name.topic) {
-        let error_message = Some(fault.to_string());
-        return Partitions { error_message, ..refused(ErrorCode::InvalidTopicException) };
-    }
-    if let Err(code) = allowed {
-        return Partitions { error_message: Some(code.sentence().to_owned()), ..refused(code) };
-    }
     let Some(replica) = node.replicas.get(name) else {
         let code = ErrorCode::UnknownTopicOrPartition;
         // As in Kafka, an unknown topic gets an error message and an unknown partition of a known topic gets none.

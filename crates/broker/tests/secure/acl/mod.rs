@@ -10,6 +10,7 @@ macro_rules! some {
 }
 
 mod apis;
+mod cost;
 mod every_api;
 mod handlers;
 mod samples;
