@@ -1,3 +1,5 @@
+use alloc::vec::Vec;
+
 use fencepost_types::{ErrorCode, Millis, ProducerId};
 
 use crate::testing::{Replica, START, abort, commit, txn};
