@@ -115,7 +115,11 @@ fn records_are_what_kafka_decodes() {
                 .replace('_', "")
                 .to_lowercase();
             assert_eq!(record.record.type_name().to_lowercase(), name);
-            let shown = format!("{:?}", record.record);
+            let mut shown = format!("{:?}", record.record);
+            // `Debug` hides the value of a setting, which may be a secret.
+            if let MetadataRecord::Config(config) = &record.record {
+                shown += &format!(" value: {:?}", config.value);
+            }
             for (field, value) in expected["data"].as_object().unwrap() {
                 assert_shows(&shown, field, value);
             }
