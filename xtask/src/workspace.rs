@@ -59,6 +59,15 @@ pub fn optimized_profile() -> &'static str {
 pub fn cargo() -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root());
+    // These describe xtask itself. Ring's build script watches them, and would be rebuilt after each plain `cargo` command.
+    for (name, _) in env::vars_os() {
+        if name
+            .to_str()
+            .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
+        {
+            command.env_remove(name);
+        }
+    }
     if IS_QUICK.load(Ordering::Relaxed) {
         command.env("CARGO_PROFILE_DEV_DEBUG", "false");
     }
