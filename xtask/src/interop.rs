@@ -46,8 +46,8 @@ const SUITES_MAX: Duration = Duration::from_secs(4 * 3600);
 const ROUNDS: u32 = 10;
 /// Default number of flipped bits in each kind of file.
 const FLIPS: u32 = 200;
-/// Parts that are about Fencepost's files.
-const FILES: [&str; 3] = ["swap", "dump", "security-guide"];
+/// The quick parts that cannot run against Kafka.
+const ONLY_OURS: [&str; 1] = ["security-guide"];
 
 /// What to run.
 #[derive(Args, Debug, Default)]
@@ -111,7 +111,7 @@ pub fn run(options: &Interop) -> Result<Summary> {
     let names: Vec<&str> = match options.names.is_empty() {
         true => {
             let ours = options.against == Program::Fencepost;
-            QUICK.into_iter().filter(|name| ours || !FILES.contains(name)).collect()
+            QUICK.into_iter().filter(|name| ours || !ONLY_OURS.contains(name)).collect()
         }
         false => options.names.iter().map(String::as_str).collect(),
     };

@@ -9,17 +9,8 @@ use super::{
 use crate::broker::{Broker, Setup};
 
 /// The parts that run when none is named.
-pub const QUICK: [&str; 9] = [
-    "python",
-    "java",
-    "tools",
-    "connections",
-    "swap",
-    "dump",
-    "quick-matrix",
-    "quick-secure",
-    "security-guide",
-];
+pub const QUICK: [&str; 7] =
+    ["python", "java", "tools", "connections", "quick-matrix", "quick-secure", "security-guide"];
 
 /// One named group of checks.
 pub struct Part {

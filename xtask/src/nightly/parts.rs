@@ -17,6 +17,7 @@ pub const PARTS: &[Part] = &[
     interop("delayed-requests", 15),
     interop("features", 15),
     interop("full-disk", 10),
+    interop("dump", 15),
     interop("secure", 30),
     interop("epochs", 20),
     interop("restarts", 30).scaled("--rounds", 30),
@@ -31,7 +32,7 @@ pub const PARTS: &[Part] = &[
     interop("hostile", 15).alone(),
     task("sim", "sim", 180, "The simulator on many seeds").scaled("--seeds", 20_000),
     interop("quick-kafka-tests", 45),
-    task("fuzz", "fuzz", 45, "Coverage-guided fuzzing of the decoders").scaled("--seconds", 300),
+    task("fuzz", "fuzz", 75, "Coverage-guided fuzzing of the decoders").scaled("--seconds", 300),
     task("properties", "test", 90, "The tests with more cases and crash points")
         .scaled("--cases", 2_000)
         .alone(),

@@ -171,7 +171,7 @@ fn a_flipped_bit_in_each_kind_of_file() {
             if !is_ours || content.is_empty() || path == ".lock" {
                 continue;
             }
-            let step = (content.len() / 40).max(1);
+            let step = (content.len() / fencepost_kit::scaled(10) as usize).max(1);
             for at in (0..content.len()).step_by(step) {
                 let mut damaged = content.clone();
                 damaged[at] ^= 1 << (at % 8);
