@@ -14,7 +14,7 @@ use std::time::Duration;
 use fencepost_broker::{ConnectionId, LogLimit, SecurityProtocol};
 use fencepost_security::quota::Rate;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Notify;
+use tokio::sync::Semaphore;
 use tokio::task::{self, AbortHandle, JoinSet};
 use tokio::time::{Instant, interval_at, sleep_until, timeout};
 
@@ -45,7 +45,7 @@ pub(crate) struct Acceptor {
     open: BTreeMap<task::Id, Open>,
     by_address: BTreeMap<IpAddr, usize>,
     broker_rate: Rate,
-    broker_admitted: Arc<Notify>,
+    broker_admitted: Arc<Semaphore>,
     last_id: u64,
     failures: LogLimit,
 }
@@ -88,7 +88,7 @@ impl Acceptor {
             open: BTreeMap::new(),
             by_address: BTreeMap::new(),
             broker_rate: Rate::default(),
-            broker_admitted: Arc::default(),
+            broker_admitted: Arc::new(Semaphore::new(0)),
             last_id: 0,
             failures: LogLimit::default(),
         }
@@ -110,7 +110,10 @@ impl Acceptor {
                 biased;
                 () = stop.begun() => break,
                 Some(ended) = self.tasks.join_next_with_id() => self.ended(ended),
-                () = self.broker_admitted.notified() => self.make_room_for_broker(&limits),
+                Ok(admitted) = Arc::clone(&self.broker_admitted).acquire_owned() => {
+                    admitted.forget();
+                    self.make_room_for_broker(&limits);
+                }
                 _ = changes.changed() => {}
                 () = sleep_until(resume.unwrap_or(now)), if resume.is_some() => {}
                 _ = expiry_checks.tick() => self.listeners.check_certificates(),
@@ -207,7 +210,7 @@ impl Acceptor {
         socket.paused_until = Instant::now() + Duration::from_millis(pause_ms as u64);
     }
 
-    /// Closes the least recently used clients down to `max.connections`.
+    /// Above `max.connections`, closes the least recently used client.
     ///
     /// Differs from Kafka, which does so before the login, so that any stranger can disconnect clients.
     fn make_room_for_broker(&mut self, limits: &Limits) {
@@ -215,7 +218,7 @@ impl Acceptor {
             return;
         };
         let (pending, _) = self.listeners.pending.count_and_bytes();
-        for _ in limits.broker.connections_max..self.connections_beside(protected).saturating_sub(pending) {
+        if self.connections_beside(protected).saturating_sub(pending) > limits.broker.connections_max {
             let clients = self.open.values().filter(|open| is_for_clients(&open.listener));
             let Some(open) = clients.min_by_key(|open| open.last_request.load(Ordering::Relaxed)) else {
                 return;

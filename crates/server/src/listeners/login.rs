@@ -11,7 +11,7 @@ use bytes::Bytes;
 use fencepost_broker::{Connection, ConnectionId, Outcome};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
-use tokio::sync::Notify;
+use tokio::sync::Semaphore;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::set::{Dropped, OpenListener};
@@ -34,8 +34,8 @@ pub(super) struct Accepted {
     pub(super) id: ConnectionId,
     pub(super) peer: SocketAddr,
     pub(super) login_timeout: Duration,
-    /// Told when a client of the inter-broker listener is in.
-    pub(super) broker_admitted: Arc<Notify>,
+    /// Gets a permit for each login on the inter-broker listener.
+    pub(super) broker_admitted: Arc<Semaphore>,
 }
 
 /// The broker's side of a connection. Dropping it tells the broker, also when the task is aborted.
@@ -59,7 +59,7 @@ impl Accepted {
         };
         if let Some(connected) = connected {
             if self.listener.is_protected {
-                self.broker_admitted.notify_one();
+                self.broker_admitted.add_permits(1);
             }
             serve(&self.service, &connected.1, (reading, writing), &last_request).await;
         } else {

@@ -86,6 +86,16 @@ fn the_inter_broker_listener_is_protected() {
     assert!(silent.is_closed() && is_served(&mut active) && !third.has_answer());
 }
 
+/// Far above a lowered limit, an inter-broker connection still replaces only one client.
+#[test]
+fn a_broker_displaces_one_client() {
+    let server = TestServer::from_lines(&[TWO]).unwrap();
+    let [mut oldest, mut second, mut admin] = ["OUT"; 3].map(|name| served(&server, name));
+    set_config(&mut admin, "max.connections", "1").unwrap();
+    let _broker = served(&server, "PLAINTEXT");
+    assert!(oldest.is_closed() && is_served(&mut second) && is_served(&mut admin));
+}
+
 const SASL_BESIDE_PLAINTEXT: &str = "listeners=SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0
                                      inter.broker.listener.name=SASL_PLAINTEXT";
 
