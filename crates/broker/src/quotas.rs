@@ -1,4 +1,4 @@
-//! The quotas in effect and their accounts. They follow the metadata image. A kind of quota that nobody has costs one atomic
+//! The quotas in effect and their accounts. They follow the metadata image. An unused kind of quota costs one atomic
 //! load; a client without a quota takes no lock.
 
 use core::net::IpAddr;

@@ -52,7 +52,7 @@ pub(crate) async fn start(broker: &Broker) -> Result<JoinSet<()>, ServerError> {
         if matches!(location, Location::Web { tls: None, .. }) {
             tracing::warn!(
                 listener,
-                "the JWKS is fetched without TLS: whoever can alter it can log in as any user"
+                "the JWKS is fetched without TLS: anyone who can alter it can log in as any user"
             );
         }
         source.install(first_keys(&location, &source.settings).await.map_err(failed)?);

@@ -16,7 +16,7 @@ use ring::{digest, hmac, pbkdf2};
 pub const ITERATIONS_MIN: i32 = 4_096;
 /// The highest iteration count.
 pub const ITERATIONS_MAX: i32 = 16_384;
-/// The longest salt. Whoever knows a user's name is sent the salt.
+/// The longest salt. It is sent to any client that names the user.
 pub const SALT_BYTES_MAX: usize = 1_024;
 
 /// The hash function of a SCRAM mechanism, with Kafka's number of that mechanism.

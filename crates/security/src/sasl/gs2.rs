@@ -23,7 +23,7 @@ impl<'a> Gs2<'a> {
         Some(Self { header: &message[..message.len() - rest.len()], rest, authorization_id })
     }
 
-    /// Whether the client asks to act as nobody other than `user`.
+    /// Whether the client asks to act only as `user`.
     pub(super) fn acts_as(&self, user: &str) -> bool {
         self.authorization_id.as_ref().is_none_or(|id| id == user)
     }

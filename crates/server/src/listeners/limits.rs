@@ -44,7 +44,7 @@ impl Limits {
         let per_address_max = count(view.unprefixed_value("max.connections.per.ip"));
         if per_address_max == 0 && overrides.is_empty() {
             return Err(
-                "max.connections.per.ip=0 needs max.connections.per.ip.overrides, or nobody could connect"
+                "max.connections.per.ip=0 needs max.connections.per.ip.overrides, or no client can connect"
                     .to_owned(),
             );
         }

@@ -191,7 +191,7 @@ fn a_pattern_subscribes_only_to_visible_topics() {
     }
 }
 
-/// Whoever has the transactional id can commit, without any right on the topics and groups.
+/// A user with WRITE on the transactional id can commit, without any right on the topics and groups.
 /// Covers: security trap 35
 #[test]
 fn a_transaction_remembers_no_principal() {
