@@ -39,7 +39,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("fencepost-server", &["broker", "engine", "dump", "storage", "protocol", "config", "security", "types"]),
     ("fencepost-client", &["types", "protocol", "records"]),
-    ("fencepost", &["server", "client"]),
+    ("fencepost-inspect", &["types", "records", "client"]),
+    ("fencepost-console", &["client", "inspect"]),
+    ("fencepost-top", &["client", "inspect"]),
+    ("fencepost-cli", &["client", "inspect", "top"]),
+    ("fencepost-testkit", &["server"]),
+    ("fencepost", &["server", "client", "inspect", "console", "cli", "testkit"]),
     ("xtask", &[]),
 ];
 

@@ -1,0 +1,1 @@
+//! Views of the transactions, partitions and groups of any Kafka cluster.
