@@ -308,6 +308,7 @@ fn described_producers_have_an_epoch_of_four_bytes() {
     producer.produce(12, "t", 0, &["a", "b"]);
     let request = DescribeProducersRequest {
         topics: vec![describe_producers_request::Topics { name: "t".to_owned(), partition_indexes: vec![0] }],
+        ..Default::default()
     };
     let mut reader = Reader::new(world.client().send(0, &request).outcome.frame());
     let _correlation_id = reader.i32().unwrap();

@@ -44,7 +44,7 @@ fn by_coordinator(marker: Markers, coordinator_epoch: i32) -> Markers {
 fn producers(world: &Rc<World>, partition: i32) -> Vec<ActiveProducers> {
     let topics =
         vec![describe_producers_request::Topics { name: "t".to_owned(), partition_indexes: vec![partition] }];
-    let mut answer = world.client().call(0, &DescribeProducersRequest { topics });
+    let mut answer = world.client().call(0, &DescribeProducersRequest { topics, ..Default::default() });
     let row = answer.topics.remove(0).partitions.remove(0);
     assert_eq!(row.error_code, NONE);
     row.active_producers

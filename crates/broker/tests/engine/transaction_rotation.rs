@@ -37,7 +37,8 @@ fn world_at_the_last_epoch() -> Rc<World> {
 
 /// State, producer id and epoch of a transactional id.
 fn described(world: &Rc<World>, id: &str) -> (String, i64, i16) {
-    let request = DescribeTransactionsRequest { transactional_ids: vec![id.to_owned()] };
+    let request =
+        DescribeTransactionsRequest { transactional_ids: vec![id.to_owned()], ..Default::default() };
     let row = world.client().call(0, &request).transaction_states.remove(0);
     assert_eq!(row.error_code, 0, "{row:?}");
     (row.transaction_state, row.producer_id, row.producer_epoch)

@@ -117,7 +117,7 @@ impl Node {
             name: topic.to_owned(),
             partition_indexes: vec![partition],
         }];
-        let answer = self.call(0, &DescribeProducersRequest { topics });
+        let answer = self.call(0, &DescribeProducersRequest { topics, ..Default::default() });
         let row = &answer.topics[0].partitions[0];
         assert_eq!(row.error_code, 0, "{topic}-{partition}");
         let mut active = row.active_producers.clone();
@@ -186,7 +186,10 @@ impl Node {
 
     /// A transaction as DescribeTransactions reports it, in the format of the expectation files.
     pub fn transaction(&self, transactional_id: &str) -> Value {
-        let request = DescribeTransactionsRequest { transactional_ids: vec![transactional_id.to_owned()] };
+        let request = DescribeTransactionsRequest {
+            transactional_ids: vec![transactional_id.to_owned()],
+            ..Default::default()
+        };
         let answer = self.call(0, &request);
         let state = &answer.transaction_states[0];
         let partitions = state.topics.iter().flat_map(|topic| {

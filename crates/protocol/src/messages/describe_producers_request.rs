@@ -13,6 +13,8 @@ use fencepost_types::wire::{DecodeError, Decoded, Reader};
 pub struct DescribeProducersRequest {
     /// Versions 0+.
     pub topics: Vec<Topics>,
+    /// Versions 0+; tag 18000.
+    pub include_details: bool,
 }
 
 /// In versions 0+.
@@ -51,9 +53,17 @@ impl DescribeProducersRequest {
 
 impl DescribeProducersRequest {
     fn read(r: &mut Reader, version: i16) -> Decoded<Self> {
-        let it =
-            Self { topics: r.elements(true, 3, version, Topics::read)?.ok_or(DecodeError::UnexpectedNull)? };
-        r.skip_tagged_fields()?;
+        let mut it = Self {
+            topics: r.elements(true, 3, version, Topics::read)?.ok_or(DecodeError::UnexpectedNull)?,
+            include_details: false,
+        };
+        r.tagged_fields(|tag, r| {
+            match tag {
+                18000 => it.include_details = r.bool()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(it)
     }
 }
@@ -65,7 +75,13 @@ impl DescribeProducersRequest {
         for item in &self.topics {
             item.write(w, version);
         }
-        w.uvarint(0);
+        let has_18000 = self.include_details;
+        w.uvarint(u32::from(has_18000));
+        if has_18000 {
+            let mut inside = Writer::new();
+            inside.bool(self.include_details);
+            w.tagged_field(18000, inside);
+        }
     }
 }
 

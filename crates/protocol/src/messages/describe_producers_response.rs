@@ -37,6 +37,8 @@ pub struct Partitions {
     pub error_message: Option<String>,
     /// Versions 0+.
     pub active_producers: Vec<ActiveProducers>,
+    /// Versions 0+; null allowed in 0+; tag 18000; default null.
+    pub details: Option<Details>,
 }
 
 /// In versions 0+.
@@ -67,6 +69,94 @@ impl Default for ActiveProducers {
             current_txn_start_offset: -1,
         }
     }
+}
+
+/// In versions 0+.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Details {
+    /// Versions 0+; default −1.
+    pub pinned_since_ms: i64,
+    /// Versions 0+.
+    pub producers: Vec<Producers>,
+}
+
+impl Default for Details {
+    fn default() -> Self {
+        Self { pinned_since_ms: -1, producers: Vec::new() }
+    }
+}
+
+/// In versions 0+.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Producers {
+    /// Versions 0+.
+    pub producer_id: i64,
+    /// Versions 0+; null allowed in 0+; default null.
+    pub transactional_id: Option<String>,
+    /// Versions 0+; null allowed in 0+; default null.
+    pub client_id: Option<String>,
+    /// Versions 0+; null allowed in 0+; default null.
+    pub peer: Option<String>,
+    /// Versions 0+; null allowed in 0+; default null.
+    pub principal: Option<String>,
+    /// Versions 0+; default −1.
+    pub last_write_ms: i64,
+    /// Versions 0+; default −1.
+    pub open_since_ms: i64,
+    /// Versions 0+; default −1.
+    pub expires_at_ms: i64,
+    /// Versions 0+; null allowed in 0+; default null.
+    pub hanging_reason: Option<String>,
+    /// Versions 0+.
+    pub batches: Vec<Batches>,
+    /// Versions 0+.
+    pub staged_offsets: Vec<StagedOffsets>,
+}
+
+impl Default for Producers {
+    fn default() -> Self {
+        Self {
+            producer_id: 0,
+            transactional_id: None,
+            client_id: None,
+            peer: None,
+            principal: None,
+            last_write_ms: -1,
+            open_since_ms: -1,
+            expires_at_ms: -1,
+            hanging_reason: None,
+            batches: Vec::new(),
+            staged_offsets: Vec::new(),
+        }
+    }
+}
+
+/// In versions 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct Batches {
+    /// Versions 0+.
+    pub first_sequence: i32,
+    /// Versions 0+.
+    pub last_sequence: i32,
+    /// Versions 0+.
+    pub base_offset: i64,
+    /// Versions 0+.
+    pub last_offset: i64,
+    /// Versions 0+.
+    pub timestamp_ms: i64,
+}
+
+/// In versions 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct StagedOffsets {
+    /// Versions 0+.
+    pub group_id: String,
+    /// Versions 0+.
+    pub topic: String,
+    /// Versions 0+.
+    pub partition: i32,
+    /// Versions 0+.
+    pub offset: i64,
 }
 
 impl DescribeProducersResponse {
@@ -143,15 +233,22 @@ impl Topics {
 #[cfg(feature = "client")]
 impl Partitions {
     fn read(r: &mut Reader, version: i16) -> Decoded<Self> {
-        let it = Self {
+        let mut it = Self {
             partition_index: r.i32()?,
             error_code: r.i16()?,
             error_message: r.nullable_string(true)?,
             active_producers: r
                 .elements(true, 37, version, ActiveProducers::read)?
                 .ok_or(DecodeError::UnexpectedNull)?,
+            details: None,
         };
-        r.skip_tagged_fields()?;
+        r.tagged_fields(|tag, r| {
+            match tag {
+                18000 => it.details = if r.uvarint()? == 0 { None } else { Some(Details::read(r, version)?) },
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(it)
     }
 }
@@ -165,7 +262,19 @@ impl Partitions {
         for item in &self.active_producers {
             item.write(w, version);
         }
-        w.uvarint(0);
+        let has_18000 = self.details.is_some();
+        w.uvarint(u32::from(has_18000));
+        if has_18000 {
+            let mut inside = Writer::new();
+            match &self.details {
+                None => inside.uvarint(0),
+                Some(it) => {
+                    inside.uvarint(1);
+                    it.write(&mut inside, version);
+                }
+            }
+            w.tagged_field(18000, inside);
+        }
     }
 }
 
@@ -193,6 +302,121 @@ impl ActiveProducers {
         w.i64(self.last_timestamp);
         w.i32(self.coordinator_epoch);
         w.i64(self.current_txn_start_offset);
+        w.uvarint(0);
+    }
+}
+
+#[cfg(feature = "client")]
+impl Details {
+    fn read(r: &mut Reader, version: i16) -> Decoded<Self> {
+        let it = Self {
+            pinned_since_ms: r.i64()?,
+            producers: r.elements(true, 40, version, Producers::read)?.ok_or(DecodeError::UnexpectedNull)?,
+        };
+        r.skip_tagged_fields()?;
+        Ok(it)
+    }
+}
+
+impl Details {
+    fn write(&self, w: &mut Writer, version: i16) {
+        w.i64(self.pinned_since_ms);
+        w.array_count(Some(self.producers.len()), true);
+        for item in &self.producers {
+            item.write(w, version);
+        }
+        w.uvarint(0);
+    }
+}
+
+#[cfg(feature = "client")]
+impl Producers {
+    fn read(r: &mut Reader, version: i16) -> Decoded<Self> {
+        let it = Self {
+            producer_id: r.i64()?,
+            transactional_id: r.nullable_string(true)?,
+            client_id: r.nullable_string(true)?,
+            peer: r.nullable_string(true)?,
+            principal: r.nullable_string(true)?,
+            last_write_ms: r.i64()?,
+            open_since_ms: r.i64()?,
+            expires_at_ms: r.i64()?,
+            hanging_reason: r.nullable_string(true)?,
+            batches: r.elements(true, 33, version, Batches::read)?.ok_or(DecodeError::UnexpectedNull)?,
+            staged_offsets: r
+                .elements(true, 15, version, StagedOffsets::read)?
+                .ok_or(DecodeError::UnexpectedNull)?,
+        };
+        r.skip_tagged_fields()?;
+        Ok(it)
+    }
+}
+
+impl Producers {
+    fn write(&self, w: &mut Writer, version: i16) {
+        w.i64(self.producer_id);
+        w.nullable_string(self.transactional_id.as_deref(), true);
+        w.nullable_string(self.client_id.as_deref(), true);
+        w.nullable_string(self.peer.as_deref(), true);
+        w.nullable_string(self.principal.as_deref(), true);
+        w.i64(self.last_write_ms);
+        w.i64(self.open_since_ms);
+        w.i64(self.expires_at_ms);
+        w.nullable_string(self.hanging_reason.as_deref(), true);
+        w.array_count(Some(self.batches.len()), true);
+        for item in &self.batches {
+            item.write(w, version);
+        }
+        w.array_count(Some(self.staged_offsets.len()), true);
+        for item in &self.staged_offsets {
+            item.write(w, version);
+        }
+        w.uvarint(0);
+    }
+}
+
+#[cfg(feature = "client")]
+impl Batches {
+    fn read(r: &mut Reader, _version: i16) -> Decoded<Self> {
+        let it = Self {
+            first_sequence: r.i32()?,
+            last_sequence: r.i32()?,
+            base_offset: r.i64()?,
+            last_offset: r.i64()?,
+            timestamp_ms: r.i64()?,
+        };
+        r.skip_tagged_fields()?;
+        Ok(it)
+    }
+}
+
+impl Batches {
+    fn write(&self, w: &mut Writer, _version: i16) {
+        w.i32(self.first_sequence);
+        w.i32(self.last_sequence);
+        w.i64(self.base_offset);
+        w.i64(self.last_offset);
+        w.i64(self.timestamp_ms);
+        w.uvarint(0);
+    }
+}
+
+#[cfg(feature = "client")]
+impl StagedOffsets {
+    fn read(r: &mut Reader, _version: i16) -> Decoded<Self> {
+        let it =
+            Self { group_id: r.string(true)?, topic: r.string(true)?, partition: r.i32()?, offset: r.i64()? };
+        r.skip_tagged_fields()?;
+        Ok(it)
+    }
+}
+
+impl StagedOffsets {
+    fn write(&self, w: &mut Writer, _version: i16) {
+        w.string(&self.group_id, true);
+        w.string(&self.topic, true);
+        w.i32(self.partition);
+        w.i64(self.offset);
         w.uvarint(0);
     }
 }

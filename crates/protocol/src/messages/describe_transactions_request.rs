@@ -13,6 +13,8 @@ use fencepost_types::wire::{DecodeError, Decoded, Reader};
 pub struct DescribeTransactionsRequest {
     /// Versions 0+.
     pub transactional_ids: Vec<String>,
+    /// Versions 0+; tag 18000.
+    pub include_details: bool,
 }
 
 impl DescribeTransactionsRequest {
@@ -42,8 +44,17 @@ impl DescribeTransactionsRequest {
 
 impl DescribeTransactionsRequest {
     fn read(r: &mut Reader, _version: i16) -> Decoded<Self> {
-        let it = Self { transactional_ids: r.strings(true)?.ok_or(DecodeError::UnexpectedNull)? };
-        r.skip_tagged_fields()?;
+        let mut it = Self {
+            transactional_ids: r.strings(true)?.ok_or(DecodeError::UnexpectedNull)?,
+            include_details: false,
+        };
+        r.tagged_fields(|tag, r| {
+            match tag {
+                18000 => it.include_details = r.bool()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(it)
     }
 }
@@ -55,6 +66,12 @@ impl DescribeTransactionsRequest {
         for item in &self.transactional_ids {
             w.string(item, true);
         }
-        w.uvarint(0);
+        let has_18000 = self.include_details;
+        w.uvarint(u32::from(has_18000));
+        if has_18000 {
+            let mut inside = Writer::new();
+            inside.bool(self.include_details);
+            w.tagged_field(18000, inside);
+        }
     }
 }

@@ -36,11 +36,55 @@ pub struct TransactionStates {
     pub producer_epoch: i16,
     /// Versions 0+.
     pub topics: Vec<Topics>,
+    /// Versions 0+; null allowed in 0+; tag 18000; default null.
+    pub details: Option<Details>,
 }
 
 /// In versions 0+.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topics {
+    /// Versions 0+.
+    pub topic: String,
+    /// Versions 0+.
+    pub partitions: Vec<i32>,
+}
+
+/// In versions 0+.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Details {
+    /// Versions 0+; default −1.
+    pub transaction_version: i16,
+    /// Versions 0+.
+    pub coordinator_partition: i32,
+    /// Versions 0+; default −1.
+    pub last_update_ms: i64,
+    /// Versions 0+; null allowed in 0+; default null.
+    pub client_id: Option<String>,
+    /// Versions 0+; null allowed in 0+; default null.
+    pub peer: Option<String>,
+    /// Versions 0+; null allowed in 0+; default null.
+    pub principal: Option<String>,
+    /// Versions 0+.
+    pub marked_topics: Vec<MarkedTopics>,
+}
+
+impl Default for Details {
+    fn default() -> Self {
+        Self {
+            transaction_version: -1,
+            coordinator_partition: 0,
+            last_update_ms: -1,
+            client_id: None,
+            peer: None,
+            principal: None,
+            marked_topics: Vec::new(),
+        }
+    }
+}
+
+/// In versions 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct MarkedTopics {
     /// Versions 0+.
     pub topic: String,
     /// Versions 0+.
@@ -100,7 +144,7 @@ impl DescribeTransactionsResponse {
 #[cfg(feature = "client")]
 impl TransactionStates {
     fn read(r: &mut Reader, version: i16) -> Decoded<Self> {
-        let it = Self {
+        let mut it = Self {
             error_code: r.i16()?,
             transactional_id: r.string(true)?,
             transaction_state: r.string(true)?,
@@ -109,8 +153,15 @@ impl TransactionStates {
             producer_id: r.i64()?,
             producer_epoch: r.i16()?,
             topics: r.elements(true, 3, version, Topics::read)?.ok_or(DecodeError::UnexpectedNull)?,
+            details: None,
         };
-        r.skip_tagged_fields()?;
+        r.tagged_fields(|tag, r| {
+            match tag {
+                18000 => it.details = if r.uvarint()? == 0 { None } else { Some(Details::read(r, version)?) },
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(it)
     }
 }
@@ -128,7 +179,19 @@ impl TransactionStates {
         for item in &self.topics {
             item.write(w, version);
         }
-        w.uvarint(0);
+        let has_18000 = self.details.is_some();
+        w.uvarint(u32::from(has_18000));
+        if has_18000 {
+            let mut inside = Writer::new();
+            match &self.details {
+                None => inside.uvarint(0),
+                Some(it) => {
+                    inside.uvarint(1);
+                    it.write(&mut inside, version);
+                }
+            }
+            w.tagged_field(18000, inside);
+        }
     }
 }
 
@@ -145,6 +208,64 @@ impl Topics {
 }
 
 impl Topics {
+    fn write(&self, w: &mut Writer, _version: i16) {
+        w.string(&self.topic, true);
+        w.array_count(Some(self.partitions.len()), true);
+        for item in &self.partitions {
+            w.i32(*item);
+        }
+        w.uvarint(0);
+    }
+}
+
+#[cfg(feature = "client")]
+impl Details {
+    fn read(r: &mut Reader, version: i16) -> Decoded<Self> {
+        let it = Self {
+            transaction_version: r.i16()?,
+            coordinator_partition: r.i32()?,
+            last_update_ms: r.i64()?,
+            client_id: r.nullable_string(true)?,
+            peer: r.nullable_string(true)?,
+            principal: r.nullable_string(true)?,
+            marked_topics: r
+                .elements(true, 3, version, MarkedTopics::read)?
+                .ok_or(DecodeError::UnexpectedNull)?,
+        };
+        r.skip_tagged_fields()?;
+        Ok(it)
+    }
+}
+
+impl Details {
+    fn write(&self, w: &mut Writer, version: i16) {
+        w.i16(self.transaction_version);
+        w.i32(self.coordinator_partition);
+        w.i64(self.last_update_ms);
+        w.nullable_string(self.client_id.as_deref(), true);
+        w.nullable_string(self.peer.as_deref(), true);
+        w.nullable_string(self.principal.as_deref(), true);
+        w.array_count(Some(self.marked_topics.len()), true);
+        for item in &self.marked_topics {
+            item.write(w, version);
+        }
+        w.uvarint(0);
+    }
+}
+
+#[cfg(feature = "client")]
+impl MarkedTopics {
+    fn read(r: &mut Reader, _version: i16) -> Decoded<Self> {
+        let it = Self {
+            topic: r.string(true)?,
+            partitions: r.elements(true, 4, 0, |r, _| r.i32())?.ok_or(DecodeError::UnexpectedNull)?,
+        };
+        r.skip_tagged_fields()?;
+        Ok(it)
+    }
+}
+
+impl MarkedTopics {
     fn write(&self, w: &mut Writer, _version: i16) {
         w.string(&self.topic, true);
         w.array_count(Some(self.partitions.len()), true);

@@ -22,6 +22,8 @@ pub struct InitProducerIdRequest {
     pub enable2_pc: bool,
     /// Versions 6+.
     pub keep_prepared_txn: bool,
+    /// Versions 2+; tag 18000.
+    pub is_admin_fence: bool,
 }
 
 impl Default for InitProducerIdRequest {
@@ -33,6 +35,7 @@ impl Default for InitProducerIdRequest {
             producer_epoch: -1,
             enable2_pc: false,
             keep_prepared_txn: false,
+            is_admin_fence: false,
         }
     }
 }
@@ -46,6 +49,8 @@ impl InitProducerIdRequest {
     pub const ENABLE2_PC_FROM: i16 = 6;
     /// The first version with `keep_prepared_txn`.
     pub const KEEP_PREPARED_TXN_FROM: i16 = 6;
+    /// The first version with `is_admin_fence`.
+    pub const IS_ADMIN_FENCE_FROM: i16 = 2;
 }
 
 impl InitProducerIdRequest {
@@ -76,16 +81,23 @@ impl InitProducerIdRequest {
 impl InitProducerIdRequest {
     fn read(r: &mut Reader, version: i16) -> Decoded<Self> {
         let compact = version >= 2;
-        let it = Self {
+        let mut it = Self {
             transactional_id: r.nullable_string(compact)?,
             transaction_timeout_ms: r.i32()?,
             producer_id: if version >= 3 { r.i64()? } else { -1 },
             producer_epoch: if version >= 3 { r.i16()? } else { -1 },
             enable2_pc: if version >= 6 { r.bool()? } else { false },
             keep_prepared_txn: if version >= 6 { r.bool()? } else { false },
+            is_admin_fence: false,
         };
         if compact {
-            r.skip_tagged_fields()?;
+            r.tagged_fields(|tag, r| {
+                match tag {
+                    18000 => it.is_admin_fence = r.bool()?,
+                    _ => return Ok(false),
+                }
+                Ok(true)
+            })?;
         }
         Ok(it)
     }
@@ -110,7 +122,13 @@ impl InitProducerIdRequest {
             w.bool(self.keep_prepared_txn);
         }
         if compact {
-            w.uvarint(0);
+            let has_18000 = self.is_admin_fence;
+            w.uvarint(u32::from(has_18000));
+            if has_18000 {
+                let mut inside = Writer::new();
+                inside.bool(self.is_admin_fence);
+                w.tagged_field(18000, inside);
+            }
         }
     }
 }

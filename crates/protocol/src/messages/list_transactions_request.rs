@@ -19,6 +19,8 @@ pub struct ListTransactionsRequest {
     pub duration_filter: i64,
     /// Versions 2+; null allowed in 2+; default null.
     pub transactional_id_pattern: Option<String>,
+    /// Versions 0+; null allowed in 0+; tag 18000; default null.
+    pub event_filter: Option<EventFilter>,
 }
 
 impl Default for ListTransactionsRequest {
@@ -28,6 +30,7 @@ impl Default for ListTransactionsRequest {
             producer_id_filters: Vec::new(),
             duration_filter: -1,
             transactional_id_pattern: None,
+            event_filter: None,
         }
     }
 }
@@ -37,6 +40,25 @@ impl ListTransactionsRequest {
     pub const DURATION_FILTER_FROM: i16 = 1;
     /// The first version with `transactional_id_pattern`.
     pub const TRANSACTIONAL_ID_PATTERN_FROM: i16 = 2;
+}
+
+/// In versions 0+.
+#[derive(Clone, Debug, PartialEq)]
+pub struct EventFilter {
+    /// Versions 0+; null allowed in 0+; default null.
+    pub transactional_id: Option<String>,
+    /// Versions 0+.
+    pub names: Vec<String>,
+    /// Versions 0+; default −1.
+    pub producer_id: i64,
+    /// Versions 0+.
+    pub limit: i32,
+}
+
+impl Default for EventFilter {
+    fn default() -> Self {
+        Self { transactional_id: None, names: Vec::new(), producer_id: -1, limit: 0 }
+    }
 }
 
 impl ListTransactionsRequest {
@@ -66,15 +88,25 @@ impl ListTransactionsRequest {
 
 impl ListTransactionsRequest {
     fn read(r: &mut Reader, version: i16) -> Decoded<Self> {
-        let it = Self {
+        let mut it = Self {
             state_filters: r.strings(true)?.ok_or(DecodeError::UnexpectedNull)?,
             producer_id_filters: r
                 .elements(true, 8, 0, |r, _| r.i64())?
                 .ok_or(DecodeError::UnexpectedNull)?,
             duration_filter: if version >= 1 { r.i64()? } else { -1 },
             transactional_id_pattern: if version >= 2 { r.nullable_string(true)? } else { None },
+            event_filter: None,
         };
-        r.skip_tagged_fields()?;
+        r.tagged_fields(|tag, r| {
+            match tag {
+                18000 => {
+                    it.event_filter =
+                        if r.uvarint()? == 0 { None } else { Some(EventFilter::read(r, version)?) }
+                }
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(it)
     }
 }
@@ -96,6 +128,45 @@ impl ListTransactionsRequest {
         if version >= 2 {
             w.nullable_string(self.transactional_id_pattern.as_deref(), true);
         }
+        let has_18000 = self.event_filter.is_some();
+        w.uvarint(u32::from(has_18000));
+        if has_18000 {
+            let mut inside = Writer::new();
+            match &self.event_filter {
+                None => inside.uvarint(0),
+                Some(it) => {
+                    inside.uvarint(1);
+                    it.write(&mut inside, version);
+                }
+            }
+            w.tagged_field(18000, inside);
+        }
+    }
+}
+
+impl EventFilter {
+    fn read(r: &mut Reader, _version: i16) -> Decoded<Self> {
+        let it = Self {
+            transactional_id: r.nullable_string(true)?,
+            names: r.strings(true)?.ok_or(DecodeError::UnexpectedNull)?,
+            producer_id: r.i64()?,
+            limit: r.i32()?,
+        };
+        r.skip_tagged_fields()?;
+        Ok(it)
+    }
+}
+
+#[cfg(feature = "client")]
+impl EventFilter {
+    fn write(&self, w: &mut Writer, _version: i16) {
+        w.nullable_string(self.transactional_id.as_deref(), true);
+        w.array_count(Some(self.names.len()), true);
+        for item in &self.names {
+            w.string(item, true);
+        }
+        w.i64(self.producer_id);
+        w.i32(self.limit);
         w.uvarint(0);
     }
 }

@@ -19,6 +19,8 @@ pub struct ListTransactionsResponse {
     pub unknown_state_filters: Vec<String>,
     /// Versions 0+.
     pub transaction_states: Vec<TransactionStates>,
+    /// Versions 0+; null allowed in 0+; tag 18000; default null.
+    pub event_log: Option<EventLog>,
 }
 
 /// In versions 0+.
@@ -30,6 +32,45 @@ pub struct TransactionStates {
     pub producer_id: i64,
     /// Versions 0+.
     pub transaction_state: String,
+}
+
+/// In versions 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct EventLog {
+    /// Versions 0+.
+    pub known_since_ms: i64,
+    /// Versions 0+.
+    pub is_truncated: bool,
+    /// Versions 0+.
+    pub events: Vec<Events>,
+}
+
+/// In versions 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct Events {
+    /// Versions 0+.
+    pub sequence: i64,
+    /// Versions 0+.
+    pub timestamp_ms: i64,
+    /// Versions 0+.
+    pub level: String,
+    /// Versions 0+.
+    pub name: String,
+    /// Versions 0+.
+    pub message: String,
+    /// Versions 0+.
+    pub fields: Vec<Fields>,
+}
+
+/// In versions 0+.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct Fields {
+    /// Versions 0+.
+    pub name: String,
+    /// Versions 0+; null allowed in 0+; default null.
+    pub text: Option<String>,
+    /// Versions 0+.
+    pub number: i64,
 }
 
 impl ListTransactionsResponse {
@@ -60,15 +101,24 @@ impl ListTransactionsResponse {
 #[cfg(feature = "client")]
 impl ListTransactionsResponse {
     fn read(r: &mut Reader, version: i16) -> Decoded<Self> {
-        let it = Self {
+        let mut it = Self {
             throttle_time_ms: r.i32()?,
             error_code: r.i16()?,
             unknown_state_filters: r.strings(true)?.ok_or(DecodeError::UnexpectedNull)?,
             transaction_states: r
                 .elements(true, 11, version, TransactionStates::read)?
                 .ok_or(DecodeError::UnexpectedNull)?,
+            event_log: None,
         };
-        r.skip_tagged_fields()?;
+        r.tagged_fields(|tag, r| {
+            match tag {
+                18000 => {
+                    it.event_log = if r.uvarint()? == 0 { None } else { Some(EventLog::read(r, version)?) }
+                }
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(it)
     }
 }
@@ -85,7 +135,19 @@ impl ListTransactionsResponse {
         for item in &self.transaction_states {
             item.write(w, version);
         }
-        w.uvarint(0);
+        let has_18000 = self.event_log.is_some();
+        w.uvarint(u32::from(has_18000));
+        if has_18000 {
+            let mut inside = Writer::new();
+            match &self.event_log {
+                None => inside.uvarint(0),
+                Some(it) => {
+                    inside.uvarint(1);
+                    it.write(&mut inside, version);
+                }
+            }
+            w.tagged_field(18000, inside);
+        }
     }
 }
 
@@ -107,6 +169,80 @@ impl TransactionStates {
         w.string(&self.transactional_id, true);
         w.i64(self.producer_id);
         w.string(&self.transaction_state, true);
+        w.uvarint(0);
+    }
+}
+
+#[cfg(feature = "client")]
+impl EventLog {
+    fn read(r: &mut Reader, version: i16) -> Decoded<Self> {
+        let it = Self {
+            known_since_ms: r.i64()?,
+            is_truncated: r.bool()?,
+            events: r.elements(true, 21, version, Events::read)?.ok_or(DecodeError::UnexpectedNull)?,
+        };
+        r.skip_tagged_fields()?;
+        Ok(it)
+    }
+}
+
+impl EventLog {
+    fn write(&self, w: &mut Writer, version: i16) {
+        w.i64(self.known_since_ms);
+        w.bool(self.is_truncated);
+        w.array_count(Some(self.events.len()), true);
+        for item in &self.events {
+            item.write(w, version);
+        }
+        w.uvarint(0);
+    }
+}
+
+#[cfg(feature = "client")]
+impl Events {
+    fn read(r: &mut Reader, version: i16) -> Decoded<Self> {
+        let it = Self {
+            sequence: r.i64()?,
+            timestamp_ms: r.i64()?,
+            level: r.string(true)?,
+            name: r.string(true)?,
+            message: r.string(true)?,
+            fields: r.elements(true, 11, version, Fields::read)?.ok_or(DecodeError::UnexpectedNull)?,
+        };
+        r.skip_tagged_fields()?;
+        Ok(it)
+    }
+}
+
+impl Events {
+    fn write(&self, w: &mut Writer, version: i16) {
+        w.i64(self.sequence);
+        w.i64(self.timestamp_ms);
+        w.string(&self.level, true);
+        w.string(&self.name, true);
+        w.string(&self.message, true);
+        w.array_count(Some(self.fields.len()), true);
+        for item in &self.fields {
+            item.write(w, version);
+        }
+        w.uvarint(0);
+    }
+}
+
+#[cfg(feature = "client")]
+impl Fields {
+    fn read(r: &mut Reader, _version: i16) -> Decoded<Self> {
+        let it = Self { name: r.string(true)?, text: r.nullable_string(true)?, number: r.i64()? };
+        r.skip_tagged_fields()?;
+        Ok(it)
+    }
+}
+
+impl Fields {
+    fn write(&self, w: &mut Writer, _version: i16) {
+        w.string(&self.name, true);
+        w.nullable_string(self.text.as_deref(), true);
+        w.i64(self.number);
         w.uvarint(0);
     }
 }

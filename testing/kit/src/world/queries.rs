@@ -74,6 +74,9 @@ pub fn all_committed_offsets(client: &Client, group_id: &str, require_stable: bo
 
 /// The state of a transactional id, as DescribeTransactions names it.
 pub fn transaction_state(client: &Client, transactional_id: &str) -> String {
-    let request = DescribeTransactionsRequest { transactional_ids: vec![transactional_id.to_owned()] };
+    let request = DescribeTransactionsRequest {
+        transactional_ids: vec![transactional_id.to_owned()],
+        ..Default::default()
+    };
     client.call(0, &request).transaction_states.remove(0).transaction_state
 }

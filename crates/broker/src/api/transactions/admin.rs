@@ -153,6 +153,7 @@ fn not_described(transactional_id: String, code: ErrorCode) -> DescribedStates {
         producer_id: 0,
         producer_epoch: 0,
         topics: Vec::new(),
+        details: None,
     }
 }
 
@@ -174,6 +175,7 @@ fn described(rights: &Rights, description: TransactionDescription) -> DescribedS
         topics: topics
             .map(|(topic, partitions)| DescribedTopics { topic: topic.to_owned(), partitions })
             .collect(),
+        details: None,
     }
 }
 

@@ -116,7 +116,9 @@ fn producer_expiration() {
         world.advance_ms(2_000);
         let topics =
             vec![describe_producers_request::Topics { name: "t".to_owned(), partition_indexes: vec![0] }];
-        world.client().send(0, &DescribeProducersRequest { topics }).response().topics[0].partitions[0]
+        world.client().send(0, &DescribeProducersRequest { topics, ..Default::default() }).response().topics
+            [0]
+        .partitions[0]
             .active_producers
             .len()
     };

@@ -10,7 +10,7 @@ use super::{secured, user};
 fn a_long_topic_name_is_not_echoed_for_every_partition() {
     let topics = vec![Topics { name: "x".repeat(32_000), partition_indexes: (0..1_000).collect() }];
     let world = secured(&[]);
-    let response = user(&world, "bob").call(0, &DescribeProducersRequest { topics });
+    let response = user(&world, "bob").call(0, &DescribeProducersRequest { topics, ..Default::default() });
     let rows = &response.topics[0].partitions;
     assert!(rows.len() == 1_000 && rows.iter().all(|row| row.error_code == 17));
     assert!(rows.iter().flat_map(|row| &row.error_message).map(String::len).sum::<usize>() <= 1 << 20);

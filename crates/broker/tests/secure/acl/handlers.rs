@@ -112,7 +112,10 @@ fn listings_are_filtered() {
     assert_eq!(alice.call(5, &ListGroupsRequest::default()).groups.len(), 2);
     let listed = alice.call(1, &ListTransactionsRequest::default()).transaction_states;
     assert!(listed.iter().map(|it| &it.transactional_id).eq(["x"]));
-    let described = alice.call(0, &DescribeTransactionsRequest { transactional_ids: vec!["x".to_owned()] });
+    let described = alice.call(
+        0,
+        &DescribeTransactionsRequest { transactional_ids: vec!["x".to_owned()], ..Default::default() },
+    );
     assert!(described.transaction_states[0].topics.iter().map(|it| &it.topic).eq(["u"]));
     assert_eq!(requests::all_committed_offsets(&alice, "h", false), []);
     let only_u = [(Some("u"), 1 << Read as i32 | 1 << Describe as i32)];

@@ -116,8 +116,9 @@ impl Scene {
             WriteTxnMarkers => list![requests::write_markers(vec![requests::marker(id, false, 0, &[(NAME, 0)])])],
             DescribeProducers => list![DescribeProducersRequest {
                 topics: vec![describe_producers_request::Topics { name: name(), partition_indexes: one() }],
+                ..Default::default()
             }],
-            DescribeTransactions => list![DescribeTransactionsRequest { transactional_ids: vec![name()] }],
+            DescribeTransactions => list![DescribeTransactionsRequest { transactional_ids: vec![name()], ..Default::default() }],
             ListTransactions => list![ListTransactionsRequest::default()],
             JoinGroup => list![some!(JoinGroupRequest { group_id: name(), session_timeout_ms: 10_000, protocols: one() })],
             SyncGroup => list![some!(SyncGroupRequest { group_id: name() })],
