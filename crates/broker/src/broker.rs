@@ -136,11 +136,6 @@ impl Broker {
         self.node.cluster.logins.jwks.iter()
     }
 
-    /// The address of the metrics endpoint as HOST:PORT; `None` if it is disabled.
-    pub fn metrics_listener(&self) -> Option<String> {
-        self.node.cluster.config().metrics_listener.clone()
-    }
-
     /// `connections.max.idle.ms`: how long a connection may be idle.
     pub fn connection_idle_ms_max(&self) -> i64 {
         self.node.cluster.config().connections_max_idle_ms

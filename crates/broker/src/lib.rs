@@ -49,10 +49,13 @@ pub use cluster::listeners::{Listener, Listeners, Reconfigurable};
 pub use cluster::logins::jwks::{JwksSettings, JwksSource};
 pub use cluster::metadata_log::format::Format;
 pub use fencepost_config::{Durability, SecurityProtocol};
-pub use fencepost_engine::{Allowed, ConnectionId, Edge, Lane, LogLimit, Span, SyncRound, Work};
+pub use fencepost_engine::{
+    Allowed, ConnectionId, Edge, Lane, LogLimit, Recovering, ShardCounts, Span, SyncRound, Work,
+};
 pub use life::reload::Reloaded;
 pub use observe::lag::{GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft};
 pub use observe::readings::Standing;
+pub use observe::recovery::Recovered;
 pub use observe::verify::KnownWindows;
 pub use quotas::{QuotaKind, QuotaReport, QuotaUsage};
 pub use settings::{BrokerSettings, SocketOptions};

@@ -11,7 +11,6 @@ use alloc::vec::Vec;
 
 use crate::keys::{Key, Scope, Value, broker_key, split_listener_key};
 use crate::redact::Redacted;
-use listeners::ListenerAddress;
 
 /// An invalid or unsupported setting.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
@@ -65,7 +64,12 @@ impl StaticConfig {
             }
         }
         let mut config = Self { values, ignored: Vec::new() };
-        let listeners = config.listeners()?;
+        let mut listeners: Vec<String> =
+            config.listeners()?.into_iter().map(|listener| listener.name).collect();
+        let is_https = |name: &&str| {
+            config.get(&format!("fencepost.{name}.listener")).is_some_and(|url| url.starts_with("https://"))
+        };
+        listeners.extend(["admin", "metrics"].into_iter().filter(is_https).map(String::from));
         config.ignored = config.values.keys().filter_map(|name| ignored_key(name, &listeners)).collect();
         config.ignored.iter().try_for_each(|ignored| check_prefix(&ignored.name, &listeners))?;
         config.check_internal_topics()?;
@@ -197,17 +201,16 @@ fn check_node_id(values: &mut BTreeMap<String, String>) -> Result<(), ConfigErro
 }
 
 /// Describes the setting called `name`, unless it has an effect.
-fn ignored_key(name: &str, listeners: &[ListenerAddress]) -> Option<IgnoredKey> {
+fn ignored_key(name: &str, listeners: &[String]) -> Option<IgnoredKey> {
     let has_effect = match split_listener_key(name) {
         Some((owner, key)) => {
-            let owns =
-                |listener: &ListenerAddress| match owner.strip_prefix(&listener.name.to_ascii_lowercase()) {
-                    Some("") => key.is_per_listener(),
-                    Some(rest) => {
-                        rest.starts_with('.') && rest == rest.to_ascii_lowercase() && key.is_per_mechanism()
-                    }
-                    None => false,
-                };
+            let owns = |listener: &String| match owner.strip_prefix(&listener.to_ascii_lowercase()) {
+                Some("") => key.is_per_listener(),
+                Some(rest) => {
+                    rest.starts_with('.') && rest == rest.to_ascii_lowercase() && key.is_per_mechanism()
+                }
+                None => false,
+            };
             key.used && listeners.iter().any(owns)
         }
         None => Scope::Broker.find(name).is_some_and(|key| key.used),
@@ -220,10 +223,10 @@ fn ignored_key(name: &str, listeners: &[ListenerAddress]) -> Option<IgnoredKey> 
 
 /// Refuses an ignored security setting that is plainly meant for one of the listeners. Kafka ignores it, which can leave
 /// that listener open.
-fn check_prefix(name: &str, listeners: &[ListenerAddress]) -> Result<(), ConfigError> {
+fn check_prefix(name: &str, listeners: &[String]) -> Result<(), ConfigError> {
     let Some((owner, key)) = split_listener_key(name) else { return Ok(()) };
     let fold = |text: &str| text.to_ascii_lowercase().replace(['_', '-'], ".") + ".";
-    let is_meant = |listener: &ListenerAddress| match fold(owner).strip_prefix(&fold(&listener.name)) {
+    let is_meant = |listener: &String| match fold(owner).strip_prefix(&fold(listener)) {
         Some("") => key.name.starts_with("ssl.") || key.is_per_mechanism(),
         Some("plain." | "scram.sha.256." | "scram.sha.512." | "oauthbearer.") => key.is_per_mechanism(),
         Some(_) | None => false,

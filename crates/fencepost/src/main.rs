@@ -14,6 +14,7 @@
 
 mod dump_log;
 mod format;
+mod lifecycle;
 mod memory;
 mod serve;
 

@@ -1850,3 +1850,467 @@ impl ResponseBody {
         }
     }
 }
+
+impl ResponseBody {
+    /// Calls `visit` with each error code that `version` of the response has, at any depth, including 0.
+    pub fn visit_error_codes(&self, version: i16, visit: &mut dyn FnMut(i16)) {
+        match self {
+            Self::Produce(it) => {
+                for it in &it.responses {
+                    for it in &it.partition_responses {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::Fetch(it) => {
+                if version >= 7 {
+                    visit(it.error_code);
+                }
+                for it in &it.responses {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::ListOffsets(it) => {
+                for it in &it.topics {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::Metadata(it) => {
+                for it in &it.topics {
+                    visit(it.error_code);
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+                if version >= 13 {
+                    visit(it.error_code);
+                }
+            }
+            Self::OffsetCommit(it) => {
+                for it in &it.topics {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::OffsetFetch(it) => {
+                if version >= 8 {
+                    for it in &it.groups {
+                        for it in &it.topics {
+                            for it in &it.partitions {
+                                visit(it.error_code);
+                            }
+                        }
+                        visit(it.error_code);
+                    }
+                }
+                if version <= 7 {
+                    for it in &it.topics {
+                        for it in &it.partitions {
+                            visit(it.error_code);
+                        }
+                    }
+                }
+                if (2..=7).contains(&version) {
+                    visit(it.error_code);
+                }
+            }
+            Self::FindCoordinator(it) => {
+                if version >= 4 {
+                    for it in &it.coordinators {
+                        visit(it.error_code);
+                    }
+                }
+                if version <= 3 {
+                    visit(it.error_code);
+                }
+            }
+            Self::JoinGroup(it) => {
+                visit(it.error_code);
+            }
+            Self::Heartbeat(it) => {
+                visit(it.error_code);
+            }
+            Self::LeaveGroup(it) => {
+                visit(it.error_code);
+                if version >= 3 {
+                    for it in &it.members {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::SyncGroup(it) => {
+                visit(it.error_code);
+            }
+            Self::DescribeGroups(it) => {
+                for it in &it.groups {
+                    visit(it.error_code);
+                }
+            }
+            Self::ListGroups(it) => {
+                visit(it.error_code);
+            }
+            Self::SaslHandshake(it) => {
+                visit(it.error_code);
+            }
+            Self::ApiVersions(it) => {
+                visit(it.error_code);
+            }
+            Self::CreateTopics(it) => {
+                for it in &it.topics {
+                    visit(it.error_code);
+                }
+            }
+            Self::DeleteTopics(it) => {
+                for it in &it.responses {
+                    visit(it.error_code);
+                }
+            }
+            Self::DeleteRecords(it) => {
+                for it in &it.topics {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::InitProducerId(it) => {
+                visit(it.error_code);
+            }
+            Self::OffsetForLeaderEpoch(it) => {
+                for it in &it.topics {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::AddPartitionsToTxn(it) => {
+                if version >= 4 {
+                    visit(it.error_code);
+                }
+                if version >= 4 {
+                    for it in &it.results_by_transaction {
+                        for it in &it.topic_results {
+                            for it in &it.results_by_partition {
+                                visit(it.partition_error_code);
+                            }
+                        }
+                    }
+                }
+                if version <= 3 {
+                    for it in &it.results_by_topic_v3_and_below {
+                        for it in &it.results_by_partition {
+                            visit(it.partition_error_code);
+                        }
+                    }
+                }
+            }
+            Self::AddOffsetsToTxn(it) => {
+                visit(it.error_code);
+            }
+            Self::EndTxn(it) => {
+                visit(it.error_code);
+            }
+            Self::WriteTxnMarkers(it) => {
+                for it in &it.markers {
+                    for it in &it.topics {
+                        for it in &it.partitions {
+                            visit(it.error_code);
+                        }
+                    }
+                }
+            }
+            Self::TxnOffsetCommit(it) => {
+                for it in &it.topics {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::DescribeAcls(it) => {
+                visit(it.error_code);
+            }
+            Self::CreateAcls(it) => {
+                for it in &it.results {
+                    visit(it.error_code);
+                }
+            }
+            Self::DeleteAcls(it) => {
+                for it in &it.filter_results {
+                    visit(it.error_code);
+                    for it in &it.matching_acls {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::DescribeConfigs(it) => {
+                for it in &it.results {
+                    visit(it.error_code);
+                }
+            }
+            Self::AlterConfigs(it) => {
+                for it in &it.responses {
+                    visit(it.error_code);
+                }
+            }
+            Self::AlterReplicaLogDirs(it) => {
+                for it in &it.results {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::DescribeLogDirs(it) => {
+                if version >= 3 {
+                    visit(it.error_code);
+                }
+                for it in &it.results {
+                    visit(it.error_code);
+                }
+            }
+            Self::SaslAuthenticate(it) => {
+                visit(it.error_code);
+            }
+            Self::CreatePartitions(it) => {
+                for it in &it.results {
+                    visit(it.error_code);
+                }
+            }
+            Self::CreateDelegationToken(it) => {
+                visit(it.error_code);
+            }
+            Self::RenewDelegationToken(it) => {
+                visit(it.error_code);
+            }
+            Self::ExpireDelegationToken(it) => {
+                visit(it.error_code);
+            }
+            Self::DescribeDelegationToken(it) => {
+                visit(it.error_code);
+            }
+            Self::DeleteGroups(it) => {
+                for it in &it.results {
+                    visit(it.error_code);
+                }
+            }
+            Self::ElectLeaders(it) => {
+                if version >= 1 {
+                    visit(it.error_code);
+                }
+                for it in &it.replica_election_results {
+                    for it in &it.partition_result {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::IncrementalAlterConfigs(it) => {
+                for it in &it.responses {
+                    visit(it.error_code);
+                }
+            }
+            Self::AlterPartitionReassignments(it) => {
+                visit(it.error_code);
+                for it in &it.responses {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::ListPartitionReassignments(it) => {
+                visit(it.error_code);
+            }
+            Self::OffsetDelete(it) => {
+                visit(it.error_code);
+                for it in &it.topics {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::DescribeClientQuotas(it) => {
+                visit(it.error_code);
+            }
+            Self::AlterClientQuotas(it) => {
+                for it in &it.entries {
+                    visit(it.error_code);
+                }
+            }
+            Self::DescribeUserScramCredentials(it) => {
+                visit(it.error_code);
+                for it in &it.results {
+                    visit(it.error_code);
+                }
+            }
+            Self::AlterUserScramCredentials(it) => {
+                for it in &it.results {
+                    visit(it.error_code);
+                }
+            }
+            Self::DescribeQuorum(it) => {
+                visit(it.error_code);
+                for it in &it.topics {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::UpdateFeatures(it) => {
+                visit(it.error_code);
+                if version <= 1 {
+                    for it in &it.results {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::DescribeCluster(it) => {
+                visit(it.error_code);
+            }
+            Self::DescribeProducers(it) => {
+                for it in &it.topics {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::UnregisterBroker(it) => {
+                visit(it.error_code);
+            }
+            Self::DescribeTransactions(it) => {
+                for it in &it.transaction_states {
+                    visit(it.error_code);
+                }
+            }
+            Self::ListTransactions(it) => {
+                visit(it.error_code);
+            }
+            Self::ConsumerGroupHeartbeat(it) => {
+                visit(it.error_code);
+            }
+            Self::ConsumerGroupDescribe(it) => {
+                for it in &it.groups {
+                    visit(it.error_code);
+                }
+            }
+            Self::GetTelemetrySubscriptions(it) => {
+                visit(it.error_code);
+            }
+            Self::ListConfigResources(it) => {
+                visit(it.error_code);
+            }
+            Self::DescribeTopicPartitions(it) => {
+                for it in &it.topics {
+                    visit(it.error_code);
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::ShareGroupHeartbeat(it) => {
+                visit(it.error_code);
+            }
+            Self::ShareGroupDescribe(it) => {
+                for it in &it.groups {
+                    visit(it.error_code);
+                }
+            }
+            Self::ShareFetch(it) => {
+                visit(it.error_code);
+                for it in &it.responses {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::ShareAcknowledge(it) => {
+                visit(it.error_code);
+                for it in &it.responses {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::AddRaftVoter(it) => {
+                visit(it.error_code);
+            }
+            Self::RemoveRaftVoter(it) => {
+                visit(it.error_code);
+            }
+            Self::InitializeShareGroupState(it) => {
+                for it in &it.results {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::ReadShareGroupState(it) => {
+                for it in &it.results {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::WriteShareGroupState(it) => {
+                for it in &it.results {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::DeleteShareGroupState(it) => {
+                for it in &it.results {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::ReadShareGroupStateSummary(it) => {
+                for it in &it.results {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::StreamsGroupHeartbeat(it) => {
+                visit(it.error_code);
+            }
+            Self::StreamsGroupDescribe(it) => {
+                for it in &it.groups {
+                    visit(it.error_code);
+                }
+            }
+            Self::DescribeShareGroupOffsets(it) => {
+                for it in &it.groups {
+                    for it in &it.topics {
+                        for it in &it.partitions {
+                            visit(it.error_code);
+                        }
+                    }
+                    visit(it.error_code);
+                }
+            }
+            Self::AlterShareGroupOffsets(it) => {
+                visit(it.error_code);
+                for it in &it.responses {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::DeleteShareGroupOffsets(it) => {
+                visit(it.error_code);
+                for it in &it.responses {
+                    visit(it.error_code);
+                }
+            }
+            Self::StreamsGroupTopologyDescriptionUpdate(it) => {
+                visit(it.error_code);
+            }
+            Self::UnregisterController(it) => {
+                visit(it.error_code);
+            }
+        }
+    }
+}

@@ -6,11 +6,12 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
-use fencepost_broker::{Broker, Edge, Lane, Work};
+use fencepost_broker::{Broker, Edge, Lane, Recovering, Work};
 use fencepost_types::Nanos;
 use tokio::sync::Notify;
 
 use crate::clock::Clock;
+use crate::health::{Health, Phase};
 use crate::timer::{Timer, run_timer};
 use crate::workers::{Workers, start_workers};
 
@@ -21,6 +22,7 @@ const RANDOM_POOL_BYTES: usize = 512;
 
 /// Wakes the timers, the syncers and the workers on behalf of the engine.
 pub(crate) struct RealEdge {
+    pub(crate) health: Health,
     started: Instant,
     prompt: Timer,
     chores: Timer,
@@ -45,10 +47,11 @@ struct RandomPool {
 }
 
 impl RealEdge {
-    pub(crate) fn new() -> std::io::Result<Self> {
+    pub(crate) fn new(health: Health) -> std::io::Result<Self> {
         let source = File::open("/dev/urandom")?;
         let pool = RandomPool { source, bytes: [0; RANDOM_POOL_BYTES], used: RANDOM_POOL_BYTES };
         Ok(Self {
+            health,
             started: Instant::now(),
             prompt: Timer::default(),
             chores: Timer::default(),
@@ -114,6 +117,10 @@ impl Edge for RealEdge {
         self.workers.push(work);
     }
 
+    fn recovering(&self, what: Recovering<'_>, done: usize, total: usize) {
+        self.health.recovering(what, done, total);
+    }
+
     fn stopwatch(&self) -> Nanos {
         Nanos(self.started.elapsed().as_nanos() as u64)
     }
@@ -133,6 +140,7 @@ impl Edge for RealEdge {
     }
 
     fn stop(&self, sentence: &str) {
+        self.health.enter(Phase::Failed);
         self.failure
             .lock()
             .expect("no holder of this lock panics")
@@ -155,10 +163,11 @@ impl Threads {
         let mut syncers = Vec::new();
         for number in 0..SYNC_THREADS {
             let (broker, edge) = (Arc::clone(broker), Arc::clone(edge));
-            let thread = std::thread::Builder::new().name(format!("sync-{number}"));
+            let pulse = edge.health.pulses().add(&format!("sync-{number}"));
+            let thread = std::thread::Builder::new().name(pulse.name.clone());
             syncers.push(thread.spawn(move || {
                 while edge.wait_for_sync() {
-                    while broker.sync_next(|| clock.now()) {}
+                    while pulse.step(|| broker.sync_next(|| clock.now())) {}
                 }
             })?);
         }
@@ -166,9 +175,10 @@ impl Threads {
         for (lane, name) in [(Lane::Prompt, "timer"), (Lane::Chores, "chores")] {
             let (broker, edge) = (Arc::clone(broker), Arc::clone(edge));
             let thread = std::thread::Builder::new().name(name.to_owned());
-            timers.push(thread.spawn(move || run_timer(&broker, edge.timer(lane), lane, clock))?);
+            let pulse = edge.health.pulses().add(name);
+            timers.push(thread.spawn(move || run_timer(&broker, edge.timer(lane), lane, clock, &pulse))?);
         }
-        let workers = start_workers(&edge.workers, clock)?;
+        let workers = start_workers(&edge.workers, clock, edge.health.pulses())?;
         Ok(Self { edge: Arc::clone(edge), timers, syncers, workers })
     }
 

@@ -5,7 +5,7 @@
 //! socket ─► listeners/: limits, TLS handshake, login
 //!           connection.rs: frame ─► Broker::handle ─► Outcome ─► answers.rs ─► socket (in the order of the requests)
 //!           edge.rs: timer ─► Broker::tick      syncers ─► Broker::sync_next
-//!           metrics.rs, lag.rs: what the broker shows of itself ─► HTTP
+//!           health/, metrics/: what the broker shows of itself ─► admin_http/
 //! ```
 //!
 //! Invariants
@@ -16,6 +16,7 @@
 //! - E5: clients that have not logged in are bounded in number, memory, threads and time, apart from those that have.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+mod admin_http;
 mod answers;
 mod clock;
 mod configuration;
@@ -28,9 +29,8 @@ mod farewell;
 mod file_modes;
 mod format;
 mod handles;
-mod http;
+mod health;
 mod jwks;
-mod lag;
 mod listeners;
 mod load;
 mod logging;
@@ -43,6 +43,7 @@ mod tls;
 mod transport;
 mod workers;
 
+pub use admin_http::HttpPeer;
 pub use clock::Clock;
 pub use configuration::{ServerSettings, Storage, configuration_page, settings_from};
 pub use disk::RealDisk;
@@ -52,6 +53,7 @@ pub use fencepost_config::ConfigError;
 pub use fencepost_types::Secret;
 pub use file_modes::check_mode_of_properties;
 pub use format::format_directory;
+pub use health::{Checkup, Health, Missing, Phase, Step};
 pub use logging::{Logging, start_logging};
-pub use server::Server;
+pub use server::{Server, StartOptions};
 pub use tls::{read_keystore, read_truststore};

@@ -7,15 +7,8 @@
 mod clients;
 
 use std::fmt;
-use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
-use axum::Router;
-use axum::extract::State;
-use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use fencepost_broker::{Broker, Lane, Standing};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
@@ -24,65 +17,38 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
-use tokio::net::TcpListener;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use crate::clock::Clock;
 use crate::edge::RealEdge;
-use crate::http::{self, HttpLimits};
-use crate::lag::{self, LagPage};
 use crate::listeners::{ListenerMetrics, ListenerSet};
 use crate::logging::log_lines_dropped;
 
-const CONTENT: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+/// The format of the page.
+pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The running metrics endpoint.
-pub(crate) struct Metrics {
-    pub(crate) address: SocketAddr,
-    serving: JoinHandle<()>,
-    lag: LagPage,
-}
+/// The metrics of a running broker.
+pub(crate) struct Metrics(Registry);
 
 impl Metrics {
-    /// Listens on `listen` (HOST:PORT; port 0 picks a free one) until `stop` changes.
-    pub(crate) async fn serve(
+    pub(crate) fn new(
         broker: &Arc<Broker>,
         edge: &RealEdge,
         clock: Clock,
         listeners: &Arc<ListenerSet>,
-        listen: &str,
-        stop: watch::Receiver<bool>,
-    ) -> std::io::Result<Self> {
-        let socket = TcpListener::bind(listen).await?;
-        let address = socket.local_addr()?;
+    ) -> Self {
         let mut registry = Registry::default();
         let lateness = edge.timer(Lane::Prompt).lateness().clone();
         let help = "From a deadline until what was due then has been decided";
         registry.register_with_unit("fencepost_deadline_lateness", help, Unit::Seconds, lateness);
         registry.register_collector(Box::new(Readings(Arc::downgrade(broker), clock)));
         registry.register_collector(Box::new(ListenerMetrics(Arc::clone(listeners))));
-        let lag = LagPage::new(broker);
-        let router = Router::new()
-            .route("/metrics", get(page).with_state(Arc::new(registry)))
-            .route("/lag", get(lag::page).with_state(lag.clone()));
-        let serving = tokio::spawn(http::serve(socket, router, HttpLimits::DEFAULT, stop));
-        Ok(Self { address, serving, lag })
+        Self(registry)
     }
 
-    /// Waits for the HTTP server to finish, after `stop` has changed.
-    pub(crate) async fn stop(self) {
-        // It may have ended already.
-        let _ = self.serving.await;
-        self.lag.stop().await;
-    }
-}
-
-async fn page(State(registry): State<Arc<Registry>>) -> Response {
-    let mut text = String::new();
-    match encode(&mut text, &registry) {
-        Ok(()) => ([(CONTENT_TYPE, CONTENT)], text).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+    /// The text of `/metrics`.
+    pub(crate) fn page(&self) -> Option<String> {
+        let mut text = String::new();
+        encode(&mut text, &self.0).ok().map(|()| text)
     }
 }
 

@@ -4,12 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_broker::{Broker, Listeners, Reloaded};
-use fencepost_config::ConfigError;
+use axum::Router;
+use fencepost_broker::{Broker, Listeners, Recovered, Reloaded};
+use fencepost_config::{BrokerConfig, ConfigError};
 use fencepost_storage::{Disk, MemoryDisk};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
+use crate::admin_http::{AdminHttp, Started};
 use crate::clock::Clock;
 use crate::configuration::{ServerSettings, Storage};
 use crate::connection::Service;
@@ -19,11 +21,22 @@ use crate::error::ServerError;
 use crate::farewell::Stop;
 use crate::file_modes::check_mode;
 use crate::handles::HandleLimits;
+use crate::health::{Health, Phase, Step};
 use crate::jwks;
 use crate::listeners::{Acceptor, ListenerSet, bind_all, listen_all};
 use crate::load::{HELD_BYTES_MAX, Held};
 use crate::logging::{log_lines_dropped, tell_dropped};
 use crate::metrics::Metrics;
+
+/// What the program around a server adds to it.
+#[derive(Default)]
+pub struct StartOptions {
+    /// Follows this start; keep a clone to ask it.
+    pub health: Health,
+    /// Makes the routes for every path of the admin listener that the server does not serve itself. Called once, before the
+    /// server is ready, and only if there is an admin listener. Handlers share one thread with the probes and must not block.
+    pub admin_routes: Option<Box<dyn FnOnce(&Server) -> Router + Send>>,
+}
 
 /// A running server.
 pub struct Server {
@@ -35,7 +48,8 @@ pub struct Server {
     held: Arc<Held>,
     stopping: watch::Sender<bool>,
     accepting: JoinHandle<()>,
-    metrics: Option<Metrics>,
+    http: AdminHttp,
+    shutdown_timeout: Duration,
     telling: JoinHandle<()>,
     /// The tasks that refresh the keys of OAUTHBEARER. They end with the server.
     _jwks: JoinSet<()>,
@@ -43,7 +57,16 @@ pub struct Server {
 
 impl Server {
     /// Binds, recovers the data, and serves. When this returns, the first request of every kind succeeds.
-    pub async fn start(mut settings: ServerSettings) -> Result<Self, ServerError> {
+    pub async fn start(settings: ServerSettings) -> Result<Self, ServerError> {
+        Self::start_with(settings, StartOptions::default()).await
+    }
+
+    /// [`Self::start`] with options.
+    pub async fn start_with(
+        mut settings: ServerSettings,
+        options: StartOptions,
+    ) -> Result<Self, ServerError> {
+        let (health, config) = (options.health, BrokerConfig::from_static(&settings.broker.statics));
         let clock = Clock::start();
         let limits = HandleLimits::raise();
         let bound = bind_all(&settings.broker.statics.listeners()?).await?;
@@ -54,10 +77,15 @@ impl Server {
         {
             check_mode(path, "records and credentials");
         }
-        let edge = Arc::new(RealEdge::new()?);
+        let http =
+            AdminHttp::open(&settings.broker.statics, &config, listeners.is_secured(), &health, &clock)
+                .await?;
+        let edge = Arc::new(RealEdge::new(health.clone())?);
         let broker = load(settings, listeners.for_broker(), Arc::clone(&edge), clock).await?;
+        health.begin(Step::LoginKeys);
         // A clean stop spares the next start a recovery.
         let jwks = jwks::start(&broker).await.inspect_err(|_| drop(broker.stop(&|| clock.now())))?;
+        health.begin(Step::Listeners);
         let threads = Threads::start(&broker, &edge, clock)?;
         let (stopping, stop) = watch::channel(false);
         let held = Held::new(HELD_BYTES_MAX, broker.queued_request_bytes_max(), clock);
@@ -67,23 +95,17 @@ impl Server {
             request_bytes_max: broker.request_bytes_max(),
             idle: Duration::from_millis(broker.connection_idle_ms_max() as u64),
             held: Arc::clone(&held),
-            stop: Stop::new(stop.clone()),
+            stop: Stop::new(stop),
         };
-        let metrics = match broker.metrics_listener() {
-            None => None,
-            Some(listen) => {
-                let serving = Metrics::serve(&broker, &edge, clock, &listeners, &listen, stop.clone()).await;
-                Some(serving.map_err(|source| ServerError::Listen { address: listen, source })?)
-            }
-        };
+        let metrics = Metrics::new(&broker, &edge, clock, &listeners);
         // Clients can connect only from here on (E2).
         let sockets = listen_all(bound, broker.socket_options())?;
         let acceptor = Acceptor::new(service, Arc::clone(&listeners), sockets, limits.connections_max);
         let accepting = tokio::spawn(acceptor.run());
-        listeners.warn_of_open_ports(metrics.as_ref().map(|metrics| metrics.address));
+        listeners.warn_of_open_ports();
         limits.tell();
         let telling = tell_dropped();
-        Ok(Self {
+        let server = Self {
             broker,
             edge,
             threads,
@@ -92,10 +114,15 @@ impl Server {
             held,
             stopping,
             accepting,
-            metrics,
+            http,
+            shutdown_timeout: Duration::from_millis(config.shutdown_timeout_ms as u64),
             telling,
             _jwks: jwks,
-        })
+        };
+        let admin_routes = server.admin_address().and(options.admin_routes).map(|routes| routes(&server));
+        server.http.serve(Started { broker: Arc::downgrade(&server.broker), metrics, admin_routes });
+        health.run(&server.broker, Duration::from_millis(config.liveness_stall_ms as u64));
+        Ok(server)
     }
 
     /// Where the first listener for clients is bound.
@@ -112,7 +139,22 @@ impl Server {
 
     /// The address of the metrics endpoint, if it is enabled.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
-        self.metrics.as_ref().map(|metrics| metrics.address)
+        self.http.metrics_address()
+    }
+
+    /// Where the admin listener is bound, if there is one.
+    pub fn admin_address(&self) -> Option<SocketAddr> {
+        self.http.admin_address()
+    }
+
+    /// What startup has found.
+    pub fn recovered(&self) -> Recovered {
+        self.broker.recovered()
+    }
+
+    /// `fencepost.shutdown.timeout.ms`: how long the caller should wait for [`Self::stop`].
+    pub fn shutdown_timeout(&self) -> Duration {
+        self.shutdown_timeout
     }
 
     /// Resolves when the engine reports a fatal error.
@@ -127,6 +169,9 @@ impl Server {
         // An OS-assigned port does not count as a change.
         let reloaded = self.broker.reload(&self.listeners.with_bound_ports(settings.broker.statics.clone())?);
         self.listeners.check_certificates();
+        if reloaded.is_ok() {
+            self.http.reload(&settings.broker.statics);
+        }
         reloaded
     }
 
@@ -146,13 +191,11 @@ impl Server {
     /// Shuts down cleanly: stops accepting requests, answers the accepted ones, syncs everything, and writes
     /// the checkpoints and the clean-shutdown file. Clients can delay this by at most `FAREWELL_MAX`.
     pub async fn stop(self) -> Result<(), ServerError> {
+        self.edge.health.enter(Phase::Stopping);
         // The listener may have ended already.
         let _ = self.stopping.send(true);
         self.broker.end_waits(self.clock.now());
         let _ = self.accepting.await;
-        if let Some(metrics) = self.metrics {
-            metrics.stop().await;
-        }
         self.telling.abort();
         self.threads.stop();
         self.broker.stop(&|| self.clock.now()).map_err(|error| ServerError::Failed(error.to_string()))
@@ -174,8 +217,13 @@ async fn load(
     clock: Clock,
 ) -> Result<Arc<Broker>, ServerError> {
     let loading = tokio::task::spawn_blocking(move || {
+        edge.health.begin(Step::Metadata);
         let disk = open_disk(&settings.storage)?;
-        Ok(Broker::start(disk, edge, settings.broker, listeners, &|| clock.now())?)
+        let broker = Broker::start(disk, edge.clone(), settings.broker, listeners, &|| clock.now())?;
+        // The markers of decided transactions wait for these syncs.
+        edge.health.begin(Step::Transactions);
+        while broker.sync_next(|| clock.now()) {}
+        Ok(broker)
     });
     loading.await.map_err(std::io::Error::from)?
 }

@@ -9,6 +9,7 @@ use fencepost_types::Nanos;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 use crate::clock::Clock;
+use crate::health::Pulse;
 
 /// Upper bound of the first lateness bucket, in seconds.
 const LATENESS_BUCKET_MIN_S: f64 = 0.000_05;
@@ -96,9 +97,9 @@ impl Timer {
 }
 
 /// Runs the work of `lane` as it becomes due, until the timer is stopped.
-pub(crate) fn run_timer(broker: &Arc<Broker>, timer: &Timer, lane: Lane, clock: Clock) {
+pub(crate) fn run_timer(broker: &Arc<Broker>, timer: &Timer, lane: Lane, clock: Clock, pulse: &Pulse) {
     while let Some(at) = timer.sleep(|| broker.next_deadline_of(lane), clock) {
-        broker.tick_lane(lane, clock.now());
+        pulse.step(|| broker.tick_lane(lane, clock.now()));
         let late_ns = clock.now().mono.0.saturating_sub(at.0);
         timer.lateness.observe(Duration::from_nanos(late_ns).as_secs_f64());
     }

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
 use rustls::ServerConnection;
-use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
@@ -20,6 +20,11 @@ use crate::pending_logins::PendingLogin;
 const TLS_BUFFER_BYTES_MAX: usize = 64 * 1024;
 /// The least that is asked of a TLS socket, so that a small request takes one system call.
 const TLS_READ_BYTES_MIN: usize = 4 * 1024;
+
+/// An HTTP connection, with or without TLS. As a `dyn` it keeps hyper from being compiled once for each.
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// The TLS state that a connection's halves share.
 #[derive(Clone)]

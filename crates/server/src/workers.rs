@@ -13,6 +13,7 @@ use fencepost_broker::{ConnectionId, Span, WORKS_OF_A_CONNECTION_MAX, Work};
 
 use crate::clock::Clock;
 use crate::configuration::CONNECTIONS_MAX;
+use crate::health::{Pulse, Pulses};
 
 /// Minimum number of threads: one for short jobs and one for all jobs.
 const WORKERS_MIN: usize = 2;
@@ -127,9 +128,9 @@ impl Workers {
     }
 
     /// A worker's main loop.
-    pub(crate) fn run(&self, does: Does, clock: Clock) {
+    pub(crate) fn run(&self, does: Does, clock: Clock, pulse: &Pulse) {
         while let Some(work) = self.next(does) {
-            work.run(clock.now());
+            pulse.step(|| work.run(clock.now()));
         }
     }
 
@@ -164,10 +165,15 @@ impl Workers {
 }
 
 /// Starts the threads.
-pub(crate) fn start_workers(workers: &Arc<Workers>, clock: Clock) -> std::io::Result<Vec<JoinHandle<()>>> {
+pub(crate) fn start_workers(
+    workers: &Arc<Workers>,
+    clock: Clock,
+    pulses: &Pulses,
+) -> std::io::Result<Vec<JoinHandle<()>>> {
     let start = |number| {
         let (workers, does) = (Arc::clone(workers), if number == 0 { Does::Short } else { Does::Any });
-        std::thread::Builder::new().name(format!("worker-{number}")).spawn(move || workers.run(does, clock))
+        let pulse = pulses.add(&format!("worker-{number}"));
+        std::thread::Builder::new().name(pulse.name.clone()).spawn(move || workers.run(does, clock, &pulse))
     };
     (0..Workers::count()).map(start).collect()
 }

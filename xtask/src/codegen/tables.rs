@@ -1,11 +1,13 @@
 //! Generates the files that cover all messages: API keys, body enums, module lists and the versions page.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use anyhow::{Context as _, Result};
 
-use super::schema::{Kind, Message};
+use super::schema::{Field, Kind, Message};
 use super::shape::snake;
+use super::versions::condition;
 
 /// One API: its request and response.
 struct Api<'a> {
@@ -162,7 +164,7 @@ pub fn bodies(messages: &[Message]) -> Result<String> {
             lower = side.to_lowercase(),
         )?;
     }
-    Ok(out + &throttle_setter(&apis))
+    Ok(out + &throttle_setter(&apis) + &error_visitor(&apis))
 }
 
 fn throttle_setter(apis: &[Api<'_>]) -> String {
@@ -182,6 +184,38 @@ fn throttle_setter(apis: &[Api<'_>]) -> String {
         }}\n",
         apis.iter().map(arm).collect::<String>()
     )
+}
+
+fn error_visitor(apis: &[Api<'_>]) -> String {
+    let arm = |Api { name, response, .. }: &Api<'_>| {
+        format!("Self::{name}(it) => {{ {} }}\n", error_visits(&response.fields, &response.versions))
+    };
+    format!(
+        "\nimpl ResponseBody {{
+            /// Calls `visit` with each error code that `version` of the response has, at any depth, including 0.
+            pub fn visit_error_codes(&self, version: i16, visit: &mut dyn FnMut(i16)) {{
+                match self {{\n{}}}
+            }}
+        }}\n",
+        apis.iter().map(arm).collect::<String>()
+    )
+}
+
+/// The statements that visit the error codes of `it`, a struct that has `fields` and exists in `versions`.
+fn error_visits(fields: &[Field], versions: &BTreeSet<i16>) -> String {
+    let visits = |field: &Field| {
+        let (name, within) = (&field.name, error_visits(&field.fields, &(&field.versions & versions)));
+        let code = match name.as_str() {
+            "error_code" | "partition_error_code" => format!("visit(it.{name});"),
+            _ if within.is_empty() => return within,
+            _ => format!("for it in &it.{name} {{ {within} }}"),
+        };
+        match condition(&field.versions, versions) {
+            Some(condition) => format!("if {condition} {{ {code} }}"),
+            None => code,
+        }
+    };
+    fields.iter().map(visits).collect()
 }
 
 /// Sorted as rustfmt sorts modules.

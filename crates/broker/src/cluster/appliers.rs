@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use fencepost_config::{ResourceType, StaticConfig};
-use fencepost_engine::{Cx, Kernel, Lane, Lock, Replicas, ShardHost, Shards};
+use fencepost_engine::{Cx, Kernel, Lane, Lock, Recovering, Replicas, ShardHost, Shards};
 use fencepost_metadata::{Delta, Image, LocalChange, LocalChanges};
 use fencepost_storage::{Shortage, StorageError};
 use fencepost_types::{Now, TopicPartition};
@@ -177,9 +177,13 @@ impl Change {
         let deleted = self.local.deleted.iter().filter(|(topic, _)| topic.name == shards.topic);
         let followed = self.local.followers.iter().filter(is_ours).map(|change| change.partition.index);
         deleted.map(|(_, index)| *index).chain(followed).for_each(|index| shards.resign(cx, index));
-        for replica in self.local.leaders.iter().filter(is_ours).filter_map(|led| replicas.get(&name_of(led)))
-        {
-            shards.elect(cx, &replica, empty());
+        let led: Vec<_> =
+            self.local.leaders.iter().filter(is_ours).filter_map(|led| replicas.get(&name_of(led))).collect();
+        for (done, replica) in led.iter().enumerate() {
+            if self.is_first {
+                cx.kernel.edge.recovering(Recovering::Shards(&shards.topic), done, led.len());
+            }
+            shards.elect(cx, replica, empty());
         }
     }
 }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use fencepost_config::{Durability, ResourceType};
-use fencepost_engine::{Cx, NewReplica, Replica, ReplicaConfig, Replicas};
+use fencepost_engine::{Cx, NewReplica, Recovering, Replica, ReplicaConfig, Replicas};
 use fencepost_metadata::LocalChange;
 use fencepost_storage::{LogConfig, StorageError};
 use fencepost_types::TopicPartition;
@@ -46,7 +46,7 @@ impl Applier for ReplicaApplier {
             }
         }
         for of_topic in unopened.chunk_by(|a, b| a.partition.topic.id == b.partition.topic.id) {
-            self.open(cx, of_topic, change.is_first)?;
+            self.open(cx, of_topic, change)?;
         }
         if change.is_first { self.replicas.prune_checkpoints(cx) } else { Ok(()) }
     }
@@ -68,10 +68,14 @@ impl Applier for ReplicaApplier {
 
 impl ReplicaApplier {
     /// Opens replicas of one topic.
-    fn open(&self, cx: &mut Cx, of_topic: &[&LocalChange], predates_start: bool) -> Result<(), StorageError> {
+    fn open(&self, cx: &mut Cx, of_topic: &[&LocalChange], change: &Change) -> Result<(), StorageError> {
         let topic = &of_topic[0].partition.topic;
         let (log_config, config) = self.configs_of(&topic.name);
         of_topic.iter().try_for_each(|local| {
+            if change.is_first {
+                let total = change.local.followers.len() + change.local.leaders.len();
+                cx.kernel.edge.recovering(Recovering::Logs, self.replicas.count(), total);
+            }
             let new = NewReplica {
                 name: name_of(local),
                 topic_id: topic.id,
@@ -79,7 +83,7 @@ impl ReplicaApplier {
                 is_leader: local.partition.new.leader == self.cluster.node_id,
                 log_config: log_config.clone(),
                 config,
-                predates_start,
+                predates_start: change.is_first,
             };
             self.replicas.open(cx, &new)
         })

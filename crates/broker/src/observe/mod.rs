@@ -2,5 +2,6 @@
 
 pub(crate) mod lag;
 pub(crate) mod readings;
+pub(crate) mod recovery;
 mod report;
 pub(crate) mod verify;

@@ -170,7 +170,9 @@ where
             (self.replica.log_end_offset(), None)
         } else {
             let batch = encode_batch::<H>(cx.now.wall, transactional, &records)?;
-            let base = self.replica.append_as_coordinator(cx, self.tenure, &batch, append)?;
+            let base = self.replica.append_as_coordinator(cx, self.tenure, &batch, append);
+            self.replica.traffic.count_produce(batch.bytes().len(), base.err());
+            let base = base?;
             for (delta, record) in (0..).zip(&records) {
                 state.shard.replay(position(base.plus(delta), &batch), record);
             }

@@ -4,7 +4,7 @@
 //! absent ─ elect (load) ─► loaded ─ activate ─► serving ─ resign ─► absent
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use fencepost_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition, partition_for};
@@ -28,12 +28,26 @@ pub struct Shards<H: ShardHost> {
 struct Cells<H: ShardHost> {
     loaded: BTreeMap<PartitionIndex, Arc<ShardCell<H>>>,
     serving: BTreeMap<PartitionIndex, Arc<ShardCell<H>>>,
+    /// Partitions that this broker should lead, but whose logs are damaged.
+    failed: BTreeSet<PartitionIndex>,
+}
+
+/// How many shards of a coordinator are in each state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShardCounts {
+    /// Elected and not yet active.
+    pub loading: usize,
+    /// Active.
+    pub serving: usize,
+    /// Offline, because their logs are damaged.
+    pub failed: usize,
 }
 
 impl<H: ShardHost> Shards<H> {
     /// A coordinator over `topic` that has no shard yet.
     pub fn new(topic: &str, host: H) -> Arc<Self> {
-        let cells = RwLock::new(Cells { loaded: BTreeMap::new(), serving: BTreeMap::new() });
+        let cells =
+            RwLock::new(Cells { loaded: BTreeMap::new(), serving: BTreeMap::new(), failed: BTreeSet::new() });
         Arc::new(Self { host: Arc::new(host), topic: topic.into(), partition_count: OnceLock::new(), cells })
     }
 
@@ -47,6 +61,13 @@ impl<H: ShardHost> Shards<H> {
     /// Loads the log of `replica`, which has become leader, into `empty`. A shard of the same tenure stays as it is. A log
     /// that cannot be loaded takes its replica offline.
     pub fn elect(&self, cx: &mut Cx, replica: &Arc<Replica>, empty: H::Shard) {
+        self.load(cx, replica, empty);
+        if replica.is_offline() {
+            self.cells_mut().failed.insert(replica.name.partition);
+        }
+    }
+
+    fn load(&self, cx: &mut Cx, replica: &Arc<Replica>, empty: H::Shard) {
         let (Ok(tenure), index) = (replica.tenure(), replica.name.partition) else { return };
         if self.cell_at(index).is_ok_and(|cell| Arc::ptr_eq(&cell.replica, replica) && cell.tenure == tenure)
         {
@@ -79,6 +100,7 @@ impl<H: ShardHost> Shards<H> {
     /// Unloads the shard of a partition that this broker no longer leads.
     pub fn resign(&self, cx: &mut Cx, index: PartitionIndex) {
         let mut cells = self.cells_mut();
+        cells.failed.remove(&index);
         cells.loaded.remove(&index);
         let serving = cells.serving.remove(&index);
         drop(cells);
@@ -130,6 +152,12 @@ impl<H: ShardHost> Shards<H> {
     /// Every shard that serves, ordered by partition.
     pub fn all(&self) -> Vec<Arc<ShardCell<H>>> {
         self.cells().serving.values().cloned().collect()
+    }
+
+    /// How many shards are in each state. Waits for none of them.
+    pub fn counts(&self) -> ShardCounts {
+        let cells = self.cells();
+        ShardCounts { loading: cells.loaded.len(), serving: cells.serving.len(), failed: cells.failed.len() }
     }
 
     fn index_for(&self, key: &str) -> Result<PartitionIndex, ErrorCode> {

@@ -25,6 +25,9 @@ pub trait Edge: Send + Sync {
         work.run(now);
     }
 
+    /// Startup has recovered `done` of `total` partitions.
+    fn recovering(&self, _what: Recovering<'_>, _done: usize, _total: usize) {}
+
     /// A monotonic time that keeps running within an entry. Only the difference between two readings has a meaning.
     fn stopwatch(&self) -> Nanos;
 
@@ -33,6 +36,15 @@ pub trait Edge: Send + Sync {
 
     /// The broker cannot continue: stops the process with an error message for the operator.
     fn stop(&self, message: &str);
+}
+
+/// What startup recovers, partition by partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recovering<'a> {
+    /// The logs of all replicas.
+    Logs,
+    /// The shards over this topic.
+    Shards(&'a str),
 }
 
 /// Identifies a connection within this process. A later connection has a higher id.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_storage::{Checkpoint, Cleaning, CleaningStep, CleaningTurn, StorageError};
-use fencepost_types::{TopicPartition, Uuid};
+use fencepost_types::{Nanos, TopicPartition, Uuid};
 
 use super::Replica;
 use super::set::Replicas;
@@ -38,6 +38,18 @@ pub struct Cleaner {
     current: Lock<Option<Box<Pass>>>,
     /// Logs with an unreadable batch. As in Kafka, they are skipped until the next restart.
     uncleanable: Lock<BTreeSet<(TopicPartition, Uuid)>>,
+    last_search: Lock<(Nanos, f64)>,
+}
+
+/// What the cleaner has found.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct CleanerReport {
+    /// When it last looked for the dirtiest log; 0 before that.
+    pub searched_at: Nanos,
+    /// The highest share of dirty bytes that it saw then, from 0 to 1.
+    pub dirty_ratio_max: f64,
+    /// The existing logs that it skips because of an unreadable batch.
+    pub uncleanable: usize,
 }
 
 /// The compaction of one log.
@@ -60,7 +72,17 @@ impl Cleaner {
             pace: Box::new(pace),
             current: Lock::default(),
             uncleanable: Lock::default(),
+            last_search: Lock::default(),
         })
+    }
+
+    /// What it has found.
+    pub fn report(&self) -> CleanerReport {
+        let (searched_at, dirty_ratio_max) = *self.last_search.lock();
+        let mut uncleanable = self.uncleanable.lock().clone();
+        uncleanable
+            .retain(|(name, id)| self.replicas.get(name).is_some_and(|replica| replica.topic_id == *id));
+        CleanerReport { searched_at, dirty_ratio_max, uncleanable: uncleanable.len() }
     }
 
     /// Schedules the first step, one back-off from now.
@@ -149,19 +171,23 @@ impl Cleaner {
     /// Begins a pass over the dirtiest log that is due.
     fn begin_dirtiest(&self, cx: &mut Cx) -> Option<Box<Pass>> {
         let mut dirtiest: Option<(f64, Arc<Replica>)> = None;
+        let mut ratio_max = 0.0_f64;
         for replica in self.replicas.all() {
-            let Some(ratio) = self.dirty_ratio_if_due(cx, &replica) else { continue };
-            if dirtiest.as_ref().is_none_or(|(highest, _)| ratio > *highest) {
+            let Some((ratio, is_due)) = self.dirty_ratio(cx, &replica) else { continue };
+            ratio_max = ratio_max.max(ratio);
+            if is_due && dirtiest.as_ref().is_none_or(|(highest, _)| ratio > *highest) {
                 dirtiest = Some((ratio, replica));
             }
         }
+        *self.last_search.lock() = (cx.now.mono, ratio_max);
         let (_, replica) = dirtiest?;
         let started = replica.with(|state| state.log.start_cleaning(cx.now, &state.config.cleaner)).ok()?;
         let cleaning = started.inspect_err(|error| self.cannot_begin(cx, &replica, error)).ok()??;
         Some(Box::new(Pass { replica, cleaning }))
     }
 
-    fn dirty_ratio_if_due(&self, cx: &mut Cx, replica: &Replica) -> Option<f64> {
+    /// The share of dirty bytes in a compacted log, and whether a pass is due.
+    fn dirty_ratio(&self, cx: &mut Cx, replica: &Replica) -> Option<(f64, bool)> {
         let (policy, config) =
             replica.with(|state| (state.log.config().cleanup_policy, state.config.cleaner)).ok()?;
         if !policy.compact || self.uncleanable.lock().contains(&(replica.name.clone(), replica.topic_id)) {
@@ -169,7 +195,7 @@ impl Cleaner {
         }
         let cleanable = replica.with(|state| state.log.cleanable(cx.now, &config)).ok()?;
         let cleanable = cleanable.inspect_err(|error| self.cannot_begin(cx, replica, error)).ok()?;
-        cleanable.is_due(config.min_cleanable_dirty_ratio).then(|| cleanable.dirty_ratio())
+        Some((cleanable.dirty_ratio(), cleanable.is_due(config.min_cleanable_dirty_ratio)))
     }
 
     fn cannot_begin(&self, cx: &mut Cx, replica: &Replica, error: &StorageError) {

@@ -19,6 +19,7 @@ mod retention;
 pub(crate) mod role;
 mod scan;
 pub(crate) mod set;
+pub(crate) mod traffic;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,6 +41,7 @@ use fetch_wait::FetchWatches;
 use producer_budget::ProducerCount;
 use role::{Role, Tenure};
 use set::Replicas;
+use traffic::{Flow, Traffic};
 
 /// Longest an append that no request waits for may stay unsynced.
 const UNHURRIED_SYNC_MS: i64 = 5;
@@ -52,6 +54,8 @@ pub struct Replica {
     pub name: TopicPartition,
     /// The topic's id.
     pub topic_id: Uuid,
+    /// What has gone in and out since it was opened.
+    pub traffic: Traffic,
     set: Arc<Replicas>,
     state: Lock<ReplicaState>,
 }
@@ -135,7 +139,13 @@ impl Replica {
             producers: ProducerCount::default(),
             is_short: false,
         };
-        Arc::new(Self { name, topic_id, set: Arc::clone(set), state: Lock::new(state) })
+        Arc::new(Self {
+            name,
+            topic_id,
+            traffic: Traffic::default(),
+            set: Arc::clone(set),
+            state: Lock::new(state),
+        })
     }
 
     /// Applies new settings.
@@ -259,6 +269,7 @@ impl Replica {
             tracing::info!(partition = %self.name, "appends succeed again");
         }
         if state.log.log_end_offset() > end_before {
+            self.traffic.add(Flow::MessagesIn, (state.log.log_end_offset().0 - end_before.0) as usize);
             self.set.producer_budget.recount(&mut state);
             self.acknowledge_or_queue(cx, &mut state, is_unhurried);
         }

@@ -85,6 +85,7 @@ impl Replicas {
             let mut members = self.members_mut();
             members.by_name.remove(name);
             members.damaged.remove(name);
+            members.deleted.add_all(&replica.traffic);
         }
         replica.take_offline(cx, ErrorCode::UnknownTopicOrPartition);
         self.producer_budget.set_count(&mut replica.state.lock().producers, 0);

@@ -7,6 +7,7 @@ use fencepost_storage::{LogDir, StorageError};
 use fencepost_types::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition};
 
 use super::producer_budget::ProducerBudget;
+use super::traffic::Traffic;
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
@@ -31,6 +32,8 @@ pub(super) struct Members {
     pub(super) damaged: BTreeSet<TopicPartition>,
     /// Replicas that clients, retention and the cleaner do not see.
     pub(super) unlisted: Vec<Arc<Replica>>,
+    /// The traffic of the replicas that have left `by_name`.
+    pub(super) deleted: Traffic,
 }
 
 impl Replicas {
@@ -61,6 +64,14 @@ impl Replicas {
         let members = self.members();
         let of_topic = members.by_name.range(first..).take_while(|(name, _)| name.topic == *topic);
         of_topic.map(|(_, replica)| Arc::clone(replica)).collect()
+    }
+
+    /// The traffic of all replicas since startup, including deleted ones.
+    pub fn traffic(&self) -> Traffic {
+        let (members, total) = (self.members(), Traffic::default());
+        total.add_all(&members.deleted);
+        members.by_name.values().for_each(|replica| total.add_all(&replica.traffic));
+        total
     }
 
     /// The number of replicas.

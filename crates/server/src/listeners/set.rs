@@ -148,8 +148,8 @@ impl ListenerSet {
         self.all.iter().filter_map(|open| open.tls.as_ref()).for_each(|tls| tls.check_expiry(&tls.context()));
     }
 
-    /// On a secured broker, warns about the two unauthenticated ports that are easily overlooked, if other machines can reach them.
-    pub(crate) fn warn_of_open_ports(&self, metrics: Option<SocketAddr>) {
+    /// On a secured broker, warns about an unauthenticated controller's port that other machines can reach.
+    pub(crate) fn warn_of_open_ports(&self) {
         let is_plain = |open: &Arc<OpenListener>| open.advertised.protocol == SecurityProtocol::Plaintext;
         if self.all.iter().all(is_plain) {
             return;
@@ -158,9 +158,6 @@ impl ListenerSet {
         let controllers = self.all.iter().filter(|open| is_plain(open) && open.advertised.is_controller);
         for address in controllers.map(|open| open.address).filter(is_exposed) {
             tracing::warn!(%address, "the controller's listener takes administrative requests without authentication");
-        }
-        if let Some(address) = metrics.filter(is_exposed) {
-            tracing::warn!(%address, "fencepost.metrics.listener shows topics, groups and users without authentication or ACLs");
         }
     }
 

@@ -22,7 +22,7 @@ const OBSOLETE_PROTOCOLS: [&str; 4] = ["SSLv2Hello", "SSLv3", "TLSv1", "TLSv1.1"
 
 /// A listener's certificate, trust store and rules.
 pub(crate) struct TlsContext {
-    pub(super) config: Arc<ServerConfig>,
+    pub(crate) config: Arc<ServerConfig>,
     rules: Option<MappingRules>,
     /// The subject and the alternative names of the listener's certificate.
     pub(super) subject: String,
@@ -101,7 +101,7 @@ impl TlsContext {
 
     /// The principal after a complete handshake; `None` if there is no certificate, or if SASL decides. The error says why the
     /// client must be refused.
-    pub(super) fn principal(&self, tls: &ServerConnection) -> Result<Option<Principal>, String> {
+    pub(crate) fn principal(&self, tls: &ServerConnection) -> Result<Option<Principal>, String> {
         let (Some(rules), Some([leaf, ..])) = (&self.rules, tls.peer_certificates()) else { return Ok(None) };
         let subject = parse(leaf)
             .and_then(|leaf| subject_text(leaf.subject().as_raw()))

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::context::TlsContext;
-use super::settings::{Contents, TlsSettings};
+use super::settings::{ClientAuth, Contents, TlsSettings};
 use crate::clock::Clock;
 use crate::file_modes::check_mode;
 
@@ -19,7 +19,7 @@ const FILE_TIME_STEP_S: u64 = 2;
 
 /// The TLS side of one listener. Its methods may read files.
 pub(crate) struct TlsListener {
-    name: String,
+    pub(crate) name: String,
     clock: Clock,
     /// `None` until the broker's startup has configured it.
     loaded: Mutex<Option<Loaded>>,
@@ -56,6 +56,11 @@ impl TlsListener {
     /// Whether these are the settings in use.
     pub(crate) fn has(&self, settings: &TlsSettings) -> bool {
         self.lock().as_ref().is_some_and(|loaded| loaded.settings == *settings)
+    }
+
+    /// Whether every client must show a certificate.
+    pub(crate) fn requires_certificate(&self) -> bool {
+        self.lock().as_ref().is_some_and(|loaded| loaded.settings.client_auth == ClientAuth::Required)
     }
 
     /// Checks that `settings` could be used. A request must also keep the names that clients verify, unless the settings allow

@@ -47,7 +47,19 @@ pub(crate) struct TlsSettings {
 impl TlsSettings {
     /// The error is a message for the operator.
     pub(crate) fn read(view: ConfigView<'_>, listener: &Listener) -> Result<Self, String> {
-        let value = |key| view.listener_value(&listener.name, None, key);
+        // Only its own setting makes a SASL listener ask for certificates.
+        let has_sasl = listener.protocol.has_sasl();
+        let settings = Self::named(view, &listener.name, !has_sasl)?;
+        Ok(if has_sasl { Self { mapping_rules: None, ..settings } } else { settings })
+    }
+
+    /// The settings of an HTTPS listener. It does not inherit `ssl.client.auth`, because probes have no certificates.
+    pub(crate) fn of_http(view: ConfigView<'_>, name: &str) -> Result<Self, String> {
+        Self::named(view, name, false)
+    }
+
+    fn named(view: ConfigView<'_>, name: &str, inherits_client_auth: bool) -> Result<Self, String> {
+        let value = |key| view.listener_value(name, None, key);
         let text =
             |key| value(key).map(|value| value.to_text().trim().to_owned()).filter(|text| !text.is_empty());
         let secret = |key| Secret::new(text(key).unwrap_or_default());
@@ -76,12 +88,10 @@ impl TlsSettings {
                 );
             }
         };
-        let has_sasl = listener.protocol.has_sasl();
-        // Only its own setting makes a SASL listener ask for certificates.
-        let client_auth = if has_sasl {
-            view.prefixed_value(&listener.name, None, "ssl.client.auth")
-        } else {
+        let client_auth = if inherits_client_auth {
             value("ssl.client.auth")
+        } else {
+            view.prefixed_value(name, None, "ssl.client.auth")
         };
         Ok(Self {
             keystore: store("ssl.keystore.type", "ssl.keystore.location", inline)?.ok_or(
@@ -102,7 +112,7 @@ impl TlsSettings {
             },
             protocols: list("ssl.enabled.protocols"),
             cipher_suites: list("ssl.cipher.suites"),
-            mapping_rules: (!has_sasl).then(|| text("ssl.principal.mapping.rules").unwrap_or_default()),
+            mapping_rules: Some(text("ssl.principal.mapping.rules").unwrap_or_default()),
             allows_dn_changes: value("ssl.allow.dn.changes") == Some(Value::Boolean(true)),
             allows_san_changes: value("ssl.allow.san.changes") == Some(Value::Boolean(true)),
         })

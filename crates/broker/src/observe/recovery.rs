@@ -1,0 +1,47 @@
+//! What startup has found, and what it could not bring back.
+
+use fencepost_engine::ShardCounts;
+
+use crate::broker::Broker;
+
+/// What startup has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Recovered {
+    /// How the last process ended: `clean`, `unclean`, or `none` in a new directory.
+    pub last_shutdown: &'static str,
+    /// The partitions of this broker.
+    pub partitions: usize,
+    /// The bytes of the torn tails that were removed from their logs.
+    pub truncated_bytes: u64,
+}
+
+impl Broker {
+    /// What startup has found.
+    pub fn recovered(&self) -> Recovered {
+        let (log_dir, replicas) = (&self.node.replicas.log_dir, self.node.replicas.all());
+        let cuts = replicas.iter().filter_map(|replica| {
+            replica.with(|state| Some(state.log.recovery_report().cut.as_ref()?.bytes)).ok()?
+        });
+        let last_shutdown = match (log_dir.is_new(), log_dir.was_clean()) {
+            (true, _) => "none",
+            (false, true) => "clean",
+            (false, false) => "unclean",
+        };
+        Recovered { last_shutdown, partitions: replicas.len(), truncated_bytes: cuts.sum() }
+    }
+
+    /// The shards of the group coordinator.
+    pub fn group_shards(&self) -> ShardCounts {
+        self.node.groups.counts()
+    }
+
+    /// The shards of the transaction coordinator.
+    pub fn transaction_shards(&self) -> ShardCounts {
+        self.node.transactions.counts()
+    }
+
+    /// The number of partitions that are offline because their logs are damaged.
+    pub fn damaged_partitions(&self) -> usize {
+        self.node.replicas.damaged().len()
+    }
+}

@@ -1,0 +1,245 @@
+//! Whether the server has started, is ready, and is alive. Asking waits for no disk, replica or shard, and nothing runs
+//! between two questions.
+//!
+//! Source: operator §10.
+
+mod pulse;
+
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::{Duration, Instant};
+
+use fencepost_broker::{Broker, Recovering};
+use fencepost_config::OFFSETS_TOPIC;
+use tokio::runtime::Handle;
+
+pub(crate) use pulse::{Pulse, Pulses};
+
+/// The health of one server. It exists before the server, so that it can be asked during startup.
+#[derive(Clone, Default)]
+pub struct Health(Arc<(Mutex<Life>, Pulses)>);
+
+#[derive(Default)]
+struct Life {
+    phase: Phase,
+    /// The steps of startup that have begun, in order. The last one is in progress until the server runs.
+    steps: Vec<(Missing, Instant)>,
+    running: Option<Running>,
+}
+
+#[derive(Clone)]
+struct Running {
+    since: Instant,
+    broker: Weak<Broker>,
+    stall: Duration,
+    runtime: Handle,
+    /// Busy from a question until the network threads have run the task that it gave them.
+    network: Arc<Pulse>,
+}
+
+/// Where a server is in its life.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Phase {
+    /// Clients cannot connect yet.
+    #[default]
+    Starting,
+    /// It serves.
+    Running,
+    /// A clean shutdown has begun.
+    Stopping,
+    /// The engine has reported a fatal error.
+    Failed,
+}
+
+impl Phase {
+    /// Its name in the probes' JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Starting => "starting",
+            Self::Running => "running",
+            Self::Stopping => "stopping",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+/// A step of startup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Step {
+    /// Loading the metadata log.
+    Metadata,
+    /// Opening and recovering the partitions.
+    Logs,
+    /// Loading `__consumer_offsets`.
+    GroupCoordinator,
+    /// Loading `__transaction_state`.
+    TransactionCoordinator,
+    /// Completing the transactions that were decided before the restart.
+    Transactions,
+    /// Fetching the keys of OAUTHBEARER.
+    LoginKeys,
+    /// Opening the listeners.
+    Listeners,
+}
+
+impl Step {
+    /// All steps, in order.
+    pub const ALL: [Self; 7] = [
+        Self::Metadata,
+        Self::Logs,
+        Self::GroupCoordinator,
+        Self::TransactionCoordinator,
+        Self::Transactions,
+        Self::LoginKeys,
+        Self::Listeners,
+    ];
+
+    /// Its name in the probes' JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Metadata => "metadata",
+            Self::Logs => "logs",
+            Self::GroupCoordinator => "group_coordinator",
+            Self::TransactionCoordinator => "transaction_coordinator",
+            Self::Transactions => "transactions",
+            Self::LoginKeys => "login_keys",
+            Self::Listeners => "listeners",
+        }
+    }
+}
+
+/// Something that readiness waits for. Logs and coordinators count partitions once they have begun; all else is 0 of 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Missing {
+    /// What it is.
+    pub step: Step,
+    /// How much of it is done.
+    pub done: usize,
+    /// How much there is.
+    pub total: usize,
+}
+
+/// A server's health at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Checkup {
+    /// Where it is in its life.
+    pub phase: Phase,
+    /// What readiness waits for, in the order of startup.
+    pub missing: Vec<Missing>,
+    /// The threads that have been in one step for longer than `fencepost.liveness.stall.ms`, and for how long.
+    pub stalled: Vec<(String, Duration)>,
+    /// Partitions that are offline because their logs are damaged.
+    pub offline_partitions: usize,
+}
+
+impl Checkup {
+    /// Whether startup has finished.
+    pub fn has_started(&self) -> bool {
+        matches!(self.phase, Phase::Running | Phase::Stopping)
+    }
+
+    /// Whether every loop makes progress. If not, the process should be restarted.
+    pub fn is_live(&self) -> bool {
+        self.phase != Phase::Failed && self.stalled.is_empty()
+    }
+
+    /// Whether the first request of every kind would succeed.
+    pub fn is_ready(&self) -> bool {
+        self.phase == Phase::Running && self.missing.is_empty() && self.is_live()
+    }
+}
+
+impl Health {
+    /// The health now.
+    pub fn check(&self) -> Checkup {
+        let life = self.life();
+        let (mut checkup, current) =
+            (Checkup { phase: life.phase, ..Checkup::default() }, life.steps.last().map(|step| step.0));
+        let Some(running) = life.running.clone() else {
+            let later =
+                Step::ALL.into_iter().filter(|step| current.is_none_or(|current| current.step < *step));
+            checkup.missing.extend(current.into_iter().chain(later.map(not_begun)));
+            return checkup;
+        };
+        drop(life);
+        for pulse in self.pulses().all().iter().chain([&running.network]) {
+            let in_step = pulse.in_step();
+            checkup.stalled.extend((in_step > running.stall).then(|| (pulse.name.clone(), in_step)));
+        }
+        if running.network.begin() {
+            running.runtime.spawn(async move { running.network.end() });
+        }
+        if checkup.phase == Phase::Stopping {
+            checkup.missing.push(not_begun(Step::Listeners));
+        } else if let Some(broker) = running.broker.upgrade() {
+            for (step, shards) in [
+                (Step::GroupCoordinator, broker.group_shards()),
+                (Step::TransactionCoordinator, broker.transaction_shards()),
+            ] {
+                let (done, total) = (shards.serving, shards.serving + shards.loading + shards.failed);
+                checkup.missing.extend((done < total).then_some(Missing { step, done, total }));
+            }
+            checkup.offline_partitions = broker.damaged_partitions();
+        }
+        checkup
+    }
+
+    /// How long a step of startup took, or has taken so far.
+    pub fn time_of(&self, step: Step) -> Duration {
+        let life = self.life();
+        let mut steps =
+            life.steps.iter().skip_while(|(missing, _)| missing.step != step).map(|(_, begun)| *begun);
+        let Some(begun) = steps.next() else { return Duration::ZERO };
+        steps.next().or(life.running.as_ref().map(|running| running.since)).unwrap_or_else(Instant::now)
+            - begun
+    }
+
+    /// Ends the previous step of startup.
+    pub(crate) fn begin(&self, step: Step) {
+        self.advance(not_begun(step));
+    }
+
+    /// See [`fencepost_broker::Edge::recovering`].
+    pub(crate) fn recovering(&self, what: Recovering<'_>, done: usize, total: usize) {
+        let step = match what {
+            Recovering::Logs => Step::Logs,
+            Recovering::Shards(OFFSETS_TOPIC) => Step::GroupCoordinator,
+            Recovering::Shards(_) => Step::TransactionCoordinator,
+        };
+        self.advance(Missing { step, done, total });
+    }
+
+    /// Ends startup. The current runtime is the one that serves the clients.
+    pub(crate) fn run(&self, broker: &Arc<Broker>, stall: Duration) {
+        let (broker, runtime, network) = (Arc::downgrade(broker), Handle::current(), Pulse::new("network"));
+        self.life().running = Some(Running { since: Instant::now(), broker, stall, runtime, network });
+        self.enter(Phase::Running);
+    }
+
+    /// Changes the phase. A failure is final.
+    pub(crate) fn enter(&self, phase: Phase) {
+        let mut life = self.life();
+        if life.phase != Phase::Failed {
+            life.phase = phase;
+        }
+    }
+
+    pub(crate) fn pulses(&self) -> &Pulses {
+        &self.0.1
+    }
+
+    fn advance(&self, missing: Missing) {
+        let mut life = self.life();
+        match life.steps.last_mut() {
+            Some((last, _)) if last.step == missing.step => *last = missing,
+            Some(_) | None => life.steps.push((missing, Instant::now())),
+        }
+    }
+
+    fn life(&self) -> MutexGuard<'_, Life> {
+        self.0.0.lock().expect("no holder of this lock panics")
+    }
+}
+
+fn not_begun(step: Step) -> Missing {
+    Missing { step, done: 0, total: 1 }
+}
