@@ -403,6 +403,9 @@ impl Life {
         let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
         let all = read_all(&self.log);
         assert_eq!(all.iter().collect::<Vec<_>>(), self.visible());
+        for batch in &all {
+            assert_eq!(self.log.leader_epoch_for(batch.last_offset()), Some(batch.header().leader_epoch));
+        }
         let bases: BTreeSet<i64> = if self.log.has_directory() {
             bases(&self.disk, DIRECTORY).into_iter().collect()
         } else {
@@ -484,13 +487,23 @@ proptest! {
     /// Covers: log/replay-equals-live, log/lookups, log/acknowledged-survives, disk/power-loss-random-history
     #[test]
     fn a_log_keeps_what_it_acknowledged(seed: u64) {
-        let mut life = Life::new(seed);
-        for _ in 0..120 {
-            life.step();
-        }
-        life.crash();
-        life.restart();
+        live(seed);
     }
+}
+
+/// In this history a power loss once kept the leader epochs from before a truncation, and the batches from after it.
+#[test]
+fn a_truncation_is_durable_before_the_next_append() {
+    live(13570354152885204412);
+}
+
+fn live(seed: u64) {
+    let mut life = Life::new(seed);
+    for _ in 0..120 {
+        life.step();
+    }
+    life.crash();
+    life.restart();
 }
 
 /// On a full disk an append fails with a storage error and has no effect (L2). It succeeds once there is space.

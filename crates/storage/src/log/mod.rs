@@ -291,10 +291,7 @@ impl Log {
         let files = segment_files(active, &*disk)?;
         self.sync.owe(files);
         self.sync.owe([SyncStep::Directory(self.directory.clone())]);
-        if let Some(ticket) = self.dirty(FlushScope::All) {
-            ticket.run()?;
-            self.mark_synced(&ticket);
-        }
+        self.sync_now()?;
         assert_eq!(self.durable_end(), self.log_end_offset, "L3: a closed log is durable to its end");
         self.sync.settle(self.log_end_offset);
         Ok(self.log_end_offset)

@@ -15,7 +15,7 @@ use super::old_format::refuse_old_format;
 use super::read::{damaged, find_batch, missing};
 use super::repair::verify_checksums;
 use super::report::Cut;
-use super::sync::{FlushScope, SyncStep};
+use super::sync::SyncStep;
 use super::torn::is_torn_tail;
 use super::{EPOCH_FILE, Log, METADATA_FILE, segment_files};
 use crate::config::LogConfig;
@@ -451,10 +451,7 @@ impl Log {
             self.sync.owe([SyncStep::Directory(self.directory.clone()), SyncStep::Directory(String::new())]);
         }
         self.sync.settle(self.log_end_offset);
-        if let Some(ticket) = self.dirty(FlushScope::All) {
-            ticket.run()?;
-            self.mark_synced(&ticket);
-        }
+        self.sync_now()?;
         let count = self.segments.len();
         self.segments.iter_mut().take(count.saturating_sub(1)).for_each(Segment::close_indexes);
         Ok(())

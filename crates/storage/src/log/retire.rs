@@ -192,6 +192,7 @@ impl Log {
         self.write_epochs()?;
         self.remove_snapshots_above(end)?;
         self.rebuild_producers(now.wall)?;
+        self.sync_truncation()?;
         Ok(retired)
     }
 
@@ -220,7 +221,15 @@ impl Log {
         self.sync.settle(offset);
         self.create_directory(now.wall)?;
         self.write_epochs()?;
+        self.sync_truncation()?;
         Ok(retired)
+    }
+
+    /// Makes a truncation durable before its offsets are used again. Otherwise a power loss could keep the new batches
+    /// together with the segments, snapshots and leader epochs of the old ones.
+    fn sync_truncation(&mut self) -> DiskResult<()> {
+        self.sync.owe_retirement(self.directory.clone());
+        self.sync_now()
     }
 
     /// Deletes the partition by renaming its directory, so that startup does not load it. Returns the new name;

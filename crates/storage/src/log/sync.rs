@@ -172,6 +172,15 @@ impl Log {
         })
     }
 
+    /// Makes everything durable on the calling thread.
+    pub(super) fn sync_now(&mut self) -> DiskResult<()> {
+        if let Some(ticket) = self.dirty(FlushScope::All) {
+            ticket.run()?;
+            self.mark_synced(&ticket);
+        }
+        Ok(())
+    }
+
     /// Whether all segment removals would survive a power loss.
     pub fn is_retirement_durable(&self) -> bool {
         self.sync.retired_at <= self.sync.done
