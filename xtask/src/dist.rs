@@ -1,8 +1,9 @@
 //! `cargo xtask dist`: builds the release binary, a single static file that needs only Linux.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail, ensure};
 use object::elf::{FileHeader64, PT_DYNAMIC, PT_INTERP};
@@ -11,15 +12,17 @@ use object::{Endianness, elf};
 
 use crate::broker::{Broker, End, Setup};
 use crate::summary::Summary;
-use crate::workspace;
+use crate::{tools, workspace};
 
 /// Links the C library statically. This cannot go in `.cargo/config.toml`: without `--target`, which moves
 /// the build directory, it would also apply to procedural macros, which must be shared objects.
 const STATIC: &str = "-Ctarget-feature=+crt-static";
+/// The largest acceptable size of the stripped binary.
+const BINARY_BYTES_MAX: u64 = 12_000_000;
 
-/// Builds the binary, checks that it is static, and starts it once.
+/// Builds the binary, checks that it is static and small, and starts it once.
 pub fn run() -> Result<Summary> {
-    let binary = build()?;
+    let binary = strip(&build()?)?;
     let scratch = workspace::scratch("dist")?;
     let setup = Setup {
         executable: binary.clone(),
@@ -31,26 +34,64 @@ pub fn run() -> Result<Summary> {
     let mut broker = Broker::start(setup)?;
     ensure!(broker.answers(), "{} does not answer", binary.display());
     broker.end(End::Stop)?;
-    let mib = fs::metadata(&binary)?.len() as f64 / f64::from(1 << 20);
-    let line = format!(
-        "dist: {} is statically linked: {mib:.1} MiB; it starts and accepts connections",
+    let bytes = fs::metadata(&binary)?.len();
+    ensure!(
+        bytes < BINARY_BYTES_MAX,
+        "{} has {bytes} bytes; the limit is {BINARY_BYTES_MAX}",
         binary.display()
+    );
+    let line = format!(
+        "dist: {} is statically linked: {:.1} MB; it starts and accepts connections",
+        binary.display(),
+        bytes as f64 / 1e6
     );
     Ok(Summary { line, passed: 1, failed: 0 })
 }
 
-/// Builds the broker and returns its path. On Linux it is statically linked.
+/// Writes `dist/fencepost` below the build directory, and its symbols and line tables to `fencepost.debug` beside it.
+/// Debuggers and backtraces find that file by name.
+pub fn strip(built: &Path) -> Result<PathBuf> {
+    let directory = workspace::target_dir().join("dist");
+    fs::create_dir_all(&directory)?;
+    for (flags, output) in [
+        (["--only-keep-debug", "--compress-debug-sections=zlib"], "fencepost.debug"),
+        (["--strip-all", "--add-gnu-debuglink=fencepost.debug"], "fencepost"),
+    ] {
+        tools::run(Command::new("objcopy").current_dir(&directory).args(flags).arg(built).arg(output))?;
+    }
+    Ok(directory.join("fencepost"))
+}
+
+/// Builds the binaries as the tests do, once, and returns the path of one of them.
+pub fn as_for_tests(binary: &str) -> Result<PathBuf> {
+    static IS_BUILT: OnceLock<bool> = OnceLock::new();
+    let is_built = IS_BUILT.get_or_init(|| {
+        let mut command = workspace::cargo();
+        // Selecting a test makes cargo resolve features as `cargo test` does, so the two share one build.
+        command.args(["build", "--quiet", "--locked", "--test", "dump_log"]);
+        command.args(["--bin", "fencepost", "--bin", "fencepost-sim"]);
+        command.status().is_ok_and(|status| status.success())
+    });
+    ensure!(is_built, "building {binary} failed");
+    Ok(workspace::target_dir().join("debug").join(binary))
+}
+
+/// Builds the broker and returns its path, see [`release`].
 pub fn build() -> Result<PathBuf> {
     release("fencepost")
 }
 
-/// Builds the broker or the simulator with optimization and returns its path.
+/// Builds the broker or the simulator with optimization and returns its path. On Linux it is statically linked.
+/// `cargo xtask ci` has no time for this, and gets the build of the tests.
 ///
 /// Both packages are always selected, so that cargo resolves the same features for both and compiles the engine once.
 pub fn release(binary: &str) -> Result<PathBuf> {
-    let (host, profile) = (host()?, workspace::optimized_profile());
+    if workspace::is_quick() {
+        return as_for_tests(binary);
+    }
+    let host = host()?;
     let mut command = workspace::cargo();
-    command.args(["build", "--quiet", "--profile", profile, "--locked", "--target", &host, "--bin", binary]);
+    command.args(["build", "--quiet", "--release", "--locked", "--target", &host, "--bin", binary]);
     command.args(["--package", "fencepost", "--package", "fencepost-sim"]);
     let linux = host.contains("-linux-");
     if linux {
@@ -60,7 +101,7 @@ pub fn release(binary: &str) -> Result<PathBuf> {
         command.status()?.success(),
         "building {binary} failed; its linker needs the static C library (libc.a)"
     );
-    let built = workspace::target_dir().join(&host).join(profile).join(binary);
+    let built = workspace::target_dir().join(&host).join("release").join(binary);
     if linux {
         let content = fs::read(&built).with_context(|| built.display().to_string())?;
         is_whole(&content).with_context(|| built.display().to_string())?;

@@ -15,11 +15,13 @@ pub fn build() {
 
 /// Runs and counts the tests whose name contains the filter. A failing test binary does not stop the others.
 ///
-/// `cases` replaces the number of cases of every property test.
+/// `cases` replaces the number of cases of every property test. In `cargo xtask ci` the cases are always the same, so that its
+/// result depends on the change alone; every other run draws new ones.
 pub fn run(filter: Option<&str>, cases: Option<u32>) -> Result<Summary> {
     let mut command = workspace::cargo();
     command.args(["test", "--quiet", "--locked", "--no-fail-fast"]).args(filter);
     command.envs(cases.map(|cases| ("PROPTEST_CASES", cases.to_string())));
+    command.envs(workspace::is_quick().then_some(("PROPTEST_RNG_SEED", "1")));
     let mut child = command.stdout(Stdio::piped()).spawn()?;
     let stdout = child.stdout.take().expect("stdout is piped");
     let (mut passed, mut failed) = (0, 0);

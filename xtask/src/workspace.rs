@@ -45,14 +45,14 @@ pub fn lock(name: &str) -> Result<fs::File> {
 
 static IS_QUICK: AtomicBool = AtomicBool::new(false);
 
-/// Makes all later builds of this process favor build time: less optimization, and no debug information.
+/// Makes all later builds of this process favor build time: they share the build of the tests, without debug information.
 pub fn build_quickly() {
     IS_QUICK.store(true, Ordering::Relaxed);
 }
 
-/// The profile of the broker and the simulator.
-pub fn optimized_profile() -> &'static str {
-    if IS_QUICK.load(Ordering::Relaxed) { "ci" } else { "release" }
+/// Whether [`build_quickly`] was called.
+pub fn is_quick() -> bool {
+    IS_QUICK.load(Ordering::Relaxed)
 }
 
 /// The cargo that runs this task.
@@ -68,8 +68,9 @@ pub fn cargo() -> Command {
             command.env_remove(name);
         }
     }
-    if IS_QUICK.load(Ordering::Relaxed) {
+    if is_quick() {
         command.env("CARGO_PROFILE_DEV_DEBUG", "false");
+        command.env("RUSTC_WORKSPACE_WRAPPER", root().join("xtask/optimize-libraries.sh"));
     }
     command
 }
