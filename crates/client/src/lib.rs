@@ -1,36 +1,47 @@
-//! A small protocol client for the command line and the tests: blocking, one connection, one request at a
-//! time. Unlike the usual client libraries, it lets the caller choose the transaction version.
+//! An async client of any Kafka-compatible cluster, for the operator's tools and the tests (decision 53). Unlike the
+//! usual client libraries, it sends any request at any version and lets the caller choose the transaction version.
 //!
 //! ```text
-//! TransactionalProducer   read_committed
-//!          │                    │
-//!          ▼                    ▼
-//!      requests.rs (messages as values; no I/O)
-//!          │
-//!          ▼
-//!     Connection ── frame ──► broker
+//! Producer, consumer ─► Cluster: find the node, batch, retry ─► Link: one pipelined connection ─► Connector: TCP, TLS
+//!                                                                ▲
+//!          blocking Connection (tests), json (any request) ──────┘
 //! ```
 //!
 //! Invariants
 //! - K1: a response with the wrong correlation id is an error and is never matched to another request.
 //! - K2: memory grows with the bytes received, not with the length that the peer announces.
-//! - K3: the caller must not reuse a connection after an I/O error: the request may have been executed.
-//! - K4: a version is used only if both sides know it.
+//! - K3: a connection is not used again after an I/O error. A request whose response was lost is sent again only if
+//!   it reads, or belongs to a producer.
+//! - K4: a negotiated version is one that both sides know.
+//! - K5: every call has a deadline, whatever the brokers answer.
+//! - K6: a producer does not commit after a write has failed or was cancelled.
 //!
 //! [`requests`] and [`committed`] do no I/O and read no clock; the simulator builds its requests with them.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod apis;
+mod blocking;
+mod cluster;
 pub mod committed;
-mod connection;
+pub mod config;
+mod connector;
+pub mod consumer;
 mod error;
-mod producer;
+pub mod json;
+mod link;
+pub mod producer;
 pub mod requests;
 
-pub use apis::Apis;
-pub use committed::{CommittedRecord, read_committed};
-pub use connection::{Connection, FRAME_BYTES_MAX, Options};
-pub use error::ClientError;
+pub use apis::{Apis, usual_version};
+pub use blocking::{Connection, Options, TransactionalProducer, read_committed};
+pub use cluster::{Cluster, Coordinator, Node, Target};
+pub use committed::CommittedRecord;
+pub use config::{Config, Sasl, TlsConfig};
+pub use connector::{Connecting, Connector, Stream};
+pub use error::{ClientError, ErrorKind};
 pub use fencepost_protocol as protocol;
+pub use fencepost_records as records;
+pub use fencepost_security as security;
 pub use fencepost_types as types;
-pub use producer::TransactionalProducer;
+pub use link::{Encoded, FRAME_BYTES_MAX, Link, Reply};
+pub use requests::by_topic;

@@ -15,8 +15,8 @@ use fencepost_types::{
 
 /// Produce is acknowledged when the high watermark has passed it.
 const ACKS_ALL: i16 = -1;
-/// Reading stops at the last stable offset.
-const READ_COMMITTED: i8 = 1;
+/// The most bytes that a Fetch asks for from one of several partitions.
+const FETCH_SHARE_BYTES_MAX: i32 = 2 << 20;
 /// The most bytes that one Fetch asks for.
 const FETCH_BYTES_MAX: i32 = 16 << 20;
 /// The newest Fetch version with topic names; later versions use topic ids.
@@ -25,6 +25,15 @@ pub const FETCH_VERSION: i16 = fetch_request::Topics::TOPIC_ID_FROM - 1;
 pub const ADD_PARTITIONS_VERSION: i16 = AddPartitionsToTxnRequest::TRANSACTIONS_FROM - 1;
 /// The newest stable InitProducerId.
 pub const INIT_PRODUCER_ID_VERSION: i16 = 5;
+
+/// How far a reader may read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Isolation {
+    /// To the high watermark.
+    ReadUncommitted = 0,
+    /// To the last stable offset.
+    ReadCommitted = 1,
+}
 
 /// The highest versions that a producer of one transaction version uses. Source: KIP-890, wire-apis §4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,15 +89,12 @@ impl Identity {
 
     /// Adds partitions to the transaction before writing to them. Only for transaction versions below 2.
     pub fn add_partitions(&self, partitions: &[TopicPartition]) -> AddPartitionsToTxnRequest {
-        let topic = |partition: &TopicPartition| add_partitions_to_txn_request::V3AndBelowTopics {
-            name: partition.topic.to_string(),
-            partitions: vec![partition.partition.0],
-        };
+        let topic = |(name, partitions)| add_partitions_to_txn_request::V3AndBelowTopics { name, partitions };
         AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: self.transactional_id.clone(),
             v3_and_below_producer_id: self.producer_id.0,
             v3_and_below_producer_epoch: self.producer_epoch.0,
-            v3_and_below_topics: partitions.iter().map(topic).collect(),
+            v3_and_below_topics: by_topic(partitions).map(topic).collect(),
             ..AddPartitionsToTxnRequest::default()
         }
     }
@@ -111,19 +117,20 @@ impl Identity {
 
     /// Writes batches, one to each partition.
     pub fn produce(&self, batches: &[(TopicPartition, Bytes)], timeout_ms: i32) -> ProduceRequest {
-        let topic = |(partition, batch): &(TopicPartition, Bytes)| produce_request::TopicData {
-            name: partition.topic.to_string(),
-            partition_data: vec![produce_request::PartitionData {
-                index: partition.partition.0,
-                records: Some(batch.clone()),
-            }],
+        let partition = |(partition, batch): &(TopicPartition, Bytes)| produce_request::PartitionData {
+            index: partition.partition.0,
+            records: Some(batch.clone()),
+        };
+        let topic = |batches: &[(TopicPartition, Bytes)]| produce_request::TopicData {
+            name: batches[0].0.topic.to_string(),
+            partition_data: batches.iter().map(partition).collect(),
             ..produce_request::TopicData::default()
         };
         ProduceRequest {
             transactional_id: Some(self.transactional_id.clone()),
             acks: ACKS_ALL,
             timeout_ms,
-            topic_data: batches.iter().map(topic).collect(),
+            topic_data: batches.chunk_by(|a, b| a.0.topic == b.0.topic).map(topic).collect(),
         }
     }
 
@@ -175,26 +182,37 @@ impl Identity {
 
 /// Reads one partition up to its last stable offset, waiting up to `max_wait_ms` for data.
 pub fn fetch_committed(partition: &TopicPartition, offset: Offset, max_wait_ms: i32) -> FetchRequest {
-    let partitions = vec![fetch_request::Partitions {
+    fetch(&[(partition.clone(), offset)], Isolation::ReadCommitted, max_wait_ms)
+}
+
+/// Reads partitions from the given offsets without a fetch session, waiting up to `max_wait_ms` for data.
+pub fn fetch(positions: &[(TopicPartition, Offset)], isolation: Isolation, max_wait_ms: i32) -> FetchRequest {
+    let partition = |(partition, offset): &(TopicPartition, Offset)| fetch_request::Partitions {
         partition: partition.partition.0,
         fetch_offset: offset.0,
-        partition_max_bytes: FETCH_BYTES_MAX,
+        partition_max_bytes: if positions.len() == 1 { FETCH_BYTES_MAX } else { FETCH_SHARE_BYTES_MAX },
         ..fetch_request::Partitions::default()
-    }];
-    let topic = fetch_request::Topics {
-        topic: partition.topic.to_string(),
-        partitions,
+    };
+    let topic = |positions: &[(TopicPartition, Offset)]| fetch_request::Topics {
+        topic: positions[0].0.topic.to_string(),
+        partitions: positions.iter().map(partition).collect(),
         ..fetch_request::Topics::default()
     };
     FetchRequest {
         max_wait_ms,
         min_bytes: 1,
         max_bytes: FETCH_BYTES_MAX,
-        isolation_level: READ_COMMITTED,
+        isolation_level: isolation as i8,
         session_epoch: -1,
-        topics: vec![topic],
+        topics: positions.chunk_by(|a, b| a.0.topic == b.0.topic).map(topic).collect(),
         ..FetchRequest::default()
     }
+}
+
+/// The name and the partition numbers of each run of one topic.
+pub fn by_topic(partitions: &[TopicPartition]) -> impl Iterator<Item = (String, Vec<i32>)> {
+    let runs = partitions.chunk_by(|a, b| a.topic == b.topic);
+    runs.map(|run| (run[0].topic.to_string(), run.iter().map(|partition| partition.partition.0).collect()))
 }
 
 /// Decodes a wire error code. An unknown code becomes `UNKNOWN_SERVER_ERROR`.
@@ -221,6 +239,8 @@ pub fn txn_offset_commit_code(response: &TxnOffsetCommitResponse) -> ErrorCode {
     first_error(partitions.map(|partition| partition.error_code))
 }
 
-fn first_error(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
-    code(codes.find(|code| *code != 0).unwrap_or(0))
+/// `OPERATION_NOT_ATTEMPTED` only says that another partition has the real error.
+fn first_error(codes: impl Iterator<Item = i16>) -> ErrorCode {
+    let errors = codes.map(code).filter(|code| !code.is_none());
+    errors.min_by_key(|code| *code == ErrorCode::OperationNotAttempted).unwrap_or(ErrorCode::None)
 }

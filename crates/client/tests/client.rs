@@ -36,8 +36,11 @@ fn agreeable(mut later: u32) -> Answer {
                     base_offset: 40,
                     ..Default::default()
                 }];
-                let responses =
-                    vec![produce_response::Responses { partition_responses, ..Default::default() }];
+                let responses = vec![produce_response::Responses {
+                    name: "t".into(),
+                    partition_responses,
+                    ..Default::default()
+                }];
                 ResponseBody::Produce(m::ProduceResponse { responses, ..Default::default() })
             }
             RequestBody::EndTxn(request) => ResponseBody::EndTxn(m::EndTxnResponse {
@@ -147,9 +150,12 @@ fn announced_lengths_are_not_believed() {
 /// K4: the client does not use an API that the broker does not advertise.
 #[test]
 fn a_version_that_one_side_lacks_is_not_used() {
-    let apis = fencepost_client::Apis::new(&m::ApiVersionsResponse::default());
-    let version = apis.version::<m::EndTxnRequest>(5);
-    assert!(matches!(version, Err(ClientError::NoCommonVersion { api_key: ApiKey::EndTxn, wanted: 5 })));
+    let apis = fencepost_client::Apis::new(m::ApiVersionsResponse::default());
+    let version = apis.version(ApiKey::EndTxn, 0..=5);
+    assert!(matches!(
+        version,
+        Err(ClientError::NoCommonVersion { api_key: ApiKey::EndTxn, low: 0, high: 5 })
+    ));
 }
 
 /// Batches of two producers: 7 aborts the transaction at offset 0 and commits its next one, 8 commits.

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use fencepost_records::{ControlRecordType, EndTxnMarker, Record};
 use fencepost_types::Offset;
 
-use crate::json::Json;
+use crate::Json;
 use crate::kind::Decoder;
-use crate::layout::{Layout, Owner};
+use crate::layout::{self, Owner};
 use crate::row::{Content, ControlRow};
 
 /// The key and value of a data record, ready to print. `None` is omitted.
@@ -60,7 +60,7 @@ fn coordinator(
     };
     let (record_type, key) = version_and_rest(key).map_err(malformed("key"))?;
     let (key_layout, value_layout) =
-        Layout::of_coordinator(owner, record_type).ok_or(CoordinatorFailure::UnknownType(record_type))?;
+        layout::of_coordinator(owner, record_type).ok_or(CoordinatorFailure::UnknownType(record_type))?;
     // Like Kafka, ignore any bytes after the last field.
     let (key, _) = key_layout.decode(key, 0).map_err(|why| malformed("key")(why.to_string()))?;
     let key = Json::Object(vec![("type", Json::text(record_type.to_string())), ("data", key)]);
@@ -92,8 +92,8 @@ fn unfold_members(group: &mut Json) {
     }
     let Some(Json::List(members)) = group.get_mut("members") else { return };
     let parts = [
-        ("subscription", Layout::named("ConsumerProtocolSubscription")),
-        ("assignment", Layout::named("ConsumerProtocolAssignment")),
+        ("subscription", layout::named("ConsumerProtocolSubscription")),
+        ("assignment", layout::named("ConsumerProtocolAssignment")),
     ];
     for member in members {
         for (name, layout) in parts {
@@ -101,7 +101,7 @@ fn unfold_members(group: &mut Json) {
             let Json::Bytes(bytes) = &*field else { continue };
             let Ok((version, rest)) = version_and_rest(bytes.clone()) else { continue };
             // A later version may only have added fields at the end.
-            if let Ok((content, _)) = layout.decode(rest, version.min(layout.version_max())) {
+            if let Ok((content, _)) = layout.decode(rest, version.min(layout.versions.high)) {
                 *field = content;
             }
         }
@@ -146,7 +146,7 @@ fn metadata_record(value: Bytes) -> Result<Json, String> {
         return Err(format!("the frame version is {frame}, not 1"));
     }
     let (record_type, version) = (number("type")?, number("version")?);
-    let layout = Layout::of_type(Owner::Metadata, record_type)
+    let layout = layout::of_type(Owner::Metadata, record_type)
         .ok_or_else(|| format!("Unknown metadata id {record_type}"))?;
     let data = layout.decode_whole(reader.into_rest(), version).map_err(|error| error.to_string())?;
     Ok(Json::Object(vec![
@@ -191,13 +191,13 @@ pub(crate) fn control(record: &Record) -> ControlRow {
         Ok(kind @ ControlRecordType::KRaftVersion) => (kind.id(), "KRaftVersion"),
         Ok(kind @ ControlRecordType::KRaftVoters) => (kind.id(), "KRaftVoters"),
     };
-    let layout = Layout::of_type(Owner::Control, id).expect("every control record of KRaft has a layout");
+    let layout = layout::of_type(Owner::Control, id).expect("every control record of KRaft has a layout");
     // The first field is the version itself.
     let Some(version) = value.and_then(|value| value.first_chunk()).map(|bytes| i16::from_be_bytes(*bytes))
     else {
         return malformed(&format!("a {name} without a version"));
     };
-    match layout.decode(record.value.clone().unwrap_or_default(), version.min(layout.version_max())) {
+    match layout.decode(record.value.clone().unwrap_or_default(), version.min(layout.versions.high)) {
         Ok((json, _)) => ControlRow::KRaft(name, json),
         Err(error) => malformed(&format!("a {name}: {error}")),
     }

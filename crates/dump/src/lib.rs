@@ -27,7 +27,6 @@ mod batches;
 mod content;
 mod directory;
 mod index_file;
-mod json;
 mod kind;
 mod layout;
 mod log_file;
@@ -43,7 +42,7 @@ mod text_file;
 mod txn_index;
 mod window;
 
-pub use json::Json;
+pub use fencepost_layout::Json;
 pub use kind::{Decoder, FileKind};
 pub use options::DumpOptions;
 pub use output::{Sink, Summary};

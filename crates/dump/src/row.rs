@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fencepost_records::{Attributes, BatchHeader, CompressionType, TimestampType};
 use fencepost_types::{Millis, Offset};
 
-use crate::json::Json;
+use crate::Json;
 use crate::kind::FileKind;
 
 /// The file that the rows after it come from.

@@ -17,7 +17,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-group", &["types", "re2", "records", "coordinator"]),
     ("fencepost-metadata", &["types", "config", "records", "coordinator", "security"]),
     ("fencepost-storage", &["types", "records", "partition"]),
-    ("fencepost-dump", &["types", "records", "partition", "storage"]),
+    ("fencepost-layout", &["types"]),
+    ("fencepost-keystore", &["types", "security"]),
+    ("fencepost-dump", &["types", "layout", "records", "partition", "storage"]),
     ("fencepost-engine", &["types", "records", "coordinator", "partition", "storage"]),
     (
         "fencepost-broker",
@@ -37,8 +39,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "engine",
         ],
     ),
-    ("fencepost-server", &["broker", "engine", "dump", "storage", "protocol", "config", "security", "types"]),
-    ("fencepost-client", &["types", "protocol", "records"]),
+    (
+        "fencepost-server",
+        &["broker", "engine", "dump", "keystore", "storage", "protocol", "config", "security", "types"],
+    ),
+    ("fencepost-client", &["types", "protocol", "records", "security", "keystore", "layout"]),
     ("fencepost-inspect", &["types", "records", "client"]),
     ("fencepost-console", &["client", "inspect"]),
     ("fencepost-top", &["client", "inspect"]),
@@ -82,7 +87,7 @@ const CORE: [&str; 11] = [
     "group",
     "metadata",
 ];
-const ENGINE: [&str; 4] = ["storage", "dump", "engine", "broker"];
+const ENGINE: [&str; 5] = ["storage", "layout", "dump", "engine", "broker"];
 
 /// One sentence for each arrow that the table does not have.
 pub fn violations(metadata: &Value) -> Result<Vec<String>> {

@@ -73,8 +73,8 @@ const fn ban(
 fn ring(path: &str) -> Option<Ring> {
     let mut parts = path.split('/');
     match (parts.next()?, parts.next()?) {
-        ("crates", "storage" | "engine" | "broker" | "dump") => Some(Ring::Engine),
-        ("crates", "server" | "client" | "fencepost") => Some(Ring::Edge),
+        ("crates", "storage" | "engine" | "broker" | "dump" | "layout") => Some(Ring::Engine),
+        ("crates", "server" | "keystore" | "client" | "fencepost") => Some(Ring::Edge),
         ("crates", _) => Some(Ring::Core),
         // The shell of the simulator: arguments, output, one thread for each core.
         ("testing", "sim") if path.ends_with("/src/main.rs") => Some(Ring::Edge),

@@ -1,9 +1,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use fencepost_layout::{Field, Kind, Versions, parse};
 use proptest::prelude::*;
 
-use super::{Field, Kind, Layout, Versions};
+use super::{all, named};
 
 /// The output of Kafka 4.4.0's converters for every record version. Columns: name, version, bytes, JSON.
 const CONVERTERS: &str = include_str!("../../testdata/converters.txt");
@@ -23,13 +24,13 @@ fn records_are_shown_as_kafka_shows_them() {
     for line in CONVERTERS.lines() {
         let [name, version, hex, json] = line.split('\t').collect::<Vec<_>>()[..] else { panic!("{line}") };
         let version: i16 = version.parse().unwrap();
-        let layout = Layout::named(name).unwrap_or_else(|| panic!("no layout of {name}"));
+        let layout = named(name).unwrap_or_else(|| panic!("no layout of {name}"));
         let decoded = layout.decode_whole(bytes_of(hex), version);
         let shown = decoded.unwrap_or_else(|error| panic!("{name} {version}: {error}")).to_string();
         assert_eq!(shown, json, "{name} {version}");
         met.insert((name, version));
     }
-    for layout in Layout::all() {
+    for layout in all() {
         for version in layout.versions.low..=layout.versions.high {
             assert!(met.contains(&(layout.name, version)), "{} {version}", layout.name);
         }
@@ -86,19 +87,8 @@ fn the_layouts_agree_with_the_schema() {
         if head[2] == "EndTxnMarker" {
             continue;
         }
-        let layout = Layout::named(head[2]).unwrap_or_else(|| panic!("no layout of {}", head[2]));
-        // The parser expects tags without versions. In the schema they equal the field's versions.
-        let text: Vec<String> = message
-            .lines()
-            .map(|line| {
-                line.split(' ')
-                    .map(|word| word.split_once('@').map_or(word, |(tag, _)| tag))
-                    .collect::<Vec<_>>()
-            })
-            .map(|words| words.join(" "))
-            .collect();
-        let text = text.join("\n").replacen("record ", "embedded ", 1);
-        let schema = &super::parse::parse(String::leak(text))[0];
+        let layout = named(head[2]).unwrap_or_else(|| panic!("no layout of {}", head[2]));
+        let schema = &parse(message)[0];
         let (mut ours, mut theirs) = (BTreeSet::new(), BTreeSet::new());
         lines(layout.name, &layout.fields, &mut ours);
         lines(layout.name, &schema.fields, &mut theirs);
@@ -113,20 +103,20 @@ proptest! {
     /// The decoder does not panic on random bytes or on corrupted records.
     #[test]
     fn any_bytes_are_survived(
-        layout in 0..Layout::all().len(),
+        layout in 0..all().len(),
         version in 0i16..5,
         bytes in proptest::collection::vec(any::<u8>(), 0..200),
         line in 0..CONVERTERS.lines().count(),
         at in any::<proptest::sample::Index>(),
         byte in any::<u8>(),
     ) {
-        let _ = Layout::all()[layout].decode(bytes.into(), version);
+        let _ = all()[layout].decode(bytes.into(), version);
         let line: Vec<&str> = CONVERTERS.lines().nth(line).unwrap().split('\t').collect();
         let mut damaged = bytes_of(line[2]).to_vec();
         if !damaged.is_empty() {
             let at = at.index(damaged.len());
             damaged[at] = byte;
-            let _ = Layout::named(line[0]).unwrap().decode(damaged.into(), line[1].parse().unwrap());
+            let _ = named(line[0]).unwrap().decode(damaged.into(), line[1].parse().unwrap());
         }
     }
 }
@@ -134,7 +124,7 @@ proptest! {
 /// An array of millions of empty strings is rejected before it exhausts memory.
 #[test]
 fn an_array_of_nothing_is_bounded() {
-    let layout = Layout::named("ConsumerGroupRegularExpressionValue").unwrap();
+    let layout = named("ConsumerGroupRegularExpressionValue").unwrap();
     // Two million compact empty strings.
     let mut bytes = vec![0x81, 0x89, 0x7a];
     bytes.resize(3 + 2_000_000 + 17, 1);

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write};
 
-use crate::json::Json;
+use crate::Json;
 use crate::output::Sink;
 use crate::problem::{Problem, Severity};
 use crate::row::{FileHead, Row};

@@ -23,6 +23,7 @@ mod oauth;
 mod plain;
 mod policy;
 mod scram;
+mod scram_client;
 mod token_key;
 mod verdict;
 
@@ -33,5 +34,6 @@ pub use jwt::JwtRules;
 pub use login::{Farewell, Input, Login, Step};
 pub use plain::PlainUsers;
 pub use policy::{Accounts, Mechanism, Offer, Verifier};
+pub use scram_client::{ScramClient, ServerSignature};
 pub use token_key::TokenKey;
 pub use verdict::{Failure, Identity, Reason};

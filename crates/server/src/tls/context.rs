@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use fencepost_keystore::{ClientVerifier, parse, parse_all, read_keystore, read_truststore};
 use fencepost_security::Principal;
 use fencepost_security::certificate::{MappingRules, subject_text};
 use rustls::crypto::{CryptoProvider, ring};
@@ -13,8 +14,6 @@ use rustls::{ServerConfig, ServerConnection, SupportedCipherSuite, SupportedProt
 use x509_parser::certificate::X509Certificate;
 
 use super::settings::{ClientAuth, Contents, TlsSettings};
-use super::stores::{parse, parse_all, read_keystore, read_truststore};
-use super::verify::ClientVerifier;
 
 const PROTOCOLS: [(&str, &SupportedProtocolVersion); 2] = [("TLSv1.3", &TLS13), ("TLSv1.2", &TLS12)];
 /// Many configurations still list these. Java does not negotiate them either.

@@ -1,17 +1,15 @@
 //! TLS for listeners (decision 46).
 //!
 //! ```text
-//! settings.rs ─► reload.rs: the files ─► stores.rs: key and certificates ─► context.rs (with verify.rs) ─► handshake.rs
+//! settings.rs ─► reload.rs: the files ─► context.rs: key and certificates (crate keystore) ─► handshake.rs
 //! ```
 
 mod context;
 mod handshake;
 mod reload;
 mod settings;
-mod stores;
-mod verify;
 
+pub use fencepost_keystore::{read_keystore, read_truststore};
 pub(crate) use handshake::{HandshakeError, handshake};
 pub(crate) use reload::TlsListener;
 pub(crate) use settings::TlsSettings;
-pub use stores::{read_keystore, read_truststore};

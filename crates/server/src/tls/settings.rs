@@ -2,15 +2,13 @@
 //!
 //! Source: KIP-651, KIP-684, security §6.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use fencepost_broker::Listener;
 use fencepost_config::ConfigView;
 use fencepost_config::keys::Value;
+use fencepost_keystore::Store;
 use fencepost_types::Secret;
-
-/// The largest key store or trust store. A system's whole bundle of authorities has about 200 KiB.
-const STORE_BYTES_MAX: u64 = 16 << 20;
 
 /// `ssl.client.auth`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,13 +16,6 @@ pub(super) enum ClientAuth {
     None,
     Requested,
     Required,
-}
-
-/// Where keys or certificates come from.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Store {
-    File(PathBuf),
-    Inline(Secret<String>),
 }
 
 /// Everything that a listener's TLS depends on, apart from the content of files. A password that is not set is empty.
@@ -135,38 +126,4 @@ impl TlsSettings {
 pub(super) struct Contents {
     pub(super) keystore: Vec<u8>,
     pub(super) truststore: Vec<u8>,
-}
-
-impl Store {
-    pub(super) fn path(&self) -> Option<&Path> {
-        match self {
-            Self::File(path) => Some(path),
-            Self::Inline(_) => None,
-        }
-    }
-
-    /// The message that this store, of the `kind` "key" or "trust", is unusable.
-    pub(super) fn fault(&self, kind: &str, why: &str) -> String {
-        match self {
-            Self::File(path) => format!("ssl.{kind}store.location={} {why}", path.display()),
-            Self::Inline(_) => format!("the text of the {kind} store {why}"),
-        }
-    }
-
-    fn read(&self, kind: &str) -> Result<Vec<u8>, String> {
-        let unreadable = |error| self.fault(kind, &format!("cannot be read: {error}"));
-        match self {
-            Self::Inline(pem) => Ok(pem.expose().clone().into_bytes()),
-            Self::File(path) => {
-                // A request can name the path, and a pipe or a device might never end.
-                let metadata = std::fs::metadata(path).map_err(unreadable)?;
-                if !metadata.is_file() || !(1..=STORE_BYTES_MAX).contains(&metadata.len()) {
-                    return Err(
-                        self.fault(kind, &format!("is not a regular file of 1 to {STORE_BYTES_MAX} bytes"))
-                    );
-                }
-                std::fs::read(path).map_err(unreadable)
-            }
-        }
-    }
 }

@@ -1,53 +1,45 @@
-//! Decides whether a client's certificate is trusted.
+//! Decides whether a peer's certificate is trusted.
 //!
-//! Path validation is webpki's. Java also accepts three kinds of client certificate that webpki does not, and common recipes for
+//! Path validation is webpki's. Java also accepts three kinds of certificate that webpki does not, and common recipes for
 //! Kafka produce them: one that is itself in the trust store, one of X.509 version 1, and one that is marked as an authority. Only
 //! these are checked here, and whatever this check does not understand is refused.
 //!
 //! Source: RFC 5280 §6.
 
-use std::sync::Arc;
-
 use fencepost_security::certificate::der::{self, SEQUENCE};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
-};
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore};
 use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::ParsedExtension;
+use x509_parser::extensions::{ExtendedKeyUsage, ParsedExtension};
 use x509_parser::x509::X509Version;
 
-use super::stores::parse;
+use crate::stores::parse;
 
-/// The most certificates that a client may send, as in Java.
+/// The most certificates that a peer may send, as in Java.
 const CHAIN_MAX: usize = 10;
-/// The most bytes of issuer names that a client is given to choose its certificate by. Java rejects a message over 32 KiB.
-const HINT_BYTES_MAX: usize = 24 * 1024;
 
 /// A trust store.
 #[derive(Debug)]
-pub(super) struct ClientVerifier {
-    trusted: Vec<CertificateDer<'static>>,
-    /// Those that may issue certificates, with their subjects. A client that is trusted by itself must not vouch for others.
+pub(crate) struct Trust {
+    pub(crate) trusted: Vec<CertificateDer<'static>>,
+    /// Those that may issue certificates, with their subjects. A peer that is trusted by itself must not vouch for others.
     authorities: Vec<(Vec<u8>, CertificateDer<'static>)>,
-    /// `None` without authorities.
-    webpki: Option<Arc<dyn ClientCertVerifier>>,
-    hints: Vec<DistinguishedName>,
-    algorithms: WebPkiSupportedAlgorithms,
-    is_required: bool,
+    /// The same authorities, for webpki.
+    pub(crate) roots: RootCertStore,
+    pub(crate) algorithms: WebPkiSupportedAlgorithms,
+    /// Whether an extended key usage allows the peer's role.
+    allows_role: fn(&ExtendedKeyUsage<'_>) -> bool,
 }
 
-impl ClientVerifier {
-    pub(super) fn new(
+impl Trust {
+    pub(crate) fn new(
         trusted: Vec<CertificateDer<'static>>,
-        provider: &Arc<CryptoProvider>,
-        is_required: bool,
+        provider: &CryptoProvider,
+        allows_role: fn(&ExtendedKeyUsage<'_>) -> bool,
     ) -> Result<Self, Error> {
-        let (mut roots, mut authorities, mut hints) = (RootCertStore::empty(), Vec::new(), Vec::new());
+        let (mut roots, mut authorities) = (RootCertStore::empty(), Vec::new());
         for bytes in &trusted {
             let certificate = parsed(bytes)?;
             let subject = certificate.subject().as_raw().to_vec();
@@ -55,23 +47,11 @@ impl ClientVerifier {
                 certificate.version() == X509Version::V1 && certificate.issuer().as_raw() == subject;
             if is_old_root || may_issue(&certificate, 0) {
                 roots.add(bytes.clone())?;
-                authorities.push((subject.clone(), bytes.clone()));
+                authorities.push((subject, bytes.clone()));
             }
-            hints.push(DistinguishedName::from(subject));
         }
-        if hints.iter().map(|hint| hint.as_ref().len() + 2).sum::<usize>() > HINT_BYTES_MAX {
-            hints.clear();
-        }
-        let webpki =
-            WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(provider)).build().ok();
-        Ok(Self {
-            trusted,
-            authorities,
-            webpki,
-            hints,
-            algorithms: provider.signature_verification_algorithms,
-            is_required,
-        })
+        let algorithms = provider.signature_verification_algorithms;
+        Ok(Self { trusted, authorities, roots, algorithms, allows_role })
     }
 
     /// Follows the chain in the order sent, up to the first certificate that an authority has signed.
@@ -97,7 +77,7 @@ impl ClientVerifier {
             let (next, below) = issuers.next().ok_or(CertificateError::UnknownIssuer)?;
             let issuer = parsed(next)?;
             if !(may_issue(&issuer, below)
-                && is_for_clients(&issuer)
+                && self.fits_role(&issuer)
                 && self.has_signed(&issuer, &certificate, current))
             {
                 return Err(CertificateError::UnknownIssuer);
@@ -120,23 +100,20 @@ impl ClientVerifier {
             && certificate.signature_algorithm == certificate.tbs_certificate.signature
             && named.any(|known| verifies(*known, issuer, signed.bytes, &certificate.signature_value.data))
     }
-}
 
-impl ClientCertVerifier for ClientVerifier {
-    fn client_auth_mandatory(&self) -> bool {
-        self.is_required
+    fn fits_role(&self, certificate: &X509Certificate<'_>) -> bool {
+        let usage = certificate.extended_key_usage();
+        usage.is_ok_and(|usage| usage.is_none_or(|usage| (self.allows_role)(usage.value) || usage.value.any))
     }
 
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.hints
-    }
-
-    fn verify_client_cert(
+    /// Checks a peer's chain. An ordinary one is left to `webpki`.
+    pub(crate) fn verify(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
+        webpki: &dyn Fn() -> Result<(), Error>,
+    ) -> Result<(), Error> {
         if intermediates.len() >= CHAIN_MAX {
             return Err(Error::General("the certificate chain is too long".to_owned()));
         }
@@ -144,7 +121,7 @@ impl ClientCertVerifier for ClientVerifier {
         let may_sign = certificate
             .key_usage()
             .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.digital_signature()));
-        if !may_sign || !is_for_clients(&certificate) {
+        if !may_sign || !self.fits_role(&certificate) {
             return Err(CertificateError::InvalidPurpose.into());
         }
         if self.trusted.iter().any(|trusted| trusted[..] == leaf[..]) {
@@ -152,16 +129,12 @@ impl ClientCertVerifier for ClientVerifier {
         } else if certificate.version() == X509Version::V1 || certificate.is_ca() {
             self.verify_in_order(leaf, intermediates, now)?;
         } else {
-            self.webpki.as_ref().ok_or(CertificateError::UnknownIssuer)?.verify_client_cert(
-                leaf,
-                intermediates,
-                now,
-            )?;
+            webpki()?;
         }
-        Ok(ClientCertVerified::assertion())
+        Ok(())
     }
 
-    fn verify_tls12_signature(
+    pub(crate) fn verify_tls12_signature(
         &self,
         message: &[u8],
         leaf: &CertificateDer<'_>,
@@ -176,7 +149,7 @@ impl ClientCertVerifier for ClientVerifier {
         Err(CertificateError::BadSignature.into())
     }
 
-    fn verify_tls13_signature(
+    pub(crate) fn verify_tls13_signature(
         &self,
         message: &[u8],
         leaf: &CertificateDer<'_>,
@@ -189,13 +162,9 @@ impl ClientCertVerifier for ClientVerifier {
             &self.algorithms,
         )
     }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
 }
 
-fn parsed(bytes: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
+pub(crate) fn parsed(bytes: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
     parse(bytes).ok_or(CertificateError::BadEncoding)
 }
 
@@ -228,13 +197,7 @@ fn may_issue(certificate: &X509Certificate<'_>, below: u32) -> bool {
         && certificate.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
 }
 
-fn is_for_clients(certificate: &X509Certificate<'_>) -> bool {
-    certificate
-        .extended_key_usage()
-        .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.client_auth || usage.value.any))
-}
-
-/// Whether it has no extension whose restrictions [`ClientVerifier::verify_in_order`] would miss.
+/// Whether it has no extension whose restrictions [`Trust::verify_in_order`] would miss.
 fn is_understood(certificate: &X509Certificate<'_>) -> bool {
     use ParsedExtension::{
         BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints, ParseError, SubjectAlternativeName,

@@ -62,7 +62,7 @@ pub fn read_truststore(bytes: &[u8], password: &str) -> Result<Vec<CertificateDe
 }
 
 /// `None` unless `bytes` are exactly one certificate.
-pub(super) fn parse(bytes: &[u8]) -> Option<X509Certificate<'_>> {
+pub fn parse(bytes: &[u8]) -> Option<X509Certificate<'_>> {
     x509_parser::parse_x509_certificate(bytes)
         .ok()
         .filter(|(rest, _)| rest.is_empty())
@@ -70,7 +70,7 @@ pub(super) fn parse(bytes: &[u8]) -> Option<X509Certificate<'_>> {
 }
 
 /// Parses one or more certificates.
-pub(super) fn parse_all<'a>(
+pub fn parse_all<'a>(
     certificates: &'a [CertificateDer<'_>],
 ) -> Result<Vec<X509Certificate<'a>>, &'static str> {
     certificates.first().ok_or(NO_CERTIFICATE)?;
@@ -87,7 +87,7 @@ type Section = (String, Vec<u8>);
 /// `None` if the store is not PEM. Line breaks are optional, because continued lines of a properties file lose them.
 fn pem_sections(bytes: &[u8]) -> Result<Option<Vec<Section>>, &'static str> {
     if matches!(bytes.first_chunk(), Some(b"\xfe\xed\xfe\xed" | b"\xce\xce\xce\xce")) {
-        return Err("is in Java's JKS format, which this broker does not read; convert it with \
+        return Err("is in Java's JKS format, which Fencepost does not read; convert it with \
                     `keytool -importkeystore -srckeystore OLD.jks -destkeystore NEW.p12 -deststoretype PKCS12`");
     }
     let mut sections = Vec::new();

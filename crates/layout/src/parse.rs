@@ -1,42 +1,35 @@
-//! Parses `layouts.txt`. The file is compiled in, so an error in it is a bug.
+//! Parses the text of a schema. It is compiled in, so an error in it is a bug.
 
-use super::{Field, Kind, Layout, Owner, Versions};
+use super::{Field, Kind, Layout, Versions};
 
 /// Reads the whole text.
 ///
 /// # Panics
 /// On a malformed line. The tests parse every line.
-pub(super) fn parse(text: &'static str) -> Vec<Layout> {
+pub fn parse(text: &'static str) -> Vec<Layout> {
     let mut layouts: Vec<Layout> = Vec::new();
     for line in text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')) {
         let depth = (line.len() - line.trim_start().len()) / 2;
         let read = if depth == 0 { head(line).map(|layout| layouts.push(layout)) } else { None };
         let read = read.or_else(|| add_field(layouts.last_mut()?, depth, line));
-        assert!(read.is_some(), "malformed line in layouts.txt: {line}");
+        assert!(read.is_some(), "malformed line in a schema: {line}");
     }
     layouts
 }
 
 fn head(line: &'static str) -> Option<Layout> {
     let mut words = line.split(' ');
-    let owner = match words.next()? {
-        "offsets" => Owner::Offsets,
-        "transactions" => Owner::Transactions,
-        "shares" => Owner::Shares,
-        "metadata" => Owner::Metadata,
-        "control" => Owner::Control,
-        "embedded" => Owner::Embedded,
-        _ => return None,
-    };
-    let record_type = words.next()?.parse().ok()?;
+    let family = words.next()?;
+    let key = words.next()?.parse().ok()?;
     let name = words.next()?;
-    let (low, high) = words.nth(1)?.split_once('-')?;
+    words.find(|word| *word == "versions")?;
+    let (low, high) = words.next()?.split_once('-')?;
     let versions = Versions { low: low.parse().ok()?, high: high.parse().ok()? };
     let flexible_from = match words.nth(1)? {
         "none" => i16::MAX,
         first => first.strip_suffix('+')?.parse().ok()?,
     };
-    Some(Layout { owner, record_type, name, versions, flexible_from, fields: Vec::new() })
+    Some(Layout { family, key, name, versions, flexible_from, fields: Vec::new() })
 }
 
 fn add_field(layout: &mut Layout, depth: usize, line: &'static str) -> Option<()> {
@@ -66,7 +59,8 @@ fn field(line: &'static str, all: Versions) -> Option<Field> {
     for word in words {
         match word.split_once(':')? {
             ("null", range) => field.nullable = Some(versions(range, all)?),
-            ("tag", tag) => field.tag = Some(tag.parse().ok()?),
+            // The versions after `@` are always those of the field.
+            ("tag", tag) => field.tag = Some(tag.split('@').next()?.parse().ok()?),
             ("default", value) => field.default = Some(value),
             _ => return None,
         }
@@ -88,7 +82,7 @@ fn kind(name: &str) -> Option<Kind> {
         "float64" => Kind::Float64,
         "uuid" => Kind::Uuid,
         "string" => Kind::Text,
-        "bytes" => Kind::Bytes,
+        "bytes" | "records" => Kind::Bytes,
         "struct" => Kind::Struct,
         _ => return None,
     })

@@ -54,7 +54,7 @@ impl Json {
     }
 
     /// The mutable version of [`Json::get`].
-    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Self> {
+    pub fn get_mut(&mut self, name: &str) -> Option<&mut Self> {
         match self {
             Self::Object(fields) => {
                 fields.iter_mut().find(|(field, _)| *field == name).map(|(_, value)| value)
@@ -100,7 +100,7 @@ impl fmt::Display for Json {
 }
 
 /// A string with its quotes; control characters are escaped, everything else stays as it is.
-pub(crate) fn write_text(out: &mut dyn Write, text: &str) -> fmt::Result {
+fn write_text(out: &mut dyn Write, text: &str) -> fmt::Result {
     out.write_char('"')?;
     let mut plain_from = 0;
     for (at, c) in text.char_indices() {

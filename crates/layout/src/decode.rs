@@ -10,7 +10,7 @@ const DECODED_VALUES_MAX: usize = 1024 * 1024;
 
 /// Why a record was not decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum DecodeFailure {
+pub enum DecodeFailure {
     /// The record has no such version.
     #[error("unknown version {0}")]
     Version(i16),
@@ -30,7 +30,7 @@ impl From<DecodeError> for DecodeFailure {
 
 impl Layout {
     /// Decodes the record at `version`. Also returns the remaining bytes.
-    pub(crate) fn decode(&self, bytes: Bytes, version: i16) -> Result<(Json, Bytes), DecodeFailure> {
+    pub fn decode(&self, bytes: Bytes, version: i16) -> Result<(Json, Bytes), DecodeFailure> {
         if !self.versions.contains(version) {
             return Err(DecodeFailure::Version(version));
         }
@@ -42,7 +42,7 @@ impl Layout {
     }
 
     /// Decodes the record at `version`. Trailing bytes are an error.
-    pub(crate) fn decode_whole(&self, bytes: Bytes, version: i16) -> Result<Json, DecodeFailure> {
+    pub fn decode_whole(&self, bytes: Bytes, version: i16) -> Result<Json, DecodeFailure> {
         let (json, rest) = self.decode(bytes, version)?;
         if rest.is_empty() { Ok(json) } else { Err(DecodeFailure::Rest(rest.len())) }
     }
@@ -124,12 +124,13 @@ fn is_null_struct(field: &Field, reader: &mut Reader) -> Decoded<bool> {
 }
 
 impl Field {
-    fn is_nullable(&self, version: i16) -> bool {
+    /// Whether the field may be null in `version`.
+    pub fn is_nullable(&self, version: i16) -> bool {
         self.nullable.is_some_and(|versions| versions.contains(version))
     }
 
     /// The field's default value.
-    fn default_value(&self, version: i16) -> Json {
+    pub fn default_value(&self, version: i16) -> Json {
         let default = self.default;
         if default == Some("null") {
             return Json::Null;

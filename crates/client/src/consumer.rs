@@ -1,0 +1,92 @@
+//! Reads partitions from their leaders, without a group. [`crate::committed`] interprets the records.
+
+use std::collections::BTreeMap;
+
+use fencepost_protocol::messages::{
+    FetchResponse, ListOffsetsRequest, ListOffsetsResponse, fetch_response, list_offsets_request,
+};
+use fencepost_types::{Offset, TopicPartition};
+
+pub use crate::requests::Isolation;
+use crate::requests::{by_topic, fetch};
+use crate::{ClientError, Cluster};
+
+/// The timestamp that asks for the high watermark, or under read_committed for the last stable offset.
+pub const LATEST: i64 = -1;
+/// The timestamp that asks for the log start offset.
+pub const EARLIEST: i64 = -2;
+
+impl Cluster {
+    /// The first offset of each partition with a time at or after `timestamp`; [`Offset::NONE`] if there is none.
+    pub async fn list_offsets(
+        &self,
+        partitions: &[TopicPartition],
+        timestamp: i64,
+        isolation: Isolation,
+    ) -> BTreeMap<TopicPartition, Result<Offset, ClientError>> {
+        let partition = |partition_index| list_offsets_request::Partitions {
+            partition_index,
+            timestamp,
+            ..Default::default()
+        };
+        let topic = |(name, indexes): (String, Vec<i32>)| list_offsets_request::Topics {
+            name,
+            partitions: indexes.into_iter().map(partition).collect(),
+        };
+        let build = |partitions: &[TopicPartition]| ListOffsetsRequest {
+            replica_id: -1,
+            isolation_level: isolation as i8,
+            topics: by_topic(partitions).map(topic).collect(),
+            timeout_ms: self.config().request_timeout.as_millis().try_into().unwrap_or(i32::MAX),
+        };
+        let split = |response: ListOffsetsResponse| {
+            let mut offsets = Vec::new();
+            for topic in response.topics {
+                for it in topic.partitions {
+                    offsets.push((
+                        TopicPartition::new(&*topic.name, it.partition_index),
+                        it.error_code,
+                        Offset(it.offset),
+                    ));
+                }
+            }
+            offsets
+        };
+        // Version 1 has no isolation level.
+        self.at_versions(2..=i16::MAX).to_leaders(partitions, build, split).await
+    }
+
+    /// Fetches once from each position. Each leader waits up to `max_wait_ms` for data.
+    pub async fn fetch(
+        &self,
+        positions: &BTreeMap<TopicPartition, Offset>,
+        isolation: Isolation,
+        max_wait_ms: i32,
+    ) -> BTreeMap<TopicPartition, Result<fetch_response::Partitions, ClientError>> {
+        let partitions: Vec<_> = positions.keys().cloned().collect();
+        let build = |partitions: &[TopicPartition]| {
+            let asked: Vec<_> =
+                partitions.iter().map(|partition| (partition.clone(), positions[partition])).collect();
+            fetch(&asked, isolation, max_wait_ms)
+        };
+        let split = |response: FetchResponse| {
+            let mut answers = Vec::new();
+            // A throttled or refused fetch lists no partitions.
+            if response.responses.is_empty() {
+                let nothing = fetch_response::Partitions { high_watermark: -1, ..Default::default() };
+                answers
+                    .extend(partitions.iter().map(|it| (it.clone(), response.error_code, nothing.clone())));
+            }
+            for topic in response.responses {
+                for mut it in topic.partitions {
+                    // Brokers differ in whether an empty list is null, but the classifier depends on it.
+                    let aborted = it.aborted_transactions.take().unwrap_or_default();
+                    it.aborted_transactions = (isolation == Isolation::ReadCommitted).then_some(aborted);
+                    answers.push((TopicPartition::new(&*topic.topic, it.partition_index), it.error_code, it));
+                }
+            }
+            answers
+        };
+        self.to_leaders(&partitions, build, split).await
+    }
+}

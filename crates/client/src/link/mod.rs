@@ -1,0 +1,182 @@
+//! One connection to a broker, on which any number of callers pipeline their requests.
+
+use std::io;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use fencepost_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use fencepost_protocol::{ApiKey, Message, Request};
+use fencepost_types::ErrorCode;
+use fencepost_types::wire::{DecodeError, Reader, Writer};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, timeout};
+
+use crate::requests::code;
+use crate::{Apis, ClientError, Config, Connector};
+
+mod login;
+mod pipeline;
+
+pub use pipeline::FRAME_BYTES_MAX;
+use pipeline::{IN_FLIGHT_MAX, Pipeline, Queued};
+
+/// The ApiVersions version to try first. The fallback is version 0.
+const API_VERSIONS_VERSION: i16 = 3;
+/// The part of a SASL session after which the connection gets no new requests. Java's client uses 85 to 95 %.
+const SESSION_USED_PART: f64 = 0.8;
+
+/// The body of a request, ready to be sent.
+pub struct Encoded {
+    /// Its API.
+    pub api_key: ApiKey,
+    /// Its version.
+    pub version: i16,
+    /// Its bytes.
+    pub body: Bytes,
+    /// False only for a Produce with `acks=0`.
+    pub has_response: bool,
+}
+
+impl Encoded {
+    /// Encodes a request that gets a response. Panics if the request has no such version.
+    pub fn new<R: Request>(request: &R, version: i16) -> Self {
+        let mut body = Writer::new();
+        request.encode(&mut body, version);
+        Self { api_key: R::API_KEY, version, body: body.into_bytes(), has_response: true }
+    }
+}
+
+/// The body of a response.
+pub struct Reply {
+    /// Its API.
+    pub api_key: ApiKey,
+    /// Its version.
+    pub version: i16,
+    /// Its bytes; empty if the request has no response.
+    pub body: Bytes,
+}
+
+impl Reply {
+    /// Decodes it. Errors: [`ClientError::Malformed`].
+    pub fn decode<M: Message>(&self) -> Result<M, ClientError> {
+        M::decode(&mut Reader::new(self.body.clone()), self.version).map_err(|source| self.malformed(source))
+    }
+
+    pub(crate) fn malformed(&self, source: DecodeError) -> ClientError {
+        ClientError::Malformed { api_key: self.api_key, version: self.version, source }
+    }
+}
+
+/// A connection that is logged in and knows the broker's versions. It never retries. Dropping it closes it.
+#[derive(Debug)]
+pub struct Link {
+    address: String,
+    apis: Apis,
+    queue: mpsc::Sender<Queued>,
+    /// Why the connection ended.
+    failure: Arc<OnceLock<ClientError>>,
+    task: AbortHandle,
+    opened: Instant,
+    /// How long after `opened` it takes new requests.
+    lifetime: Duration,
+}
+
+impl Link {
+    /// Connects, asks for the versions and logs in.
+    pub(crate) async fn open(
+        connector: &dyn Connector,
+        address: &str,
+        config: &Config,
+    ) -> Result<Self, ClientError> {
+        let opened = timeout(config.connect_timeout, Self::set_up(connector, address, config)).await;
+        match opened.unwrap_or_else(|late| Err(ClientError::io(address, late))) {
+            Err(ClientError::Io { address, cause }) => Err(ClientError::Connect { address, cause }),
+            other => other,
+        }
+    }
+
+    async fn set_up(connector: &dyn Connector, address: &str, config: &Config) -> Result<Self, ClientError> {
+        let stream = connector.connect(address).await.map_err(|cause| ClientError::io(address, cause))?;
+        let (queue, queued) = mpsc::channel(IN_FLIGHT_MAX);
+        let failure = Arc::default();
+        let pipeline = Pipeline {
+            address: address.to_owned(),
+            client_id: config.client_id.clone(),
+            request_timeout: config.request_timeout,
+            failure: Arc::clone(&failure),
+        };
+        let mut link = Self {
+            address: address.to_owned(),
+            apis: Apis::default(),
+            queue,
+            failure,
+            task: tokio::spawn(pipeline.run(stream, queued)).abort_handle(),
+            opened: Instant::now(),
+            lifetime: Duration::MAX,
+        };
+        link.apis = link.ask_versions().await?;
+        if let Some(sasl) = &config.sasl
+            && let Ok(session_ms @ 1..) = u64::try_from(link.log_in(sasl).await?)
+        {
+            link.lifetime = Duration::from_millis(session_ms).mul_f64(SESSION_USED_PART);
+        }
+        Ok(link)
+    }
+
+    /// The broker, as `host:port`.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// The broker's API versions and features.
+    pub fn apis(&self) -> &Apis {
+        &self.apis
+    }
+
+    /// Sends a request once, even if the broker does not advertise its version, and waits for the response. If the
+    /// future is dropped, the response is read and discarded.
+    pub async fn exchange(&self, request: Encoded) -> Result<Reply, ClientError> {
+        let (respond, response) = oneshot::channel();
+        // If the connection has ended, `respond` is dropped here.
+        let _ = self.queue.send(Queued { request, respond }).await;
+        response.await.unwrap_or_else(|_| {
+            let aborted = || ClientError::io(&self.address, io::ErrorKind::ConnectionAborted);
+            Err(self.failure.get().cloned().unwrap_or_else(aborted))
+        })
+    }
+
+    /// Whether it is open, and its session is not about to expire. Source: KIP-368.
+    pub(crate) fn is_usable(&self) -> bool {
+        self.failure.get().is_none() && !self.queue.is_closed() && self.opened.elapsed() < self.lifetime
+    }
+
+    /// Source: KIP-511, wire-apis §2.
+    async fn ask_versions(&self) -> Result<Apis, ClientError> {
+        let request = ApiVersionsRequest {
+            client_software_name: "fencepost".to_owned(),
+            client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+            ..ApiVersionsRequest::default()
+        };
+        let mut reply = self.exchange(Encoded::new(&request, API_VERSIONS_VERSION)).await?;
+        if reply.version != API_VERSIONS_VERSION {
+            reply = self.exchange(Encoded::new(&request, 0)).await?;
+        }
+        let response: ApiVersionsResponse = reply.decode()?;
+        ClientError::check(ApiKey::ApiVersions, code(response.error_code))?;
+        Ok(Apis::new(response))
+    }
+}
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// A broker that lacks the requested version of ApiVersions refuses it in version 0.
+fn response_version(api_key: ApiKey, version: i16, body: &[u8]) -> i16 {
+    let is_unsupported = body.starts_with(&ErrorCode::UnsupportedVersion.code().to_be_bytes());
+    if api_key == ApiKey::ApiVersions && is_unsupported { 0 } else { version }
+}
