@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use fencepost_engine::{Cleaner, Kernel, Lane, SyncRound};
+use fencepost_engine::{Cleaner, Kernel, Lane, SyncRound, Task};
 use fencepost_metadata::image::BrokerEpoch;
 use fencepost_security::Principal;
 use fencepost_security::quota::Windows;
@@ -96,6 +96,17 @@ impl Broker {
         self.kernel.next_deadline(lane)
     }
 
+    /// Makes the edge's timers read the clock again.
+    pub fn clock_jumped(&self) {
+        self.kernel.edge.deadline_changed(Nanos(0));
+        self.kernel.edge.chores_changed(Nanos(0));
+    }
+
+    /// Runs a task that a decorator has held back.
+    pub fn run(&self, now: Now, task: Task) {
+        self.kernel.enter(now, task);
+    }
+
     /// Whether a replica waits for [`Self::sync_next`].
     pub fn has_dirty(&self) -> bool {
         self.node.replicas.dirty_count() > 0
@@ -103,10 +114,13 @@ impl Broker {
 
     /// Runs a whole [`SyncRound`]; `clock` is read after the sync. Returns false if no replica was dirty.
     pub fn sync_next(&self, clock: impl FnOnce() -> Now) -> bool {
-        let Some(round) = self.begin_sync() else { return false };
+        self.begin_sync().map(|round| self.finish_sync(round, clock)).is_some()
+    }
+
+    /// The steps of a round after [`Self::begin_sync`].
+    pub fn finish_sync(&self, round: SyncRound, clock: impl FnOnce() -> Now) {
         let synced = round.run();
         self.end_sync(clock(), round, synced);
-        true
     }
 
     /// The first step of a round; see [`SyncRound::begin`].

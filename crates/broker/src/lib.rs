@@ -60,3 +60,4 @@ pub use observe::verify::KnownWindows;
 pub use quotas::{QuotaKind, QuotaReport, QuotaUsage};
 pub use settings::{BrokerSettings, SocketOptions};
 pub use start_error::StartError;
+pub use transactions::markers::MarkerPeers;

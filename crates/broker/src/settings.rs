@@ -12,6 +12,8 @@ use fencepost_types::BrokerId;
 pub struct BrokerSettings {
     /// The node's id.
     pub node_id: BrokerId,
+    /// The id for a new data directory, which an existing one must have. `None` for any.
+    pub cluster_id: Option<String>,
     /// The validated static configuration.
     pub statics: StaticConfig,
     /// Which failures an acknowledged record survives.
@@ -24,7 +26,13 @@ impl BrokerSettings {
     /// Derives the settings from `statics`.
     pub fn new(statics: StaticConfig, log_dir_path: String) -> Self {
         let config = BrokerConfig::from_static(&statics);
-        Self { node_id: BrokerId(config.node_id), statics, durability: config.durability, log_dir_path }
+        Self {
+            node_id: BrokerId(config.node_id),
+            cluster_id: None,
+            statics,
+            durability: config.durability,
+            log_dir_path,
+        }
     }
 }
 

@@ -4,7 +4,6 @@ use alloc::string::String;
 
 /// `KAFKA_` variables that configure Kafka's scripts or the JVM and are not keys.
 const NOT_KEYS: [&str; 12] = [
-    "KAFKA_CLUSTER_ID",
     "KAFKA_GC_LOG_OPTS",
     "KAFKA_HEAP_OPTS",
     "KAFKA_JMX_HOSTNAME",
@@ -15,13 +14,19 @@ const NOT_KEYS: [&str; 12] = [
     "KAFKA_LOG4J_OPTS",
     "KAFKA_LOG4J_ROOT_LOGLEVEL",
     "KAFKA_OPTS",
+    "KAFKA_TOOLS_LOG4J_LOGLEVEL",
     "KAFKA_VERSION",
 ];
 const PREFIX: &str = "KAFKA_";
+/// The id for a new data directory, which an existing one must have. As in Kafka, it is not a key that DescribeConfigs lists.
+pub const CLUSTER_ID: &str = "cluster.id";
 
 /// The key for a variable: `KAFKA_LOG_RETENTION_MS` is `log.retention.ms`. One underscore is a dot, two are
 /// an underscore, and three are a dash. `None` if the variable is not a key.
 pub fn key_of_variable(name: &str) -> Option<String> {
+    if name == "CLUSTER_ID" {
+        return Some(CLUSTER_ID.into());
+    }
     if NOT_KEYS.contains(&name) {
         return None;
     }

@@ -34,7 +34,7 @@ mod validate;
 
 pub use broker::BrokerConfig;
 pub use documentation::render_configuration_page;
-pub use environment::{key_of_variable, variable_of_key};
+pub use environment::{CLUSTER_ID, key_of_variable, variable_of_key};
 pub use internal_topics::{
     InternalTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, is_internal, offsets_topic,
     transaction_state_topic,

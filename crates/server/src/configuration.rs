@@ -3,12 +3,16 @@
 use std::path::PathBuf;
 
 use fencepost_broker::BrokerSettings;
-use fencepost_config::{BrokerConfig, StaticConfig, is_stray_line, key_of_variable, parse_properties};
+use fencepost_config::{
+    BrokerConfig, CLUSTER_ID, StaticConfig, is_stray_line, key_of_variable, parse_properties,
+};
 
 use crate::error::ServerError;
 
 /// Maximum number of connections; further ones are closed immediately.
 pub(crate) const CONNECTIONS_MAX: usize = 10_000;
+/// The most ignored keys in one log line, because long lines are truncated.
+const IGNORED_PER_LINE_MAX: usize = 25;
 
 /// Where the data is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,11 +50,10 @@ pub fn settings_from(
     }
     pairs.extend(environment.into_iter().filter_map(|(name, value)| Some((key_of_variable(&name)?, value))));
     pairs.extend(given);
+    let cluster_id = pairs.extract_if(.., |(name, _)| name == CLUSTER_ID).last();
+    let cluster_id = cluster_id.map(|(_, id)| id.trim().to_owned()).filter(|id| !id.is_empty());
     let statics = StaticConfig::new(pairs).map_err(|error| invalid(error.to_string()))?;
-    for ignored in statics.ignored() {
-        let hint = ignored.suggestion.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
-        tracing::warn!("ignored setting {}{hint}", ignored.name);
-    }
+    log_ignored(&statics);
     let storage = storage.unwrap_or_else(|| {
         let config = BrokerConfig::from_static(&statics);
         let is_set = statics.get("log.dirs").or(statics.get("log.dir")).is_some();
@@ -72,7 +75,23 @@ pub fn settings_from(
         Storage::Directory(path) => std::path::absolute(path).unwrap_or(path.clone()).display().to_string(),
         Storage::Ephemeral => "memory".to_owned(),
     };
-    Ok(ServerSettings { storage, broker: BrokerSettings::new(statics, path) })
+    Ok(ServerSettings {
+        storage,
+        broker: BrokerSettings { cluster_id, ..BrokerSettings::new(statics, path) },
+    })
+}
+
+/// An unknown key may be a typo, and gets its own warning. Kafka's keys without an effect here are listed together (operator §5).
+fn log_ignored(statics: &StaticConfig) {
+    let (known, unknown): (Vec<_>, Vec<_>) = statics.ignored().iter().partition(|ignored| ignored.is_known);
+    for ignored in unknown {
+        let hint = ignored.suggestion.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
+        tracing::warn!("ignored setting {}{hint}", ignored.name);
+    }
+    for line in known.chunks(IGNORED_PER_LINE_MAX) {
+        let names: Vec<_> = line.iter().map(|ignored| ignored.name.as_str()).collect();
+        tracing::warn!("ignored settings of Kafka that have no effect here: {}", names.join(", "));
+    }
 }
 
 /// Records the effective directory in the settings, so that DescribeConfigs shows it.

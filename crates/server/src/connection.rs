@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use fencepost_broker::{Broker, Connection, Outcome};
+use fencepost_broker::{Broker, Connection, Outcome, Respond};
+use fencepost_types::Now;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -22,6 +23,7 @@ use tokio::time::timeout;
 use crate::answers::{Patience, write_answers};
 use crate::clock::Clock;
 use crate::farewell::{LINGER, STOPPED, Stop, say_farewell};
+use crate::harness::Hooks;
 use crate::load::{Arriving, Held, Load, Lost, Progress, is_fetch};
 use crate::rest::{rest, was_muted_within};
 use crate::transport::{Reading, Writing};
@@ -43,11 +45,22 @@ const CUT_OFF: &str = "the response writer closed it";
 pub(crate) struct Service {
     pub(crate) broker: Arc<Broker>,
     pub(crate) clock: Clock,
+    pub(crate) hooks: Option<Arc<dyn Hooks>>,
     pub(crate) request_bytes_max: usize,
     pub(crate) idle: Duration,
     /// The memory held by all connections.
     pub(crate) held: Arc<Held>,
     pub(crate) stop: Stop,
+}
+
+impl Service {
+    /// Gives a request to the broker.
+    pub(crate) fn handle(&self, now: Now, connection: &Arc<Connection>, frame: Bytes, mut respond: Respond) {
+        if let Some(hooks) = &self.hooks {
+            respond = hooks.respond(&frame, respond);
+        }
+        self.broker.handle(now, connection, frame, respond);
+    }
 }
 
 /// Serves a client that has logged in, until its connection ends. `last_request` gets the monotonic time of each request.
@@ -108,7 +121,7 @@ async fn read_requests(
             answers.send(receiver).await.map_err(|_| CUT_OFF)
         };
         // An earlier request may have ended with a throttle meanwhile.
-        let rested = rest(connection, service.clock, &mut reading, &mut buffer, true);
+        let rested = rest(connection, &service.clock, &mut reading, &mut buffer, true);
         let handed_in = wait_for_room(room, rested, service.idle, &load, &arriving);
         tokio::select! {
             biased;
@@ -124,9 +137,9 @@ async fn read_requests(
             // The connection may have closed before the response is ready.
             let _ = sender.send(outcome);
         });
-        let now = service.clock.now();
+        let (_steady, now) = (service.clock.steady(), service.clock.now());
         last_request.store(now.mono.0, Ordering::Relaxed);
-        service.broker.handle(now, connection, frame, respond);
+        service.handle(now, connection, frame, respond);
     };
     // A client that has only half-closed still gets the responses to its earlier requests.
     drop(answers);
@@ -146,12 +159,12 @@ async fn next_frame(
     buffer: &mut BytesMut,
     arriving: &mut Arriving,
 ) -> Result<Option<Bytes>, &'static str> {
-    rest(connection, service.clock, reading, buffer, false).await?;
+    rest(connection, &service.clock, reading, buffer, false).await?;
     let bytes_max = service.broker.login_frame_bytes_max(connection).unwrap_or(service.request_bytes_max);
     loop {
         match timeout(service.idle, read_frame(reading, buffer, bytes_max, arriving)).await {
             Ok(frame) => return frame,
-            Err(_) if was_muted_within(connection, service.clock, service.idle) => {}
+            Err(_) if was_muted_within(connection, &service.clock, service.idle) => {}
             Err(_) => return Err(IDLE),
         }
     }

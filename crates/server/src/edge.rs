@@ -11,9 +11,10 @@ use fencepost_types::Nanos;
 use tokio::sync::Notify;
 
 use crate::clock::Clock;
-use crate::health::{Health, Phase};
+use crate::harness::Hooks;
+use crate::health::{Health, Phase, Pulse};
 use crate::timer::{Timer, run_timer};
-use crate::workers::{Workers, start_workers};
+use crate::workers::{Does, Workers};
 
 /// Number of sync threads. Each syncs a different partition, so that fsyncs overlap.
 const SYNC_THREADS: usize = 2;
@@ -23,12 +24,13 @@ const RANDOM_POOL_BYTES: usize = 512;
 /// Wakes the timers, the syncers and the workers on behalf of the engine.
 pub(crate) struct RealEdge {
     pub(crate) health: Health,
+    pub(crate) hooks: Option<Arc<dyn Hooks>>,
     started: Instant,
     prompt: Timer,
     chores: Timer,
     sync: Mutex<SyncSignal>,
     sync_wanted: Condvar,
-    workers: Arc<Workers>,
+    workers: Workers,
     random: Mutex<RandomPool>,
     failure: Mutex<Option<String>>,
     failed: Notify,
@@ -47,17 +49,18 @@ struct RandomPool {
 }
 
 impl RealEdge {
-    pub(crate) fn new(health: Health) -> std::io::Result<Self> {
+    pub(crate) fn new(health: Health, hooks: Option<Arc<dyn Hooks>>) -> std::io::Result<Self> {
         let source = File::open("/dev/urandom")?;
         let pool = RandomPool { source, bytes: [0; RANDOM_POOL_BYTES], used: RANDOM_POOL_BYTES };
         Ok(Self {
             health,
+            hooks,
             started: Instant::now(),
             prompt: Timer::default(),
             chores: Timer::default(),
             sync: Mutex::new(SyncSignal::default()),
             sync_wanted: Condvar::new(),
-            workers: Arc::default(),
+            workers: Workers::default(),
             random: Mutex::new(pool),
             failure: Mutex::new(None),
             failed: Notify::new(),
@@ -81,6 +84,17 @@ impl RealEdge {
             Lane::Prompt => &self.prompt,
             Lane::Chores => &self.chores,
         }
+    }
+
+    /// [`Broker::sync_next`], unless the harness holds the round back.
+    fn sync_next(&self, broker: &Broker, clock: &Clock) -> bool {
+        let Some(hooks) = &self.hooks else { return broker.sync_next(|| clock.now()) };
+        let _steady = clock.steady();
+        let Some(round) = broker.begin_sync() else { return false };
+        if let Some(round) = hooks.sync(round) {
+            broker.finish_sync(round, || clock.now());
+        }
+        true
     }
 
     fn stop_syncers(&self) {
@@ -141,56 +155,87 @@ impl Edge for RealEdge {
 
     fn stop(&self, sentence: &str) {
         self.health.enter(Phase::Failed);
-        self.failure
-            .lock()
-            .expect("no holder of this lock panics")
-            .get_or_insert_with(|| sentence.to_owned());
+        self.failure.lock().expect("no holder of this lock panics").get_or_insert_with(|| {
+            self.hooks.iter().for_each(|hooks| hooks.failed(sentence));
+            sentence.to_owned()
+        });
         self.failed.notify_one();
     }
 }
 
-/// The running threads.
+/// The running threads. Dropping this makes them end.
 pub(crate) struct Threads {
     edge: Arc<RealEdge>,
-    timers: Vec<JoinHandle<()>>,
-    syncers: Vec<JoinHandle<()>>,
-    workers: Vec<JoinHandle<()>>,
+    clock: Clock,
+    running: Vec<JoinHandle<()>>,
 }
 
 impl Threads {
     /// Starts the timers, the syncers and the workers.
-    pub(crate) fn start(broker: &Arc<Broker>, edge: &Arc<RealEdge>, clock: Clock) -> std::io::Result<Self> {
-        let mut syncers = Vec::new();
+    pub(crate) fn start(broker: &Arc<Broker>, edge: &Arc<RealEdge>, clock: &Clock) -> std::io::Result<Self> {
+        let mut threads = Self { edge: Arc::clone(edge), clock: clock.clone(), running: Vec::new() };
         for number in 0..SYNC_THREADS {
-            let (broker, edge) = (Arc::clone(broker), Arc::clone(edge));
-            let pulse = edge.health.pulses().add(&format!("sync-{number}"));
-            let thread = std::thread::Builder::new().name(pulse.name.clone());
-            syncers.push(thread.spawn(move || {
+            let broker = Arc::clone(broker);
+            threads.spawn(&format!("sync-{number}"), move |edge, clock, pulse| {
                 while edge.wait_for_sync() {
-                    while pulse.step(|| broker.sync_next(|| clock.now())) {}
+                    while pulse.step(|| edge.sync_next(&broker, clock)) {}
                 }
-            })?);
+            })?;
         }
-        let mut timers = Vec::new();
         for (lane, name) in [(Lane::Prompt, "timer"), (Lane::Chores, "chores")] {
-            let (broker, edge) = (Arc::clone(broker), Arc::clone(edge));
-            let thread = std::thread::Builder::new().name(name.to_owned());
-            let pulse = edge.health.pulses().add(name);
-            timers.push(thread.spawn(move || run_timer(&broker, edge.timer(lane), lane, clock, &pulse))?);
+            let broker = Arc::clone(broker);
+            threads.spawn(name, move |edge, clock, pulse| {
+                run_timer(&broker, edge.timer(lane), lane, clock, pulse)
+            })?;
         }
-        let workers = start_workers(&edge.workers, clock, edge.health.pulses())?;
-        Ok(Self { edge: Arc::clone(edge), timers, syncers, workers })
+        for number in 0..Workers::count() {
+            let does = if number == 0 { Does::Short } else { Does::Any };
+            threads.spawn(&format!("worker-{number}"), move |edge, clock, pulse| {
+                edge.workers.run(does, clock, pulse)
+            })?;
+        }
+        Ok(threads)
     }
 
-    /// Stops the timers, the sync threads and the workers. Does not sync pending writes.
-    pub(crate) fn stop(self) {
-        // A tick in progress must finish before the broker shuts down.
+    /// Stops the threads and waits for them: a tick in progress must finish before the broker shuts down. Does not sync pending
+    /// writes.
+    pub(crate) fn stop(mut self) {
+        self.signal_stop();
+        self.join();
+    }
+
+    fn spawn(
+        &mut self,
+        name: &str,
+        run: impl FnOnce(&RealEdge, &Clock, &Pulse) + Send + 'static,
+    ) -> std::io::Result<()> {
+        let (edge, clock, pulse) =
+            (Arc::clone(&self.edge), self.clock.clone(), self.edge.health.pulses().add(name));
+        self.running.push(std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+            edge.hooks.iter().for_each(|hooks| hooks.thread_started());
+            run(&edge, &clock, &pulse);
+        })?);
+        Ok(())
+    }
+
+    fn signal_stop(&self) {
         Lane::ALL.into_iter().for_each(|lane| self.edge.timer(lane).stop());
         self.edge.stop_syncers();
         self.edge.workers.stop();
-        for thread in self.timers.into_iter().chain(self.syncers).chain(self.workers) {
-            // A thread that panicked has already aborted the process.
-            let _ = thread.join();
+    }
+
+    fn join(&mut self) {
+        // A thread that panicked has already aborted the process.
+        self.running.drain(..).for_each(|thread| drop(thread.join()));
+    }
+}
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        self.signal_stop();
+        // A process that exits after a fatal error must not wait for a thread that is stuck on the disk.
+        if self.edge.hooks.is_some() {
+            self.join();
         }
     }
 }

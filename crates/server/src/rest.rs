@@ -24,7 +24,7 @@ const BACKLOG_GRACE: Duration = Duration::from_secs(600);
 /// Errors: the reason to close the connection.
 pub(crate) async fn rest(
     connection: &Connection,
-    clock: Clock,
+    clock: &Clock,
     reading: &mut (impl AsyncRead + Unpin),
     buffer: &mut BytesMut,
     has_frame: bool,
@@ -47,7 +47,7 @@ pub(crate) async fn rest(
 }
 
 /// Whether the connection was muted within the last `span`. A client that obeys its throttle time is not idle.
-pub(crate) fn was_muted_within(connection: &Connection, clock: Clock, span: Duration) -> bool {
+pub(crate) fn was_muted_within(connection: &Connection, clock: &Clock, span: Duration) -> bool {
     Duration::from_nanos(clock.now().mono.0.saturating_sub(connection.mute_end().0)) < span
 }
 

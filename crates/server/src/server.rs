@@ -21,6 +21,7 @@ use crate::error::ServerError;
 use crate::farewell::Stop;
 use crate::file_modes::check_mode;
 use crate::handles::HandleLimits;
+use crate::harness::Harness;
 use crate::health::{Health, Phase, Step};
 use crate::jwks;
 use crate::listeners::{Acceptor, ListenerSet, bind_all, listen_all};
@@ -36,6 +37,8 @@ pub struct StartOptions {
     /// Makes the routes for every path of the admin listener that the server does not serve itself. Called once, before the
     /// server is ready, and only if there is an admin listener. Handlers share one thread with the probes and must not block.
     pub admin_routes: Option<Box<dyn FnOnce(&Server) -> Router + Send>>,
+    /// Only the testkit has one.
+    pub harness: Option<Harness>,
 }
 
 /// A running server.
@@ -67,10 +70,13 @@ impl Server {
         options: StartOptions,
     ) -> Result<Self, ServerError> {
         let (health, config) = (options.health, BrokerConfig::from_static(&settings.broker.statics));
-        let clock = Clock::start();
+        let (clock, disk, hooks) = match options.harness {
+            None => (Clock::start(), None, None),
+            Some(Harness { clock, disk, hooks }) => (clock, Some(disk), Some(hooks)),
+        };
         let limits = HandleLimits::raise();
         let bound = bind_all(&settings.broker.statics.listeners()?).await?;
-        let listeners = ListenerSet::new(&bound, &settings.broker.statics, clock)?;
+        let listeners = ListenerSet::new(&bound, &settings.broker.statics, &clock)?;
         settings.broker.statics = listeners.with_bound_ports(settings.broker.statics)?;
         if let Storage::Directory(path) = &settings.storage
             && listeners.is_secured()
@@ -80,24 +86,26 @@ impl Server {
         let http =
             AdminHttp::open(&settings.broker.statics, &config, listeners.is_secured(), &health, &clock)
                 .await?;
-        let edge = Arc::new(RealEdge::new(health.clone())?);
-        let broker = load(settings, listeners.for_broker(), Arc::clone(&edge), clock).await?;
+        let edge = Arc::new(RealEdge::new(health.clone(), hooks.clone())?);
+        let broker = load(settings, disk, listeners.for_broker(), Arc::clone(&edge), clock.clone()).await?;
         health.begin(Step::LoginKeys);
         // A clean stop spares the next start a recovery.
         let jwks = jwks::start(&broker).await.inspect_err(|_| drop(broker.stop(&|| clock.now())))?;
         health.begin(Step::Listeners);
-        let threads = Threads::start(&broker, &edge, clock)?;
+        let threads = Threads::start(&broker, &edge, &clock)?;
+        hooks.iter().for_each(|hooks| hooks.loaded(&broker));
         let (stopping, stop) = watch::channel(false);
-        let held = Held::new(HELD_BYTES_MAX, broker.queued_request_bytes_max(), clock);
+        let held = Held::new(HELD_BYTES_MAX, broker.queued_request_bytes_max(), clock.clone());
         let service = Service {
             broker: Arc::clone(&broker),
-            clock,
+            clock: clock.clone(),
+            hooks,
             request_bytes_max: broker.request_bytes_max(),
             idle: Duration::from_millis(broker.connection_idle_ms_max() as u64),
             held: Arc::clone(&held),
             stop: Stop::new(stop),
         };
-        let metrics = Metrics::new(&broker, &edge, clock, &listeners);
+        let metrics = Metrics::new(&broker, &edge, clock.clone(), &listeners);
         // Clients can connect only from here on (E2).
         let sockets = listen_all(bound, broker.socket_options())?;
         let acceptor = Acceptor::new(service, Arc::clone(&listeners), sockets, limits.connections_max);
@@ -212,14 +220,20 @@ fn resident_bytes() -> Option<u64> {
 /// Recovers the data on a blocking thread. This may take long, and the caller may drop the future.
 async fn load(
     settings: ServerSettings,
+    disk: Option<Arc<dyn Disk>>,
     listeners: Listeners,
     edge: Arc<RealEdge>,
     clock: Clock,
 ) -> Result<Arc<Broker>, ServerError> {
     let loading = tokio::task::spawn_blocking(move || {
         edge.health.begin(Step::Metadata);
-        let disk = open_disk(&settings.storage)?;
-        let broker = Broker::start(disk, edge.clone(), settings.broker, listeners, &|| clock.now())?;
+        let disk = disk.map_or_else(|| open_disk(&settings.storage), Ok)?;
+        let markers = |leaders| match &edge.hooks {
+            None => leaders,
+            Some(hooks) => hooks.markers(leaders),
+        };
+        let broker =
+            Broker::start_with(disk, edge.clone(), settings.broker, listeners, &|| clock.now(), &markers)?;
         // The markers of decided transactions wait for these syncs.
         edge.health.begin(Step::Transactions);
         while broker.sync_next(|| clock.now()) {}
@@ -228,7 +242,8 @@ async fn load(
     loading.await.map_err(std::io::Error::from)?
 }
 
-pub(crate) fn open_disk(storage: &Storage) -> Result<Arc<dyn Disk>, ServerError> {
+/// The disk for `storage`. Errors: the directory cannot be created or opened.
+pub fn open_disk(storage: &Storage) -> Result<Arc<dyn Disk>, ServerError> {
     match storage {
         Storage::Ephemeral => Ok(Arc::new(MemoryDisk::new())),
         Storage::Directory(path) => {

@@ -67,7 +67,7 @@ impl Timer {
     }
 
     /// Sleeps until the lane's next deadline and returns it. Returns `None` if the timer is stopped.
-    fn sleep(&self, next: impl Fn() -> Option<Nanos>, clock: Clock) -> Option<Nanos> {
+    fn sleep(&self, next: impl Fn() -> Option<Nanos>, clock: &Clock) -> Option<Nanos> {
         let mut signal = self.signal.lock().expect("no holder of this lock panics");
         loop {
             if signal.stopping {
@@ -97,8 +97,9 @@ impl Timer {
 }
 
 /// Runs the work of `lane` as it becomes due, until the timer is stopped.
-pub(crate) fn run_timer(broker: &Arc<Broker>, timer: &Timer, lane: Lane, clock: Clock, pulse: &Pulse) {
+pub(crate) fn run_timer(broker: &Arc<Broker>, timer: &Timer, lane: Lane, clock: &Clock, pulse: &Pulse) {
     while let Some(at) = timer.sleep(|| broker.next_deadline_of(lane), clock) {
+        let _steady = clock.steady();
         pulse.step(|| broker.tick_lane(lane, clock.now()));
         let late_ns = clock.now().mono.0.saturating_sub(at.0);
         timer.lateness.observe(Duration::from_nanos(late_ns).as_secs_f64());

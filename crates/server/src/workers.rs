@@ -6,14 +6,13 @@
 //! number of connections bounds the queue.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
-use std::thread::JoinHandle;
+use std::sync::{Condvar, Mutex, MutexGuard};
 
 use fencepost_broker::{ConnectionId, Span, WORKS_OF_A_CONNECTION_MAX, Work};
 
 use crate::clock::Clock;
 use crate::configuration::CONNECTIONS_MAX;
-use crate::health::{Pulse, Pulses};
+use crate::health::Pulse;
 
 /// Minimum number of threads: one for short jobs and one for all jobs.
 const WORKERS_MIN: usize = 2;
@@ -128,8 +127,9 @@ impl Workers {
     }
 
     /// A worker's main loop.
-    pub(crate) fn run(&self, does: Does, clock: Clock, pulse: &Pulse) {
+    pub(crate) fn run(&self, does: Does, clock: &Clock, pulse: &Pulse) {
         while let Some(work) = self.next(does) {
+            let _steady = clock.steady();
             pulse.step(|| work.run(clock.now()));
         }
     }
@@ -162,20 +162,6 @@ impl Workers {
     fn lock(&self) -> MutexGuard<'_, Queues> {
         self.queues.lock().expect("no holder of this lock panics")
     }
-}
-
-/// Starts the threads.
-pub(crate) fn start_workers(
-    workers: &Arc<Workers>,
-    clock: Clock,
-    pulses: &Pulses,
-) -> std::io::Result<Vec<JoinHandle<()>>> {
-    let start = |number| {
-        let (workers, does) = (Arc::clone(workers), if number == 0 { Does::Short } else { Does::Any });
-        let pulse = pulses.add(&format!("worker-{number}"));
-        std::thread::Builder::new().name(pulse.name.clone()).spawn(move || workers.run(does, clock, &pulse))
-    };
-    (0..Workers::count()).map(start).collect()
 }
 
 #[cfg(test)]

@@ -48,7 +48,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-console", &["client", "inspect"]),
     ("fencepost-top", &["client", "inspect"]),
     ("fencepost-cli", &["client", "inspect", "top"]),
-    ("fencepost-testkit", &["server"]),
+    (
+        "fencepost-testkit",
+        &["config", "security", "records", "storage", "engine", "broker", "server", "client"],
+    ),
     ("fencepost", &["server", "client", "inspect", "console", "cli", "testkit"]),
     ("xtask", &[]),
 ];

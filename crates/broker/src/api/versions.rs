@@ -29,9 +29,17 @@ impl ServedVersions {
                 )
             };
             let (name, version) = limit.split_once(':').ok_or_else(wrong)?;
-            let version: i16 = version.trim().parse().map_err(|_| wrong())?;
             let named = served.advertised().map(|(key, _)| key).find(|key| key.name() == name.trim());
-            let api_key = named.filter(|key| served.is_served(*key, version)).ok_or_else(wrong)?;
+            let api_key = named.ok_or_else(wrong)?;
+            let version = match version.trim() {
+                // Without these two, no client connects and no transaction completes.
+                "none" if ![ApiKey::ApiVersions, ApiKey::WriteTxnMarkers].contains(&api_key) => -1,
+                text => text
+                    .parse()
+                    .ok()
+                    .filter(|version| served.is_served(api_key, *version))
+                    .ok_or_else(wrong)?,
+            };
             served.versions_max.insert(api_key, version);
         }
         Ok(served)
@@ -45,7 +53,7 @@ impl ServedVersions {
     /// What ApiVersions lists, ordered by key.
     pub(crate) fn advertised(&self) -> impl Iterator<Item = (ApiKey, RangeInclusive<i16>)> {
         let listed = ApiKey::ALL.into_iter().filter(|key| (self.table)(*key).versions != Advertised::Hidden);
-        listed.map(|key| (key, self.advertised_range(key)))
+        listed.map(|key| (key, self.advertised_range(key))).filter(|(_, range)| !range.is_empty())
     }
 
     /// The versions that ApiVersions lists for one API.

@@ -14,7 +14,7 @@ use fencepost_metadata::image::BrokerEpoch;
 use fencepost_metadata::{Controller, Image};
 use fencepost_protocol::ApiKey;
 use fencepost_security::acl::Authorizer;
-use fencepost_storage::{Checkpoint, Disk, LogDir, MetaProperties, StorageError};
+use fencepost_storage::{Checkpoint, Disk, LogDir, StorageError};
 use fencepost_types::{Now, Uuid};
 
 use super::chores;
@@ -30,7 +30,7 @@ use crate::cluster::controller::ControllerClient;
 use crate::cluster::controller::asks::{Bootstrap, CreateTopics, UnfenceBroker};
 use crate::cluster::listeners::Listeners;
 use crate::cluster::logins::Logins;
-use crate::cluster::metadata_log::{CheckedLog, METADATA_TOPIC, MetadataLog};
+use crate::cluster::metadata_log::{CheckedLog, METADATA_TOPIC, MetadataLog, format};
 use crate::cluster::replicas::ReplicaApplier;
 use crate::cluster::view::ClusterView;
 use crate::groups::GroupHost;
@@ -38,7 +38,7 @@ use crate::quotas::Quotas;
 use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
 use crate::transactions::TransactionHost;
-use crate::transactions::markers::LocalMarkers;
+use crate::transactions::markers::{LocalMarkers, MarkerPeers};
 
 impl Broker {
     /// Recovers what is on `disk`. When this returns, the first request of every kind succeeds. `clock` is read repeatedly.
@@ -52,19 +52,26 @@ impl Broker {
         listeners: impl Into<Listeners>,
         clock: &dyn Fn() -> Now,
     ) -> Result<Arc<Self>, StartError> {
-        let if_unformatted = MetaProperties {
-            cluster_id: Uuid::from_random(edge.random()).to_text(),
-            node_id: settings.node_id,
-            directory_id: Some(Uuid::from_random(edge.random())),
-        };
+        Self::start_with(disk, edge, settings, listeners.into(), clock, &|leaders| leaders)
+    }
+
+    /// [`Self::start`] with a decorator around the way from the transaction coordinator to the partition leaders.
+    pub fn start_with(
+        disk: Arc<dyn Disk>,
+        edge: Arc<dyn Edge>,
+        settings: BrokerSettings,
+        listeners: Listeners,
+        clock: &dyn Fn() -> Now,
+        decorate: &dyn Fn(Arc<dyn MarkerPeers>) -> Arc<dyn MarkerPeers>,
+    ) -> Result<Arc<Self>, StartError> {
         let config = BrokerConfig::from_static(&settings.statics);
         let versions = ServedVersions::new(dispatch::row, &config).map_err(StartError::Setting)?;
         let authorizer = configured_authorizer(&config).map_err(StartError::Setting)?;
-        let log_dir = LogDir::look(disk, if_unformatted)?;
+        let log_dir =
+            format::look(disk, settings.cluster_id.as_deref(), settings.node_id, &|| edge.random())?;
         let checked = CheckedLog::of(&log_dir, &settings)?;
         check_dynamic_broker_configs(checked.image().configs(), settings.node_id)
             .map_err(|error| StartError::Setting(error.to_string()))?;
-        let listeners: Listeners = listeners.into();
         let (statics, node_id) = (&settings.statics, settings.node_id);
         let view = ConfigView { statics, configs: checked.image().configs(), node_id };
         let logins = Logins::new(view).map_err(StartError::Setting)?;
@@ -92,7 +99,7 @@ impl Broker {
         let broker = Self {
             kernel: Kernel::new(edge),
             cleaner: cleaner(Arc::clone(&cluster), Arc::clone(&replicas)),
-            node: node(cluster, replicas, controller, versions, authorizer, settings.log_dir_path),
+            node: node(cluster, replicas, controller, versions, authorizer, settings.log_dir_path, decorate),
             publisher,
             controller: Arc::clone(&metadata_log.controller),
             snapshots: Arc::clone(&metadata_log.snapshots),
@@ -225,12 +232,18 @@ fn node(
     versions: ServedVersions,
     authorizer: Option<Authorizer>,
     log_dir_path: String,
+    decorate: &dyn Fn(Arc<dyn MarkerPeers>) -> Arc<dyn MarkerPeers>,
 ) -> Arc<Node> {
     let groups =
         Shards::new(OFFSETS_TOPIC, GroupHost { cluster: cluster.clone(), replicas: replicas.clone() });
     let marker_versions = versions.advertised_range(ApiKey::WriteTxnMarkers);
     let markers = LocalMarkers::new(cluster.node_id, marker_versions, replicas.clone(), groups.clone());
-    let host = TransactionHost::new(cluster.clone(), replicas.clone(), controller.clone(), markers.clone());
+    let host = TransactionHost::new(
+        cluster.clone(),
+        replicas.clone(),
+        controller.clone(),
+        decorate(markers.clone()),
+    );
     let transactions = Shards::new(TRANSACTION_STATE_TOPIC, host);
     let audit: Arc<Audit> = Arc::default();
     Arc::new(Node {

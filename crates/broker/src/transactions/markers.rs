@@ -193,7 +193,7 @@ impl TransactionHost {
 /// How a coordinator reaches the partition leaders, wherever they run.
 ///
 /// Source: Kafka TransactionMarkerChannelManager.
-pub(crate) trait MarkerPeers: Send + Sync {
+pub trait MarkerPeers: Send + Sync {
     /// The version of WriteTxnMarkers to use with `leader`; `None` if it cannot be reached.
     fn version(&self, leader: BrokerId) -> Option<i16>;
 

@@ -11,7 +11,7 @@ pub(super) const KEYS: &[Key] = &[
     key("fencepost.admin.listener", String, None, Any, ReadOnly,
         "HOST:PORT or https://HOST:PORT for the console and the probes; on a broker without security also for /metrics and /lag.").used(),
     key("fencepost.api.versions.max", List, Some(""), Any, ReadOnly,
-        "NAME:VERSION for each API that clients are shown, and served, up to a lower version than the broker knows.").used(),
+        "NAME:VERSION for each API that clients are shown, and served, up to a lower version than the broker knows; NAME:none takes the API away.").used(),
     key("fencepost.bootstrap.scram", Password, None, Any, ReadOnly,
         "First SCRAM users of a new data directory, as for `fencepost format --add-scram`, separated by semicolons.").used(),
     key("fencepost.durability", String, Some("fsync"), OneOf(Durability::NAMES), ReadOnly,

@@ -396,6 +396,11 @@ impl SyncRound {
         Some(Self { replica, ticket: ticket.ok().flatten() })
     }
 
+    /// The partition that it syncs.
+    pub fn partition(&self) -> &TopicPartition {
+        &self.replica.name
+    }
+
     /// Syncs the files. This is the slow step, and it holds no lock.
     pub fn run(&self) -> Result<(), StorageError> {
         self.ticket.as_ref().map_or(Ok(()), |ticket| Ok(ticket.run()?))

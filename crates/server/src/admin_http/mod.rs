@@ -81,7 +81,7 @@ impl AdminHttp {
             let socket = TcpListener::bind(&listen)
                 .await
                 .map_err(|source| ServerError::Listen { address: listen, source })?;
-            let tls = (scheme == "https").then(|| TlsListener::new(&key, *clock));
+            let tls = (scheme == "https").then(|| TlsListener::new(&key, clock.clone()));
             let address = socket.local_addr()?;
             let endpoint = Endpoint { name, address, serves, tls };
             endpoint.configure(statics).map_err(ServerError::Configuration)?;

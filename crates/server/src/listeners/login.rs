@@ -137,7 +137,7 @@ impl Accepted {
         let frame = read_exact_frame(reading, broker.login_frame_bytes_max(connection)?).await?;
         let (sender, outcome) = oneshot::channel();
         // The connection may have closed before the response is ready.
-        broker.handle(clock.now(), connection, frame, Box::new(|outcome| drop(sender.send(outcome))));
+        self.service.handle(clock.now(), connection, frame, Box::new(|outcome| drop(sender.send(outcome))));
         match outcome.await.ok()? {
             Outcome::Frame(frame) => {
                 let mut patience = Patience::new(*idle, stop.clone(), Arc::new(Load::new(held, self.peer)));
@@ -155,6 +155,7 @@ impl Accepted {
             let local = || Some(reading.socket.local_addr().ok()?.ip().to_canonical().to_string());
             listener.host = server_name.or_else(local).unwrap_or(listener.host);
         }
+        self.service.hooks.iter().for_each(|hooks| hooks.advertise(&mut listener));
         Connected(&self.service, Connection::new(self.id, self.peer, listener))
     }
 }

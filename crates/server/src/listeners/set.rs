@@ -78,7 +78,7 @@ impl ListenerSet {
     pub(crate) fn new(
         bound: &[Bound],
         statics: &StaticConfig,
-        clock: Clock,
+        clock: &Clock,
     ) -> Result<Arc<Self>, ConfigError> {
         let (advertised, inter_broker) = (statics.advertised_listeners()?, statics.inter_broker_listener());
         let has_several = bound.iter().filter(|bound| !bound.configured.is_controller).count() > 1;
@@ -99,11 +99,11 @@ impl ListenerSet {
                 address: *address,
                 echoes_host: host.is_none(),
                 is_protected: has_several && !configured.is_controller && *name == inter_broker,
-                tls: protocol.has_tls().then(|| TlsListener::new(name, clock)),
+                tls: protocol.has_tls().then(|| TlsListener::new(name, clock.clone())),
                 connections: AtomicUsize::new(0),
                 accepted: AtomicU64::new(0),
                 dropped: Default::default(),
-                clock,
+                clock: clock.clone(),
             })
         };
         let limits = watch::Sender::default();

@@ -23,7 +23,8 @@ impl Asleep {
             looked.fetch_add(1, Ordering::SeqCst);
             Some(Nanos(next.load(Ordering::SeqCst))).filter(|at| *at < NEVER)
         };
-        let thread = std::thread::spawn(move || slept.sleep(look, clock));
+        let own_clock = clock.clone();
+        let thread = std::thread::spawn(move || slept.sleep(look, &own_clock));
         let asleep = Self { timer, next_ns, looks, thread };
         asleep.wait_for(1);
         asleep
@@ -85,5 +86,5 @@ fn a_deadline_set_while_awake_is_not_missed() {
         }
         Some(Nanos(0))
     };
-    assert_eq!(timer.sleep(look, Clock::start()), Some(Nanos(0)));
+    assert_eq!(timer.sleep(look, &Clock::start()), Some(Nanos(0)));
 }

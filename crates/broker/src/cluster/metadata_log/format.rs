@@ -10,7 +10,7 @@ use fencepost_metadata::quorum::{Voter, VoterEndpoint};
 use fencepost_metadata::{Image, SnapshotWriter, features};
 use fencepost_security::sasl::NewUser;
 use fencepost_storage::{Disk, LogDir, MetaProperties, StorageError, write_atomically};
-use fencepost_types::{LeaderEpoch, Millis, Offset, Secret, TopicPartition, Uuid};
+use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, Secret, TopicPartition, Uuid};
 
 use super::files::{BOOTSTRAP_FILE, snapshot_path};
 use super::{CheckedLog, METADATA_TOPIC};
@@ -55,13 +55,8 @@ impl Format {
         let levels = levels.map_err(StartError::Setting)?;
         let users = self.scram.expose().iter().map(String::as_str);
         let image = with_users(Image::with_features(&levels), "--add-scram", users, random)?;
-        let cluster_id = self.cluster_id.clone().unwrap_or_else(|| Uuid::from_random(random()).to_text());
-        let meta = MetaProperties::new(&cluster_id, settings.node_id, Uuid::from_random(random()));
-        let log_dir = LogDir::look(Arc::clone(disk), meta)?;
-        let found = log_dir.meta().cluster_id.clone();
-        if self.cluster_id.is_some() && found != cluster_id {
-            return Err(StorageError::WrongOwner { what: "cluster.id", expected: cluster_id, found }.into());
-        }
+        let cluster_id = self.cluster_id.as_deref().or(settings.cluster_id.as_deref());
+        let log_dir = look(Arc::clone(disk), cluster_id, settings.node_id, random)?;
         if !log_dir.is_new() {
             return Ok(None);
         }
@@ -80,8 +75,24 @@ impl Format {
             write_snapshot(&**disk, &voters_file, Image::default().with_quorum(1, vec![voter]), now)?;
         }
         log_dir.take_over()?;
-        Ok(Some(cluster_id))
+        Ok(Some(log_dir.meta().cluster_id.clone()))
     }
+}
+
+/// [`LogDir::look`] at a directory that belongs to `cluster_id`, or will once it is formatted. `None` stands for any.
+pub(crate) fn look(
+    disk: Arc<dyn Disk>,
+    cluster_id: Option<&str>,
+    node_id: BrokerId,
+    random: &dyn Fn() -> u128,
+) -> Result<LogDir, StorageError> {
+    let expected = cluster_id.map_or_else(|| Uuid::from_random(random()).to_text(), str::to_owned);
+    let log_dir = LogDir::look(disk, MetaProperties::new(&expected, node_id, Uuid::from_random(random())))?;
+    let found = log_dir.meta().cluster_id.clone();
+    if cluster_id.is_some() && found != expected {
+        return Err(StorageError::WrongOwner { what: "cluster.id", expected, found });
+    }
+    Ok(log_dir)
 }
 
 impl CheckedLog {

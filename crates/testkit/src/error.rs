@@ -1,0 +1,43 @@
+//! Why a test broker did not do what was asked.
+
+use fencepost_client::types::ErrorCode;
+use fencepost_server::ServerError;
+
+/// Why a test broker did not do what was asked.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// An argument is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The server did not start or stop cleanly, or has failed.
+    #[error(transparent)]
+    Server(#[from] ServerError),
+    /// The broker returned an error code.
+    #[error("cannot {action}: {code}{}", .message.as_ref().map(|text| format!(": {text}")).unwrap_or_default())]
+    Refused {
+        /// What was attempted.
+        action: String,
+        /// The error code.
+        code: ErrorCode,
+        /// The broker's error message.
+        message: Option<String>,
+    },
+    /// The broker has crashed or stopped, and has not been restarted.
+    #[error("the broker is not running")]
+    NotRunning,
+    /// A response or an event did not come.
+    #[error("gave up waiting for {0}")]
+    Missing(String),
+}
+
+impl Error {
+    /// Turns an error code of a response into a result.
+    pub(crate) fn check(action: &str, code: i16, message: Option<String>) -> Result<(), Self> {
+        let code = fencepost_client::requests::code(code);
+        if code == ErrorCode::None {
+            Ok(())
+        } else {
+            Err(Self::Refused { action: action.into(), code, message })
+        }
+    }
+}

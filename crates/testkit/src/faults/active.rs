@@ -1,0 +1,119 @@
+//! The faults in effect in one run of a broker, and what they hold back.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use fencepost_broker::{Broker, Outcome, Respond, SyncRound};
+use fencepost_client::types::Now;
+use fencepost_engine::{Lock, Task};
+
+use super::fault::Fault;
+use crate::error::Error;
+
+/// The most faults in effect at once.
+const FAULTS_MAX: usize = 64;
+
+/// The faults of one run, from a start to the next crash or stop.
+#[derive(Default)]
+pub(crate) struct Faults {
+    pub(super) state: Lock<State>,
+    /// Set when a fault crashes the broker, to the time until its restart. No response or marker leaves it after that.
+    pub(crate) crash: OnceLock<Duration>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    /// In the order of their injection. The first that applies takes effect.
+    active: Vec<Fault>,
+    /// The markers held back, each with the name of its fault. At most one for each partition of a completing transaction.
+    pub(super) markers: BTreeMap<u64, (&'static str, Task)>,
+    pub(super) markers_held: u64,
+    /// At most one for each partition of a paused coordinator.
+    syncs: Vec<SyncRound>,
+    /// The producer whose markers are lost, whatever the faults are.
+    pub(super) hanging_producer_id: Option<i64>,
+}
+
+impl State {
+    /// Counts down the first fault that `applies`, and returns it as it was before.
+    pub(super) fn hit(&mut self, applies: &dyn Fn(&Fault) -> bool) -> Option<Fault> {
+        let at = self.active.iter().position(applies)?;
+        let fault = self.active[at].clone();
+        match self.active[at].countdown() {
+            Some(1) => drop(self.active.remove(at)),
+            Some(left) => *left -= 1,
+            None => {}
+        }
+        Some(fault)
+    }
+}
+
+impl Faults {
+    pub(crate) fn inject(&self, mut fault: Fault) -> Result<(), Error> {
+        if fault.countdown() == Some(&mut 0) {
+            return Err(Error::Invalid(format!("{fault} is invalid: counting begins at 1")));
+        }
+        let active = &mut self.state.lock().active;
+        if active.len() >= FAULTS_MAX {
+            return Err(Error::Invalid(format!("{FAULTS_MAX} faults are already in effect; clear some")));
+        }
+        tracing::warn!(%fault, "a fault was injected");
+        active.push(fault);
+        Ok(())
+    }
+
+    pub(crate) fn list(&self) -> Vec<Fault> {
+        self.state.lock().active.clone()
+    }
+
+    /// Ends the faults called `name`, or all, and releases what they have held back.
+    pub(crate) fn clear(&self, broker: &Broker, now: Now, name: Option<&str>) {
+        let ends = |fault: &str| name.is_none_or(|name| name == fault);
+        let mut state = self.state.lock();
+        state.active.retain(|fault| !ends(fault.name()));
+        let markers: Vec<_> = state.markers.extract_if(.., |_, (fault, _)| ends(fault)).collect();
+        let syncs = std::mem::take(&mut state.syncs);
+        drop(state);
+        markers.into_iter().for_each(|(_, (_, write))| broker.run(now, write));
+        for round in syncs.into_iter().filter_map(|round| self.admit_sync(round)) {
+            broker.finish_sync(round, || now);
+        }
+    }
+
+    /// Drops what is held back, which would keep the parts of a crashed broker alive.
+    pub(crate) fn abandon(&self) {
+        // Destructors must not run under the lock.
+        let state = std::mem::take(&mut *self.state.lock());
+        drop(state);
+    }
+
+    pub(crate) fn lose_markers_of(&self, producer_id: Option<i64>) {
+        self.state.lock().hanging_producer_id = producer_id;
+    }
+
+    /// Returns the round, unless it belongs to a paused coordinator.
+    pub(crate) fn admit_sync(&self, round: SyncRound) -> Option<SyncRound> {
+        let (mut state, topic) = (self.state.lock(), &*round.partition().topic);
+        if state.hit(&|fault| matches!(fault, Fault::PauseCoordinator(of) if of.topic() == topic)).is_none() {
+            return Some(round);
+        }
+        state.syncs.push(round);
+        None
+    }
+
+    /// Decorates the way back of the request in `frame`.
+    pub(crate) fn respond(self: Arc<Self>, frame: &[u8], respond: Respond) -> Respond {
+        let code = frame.first_chunk().copied().map(i16::from_be_bytes);
+        let applies =
+            |fault: &Fault| matches!(fault, Fault::DropResponse { api, .. } if Some(api.code()) == code);
+        let is_dropped = self.state.lock().hit(&applies).inspect(log_effect).is_some();
+        Box::new(move |outcome| {
+            respond(if is_dropped || self.crash.get().is_some() { Outcome::Close } else { outcome })
+        })
+    }
+}
+
+pub(super) fn log_effect(fault: &Fault) {
+    tracing::warn!(%fault, "a fault takes effect");
+}

@@ -1,0 +1,205 @@
+//! What a broker holds before its first client connects: topics with records, users and ACLs.
+
+use std::collections::BTreeMap;
+
+use fencepost_client::protocol::messages::{
+    AlterUserScramCredentialsRequest, CreateAclsRequest, CreateTopicsRequest, ProduceRequest,
+    UpdateFeaturesRequest, alter_user_scram_credentials_request, create_acls_request, create_topics_request,
+    update_features_request,
+};
+use fencepost_client::requests::{Identity, produce_code};
+use fencepost_client::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use fencepost_records::BatchBuilder;
+use fencepost_security::acl::{Acl, CLUSTER, Operation, ResourceType};
+use fencepost_security::sasl::ScramHash;
+use serde::Deserialize;
+
+use crate::error::Error;
+use crate::local_client::{LocalClient, TIMEOUT_MS};
+
+/// The fewest iterations that SCRAM allows.
+const SCRAM_ITERATIONS: i32 = 4_096;
+/// The upgrade type of UpdateFeatures that allows both directions.
+const SAFE_DOWNGRADE: i8 = 2;
+
+/// The content of a seed file. It has no `Debug`, because it holds passwords.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Seed {
+    pub(crate) settings: BTreeMap<String, String>,
+    pub(crate) topics: Vec<Topic>,
+    /// Passwords by name.
+    pub(crate) users: BTreeMap<String, String>,
+    pub(crate) acls: Vec<String>,
+    #[serde(skip)]
+    pub(crate) transaction_version: Option<u8>,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Topic {
+    name: String,
+    /// `None` for `num.partitions`.
+    partitions: Option<i32>,
+    config: BTreeMap<String, String>,
+    records: Vec<Record>,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Record {
+    partition: i32,
+    key: Option<String>,
+    value: Option<String>,
+}
+
+impl Seed {
+    /// Adds the content of a YAML document.
+    pub(crate) fn read(&mut self, yaml: &str) -> Result<(), Error> {
+        let seed: Self = yaml_serde::from_str(yaml).map_err(|error| {
+            // A quoted value may be a password.
+            let mut text = error.to_string();
+            if let Some((first, last)) = text.find('"').zip(text.rfind('"')) {
+                text.replace_range(first..=last, "value");
+            }
+            Error::Invalid(format!("the seed is invalid: {text}"))
+        })?;
+        self.settings.extend(seed.settings);
+        self.topics.extend(seed.topics);
+        self.users.extend(seed.users);
+        self.acls.extend(seed.acls);
+        Ok(())
+    }
+
+    /// Creates what is missing. A topic that exists is left as it is.
+    pub(crate) fn apply(&self, client: &LocalClient<'_>) -> Result<(), Error> {
+        if let Some(level) = self.transaction_version {
+            set_transaction_version(client, level)?;
+        }
+        for topic in &self.topics {
+            match topic.create(client) {
+                Err(Error::Refused { code: ErrorCode::TopicAlreadyExists, .. }) => {}
+                created => created?,
+            }
+        }
+        for (name, password) in &self.users {
+            [ScramHash::Sha256, ScramHash::Sha512]
+                .into_iter()
+                .try_for_each(|hash| set_credential(client, hash, name, password))?;
+        }
+        self.acls.iter().try_for_each(|rule| create_acls(client, rule))
+    }
+}
+
+impl Topic {
+    pub(crate) fn new(name: &str, partitions: i32) -> Self {
+        Self { name: name.to_owned(), partitions: Some(partitions), ..Self::default() }
+    }
+
+    /// Creates the topic and writes its records.
+    pub(crate) fn create(&self, client: &LocalClient<'_>) -> Result<(), Error> {
+        let config = |(name, value)| create_topics_request::Configs { name, value: Some(value) };
+        let topics = vec![create_topics_request::Topics {
+            name: self.name.clone(),
+            num_partitions: self.partitions.unwrap_or(-1),
+            replication_factor: 1,
+            assignments: Vec::new(),
+            configs: self.config.clone().into_iter().map(config).collect(),
+        }];
+        for row in client
+            .call(7, &CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false })?
+            .topics
+        {
+            Error::check(&format!("create the topic {:?}", self.name), row.error_code, row.error_message)?;
+        }
+        self.records.iter().try_for_each(|record| self.write(client, record))
+    }
+
+    fn write(
+        &self,
+        client: &LocalClient<'_>,
+        Record { partition, key, value }: &Record,
+    ) -> Result<(), Error> {
+        let mut batch = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
+        batch.append(
+            client.now(),
+            key.as_deref().map(str::as_bytes),
+            value.as_deref().map(str::as_bytes),
+            &[],
+        );
+        let batch = batch.build().expect("a plain batch needs no codec").into_bytes();
+        let batches = [(TopicPartition::new(self.name.as_str(), *partition), batch)];
+        let request =
+            ProduceRequest { transactional_id: None, ..Identity::new("").produce(&batches, TIMEOUT_MS) };
+        let code = produce_code(&client.call(9, &request)?).code();
+        Error::check(&format!("write to {}/{partition}", self.name), code, None)
+    }
+}
+
+fn set_transaction_version(client: &LocalClient<'_>, level: u8) -> Result<(), Error> {
+    let feature_updates = vec![update_features_request::FeatureUpdates {
+        feature: "transaction.version".to_owned(),
+        max_version_level: level.into(),
+        upgrade_type: SAFE_DOWNGRADE,
+        ..Default::default()
+    }];
+    let response = client.call(1, &UpdateFeaturesRequest { feature_updates, ..Default::default() })?;
+    Error::check("set the transaction version", response.error_code, response.error_message)
+}
+
+fn set_credential(
+    client: &LocalClient<'_>,
+    hash: ScramHash,
+    name: &str,
+    password: &str,
+) -> Result<(), Error> {
+    // A salt only has to be unique.
+    let salt = format!("{name} {}", client.now().0).into_bytes();
+    let upsertions = vec![alter_user_scram_credentials_request::Upsertions {
+        name: name.to_owned(),
+        mechanism: hash as i8,
+        iterations: SCRAM_ITERATIONS,
+        salted_password: hash.salt_password(password.as_bytes(), &salt, SCRAM_ITERATIONS).into(),
+        salt: salt.into(),
+    }];
+    let response = client.call(0, &AlterUserScramCredentialsRequest { upsertions, deletions: Vec::new() })?;
+    let action = format!("create the user {name:?}");
+    response.results.into_iter().try_for_each(|row| Error::check(&action, row.error_code, row.error_message))
+}
+
+fn create_acls(client: &LocalClient<'_>, rule: &str) -> Result<(), Error> {
+    let creations = parse_acls(rule).ok_or_else(|| {
+        Error::Invalid(format!(
+            "the ACL {rule:?} is not USER:OPERATIONS:TYPE:NAME, such as alice:read,write:topic:orders"
+        ))
+    })?;
+    let (response, action) =
+        (client.call(3, &CreateAclsRequest { creations })?, format!("create the ACL {rule:?}"));
+    response.results.into_iter().try_for_each(|row| Error::check(&action, row.error_code, row.error_message))
+}
+
+/// One ACL for each operation of a rule; see [`Builder::acl`](crate::Builder::acl).
+fn parse_acls(rule: &str) -> Option<Vec<create_acls_request::Creations>> {
+    let is_named = |known: &dyn ToString, text: &str| {
+        known.to_string().eq_ignore_ascii_case(&text.replace(['-', '_'], ""))
+    };
+    let mut parts = rule.splitn(4, ':');
+    let (user, operations, kind) = (parts.next()?, parts.next()?, parts.next()?);
+    let kind = *ResourceType::VALUES.iter().find(|known| is_named(known, kind))?;
+    let name = parts.next().or((kind == ResourceType::Cluster).then_some(CLUSTER))?;
+    let prefix = name.strip_suffix('*').filter(|prefix| !prefix.is_empty());
+    let acl = |operation: &str| {
+        let denied = operation.strip_prefix("deny-");
+        Some(create_acls_request::Creations {
+            resource_type: kind as i8,
+            resource_name: prefix.unwrap_or(name).to_owned(),
+            resource_pattern_type: if prefix.is_some() { Acl::PREFIXED } else { Acl::LITERAL },
+            principal: format!("User:{user}"),
+            host: "*".to_owned(),
+            operation: *Operation::VALUES.iter().find(|known| is_named(known, denied.unwrap_or(operation)))?
+                as i8,
+            permission_type: if denied.is_some() { Acl::DENY } else { Acl::ALLOW },
+        })
+    };
+    operations.split(',').map(acl).collect()
+}

@@ -1,0 +1,39 @@
+//! Moves the virtual clock from deadline to deadline, so that things happen in the order in which real time would bring them.
+
+use std::time::Duration;
+
+use fencepost_broker::Broker;
+use fencepost_server::HeldClock;
+
+use crate::faults::Faults;
+
+/// The number of deadlines that are visited one by one. Chores recur every few seconds, so a week has too many.
+const EXACT_STEPS_MAX: u32 = 500;
+/// The most steps in which the rest of the span is crossed.
+const COARSE_STEPS_MAX: u32 = 100;
+
+/// Lets `span` pass, and does on this thread everything that becomes due.
+pub(crate) fn advance(broker: &Broker, clock: &HeldClock<'_>, faults: &Faults, span: Duration) {
+    settle(broker, clock, faults);
+    let (mut left, mut steps) = (span, 0);
+    while !left.is_zero() {
+        let until_next = broker.next_deadline().map_or(left, |at| clock.until(at));
+        let step_min = if steps < EXACT_STEPS_MAX { Duration::ZERO } else { span / COARSE_STEPS_MAX };
+        let step = until_next.max(step_min).min(left);
+        clock.jump(step);
+        settle(broker, clock, faults);
+        (left, steps) = (left - step, steps + 1);
+    }
+    broker.clock_jumped();
+}
+
+/// Runs deadlines and syncs until none is due. That ends, because the time is fixed and no request comes in.
+pub(crate) fn settle(broker: &Broker, clock: &HeldClock<'_>, faults: &Faults) {
+    let now = clock.now();
+    while broker.has_dirty() || broker.next_deadline().is_some_and(|at| at <= now.mono) {
+        broker.tick(now);
+        if let Some(round) = broker.begin_sync().and_then(|round| faults.admit_sync(round)) {
+            broker.finish_sync(round, || now);
+        }
+    }
+}
