@@ -107,6 +107,8 @@ pub struct Producers {
     pub expires_at_ms: i64,
     /// Versions 0+; null allowed in 0+; default null.
     pub hanging_reason: Option<String>,
+    /// Versions 0+; null allowed in 0+; default null.
+    pub hanging_remedy: Option<String>,
     /// Versions 0+.
     pub batches: Vec<Batches>,
     /// Versions 0+.
@@ -125,6 +127,7 @@ impl Default for Producers {
             open_since_ms: -1,
             expires_at_ms: -1,
             hanging_reason: None,
+            hanging_remedy: None,
             batches: Vec::new(),
             staged_offsets: Vec::new(),
         }
@@ -311,7 +314,7 @@ impl Details {
     fn read(r: &mut Reader, version: i16) -> Decoded<Self> {
         let it = Self {
             pinned_since_ms: r.i64()?,
-            producers: r.elements(true, 40, version, Producers::read)?.ok_or(DecodeError::UnexpectedNull)?,
+            producers: r.elements(true, 41, version, Producers::read)?.ok_or(DecodeError::UnexpectedNull)?,
         };
         r.skip_tagged_fields()?;
         Ok(it)
@@ -342,6 +345,7 @@ impl Producers {
             open_since_ms: r.i64()?,
             expires_at_ms: r.i64()?,
             hanging_reason: r.nullable_string(true)?,
+            hanging_remedy: r.nullable_string(true)?,
             batches: r.elements(true, 33, version, Batches::read)?.ok_or(DecodeError::UnexpectedNull)?,
             staged_offsets: r
                 .elements(true, 15, version, StagedOffsets::read)?
@@ -363,6 +367,7 @@ impl Producers {
         w.i64(self.open_since_ms);
         w.i64(self.expires_at_ms);
         w.nullable_string(self.hanging_reason.as_deref(), true);
+        w.nullable_string(self.hanging_remedy.as_deref(), true);
         w.array_count(Some(self.batches.len()), true);
         for item in &self.batches {
             item.write(w, version);
