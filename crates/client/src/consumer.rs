@@ -63,11 +63,26 @@ impl Cluster {
         isolation: Isolation,
         max_wait_ms: i32,
     ) -> BTreeMap<TopicPartition, Result<fetch_response::Partitions, ClientError>> {
+        self.fetch_at_most(positions, isolation, max_wait_ms, i32::MAX).await
+    }
+
+    /// As [`Cluster::fetch`], with a lower limit for each partition. A response's first batch may exceed it.
+    pub async fn fetch_at_most(
+        &self,
+        positions: &BTreeMap<TopicPartition, Offset>,
+        isolation: Isolation,
+        max_wait_ms: i32,
+        partition_bytes_max: i32,
+    ) -> BTreeMap<TopicPartition, Result<fetch_response::Partitions, ClientError>> {
         let partitions: Vec<_> = positions.keys().cloned().collect();
         let build = |partitions: &[TopicPartition]| {
             let asked: Vec<_> =
                 partitions.iter().map(|partition| (partition.clone(), positions[partition])).collect();
-            fetch(&asked, isolation, max_wait_ms)
+            let mut request = fetch(&asked, isolation, max_wait_ms);
+            for it in request.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                it.partition_max_bytes = it.partition_max_bytes.min(partition_bytes_max);
+            }
+            request
         };
         let split = |response: FetchResponse| {
             let mut answers = Vec::new();

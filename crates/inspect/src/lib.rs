@@ -1,1 +1,40 @@
-//! Views of the transactions, partitions and groups of any Kafka cluster.
+//! Views of the transactions, partitions and groups of any Kafka cluster. The command line, `top` and the console
+//! all show these views. They are computed over the Kafka protocol, and have more detail on Fencepost.
+//!
+//! ```text
+//!   abort ──► verdict ◄── stuck ──► groups      log ──► events      cluster      methods of Inspector
+//!               │ │ └──► visibility   │          │                     │
+//!               ▼ ▼                   ▼          ▼                     ▼
+//!    transactions producers ──────► partitions (scope and offsets) ──► fencepost_client::Cluster
+//! ```
+//!
+//! Invariants
+//! - I1: a transaction is called hanging only if its partition had it open both before and after the coordinators
+//!   were asked, and they did not list it; or if the broker itself says so.
+//! - I2: a missing response or right proves nothing. It yields the verdict `unknown` or an omission.
+//! - I3: the last stable offset is read before the high watermark, and is never shown above it.
+//! - I4: the number of round trips does not grow with the number of partitions, ids or groups.
+//! - I5: only `abort` and `fence` change anything. Unless forced, `abort` ends only a hanging transaction.
+//! - I6: a view reads a bounded amount of record data; see [`limits`].
+
+mod abort;
+mod cluster;
+mod error;
+mod events;
+mod groups;
+mod inspector;
+pub mod limits;
+mod log;
+mod partitions;
+mod producers;
+mod runbook;
+pub mod shape;
+mod stuck;
+pub mod text;
+mod transactions;
+mod verdict;
+pub mod view;
+mod visibility;
+
+pub use error::InspectError;
+pub use inspector::Inspector;

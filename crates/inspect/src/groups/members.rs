@@ -1,0 +1,86 @@
+//! The members of groups under both protocols.
+
+use fencepost_client::Coordinator;
+use fencepost_client::protocol::messages::{
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
+    DescribeGroupsResponse,
+};
+use fencepost_records::persisted::ConsumerProtocolAssignment;
+use fencepost_types::wire::{Decoded, Reader};
+
+use crate::error::Omissions;
+use crate::inspector::Inspector;
+use crate::view::{Group, Member, Partition};
+
+/// A group's state, assignor and members.
+type Description = (String, String, Vec<Member>);
+
+impl Inspector {
+    pub(super) async fn add_members(&self, groups: &mut [Group], omissions: &mut Omissions) {
+        let of_type = |wanted: &str| -> Vec<String> {
+            groups.iter().filter(|it| it.group_type == wanted).map(|it| it.group_id.clone()).collect()
+        };
+        let (old, new) = (of_type("classic"), of_type("consumer"));
+        let build = |ids: &[String]| DescribeGroupsRequest { groups: ids.to_vec(), ..Default::default() };
+        let mut described = self.cluster.to_coordinators(Coordinator::Group, &old, build, classic).await;
+        let build =
+            |ids: &[String]| ConsumerGroupDescribeRequest { group_ids: ids.to_vec(), ..Default::default() };
+        described.extend(self.cluster.to_coordinators(Coordinator::Group, &new, build, consumer).await);
+        for group in groups {
+            match described.remove(&group.group_id) {
+                Some(Ok(description)) => (group.state, group.assignor, group.members) = description,
+                Some(Err(error)) => omissions.failed(format!("group {}", group.group_id), &error),
+                None => {}
+            }
+            group.members.sort_unstable_by(|a, b| a.member_id.cmp(&b.member_id));
+            group.members.iter_mut().for_each(|member| member.assignment.sort_unstable());
+        }
+    }
+}
+
+fn classic(response: DescribeGroupsResponse) -> Vec<(String, i16, Description)> {
+    let groups = response.groups.into_iter().map(|group| {
+        let members = group.members.into_iter().map(|it| Member {
+            member_id: it.member_id,
+            instance_id: it.group_instance_id,
+            client_id: it.client_id,
+            client_host: it.client_host,
+            // The bytes are the group leader's, and are empty during a rebalance.
+            assignment: match group.protocol_type == "consumer" {
+                true => assignment(Reader::new(it.member_assignment)).unwrap_or_default(),
+                false => Vec::new(),
+            },
+        });
+        (group.group_id, group.error_code, (group.group_state, group.protocol_data, members.collect()))
+    });
+    groups.collect()
+}
+
+/// Later versions only append fields.
+fn assignment(mut reader: Reader) -> Decoded<Vec<Partition>> {
+    let version = reader.i16()?.min(ConsumerProtocolAssignment::VERSION_MAX);
+    let topics = ConsumerProtocolAssignment::decode(&mut reader, version)?.assigned_partitions;
+    Ok(topics.iter().flat_map(|it| partitions(&it.topic, &it.partitions)).collect())
+}
+
+fn consumer(response: ConsumerGroupDescribeResponse) -> Vec<(String, i16, Description)> {
+    let groups = response.groups.into_iter().map(|group| {
+        let members = group.members.into_iter().map(|it| Member {
+            member_id: it.member_id,
+            instance_id: it.instance_id,
+            client_id: it.client_id,
+            client_host: it.client_host,
+            assignment: (it.assignment.topic_partitions.iter())
+                .flat_map(|it| partitions(&it.topic_name, &it.partitions))
+                .collect(),
+        });
+        (group.group_id, group.error_code, (group.group_state, group.assignor_name, members.collect()))
+    });
+    groups.collect()
+}
+
+/// Each partition has a copy of the name, so one that is too long for a topic is dropped.
+fn partitions(topic: &str, indexes: &[i32]) -> impl Iterator<Item = Partition> {
+    const TOPIC_NAME_BYTES_MAX: usize = 249;
+    indexes.iter().filter(|_| topic.len() <= TOPIC_NAME_BYTES_MAX).map(|index| Partition::new(topic, *index))
+}

@@ -1,0 +1,175 @@
+//! The committed and the staged offsets of groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fencepost_client::protocol::messages::offset_fetch_request::{Groups, GroupsTopics};
+use fencepost_client::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, offset_fetch_response};
+use fencepost_client::{ClientError, Coordinator, Target, by_topic};
+use fencepost_types::{ErrorCode, TopicName, TopicPartition, partition_for};
+use futures_util::future::join_all;
+
+use crate::error::Omissions;
+use crate::inspector::{Inspector, known};
+use crate::producers::Keep;
+use crate::view::{Group, GroupOffset, StagedOffset};
+
+pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// The first OffsetFetch version with several groups. Source: KIP-709.
+const BATCHED_VERSION: i16 = 8;
+
+/// What to ask OffsetFetch for.
+#[derive(Clone, Copy)]
+pub(super) enum Wanted<'a> {
+    /// Every committed offset.
+    All,
+    /// The committed offsets of at least these sorted partitions.
+    Of(&'a [TopicPartition]),
+    /// The partitions with a committed offset that an open transaction would replace.
+    Unstable,
+}
+
+type Offsets = Vec<(TopicPartition, i64)>;
+type Rows = BTreeMap<TopicPartition, GroupOffset>;
+
+impl Inspector {
+    /// Gives each group a row for every partition in which it has an offset or a member.
+    pub(super) async fn add_offsets(
+        &self,
+        groups: &mut [Group],
+        omissions: &mut Omissions,
+    ) -> Result<(), ClientError> {
+        let ids: Vec<String> = groups.iter().map(|it| it.group_id.clone()).collect();
+        let mut committed = self.group_offsets(&ids, Wanted::All, omissions).await?;
+        let ids: Vec<String> = committed.keys().cloned().collect();
+        let mut unstable = self.group_offsets(&ids, Wanted::Unstable, omissions).await?;
+        let mut staged = self.staged_offsets(&ids).await?;
+        for group in groups {
+            let mut rows = Rows::new();
+            for (partition, offset) in committed.remove(&group.group_id).unwrap_or_default() {
+                row(&mut rows, partition).committed_offset = Some(offset);
+            }
+            for (partition, _) in unstable.remove(&group.group_id).unwrap_or_default() {
+                row(&mut rows, partition).unstable = true;
+            }
+            for (partition, offset) in staged.remove(&group.group_id).unwrap_or_default() {
+                let row = row(&mut rows, partition);
+                row.unstable = true;
+                row.staged.push(offset);
+            }
+            for member in &group.members {
+                for partition in &member.assignment {
+                    row(&mut rows, partition.key()).member_id = Some(member.member_id.clone());
+                }
+            }
+            group.offsets = rows.into_values().collect();
+        }
+        Ok(())
+    }
+
+    pub(super) async fn group_offsets(
+        &self,
+        ids: &[String],
+        wanted: Wanted<'_>,
+        omissions: &mut Omissions,
+    ) -> Result<BTreeMap<String, Offsets>, ClientError> {
+        let results: Vec<_> = if self.cluster.version::<OffsetFetchRequest>(&Target::Any).await?
+            >= BATCHED_VERSION
+        {
+            let split = |response: OffsetFetchResponse| {
+                let groups = response.groups.into_iter().map(|it| {
+                    let topics = it.topics.into_iter().flat_map(|it| offsets(it.name, it.partitions, wanted));
+                    (it.group_id, it.error_code, topics.collect())
+                });
+                groups.collect()
+            };
+            Vec::from_iter(
+                self.cluster
+                    .to_coordinators(Coordinator::Group, ids, |ids| request(ids, wanted), split)
+                    .await,
+            )
+        } else {
+            let calls: Vec<_> = ids.iter().map(|id| self.offsets_of_one(id, wanted)).collect();
+            let results = join_all(calls).await;
+            ids.iter().cloned().zip(results).collect()
+        };
+        let mut offsets = BTreeMap::new();
+        for (id, result) in results {
+            match result {
+                Ok(of_group) => drop(offsets.insert(id, of_group)),
+                // It was deleted meanwhile, or is a share group.
+                Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
+                Err(error) => omissions.failed(format!("group {id}"), &error),
+            }
+        }
+        Ok(offsets)
+    }
+
+    /// The number of partitions of the offsets topic, if the user may describe it.
+    pub(super) async fn offsets_partition_count(&self) -> Result<Option<i32>, ClientError> {
+        let metadata = self.cluster.metadata(Some(&[OFFSETS_TOPIC.to_owned()])).await?;
+        Ok(metadata.topics.first().map(|it| it.partitions.len() as i32).filter(|count| *count > 0))
+    }
+
+    async fn offsets_of_one(&self, id: &str, wanted: Wanted<'_>) -> Result<Offsets, ClientError> {
+        let require_stable = matches!(wanted, Wanted::Unstable);
+        let request =
+            OffsetFetchRequest { group_id: id.to_owned(), topics: None, require_stable, groups: Vec::new() };
+        let cluster = self.cluster.at_versions(2..=BATCHED_VERSION - 1);
+        let response =
+            cluster.call_checked(&Target::Group(id.to_owned()), &request, |it| it.error_code).await?;
+        Ok(response.topics.into_iter().flat_map(|it| offsets(it.name, it.partitions, wanted)).collect())
+    }
+
+    /// By group. Empty on Kafka and without READ on the offsets topic.
+    async fn staged_offsets(
+        &self,
+        ids: &[String],
+    ) -> Result<BTreeMap<String, Vec<(TopicPartition, StagedOffset)>>, ClientError> {
+        let mut staged = BTreeMap::<_, Vec<_>>::new();
+        let Some(count) = self.offsets_partition_count().await? else { return Ok(staged) };
+        let partitions: BTreeSet<_> =
+            ids.iter().map(|id| TopicPartition::new(OFFSETS_TOPIC, partition_for(id, count).0)).collect();
+        let entries = self.entries(&Vec::from_iter(partitions), None, Keep::InTransaction).await;
+        for producer in entries.into_values().flatten().flatten().filter_map(|it| it.details) {
+            for it in producer.staged_offsets {
+                let (producer_id, transactional_id) =
+                    (producer.producer_id, producer.transactional_id.clone());
+                let offset = StagedOffset { offset: it.offset, producer_id, transactional_id };
+                staged
+                    .entry(it.group_id)
+                    .or_default()
+                    .push((TopicPartition::new(it.topic, it.partition), offset));
+            }
+        }
+        Ok(staged)
+    }
+}
+
+fn row(rows: &mut Rows, partition: TopicPartition) -> &mut GroupOffset {
+    rows.entry(partition).or_insert_with_key(|it| GroupOffset {
+        topic: it.topic.to_string(),
+        partition: it.partition.0,
+        ..GroupOffset::default()
+    })
+}
+
+fn request(ids: &[String], wanted: Wanted) -> OffsetFetchRequest {
+    let topic = |(name, partition_indexes)| GroupsTopics { name, partition_indexes, ..Default::default() };
+    let topics: Option<Vec<_>> = match wanted {
+        Wanted::Of(partitions) => Some(by_topic(partitions).map(topic).collect()),
+        Wanted::All | Wanted::Unstable => None,
+    };
+    let groups =
+        ids.iter().map(|id| Groups { group_id: id.clone(), topics: topics.clone(), ..Default::default() });
+    let require_stable = matches!(wanted, Wanted::Unstable);
+    OffsetFetchRequest { groups: groups.collect(), require_stable, ..Default::default() }
+}
+
+fn offsets(topic: String, partitions: Vec<offset_fetch_response::Partitions>, wanted: Wanted) -> Offsets {
+    let topic = TopicName::from(topic);
+    let kept = partitions.into_iter().filter(|it| match wanted {
+        Wanted::All | Wanted::Of(_) => known(it.committed_offset).is_some(),
+        Wanted::Unstable => it.error_code == ErrorCode::UnstableOffsetCommit.code(),
+    });
+    kept.map(|it| (TopicPartition::new(topic.clone(), it.partition_index), it.committed_offset)).collect()
+}

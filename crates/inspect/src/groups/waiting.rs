@@ -1,0 +1,75 @@
+//! The groups that wait behind open transactions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fencepost_client::ClientError;
+use fencepost_types::{TopicPartition, partition_for};
+
+use super::offsets::{OFFSETS_TOPIC, Wanted};
+use crate::error::Omissions;
+use crate::inspector::Inspector;
+use crate::limits::WAITING_GROUPS_MAX;
+use crate::partitions::keys;
+use crate::producers::Entry;
+use crate::view::{HeldPartition, WaitingGroup};
+
+/// A response has a row for each group and named partition. Beyond this many, all committed offsets are likely fewer.
+const NAMED_ROWS_MAX: usize = 20_000;
+
+impl Inspector {
+    /// `staged` is the result of [`staged_groups`].
+    pub(crate) async fn add_waiting_groups(
+        &self,
+        held: &mut [HeldPartition],
+        staged: &BTreeSet<String>,
+        omissions: &mut Omissions,
+    ) -> Result<(), ClientError> {
+        if held.is_empty() {
+            return Ok(());
+        }
+        let has_offsets_topic = held.iter().any(|it| it.topic == OFFSETS_TOPIC);
+        let mut rows = BTreeMap::new();
+        rows.extend(held.iter_mut().map(|it| (it.holder.key(), it)));
+        let mut ids: Vec<String> = self.listed_groups(omissions).await?.into_keys().collect();
+        if ids.len() > WAITING_GROUPS_MAX {
+            omissions.add(
+                "waiting groups".into(),
+                format!("only {WAITING_GROUPS_MAX} groups were searched"),
+                None,
+            );
+            ids.truncate(WAITING_GROUPS_MAX);
+        }
+        let partitions = keys(&rows);
+        let wanted = if partitions.len() * ids.len() <= NAMED_ROWS_MAX {
+            Wanted::Of(&partitions)
+        } else {
+            Wanted::All
+        };
+        for (group_id, offsets) in self.group_offsets(&ids, wanted, omissions).await? {
+            for (partition, offset) in offsets {
+                if let Some(row) = rows.get_mut(&partition).filter(|it| offset <= it.last_stable_offset) {
+                    row.waiting_groups
+                        .push(WaitingGroup { group_id: group_id.clone(), committed_offset: Some(offset) });
+                }
+            }
+        }
+        if has_offsets_topic && let Some(count) = self.offsets_partition_count().await? {
+            let home = |id: &str| TopicPartition::new(OFFSETS_TOPIC, partition_for(id, count).0);
+            ids.retain(|id| rows.contains_key(&home(id)));
+            let mut unstable = self.group_offsets(&ids, Wanted::Unstable, omissions).await?;
+            unstable.retain(|_, partitions| !partitions.is_empty());
+            for group_id in unstable.into_keys().chain(staged.iter().cloned()).collect::<BTreeSet<_>>() {
+                if let Some(row) = rows.get_mut(&home(&group_id)) {
+                    row.waiting_groups.push(WaitingGroup { group_id, committed_offset: None });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The groups for which Fencepost reports a staged offset. OffsetFetch reveals only those that have a committed one too.
+pub(crate) fn staged_groups(entries: &BTreeMap<TopicPartition, Vec<Entry>>) -> BTreeSet<String> {
+    let details = entries.values().flatten().flat_map(|it| &it.details);
+    details.flat_map(|it| &it.staged_offsets).map(|it| it.group_id.clone()).collect()
+}

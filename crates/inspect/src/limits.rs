@@ -1,0 +1,28 @@
+//! What one view may read and hold.
+
+/// The offsets in a window of records.
+pub const RECORDS_MAX: usize = 1_000;
+/// The offsets in the window of a timeline.
+pub const TIMELINE_OFFSETS_MAX: usize = 1_000_000;
+/// The transactions in a timeline. The window ends where there would be more.
+pub const SPANS_MAX: usize = 1_000;
+/// The records shown for each of them.
+pub const SAMPLE_RECORDS_MAX: usize = 3;
+/// The bytes shown of a key or value.
+pub const EXCERPT_BYTES_MAX: usize = 256;
+/// The bytes fetched plus the bytes decompressed for one window. The batch that crosses the limit is the last.
+pub const WINDOW_BYTES_MAX: usize = 16 << 20;
+/// The Fetch requests for one window.
+pub const WINDOW_FETCHES_MAX: usize = 64;
+/// The size of one Fetch response, unless its first batch is larger.
+pub const FETCH_BYTES_MAX: i32 = 1 << 20;
+/// The largest lag that is checked for consisting of markers.
+pub const MARKER_LAG_MAX: i64 = 4;
+/// The partitions for which one view checks that, for each size of lag.
+pub const MARKER_PROBES_MAX: usize = 2_000;
+/// The groups that are searched for those waiting behind a transaction.
+pub const WAITING_GROUPS_MAX: usize = 10_000;
+/// The events requested from one broker.
+pub const EVENTS_MAX: usize = 1_000;
+/// The distinct reasons for omissions in one view.
+pub const OMISSIONS_MAX: usize = 20;

@@ -1,0 +1,116 @@
+//! Reads a window of a log, and finds out what became of each transaction in it (I6).
+//!
+//! Below the last stable offset, a read_committed Fetch lists the aborted transactions. Above it, a transaction is
+//! either still open, which the partition's producers show, or has a marker further on, which is searched for.
+
+mod scan;
+
+use std::collections::BTreeSet;
+
+use fencepost_client::ClientError;
+use fencepost_client::consumer::Isolation;
+use fencepost_client::protocol::ApiKey;
+use fencepost_types::{Offset, TopicPartition};
+
+use crate::error::{Omissions, Result};
+use crate::inspector::Inspector;
+use crate::limits::{EVENTS_MAX, FETCH_BYTES_MAX, RECORDS_MAX, TIMELINE_OFFSETS_MAX, WINDOW_FETCHES_MAX};
+use crate::partitions::{Bound, only};
+use crate::producers::Keep;
+use crate::text::now_ms;
+use crate::view::{Event, Extent, OpenTransaction, Outcome, Partition, Records, Span, Timeline, Window};
+use scan::{Purpose, Scan};
+
+impl Inspector {
+    /// The records and markers of a window, each with its outcome. Needs READ on the topic.
+    pub async fn records(&self, partition: &Partition, window: Window) -> Result<Records> {
+        let extent = self.extent(partition, window.from, window.count.min(RECORDS_MAX)).await?;
+        let (extent, records) = self.scan(extent, Purpose::Records).await?.into_records();
+        Ok(Records { at_ms: now_ms(), extent, records })
+    }
+
+    /// The transactions that have a record or a marker in a window, and those open since before it. Needs READ on the
+    /// topic. Ids and causes are left out where the user may not describe them.
+    pub async fn timeline(&self, partition: &Partition, window: Window) -> Result<Timeline> {
+        let extent = self.extent(partition, window.from, window.count.min(TIMELINE_OFFSETS_MAX)).await?;
+        let (extent, mut spans) = self.scan(extent, Purpose::Timeline).await?.into_spans();
+        let producer_ids: BTreeSet<i64> = spans.iter().map(|it| it.producer_id).collect();
+        let owners = self.owners(&producer_ids, &mut Omissions::default()).await;
+        let mut events = Vec::new();
+        if spans.iter().any(|it| it.outcome == Outcome::Aborted) {
+            let kinds = ["txn.completed", "admin.abort", "txn.healed"];
+            events = self.events(None, &kinds, EVENTS_MAX).await.map(|it| it.events).unwrap_or_default();
+        }
+        for span in &mut spans {
+            span.transactional_id = span.transactional_id.take().or_else(|| owners.id(span.producer_id));
+            span.cause = abort_cause(partition, span, &events);
+        }
+        Ok(Timeline { at_ms: now_ms(), extent, spans })
+    }
+
+    async fn extent(&self, partition: &Partition, from: Option<i64>, count: usize) -> Result<Extent> {
+        self.leader(partition).await?;
+        let mut offsets = [0; 3];
+        for (offset, bound) in
+            offsets.iter_mut().zip([Bound::LogStart, Bound::LastStable, Bound::HighWatermark])
+        {
+            *offset = only(self.offsets(&[partition.key()], bound).await, ApiKey::ListOffsets)?.0.max(0);
+        }
+        let [log_start_offset, last_stable_offset, high_watermark] = offsets.map(|it| it.min(offsets[2]));
+        let count = count as i64;
+        let from = from.unwrap_or((high_watermark - count).min(last_stable_offset - count / 4));
+        let from_offset = from.clamp(log_start_offset, high_watermark);
+        Ok(Extent {
+            topic: partition.topic.clone(),
+            partition: partition.partition,
+            log_start_offset,
+            last_stable_offset,
+            high_watermark,
+            from_offset,
+            end_offset: from_offset.saturating_add(count).min(high_watermark),
+        })
+    }
+
+    async fn scan(&self, extent: Extent, purpose: Purpose) -> Result<Scan, ClientError> {
+        let key = [TopicPartition::new(extent.topic.as_str(), extent.partition)];
+        let last_stable_offset = extent.last_stable_offset;
+        let mut open = Vec::new();
+        if last_stable_offset < extent.end_offset {
+            // Before Kafka 3.0 this fails, and only the search for markers remains.
+            let entries =
+                only(self.entries(&key, None, Keep::InTransaction).await, ApiKey::DescribeProducers);
+            open.extend(entries.into_iter().flatten().map(|entry| OpenTransaction::new(&key[0], entry)));
+        }
+        let mut scan = Scan::new(extent, purpose, open);
+        for _ in 0..WINDOW_FETCHES_MAX {
+            let Some(at) = scan.next_offset() else { break };
+            let isolation =
+                if at < last_stable_offset { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+            let position = [(key[0].clone(), Offset(at))].into();
+            let answers = self.cluster.fetch_at_most(&position, isolation, 0, FETCH_BYTES_MAX).await;
+            scan.read(only(answers, ApiKey::Fetch)?)
+                .map_err(|source| ClientError::Records { partition: key[0].to_string(), source })?;
+        }
+        Ok(scan)
+    }
+}
+
+/// An abort in one partition names its offset. The coordinator's is recognized by the time of its marker.
+fn abort_cause(partition: &Partition, span: &Span, events: &[Event]) -> Option<String> {
+    let marker_at_ms = span.marker_at_ms.filter(|_| span.outcome == Outcome::Aborted)?;
+    let number = |event: &Event, name: &str| event.fields.get(name)?.parse::<i64>().ok();
+    let mut events = events.iter().filter(|it| it.producer_id == Some(span.producer_id));
+    let local = events.clone().find(|it| {
+        it.fields.get("topic") == Some(&partition.topic)
+            && number(it, "partition") == Some(partition.partition.into())
+            && number(it, "first_offset") == Some(span.first_offset)
+    });
+    if let Some(event) = local {
+        return Some(if event.event == "txn.healed" { "healed" } else { "admin" }.to_owned());
+    }
+    let completed = events.find(|it| {
+        it.fields.get("result").is_some_and(|result| result == "abort")
+            && number(it, "started_at").is_some_and(|start| (start..=it.at_ms).contains(&marker_at_ms))
+    });
+    completed?.fields.get("cause").cloned()
+}

@@ -1,0 +1,242 @@
+//! Turns the batches of a window into transactions and records. It does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fencepost_client::committed::{Classifier, Status};
+use fencepost_client::protocol::messages::fetch_response::Partitions;
+use fencepost_records::{Batch, BatchError, BatchHeader, Batches};
+
+use crate::inspector::known;
+use crate::limits::{EXCERPT_BYTES_MAX, RECORDS_MAX, SAMPLE_RECORDS_MAX, SPANS_MAX, WINDOW_BYTES_MAX};
+use crate::view::{Excerpt, Extent, OpenTransaction, Outcome, Record, Span};
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Purpose {
+    /// Every record, and a marker only where the outcome depends on it.
+    Records,
+    /// Every marker, and a few records of each transaction.
+    Timeline,
+}
+
+pub(super) struct Scan {
+    extent: Extent,
+    purpose: Purpose,
+    /// The next offset to read.
+    at: i64,
+    spent_bytes: usize,
+    /// The transactions that were open after the extent was read and have no span yet, by producer id.
+    open: BTreeMap<i64, OpenTransaction>,
+    spans: Vec<Span>,
+    /// For each producer, the index of its span without a marker.
+    unmarked: BTreeMap<i64, usize>,
+    /// The producers whose marker is worth reading on for.
+    sought: BTreeSet<i64>,
+    /// Each with the index of the span that decides its outcome.
+    records: Vec<(Option<usize>, Record)>,
+}
+
+impl Scan {
+    pub fn new(extent: Extent, purpose: Purpose, open: Vec<OpenTransaction>) -> Self {
+        let mut scan = Self {
+            at: extent.from_offset,
+            extent,
+            purpose,
+            spent_bytes: 0,
+            open: BTreeMap::new(),
+            spans: Vec::new(),
+            unmarked: BTreeMap::new(),
+            sought: BTreeSet::new(),
+            records: Vec::new(),
+        };
+        scan.open.extend(open.into_iter().map(|it| (it.producer_id, it)));
+        scan
+    }
+
+    /// Where to fetch, unless the scan is over.
+    pub fn next_offset(&self) -> Option<i64> {
+        let end = if self.sought.is_empty() { self.extent.end_offset } else { self.extent.high_watermark };
+        (self.at < end && self.spent_bytes < WINDOW_BYTES_MAX).then_some(self.at)
+    }
+
+    /// Takes the response to a Fetch at [`next_offset`](Self::next_offset).
+    pub fn read(&mut self, answer: Partitions) -> Result<(), BatchError> {
+        let mut classifier = Classifier::new(&answer);
+        for batch in Batches::new(answer.records.unwrap_or_default().into_bytes()) {
+            if self.next_offset().is_none() {
+                break;
+            }
+            let batch = batch?;
+            batch.verify_crc()?;
+            self.spent_bytes += batch.bytes().len();
+            self.batch(&batch, classifier.status(&batch))?;
+            self.at = self.at.max(batch.header().next_offset().0);
+        }
+        Ok(())
+    }
+
+    pub fn into_records(mut self) -> (Extent, Vec<Record>) {
+        self.finish();
+        (self.extent, self.records.into_iter().map(|(_, record)| record).collect())
+    }
+
+    pub fn into_spans(mut self) -> (Extent, Vec<Span>) {
+        self.finish();
+        let earlier = self.open.into_values().filter(|it| it.start_offset < self.extent.from_offset);
+        self.spans.extend(earlier.take(SPANS_MAX).map(open_span));
+        self.spans.sort_unstable_by_key(|it| it.first_offset);
+        (self.extent, self.spans)
+    }
+
+    fn batch(&mut self, batch: &Batch, status: Status) -> Result<(), BatchError> {
+        let header = batch.header();
+        let (outcome, of_transaction) = match status {
+            Status::Plain => (Outcome::Plain, None),
+            Status::Control => (Outcome::Control, None),
+            Status::Committed => (Outcome::Committed, Some(Outcome::Committed)),
+            Status::Aborted => (Outcome::Aborted, Some(Outcome::Aborted)),
+            Status::Undecided => (Outcome::Unknown, Some(Outcome::Unknown)),
+            Status::Marker(it) if it.result.is_commit() => (Outcome::CommitMarker, Some(Outcome::Committed)),
+            Status::Marker(_) => (Outcome::AbortMarker, Some(Outcome::Aborted)),
+        };
+        let mut index = of_transaction.and_then(|outcome| self.span_of(header, outcome));
+        if let Some((index, outcome)) = index.take_if(|_| header.is_control()).zip(of_transaction) {
+            let span = &mut self.spans[index];
+            span.outcome = outcome;
+            (span.marker_offset, span.marker_at_ms) =
+                (Some(header.base_offset.0), Some(header.max_timestamp.0));
+            self.unmarked.remove(&span.producer_id);
+            self.sought.remove(&span.producer_id);
+        }
+        if header.base_offset.0 >= self.extent.end_offset {
+            return Ok(());
+        }
+        match (self.purpose, index) {
+            (Purpose::Records, _) => {
+                let records = self.decode(batch, outcome, RECORDS_MAX - self.records.len())?;
+                self.records.extend(records.into_iter().map(|record| (index, record)));
+            }
+            (Purpose::Timeline, Some(index)) => {
+                let sample =
+                    self.decode(batch, outcome, SAMPLE_RECORDS_MAX - self.spans[index].sample.len())?;
+                self.spans[index].sample.extend(sample);
+                self.spans[index].record_count += i64::from(header.record_count);
+            }
+            (Purpose::Timeline, None) => {}
+        }
+        Ok(())
+    }
+
+    /// The span that a batch or marker belongs to. Inside the window, this starts one if necessary.
+    fn span_of(&mut self, header: &BatchHeader, outcome: Outcome) -> Option<usize> {
+        let (producer_id, offset) = (header.producer_id.0, header.base_offset.0);
+        if let Some(index) = self.unmarked.get(&producer_id) {
+            return Some(*index);
+        }
+        if self.spans.len() >= SPANS_MAX {
+            self.extent.end_offset = self.extent.end_offset.min(offset);
+        }
+        if offset >= self.extent.end_offset {
+            return None;
+        }
+        let is_open = self.open.get(&producer_id).is_some_and(|it| it.start_offset <= offset);
+        let first_at_ms =
+            header.delete_horizon().map_or(header.record_timestamp(0), |_| header.max_timestamp).0;
+        let span = match is_open.then(|| self.open.remove(&producer_id)).flatten() {
+            Some(open) if open.start_offset < offset => open_span(open),
+            Some(open) => Span { first_at_ms, ..open_span(open) },
+            None => span(producer_id, header.producer_epoch.0, outcome, offset, first_at_ms),
+        };
+        if !is_open && (outcome == Outcome::Unknown || self.purpose == Purpose::Timeline) {
+            self.sought.insert(producer_id);
+        }
+        self.unmarked.insert(producer_id, self.spans.len());
+        self.spans.push(span);
+        Some(self.spans.len() - 1)
+    }
+
+    /// The first `count` records of a batch that are in the window.
+    fn decode(&mut self, batch: &Batch, outcome: Outcome, count: usize) -> Result<Vec<Record>, BatchError> {
+        let mut records = Vec::new();
+        if count == 0 {
+            return Ok(records);
+        }
+        let (header, all) = (batch.header(), batch.records()?);
+        self.spent_bytes += all.payload().len().saturating_sub(batch.bytes().len());
+        for record in all {
+            let record = record?;
+            let offset = header.record_offset(record.offset_delta).0;
+            if offset >= self.extent.end_offset || records.len() == count {
+                break;
+            }
+            let excerpt = |bytes: Option<&[u8]>| bytes.filter(|_| !header.is_control()).map(excerpt);
+            records.extend((offset >= self.extent.from_offset).then(|| Record {
+                offset,
+                timestamp_ms: header.record_timestamp(record.timestamp_delta).0,
+                outcome,
+                visible: false,
+                producer_id: known(header.producer_id.0),
+                producer_epoch: header.has_producer_id().then_some(header.producer_epoch.0),
+                key: excerpt(record.key.as_deref()),
+                value: excerpt(record.value.as_deref()),
+            }));
+        }
+        Ok(records)
+    }
+
+    /// Gives each record the outcome of its transaction.
+    fn finish(&mut self) {
+        self.extent.end_offset = self.extent.end_offset.min(self.at);
+        let settle = |record: &mut Record, outcome| {
+            record.outcome = outcome;
+            record.visible = matches!(outcome, Outcome::Plain | Outcome::Committed)
+                && record.offset < self.extent.last_stable_offset;
+        };
+        for span in &mut self.spans {
+            if span.outcome == Outcome::Unknown && self.at >= self.extent.high_watermark {
+                span.outcome = Outcome::Undecided;
+            }
+            span.sample.iter_mut().for_each(|record| settle(record, span.outcome));
+        }
+        for (index, record) in &mut self.records {
+            let outcome = index.map_or(record.outcome, |index| self.spans[index].outcome);
+            settle(record, outcome);
+        }
+    }
+}
+
+fn span(
+    producer_id: i64,
+    producer_epoch: i16,
+    outcome: Outcome,
+    first_offset: i64,
+    first_at_ms: i64,
+) -> Span {
+    Span {
+        producer_id,
+        producer_epoch,
+        transactional_id: None,
+        outcome,
+        cause: None,
+        first_offset,
+        first_at_ms,
+        marker_offset: None,
+        marker_at_ms: None,
+        record_count: 0,
+        sample: Vec::new(),
+    }
+}
+
+fn open_span(it: OpenTransaction) -> Span {
+    let since_ms = it.open_since_ms.or(it.last_write_at_ms).unwrap_or(-1);
+    let span = span(it.producer_id, it.producer_epoch as i16, Outcome::Undecided, it.start_offset, since_ms);
+    Span { transactional_id: it.transactional_id, ..span }
+}
+
+fn excerpt(bytes: &[u8]) -> Excerpt {
+    let mut text = String::new();
+    for chunk in bytes[..bytes.len().min(EXCERPT_BYTES_MAX)].utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    Excerpt { text, size_bytes: bytes.len(), truncated: bytes.len() > EXCERPT_BYTES_MAX }
+}

@@ -1,0 +1,101 @@
+//! The two searches for open transactions: which hold readers back, and which hang.
+
+use std::collections::BTreeMap;
+
+use fencepost_types::TopicPartition;
+use futures_util::future::join;
+
+use crate::error::{Omissions, Result};
+use crate::groups::staged_groups;
+use crate::inspector::Inspector;
+use crate::partitions::{Ends, Leaders, keys, leaders_in, successes};
+use crate::producers::Keep;
+use crate::text::now_ms;
+use crate::verdict::unjudged;
+use crate::view::{Hanging, HeldPartition, OpenTransaction, Scope, Stuck, Verdict};
+use crate::visibility::Listing;
+
+impl Inspector {
+    /// The hanging transactions whose last write is more than `idle_for_ms` old. 0 finds all, and raises no false
+    /// alarm. Needs READ on the topics and DESCRIBE on the transactional ids.
+    pub async fn hanging(&self, scope: &Scope, idle_for_ms: i64) -> Result<Hanging> {
+        let mut omissions = Omissions::default();
+        let leaders = self.searched(scope, &mut omissions).await?;
+        let entries = self.entries(&keys(&leaders), scope.broker_id, Keep::InTransaction).await;
+        let entries = successes(entries, &mut omissions);
+        let partitions_examined = entries.len();
+        let mut open = unjudged(entries);
+        open.retain(|it| it.is_idle_for(idle_for_ms));
+        match scope.broker_id {
+            Some(_) => self.judge_replica(&mut open, &mut omissions).await,
+            None => self.judge(&mut open, &mut omissions).await,
+        }
+        open.retain(|it| matches!(it.verdict, Verdict::Hanging | Verdict::Unknown));
+        let (transactions, unverified) = open.into_iter().partition(|it| it.verdict == Verdict::Hanging);
+        Ok(Hanging { at_ms: now_ms(), partitions_examined, transactions, unverified, omissions: omissions.0 })
+    }
+
+    /// The `limit` partitions that have been held back longest, each with its holder and the groups behind it. Needs
+    /// the rights of [`hanging`](Self::hanging). Shows only the groups that the user may describe.
+    pub async fn stuck(&self, scope: &Scope, limit: usize) -> Result<Stuck> {
+        let mut omissions = Omissions::default();
+        let leaders = self.searched(scope, &mut omissions).await?;
+        // Offsets come first because their size, unlike that of the producers, is fixed.
+        let mut ends = self.ends(&leaders, &mut omissions).await;
+        let partitions_examined = ends.len();
+        ends.retain(|_, it| it.last_stable_offset < it.high_watermark);
+        let entries = successes(self.entries(&keys(&ends), None, Keep::InTransaction).await, &mut omissions);
+        let staged = staged_groups(&entries);
+        let mut open = unjudged(entries);
+        self.judge(&mut open, &mut omissions).await;
+        let (partitions_held, mut partitions) = self.longest_held(&open, &ends, limit);
+        if let Err(error) = self.add_waiting_groups(&mut partitions, &staged, &mut omissions).await {
+            omissions.failed("waiting groups".into(), &error);
+        }
+        Ok(Stuck {
+            at_ms: now_ms(),
+            partitions_examined,
+            partitions_held,
+            partitions,
+            omissions: omissions.0,
+        })
+    }
+
+    /// The partitions to search. A search of the whole cluster is partial if ACLs may hide a topic.
+    async fn searched(&self, scope: &Scope, omissions: &mut Omissions) -> Result<Leaders> {
+        let check = async { !scope.topics.is_empty() || self.sees_all(Listing::Topics, omissions).await };
+        let (metadata, _) = join(self.metadata(scope), check).await;
+        Ok(leaders_in(&metadata?, scope, omissions))
+    }
+
+    /// How many partitions are held, and the first `limit` of them.
+    fn longest_held(
+        &self,
+        open: &[OpenTransaction],
+        ends: &BTreeMap<TopicPartition, Ends>,
+        limit: usize,
+    ) -> (usize, Vec<HeldPartition>) {
+        let mut held: Vec<_> = (open.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic))
+            .filter_map(|open| Some((&open[0], &open[1..], ends.get(&open[0].key())?)))
+            .filter(|(holder, _, ends)| holder.start_offset < ends.high_watermark)
+            .collect();
+        held.sort_by_key(|(holder, ..)| holder.open_since_ms);
+        let partitions = held.iter().take(limit).map(|&(holder, others, ends)| {
+            // An earlier holder may have ended since the offsets were read.
+            let last_stable_offset = ends.last_stable_offset.max(holder.start_offset);
+            HeldPartition {
+                topic: holder.topic.clone(),
+                partition: holder.partition,
+                leader: ends.leader,
+                last_stable_offset,
+                high_watermark: ends.high_watermark,
+                undecided_records: ends.high_watermark - last_stable_offset,
+                holder: holder.clone(),
+                others: others.to_vec(),
+                waiting_groups: Vec::new(),
+                next_step: self.next_step(holder),
+            }
+        });
+        (held.len(), partitions.collect())
+    }
+}

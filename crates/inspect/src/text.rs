@@ -1,0 +1,79 @@
+//! Names and times as text for a terminal or a shell.
+
+use std::borrow::Cow;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// The last instant of the year 9999, where ISO 8601 ends.
+const TIMESTAMP_MS_MAX: i64 = 253_402_300_799_999;
+
+/// This machine's clock, in milliseconds since the Unix epoch.
+pub fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+}
+
+/// An instant in ISO 8601 and UTC, to the second. One that has no such form stays a number.
+pub fn timestamp(ms: i64) -> String {
+    if !(0..=TIMESTAMP_MS_MAX).contains(&ms) {
+        return ms.to_string();
+    }
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms.unsigned_abs())).to_string()
+}
+
+/// A duration in its two largest units, such as `3m 12s`.
+pub fn duration(ms: i64) -> String {
+    let sign = if ms < 0 { "-" } else { "" };
+    let seconds = ms.unsigned_abs() / 1000;
+    let (large, large_unit, small, small_unit) = match seconds {
+        0 => return format!("{ms}ms"),
+        1..60 => return format!("{sign}{seconds}s"),
+        60..3600 => (seconds / 60, 'm', seconds % 60, 's'),
+        3600..86_400 => (seconds / 3600, 'h', seconds / 60 % 60, 'm'),
+        _ => (seconds / 86_400, 'd', seconds / 3600 % 24, 'h'),
+    };
+    match small {
+        0 => format!("{sign}{large}{large_unit}"),
+        _ => format!("{sign}{large}{large_unit} {small}{small_unit}"),
+    }
+}
+
+/// Replaces the characters that would move the cursor, reorder the line or be invisible with Rust's escapes.
+pub fn escape(text: &str) -> Cow<'_, str> {
+    if !text.contains(is_unprintable) {
+        return Cow::Borrowed(text);
+    }
+    let mut escaped = String::new();
+    for c in text.chars() {
+        if is_unprintable(c) {
+            escaped.extend(c.escape_default());
+        } else {
+            escaped.push(c);
+        }
+    }
+    Cow::Owned(escaped)
+}
+
+/// Quotes one argument for a POSIX shell. The result is printable, so [`escape`] leaves it as it is.
+pub fn shell_quote(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,@+=".contains(c);
+    // zsh expands a leading `=`.
+    if !word.is_empty() && !word.starts_with('=') && word.chars().all(is_plain) {
+        return word.to_owned();
+    }
+    let mut quoted = String::from("'");
+    for c in word.chars() {
+        match c {
+            // Inside single quotes, fish lets a backslash escape the closing quote.
+            '\'' | '\\' => quoted += &format!("'\\{c}'"),
+            c if is_unprintable(c) => {
+                quoted.extend(c.to_string().bytes().map(|byte| format!("'$'\\x{byte:02x}''")));
+            }
+            c => quoted.push(c),
+        }
+    }
+    quoted + "'"
+}
+
+fn is_unprintable(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+}

@@ -1,0 +1,47 @@
+//! The views as values. Their field names are the JSON of the command line and of the console, so they are
+//! an interface. Times are in milliseconds; a field whose name ends in `at_ms` or `since_ms` counts from the
+//! Unix epoch. `None` is `null`: not applicable, or not reported by this cluster.
+//!
+//! Names come from the wire unchanged. Whoever shows them must escape them.
+
+/// Defines an enum whose variants are written as fixed words, in JSON and in text.
+macro_rules! words {
+    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $word:literal,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+        pub enum $name {
+            $($(#[$variant_doc])* #[serde(rename = $word)] $variant,)*
+        }
+
+        crate::documented!(Text: $name);
+
+        impl $name {
+            /// The word that JSON has for it.
+            pub fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $word,)*
+                }
+            }
+        }
+
+        impl std::fmt::Display for $name {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.pad(self.as_str())
+            }
+        }
+    };
+}
+
+mod cluster;
+mod common;
+mod groups;
+mod log;
+mod stuck;
+mod transactions;
+
+pub use cluster::*;
+pub use common::*;
+pub use groups::*;
+pub use log::*;
+pub use stuck::*;
+pub use transactions::*;
