@@ -42,7 +42,7 @@ const STEPS: &[Step] = &[
     ("generated", generated_code),
     ("clippy", clippy),
     ("docs", documentation),
-    ("config", configuration_page),
+    ("pages", reference_pages),
 ];
 
 /// Runs the named steps, or all of them. A failure does not stop the others.
@@ -145,25 +145,29 @@ fn generated_code() -> Result<()> {
     codegen::run(true)
 }
 
-const CONFIGURATION_PAGE: &str = "docs/configuration.md";
+/// The pages of `docs` that `fencepost help` makes from the code.
+const REFERENCE_PAGES: [&str; 2] = ["configuration", "commands"];
 
-fn configuration_page() -> Result<()> {
-    let page = render_configuration_page()?;
-    let kept = fs::read_to_string(workspace::root().join(CONFIGURATION_PAGE)).unwrap_or_default();
-    ensure!(page == kept, "{CONFIGURATION_PAGE} is stale, run `cargo xtask codegen`");
+fn reference_pages() -> Result<()> {
+    for (path, page) in render_reference_pages()? {
+        let kept = fs::read_to_string(workspace::root().join(&path)).unwrap_or_default();
+        ensure!(page == kept, "{path} is stale, run `cargo xtask codegen`");
+    }
     Ok(())
 }
 
-/// Writes the page of configuration keys from the table in the code.
-pub fn write_configuration_page() -> Result<()> {
-    fs::write(workspace::root().join(CONFIGURATION_PAGE), render_configuration_page()?)
-        .context(CONFIGURATION_PAGE)
+/// Writes the pages of configuration keys and of commands.
+pub fn write_reference_pages() -> Result<()> {
+    let write = |(path, page): (String, String)| fs::write(workspace::root().join(&path), page).context(path);
+    render_reference_pages()?.into_iter().try_for_each(write)
 }
 
-fn render_configuration_page() -> Result<String> {
+fn render_reference_pages() -> Result<Vec<(String, String)>> {
     // Selecting a test makes cargo resolve features as `cargo test` does, so the two share one build.
-    cargo(&["build", "--quiet", "--locked", "--bin", "fencepost", "--test", "dump_log"], &[])?;
-    let out = tools::command(workspace::target_dir().join("debug/fencepost")).arg("config-doc").output()?;
-    ensure!(out.status.success(), "`fencepost config-doc`: {}", String::from_utf8_lossy(&out.stderr));
-    Ok(String::from_utf8(out.stdout)?)
+    cargo(&["build", "--quiet", "--locked", "--bin", "fencepost", "--test", "cli"], &[])?;
+    let render = |name| {
+        let mut fencepost = tools::command(workspace::target_dir().join("debug/fencepost"));
+        Ok((format!("docs/{name}.md"), tools::run(fencepost.args(["help", "--markdown", name]))? + "\n"))
+    };
+    REFERENCE_PAGES.into_iter().map(render).collect()
 }

@@ -68,7 +68,7 @@ pub fn as_for_tests(binary: &str) -> Result<PathBuf> {
     let is_built = IS_BUILT.get_or_init(|| {
         let mut command = workspace::cargo();
         // Selecting a test makes cargo resolve features as `cargo test` does, so the two share one build.
-        command.args(["build", "--quiet", "--locked", "--test", "dump_log"]);
+        command.args(["build", "--quiet", "--locked", "--test", "cli"]);
         command.args(["--bin", "fencepost", "--bin", "fencepost-sim"]);
         command.status().is_ok_and(|status| status.success())
     });

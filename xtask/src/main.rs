@@ -58,7 +58,7 @@ enum Task {
     Dist,
     /// Writes docs/tests.md from the `Covers:` comments beside the tests.
     Register,
-    /// Generates the codecs from the schema, and docs/configuration.md from the table of keys.
+    /// Generates the codecs from the schema, and the reference pages from the code.
     Codegen {
         /// Only fail where generated files are stale.
         #[arg(long)]
@@ -106,8 +106,8 @@ fn generate(check: bool) -> Result<summary::Summary> {
         true => "codegen: generated code is fresh",
         false => {
             check::rights::write_page()?;
-            check::write_configuration_page()?;
-            "codegen: generated code, the table of rights and docs/configuration.md are written"
+            check::write_reference_pages()?;
+            "codegen: generated code, the table of rights and the reference pages are written"
         }
     };
     Ok(summary::Summary { line: line.into(), passed: 1, failed: 0 })

@@ -1,1 +1,53 @@
-//! The commands that are clients of a cluster.
+//! The command line: the frame that all commands share, and the commands that are clients of a Kafka cluster.
+//!
+//! ```text
+//! arguments ─► grammar ─► Entry ─► Command::run(&Session) ─► view ─► output ─► stdout
+//!                 │                    │            │
+//!                 ▼                    ▼            ▼
+//!      help, completion,       settings ─► Cluster  Failure ─► message and hint on stderr, exit code
+//!      docs/commands.md
+//! ```
+//!
+//! A command is a struct of arguments with a [`Spec`], and a line in `commands/mod.rs`.
+//!
+//! Invariants
+//! - CL1: stdout carries only data. A reader that closes it ends the command quietly.
+//! - CL2: help, completion, `--help-json` and the reference page are made from the same specs.
+//! - CL3: text from a cluster or a file reaches a table or a message only escaped.
+//! - CL4: a command that changes a cluster calls [`Session::approve`] first, so `--dry-run` changes nothing.
+//! - CL5: stored credentials go only to the brokers they are stored with, unless the user names both. A project file
+//!   that the user has not trusted gets no credentials and reaches only this machine.
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
+
+mod commands;
+pub mod complete;
+mod entry;
+mod failure;
+mod grammar;
+mod names;
+mod options;
+mod output;
+pub mod page;
+pub mod parse;
+mod plan;
+mod reference;
+mod run;
+mod session;
+mod settings;
+mod spec;
+
+/// What a command needs from the frame.
+pub mod prelude {
+    pub use crate::entry::{Command, Entry, Program, entry, program};
+    pub use crate::failure::{Exit, Failure};
+    pub use crate::names::{Name, similar};
+    pub use crate::options::Format;
+    pub use crate::plan::Plan;
+    pub use crate::session::Session;
+    pub use crate::spec::{Spec, Table};
+    pub use crate::{complete, parse};
+}
+
+pub use fencepost_inspect::shape::OUTPUT_VERSION;
+pub use prelude::*;
+pub use run::run;

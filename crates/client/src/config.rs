@@ -46,6 +46,11 @@ pub fn keys() -> impl Iterator<Item = &'static str> {
     KEYS.into_iter().flatten().copied()
 }
 
+/// The first name of the setting that `key` names; `key` itself if it is unknown.
+pub fn canonical(key: &str) -> &str {
+    KEYS.iter().find(|names| names.contains(&key)).map_or(key, |names| names[0])
+}
+
 /// Whether the value of a property, known or not, must be hidden.
 pub fn is_secret(key: &str) -> bool {
     ["password", "passphrase", "secret", "jaas", "user.info"].iter().any(|word| key.contains(word))

@@ -1,10 +1,10 @@
 //! `fencepost dump-log`: prints and checks the files of a log directory. It never writes to them.
 
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::io::{self, BufWriter, ErrorKind, Write};
 
-use anyhow::{anyhow, bail};
 use clap::{Args, ValueEnum};
+use fencepost_cli::{Failure, OUTPUT_VERSION, Program, Session, Spec};
 use fencepost_server::dump::render::{JsonText, KafkaText, NdjsonText, TableText};
 use fencepost_server::dump::{Decoder, DumpOptions, Summary, dump, working_directory};
 
@@ -17,8 +17,8 @@ pub struct DumpLogArguments {
     /// Comma-separated list of files.
     #[arg(long, value_name = "FILE,…", value_delimiter = ',')]
     files: Vec<String>,
-    /// Output format: a table, one JSON document, one JSON object per line, or kafka-dump-log's text.
-    #[arg(long, value_enum, default_value_t = Format::Table)]
+    /// Output format: a table, one with records, one JSON document, one JSON object per line, or kafka-dump-log's text.
+    #[arg(long = "output", short = 'o', visible_alias = "format", value_enum, default_value_t = Format::Table)]
     format: Format,
     /// Check everything and print only problems; exit with status 1 if there are errors.
     #[arg(long)]
@@ -61,20 +61,39 @@ pub struct DumpLogArguments {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Format {
     Table,
+    Wide,
     Json,
     Ndjson,
     Kafka,
 }
 
-/// Dumps to the standard output.
-pub fn run(arguments: &DumpLogArguments) -> anyhow::Result<()> {
+impl Program for DumpLogArguments {
+    const SPEC: Spec = Spec::new("dump-log", "Print and check the files of a log directory")
+        .examples(&[
+            ("Check a stopped broker's files", "dump-log --problems fencepost-data"),
+            (
+                "Print a partition as kafka-dump-log does",
+                "dump-log -o kafka --print-data-log fencepost-data/orders-0",
+            ),
+        ])
+        .offline()
+        .own_output();
+
+    fn run(self, session: &Session) -> Result<(), Failure> {
+        run(&self, session)
+    }
+}
+
+fn run(arguments: &DumpLogArguments, session: &Session) -> Result<(), Failure> {
     let paths: Vec<String> = arguments.paths.iter().chain(&arguments.files).cloned().collect();
     let options = arguments.options();
     let mut out = Text::new(io::stdout().lock());
     let mut aside = Text::new(io::stderr().lock());
     let dumped = match arguments.format {
-        Format::Table => dump(&paths, &options, &mut TableText::new(&mut out)),
-        Format::Json => dump(&paths, &options, &mut JsonText::new(&mut out)),
+        Format::Table | Format::Wide => dump(&paths, &options, &mut TableText::new(&mut out)),
+        Format::Json => write!(out, r#"{{"version":{OUTPUT_VERSION},"command":"dump-log","data":"#)
+            .and_then(|()| dump(&paths, &options, &mut JsonText::new(&mut out)))
+            .and_then(|summary| out.write_str("}\n").map(|()| summary)),
         Format::Ndjson => dump(&paths, &options, &mut NdjsonText::new(&mut out)),
         Format::Kafka => dump(&paths, &options, &mut KafkaText::new(&mut out, &mut aside, &options)),
     };
@@ -83,24 +102,25 @@ pub fn run(arguments: &DumpLogArguments) -> anyhow::Result<()> {
         // The reader closed the pipe, as `head` does.
         (Err(error), _) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         (Err(error), _) => Err(error.into()),
-        (Ok(()), Err(error)) => Err(error.into()),
-        (Ok(()), Ok(summary)) => verdict(&summary, arguments),
+        (Ok(()), Err(error)) => Err(Failure::local(error)),
+        (Ok(()), Ok(summary)) => verdict(&summary, arguments, session),
     }
 }
 
-fn verdict(summary: &Summary, arguments: &DumpLogArguments) -> anyhow::Result<()> {
+fn verdict(summary: &Summary, arguments: &DumpLogArguments, session: &Session) -> Result<(), Failure> {
     if let Some(exception) = &summary.died_of {
-        return Err(anyhow!("{exception}"));
+        return Err(Failure::found(exception));
     }
     if !arguments.problems {
         return Ok(());
     }
     let Summary { files, errors, notices, .. } = summary;
     if *errors > 0 {
-        bail!("{errors} errors in {files} files and directories");
+        return Err(Failure::found(format!("{errors} errors in {files} files and directories"))
+            .hint("`fencepost help storage` explains what a broker does about each"));
     }
     if *notices == 0 && arguments.format == Format::Table {
-        println!("nothing is wrong with {files} files and directories");
+        session.write(format!("nothing is wrong with {files} files and directories\n").as_bytes())?;
     }
     Ok(())
 }
@@ -108,7 +128,7 @@ fn verdict(summary: &Summary, arguments: &DumpLogArguments) -> anyhow::Result<()
 impl DumpLogArguments {
     fn options(&self) -> DumpOptions {
         DumpOptions {
-            deep_iteration: self.deep_iteration,
+            deep_iteration: self.deep_iteration || self.format == Format::Wide,
             print_data_log: self.print_data_log,
             verify_index_only: self.verify_index_only,
             index_sanity_check: self.index_sanity_check,

@@ -6,6 +6,7 @@ use std::io::Write;
 use anyhow::bail;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use fencepost_cli::{Failure, Program, Session, Spec};
 use fencepost_server::{Format, Secret, format_directory};
 
 use crate::serve::{SettingsArguments, read_settings};
@@ -35,8 +36,21 @@ pub struct FormatArguments {
     standalone: bool,
 }
 
-/// Formats the data directory.
-pub fn run(arguments: FormatArguments) -> anyhow::Result<()> {
+impl Program for FormatArguments {
+    const SPEC: Spec = Spec::new("format", "Format a data directory, with a cluster id and the first users")
+        .examples(&[(
+            "Begin with an older transaction protocol",
+            "format --data data --feature transaction.version=1",
+        )])
+        .offline()
+        .own_output();
+
+    fn run(self, _: &Session) -> Result<(), Failure> {
+        run(self).map_err(Failure::local)
+    }
+}
+
+fn run(arguments: FormatArguments) -> anyhow::Result<()> {
     let settings = read_settings(&arguments.settings, None, None)?;
     let format = Format {
         cluster_id: arguments.cluster_id,

@@ -1,4 +1,4 @@
-//! The binary. It parses the command line, runs the subcommand and reports a failure in one line.
+//! The binary. It adds the commands that run a broker or read its files to those of `fencepost_cli`.
 //!
 //! ```text
 //! serve ─► settings (file < environment < -X) ─► fencepost_server::Server ─► "fencepost ready HOST:PORT" ─► signal ─► clean stop
@@ -18,48 +18,16 @@ mod lifecycle;
 mod memory;
 mod serve;
 
-use std::io::Write;
+use fencepost_cli::{Entry, program};
 
-use clap::{Parser, Subcommand};
-
-/// A Kafka-compatible broker built around exactly-once semantics.
-#[derive(Parser)]
-#[command(version, about)]
-struct Arguments {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Subcommand)]
-enum Command {
-    /// Runs the broker.
-    Serve(serve::ServeArguments),
-    /// Formats a data directory, with a cluster id and the first users.
-    Format(format::FormatArguments),
-    /// Prints and checks the files of a log directory.
-    DumpLog(dump_log::DumpLogArguments),
-    /// Prints the configuration reference.
-    #[command(hide = true)]
-    ConfigDoc,
-}
+/// The commands that need the broker's code. The others are in `fencepost_cli`.
+const COMMANDS: &[Entry] = &[
+    program::<serve::ServeArguments>(),
+    program::<format::FormatArguments>(),
+    program::<dump_log::DumpLogArguments>(),
+];
 
 fn main() -> std::process::ExitCode {
     memory::give_large_buffers_back();
-    let done = match Arguments::parse().command {
-        Command::Serve(arguments) => serve::run(&arguments),
-        Command::Format(arguments) => format::run(arguments),
-        Command::DumpLog(arguments) => dump_log::run(&arguments),
-        Command::ConfigDoc => {
-            let page = fencepost_server::configuration_page();
-            std::io::stdout().write_all(page.as_bytes()).map_err(Into::into)
-        }
-    };
-    match done {
-        Ok(()) => std::process::ExitCode::SUCCESS,
-        Err(error) => {
-            // If stderr is closed, the exit code still reports the failure.
-            let _ = writeln!(std::io::stderr(), "fencepost: {error:#}");
-            std::process::ExitCode::FAILURE
-        }
-    }
+    fencepost_cli::run(COMMANDS)
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::Args;
+use fencepost_cli::{Failure, Program, Session, Spec};
 use fencepost_server::{
     Server, ServerSettings, StartOptions, Storage, check_mode_of_properties, settings_from, start_logging,
 };
@@ -25,6 +26,23 @@ pub struct ServeArguments {
     /// The address of the first listener [default: listeners of the configuration, or 127.0.0.1:9092]; port 0 picks a free one.
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
+}
+
+impl Program for ServeArguments {
+    const SPEC: Spec = Spec::new("serve", "Run the broker")
+        .examples(&[
+            ("Run a broker with a Kafka properties file", "serve --config server.properties"),
+            (
+                "Choose the directory, the address and a setting",
+                "serve --data data --listen 127.0.0.1:9093 -X num.partitions=6",
+            ),
+        ])
+        .offline()
+        .own_output();
+
+    fn run(self, _: &Session) -> Result<(), Failure> {
+        run(&self).map_err(Failure::local)
+    }
 }
 
 /// Where the settings come from.

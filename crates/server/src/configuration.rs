@@ -105,8 +105,3 @@ fn with_directory(statics: StaticConfig, storage: &Storage) -> StaticConfig {
         Storage::Ephemeral => statics,
     }
 }
-
-/// Renders the configuration reference.
-pub fn configuration_page() -> String {
-    fencepost_config::render_configuration_page()
-}

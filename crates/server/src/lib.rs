@@ -46,7 +46,7 @@ mod workers;
 
 pub use admin_http::HttpPeer;
 pub use clock::{Clock, HeldClock};
-pub use configuration::{ServerSettings, Storage, configuration_page, settings_from};
+pub use configuration::{ServerSettings, Storage, settings_from};
 pub use disk::RealDisk;
 pub use error::ServerError;
 pub use fencepost_broker::{Format, Reloaded};

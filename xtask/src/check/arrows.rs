@@ -47,7 +47,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-inspect", &["types", "records", "client"]),
     ("fencepost-console", &["client", "inspect"]),
     ("fencepost-top", &["client", "inspect"]),
-    ("fencepost-cli", &["client", "inspect", "top"]),
+    ("fencepost-cli", &["config", "client", "inspect", "top"]),
     (
         "fencepost-testkit",
         &["config", "security", "records", "storage", "engine", "broker", "server", "client"],

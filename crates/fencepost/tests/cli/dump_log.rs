@@ -71,6 +71,7 @@ fn problems_are_an_exit_status() {
 
     let within = testdata().join("files/coordinator/__transaction_state-0");
     let decoded = dump_log(&within, &["--print-data-log", "--format", "json", "00000000000000000000.log"]);
+    assert_eq!(serde_json::from_slice::<serde_json::Value>(&decoded.stdout).unwrap()["command"], "dump-log");
     assert!(text(&decoded.stdout).contains("\"transactionalId\":\"expired-empty\""));
 }
 

@@ -1,0 +1,310 @@
+//! `fencepost acl`.
+
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::{Args, ValueEnum};
+use fencepost_client::Target;
+use fencepost_client::protocol::messages::{
+    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, create_acls_request, delete_acls_request,
+};
+use fencepost_client::security::acl::{Acl, CLUSTER, Operation, ResourceType};
+
+use super::change::{self, Outcome, listed, misrouted};
+use crate::prelude::*;
+
+/// In a filter, the code that matches every other.
+const ANY: i8 = 1;
+
+/// The parts of an ACL. In a filter, one that is left out matches anything.
+#[derive(Args)]
+struct Parts {
+    /// Whom it is for: User:alice or just alice, or * for everyone.
+    #[arg(long)]
+    principal: Option<String>,
+    /// The operations, separated by commas.
+    #[arg(long, value_delimiter = ',', ignore_case = true, value_parser = operations())]
+    operation: Vec<Operation>,
+    /// A topic, or * for all.
+    #[arg(long, add = complete::topics())]
+    topic: Vec<String>,
+    /// A group, or * for all.
+    #[arg(long, add = complete::groups())]
+    group: Vec<String>,
+    /// A transactional id, or * for all.
+    #[arg(long, value_name = "ID", add = complete::transactional_ids())]
+    transactional_id: Vec<String>,
+    /// The cluster.
+    #[arg(long)]
+    cluster: bool,
+    /// A delegation token.
+    #[arg(long, value_name = "ID")]
+    delegation_token: Vec<String>,
+    /// A user as the owner of delegation tokens.
+    #[arg(long, value_name = "PRINCIPAL")]
+    user_principal: Vec<String>,
+    /// How the names are meant; in a filter, match finds all that apply to a name [default for a new ACL: literal].
+    #[arg(long, alias = "resource-pattern-type")]
+    pattern: Option<Pattern>,
+    /// The client's address [default for a new ACL: *].
+    #[arg(long)]
+    host: Option<String>,
+    /// Whether it allows or denies [default for a new ACL: allow].
+    #[arg(long)]
+    permission: Option<Permission>,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+#[repr(i8)]
+enum Pattern {
+    Literal = Acl::LITERAL,
+    Prefixed = Acl::PREFIXED,
+    Match = 2,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+#[repr(i8)]
+enum Permission {
+    Allow = Acl::ALLOW,
+    Deny = Acl::DENY,
+}
+
+fn operations() -> impl TypedValueParser<Value = Operation> {
+    let names = Operation::VALUES.iter().map(|operation| PossibleValue::new(operation.to_string()));
+    PossibleValuesParser::new(names).try_map(|name| {
+        Operation::VALUES
+            .iter()
+            .copied()
+            .find(|it| it.to_string().eq_ignore_ascii_case(&name))
+            .ok_or("no such operation")
+    })
+}
+
+impl Parts {
+    fn principal(&self) -> Option<String> {
+        self.principal
+            .as_ref()
+            .map(|name| if name.contains(':') { name.clone() } else { format!("User:{name}") })
+    }
+
+    fn resources(&self) -> Vec<(i8, String)> {
+        let cluster = Vec::from_iter(self.cluster.then(|| CLUSTER.to_owned()));
+        let kinds = [
+            (ResourceType::Topic, &self.topic),
+            (ResourceType::Group, &self.group),
+            (ResourceType::TransactionalId, &self.transactional_id),
+            (ResourceType::Cluster, &cluster),
+            (ResourceType::DelegationToken, &self.delegation_token),
+            (ResourceType::User, &self.user_principal),
+        ];
+        kinds
+            .into_iter()
+            .flat_map(|(kind, names)| names.iter().map(move |name| (kind as i8, name.clone())))
+            .collect()
+    }
+
+    /// The cluster's ACLs that match, sorted.
+    async fn find(&self, session: &Session) -> Result<Vec<Acl>, Failure> {
+        let mut resources: Vec<_> =
+            self.resources().into_iter().map(|(kind, name)| (kind, Some(name))).collect();
+        if resources.is_empty() {
+            resources.push((ANY, None));
+        }
+        let mut found = Vec::new();
+        for (resource_type_filter, resource_name_filter) in resources {
+            let request = DescribeAclsRequest {
+                resource_type_filter,
+                resource_name_filter,
+                pattern_type_filter: self.pattern.map_or(ANY, |pattern| pattern as i8),
+                principal_filter: self.principal(),
+                host_filter: self.host.clone(),
+                operation: ANY,
+                permission_type: self.permission.map_or(ANY, |permission| permission as i8),
+            };
+            let response = session.cluster().await?.call(&Target::Any, &request).await?;
+            change::check("cannot list ACLs", response.error_code, response.error_message.as_deref())?;
+            for resource in response.resources {
+                found.extend(resource.acls.into_iter().map(|acl| Acl {
+                    resource_type: resource.resource_type,
+                    resource_name: resource.resource_name.clone(),
+                    pattern_type: resource.pattern_type,
+                    principal: acl.principal,
+                    host: acl.host,
+                    operation: acl.operation,
+                    permission_type: acl.permission_type,
+                }));
+            }
+        }
+        found.retain(|acl| {
+            self.operation.is_empty() || self.operation.iter().any(|it| *it as i8 == acl.operation)
+        });
+        found.sort();
+        found.dedup();
+        Ok(found)
+    }
+}
+
+fn sentence(acl: &Acl) -> String {
+    format!("{} on {}", acl.rule(), acl.pattern())
+}
+
+fencepost_inspect::view! {
+    struct Row {
+        /// Whom it is for.
+        principal: String,
+        /// The client's address, or `*`.
+        host: String,
+        /// `allow` or `deny`.
+        permission: &'static str,
+        /// Such as `Read`.
+        operation: String,
+        /// Such as `Topic` or `TransactionalId`.
+        resource_type: String,
+        /// `literal` or `prefixed`.
+        pattern: &'static str,
+        /// A name, a prefix, or `*`.
+        resource_name: String,
+    }
+}
+
+#[derive(Args)]
+pub(super) struct List {
+    #[command(flatten)]
+    filter: Parts,
+}
+
+impl Command for List {
+    const SPEC: Spec = Spec::new("acl list", "List the ACLs that match a filter")
+        .aliases(&["ls"])
+        .examples(&[("List all ACLs that apply to a topic", "acl list --topic orders --pattern match")])
+        .prints::<Vec<Row>>(&[Table::new(
+            "",
+            "principal host permission operation resource_type pattern resource_name",
+        )]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let rows = self.filter.find(session).await?.into_iter().map(|acl| Row {
+            principal: acl.principal,
+            host: acl.host,
+            permission: if acl.permission_type == Acl::ALLOW { "allow" } else { "deny" },
+            operation: Operation::from_code(acl.operation)
+                .map_or(acl.operation.to_string(), |it| it.to_string()),
+            resource_type: ResourceType::from_code(acl.resource_type)
+                .map_or(acl.resource_type.to_string(), |it| it.to_string()),
+            pattern: if acl.pattern_type == Acl::LITERAL { "literal" } else { "prefixed" },
+            resource_name: acl.resource_name,
+        });
+        session.print(&rows.collect::<Vec<_>>())
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Create {
+    #[command(flatten)]
+    parts: Parts,
+}
+
+impl Command for Create {
+    const SPEC: Spec = change::spec("acl create", "Create an ACL for each of the resources and operations")
+        .aliases(&["add"])
+        .examples(&[
+            (
+                "Allow a transactional producer",
+                "acl create --principal shop --operation write --topic orders --transactional-id shop-1",
+            ),
+            (
+                "Allow a consumer",
+                "acl create --principal billing --operation read --topic orders --group billing",
+            ),
+        ]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let parts = &self.parts;
+        let mut acls = Vec::new();
+        for (resource_type, name) in parts.resources() {
+            acls.extend(parts.operation.iter().map(|operation| Acl {
+                resource_type,
+                resource_name: name.clone(),
+                pattern_type: parts.pattern.unwrap_or(Pattern::Literal) as i8,
+                principal: parts.principal().unwrap_or_default(),
+                host: parts.host.as_deref().unwrap_or("*").to_owned(),
+                operation: *operation as i8,
+                permission_type: parts.permission.unwrap_or(Permission::Allow) as i8,
+            }));
+        }
+        if acls.is_empty() || parts.principal.is_none() {
+            return Err(Failure::usage(
+                "an ACL needs --principal, --operation and a resource such as --topic",
+            ));
+        }
+        acls.iter().try_for_each(Acl::validate).map_err(Failure::usage)?;
+        let creations = acls.iter().cloned().map(|acl| create_acls_request::Creations {
+            resource_type: acl.resource_type,
+            resource_name: acl.resource_name,
+            resource_pattern_type: acl.pattern_type,
+            principal: acl.principal,
+            host: acl.host,
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+        });
+        let request = CreateAclsRequest { creations: creations.collect() };
+        let plan = Plan::new(format!("Create these ACLs: {}.", listed(acls.iter().map(sentence))));
+        let sent = change::send(session, plan, &Target::Controller, &request, |it| {
+            misrouted(it.results.iter().map(|acl| acl.error_code))
+        });
+        let Some(response) = sent.await? else { return Ok(()) };
+        let outcomes = acls
+            .iter()
+            .zip(response.results)
+            .map(|(acl, it)| Outcome::new(&sentence(acl), "created", it.error_code, it.error_message));
+        change::report(session, outcomes.collect())
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Delete {
+    #[command(flatten)]
+    filter: Parts,
+}
+
+impl Command for Delete {
+    const SPEC: Spec = change::spec("acl delete", "Delete the ACLs that match a filter")
+        .aliases(&["rm"])
+        .examples(&[("Delete all ACLs of a user", "acl delete --principal shop")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        if self.filter.principal.is_none() && self.filter.resources().is_empty() {
+            return Err(Failure::usage("the filter needs --principal or a resource such as --topic"));
+        }
+        // An exact filter for each match deletes only what the user has confirmed.
+        let acls = self.filter.find(session).await?;
+        if acls.is_empty() {
+            session.warn("no ACL matches");
+            return if session.approve(&Plan::new("Delete nothing."))? {
+                change::report(session, Vec::new())
+            } else {
+                Ok(())
+            };
+        }
+        let filters = acls.iter().cloned().map(|acl| delete_acls_request::Filters {
+            resource_type_filter: acl.resource_type,
+            resource_name_filter: Some(acl.resource_name),
+            pattern_type_filter: acl.pattern_type,
+            principal_filter: Some(acl.principal),
+            host_filter: Some(acl.host),
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+        });
+        let request = DeleteAclsRequest { filters: filters.collect() };
+        let plan = Plan::dangerous(format!("Delete these ACLs: {}.", listed(acls.iter().map(sentence))));
+        let sent = change::send(session, plan, &Target::Controller, &request, |it| {
+            misrouted(it.filter_results.iter().map(|filter| filter.error_code))
+        });
+        let Some(response) = sent.await? else { return Ok(()) };
+        let outcomes = acls.iter().zip(response.filter_results).map(|(acl, mut filter)| {
+            match filter.matching_acls.pop() {
+                Some(it) => Outcome::new(&sentence(acl), "deleted", it.error_code, it.error_message),
+                None => Outcome::new(&sentence(acl), "absent", filter.error_code, filter.error_message),
+            }
+        });
+        change::report(session, outcomes.collect())
+    }
+}

@@ -1,0 +1,107 @@
+//! What the commands that change a cluster share: approval, and a result for each item.
+
+use std::fmt::Display;
+
+use fencepost_client::protocol::Request;
+use fencepost_client::types::ErrorCode;
+use fencepost_client::{Target, requests};
+
+use crate::prelude::*;
+
+/// How many names a sentence lists.
+const LISTED_MAX: usize = 20;
+
+/// The spec of a command that ends with [`report`].
+pub(super) const fn spec(path: &'static str, about: &'static str) -> Spec {
+    const TABLES: &[Table] = &[Table::new("", "name result ERROR=error.name +error.code +error.message")];
+    Spec::new(path, about).changes().prints::<Vec<Outcome>>(TABLES)
+}
+
+fencepost_inspect::view! {
+    /// What became of one item.
+    pub(super) struct Outcome {
+        /// The item.
+        name: String,
+        /// What was done, in words, or `refused`.
+        result: String,
+        /// Why it was refused.
+        error: Option<Refusal>,
+    }
+
+    struct Refusal {
+        /// The name of Kafka's error code.
+        name: &'static str,
+        /// Its number.
+        code: i16,
+        /// The broker's message, or the code's meaning.
+        message: String,
+    }
+}
+
+impl Outcome {
+    /// `result` holds if `code` is 0.
+    pub(super) fn new(name: &str, result: &str, code: i16, message: Option<String>) -> Self {
+        let known = requests::code(code);
+        let message =
+            message.filter(|message| !message.is_empty()).unwrap_or_else(|| known.sentence().to_owned());
+        let error = (code != 0).then_some(Refusal { name: known.name(), code, message });
+        Self { name: name.to_owned(), result: if code == 0 { result } else { "refused" }.to_owned(), error }
+    }
+}
+
+/// Sends a plan's only request once it is approved; `None` in a dry run. `code` is usually a call of [`misrouted`].
+pub(super) async fn send<R: Request<Response: Send> + Sync>(
+    session: &Session,
+    mut plan: Plan,
+    target: &Target,
+    request: &R,
+    code: fn(&R::Response) -> i16,
+) -> Result<Option<R::Response>, Failure> {
+    let cluster = session.cluster().await?;
+    plan.add(&cluster, target, request).await?;
+    if !session.approve(&plan)? {
+        return Ok(None);
+    }
+    Ok(Some(cluster.call_checked(target, request, code).await?))
+}
+
+/// The code that calls for a retry of the whole request, or 0. Other codes are results of single items.
+pub(super) fn misrouted(mut codes: impl Iterator<Item = i16>) -> i16 {
+    use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotController, NotCoordinator};
+    let retried = [NotController, NotCoordinator, CoordinatorNotAvailable, CoordinatorLoadInProgress];
+    codes.find(|code| retried.contains(&requests::code(*code))).unwrap_or(0)
+}
+
+/// Prints all outcomes, and fails if any is a refusal.
+pub(super) fn report(session: &Session, outcomes: Vec<Outcome>) -> Result<(), Failure> {
+    session.print(&outcomes)?;
+    let mut refused = outcomes.iter().filter_map(|outcome| Some((&outcome.name, outcome.error.as_ref()?)));
+    let Some((name, refusal)) = refused.next() else { return Ok(()) };
+    let what = match refused.count() {
+        0 => name.clone(),
+        others => format!("{} of {} were refused, first {name}", others + 1, outcomes.len()),
+    };
+    let code = requests::code(refusal.code);
+    let failure = Failure::refused(what, code, Some(&refusal.message));
+    let unknown =
+        [(ErrorCode::UnknownTopicOrPartition, Name::Topic), (ErrorCode::GroupIdNotFound, Name::Group)];
+    Err(match unknown.into_iter().find(|(unknown, _)| *unknown == code) {
+        Some((_, kind)) => failure.about(kind, name),
+        None => failure,
+    })
+}
+
+/// Fails unless the code of a whole response is 0.
+pub(super) fn check(what: &str, code: i16, message: Option<&str>) -> Result<(), Failure> {
+    if code == 0 { Ok(()) } else { Err(Failure::refused(what, requests::code(code), message)) }
+}
+
+/// The first items, separated by commas, and the number of the others.
+pub(super) fn listed(items: impl IntoIterator<Item = impl Display>) -> String {
+    let mut items = items.into_iter();
+    let first = items.by_ref().take(LISTED_MAX).map(|item| item.to_string()).collect::<Vec<_>>().join(", ");
+    match items.count() {
+        0 => first,
+        others => format!("{first} and {others} more"),
+    }
+}

@@ -1,0 +1,140 @@
+//! `fencepost cluster`.
+
+use clap::{Args, value_parser};
+use fencepost_client::Target;
+use fencepost_client::protocol::ApiKey;
+use fencepost_client::protocol::messages::{UpdateFeaturesRequest, update_features_request};
+use fencepost_inspect::view::{Feature, Overview};
+
+use super::change::{self, Outcome, misrouted};
+use crate::prelude::*;
+
+const FEATURE_COLUMNS: &str = "FEATURE=name LEVEL=finalized_level supported_min supported_max";
+/// Source: Kafka FeatureUpdate.UpgradeType.
+const UPGRADE: i8 = 1;
+const SAFE_DOWNGRADE: i8 = 2;
+
+#[derive(Args)]
+pub(super) struct Describe {}
+
+impl Command for Describe {
+    const SPEC: Spec = Spec::new("cluster describe", "Show the brokers and features")
+        .aliases(&["info"])
+        .examples(&[("Show a cluster", "cluster describe -b broker:9092")])
+        .prints::<Overview>(&[
+            Table::new("", "cluster_id controller"),
+            Table::new("brokers", "BROKER=broker_id host port rack reachable"),
+            Table::new("features", FEATURE_COLUMNS),
+        ])
+        .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let view = session.inspector().await?.overview().await?;
+        session.print(&view)?;
+        session.require_complete(&view.omissions)
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Features {}
+
+impl Command for Features {
+    const SPEC: Spec = Spec::new("cluster features", "Show the level of each feature")
+        .examples(&[("See which transaction version is in effect", "cluster features")])
+        .prints::<Vec<Feature>>(&[Table::new("", FEATURE_COLUMNS)]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let view = session.inspector().await?.overview().await?;
+        session.print(&view.features)?;
+        session.require_complete(&view.omissions)
+    }
+}
+
+#[derive(Args)]
+pub(super) struct SetFeature {
+    /// The feature.
+    feature: String,
+    /// Its new level. The controller refuses a downgrade that would lose metadata.
+    #[arg(value_parser = value_parser!(i16).range(0..))]
+    level: i16,
+}
+
+impl Command for SetFeature {
+    const SPEC: Spec = change::spec("cluster set-feature", "Raise or lower the level of a feature").examples(
+        &[("Switch to the transaction protocol of KIP-890", "cluster set-feature transaction.version 2")],
+    );
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let Self { feature, level } = self;
+        let features = session.inspector().await?.overview().await?.features;
+        let Some(current) = features.iter().find(|it| it.name == *feature).map(|it| it.finalized_level)
+        else {
+            let failure = Failure::new(Exit::Refused, &format!("there is no feature `{feature}`"));
+            return Err(failure.suggest(similar(feature, features.iter().map(|it| &it.name))));
+        };
+        let allow_downgrade = *level < current || *level == 0;
+        let update = update_features_request::FeatureUpdates {
+            feature: feature.clone(),
+            max_version_level: *level,
+            upgrade_type: if allow_downgrade { SAFE_DOWNGRADE } else { UPGRADE },
+            allow_downgrade,
+        };
+        let request = UpdateFeaturesRequest {
+            timeout_ms: session.timeout_ms(),
+            feature_updates: vec![update],
+            validate_only: false,
+        };
+        let plan = Plan::dangerous(format!(
+            "Change {feature} from {current} to {level} in the whole cluster. Not every feature can be lowered again."
+        ));
+        let sent = change::send(session, plan, &Target::Controller, &request, |it| {
+            misrouted([it.error_code].into_iter())
+        });
+        let Some(response) = sent.await? else { return Ok(()) };
+        // Before version 2, each feature has its own result.
+        let own = response
+            .results
+            .into_iter()
+            .find(|it| it.error_code != 0)
+            .map(|it| (it.error_code, it.error_message));
+        let (code, message) = own.unwrap_or((response.error_code, response.error_message));
+        change::report(session, vec![Outcome::new(feature, &format!("at level {level}"), code, message)])
+    }
+}
+
+fencepost_inspect::view! {
+    struct Row {
+        /// The API's number.
+        key: i16,
+        /// Its name, if this client knows it.
+        api: Option<&'static str>,
+        /// The lowest version that the broker supports.
+        version_min: i16,
+        /// The highest.
+        version_max: i16,
+    }
+}
+
+#[derive(Args)]
+pub(super) struct ApiVersions {
+    /// The broker to ask [default: any].
+    #[arg(long, value_name = "ID")]
+    broker: Option<i32>,
+}
+
+impl Command for ApiVersions {
+    const SPEC: Spec = Spec::new("cluster api-versions", "Show the APIs and versions that a broker supports")
+        .examples(&[("List a broker's APIs", "cluster api-versions --broker 1")])
+        .prints::<Vec<Row>>(&[Table::new("", "key api MIN=version_min MAX=version_max")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let apis = session.cluster().await?.apis(&self.broker.map_or(Target::Any, Target::Node)).await?;
+        let rows = apis.response().api_keys.iter().map(|api| Row {
+            key: api.api_key,
+            api: ApiKey::from_code(api.api_key).map(ApiKey::name),
+            version_min: api.min_version,
+            version_max: api.max_version,
+        });
+        session.print(&rows.collect::<Vec<_>>())
+    }
+}

@@ -1,0 +1,174 @@
+//! The checks that need only the Kafka protocol.
+
+use std::path::{Path, PathBuf};
+
+use fencepost_client::protocol::messages::{
+    DescribeLogDirsRequest, DescribeQuorumRequest, MetadataRequest, describe_quorum_request,
+};
+use fencepost_client::{Cluster, Target};
+use fencepost_inspect::view::{ConfigResource, Scope};
+use fencepost_inspect::{Inspector, text};
+use futures_util::future::join_all;
+
+use super::{Finding, settings};
+use crate::commands::change::{self, listed};
+use crate::commands::health::{self, PROBE_TIME_MAX};
+use crate::prelude::*;
+use crate::settings::files;
+
+/// A larger difference between two clocks is a warning.
+const SKEW_MS_MAX: i64 = 5_000;
+
+/// Returns a data directory of this cluster, if one is on this machine. Fails if no broker can be used.
+pub(super) async fn check(
+    session: &Session,
+    findings: &mut Vec<Finding>,
+) -> Result<Option<PathBuf>, Failure> {
+    let inspector = session.inspector().await?;
+    let cluster = &inspector.cluster().with_timeout(session.timeout().min(PROBE_TIME_MAX));
+    let id = cluster.metadata(Some(&[])).await?.cluster_id.unwrap_or_default();
+    findings.push(Finding::ok("connection", format!("cluster {id} at {}", session.settings()?.target())));
+    let brokers = cluster.brokers().await?;
+    let addresses =
+        join_all(brokers.iter().map(|broker| advertised(cluster, broker.id, &broker.address, &id))).await;
+    let mut local = None;
+    let is_whole = addresses.iter().all(|finding| finding.advice.is_none());
+    for (broker, address) in brokers.iter().zip(addresses) {
+        let is_reachable = address.advice.is_none();
+        findings.push(address);
+        if is_reachable {
+            findings.extend(configuration(&inspector, broker.id, brokers.len()).await);
+            let directories = disks(cluster, broker.id, findings).await;
+            local = local.or_else(|| directories.into_iter().find(|directory| belongs_to(directory, &id)));
+        }
+    }
+    let or_skipped = |check, found: Result<Finding, Failure>| {
+        found.unwrap_or_else(|failure| Finding::skipped(check, failure.to_string()))
+    };
+    findings.push(or_skipped("clock", clock(cluster).await));
+    findings.push(or_skipped("partitions", partitions(&inspector).await));
+    if is_whole {
+        findings.push(or_skipped("readiness", readiness(cluster).await));
+        findings.push(or_skipped("hanging", hanging(&inspector).await));
+    } else {
+        findings.extend(
+            ["readiness", "hanging"].map(|check| Finding::skipped(check, "needs every broker".to_owned())),
+        );
+    }
+    Ok(local)
+}
+
+async fn advertised(cluster: &Cluster, broker: i32, address: &str, cluster_id: &str) -> Finding {
+    let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+    let problem = match cluster.connector().connect(address).await {
+        Err(error) => Some(error.to_string()),
+        Ok(_) => match cluster.call(&Target::Node(broker), &request).await {
+            Ok(response) => {
+                response.cluster_id.filter(|id| id != cluster_id).map(|id| format!("cluster {id} is there"))
+            }
+            Err(error) => Some(error.to_string()),
+        },
+    };
+    Finding::ok(
+        "advertised",
+        format!("broker {broker} at {address}: {}", problem.as_deref().unwrap_or("reachable")),
+    )
+    .fail_if(
+        problem.is_some(),
+        "clients switch to this address; set advertised.listeners to one that they can reach",
+    )
+}
+
+async fn configuration(inspector: &Inspector, broker: i32, brokers: usize) -> Vec<Finding> {
+    match inspector.configs(&ConfigResource::Broker(Some(broker))).await {
+        Ok(view) => settings::check(&format!("broker {broker}"), brokers, &|key| {
+            view.configs.iter().find(|it| it.name == key)?.value.clone()
+        }),
+        Err(error) => vec![Finding::skipped("settings", format!("broker {broker}: {error}"))],
+    }
+}
+
+/// Returns the broker's directories.
+async fn disks(cluster: &Cluster, broker: i32, findings: &mut Vec<Finding>) -> Vec<PathBuf> {
+    let request = DescribeLogDirsRequest { topics: Some(Vec::new()) };
+    let response = cluster.call_checked(&Target::Node(broker), &request, |it| it.error_code).await;
+    let response = response
+        .inspect_err(|error| findings.push(Finding::skipped("disk", format!("broker {broker}: {error}"))));
+    let directories = response.unwrap_or_default().results;
+    for directory in &directories {
+        let name = format!("broker {broker}: {}", directory.log_dir);
+        findings.push(
+            match (directory.error_code, directory.usable_bytes.try_into(), directory.total_bytes.try_into())
+            {
+                (0, Ok(free), Ok(total)) => Finding::of_disk(&name, free, total),
+                (0, ..) => Finding::skipped("disk", format!("{name} has no known size")),
+                _ => Finding::ok("disk", format!("{name} is offline"))
+                    .fail_if(true, "the broker's log has the I/O error"),
+            },
+        );
+    }
+    directories.into_iter().map(|directory| directory.log_dir.into()).collect()
+}
+
+/// A broker's word alone must not make this process write to a directory.
+fn belongs_to(directory: &Path, cluster_id: &str) -> bool {
+    let properties = files::properties(&directory.join("meta.properties")).unwrap_or_default();
+    properties.iter().any(|(key, value)| key == "cluster.id" && value == cluster_id)
+}
+
+/// The quorum's leader reports the current time as the time at which it last caught up. Source: KIP-836.
+async fn clock(cluster: &Cluster) -> Result<Finding, Failure> {
+    let partitions = vec![describe_quorum_request::Partitions { partition_index: 0 }];
+    let topics =
+        vec![describe_quorum_request::Topics { topic_name: "__cluster_metadata".to_owned(), partitions }];
+    let before_ms = text::now_ms();
+    let response = cluster.call(&Target::Any, &DescribeQuorumRequest { topics }).await?;
+    change::check("DescribeQuorum", response.error_code, response.error_message.as_deref())?;
+    let voters = response.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.current_voters);
+    let Some(theirs_ms @ 0..) = voters.map(|voter| voter.last_caught_up_timestamp).max() else {
+        return Ok(Finding::skipped("clock", "the controller does not report its time".to_owned()));
+    };
+    let skew_ms = theirs_ms - theirs_ms.max(before_ms).min(text::now_ms());
+    let relation = match skew_ms {
+        0 => "agrees with".to_owned(),
+        1.. => format!("is {} ahead of", text::duration(skew_ms)),
+        _ => format!("is {} behind", text::duration(-skew_ms)),
+    };
+    Ok(Finding::ok("clock", format!("the controller's clock {relation} this machine's")).warn_if(
+        skew_ms.abs() > SKEW_MS_MAX,
+        "ages of transactions and timestamps of records are off by as much; run NTP on both",
+    ))
+}
+
+async fn partitions(inspector: &Inspector) -> Result<Finding, Failure> {
+    let topics = inspector.topics().await?.topics;
+    let [all, offline, under] = topics.iter().fold([0; 3], |[all, offline, under], it| {
+        [all + it.partitions, offline + it.offline, under + it.under_replicated]
+    });
+    let advice = format!("`{}` shows the topics", inspector.command(&["topic", "list"]));
+    Ok(Finding::ok("partitions", format!("{offline} offline and {under} under-replicated, of {all}"))
+        .warn_if(under > 0, &advice)
+        .fail_if(offline > 0, &advice))
+}
+
+async fn readiness(cluster: &Cluster) -> Result<Finding, Failure> {
+    Ok(match health::over_kafka(cluster).await?.verdict() {
+        Ok(()) => Finding::ok("readiness", "the coordinators are loaded".to_owned()),
+        Err(failure) => Finding::ok("readiness", failure.to_string())
+            .fail_if(true, "wait for the load, or look for errors in the broker's log"),
+    })
+}
+
+async fn hanging(inspector: &Inspector) -> Result<Finding, Failure> {
+    let view = inspector.hanging(&Scope::default(), 0).await?;
+    let partitions = listed(view.transactions.iter().map(|it| format!("{}/{}", it.topic, it.partition)));
+    Ok(match (view.transactions.len(), view.omissions.first()) {
+        (0, None) => Finding::ok(
+            "hanging",
+            format!("no hanging transaction in {} partitions", view.partitions_examined),
+        ),
+        (0, Some(omission)) => Finding::skipped("hanging", omission.to_string()),
+        _ => Finding::ok("hanging", format!("transactions hang in {partitions}"))
+            .fail_if(true, &format!("`{}` shows them", inspector.command(&["txn", "hanging"]))),
+    })
+}

@@ -1,0 +1,122 @@
+//! `fencepost doctor`: looks for the usual causes of trouble in a cluster and on a broker's machine.
+//!
+//! Source: operator §10.
+
+mod cluster;
+mod machine;
+mod settings;
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::change::listed;
+use crate::prelude::*;
+
+/// Less free space is a warning.
+const FREE_PERCENT_LOW: u64 = 10;
+/// Less than that and less than this, one segment of the default size, is a failure.
+const FREE_BYTES_MIN: u64 = 1 << 30;
+
+fencepost_inspect::view! {
+    struct Finding {
+        /// `connection`, `advertised`, `readiness`, `partitions`, `clock`, `disk`, `settings`, `hanging`, `fsync` or `files`.
+        check: &'static str,
+        /// `ok`, `warning`, `failed`, or `skipped` if it could not be checked.
+        status: &'static str,
+        /// What was found.
+        detail: String,
+        /// What to do about it.
+        advice: Option<String>,
+    }
+}
+
+impl Finding {
+    fn ok(check: &'static str, detail: String) -> Self {
+        Self { check, status: "ok", detail, advice: None }
+    }
+
+    fn skipped(check: &'static str, why: String) -> Self {
+        Self { status: "skipped", ..Self::ok(check, why) }
+    }
+
+    fn warn_if(self, is_bad: bool, advice: &str) -> Self {
+        if is_bad { Self { status: "warning", advice: Some(advice.to_owned()), ..self } } else { self }
+    }
+
+    fn fail_if(self, is_bad: bool, advice: &str) -> Self {
+        if is_bad { Self { status: "failed", advice: Some(advice.to_owned()), ..self } } else { self }
+    }
+
+    fn of_disk(name: &str, free_bytes: u64, total_bytes: u64) -> Self {
+        const ADVICE: &str =
+            "free some space or shorten the retention; on a full disk, transactions cannot end";
+        let [free, total] = [free_bytes, total_bytes].map(indicatif::HumanBytes);
+        let is_low = free_bytes < total_bytes / 100 * FREE_PERCENT_LOW;
+        Self::ok("disk", format!("{name} has {free} free of {total}"))
+            .warn_if(is_low, ADVICE)
+            .fail_if(is_low && free_bytes < FREE_BYTES_MIN, ADVICE)
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Doctor {
+    /// A data directory on this machine [default: that of --config, or the broker's if it runs here].
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Also check this broker properties file, together with the KAFKA_… variables.
+    #[arg(long, short = 'c', value_name = "server.properties")]
+    config: Option<PathBuf>,
+    /// Check only this machine, and connect to no broker.
+    #[arg(long)]
+    local: bool,
+}
+
+impl Command for Doctor {
+    const SPEC: Spec = Spec::new(
+        "doctor",
+        "Check addresses, clock, disk, limits, settings and transactions; exit with 1 if one fails",
+    )
+    .examples(&[
+        ("Check a cluster", "doctor -b broker:9092"),
+        ("Check a machine before the first start", "doctor --local --config server.properties"),
+    ])
+    .prints::<Vec<Finding>>(&[Table::new("", "check status detail +advice")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let progress = session.progress("Checking", None);
+        let (mut findings, mut data, mut connected) = (Vec::new(), self.data.clone(), Ok(()));
+        if let Some(path) = &self.config {
+            data = data.or(settings::check_file(path, &mut findings)?);
+        }
+        if !self.local {
+            match cluster::check(session, &mut findings).await {
+                Ok(directory) => data = data.or(directory),
+                Err(failure) => {
+                    findings
+                        .push(Finding { status: "failed", ..Finding::ok("connection", failure.to_string()) });
+                    connected = Err(failure);
+                }
+            }
+        }
+        match data.or_else(|| self.local.then(|| ".".into())) {
+            Some(directory) => findings.extend(machine::check(&directory)),
+            None => {
+                findings.extend(["fsync", "files"].map(|check| {
+                    Finding::skipped(check, "needs a data directory on this machine".to_owned())
+                }))
+            }
+        }
+        drop(progress);
+        session.print(&findings)?;
+        for Finding { check, advice, .. } in &findings {
+            advice.iter().for_each(|advice| session.hint(format!("{check}: {advice}")));
+        }
+        connected?;
+        match listed(findings.iter().filter(|it| it.status == "failed").map(|it| it.check)).as_str() {
+            "" => Ok(()),
+            failed => Err(Failure::found(format!("these checks failed: {failed}"))
+                .hint("`fencepost help cli` explains each check")),
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Broker settings that are valid one by one but contradict each other.
+
+use std::path::{Path, PathBuf};
+
+use fencepost_config::keys::Scope;
+use fencepost_config::{StaticConfig, is_stray_line, key_of_variable};
+
+use super::Finding;
+use crate::failure::Failure;
+use crate::settings::files;
+
+/// Stands for the size of the cluster where a key would.
+const BROKERS: &str = "the number of brokers";
+
+/// The first key must not exceed the second, or what follows happens.
+const FAILURES: &[(&str, &str, &str)] = &[
+    (
+        "transaction.state.log.replication.factor",
+        BROKERS,
+        "the transaction log cannot have all its replicas, or be created",
+    ),
+    (
+        "offsets.topic.replication.factor",
+        BROKERS,
+        "the offsets topic cannot have all its replicas, or be created",
+    ),
+    ("default.replication.factor", BROKERS, "topics cannot be created with the default"),
+    ("group.min.session.timeout.ms", "group.max.session.timeout.ms", "no classic consumer can join"),
+];
+
+/// The same for pairs with which a broker mostly works.
+const WARNINGS: &[(&str, &str, &str)] = &[
+    (
+        "transaction.state.log.min.isr",
+        "transaction.state.log.replication.factor",
+        "the transaction log cannot meet its minimum",
+    ),
+    ("min.insync.replicas", "default.replication.factor", "new topics cannot meet their minimum"),
+    (
+        "transaction.max.timeout.ms",
+        "transactional.id.expiration.ms",
+        "an idle id expires sooner than a transaction may last",
+    ),
+    (
+        "producer.id.expiration.ms",
+        "transactional.id.expiration.ms",
+        "partitions keep producers whose ids have expired",
+    ),
+    ("message.max.bytes", "socket.request.max.bytes", "a large batch closes the connection"),
+];
+
+/// Values that weaken transactions.
+const RISKS: &[(&str, &str, &str)] = &[
+    (
+        "transaction.partition.verification.enable",
+        "false",
+        "a late write of an older client can start a hanging transaction",
+    ),
+    ("unclean.leader.election.enable", "true", "an election can lose committed records and markers"),
+];
+
+/// The findings about one broker's settings; at least one.
+pub(super) fn check(whose: &str, brokers: usize, value: &dyn Fn(&str) -> Option<String>) -> Vec<Finding> {
+    let number = |key| if key == BROKERS { Some(brokers as i64) } else { value(key)?.trim().parse().ok() };
+    let mut findings = Vec::new();
+    for (rules, is_failure) in [(FAILURES, true), (WARNINGS, false)] {
+        for (low, high, effect) in rules {
+            if let (Some(a), Some(b)) = (number(*low), number(*high))
+                && a > b
+            {
+                let advice = format!("{effect}; lower {low} or raise {high}");
+                let finding = Finding::ok("settings", format!("{whose}: {low} ({a}) exceeds {high} ({b})"));
+                findings.push(finding.warn_if(true, &advice).fail_if(is_failure, &advice));
+            }
+        }
+    }
+    for (key, risky, effect) in RISKS {
+        if value(key).is_some_and(|value| value.trim().eq_ignore_ascii_case(risky)) {
+            findings.push(
+                Finding::ok("settings", format!("{whose}: {key}={risky}"))
+                    .warn_if(true, &format!("{effect}; unset {key}")),
+            );
+        }
+    }
+    if findings.is_empty() {
+        findings.push(Finding::ok("settings", format!("{whose}: no contradictions")));
+    }
+    findings
+}
+
+/// Checks a file for `serve`, and returns the data directory that it names.
+pub(super) fn check_file(path: &Path, findings: &mut Vec<Finding>) -> Result<Option<PathBuf>, Failure> {
+    let whose = path.display().to_string();
+    let file = files::properties(path)?.into_iter().filter(|(key, value)| !is_stray_line(key, value));
+    let environment = std::env::vars_os()
+        .filter_map(|(name, value)| Some((key_of_variable(name.to_str()?)?, value.into_string().ok()?)));
+    let config = match StaticConfig::new(file.chain(environment)) {
+        Ok(config) => config,
+        Err(error) => {
+            findings.push(
+                Finding::ok("settings", format!("{whose}: {error}"))
+                    .fail_if(true, "Fencepost does not start with this"),
+            );
+            return Ok(None);
+        }
+    };
+    for ignored in config.ignored() {
+        let finding = Finding::ok("settings", format!("{whose}: {} is ignored", ignored.name));
+        findings.extend(ignored.suggestion.map(|key| finding.warn_if(true, &format!("did you mean {key}?"))));
+    }
+    findings.extend(check(&whose, 1, &|key| {
+        config.get(key).or_else(|| Scope::Broker.find(key)?.default).map(str::to_owned)
+    }));
+    Ok(config.get("log.dirs").or(config.get("log.dir")).map(|path| path.trim().into()))
+}

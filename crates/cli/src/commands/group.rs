@@ -1,0 +1,316 @@
+//! `fencepost group`.
+
+use clap::Args;
+use fencepost_client::protocol::messages::{
+    DeleteGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, offset_commit_request,
+    offset_delete_request,
+};
+use fencepost_client::types::{ErrorCode, TopicPartition};
+use fencepost_client::{Target, by_topic};
+use fencepost_inspect::InspectError;
+use fencepost_inspect::view::{Group, Groups};
+
+use super::change::{self, Outcome, listed, misrouted};
+use super::positions::{self, Offsets, Position, Selector};
+use crate::prelude::*;
+
+const GROUPS: Table = Table::new(
+    "groups",
+    "GROUP=group_id state TYPE=group_type LAG-TO-LSO=lag_to_last_stable_offset LAG-TO-HW=lag_to_high_watermark \
+     +coordinator +assignor",
+);
+
+#[derive(Args)]
+pub(super) struct List {}
+
+impl Command for List {
+    const SPEC: Spec = Spec::new("group list", "List groups with their total lag")
+        .aliases(&["ls"])
+        .examples(&[("List all groups", "group list")])
+        .prints::<Groups>(&[GROUPS])
+        .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        show(session, &[]).await.map(drop)
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Describe {
+    /// The group id.
+    #[arg(add = complete::groups())]
+    group: String,
+}
+
+impl Command for Describe {
+    const SPEC: Spec = Spec::new(
+        "group describe",
+        "Show a group's members, and its lag to last stable offset and high watermark",
+    )
+    .aliases(&["lag"])
+    .examples(&[("Watch a group's lag", "group describe billing --watch")])
+    .prints::<Groups>(&[
+        Table::new(
+            "groups.offsets",
+            "topic partition COMMITTED=committed_offset LSO=last_stable_offset HW=high_watermark \
+                 LAG-TO-LSO=lag_to_last_stable_offset LAG-TO-HW=lag_to_high_watermark \
+                 +unstable +STAGED=staged.offset +STAGED-BY=staged.transactional_id +member_id note",
+        ),
+        Table::new("groups.members", "member_id +instance_id client_id client_host assignment"),
+        GROUPS,
+    ])
+    .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let view = show(session, std::slice::from_ref(&self.group)).await?;
+        let mut offsets = view.groups.iter().flat_map(|group| &group.offsets);
+        if let Some(held) = offsets.find(|it| it.last_stable_offset < it.high_watermark) {
+            let command = session.inspector().await?.command(&["txn", "who-holds", &held.topic]);
+            session.hint(format!("an open transaction holds back read_committed readers; see `{command}`"));
+        }
+        Ok(())
+    }
+}
+
+async fn show(session: &Session, ids: &[String]) -> Result<Groups, Failure> {
+    let inspector = session.inspector().await?;
+    let progress = session.progress("Reading offsets", None);
+    let view = inspector.groups(ids, usize::MAX).await?;
+    drop(progress);
+    session.print(&view)?;
+    session.require_complete(&view.omissions).map(|()| view)
+}
+
+#[derive(Args)]
+pub(super) struct Seek {
+    /// The group id. It must have no members.
+    #[arg(add = complete::groups())]
+    group: String,
+    /// Whole topics, or some of their partitions [default: all in which the group has an offset].
+    #[arg(value_name = "TOPIC[/0,1]", add = complete::topics())]
+    partitions: Vec<Selector>,
+    /// An offset, earliest, stable, latest, or a time such as @2h or @2026-03-01T00:00:00Z.
+    #[arg(long, value_name = "POSITION", required_unless_present = "shift_by", conflicts_with = "shift_by")]
+    to: Option<Position>,
+    /// Move this many offsets forward, or back if negative.
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    shift_by: Option<i64>,
+}
+
+impl Command for Seek {
+    const SPEC: Spec = change::spec("group seek", "Move a group's committed offsets")
+        .aliases(&["reset-offsets", "reset"])
+        .examples(&[
+            ("Read the last two hours again", "group seek billing --to @2h"),
+            ("Skip one record", "group seek billing orders/0 --shift-by 1"),
+        ]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let group = self.idle_group(session).await?;
+        let offsets = group.iter().flat_map(|group| &group.offsets);
+        let old: Offsets = offsets
+            .filter_map(|it| {
+                Some((TopicPartition::new(it.topic.as_str(), it.partition), it.committed_offset?))
+            })
+            .collect();
+        let new = self.new_offsets(session, &old).await?;
+        let movement = |partition: &TopicPartition| {
+            let [from, to] =
+                [&old, &new].map(|offsets| offsets.get(partition).map_or("none".to_owned(), i64::to_string));
+            format!("from {from} to {to}")
+        };
+        let plan = Plan::dangerous(format!(
+            "Move the offsets of {} {}: {}. Its consumers will skip records or read them again.",
+            if group.is_some() { "group" } else { "the new group" },
+            self.group,
+            listed(new.keys().map(|partition| format!(
+                "{} {}",
+                positions::name(partition),
+                movement(partition)
+            )))
+        ));
+        let (target, request) = (Target::Group(self.group.clone()), self.request(&new));
+        let sent = change::send(session, plan, &target, &request, |it| {
+            misrouted(it.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code))
+        });
+        let Some(response) = sent.await? else { return Ok(()) };
+        let all = response
+            .topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it)));
+        let outcomes = all.map(|(topic, it)| {
+            let partition = TopicPartition::new(topic, it.partition_index);
+            Outcome::new(
+                &positions::name(&partition),
+                &format!("moved {}", movement(&partition)),
+                it.error_code,
+                None,
+            )
+        });
+        change::report(session, outcomes.collect())
+    }
+}
+
+impl Seek {
+    /// `None` if the group is to be created.
+    async fn idle_group(&self, session: &Session) -> Result<Option<Group>, Failure> {
+        let mut view = match session.inspector().await?.groups(std::slice::from_ref(&self.group), 1).await {
+            Err(InspectError::NotFound { .. }) if !self.partitions.is_empty() && self.to.is_some() => {
+                return Ok(None);
+            }
+            view => view?,
+        };
+        view.omissions.iter().for_each(|omission| session.warn(omission));
+        if view.groups.iter().any(|group| !group.members.is_empty()) {
+            return Err(Failure::refused(&self.group, ErrorCode::NonEmptyGroup, None)
+                .hint("stop its consumers first"));
+        }
+        Ok(view.groups.pop())
+    }
+
+    /// An offset outside the log becomes the nearer end, as in kafka-consumer-groups.
+    async fn new_offsets(&self, session: &Session, old: &Offsets) -> Result<Offsets, Failure> {
+        let cluster = session.cluster().await?;
+        let partitions = match self.partitions.is_empty() {
+            true => old.keys().cloned().collect(),
+            false => positions::select(session, &self.partitions).await?,
+        };
+        if partitions.is_empty() {
+            return Err(
+                Failure::usage(format!("{} has no offsets", self.group)).hint("name a topic after the group")
+            );
+        }
+        let base = match self.to {
+            Some(position) => &position.find(&cluster, &partitions).await?,
+            None => old,
+        };
+        let starts = Position::Earliest.find(&cluster, &partitions).await?;
+        let ends = Position::Latest.find(&cluster, &partitions).await?;
+        let mut new = Offsets::new();
+        for partition in partitions {
+            let name = positions::name(&partition);
+            let missing =
+                || Failure::usage(format!("{name} has no committed offset to shift")).hint("use --to");
+            let wanted = base.get(&partition).ok_or_else(missing)?.saturating_add(self.shift_by.unwrap_or(0));
+            let offset = wanted.min(ends[&partition]).max(starts[&partition]);
+            if offset != wanted {
+                session.warn(format!("{name} has no offset {wanted}; using {offset}"));
+            }
+            new.insert(partition, offset);
+        }
+        Ok(new)
+    }
+
+    fn request(&self, offsets: &Offsets) -> OffsetCommitRequest {
+        let partition = |it: &&TopicPartition| offset_commit_request::Partitions {
+            partition_index: it.partition.0,
+            committed_offset: offsets[*it],
+            committed_leader_epoch: -1,
+            committed_metadata: Some(String::new()),
+        };
+        let partitions: Vec<_> = offsets.keys().collect();
+        let topics =
+            partitions.chunk_by(|a, b| a.topic == b.topic).map(|partitions| offset_commit_request::Topics {
+                name: partitions[0].topic.to_string(),
+                partitions: partitions.iter().map(partition).collect(),
+                ..Default::default()
+            });
+        OffsetCommitRequest { group_id: self.group.clone(), topics: topics.collect(), ..Default::default() }
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Delete {
+    /// The group ids. They must have no members.
+    #[arg(required = true, add = complete::groups())]
+    groups: Vec<String>,
+}
+
+impl Command for Delete {
+    const SPEC: Spec = change::spec("group delete", "Delete groups and their committed offsets")
+        .aliases(&["rm"])
+        .examples(&[("Delete a group", "group delete billing")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let cluster = session.cluster().await?;
+        let request = |id: &String| DeleteGroupsRequest { groups_names: vec![id.clone()] };
+        let mut plan = Plan::dangerous(format!(
+            "Delete {}, with all committed offsets. Consumers will start again where auto.offset.reset says.",
+            self.groups.join(", ")
+        ));
+        for id in &self.groups {
+            plan.add(&cluster, &Target::Group(id.clone()), &request(id)).await?;
+        }
+        if !session.approve(&plan)? {
+            return Ok(());
+        }
+        let (mut outcomes, mut sent) = (Vec::new(), Ok(()));
+        for id in session.progress("Deleting", Some(self.groups.len() as u64)).wrap_iter(self.groups.iter()) {
+            let (target, request) = (Target::Group(id.clone()), request(id));
+            match cluster
+                .call_checked(&target, &request, |it| {
+                    misrouted(it.results.iter().map(|group| group.error_code))
+                })
+                .await
+            {
+                Ok(response) => outcomes.extend(
+                    response
+                        .results
+                        .into_iter()
+                        .map(|it| Outcome::new(id, "deleted", it.error_code, it.error_message)),
+                ),
+                Err(error) => {
+                    sent = Err(error.into());
+                    break;
+                }
+            }
+        }
+        sent.and(change::report(session, outcomes))
+    }
+}
+
+#[derive(Args)]
+pub(super) struct DeleteOffsets {
+    /// The group id.
+    #[arg(add = complete::groups())]
+    group: String,
+    /// Whole topics, or some of their partitions. No member may subscribe to them.
+    #[arg(required = true, value_name = "TOPIC[/0,1]", add = complete::topics())]
+    partitions: Vec<Selector>,
+}
+
+impl Command for DeleteOffsets {
+    const SPEC: Spec = change::spec("group delete-offsets", "Delete some of a group's committed offsets")
+        .examples(&[(
+            "Forget a topic that the group no longer reads",
+            "group delete-offsets billing orders",
+        )]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let partitions = positions::select(session, &self.partitions).await?;
+        let partition = |partition_index| offset_delete_request::Partitions { partition_index };
+        let topics = by_topic(&partitions).map(|(name, indexes)| offset_delete_request::Topics {
+            name,
+            partitions: indexes.into_iter().map(partition).collect(),
+        });
+        let request = OffsetDeleteRequest { group_id: self.group.clone(), topics: topics.collect() };
+        let plan = Plan::dangerous(format!(
+            "Delete the offsets of {} in {}. Consumers will start again where auto.offset.reset says.",
+            self.group,
+            listed(partitions.iter().map(positions::name))
+        ));
+        let target = Target::Group(self.group.clone());
+        let sent =
+            change::send(session, plan, &target, &request, |it| misrouted([it.error_code].into_iter()));
+        let Some(response) = sent.await? else { return Ok(()) };
+        if response.error_code != 0 {
+            return change::report(session, vec![Outcome::new(&self.group, "", response.error_code, None)]);
+        }
+        let all =
+            response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it)));
+        let outcomes = all.map(|(topic, it)| {
+            Outcome::new(&format!("{topic}/{}", it.partition_index), "deleted", it.error_code, None)
+        });
+        change::report(session, outcomes.collect())
+    }
+}

@@ -1,0 +1,224 @@
+//! `fencepost health`: readiness, from `/readyz` or over the Kafka protocol. Source: operator §10.
+
+use std::io;
+use std::time::Duration;
+
+use clap::Args;
+use fencepost_client::protocol::messages::{ListGroupsRequest, ListTransactionsRequest};
+use fencepost_client::types::ErrorCode;
+use fencepost_client::{ClientError, Cluster, Config, ErrorKind, Target, requests};
+use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use futures_util::future::join_all;
+use serde::Deserialize;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::change::listed;
+use crate::prelude::*;
+use crate::settings::variable;
+
+const RESPONSE_BYTES_MAX: u64 = 1 << 20;
+/// How long one request of a check may take, so that a dead broker is reported and not waited for.
+pub(super) const PROBE_TIME_MAX: Duration = Duration::from_secs(10);
+pub(super) const TABLES: &[Table] = &[Table::new(
+    "",
+    "ok state offline_partitions MISSING=missing.what STALLED=stalled.what +DONE=missing.done +TOTAL=missing.total",
+)];
+
+fencepost_inspect::view! {
+    /// The body of `/readyz`.
+    #[derive(Default, Deserialize)]
+    pub(super) struct Readiness {
+        /// Whether it is ready for every kind of request.
+        ok: bool,
+        /// `starting`, `running`, `stopping`, `failed` or `unreachable`.
+        state: String,
+        /// What is not ready.
+        missing: Vec<Missing>,
+        /// The threads that make no progress. Only the admin listener reports them.
+        stalled: Vec<Stalled>,
+        /// Partitions that cannot be served. Only those of a coordinator affect `ok`.
+        offline_partitions: usize,
+    }
+
+    #[derive(Deserialize)]
+    struct Missing {
+        /// Such as `logs`, `brokers`, `group_coordinator` or `transaction_coordinator`.
+        what: String,
+        /// How many of its parts are ready.
+        done: usize,
+        /// How many it has.
+        total: usize,
+    }
+
+    #[derive(Deserialize)]
+    struct Stalled {
+        /// The thread.
+        what: String,
+        /// For how long.
+        for_ms: u64,
+    }
+}
+
+impl Readiness {
+    fn require(&mut self, what: &str, parts: &mut dyn Iterator<Item = bool>) {
+        let (done, total) =
+            parts.fold((0, 0), |(done, total), is_done| (done + usize::from(is_done), total + 1));
+        if done < total {
+            self.ok = false;
+            self.missing.push(Missing { what: what.to_owned(), done, total });
+        }
+    }
+
+    /// Fails unless it is ready.
+    pub(super) fn verdict(&self) -> Result<(), Failure> {
+        let missing = self.missing.iter().map(|it| format!("{} at {} of {}", it.what, it.done, it.total));
+        let stalled = self.stalled.iter().map(|it| format!("{} is stalled", it.what));
+        let reasons = listed([self.state.clone()].into_iter().chain(missing).chain(stalled));
+        if self.ok {
+            Ok(())
+        } else {
+            Err(Failure::found(format!("not ready: {reasons}")).hint("`fencepost doctor` looks for causes"))
+        }
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Probe {
+    /// Ask this admin listener, which needs no login [default without -b and --context: FENCEPOST_ADMIN, or the broker's
+    /// own KAFKA_FENCEPOST_ADMIN_LISTENER].
+    #[arg(long, value_name = "[https://]HOST:PORT")]
+    admin: Option<String>,
+}
+
+impl Probe {
+    pub(super) async fn read(&self, session: &Session) -> Result<Readiness, Failure> {
+        let connection = &session.options.connection;
+        let fallback =
+            |name| variable(name).filter(|_| connection.brokers.is_none() && connection.context.is_none());
+        match (
+            self.admin.clone().or_else(|| fallback("FENCEPOST_ADMIN")),
+            fallback("KAFKA_FENCEPOST_ADMIN_LISTENER"),
+        ) {
+            (Some(url), _) => over_http(session, &url, false).await,
+            (None, Some(url)) => over_http(session, &url, true).await,
+            (None, None) => {
+                over_kafka(&session.cluster().await?.with_timeout(session.timeout().min(PROBE_TIME_MAX)))
+                    .await
+            }
+        }
+    }
+}
+
+/// `is_own` means that `url` is the setting of a broker in this container, whose certificate need not name loopback.
+async fn over_http(session: &Session, url: &str, is_own: bool) -> Result<Readiness, Failure> {
+    let (scheme, address) = url.split_once("://").unwrap_or(("http", url));
+    let address = match (scheme, address.split('/').next().and_then(|address| address.rsplit_once(':'))) {
+        ("http" | "https", Some(("" | "0.0.0.0", port))) => format!("127.0.0.1:{port}"),
+        ("http" | "https", Some(("[::]", port))) => format!("[::1]:{port}"),
+        ("http" | "https", Some((host, port))) => format!("{host}:{port}"),
+        _ => return Err(Failure::usage(format!("{url} is not HOST:PORT or https://HOST:PORT"))),
+    };
+    let mut properties = Vec::new();
+    if scheme == "https" {
+        properties = session.properties()?;
+        properties.push(("security.protocol".to_owned(), "SSL".to_owned()));
+        properties
+            .extend(is_own.then(|| ("enable.ssl.certificate.verification".to_owned(), "false".to_owned())));
+    }
+    let connector = Cluster::new(Config::from_properties(&properties)?)?.connector();
+    let exchange = async {
+        let mut stream = connector.connect(&address).await?;
+        // In HTTP/1.0 the body is not chunked and ends with the connection.
+        stream.write_all(format!("GET /readyz HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).await?;
+        stream.flush().await?;
+        let mut response = Vec::new();
+        let ended = stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await;
+        let text = String::from_utf8_lossy(&response);
+        let readiness = text.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str(body).ok());
+        readiness
+            .ok_or_else(|| ended.err().unwrap_or_else(|| io::Error::other("it is not an admin listener")))
+    };
+    let read = tokio::time::timeout(session.timeout().min(PROBE_TIME_MAX), exchange).await;
+    read.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|error| {
+        Failure::unreachable(format!("cannot read {scheme}://{address}/readyz: {error}"))
+            .hint("check the broker's fencepost.admin.listener, or use -b for its Kafka port")
+    })
+}
+
+/// A cluster is ready if every broker responds, and every partition of the coordinators has a leader and is loaded.
+pub(super) async fn over_kafka(cluster: &Cluster) -> Result<Readiness, Failure> {
+    let metadata = cluster.metadata(None).await?;
+    let brokers = join_all(metadata.brokers.iter().map(|broker| loaded(cluster, broker.node_id))).await;
+    let mut readiness = Readiness { ok: true, state: "running".to_owned(), ..Readiness::default() };
+    readiness.require(
+        "brokers",
+        &mut brokers.iter().map(Result::is_ok).chain(brokers.is_empty().then_some(false)),
+    );
+    readiness.require("group_coordinator", &mut brokers.iter().flatten().map(|[groups, _]| *groups));
+    readiness.require(
+        "transaction_coordinator",
+        &mut brokers.iter().flatten().map(|[_, transactions]| *transactions),
+    );
+    for topic in &metadata.topics {
+        readiness.offline_partitions += topic.partitions.iter().filter(|it| it.leader_id < 0).count();
+        if let Some(name @ (OFFSETS_TOPIC | TRANSACTION_STATE_TOPIC)) = topic.name.as_deref() {
+            readiness.require(name, &mut topic.partitions.iter().map(|it| it.leader_id >= 0));
+        }
+    }
+    Ok(readiness)
+}
+
+/// Whether a broker's group coordinator and transaction coordinator are loaded. Nothing is `Dead`, so the lists are empty.
+async fn loaded(cluster: &Cluster, broker: i32) -> Result<[bool; 2], ClientError> {
+    let (target, dead) = (Target::Node(broker), vec!["Dead".to_owned()]);
+    let groups = cluster
+        .call(&target, &ListGroupsRequest { states_filter: dead.clone(), ..Default::default() })
+        .await?;
+    let transactions = match cluster
+        .call(&target, &ListTransactionsRequest { state_filters: dead, ..Default::default() })
+        .await
+    {
+        Err(error) if error.kind() == ErrorKind::Unsupported => ErrorCode::None.code(),
+        response => response?.error_code,
+    };
+    Ok([groups.error_code, transactions].map(|code| !requests::code(code).is_retriable()))
+}
+
+/// Prints the result of a probe, and fails unless it is ready.
+pub(super) fn report(session: &Session, read: Result<Readiness, Failure>) -> Result<(), Failure> {
+    match read {
+        Ok(readiness) => session.print(&readiness).and(readiness.verdict()),
+        Err(failure) if failure.exit() == Exit::Unreachable => session
+            .print(&Readiness { state: "unreachable".to_owned(), ..Readiness::default() })
+            .and(Err(failure)),
+        Err(failure) => Err(failure),
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Health {
+    #[command(flatten)]
+    probe: Probe,
+    /// Watch until it is ready.
+    #[arg(long)]
+    exit_when_healthy: bool,
+}
+
+impl Command for Health {
+    const SPEC: Spec =
+        Spec::new("health", "Check readiness; exit with 1 if not ready and with 3 if unreachable")
+            .examples(&[
+                ("Check any cluster through its Kafka port", "health -b broker:9092"),
+                ("Follow a broker's recovery", "health --admin localhost:9644 --exit-when-healthy"),
+            ])
+            .prints::<Readiness>(TABLES)
+            .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let verdict = report(session, self.probe.read(session).await);
+        if self.exit_when_healthy {
+            session.is_watching.set(verdict.is_err());
+        }
+        verdict
+    }
+}

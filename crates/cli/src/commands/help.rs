@@ -1,0 +1,139 @@
+//! `fencepost help`, `cheat` and `completion`.
+
+use clap::Args;
+use clap_complete::ArgValueCandidates;
+use clap_complete::env::Shells;
+
+use crate::grammar::{self, Selection};
+use crate::prelude::*;
+use crate::{page, reference};
+
+macro_rules! guides {
+    ($($name:literal),+ $(,)?) => {
+        &[$(($name, include_str!(concat!("../../../../docs/", $name, ".md")))),+]
+    };
+}
+
+/// The pages of `docs` that an operator may need on a machine without a browser.
+pub(super) const GUIDES: &[(&str, &str)] = guides![
+    "operations",
+    "security",
+    "listeners",
+    "sasl",
+    "quotas",
+    "audit",
+    "transactions",
+    "groups",
+    "storage",
+    "limits",
+    "glossary"
+];
+/// The pages that are made from the code.
+const GENERATED: [&str; 2] = ["commands", "configuration"];
+
+fn guide_names() -> impl Iterator<Item = &'static str> {
+    GUIDES.iter().map(|(name, _)| *name).chain(GENERATED)
+}
+
+fn guide(session: &Session, name: &str) -> Option<String> {
+    match name {
+        "commands" => Some(reference::page(&session.catalog)),
+        "configuration" => Some(fencepost_config::render_configuration_page()),
+        "guides" => {
+            let line = |name| {
+                Some(format!(
+                    "{name:<16}{}\n",
+                    guide(session, name)?.lines().find_map(|line| line.strip_prefix("# "))?
+                ))
+            };
+            Some(guide_names().filter_map(line).collect())
+        }
+        _ => GUIDES.iter().find(|(known, _)| *known == name).map(|(_, text)| (*text).to_owned()),
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Help {
+    /// A guide or a command; `guides` lists the guides.
+    #[arg(add = ArgValueCandidates::new(|| complete::candidates(guide_names().map(str::to_owned).collect())))]
+    topic: Vec<String>,
+    /// Print the guide's Markdown source.
+    #[arg(long)]
+    markdown: bool,
+}
+
+impl Program for Help {
+    const SPEC: Spec = Spec::new("help", "Show a guide, or the help of a command")
+        .examples(&[("List the guides", "help guides"), ("Read one", "help security")])
+        .offline()
+        .own_output();
+
+    fn run(self, session: &Session) -> Result<(), Failure> {
+        let name = self.topic.join(" ");
+        if let Some(text) = guide(session, name.trim_end_matches(".md")) {
+            return session.write(
+                if self.markdown { text } else { page::render(&text, session.has_color()) }.as_bytes(),
+            );
+        }
+        let words = self.topic.iter().map(Into::into).chain(["--help".into()]);
+        let selection = Selection::new(&session.catalog, words.collect());
+        if selection.unknown.is_some() {
+            let commands = grammar::visible(&session.catalog).map(|declaration| declaration.spec.path);
+            return Err(Failure::usage(format!("there is no guide or command `{name}`"))
+                .hint("`fencepost help guides` lists the guides")
+                .suggest(similar(&name, guide_names().chain(commands))));
+        }
+        session.write_styled(&selection.parser(&session.catalog).render_help())
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Cheat {
+    /// Show all examples of this command or noun.
+    command: Vec<String>,
+}
+
+impl Program for Cheat {
+    const SPEC: Spec = Spec::new("cheat", "Show an example of each command")
+        .examples(&[("Show all examples about groups", "cheat group")])
+        .offline()
+        .own_output();
+
+    fn run(self, session: &Session) -> Result<(), Failure> {
+        let words = self.command.iter().map(Into::into).chain(["--help".into()]);
+        let selection = Selection::new(&session.catalog, words.collect());
+        selection.check(&session.catalog)?;
+        let count = if self.command.is_empty() { 1 } else { usize::MAX };
+        let examples = selection
+            .commands(&session.catalog)
+            .into_iter()
+            .flat_map(|it| it.spec.examples.iter().take(count));
+        let texts: Vec<_> =
+            examples.map(|(purpose, line)| format!("# {purpose}\nfencepost {line}\n")).collect();
+        session.write(texts.join("\n").as_bytes())
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Completion {
+    /// The shell.
+    #[arg(value_parser = ["bash", "zsh", "fish", "powershell"])]
+    shell: String,
+}
+
+impl Program for Completion {
+    const SPEC: Spec =
+        Spec::new("completion", "Print the script that completes commands and names in a shell")
+            .aliases(&["completions"])
+            .examples(&[("Print the script for ~/.bashrc to source", "completion bash")])
+            .offline()
+            .own_output();
+
+    fn run(self, session: &Session) -> Result<(), Failure> {
+        let mut script = Vec::new();
+        let shells = Shells::builtins();
+        let shell = shells.completer(&self.shell).expect("clap_complete knows these shells");
+        shell.write_registration(complete::VARIABLE, "fencepost", "fencepost", "fencepost", &mut script)?;
+        session.write(&script)
+    }
+}

@@ -1,0 +1,60 @@
+//! The commands that are clients of a cluster, and those about the command line itself.
+
+mod acl;
+mod change;
+mod cluster;
+mod config;
+mod context;
+mod doctor;
+mod group;
+mod health;
+mod help;
+mod positions;
+#[cfg(test)]
+mod tests;
+mod topic;
+mod user;
+mod wait;
+
+use crate::entry::{Entry, entry, program};
+
+/// In the order of `--help`.
+pub(crate) const ALL: &[Entry] = &[
+    entry::<topic::List>(),
+    entry::<topic::Describe>(),
+    entry::<topic::Create>(),
+    entry::<topic::Delete>(),
+    entry::<topic::AddPartitions>(),
+    entry::<topic::DeleteRecords>(),
+    entry::<group::List>(),
+    entry::<group::Describe>(),
+    entry::<group::Seek>(),
+    entry::<group::Delete>(),
+    entry::<group::DeleteOffsets>(),
+    entry::<acl::List>(),
+    entry::<acl::Create>(),
+    entry::<acl::Delete>(),
+    entry::<user::List>(),
+    entry::<user::Set>(),
+    entry::<user::Delete>(),
+    entry::<config::Get>(),
+    entry::<config::Set>(),
+    entry::<config::Unset>(),
+    entry::<config::Show>(),
+    entry::<cluster::Describe>(),
+    entry::<cluster::Features>(),
+    entry::<cluster::SetFeature>(),
+    entry::<cluster::ApiVersions>(),
+    entry::<health::Health>(),
+    entry::<doctor::Doctor>(),
+    entry::<wait::Ready>(),
+    entry::<wait::Lso>(),
+    entry::<context::List>(),
+    entry::<context::Set>(),
+    entry::<context::Use>(),
+    entry::<context::Delete>(),
+    entry::<context::Trust>(),
+    program::<help::Completion>(),
+    program::<help::Cheat>(),
+    program::<help::Help>(),
+];

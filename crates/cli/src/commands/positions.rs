@@ -1,0 +1,127 @@
+//! Partitions and places in their logs, as the user writes them.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use fencepost_client::Cluster;
+use fencepost_client::consumer::{EARLIEST, Isolation, LATEST};
+use fencepost_client::types::TopicPartition;
+use fencepost_inspect::InspectError;
+use fencepost_inspect::view::Partition;
+
+use crate::prelude::*;
+
+/// An offset for each partition.
+pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// `orders` for all partitions of a topic, or `orders/0,2` for some.
+#[derive(Clone)]
+pub(super) struct Selector {
+    topic: String,
+    indexes: Vec<i32>,
+}
+
+impl FromStr for Selector {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (topic, indexes) = match text.split_once(['/', ':']) {
+            Some((topic, indexes)) => (topic, indexes.split(',').map(str::parse).collect()),
+            None => (text, Ok(Vec::new())),
+        };
+        Ok(Self { topic: topic.to_owned(), indexes: indexes.map_err(|_| "expected TOPIC or TOPIC/0,1")? })
+    }
+}
+
+/// The selected partitions, sorted. Fails if one does not exist.
+pub(super) async fn select(
+    session: &Session,
+    selectors: &[Selector],
+) -> Result<Vec<TopicPartition>, Failure> {
+    let inspector = session.inspector().await?;
+    let mut selected = Vec::new();
+    for Selector { topic, indexes } in selectors {
+        let all = 0..inspector.topic(topic).await?.summary.partitions as i32;
+        if let Some(index) = indexes.iter().find(|index| !all.contains(index)) {
+            let unknown = InspectError::NotFound { kind: "partition", name: format!("{topic}/{index}") };
+            return Err(
+                Failure::from(unknown).hint(format!("{topic} has the partitions 0 to {}", all.end - 1))
+            );
+        }
+        let wanted = all.filter(|index| indexes.is_empty() || indexes.contains(index));
+        selected.extend(wanted.map(|index| TopicPartition::new(topic.as_str(), index)));
+    }
+    selected.sort();
+    selected.dedup();
+    Ok(selected)
+}
+
+/// `orders/0`.
+pub(super) fn name(partition: &TopicPartition) -> String {
+    Partition::new(&partition.topic, partition.partition.0).to_string()
+}
+
+/// A place in a log.
+#[derive(Clone, Copy)]
+pub(super) enum Position {
+    Earliest,
+    /// The high watermark.
+    Latest,
+    /// The last stable offset.
+    Stable,
+    Offset(i64),
+    /// The first record with this timestamp or a later one, or else the high watermark.
+    TimeMs(i64),
+}
+
+impl FromStr for Position {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match (text, text.strip_prefix('@'), text.parse()) {
+            ("earliest" | "start", ..) => Ok(Self::Earliest),
+            ("latest" | "end", ..) => Ok(Self::Latest),
+            ("stable", ..) => Ok(Self::Stable),
+            (_, Some(time), _) => parse::time_ms(time).map(Self::TimeMs),
+            (.., Ok(offset @ 0..)) => Ok(Self::Offset(offset)),
+            _ => Err("expected earliest, latest, stable, an offset, or a time after @".to_owned()),
+        }
+    }
+}
+
+impl Position {
+    /// Its offset in each of `partitions`.
+    pub(super) async fn find(
+        self,
+        cluster: &Cluster,
+        partitions: &[TopicPartition],
+    ) -> Result<Offsets, Failure> {
+        let (timestamp, isolation) = match self {
+            Self::Offset(offset) => return Ok(partitions.iter().map(|it| (it.clone(), offset)).collect()),
+            Self::Earliest => (EARLIEST, Isolation::ReadUncommitted),
+            Self::Stable => (LATEST, Isolation::ReadCommitted),
+            // The end is read first, so that no record that arrives in between is passed over.
+            Self::Latest | Self::TimeMs(_) => (LATEST, Isolation::ReadUncommitted),
+        };
+        let mut offsets = list(cluster, partitions, timestamp, isolation).await?;
+        if let Self::TimeMs(ms) = self {
+            offsets.extend(
+                list(cluster, partitions, ms, Isolation::ReadUncommitted)
+                    .await?
+                    .into_iter()
+                    .filter(|(_, offset)| *offset >= 0),
+            );
+        }
+        Ok(offsets)
+    }
+}
+
+async fn list(
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+    timestamp: i64,
+    isolation: Isolation,
+) -> Result<Offsets, Failure> {
+    let found = cluster.list_offsets(partitions, timestamp, isolation).await;
+    found.into_iter().map(|(partition, offset)| Ok((partition, offset?.0))).collect()
+}

@@ -1,0 +1,46 @@
+use super::{ALL, help};
+use crate::grammar::Selection;
+use crate::output::fields;
+
+const GUIDES_BYTES_MAX: usize = 250_000;
+
+/// A misspelled or renamed field would be an empty column.
+#[test]
+fn every_column_is_a_field() {
+    for spec in ALL.iter().map(|entry| entry.declaration.spec) {
+        for table in spec.tables {
+            let found = fields::follow(spec.shape.unwrap(), table.path);
+            let (row, _) = found.unwrap_or_else(|| panic!("{}: {}", spec.path, table.path));
+            for column in fields::columns(table.columns, true) {
+                assert!(fields::follow(row, column.path).is_some(), "{}: {}", spec.path, column.path);
+            }
+        }
+    }
+}
+
+/// The guides count toward the size of the binary.
+#[test]
+fn the_guides_are_small() {
+    let bytes: usize = help::GUIDES.iter().map(|(_, text)| text.len()).sum();
+    assert!(bytes < GUIDES_BYTES_MAX, "{bytes}");
+}
+
+/// Every command has an example, and accepts all of its own.
+#[test]
+fn every_example_parses() {
+    let catalog: Vec<_> = ALL.iter().map(|entry| entry.declaration).collect();
+    for (index, declaration) in catalog.iter().enumerate() {
+        assert!(!declaration.spec.examples.is_empty(), "{}", declaration.spec.path);
+        for (_, line) in declaration.spec.examples {
+            let words = shlex::split(line)
+                .unwrap()
+                .into_iter()
+                .take_while(|word| !["|", "<", ">"].contains(&word.as_str()));
+            let selection = Selection::new(&catalog, words.map(Into::into).collect());
+            assert_eq!(selection.command, Some(index), "{line}");
+            let parsed =
+                selection.parser(&catalog).no_binary_name(true).try_get_matches_from(&selection.rest);
+            parsed.unwrap_or_else(|error| panic!("{line}: {error}"));
+        }
+    }
+}

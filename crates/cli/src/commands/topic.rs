@@ -1,0 +1,297 @@
+//! `fencepost topic`.
+
+use std::collections::BTreeMap;
+
+use clap::{Args, value_parser};
+use fencepost_client::protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    create_partitions_request, create_topics_request, delete_records_request, delete_topics_request,
+};
+use fencepost_client::types::{ErrorCode, TopicPartition};
+use fencepost_client::{Cluster, Target, by_topic};
+use fencepost_inspect::view::{Topic, Topics};
+
+use super::change::{self, Outcome, listed, misrouted};
+use super::positions::{self, Offsets, Position, Selector};
+use crate::prelude::*;
+
+#[derive(Args)]
+pub(super) struct List {
+    /// Leave out the topics in which the brokers keep their own state.
+    #[arg(long)]
+    exclude_internal: bool,
+}
+
+impl Command for List {
+    const SPEC: Spec = Spec::new("topic list", "List topics")
+        .aliases(&["ls"])
+        .examples(&[("List all topics", "topic list")])
+        .prints::<Topics>(&[Table::new(
+            "topics",
+            "name partitions REPLICAS=replication_factor under_replicated offline +internal +topic_id",
+        )])
+        .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let mut view = session.inspector().await?.topics().await?;
+        view.topics.retain(|topic| !(self.exclude_internal && topic.internal));
+        session.print(&view)?;
+        session.require_complete(&view.omissions)
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Describe {
+    /// The topic.
+    #[arg(add = complete::topics())]
+    topic: String,
+}
+
+impl Command for Describe {
+    const SPEC: Spec = Spec::new("topic describe", "Show the replicas and offsets of a topic's partitions")
+        .aliases(&["offsets"])
+        .examples(&[("Show leaders, last stable offsets and high watermarks", "topic describe orders")])
+        .prints::<Topic>(&[
+            Table::new("summary", "name partitions REPLICAS=replication_factor +topic_id +internal"),
+            Table::new("partitions", "partition leader +leader_epoch replicas isr START=log_start_offset LSO=last_stable_offset HW=high_watermark"),
+        ])
+        .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let view = session.inspector().await?.topic(&self.topic).await?;
+        session.print(&view)?;
+        session.require_complete(&view.omissions)
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Create {
+    /// The new topics.
+    #[arg(required = true)]
+    topics: Vec<String>,
+    /// The number of partitions [default: the broker's num.partitions].
+    #[arg(long, short = 'p', value_name = "N", value_parser = value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    /// The number of replicas [default: the broker's default.replication.factor].
+    #[arg(long, short = 'r', value_name = "N", value_parser = value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+    /// Set a topic configuration key.
+    #[arg(long, short = 'c', value_name = "KEY=VALUE")]
+    config: Vec<String>,
+    /// Accept a topic that already exists.
+    #[arg(long)]
+    if_not_exists: bool,
+}
+
+impl Command for Create {
+    const SPEC: Spec = change::spec("topic create", "Create topics").aliases(&["add"]).examples(&[
+        ("Create a topic with six partitions", "topic create orders -p 6"),
+        ("Create a compacted topic", "topic create balances -c cleanup.policy=compact --if-not-exists"),
+    ]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let config = |(name, value)| create_topics_request::Configs { name, value: Some(value) };
+        let configs: Vec<_> = parse::pairs(&self.config)?.into_iter().map(config).collect();
+        let topics = self.topics.iter().map(|name| create_topics_request::Topics {
+            name: name.clone(),
+            num_partitions: self.partitions.unwrap_or(-1),
+            replication_factor: self.replication_factor.unwrap_or(-1),
+            assignments: Vec::new(),
+            configs: configs.clone(),
+        });
+        let request = CreateTopicsRequest {
+            topics: topics.collect(),
+            timeout_ms: session.timeout_ms(),
+            validate_only: false,
+        };
+        let plan = Plan::new(format!("Create {}.", listed(&self.topics)));
+        let sent = change::send(session, plan, &Target::Controller, &request, |it| {
+            misrouted(it.topics.iter().map(|topic| topic.error_code))
+        });
+        let Some(response) = sent.await? else { return Ok(()) };
+        let outcomes = response.topics.into_iter().map(|topic| {
+            match self.if_not_exists && topic.error_code == ErrorCode::TopicAlreadyExists.code() {
+                true => Outcome::new(&topic.name, "exists", 0, None),
+                false => Outcome::new(&topic.name, "created", topic.error_code, topic.error_message),
+            }
+        });
+        change::report(session, outcomes.collect())
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Delete {
+    /// The topics, by their exact names.
+    #[arg(required = true, add = complete::topics())]
+    topics: Vec<String>,
+    /// Accept a topic that does not exist.
+    #[arg(long)]
+    if_exists: bool,
+}
+
+impl Command for Delete {
+    const SPEC: Spec =
+        change::spec("topic delete", "Delete topics and their records").aliases(&["rm"]).examples(&[
+            ("See what deleting a topic would send", "topic delete orders --dry-run"),
+            ("Delete it from a script", "topic delete orders --yes"),
+        ]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let topic =
+            |name: &String| delete_topics_request::Topics { name: Some(name.clone()), ..Default::default() };
+        // Each version has one of the two lists.
+        let request = DeleteTopicsRequest {
+            topics: self.topics.iter().map(topic).collect(),
+            topic_names: self.topics.clone(),
+            timeout_ms: session.timeout_ms(),
+        };
+        let plan = Plan::dangerous(format!(
+            "Delete {}, with all records and committed offsets. This cannot be undone.",
+            self.topics.join(", ")
+        ));
+        let sent = change::send(session, plan, &Target::Controller, &request, |it| {
+            misrouted(it.responses.iter().map(|topic| topic.error_code))
+        });
+        let Some(response) = sent.await? else { return Ok(()) };
+        let outcomes = response.responses.into_iter().map(|topic| {
+            let name = topic.name.unwrap_or_default();
+            match self.if_exists && topic.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+                true => Outcome::new(&name, "absent", 0, None),
+                false => Outcome::new(&name, "deleted", topic.error_code, topic.error_message),
+            }
+        });
+        change::report(session, outcomes.collect())
+    }
+}
+
+#[derive(Args)]
+pub(super) struct AddPartitions {
+    /// The topic.
+    #[arg(add = complete::topics())]
+    topic: String,
+    /// How many partitions it has afterwards.
+    #[arg(long, value_name = "N", value_parser = value_parser!(i32).range(1..))]
+    total: i32,
+}
+
+impl Command for AddPartitions {
+    const SPEC: Spec = change::spec("topic add-partitions", "Raise the number of a topic's partitions")
+        .examples(&[("Grow a topic to twelve partitions", "topic add-partitions orders --total 12")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let Self { topic, total } = self;
+        let current = session.inspector().await?.topic(topic).await?.summary;
+        // Kafka would allow it.
+        if current.internal {
+            return Err(Failure::usage(format!(
+                "{topic} is internal; with more partitions, its coordinators would lose their state"
+            )));
+        }
+        let topics =
+            vec![create_partitions_request::Topics { name: topic.clone(), count: *total, assignments: None }];
+        let request =
+            CreatePartitionsRequest { topics, timeout_ms: session.timeout_ms(), validate_only: false };
+        let plan = Plan::dangerous(format!(
+            "Grow {topic} from {} to {total} partitions. Keys will map to other partitions. This cannot be undone.",
+            current.partitions
+        ));
+        let sent = change::send(session, plan, &Target::Controller, &request, |it| {
+            misrouted(it.results.iter().map(|topic| topic.error_code))
+        });
+        let Some(response) = sent.await? else { return Ok(()) };
+        let result = format!("has {total} partitions");
+        let outcomes = response
+            .results
+            .into_iter()
+            .map(|it| Outcome::new(&it.name, &result, it.error_code, it.error_message));
+        change::report(session, outcomes.collect())
+    }
+}
+
+#[derive(Args)]
+pub(super) struct DeleteRecords {
+    /// Whole topics, or some of their partitions.
+    #[arg(required = true, value_name = "TOPIC[/0,1]", add = complete::topics())]
+    partitions: Vec<Selector>,
+    /// The new start of the log: an offset, stable, latest, or a time such as @7d or @2026-03-01T00:00:00Z.
+    #[arg(long, value_name = "POSITION")]
+    before: Position,
+}
+
+impl Command for DeleteRecords {
+    const SPEC: Spec = change::spec("topic delete-records", "Delete the records before an offset or a time")
+        .aliases(&["trim"])
+        .examples(&[
+            ("Delete the records that are older than a week", "topic delete-records orders --before @7d"),
+            ("Empty one partition", "topic delete-records orders/0 --before latest"),
+        ]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let cluster = session.cluster().await?;
+        let partitions = positions::select(session, &self.partitions).await?;
+        let starts = self.before.find(&cluster, &partitions).await?;
+        let cuts = starts
+            .iter()
+            .map(|(partition, offset)| format!("{} before offset {offset}", positions::name(partition)));
+        let mut plan =
+            Plan::dangerous(format!("Delete the records of {}. This cannot be undone.", listed(cuts)));
+        let mut requests = Vec::new();
+        for (leader, partitions) in by_leader(&cluster, &partitions).await? {
+            let request = delete_records(&partitions, &starts, session.timeout_ms());
+            plan.add(&cluster, &Target::Node(leader), &request).await?;
+            requests.push((Target::Node(leader), request));
+        }
+        if !session.approve(&plan)? {
+            return Ok(());
+        }
+        let (mut outcomes, mut sent) = (Vec::new(), Ok(()));
+        for (leader, request) in &requests {
+            // What the other leaders deleted is reported even if this one fails.
+            let response =
+                cluster.call(leader, request).await.inspect_err(|error| sent = Err(error.clone().into()));
+            for topic in response.unwrap_or_default().topics {
+                outcomes.extend(topic.partitions.iter().map(|it| {
+                    let name = format!("{}/{}", topic.name, it.partition_index);
+                    Outcome::new(&name, &format!("starts at {}", it.low_watermark), it.error_code, None)
+                }));
+            }
+        }
+        sent.and(change::report(session, outcomes))
+    }
+}
+
+async fn by_leader(
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+) -> Result<BTreeMap<i32, Vec<TopicPartition>>, Failure> {
+    let names: Vec<String> = by_topic(partitions).map(|(name, _)| name).collect();
+    let mut leaders = BTreeMap::new();
+    for topic in cluster.metadata(Some(&names)).await?.topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        leaders.extend(
+            topic.partitions.iter().map(|it| (TopicPartition::new(name, it.partition_index), it.leader_id)),
+        );
+    }
+    let mut grouped = BTreeMap::<_, Vec<_>>::new();
+    for partition in partitions {
+        let Some(leader @ 0..) = leaders.get(partition) else {
+            return Err(Failure::refused(positions::name(partition), ErrorCode::LeaderNotAvailable, None));
+        };
+        grouped.entry(*leader).or_default().push(partition.clone());
+    }
+    Ok(grouped)
+}
+
+fn delete_records(partitions: &[TopicPartition], starts: &Offsets, timeout_ms: i32) -> DeleteRecordsRequest {
+    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|partitions| {
+        let partition = |it: &TopicPartition| delete_records_request::Partitions {
+            partition_index: it.partition.0,
+            offset: starts[it],
+        };
+        delete_records_request::Topics {
+            name: partitions[0].topic.to_string(),
+            partitions: partitions.iter().map(partition).collect(),
+        }
+    });
+    DeleteRecordsRequest { topics: topics.collect(), timeout_ms }
+}

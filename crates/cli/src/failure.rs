@@ -1,0 +1,169 @@
+//! Why a command did not succeed: a message, a hint and an exit code. Source: operator §6.
+
+use std::fmt::{self, Display};
+use std::io;
+
+use fencepost_client::types::ErrorCode;
+use fencepost_client::{ClientError, ErrorKind};
+use fencepost_inspect::InspectError;
+
+use crate::names::Name;
+
+/// The exit codes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    /// Success, or the reader closed stdout.
+    Ok = 0,
+    /// The command found a problem, or failed on this machine.
+    Problem = 1,
+    /// The command line or the client settings are wrong.
+    Usage = 2,
+    /// No broker responded.
+    Unreachable = 3,
+    /// A broker refused.
+    Refused = 4,
+}
+
+impl Exit {
+    /// Each code with its documented meaning.
+    pub(crate) const MEANINGS: [(Self, &str); 5] = [
+        (Self::Ok, "Success, or the reader of the output closed the pipe."),
+        (Self::Problem, "A check found a problem, a wait timed out, or something failed on this machine."),
+        (Self::Usage, "The command line or the client settings are wrong, or a confirmation is missing."),
+        (Self::Unreachable, "A broker could not be reached or did not respond."),
+        (Self::Refused, "A broker refused the login or at least one item, or does not know the name."),
+    ];
+}
+
+/// The end of a command that did not run to success.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    pub(crate) exit: Exit,
+    message: String,
+    pub(crate) hint: Option<String>,
+    /// A name that the cluster does not know. The frame suggests a similar one.
+    pub(crate) unknown: Option<(Name, String)>,
+}
+
+impl Failure {
+    pub(crate) fn new(exit: Exit, message: &dyn Display) -> Self {
+        Self { exit, message: message.to_string(), hint: None, unknown: None }
+    }
+
+    /// A check worked and found a problem.
+    pub fn found(message: impl Display) -> Self {
+        Self::new(Exit::Problem, &message)
+    }
+
+    /// Something failed on this machine. The causes of an `anyhow` error are included.
+    pub fn local(message: impl Display) -> Self {
+        Self::new(Exit::Problem, &format_args!("{message:#}"))
+    }
+
+    /// The command line or the client settings are wrong.
+    pub fn usage(message: impl Display) -> Self {
+        Self::new(Exit::Usage, &message)
+    }
+
+    /// No broker responded.
+    pub fn unreachable(message: impl Display) -> Self {
+        Self::new(Exit::Unreachable, &message).hint(
+            "check that the broker is running; `fencepost config show --origin` shows which one is used",
+        )
+    }
+
+    /// A broker responded to `what` with `code`, and perhaps with an error message.
+    pub fn refused(what: impl Display, code: ErrorCode, message: Option<&str>) -> Self {
+        let message = message.filter(|message| !message.is_empty()).unwrap_or(code.sentence());
+        Self::new(Exit::Refused, &format_args!("{what}: {code} ({}): {message}", code.code()))
+            .hint(format!("`fencepost explain {code}` lists causes and fixes"))
+    }
+
+    /// The cluster has no topic, group or transactional id called `name`.
+    pub fn not_found(kind: Name, name: &str) -> Self {
+        let failure = Self::new(Exit::Refused, &format_args!("there is no {} `{name}`", kind.word()));
+        failure.about(kind, name)
+    }
+
+    /// Sets what the user can do next.
+    pub fn hint(self, hint: impl Display) -> Self {
+        Self { hint: Some(hint.to_string()), ..self }
+    }
+
+    /// Has the frame suggest a name that is similar to this unknown one.
+    pub(crate) fn about(self, kind: Name, name: &str) -> Self {
+        Self { unknown: Some((kind, name.to_owned())), ..self }
+    }
+
+    /// Replaces the hint if there is a similar name.
+    pub(crate) fn suggest(self, similar: Option<String>) -> Self {
+        match similar {
+            Some(name) => self.hint(format!("did you mean `{name}`?")),
+            None => self,
+        }
+    }
+
+    /// The exit code.
+    pub fn exit(&self) -> Exit {
+        self.exit
+    }
+}
+
+impl Display for Failure {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.message)
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        let failure = if let ClientError::Refused { api_key, code } = &error {
+            Self::refused(format!("{} was refused", api_key.name()), *code, None)
+        } else {
+            match error.kind() {
+                ErrorKind::Config => {
+                    Self::usage(&error).hint("`fencepost config show --origin` lists the settings")
+                }
+                ErrorKind::Unreachable | ErrorKind::Protocol => Self::unreachable(&error),
+                ErrorKind::Login | ErrorKind::Refused => Self::new(Exit::Refused, &error),
+                ErrorKind::Unsupported => Self::new(Exit::Refused, &error)
+                    .hint("`fencepost cluster api-versions` lists what the brokers support"),
+            }
+        };
+        Self { hint: error.hint().map(str::to_owned).or(failure.hint), ..failure }
+    }
+}
+
+impl From<InspectError> for Failure {
+    fn from(error: InspectError) -> Self {
+        match &error {
+            InspectError::Client(error) => error.clone().into(),
+            InspectError::NotFound { kind, name } => {
+                match Name::ALL.into_iter().find(|it| it.word() == *kind) {
+                    Some(kind) => Self::not_found(kind, name),
+                    None => Self::new(Exit::Refused, &error),
+                }
+            }
+            InspectError::NotFencepost(_) => Self::new(Exit::Refused, &error)
+                .hint("`fencepost txn describe` and `fencepost txn who-holds` work on any cluster"),
+            InspectError::NeedsForce(_) => Self::found(&error).hint("--force overrides this check"),
+            InspectError::Invalid(_) => Self::usage(&error),
+        }
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Self::local(error)
+    }
+}
+
+impl From<clap::Error> for Failure {
+    fn from(error: clap::Error) -> Self {
+        let text = error.render().to_string();
+        let first_paragraph = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
+        let failure = Self::usage(first_paragraph.lines().map(str::trim).collect::<Vec<_>>().join(" "));
+        let tip = text.lines().find_map(|line| line.trim().strip_prefix("tip: "));
+        Self { hint: tip.map(str::to_owned), ..failure }
+    }
+}

@@ -1,0 +1,80 @@
+//! Paths such as `groups.offsets`, followed through a value or through its shape.
+
+use fencepost_inspect::shape::{Field, Shape};
+use yaml_serde::Value;
+
+use crate::spec::Spec;
+
+fn steps(path: &str) -> impl Iterator<Item = &str> {
+    path.split('.').filter(|step| !step.is_empty())
+}
+
+/// The value at a path that crosses no list; null if there is none.
+pub(super) fn at<'a>(value: &'a Value, path: &str) -> &'a Value {
+    steps(path).fold(value, |value, step| &value[step])
+}
+
+/// The values at `path`, through every element of each list on the way and at the end.
+pub(super) fn rows<'a>(value: &'a Value, path: &str) -> Vec<&'a Value> {
+    fn elements(value: &Value) -> Vec<&Value> {
+        let all = value.as_sequence().map_or(std::slice::from_ref(value), Vec::as_slice);
+        all.iter().filter(|element| !element.is_null()).collect()
+    }
+    steps(path)
+        .fold(elements(value), |found, step| found.into_iter().flat_map(|it| elements(&it[step])).collect())
+}
+
+/// The shape of the values at `path`, and whether there can be several. `None` if there is no such field.
+pub(crate) fn follow(shape: &'static Shape, path: &str) -> Option<(&'static Shape, bool)> {
+    let (step, rest) = path.split_once('.').unwrap_or((path, ""));
+    match shape {
+        Shape::Optional(inner) => follow(inner, path),
+        Shape::List(element) => follow(element, path).map(|(shape, _)| (shape, true)),
+        Shape::Object(fields) if !path.is_empty() => {
+            follow(fields.iter().find(|field| field.name == step)?.shape, rest)
+        }
+        Shape::Any => Some((shape, false)),
+        Shape::Object(_) | Shape::Text | Shape::Number | Shape::Flag => {
+            path.is_empty().then_some((shape, false))
+        }
+    }
+}
+
+/// The path and shape of the rows of NDJSON and CSV: those of the first table that is a list, or else the view.
+pub(crate) fn row(spec: &Spec) -> (&'static str, &'static Shape) {
+    let view = spec.shape.unwrap_or(&Shape::Any);
+    let list = |path| follow(view, path).filter(|(_, is_list)| *is_list).map(|(row, _)| (path, row));
+    spec.tables.iter().map(|table| table.path).chain([""]).find_map(list).unwrap_or(("", view))
+}
+
+/// The paths of the fields that are not objects. Lists are not entered.
+pub(super) fn leaves(shape: &Shape) -> Vec<String> {
+    let within = |field: &Field| {
+        let name = field.name;
+        leaves(field.shape)
+            .into_iter()
+            .map(move |leaf| format!("{name}.{leaf}").trim_end_matches('.').to_owned())
+    };
+    match shape {
+        Shape::Optional(inner) => leaves(inner),
+        Shape::Object(fields) => fields.iter().flat_map(within).collect(),
+        Shape::Text | Shape::Number | Shape::Flag | Shape::Any | Shape::List(_) => vec![String::new()],
+    }
+}
+
+/// A column of a table.
+pub(crate) struct Column {
+    pub(crate) header: String,
+    pub(crate) path: &'static str,
+}
+
+/// Parses the columns of a [`Table`](crate::spec::Table).
+pub(crate) fn columns(columns: &'static str, is_wide: bool) -> Vec<Column> {
+    let column = |text: &'static str| {
+        let last = text.rsplit('.').next().unwrap_or(text);
+        let (header, path) = text.split_once('=').unwrap_or((last.trim_end_matches("_ms"), text));
+        Column { header: header.to_uppercase().replace('_', "-"), path }
+    };
+    let shown = columns.split_whitespace().filter(|text| is_wide || !text.starts_with('+'));
+    shown.map(|text| column(text.trim_start_matches('+'))).collect()
+}

@@ -1,0 +1,193 @@
+//! Prints views in every format. A view arrives as JSON text, so this code exists once for all their types.
+
+pub(crate) mod fields;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, BufWriter, IsTerminal, Write};
+
+use fencepost_inspect::shape::{Envelope, OUTPUT_VERSION, Shape};
+use fencepost_inspect::text;
+// Unlike serde_json's, this value keeps the order of fields.
+use yaml_serde::Value;
+
+use crate::failure::{Exit, Failure};
+use crate::options::{Format, Options};
+use crate::spec::Spec;
+use table::Layout;
+
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
+
+/// The stdout of one command.
+pub(crate) struct Printer {
+    out: BufWriter<Box<dyn Write>>,
+    text: Renderer,
+    /// Whether each view replaces the one before.
+    clears_screen: bool,
+    has_written: bool,
+    /// The first write that failed. Later ones fail in the same way.
+    failure: Option<Failure>,
+}
+
+impl Printer {
+    pub(crate) fn new(spec: Spec, options: &Options) -> Self {
+        let format = options.output.output.unwrap_or_default();
+        let is_terminal = io::stdout().is_terminal();
+        Self {
+            out: BufWriter::new(Box::new(io::stdout())),
+            text: Renderer::new(spec, format, options.color.applies(is_terminal)),
+            clears_screen: options.watch.watch
+                && is_terminal
+                && matches!(format, Format::Table | Format::Wide),
+            has_written: false,
+            failure: None,
+        }
+    }
+
+    pub(crate) fn widen(&mut self) {
+        self.text.layout.is_wide = true;
+    }
+
+    pub(crate) fn view(&mut self, json: serde_json::Result<String>) -> Result<(), Failure> {
+        let mut text = self.text.view(&value(json)?)?;
+        if self.clears_screen {
+            let now = text::timestamp(text::now_ms());
+            text = format!("{CLEAR_SCREEN}fencepost {}, {now}\n\n{}", self.text.spec.path, text.trim_start());
+        }
+        match self.write(text.as_bytes()).and_then(|()| self.flush()) {
+            Err(failure) if failure.exit != Exit::Ok => Err(failure),
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    pub(crate) fn item(&mut self, json: serde_json::Result<String>) -> Result<(), Failure> {
+        let text = self.text.item(value(json)?)?;
+        self.write(text.as_bytes())
+    }
+
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        self.has_written = true;
+        let written = self.out.write_all(bytes);
+        self.check(written)
+    }
+
+    pub(crate) fn flush(&mut self) -> Result<(), Failure> {
+        // `serve` must not wait for stdout's lock, which a blocked write of its ready line may hold.
+        let flushed = if self.has_written { self.out.flush() } else { Ok(()) };
+        self.check(flushed)
+    }
+
+    /// Completes the document of a stream of items, even if there were none.
+    pub(crate) fn finish(&mut self, has_succeeded: bool) -> Result<(), Failure> {
+        let Renderer { spec, format, is_streaming, .. } = self.text;
+        let is_list = matches!(spec.shape, Some(Shape::List(_)));
+        if is_streaming && format == Format::Json {
+            self.write(b"\n]}\n")?;
+        } else if has_succeeded && is_list && !self.has_written && format != Format::Table {
+            self.view(Ok("[]".to_owned()))?;
+        }
+        self.flush()
+    }
+
+    fn check(&mut self, result: io::Result<()>) -> Result<(), Failure> {
+        if let Err(error) = result {
+            let exit = if error.kind() == io::ErrorKind::BrokenPipe { Exit::Ok } else { Exit::Problem };
+            self.failure.get_or_insert(Failure::new(exit, &format_args!("cannot write the output: {error}")));
+        }
+        self.failure.clone().map_or(Ok(()), Err)
+    }
+}
+
+fn value(json: serde_json::Result<String>) -> io::Result<Value> {
+    Ok(serde_json::from_str(&json?)?)
+}
+
+/// Turns the views or the items of one command into text.
+struct Renderer {
+    spec: Spec,
+    format: Format,
+    layout: Layout,
+    is_first: bool,
+    is_streaming: bool,
+}
+
+impl Renderer {
+    fn new(spec: Spec, format: Format, has_color: bool) -> Self {
+        let layout = Layout::new(format == Format::Wide, has_color);
+        Self { spec, format, layout, is_first: true, is_streaming: false }
+    }
+
+    fn view(&mut self, view: &Value) -> io::Result<String> {
+        let is_first = std::mem::take(&mut self.is_first);
+        let separator = |text: &str| if is_first { String::new() } else { text.to_owned() };
+        let envelope = Envelope::new(self.spec.path, view);
+        let (path, row) = fields::row(&self.spec);
+        let rows = fields::rows(view, path);
+        Ok(match self.format {
+            Format::Table | Format::Wide => separator("\n") + &self.layout.view(&self.spec, view),
+            Format::Json => printable_json(&serde_json::to_string_pretty(&envelope)?) + "\n",
+            Format::Yaml => {
+                separator("---\n") + &yaml_serde::to_string(&envelope).map_err(io::Error::other)?
+            }
+            Format::Ndjson => rows.into_iter().map(|row| compact_json(row) + "\n").collect(),
+            Format::Csv => csv(&fields::leaves(row), &rows, is_first)?,
+        })
+    }
+
+    fn item(&mut self, item: Value) -> io::Result<String> {
+        let is_first = !std::mem::replace(&mut self.is_streaming, true);
+        Ok(match self.format {
+            Format::Table | Format::Wide => self.layout.item(&self.spec, &item, is_first),
+            Format::Json if is_first => {
+                let (command, item) = (self.spec.path, compact_json(&item));
+                format!("{{\"version\":{OUTPUT_VERSION},\"command\":\"{command}\",\"data\":[\n{item}")
+            }
+            Format::Json => format!(",\n{}", compact_json(&item)),
+            Format::Yaml if !is_first => {
+                yaml_serde::to_string(&Value::Sequence(vec![item])).map_err(io::Error::other)?
+            }
+            Format::Yaml | Format::Ndjson | Format::Csv => self.view(&Value::Sequence(vec![item]))?,
+        })
+    }
+}
+
+fn compact_json(value: &Value) -> String {
+    printable_json(&serde_json::to_string(value).expect("the value was parsed from JSON"))
+}
+
+/// JSON must escape only the control characters below U+0020, but terminals also obey those from U+007F.
+fn printable_json(json: &str) -> String {
+    let mut printable = String::with_capacity(json.len());
+    for c in json.chars() {
+        match c {
+            '\u{7f}'..='\u{9f}' => printable += &format!("\\u{:04x}", u32::from(c)),
+            _ => printable.push(c),
+        }
+    }
+    printable
+}
+
+fn csv(columns: &[String], rows: &[&Value], has_header: bool) -> io::Result<String> {
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    if has_header {
+        writer.write_record(columns)?;
+    }
+    for row in rows {
+        writer.write_record(columns.iter().map(|column| csv_cell(fields::at(row, column))))?;
+    }
+    writer.flush()?;
+    Ok(String::from_utf8_lossy(writer.get_ref()).into_owned())
+}
+
+fn csv_cell(value: &Value) -> String {
+    match value.as_str() {
+        // A spreadsheet would run it as a formula.
+        Some(cell) if cell.starts_with(['=', '+', '-', '@']) && cell.parse::<f64>().is_err() => {
+            format!("'{}", text::escape(cell))
+        }
+        Some(cell) => text::escape(cell).to_string(),
+        None if value.is_null() => String::new(),
+        None => compact_json(value),
+    }
+}

@@ -1,0 +1,102 @@
+//! One run of the program, from the arguments to the exit code.
+
+use std::ffi::OsString;
+use std::io::Write;
+use std::process::ExitCode;
+use std::time::Instant;
+
+use clap::ArgMatches;
+use tokio::runtime::Builder;
+
+use crate::entry::{Code, Entry, Start};
+use crate::failure::{Exit, Failure};
+use crate::grammar::{ROOT, Selection};
+use crate::options::Options;
+use crate::session::Session;
+use crate::{commands, complete, reference};
+
+/// Runs the command that the process's arguments name: one of `own`, which the binary defines, or one of this crate's.
+pub fn run(own: &[Entry]) -> ExitCode {
+    let entries = [own, commands::ALL].concat();
+    let catalog = entries.iter().map(|entry| entry.declaration).collect();
+    let mut session = Session::new(ROOT, Options::default(), catalog);
+    let done = dispatch(&entries, std::env::args_os().skip(1).collect(), &mut session);
+    let finished = session.finish(done.is_ok());
+    match done.and(finished) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
+            session.report(&failure);
+            ExitCode::from(failure.exit as u8)
+        }
+    }
+}
+
+fn dispatch(entries: &[Entry], arguments: Vec<OsString>, session: &mut Session) -> Result<(), Failure> {
+    let catalog = session.catalog.clone();
+    if let Ok(shell) = std::env::var(complete::VARIABLE) {
+        return session.write(complete::respond(&catalog, &shell, arguments).as_bytes());
+    }
+    let selection = Selection::new(&catalog, arguments);
+    selection.check(&catalog)?;
+    if selection.has(&["--help-json"]) {
+        return session.write(format!("{:#}\n", reference::json(&selection.commands(&catalog))).as_bytes());
+    }
+    let mut parser = selection.parser(&catalog).no_binary_name(true);
+    let help = format!("`{} --help` has examples and options", parser.get_bin_name().unwrap_or("fencepost"));
+    let or_help = |failure: Failure| if failure.hint.is_some() { failure } else { failure.hint(&help) };
+    let matches = match parser.try_get_matches_from_mut(&selection.rest) {
+        Ok(matches) => matches,
+        Err(error) if error.use_stderr() => return Err(or_help(error.into())),
+        Err(help) => return session.write_styled(&help.render()),
+    };
+    let Some(Entry { declaration, code }) = selection.command.map(|index| entries[index]) else {
+        let _ = writeln!(std::io::stderr(), "{}", parser.render_help());
+        return Err(Failure::usage("no command was given").hint("choose one of those above"));
+    };
+    let spec = declaration.spec;
+    *session = Session::new(spec, Options::read(&spec, &matches)?, catalog);
+    if let Some(spelling) = selection.spelling {
+        session.note(format!("note: the official spelling of {spelling} is `fencepost {}`", spec.path));
+    }
+    match code {
+        Code::Program(run) => run(&matches, session),
+        Code::Command(start) => {
+            let mut builder =
+                if spec.is_threaded { Builder::new_multi_thread() } else { Builder::new_current_thread() };
+            let runtime = builder.enable_all().build()?;
+            let done = runtime.block_on(repeat(start, &matches, session));
+            // A pending name lookup must not delay the exit.
+            runtime.shutdown_background();
+            done.map_err(or_help)
+        }
+    }
+}
+
+/// Runs a command once, or repeatedly under `--watch`. A watch outlasts every failure but a wrong command line or a
+/// refusal of its first round.
+async fn repeat(start: Start, matches: &ArgMatches, session: &Session) -> Result<(), Failure> {
+    let Options { connection, watch, .. } = &session.options;
+    let begun = Instant::now();
+    let mut is_first = true;
+    loop {
+        let done = match start(matches, session).await {
+            Ok(()) => Ok(()),
+            Err(failure) => Err(session.with_suggestion(failure).await),
+        };
+        let is_final = done.as_ref().is_err_and(|failure| match failure.exit {
+            Exit::Ok | Exit::Usage => true,
+            Exit::Refused => is_first,
+            Exit::Problem | Exit::Unreachable => false,
+        });
+        let is_over = connection.timeout.is_some_and(|limit| begun.elapsed() + watch.interval > limit);
+        if !session.is_watching.get() || is_final || is_over {
+            return done;
+        }
+        session.flush()?;
+        if let Err(failure) = done {
+            session.report(&failure);
+        }
+        tokio::time::sleep(watch.interval).await;
+        is_first = false;
+    }
+}

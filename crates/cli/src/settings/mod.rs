@@ -1,0 +1,193 @@
+//! The client's settings: flags, then the environment, the project's file, the user's file and the defaults.
+//!
+//! Source: operator §6, decision 55.
+
+pub(crate) mod files;
+
+use std::time::Duration;
+
+use fencepost_client::config::{self, canonical};
+use fencepost_client::{Cluster, Config};
+
+use crate::failure::Failure;
+use crate::names::similar;
+use crate::options::Connection;
+use crate::parse;
+use files::{Project, Properties, UserFile};
+
+pub(crate) const BROKERS: &str = "bootstrap.servers";
+const TIMEOUT: &str = "default.api.timeout.ms";
+pub(crate) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
+
+/// A Kafka client property and where it was set.
+pub(crate) struct Setting {
+    pub(crate) key: String,
+    pub(crate) value: String,
+    pub(crate) origin: String,
+}
+
+/// The settings in effect.
+#[derive(Default)]
+pub(crate) struct Settings {
+    /// In order of precedence, each key once.
+    pub(crate) all: Vec<Setting>,
+    /// The context that contributes to them.
+    pub(crate) context: Option<String>,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Settings {
+    pub(crate) fn load(flags: &Connection) -> Result<Self, Failure> {
+        let user = UserFile::load()?;
+        let mut settings = Self::of_flags(flags, &user)?;
+        settings.add_environment();
+        settings.add_context(&user, variable("FENCEPOST_CONTEXT").as_deref(), "FENCEPOST_CONTEXT")?;
+        let mut is_trusted = true;
+        if settings.context.is_none()
+            && let Some((path, project)) = Project::find()?
+        {
+            is_trusted = settings.add_project(&user, &path, &project)?;
+        }
+        if is_trusted
+            && settings.context.is_none()
+            && let Some(current) = &user.current
+            && settings.accepts(user.context(current)?)
+        {
+            settings.add_context(&user, Some(current), "user file")?;
+        }
+        settings.add(BROKERS, "localhost:9092", "default");
+        settings.add(TIMEOUT, &TIMEOUT_DEFAULT.as_millis().to_string(), "default");
+        Ok(settings)
+    }
+
+    /// What the command line alone sets.
+    pub(crate) fn of_flags(flags: &Connection, user: &UserFile) -> Result<Self, Failure> {
+        let mut settings = Self::default();
+        if let Some(brokers) = &flags.brokers {
+            settings.add(BROKERS, brokers, "--brokers");
+        }
+        if let Some(timeout) = flags.timeout {
+            settings.add(TIMEOUT, &timeout.as_millis().clamp(1, i32::MAX as u128).to_string(), "--timeout");
+        }
+        for (key, value) in parse::pairs(&flags.client_properties)?.iter().rev() {
+            settings.add_or_warn(key, value, "-X");
+        }
+        if let Some(path) = &flags.command_config {
+            // Such a file is shared with other clients, so keys that we do not read are no mistake.
+            for (key, value) in files::properties(path)?.iter().rev().filter(|(key, _)| is_known(key)) {
+                settings.add(key, value, &format!("--command-config {}", path.display()));
+            }
+        }
+        settings.add_context(user, flags.context.as_deref(), "--context")?;
+        Ok(settings)
+    }
+
+    /// Adds a setting below those that there are.
+    fn add(&mut self, key: &str, value: &str, origin: &str) {
+        let key = canonical(key);
+        if self.get(key).is_none() {
+            self.all.push(Setting {
+                key: key.to_owned(),
+                value: value.to_owned(),
+                origin: origin.to_owned(),
+            });
+        }
+    }
+
+    fn add_or_warn(&mut self, key: &str, value: &str, origin: &str) {
+        if is_known(key) {
+            return self.add(key, value, origin);
+        }
+        let suggestion = similar(key, config::keys()).map(|key| format!("; did you mean {key}?"));
+        self.warnings.push(format!("ignored property {key} from {origin}{}", suggestion.unwrap_or_default()));
+    }
+
+    fn add_environment(&mut self) {
+        let named = config::keys().map(|key| (key, variable_of(key)));
+        for (key, name) in [(BROKERS, "FENCEPOST_BROKERS".to_owned())].into_iter().chain(named) {
+            if let Some(value) = variable(&name) {
+                self.add(key, &value, &name);
+            }
+        }
+    }
+
+    /// Contexts are never mixed: only the first that is named counts.
+    fn add_context(&mut self, user: &UserFile, name: Option<&str>, named_by: &str) -> Result<(), Failure> {
+        let Some(name) = name.filter(|_| self.context.is_none()) else { return Ok(()) };
+        for (key, value) in user.context(name)? {
+            self.add_or_warn(key, value, &format!("context {name} ({named_by})"));
+        }
+        self.context = Some(name.to_owned());
+        Ok(())
+    }
+
+    /// Returns whether the brokers are still the user's own choice, so that stored credentials may be added (CL5).
+    fn add_project(&mut self, user: &UserFile, path: &str, project: &Project) -> Result<bool, Failure> {
+        let is_trusted = user.trusted.get(path) == Some(project);
+        if !is_trusted && self.get(BROKERS).is_some() {
+            return Ok(true);
+        }
+        let has_credentials =
+            self.all.iter().any(|it| it.key.starts_with("sasl.") || it.key.starts_with("ssl."));
+        if !is_trusted && (has_credentials || !project.is_local()) {
+            // Skipping the file would run the command on another cluster than the user expects.
+            return Err(Failure::usage(format!(
+                "the project file {path} is new or changed, and is not trusted"
+            ))
+            .hint("read it and run `fencepost context trust`, or select a cluster with -b or --context"));
+        }
+        let mut combined =
+            project.context.as_ref().map(|name| user.context(name)).transpose()?.cloned().unwrap_or_default();
+        combined.extend(project.properties.clone());
+        if self.accepts(&combined) {
+            let origin = format!("project file {path}");
+            project.properties.iter().for_each(|(key, value)| self.add_or_warn(key, value, &origin));
+            self.add_context(user, project.context.as_deref(), &origin)?;
+        }
+        Ok(is_trusted || project.properties.is_empty())
+    }
+
+    /// Whether stored properties that the user did not name apply: not if they are for other brokers (CL5).
+    fn accepts(&self, stored: &Properties) -> bool {
+        let theirs =
+            stored.iter().find(|(key, _)| canonical(key) == BROKERS).map(|(_, brokers)| brokers.as_str());
+        self.get(BROKERS).is_none_or(|ours| Some(ours) == theirs)
+    }
+
+    fn get(&self, key: &str) -> Option<&str> {
+        self.all.iter().find(|setting| setting.key == key).map(|setting| setting.value.as_str())
+    }
+
+    pub(crate) fn properties(&self) -> Vec<(String, String)> {
+        self.all.iter().rev().map(|setting| (setting.key.clone(), setting.value.clone())).collect()
+    }
+
+    pub(crate) fn cluster(&self) -> Result<Cluster, Failure> {
+        Ok(Cluster::new(Config::from_properties(&self.properties())?)?)
+    }
+
+    /// The brokers and who chose them.
+    pub(crate) fn target(&self) -> String {
+        let brokers = self.all.iter().find(|setting| setting.key == BROKERS);
+        brokers.map(|setting| format!("{}, from {}", setting.value, setting.origin)).unwrap_or_default()
+    }
+}
+
+fn is_known(key: &str) -> bool {
+    config::keys().any(|known| known == key)
+}
+
+/// `value`, unless it is a secret. That of an unknown key may be one.
+pub(crate) fn shown<'a>(key: &str, value: &'a str) -> &'a str {
+    if config::is_secret(key) || !is_known(key) { "[hidden]" } else { value }
+}
+
+/// The environment variable that sets a property.
+pub(crate) fn variable_of(key: &str) -> String {
+    format!("FENCEPOST_{}", key.to_uppercase().replace('.', "_"))
+}
+
+/// An environment variable. An empty one counts as not set.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}

@@ -1,0 +1,8 @@
+//! Runs the commands as processes, against brokers inside the test process.
+
+mod admin;
+mod checks;
+mod contexts;
+mod conventions;
+mod dump_log;
+mod support;
