@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use fencepost_engine::{Cleaner, Kernel, Lane, SyncRound, Task};
+use fencepost_engine::{Cleaner, EventCount, Kernel, Lane, SyncRound, Task};
 use fencepost_metadata::image::BrokerEpoch;
 use fencepost_security::Principal;
 use fencepost_security::quota::Windows;
@@ -74,6 +74,11 @@ impl Broker {
             Err(reason) => (Principal::anonymous(), Login::Refused { user: "", reason }),
         };
         self.node.audit.login_from(now, peer, listener, &principal, "SSL", login);
+    }
+
+    /// How often each kind of event has happened since startup.
+    pub fn event_counts(&self) -> Vec<EventCount> {
+        self.kernel.events.counts()
     }
 
     /// Runs everything that is due at `now`, in both lanes.

@@ -50,7 +50,8 @@ pub use cluster::logins::jwks::{JwksSettings, JwksSource};
 pub use cluster::metadata_log::format::Format;
 pub use fencepost_config::{Durability, SecurityProtocol};
 pub use fencepost_engine::{
-    Allowed, ConnectionId, Edge, Lane, LogLimit, Recovering, ShardCounts, Span, SyncRound, Work,
+    Allowed, ConnectionId, Edge, EventCount, Lane, LogLimit, Recovering, ShardCounts, Span, SyncRound, Work,
+    events, log_event,
 };
 pub use life::reload::Reloaded;
 pub use observe::lag::{GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft};
@@ -60,4 +61,5 @@ pub use observe::verify::KnownWindows;
 pub use quotas::{QuotaKind, QuotaReport, QuotaUsage};
 pub use settings::{BrokerSettings, SocketOptions};
 pub use start_error::StartError;
+pub use transactions::marker_origin::MarkerOrigin;
 pub use transactions::markers::MarkerPeers;

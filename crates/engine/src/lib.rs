@@ -6,7 +6,7 @@
 //!    │
 //! replica   Replica: append ─► sync ─► high watermark ─► wake           Replicas: one log directory
 //!    │
-//! kernel    Cx, tasks, deadlines, health, the Edge
+//! kernel    Cx, tasks, deadlines, health, events, the Edge
 //! ```
 //!
 //! The engine is synchronous. It reaches the world through the [`Disk`](fencepost_storage::Disk), the [`Edge`] and its
@@ -28,12 +28,14 @@ mod hosting;
 mod kernel;
 mod replica;
 
+pub use fencepost_events as events;
 pub use hosting::ask::{Ask, AskError, OnReply, Submission};
 pub use hosting::cell::{ShardCell, ShardHost};
 pub use hosting::load::{ShardLog, load};
 pub use hosting::shards::{ShardCounts, Shards};
 pub use kernel::deadlines::{DeadlineKey, Lane};
 pub use kernel::edge::{ConnectionId, Edge, Recovering, Span, Work};
+pub use kernel::events::{EventCount, Events, log_event};
 pub use kernel::gather::Gather;
 pub use kernel::health::Health;
 pub use kernel::lock::Lock;
@@ -48,4 +50,5 @@ pub use replica::producer_budget::ProducerBudget;
 pub use replica::role::Tenure;
 pub use replica::set::Replicas;
 pub use replica::traffic::{Flow, Traffic};
+pub use replica::writers::LastWrite;
 pub use replica::{CoordinatorAppend, Replica, ReplicaState, SyncRound};

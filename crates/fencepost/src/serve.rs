@@ -7,7 +7,8 @@ use anyhow::{Context, bail};
 use clap::Args;
 use fencepost_cli::{Failure, Program, Session, Spec};
 use fencepost_server::{
-    Server, ServerSettings, StartOptions, Storage, check_mode_of_properties, settings_from, start_logging,
+    LogFormat, Server, ServerSettings, StartOptions, Storage, check_mode_of_properties, settings_from,
+    start_logging,
 };
 
 use crate::lifecycle;
@@ -26,6 +27,9 @@ pub struct ServeArguments {
     /// The address of the first listener [default: listeners of the configuration, or 127.0.0.1:9092]; port 0 picks a free one.
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
+    /// The format of log lines: text, logfmt or json.
+    #[arg(long, env = "FENCEPOST_LOG_FORMAT", default_value = "text", value_name = "FORMAT")]
+    log_format: LogFormat,
 }
 
 impl Program for ServeArguments {
@@ -62,7 +66,7 @@ pub struct SettingsArguments {
 /// Runs the broker until SIGTERM or SIGINT.
 pub fn run(arguments: &ServeArguments) -> anyhow::Result<()> {
     // Dropped last, which flushes the queued log lines.
-    let _logging = start_logging();
+    let _logging = start_logging(arguments.log_format);
     let read = || settings(arguments);
     let say_ready = async |server: &Server| {
         lifecycle::say(format!("fencepost ready {}", server.address()));

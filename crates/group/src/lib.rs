@@ -49,6 +49,7 @@ use alloc::sync::Arc;
 
 pub use config::{Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy};
 pub use fencepost_types::{SharedMap, SharedSet};
+pub use offsets::txn::Membership;
 pub use record::{
     Assignment, ClassicMemberMetadata, ClassicMemberProtocols, ClassicMetadata, CommittedOffset,
     ConsumerGroupEpoch, ConsumerMemberMetadata, CurrentAssignment, EpochAssignment, GroupRecord, MemberState,

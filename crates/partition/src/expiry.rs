@@ -41,7 +41,7 @@ impl ProducerEntry {
     }
 
     /// The producer's last activity: the later of its last record's timestamp and its last append by this process.
-    pub(crate) fn heard_at(&self) -> Millis {
+    pub fn heard_at(&self) -> Millis {
         self.last_timestamp.max(self.appended_at.unwrap_or(Millis::NONE))
     }
 }

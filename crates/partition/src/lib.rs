@@ -68,6 +68,7 @@ pub use eviction::{Evicted, PRODUCER_EVICTION_IDLE_MIN_MS};
 pub use expiry::Expired;
 pub use markers::MarkerRefusal;
 pub use producer_states::ProducerStates;
+pub use sequence::is_before;
 pub use snapshot::{ProducerSnapshot, SnapshotEntry, SnapshotError};
 pub use stable_offset::{LATE_TRANSACTION_BUFFER_MS, OpenTransaction};
 pub use stage::{ProduceRefusal, Staged};

@@ -64,7 +64,7 @@ pub(crate) fn could_be_accepted(expected: Expected, sequence: Sequence) -> bool 
 }
 
 /// Whether `a` comes before `b` in a producer's stream, across the wrap.
-pub(crate) fn is_before(a: Sequence, b: Sequence) -> bool {
+pub fn is_before(a: Sequence, b: Sequence) -> bool {
     (1..AHEAD_MAX).contains(&distance(a, b))
 }
 

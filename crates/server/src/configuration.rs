@@ -1,13 +1,17 @@
 //! Builds the settings from the file, the environment and the command line.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use fencepost_broker::BrokerSettings;
+use fencepost_broker::events::{Event, Kind};
+use fencepost_broker::{BrokerSettings, log_event};
 use fencepost_config::{
-    BrokerConfig, CLUSTER_ID, StaticConfig, is_stray_line, key_of_variable, parse_properties,
+    BrokerConfig, CLUSTER_ID, ConfigError, StaticConfig, is_stray_line, key_of_variable, parse_properties,
+    redact,
 };
 
 use crate::error::ServerError;
+use crate::logging::is_structured;
 
 /// Maximum number of connections; further ones are closed immediately.
 pub(crate) const CONNECTIONS_MAX: usize = 10_000;
@@ -52,7 +56,8 @@ pub fn settings_from(
     pairs.extend(given);
     let cluster_id = pairs.extract_if(.., |(name, _)| name == CLUSTER_ID).last();
     let cluster_id = cluster_id.map(|(_, id)| id.trim().to_owned()).filter(|id| !id.is_empty());
-    let statics = StaticConfig::new(pairs).map_err(|error| invalid(error.to_string()))?;
+    let statics = StaticConfig::new(pairs.clone()).inspect_err(|error| log_unmet(error, &pairs));
+    let statics = statics.map_err(|error| invalid(error.to_string()))?;
     log_ignored(&statics);
     let storage = storage.unwrap_or_else(|| {
         let config = BrokerConfig::from_static(&statics);
@@ -79,6 +84,17 @@ pub fn settings_from(
         storage,
         broker: BrokerSettings { cluster_id, ..BrokerSettings::new(statics, path) },
     })
+}
+
+/// A person gets the error message once, from the caller. A program that reads the log needs it as an event.
+fn log_unmet(error: &ConfigError, pairs: &[(String, String)]) {
+    if is_structured() {
+        let value =
+            pairs.iter().rfind(|(name, _)| *name == error.key).map(|(name, value)| redact(name, value));
+        let event = Event::new(Kind::ConfigUnmet).with("setting", Arc::<str>::from(&*error.key));
+        let event = event.with("value", value.map(Arc::<str>::from));
+        log_event(&event.with("fix", Arc::<str>::from(&*error.message)), 0);
+    }
 }
 
 /// An unknown key may be a typo, and gets its own warning. Kafka's keys without an effect here are listed together (operator §5).

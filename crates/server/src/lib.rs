@@ -56,6 +56,6 @@ pub use file_modes::check_mode_of_properties;
 pub use format::{format_directory, format_disk};
 pub use harness::{Harness, Hooks};
 pub use health::{Checkup, Health, Missing, Phase, Step};
-pub use logging::{Logging, start_logging};
+pub use logging::{LogFormat, Logging, start_logging};
 pub use server::{Server, StartOptions, open_disk};
 pub use tls::{read_keystore, read_truststore};

@@ -17,6 +17,7 @@ impl TransactionShard {
         }
         let entry = self.entries.get(transactional_id).ok_or(Refusal::NothingToDescribe)?;
         let Entry { txn, .. } = entry;
+        let partitions = self.partitions_lacking(transactional_id, entry);
         let description = TransactionDescription {
             transactional_id: transactional_id.clone(),
             state: txn.state,
@@ -24,7 +25,10 @@ impl TransactionShard {
             start: txn.start,
             producer_id: txn.producer_id,
             producer_epoch: txn.producer_epoch,
-            partitions: self.partitions_lacking(transactional_id, entry),
+            marked: &txn.partitions - &partitions,
+            partitions,
+            last_update: txn.last_update,
+            transaction_version: txn.transaction_version(),
         };
         Ok(Decision::answer(token, Reply::Described(description)))
     }

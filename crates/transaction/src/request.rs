@@ -280,6 +280,12 @@ pub struct TransactionDescription {
     pub producer_epoch: ProducerEpoch,
     /// The partitions. For a decided transaction, only those that still need a marker.
     pub partitions: BTreeSet<TopicPartition>,
+    /// The other partitions of a decided transaction.
+    pub marked: BTreeSet<TopicPartition>,
+    /// When the state last changed.
+    pub last_update: Millis,
+    /// See [`crate::TxnMetadata::transaction_version`].
+    pub transaction_version: Option<TransactionVersion>,
 }
 
 /// One row of ListTransactions.

@@ -167,6 +167,11 @@ pub struct TxnMetadata {
 }
 
 impl TxnMetadata {
+    /// The protocol of the latest transaction; `None` if there was none since the producer was initialized.
+    pub fn transaction_version(&self) -> Option<TransactionVersion> {
+        (self.state != Empty).then_some(self.client_transaction_version)
+    }
+
     /// Whether an external coordinator decides the transaction, so that it never times out.
     pub fn is_two_phase_commit(&self) -> bool {
         self.timeout_ms == TWO_PHASE_COMMIT_TIMEOUT_MS

@@ -7,6 +7,7 @@ use serde_json::Value;
 const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-types", &[]),
     ("fencepost-re2", &[]),
+    ("fencepost-events", &["types"]),
     ("fencepost-config", &["types"]),
     ("fencepost-security", &["types", "re2"]),
     ("fencepost-protocol", &["types"]),
@@ -20,7 +21,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-layout", &["types"]),
     ("fencepost-keystore", &["types", "security"]),
     ("fencepost-dump", &["types", "layout", "records", "partition", "storage"]),
-    ("fencepost-engine", &["types", "records", "coordinator", "partition", "storage"]),
+    ("fencepost-engine", &["types", "records", "coordinator", "partition", "storage", "events"]),
     (
         "fencepost-broker",
         &[
@@ -37,6 +38,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "security",
             "storage",
             "engine",
+            "events",
         ],
     ),
     (
@@ -77,7 +79,8 @@ const CORE_TAKES: [&str; 14] = [
     "serde_json",
 ];
 const ENGINE_TAKES: [&str; 3] = ["tracing", "arc-swap", "sha2"];
-const CORE: [&str; 11] = [
+const CORE: [&str; 12] = [
+    "events",
     "security",
     "re2",
     "types",

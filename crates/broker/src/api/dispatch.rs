@@ -220,10 +220,12 @@ apis! {
     EndTxn: All, Light, needs [TransactionalId(Write) on transactional_id] => transactions::end_txn;
     WriteTxnMarkers: All, Light, asks [Cluster(Alter), Cluster(ClusterAction)]
         => write_markers::write_txn_markers;
-    DescribeProducers: All, Heavy, asks [Topic(Read)] => transactions::admin::describe_producers;
+    DescribeProducers: All, Heavy, asks [Topic(Read), TransactionalId(Describe)]
+        => transactions::admin::describe_producers;
     DescribeTransactions: All, Heavy, asks [TransactionalId(Describe), Topic(Describe)]
         => transactions::admin::describe_transactions;
-    ListTransactions: All, Heavy, asks [TransactionalId(Describe)] => transactions::admin::list_transactions;
+    ListTransactions: All, Heavy, asks [TransactionalId(Describe), Topic(Describe), Topic(Read), Group(Describe)]
+        => transactions::admin::list_transactions;
 
     // Groups
     JoinGroup: All, Light, needs [Group(Read) on group_id] => classic::join_group;

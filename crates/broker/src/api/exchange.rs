@@ -11,6 +11,7 @@ use std::sync::{Arc, LazyLock, MutexGuard, OnceLock, Weak};
 use std::task::{Poll, Waker};
 
 use fencepost_engine::{ConnectionId, Cx, DeadlineKey, FetchWait, Kernel, Lane, Lock, Span, Task};
+use fencepost_events::{Client, clip};
 use fencepost_protocol::{ApiKey, RequestHeader, ResponseBody, encode_response};
 use fencepost_security::Principal;
 use fencepost_security::sasl::Login;
@@ -70,6 +71,19 @@ impl Exchange {
     /// The client id; empty if there is none.
     pub(crate) fn client_id(&self) -> &str {
         self.header.client_id.as_deref().unwrap_or("")
+    }
+
+    /// The number that the response repeats.
+    pub(super) fn correlation_id(&self) -> i32 {
+        self.header.correlation_id
+    }
+
+    /// The sender as events name it. This allocates only when the connection's client id changes.
+    pub(super) fn client(&self) -> Arc<Client> {
+        let mut known = self.connection.client.lock();
+        known.take_if(|client| *client.id != *clip(self.client_id()));
+        let new = || Client::new(self.client_id(), self.connection.peer, self.principal().as_str());
+        Arc::clone(known.get_or_insert_with(new))
     }
 
     /// The listener that the request came through. Addresses in the response are those of this listener.
@@ -169,6 +183,7 @@ pub struct Connection {
     principal: OnceLock<Principal>,
     /// `None` on a listener without SASL.
     pub(crate) login: Option<Box<Lock<Login>>>,
+    client: Lock<Option<Arc<Client>>>,
     order: Lock<Order>,
     /// Whether `order.works` is above 0 or the connection is muted, readable without the lock.
     is_at_work: AtomicBool,
@@ -207,7 +222,8 @@ impl Connection {
     pub fn new(id: ConnectionId, peer: SocketAddr, listener: Listener) -> Arc<Self> {
         let (principal, is_at_work) = (OnceLock::new(), AtomicBool::new(false));
         let login = listener.protocol.has_sasl().then(Box::default);
-        Arc::new(Self { id, peer, listener, principal, login, order: Lock::default(), is_at_work })
+        let (client, order) = Default::default();
+        Arc::new(Self { id, peer, listener, principal, login, client, order, is_at_work })
     }
 
     /// On whose behalf its requests are made.

@@ -1,6 +1,7 @@
 //! The Kafka APIs. `dispatch.rs` has one row for each; the folders hold their handlers by family. A handler translates between
 //! wire messages and the core's types. The rules are in the core, and what depends on an API's version is here.
 
+mod asker;
 pub(crate) mod audit;
 mod cluster;
 pub(crate) mod dispatch;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fencepost_config::is_internal;
 use fencepost_engine::{Cx, Gather, Replica, Tenure};
+use fencepost_events::Asker;
 use fencepost_partition::VerificationGuard;
 use fencepost_protocol::messages::produce_request::TopicData;
 use fencepost_protocol::messages::produce_response::{PartitionResponses, RecordErrors, Responses};
@@ -45,7 +46,9 @@ const WAIT_MS_MIN: i64 = 30_000;
 /// Handles a Produce whose turn it is.
 pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: ProduceRequest) {
     let rights = node.rights(cx, &exchange);
+    let checked = check_request(&rights, &request);
     let mut job = ProduceJob {
+        asker: exchange.asker(checked.ok().flatten().map(Arc::from)),
         exchange,
         acks: request.acks,
         timeout_ms: i64::from(request.timeout_ms),
@@ -53,17 +56,18 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
         ready: VecDeque::new(),
         appended: Vec::new(),
     };
-    if let Err(code) = check_request(&rights, &request) {
+    if let Err(code) = checked {
         job.results.all(code);
         return job.wait(cx);
     }
     let parts = job.resolve(node, &rights, request.topic_data);
-    job.verify(cx, &node.txn_peers, request.transactional_id.unwrap_or_default(), parts);
+    job.verify(cx, &node.txn_peers, parts);
 }
 
 /// One Produce request on its way into the logs. A partition that fails gets its result at once and takes no further step.
 struct ProduceJob {
     exchange: Exchange,
+    asker: Asker,
     acks: i16,
     timeout_ms: i64,
     results: Results,
@@ -115,13 +119,13 @@ impl ProduceJob {
     }
 
     /// Step 2: asks the coordinator about the partitions in which the producer's transaction is not yet open.
-    fn verify(mut self, cx: &mut Cx, peers: &Arc<dyn TxnPeers>, transactional_id: String, parts: Vec<Part>) {
+    fn verify(mut self, cx: &mut Cx, peers: &Arc<dyn TxnPeers>, parts: Vec<Part>) {
         let version = self.exchange.version();
         let mut guarded = Vec::new();
         for part in parts {
-            match part.start_verification(cx, version) {
+            match part.start_verification(cx, &self.asker) {
                 Err(code) => self.results.put(part.slot, PartitionResult::refused(code)),
-                Ok(None) => self.verified(&**peers, &transactional_id, part, Ok(())),
+                Ok(None) => self.verified(cx, &**peers, part, Ok(())),
                 Ok(guard) => guarded.push(Part { guard, ..part }),
             }
         }
@@ -129,41 +133,42 @@ impl ProduceJob {
         else {
             return self.append(cx);
         };
-        let producer =
-            ProducerName { transactional_id: &transactional_id.clone(), producer_id, producer_epoch };
+        let asker = self.asker.clone();
+        let transactional_id = &asker.transactional_id.clone().unwrap_or_default();
+        let producer = ProducerName { transactional_id, producer_id, producer_epoch };
         let partitions = guarded.iter().map(|part| part.replica.name.clone()).collect();
         let (mode, asked) = (AddOrVerify::before_append(version >= IMPLICIT_ADD_FROM), Arc::clone(peers));
         let resume = move |cx: &mut Cx, verdict: Verdict| {
             for part in guarded {
                 let verdict = verdict.of(&part.replica.name);
-                self.verified(&*asked, &transactional_id, part, verdict);
+                self.verified(cx, &*asked, part, verdict);
             }
             cx.billed_to(self.exchange.payer(), |cx| self.append(cx));
         };
-        peers.add_or_verify(cx, producer, partitions, mode, Box::new(resume));
+        peers.add_or_verify(cx, asker, producer, partitions, mode, Box::new(resume));
     }
 
     /// Step 3: makes a part ready, unless the coordinator objects or the batch may belong to an earlier transaction.
-    fn verified(
-        &mut self,
-        peers: &dyn TxnPeers,
-        transactional_id: &str,
-        part: Part,
-        verdict: Result<(), ErrorCode>,
-    ) {
+    fn verified(&mut self, cx: &Cx, peers: &dyn TxnPeers, part: Part, verdict: Result<(), ErrorCode>) {
         let version = self.exchange.version();
+        let transactional_id = self.asker.transactional_id.as_deref().unwrap_or_default();
         let is_doubtful = |(producer_id, producer_epoch, sequence)| {
             let producer = ProducerName { transactional_id, producer_id, producer_epoch };
             let step = Step::Produce(part.replica.name.clone(), sequence);
             peers.is_doubtful(self.exchange.connection.id, producer, &step)
         };
-        match verdict {
+        let (reason, code) = match verdict {
             Ok(()) if version < IMPLICIT_ADD_FROM && part.transactional.is_some_and(is_doubtful) => {
-                self.results.put(part.slot, unverified(version, ErrorCode::ConcurrentTransactions));
+                (Some("doubtful"), ErrorCode::ConcurrentTransactions)
             }
-            Ok(()) => self.ready.push_back(part),
-            Err(code) => self.results.put(part.slot, unverified(version, code)),
+            Ok(()) => return self.ready.push_back(part),
+            // The coordinator reports its own refusals.
+            Err(code) => ((code == ErrorCode::TransactionAbortable).then_some("not_in_transaction"), code),
+        };
+        if let Some((reason, (id, epoch, _))) = reason.zip(part.transactional) {
+            cx.emit(part.replica.rejection(&self.asker, (id, epoch), reason, code));
         }
+        self.results.put(part.slot, unverified(version, code));
     }
 
     /// Step 4: validates and appends the ready parts.
@@ -204,7 +209,7 @@ impl ProduceJob {
         } else if is_internal(&part.replica.name.topic) && self.exchange.client_id() != ADMIN_CLIENT_ID {
             Err(PartitionResult::refused(ErrorCode::InvalidTopicException))
         } else {
-            part.append(cx, self.exchange.version())
+            part.append(cx, &self.asker)
         };
         match appended {
             Ok(appended) => self.appended.push(appended),
@@ -244,17 +249,19 @@ impl ProduceJob {
 
 impl Part {
     /// See [`Replica::start_verification`]. Malformed records join no transaction; the append rejects them.
-    fn start_verification(&self, cx: &Cx, version: i16) -> Result<Option<VerificationGuard>, ErrorCode> {
+    fn start_verification(&self, cx: &Cx, asker: &Asker) -> Result<Option<VerificationGuard>, ErrorCode> {
+        let version = asker.request.api_version;
         match self.transactional.filter(|_| self.is_single_batch(version)) {
             None => Ok(None),
             Some((id, epoch, sequence)) => {
-                self.replica.start_verification(cx, id, epoch, sequence, version >= IMPLICIT_ADD_FROM)
+                self.replica.start_verification(cx, id, epoch, sequence, version >= IMPLICIT_ADD_FROM, asker)
             }
         }
     }
 
     /// Validates the records without a lock, then appends them.
-    fn append(self, cx: &mut Cx, produce_version: i16) -> Result<Appended, PartitionResult> {
+    fn append(self, cx: &mut Cx, asker: &Asker) -> Result<Appended, PartitionResult> {
+        let produce_version = asker.request.api_version;
         let Self { slot, replica, records, guard, .. } = self;
         let current =
             replica.with(|state| Ok((state.tenure()?, state.config.rules, state.log.log_start_offset())));
@@ -262,7 +269,7 @@ impl Part {
         let result = |code| PartitionResult { log_start_offset, ..PartitionResult::refused(code) };
         let batch = validate(records, &rules, AppendOrigin::Client { produce_version }, cx.now.wall)
             .map_err(|refusal| PartitionResult::content(&refusal, &replica.name, log_start_offset))?;
-        let outcome = replica.append_as_leader(cx, tenure, &batch, guard).map_err(result)?;
+        let outcome = replica.append_as_leader(cx, tenure, &batch, guard, Some(asker)).map_err(result)?;
         let (base_offset, last_offset, log_append_time) = match outcome {
             AppendOutcome::Appended(new) => (new.base_offset, new.last_offset, new.log_append_time),
             AppendOutcome::Duplicate { base_offset, last_offset, log_append_time } => {
@@ -299,7 +306,8 @@ impl Part {
 }
 
 /// The checks that fail the whole request. After them, transactional batches have one producer and a transactional id.
-fn check_request(rights: &Rights, request: &ProduceRequest) -> Result<(), ErrorCode> {
+/// Returns that id if there are any.
+fn check_request<'a>(rights: &Rights, request: &'a ProduceRequest) -> Result<Option<&'a str>, ErrorCode> {
     let batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let mut producers = batches
         .clone()
@@ -315,7 +323,7 @@ fn check_request(rights: &Rights, request: &ProduceRequest) -> Result<(), ErrorC
     if are_several {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
-    Ok(())
+    Ok(first.and(request.transactional_id.as_deref()))
 }
 
 /// The producer of the first batch, if that is transactional and names one.

@@ -4,6 +4,7 @@ mod chores;
 pub(crate) mod reload;
 mod start;
 mod stop;
+mod unmet;
 
 use std::sync::Arc;
 

@@ -17,7 +17,7 @@ use fencepost_security::acl::Authorizer;
 use fencepost_storage::{Checkpoint, Disk, LogDir, StorageError};
 use fencepost_types::{Now, Uuid};
 
-use super::chores;
+use super::{chores, unmet};
 use crate::api::Node;
 use crate::api::audit::Audit;
 use crate::api::dispatch;
@@ -113,6 +113,7 @@ impl Broker {
         let (appliers, image) = (broker.appliers(settings.durability), Arc::new(broker.controller.image()));
         broker.publisher.open(&broker.kernel, clock, appliers, image)?;
         broker.kernel.enter(clock(), |cx| chores::start(&broker, cx));
+        broker.kernel.enter(clock(), |cx| unmet::events(statics).for_each(|event| cx.emit(event)));
         Ok(Arc::new(broker))
     }
 

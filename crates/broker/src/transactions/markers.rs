@@ -28,6 +28,7 @@ use fencepost_types::{
 };
 
 use super::asks::MarkerReport;
+use super::marker_origin::{BeforeMarker, MarkerOrigin};
 use super::{TransactionCell, TransactionHost};
 use crate::groups::GroupCoordinator;
 
@@ -107,6 +108,8 @@ impl MarkerRound {
         let (transactional_id, decided_at) = (Arc::clone(&owed.transactional_id), owed.decided_at);
         let round = Self { cell: Arc::clone(cell), transactional_id, decided_at, retry_ms };
         let codes = Gather::new(cx, routed.len(), move |cx, codes| round.settle(cx, partitions, codes));
+        let transactional_id = Some(Arc::clone(&owed.transactional_id));
+        let origin = MarkerOrigin { source: "coordinator", transactional_id, asker: None };
         let mut slots = 0..0;
         for of_leader in routed.chunk_by(|(a, _), (b, _)| a == b) {
             slots = slots.end..slots.end + of_leader.len();
@@ -116,7 +119,7 @@ impl MarkerRound {
                 continue;
             };
             let request = request(&owed, of_leader.iter().map(|(_, name)| name), coordinator_epoch, version);
-            marker_peers.write(cx, leader, &request, &codes, slots.start);
+            marker_peers.write(cx, leader, &request, &origin, &codes, slots.start);
         }
     }
 
@@ -126,7 +129,8 @@ impl MarkerRound {
         let mut by_action: BTreeMap<u8, (MarkerAction, Vec<TopicPartition>)> = BTreeMap::new();
         for (partition, code) in partitions.into_iter().zip(codes) {
             let action = host.marker_action(&partition, code);
-            if action != MarkerAction::Written
+            // A leader that rejects a marker for good has emitted `marker.rejected`.
+            if matches!(action, MarkerAction::Retry | MarkerAction::NothingOwed)
                 && let Some(allowed) = host.marker_failures.allow(cx.now.mono)
             {
                 let suppressed = allowed.suppressed;
@@ -149,7 +153,7 @@ impl MarkerRound {
     /// Step 3: reports to the shard. With the last marker, the shard writes the completion.
     fn report(cx: &mut Cx, cell: &Arc<TransactionCell>, report: MarkerReport) {
         // No client waits for the completion. A crash before it is durable only repeats the markers.
-        let unhurried = CoordinatorAppend { guard: None, is_unhurried: true };
+        let unhurried = CoordinatorAppend { is_unhurried: true, ..CoordinatorAppend::default() };
         let reporter = Arc::clone(cell);
         cell.call_with(cx, unhurried, report.clone(), move |cx, reply| match reply {
             Ok(()) => {
@@ -204,6 +208,7 @@ pub trait MarkerPeers: Send + Sync {
         cx: &mut Cx,
         leader: BrokerId,
         request: &WriteTxnMarkersRequest,
+        origin: &MarkerOrigin,
         codes: &Arc<Gather<ErrorCode>>,
         first_slot: usize,
     );
@@ -229,11 +234,12 @@ impl MarkerPeers for LocalMarkers {
         cx: &mut Cx,
         _: BrokerId,
         request: &WriteTxnMarkersRequest,
+        origin: &MarkerOrigin,
         codes: &Arc<Gather<ErrorCode>>,
         first_slot: usize,
     ) {
         for (slot, (name, marker)) in (first_slot..).zip(marker_appends(request)) {
-            match self.append(cx, &name, marker) {
+            match self.append(cx, &name, marker, origin) {
                 Err(code) => codes.put(cx, slot, code),
                 Ok((replica, tenure, offset)) => {
                     self.written.fetch_add(1, Ordering::Relaxed);
@@ -267,17 +273,20 @@ impl LocalMarkers {
         cx: &mut Cx,
         name: &TopicPartition,
         marker: MarkerAppend,
+        origin: &MarkerOrigin,
     ) -> Result<(Arc<Replica>, Tenure, Offset), ErrorCode> {
         let replica = self.replicas.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let tenure = replica.tenure()?;
-        let offset = if name.topic == self.groups.topic {
+        let before = BeforeMarker::read(&replica, marker);
+        let appended = if name.topic == self.groups.topic {
             // The group shard must replay the marker with the append (coordinator §11.4). While it loads, the sender retries.
             let cell = self.groups.cell_at(name.partition).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-            cell.append_marker(cx, marker)?
+            cell.append_marker(cx, marker)
         } else {
-            replica.append_marker(cx, tenure, marker)?
+            replica.append_marker(cx, tenure, marker)
         };
-        Ok((replica, tenure, offset))
+        origin.report(cx, name, marker, before, appended.err());
+        Ok((replica, tenure, appended?))
     }
 }
 

@@ -3,23 +3,28 @@
 //! ```text
 //! refused:  needs a producer id ─► fetch one ─► submit again
 //!           transaction is completing ─► completing.rs ─► submit again
+//! decided:  its events ─► transitions.rs
 //! replayed: a decision ─► markers.rs
 //! ```
 
 pub(crate) mod asks;
+pub(crate) mod attempt;
 mod budget;
 mod completing;
+pub(crate) mod marker_origin;
 pub(crate) mod markers;
 mod order;
 pub(crate) mod peers;
 mod producer_ids;
+mod transitions;
 
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, LogLimit, Replicas, ShardCell, ShardHost, ShardLog, Shards, Submission, Task};
+use fencepost_events::{Asker, Event};
 use fencepost_storage::StorageError;
 use fencepost_transaction::{
-    Refusal, Request, ShardConfig, TransactionRecord, TransactionShard, append_code,
+    Refusal, Request, ShardConfig, TransactionRecord, TransactionShard, TransactionState, append_code,
 };
 use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
 
@@ -123,6 +128,13 @@ impl ShardLog for TransactionHost {
 }
 
 impl ShardHost for TransactionHost {
+    fn describe_load(shard: &TransactionShard, event: Event) -> Event {
+        let states = || shard.transactions().map(|(_, txn)| txn.state);
+        event
+            .with("open_transactions", states().filter(|state| *state == TransactionState::Ongoing).count())
+            .with("completions_resumed", states().filter_map(TransactionState::completing).count())
+    }
+
     fn activated(cell: &Arc<TransactionCell>, cx: &mut Cx) {
         cell.read(|shard| cell.host.id_budget.set_count(cell, shard.transactions().len()));
         markers::after_load(cx, cell);
@@ -131,6 +143,17 @@ impl ShardHost for TransactionHost {
     fn resigned(cell: &Arc<TransactionCell>, cx: &mut Cx) {
         cell.host.id_budget.set_count(cell, 0);
         cell.host.completing.resume_all_of(cx, cell);
+    }
+
+    fn decided(
+        cell: &TransactionCell,
+        cx: &Cx,
+        shard: &TransactionShard,
+        request: &Request,
+        asker: Option<&Asker>,
+        records: &[TransactionRecord],
+    ) {
+        transitions::report(cx, cell, shard, request, asker, records);
     }
 
     fn replayed(

@@ -3,19 +3,23 @@
 use std::collections::BTreeSet;
 
 use fencepost_engine::{ConnectionId, Cx};
+use fencepost_events::Asker;
 use fencepost_transaction::{AddPartitions, ProducerName, Step, VerifyPartitions};
 use fencepost_types::{ErrorCode, TopicPartition, TransactionVersion};
 
+use super::attempt::Attempt;
 use super::{TransactionCoordinator, cell_for_id};
 
 /// How a partition leader reaches the transaction coordinators, wherever they run.
 ///
 /// Source: KIP-890, Kafka AddPartitionsToTxnManager.
 pub(crate) trait TxnPeers: Send + Sync {
-    /// Adds `partitions` to the open transaction of `producer`, or checks that they are in it.
+    /// Adds `partitions` to the open transaction of `producer`, or checks that they are in it. `asker` is the
+    /// producer's request, and has its transactional id.
     fn add_or_verify(
         &self,
         cx: &mut Cx,
+        asker: Asker,
         producer: ProducerName<'_>,
         partitions: Vec<TopicPartition>,
         mode: AddOrVerify,
@@ -63,6 +67,7 @@ impl TxnPeers for TransactionCoordinator {
     fn add_or_verify(
         &self,
         cx: &mut Cx,
+        asker: Asker,
         producer: ProducerName<'_>,
         partitions: Vec<TopicPartition>,
         mode: AddOrVerify,
@@ -73,7 +78,8 @@ impl TxnPeers for TransactionCoordinator {
             Ok(cell) => cell,
             Err(code) => return then(cx, Verdict(Err(code))),
         };
-        let transactional_id = transactional_id.into();
+        let transactional_id = asker.transactional_id.clone().unwrap_or_else(|| transactional_id.into());
+        let attempt = Attempt::new(asker, producer_id, producer_epoch);
         match mode {
             AddOrVerify::Add(transaction_version) => {
                 let add = AddPartitions {
@@ -83,15 +89,13 @@ impl TxnPeers for TransactionCoordinator {
                     partitions,
                     transaction_version,
                 };
-                cell.call(cx, add, |cx, added| {
-                    then(cx, Verdict(added.map(|()| BTreeSet::new()).map_err(|error| error.code())));
+                attempt.call(cx, &cell, add, |cx, added| {
+                    then(cx, Verdict(added.map(|()| BTreeSet::new())));
                 });
             }
             AddOrVerify::Verify => {
                 let verify = VerifyPartitions { transactional_id, producer_id, producer_epoch, partitions };
-                cell.call(cx, verify, |cx, rows| {
-                    then(cx, Verdict(rows.map(missing).map_err(|error| error.code())))
-                });
+                attempt.call(cx, &cell, verify, |cx, rows| then(cx, Verdict(rows.map(missing))));
             }
         }
     }
@@ -104,17 +108,8 @@ impl TxnPeers for TransactionCoordinator {
                 .read(|shard| shard.get(transactional_id).map(|txn| (txn.producer_id, txn.producer_epoch)));
             current == Some((producer_id, producer_epoch))
         };
-        let is_doubtful = self.host.cluster.config().transaction_partition_verification_enable
-            && self.host.order.is_doubtful(connection, producer, step, is_current);
-        if is_doubtful {
-            tracing::debug!(
-                connection = connection.0,
-                ?producer,
-                ?step,
-                "a doubtful request must be retried"
-            );
-        }
-        is_doubtful
+        self.host.cluster.config().transaction_partition_verification_enable
+            && self.host.order.is_doubtful(connection, producer, step, is_current)
     }
 }
 

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
+use fencepost_events::{Asker, Event};
 use fencepost_records::Batch;
 use fencepost_storage::MarkerAppend;
 use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset};
@@ -27,6 +28,11 @@ const PARKED_MAX: usize = 100_000;
 
 /// What a coordinator does around its shards: everything that a pure state machine cannot do itself.
 pub trait ShardHost: ShardLog + Send + Sync + Sized + 'static {
+    /// Adds what a load has found to its `coordinator.loaded`.
+    fn describe_load(_shard: &Self::Shard, event: Event) -> Event {
+        event
+    }
+
     /// Called without a lock when a loaded shard begins to serve. Resumes the work that its state owes.
     fn activated(_cell: &Arc<ShardCell<Self>>, _cx: &mut Cx) {}
 
@@ -35,6 +41,17 @@ pub trait ShardHost: ShardLog + Send + Sync + Sized + 'static {
 
     /// Called under the shard's lock before `decide`. Updates the outside facts that the request carries.
     fn refresh(&self, _request: &mut <Self::Shard as Shard>::Request) {}
+
+    /// Called under the shard's lock once a decision stands: its records, if any, are appended and not yet replayed.
+    fn decided(
+        _cell: &ShardCell<Self>,
+        _cx: &Cx,
+        _shard: &Self::Shard,
+        _request: &<Self::Shard as Shard>::Request,
+        _asker: Option<&Asker>,
+        _records: &[<Self::Shard as Shard>::Record],
+    ) {
+    }
 
     /// Called under the shard's lock after new records have been replayed. The returned task runs once they are acknowledged,
     /// before the replies.
@@ -140,7 +157,7 @@ where
             }
         };
         state.parked.insert(token, submission.on_reply);
-        let code = match self.carry_out(cx, &mut state, decision, submission.append) {
+        let code = match self.carry_out(cx, &mut state, &submission.request, decision, &submission.append) {
             Err(code) => H::append_error(code),
             // During shutdown, the request that would release this one may never come.
             Ok(()) if cx.kernel.health.is_stopping() => Self::moved(),
@@ -158,11 +175,13 @@ where
         self: &Arc<Self>,
         cx: &mut Cx,
         state: &mut CellState<S>,
+        request: &S::Request,
         decision: Decision<S::Record, S::Soft, S::Reply>,
-        append: CoordinatorAppend,
+        append: &CoordinatorAppend,
     ) -> Result<(), ErrorCode> {
         let Decision { records, transactional, soft, replies } = decision;
         let (end, on_acknowledged) = if records.is_empty() {
+            H::decided(self, cx, &state.shard, request, append.asker.as_ref(), &records);
             // The reply may depend on earlier records, so it waits for the whole log.
             if !append.is_unhurried {
                 self.replica.queue_owed_sync(cx);
@@ -173,6 +192,7 @@ where
             let base = self.replica.append_as_coordinator(cx, self.tenure, &batch, append);
             self.replica.traffic.count_produce(batch.bytes().len(), base.err());
             let base = base?;
+            H::decided(self, cx, &state.shard, request, append.asker.as_ref(), &records);
             for (delta, record) in (0..).zip(&records) {
                 state.shard.replay(position(base.plus(delta), &batch), record);
             }
@@ -222,7 +242,7 @@ where
     pub fn append_control(&self, cx: &mut Cx, build: impl FnOnce(Offset) -> Batch) -> Result<(), ErrorCode> {
         let mut state = self.state.lock();
         let batch = build(self.replica.log_end_offset());
-        self.replica.append_as_coordinator(cx, self.tenure, &batch, CoordinatorAppend::default())?;
+        self.replica.append_as_coordinator(cx, self.tenure, &batch, &CoordinatorAppend::default())?;
         H::replay_control(&mut state.shard, &batch)
     }
 

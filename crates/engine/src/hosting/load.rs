@@ -34,12 +34,17 @@ pub trait ShardLog {
 /// Errors: the disk fails; `CORRUPT_MESSAGE` if a batch is broken, because partial state is worse than none.
 ///
 /// Source: Kafka CoordinatorLoaderImpl.
-pub fn load<L: ShardLog>(
+pub fn load<L: ShardLog>(replica: &Replica, shard: L::Shard, from: Offset) -> Result<L::Shard, ErrorCode> {
+    load_counting::<L>(replica, shard, from).map(|(shard, _)| shard)
+}
+
+/// [`load`] that also returns the number of records.
+pub(super) fn load_counting<L: ShardLog>(
     replica: &Replica,
     mut shard: L::Shard,
     from: Offset,
-) -> Result<L::Shard, ErrorCode> {
-    let partition = &replica.name;
+) -> Result<(L::Shard, u64), ErrorCode> {
+    let (partition, mut count) = (&replica.name, 0);
     replica.for_each_batch(from, |batch| {
         let header = batch.header();
         if header.base_offset < from {
@@ -56,6 +61,7 @@ pub fn load<L: ShardLog>(
         let records = batch.records().map_err(|_| ErrorCode::CorruptMessage)?;
         for record in records {
             let record = record.map_err(|_| ErrorCode::CorruptMessage)?;
+            count += 1;
             let offset = header.base_offset.plus(i64::from(record.offset_delta));
             match Record::decode(record.key.as_ref(), record.value.as_ref()) {
                 Ok(Some(decoded)) => shard.replay(position(offset, batch), &decoded),
@@ -71,7 +77,7 @@ pub fn load<L: ShardLog>(
         }
         Ok(())
     })?;
-    Ok(shard)
+    Ok((shard, count))
 }
 
 /// The position of the record of `batch` at `offset`.

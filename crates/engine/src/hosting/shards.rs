@@ -7,11 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use fencepost_events::{Event, Kind};
 use fencepost_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition, partition_for};
 
 use super::ask::{Ask, AskError, AskResult};
 use super::cell::{ShardCell, ShardHost};
-use super::load::load;
+use super::load::load_counting;
 use crate::kernel::Cx;
 use crate::replica::Replica;
 
@@ -74,8 +75,12 @@ impl<H: ShardHost> Shards<H> {
             return;
         }
         self.resign(cx, index);
-        match load::<H>(replica, empty, Offset(0)) {
-            Ok(shard) => {
+        cx.emit(event(Kind::CoordinatorLoading, replica));
+        let (loaded, ms) = cx.timed(|| load_counting::<H>(replica, empty, Offset(0)));
+        match loaded {
+            Ok((shard, records)) => {
+                let event = event(Kind::CoordinatorLoaded, replica).with("records", records).with("ms", ms);
+                cx.emit(H::describe_load(&shard, event));
                 let cell = ShardCell::new(Arc::clone(&self.host), Arc::clone(replica), tenure, shard);
                 self.cells_mut().loaded.insert(index, cell);
             }
@@ -106,6 +111,7 @@ impl<H: ShardHost> Shards<H> {
         drop(cells);
         if let Some(cell) = serving {
             cell.resign(cx);
+            cx.emit(event(Kind::CoordinatorResigned, &cell.replica));
         }
     }
 
@@ -172,4 +178,9 @@ impl<H: ShardHost> Shards<H> {
     fn cells_mut(&self) -> RwLockWriteGuard<'_, Cells<H>> {
         self.cells.write().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// A new broker has a hundred empty shards, which are not worth a line each.
+fn event(kind: Kind, replica: &Replica) -> Event {
+    Event::new(kind).partition(&replica.name).quiet_if(replica.log_end_offset() == Offset(0))
 }

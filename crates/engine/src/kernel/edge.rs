@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use fencepost_events::Event;
 use fencepost_types::{Nanos, Now};
 
 /// Hooks that wake the threads around the engine. Except for [`Edge::work`], they may be called under a lock and must not
@@ -27,6 +28,9 @@ pub trait Edge: Send + Sync {
 
     /// Startup has recovered `done` of `total` partitions.
     fn recovering(&self, _what: Recovering<'_>, _done: usize, _total: usize) {}
+
+    /// An event was emitted. This sees all of them, whatever their level and rate, so it must be quick.
+    fn event(&self, _event: &Event) {}
 
     /// A monotonic time that keeps running within an entry. Only the difference between two readings has a meaning.
     fn stopwatch(&self) -> Nanos;

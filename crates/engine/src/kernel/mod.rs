@@ -2,6 +2,7 @@
 
 pub(crate) mod deadlines;
 pub(crate) mod edge;
+pub(crate) mod events;
 pub(crate) mod gather;
 pub(crate) mod health;
 pub(crate) mod lock;
@@ -11,10 +12,12 @@ mod turns;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use fencepost_events::Event;
 use fencepost_types::{Millis, Nanos, Now};
 
 use deadlines::{DeadlineKey, Deadlines, Lane};
 use edge::{ConnectionId, Edge, Span, Work};
+use events::Events;
 use health::Health;
 use turns::Turns;
 
@@ -105,6 +108,22 @@ impl Cx<'_> {
         }));
     }
 
+    /// Counts `event`, logs it within its rate limit and keeps it in the journal. The caller may hold any lock.
+    pub fn emit(&self, mut event: Event) {
+        event.at = self.now.wall;
+        // A kernel that is being dismantled has no time, and reports as little as a process that has crashed.
+        if event.at != Millis::NONE {
+            self.kernel.edge.event(&event);
+            self.kernel.events.add(self.now, event);
+        }
+    }
+
+    /// Runs `act`, and also returns how many milliseconds it took.
+    pub(crate) fn timed<T>(&self, act: impl FnOnce() -> T) -> (T, u64) {
+        let begun = self.kernel.edge.stopwatch();
+        (act(), self.kernel.edge.stopwatch().0.saturating_sub(begun.0) / 1_000_000)
+    }
+
     /// 128 random bits from the edge.
     pub fn random(&self) -> u128 {
         self.kernel.edge.random()
@@ -117,6 +136,8 @@ pub struct Kernel {
     pub edge: Arc<dyn Edge>,
     /// Whether the process is stopping, or has lost its log directory.
     pub health: Health,
+    /// What has been [emitted](Cx::emit).
+    pub events: Events,
     pub(crate) turns: Turns,
     deadlines: Deadlines<Task>,
 }
@@ -127,6 +148,7 @@ impl Kernel {
         Arc::new(Self {
             edge,
             health: Health::default(),
+            events: Events::new(),
             turns: Turns::default(),
             deadlines: Deadlines::new(),
         })

@@ -20,12 +20,14 @@ pub(crate) mod role;
 mod scan;
 pub(crate) mod set;
 pub(crate) mod traffic;
+pub(crate) mod writers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use fencepost_events::Asker;
 use fencepost_partition::VerificationGuard;
-use fencepost_records::{Batch, ValidatedBatch};
+use fencepost_records::{Batch, BatchHeader, ValidatedBatch};
 use fencepost_storage::{
     AppendError, AppendOutcome, FlushScope, FlushTicket, Log, LogConfig, MarkerAppend, Shortage, StorageError,
 };
@@ -42,6 +44,7 @@ use producer_budget::ProducerCount;
 use role::{Role, Tenure};
 use set::Replicas;
 use traffic::{Flow, Traffic};
+use writers::LastWrite;
 
 /// Longest an append that no request waits for may stay unsynced.
 const UNHURRIED_SYNC_MS: i64 = 5;
@@ -75,6 +78,7 @@ pub struct ReplicaState {
     fetches: FetchWatches,
     sync: SyncState,
     producers: ProducerCount,
+    writers: BTreeMap<ProducerId, LastWrite>,
     /// Whether the last append lacked disk space or a file handle. Logged once, not for every retry.
     is_short: bool,
     /// A log start offset that survives any restart.
@@ -103,12 +107,14 @@ enum SyncPhase {
 }
 
 /// Options for appending a coordinator's batch.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct CoordinatorAppend {
     /// For offsets in a transaction: the guard of the verification that the batch passed.
     pub guard: Option<VerificationGuard>,
     /// Set if no client waits for the batch. Its sync then rides on the next append's, or runs alone after 5 ms.
     pub is_unhurried: bool,
+    /// The request that events about the batch name.
+    pub asker: Option<Asker>,
 }
 
 impl Replica {
@@ -137,6 +143,7 @@ impl Replica {
             fetches: FetchWatches::default(),
             sync: SyncState::default(),
             producers: ProducerCount::default(),
+            writers: BTreeMap::new(),
             is_short: false,
         };
         Arc::new(Self {
@@ -178,6 +185,7 @@ impl Replica {
         producer_epoch: ProducerEpoch,
         base_sequence: Sequence,
         adds: bool,
+        asker: &Asker,
     ) -> Result<Option<VerificationGuard>, ErrorCode> {
         let mut state = self.state.lock();
         if !adds && !state.config.verifies_transactions {
@@ -187,7 +195,9 @@ impl Replica {
         let producers = state.log.producer_states_mut();
         let started =
             producers.start_verification(cx.now.wall, producer_id, producer_epoch, base_sequence, adds);
-        started.map_err(|refusal| refusal.code())
+        let report =
+            |refusal: &_| self.report_refusal(cx, &state, asker, (producer_id, producer_epoch), *refusal);
+        started.inspect_err(report).map_err(|refusal| refusal.code())
     }
 
     /// Appends a produced batch.
@@ -199,17 +209,17 @@ impl Replica {
         tenure: Tenure,
         batch: &ValidatedBatch,
         guard: Option<VerificationGuard>,
+        asker: Option<&Asker>,
     ) -> Result<AppendOutcome, ErrorCode> {
         let now = cx.now;
-        self.append(cx, tenure, Some(batch.header().producer_id), false, |state| {
-            state.log.append_as_leader(
-                now,
-                batch,
-                state.leader_epoch,
-                guard,
-                state.config.verifies_transactions,
-            )
-        })
+        let outcome = self.append(cx, tenure, Some((batch.header(), asker)), false, |state| {
+            let verifies = state.config.verifies_transactions;
+            state.log.append_as_leader(now, batch, state.leader_epoch, guard, verifies)
+        })?;
+        if let (AppendOutcome::Duplicate { base_offset, .. }, Some(asker)) = (outcome, asker) {
+            self.report_duplicate(cx, asker, batch.header(), base_offset);
+        }
+        Ok(outcome)
     }
 
     /// Appends a coordinator's batch and returns its base offset. Errors: as for [`Self::append_as_leader`].
@@ -218,13 +228,19 @@ impl Replica {
         cx: &mut Cx,
         tenure: Tenure,
         batch: &Batch,
-        options: CoordinatorAppend,
+        options: &CoordinatorAppend,
     ) -> Result<Offset, ErrorCode> {
         let now = cx.now;
-        self.append(cx, tenure, Some(batch.header().producer_id), options.is_unhurried, |state| {
-            let (epoch, verifies) = (state.leader_epoch, state.config.verifies_transactions);
-            Ok(state.log.append_as_coordinator(now, batch, epoch, options.guard, verifies)?.base_offset)
-        })
+        self.append(
+            cx,
+            tenure,
+            Some((batch.header(), options.asker.as_ref())),
+            options.is_unhurried,
+            |state| {
+                let (epoch, verifies) = (state.leader_epoch, state.config.verifies_transactions);
+                Ok(state.log.append_as_coordinator(now, batch, epoch, options.guard, verifies)?.base_offset)
+            },
+        )
     }
 
     /// Appends a transaction marker and returns its offset.
@@ -242,24 +258,34 @@ impl Replica {
         })
     }
 
-    /// Runs `write` under the lock if `tenure` still lasts and the producer budget has room for `producer`.
+    /// Runs `write` under the lock if `tenure` still lasts and the producer budget has room for the producer of `data`.
     fn append<T>(
         self: &Arc<Self>,
         cx: &mut Cx,
         tenure: Tenure,
-        producer: Option<ProducerId>,
+        data: Option<(&BatchHeader, Option<&Asker>)>,
         is_unhurried: bool,
         write: impl FnOnce(&mut ReplicaState) -> Result<T, AppendError>,
     ) -> Result<T, ErrorCode> {
         let mut state = self.state.lock();
         state.role.check(tenure)?;
-        if let Some(producer_id) = producer {
-            self.set.admit_producer(cx, &mut state, producer_id)?;
+        let sender =
+            data.and_then(|(header, asker)| Some((asker?, (header.producer_id, header.producer_epoch))));
+        if let Some((header, _)) = data
+            && let Err(code) = self.set.admit_producer(cx, &mut state, header.producer_id)
+        {
+            if let Some((asker, producer)) = sender {
+                cx.emit(self.rejection(asker, producer, "too_many_producers", code));
+            }
+            return Err(code);
         }
         let end_before = state.log.log_end_offset();
         let appended = match write(&mut state) {
             Ok(appended) => appended,
             Err(error) => {
+                if let (AppendError::Produce(refusal), Some((asker, producer))) = (&error, sender) {
+                    self.report_refusal(cx, &state, asker, producer, *refusal);
+                }
                 drop(state);
                 self.append_failed(cx, &error);
                 return Err(error.code());
@@ -269,6 +295,9 @@ impl Replica {
             tracing::info!(partition = %self.name, "appends succeed again");
         }
         if state.log.log_end_offset() > end_before {
+            if let Some((header, Some(asker))) = data {
+                state.note_write(cx.now.wall, header, end_before, asker);
+            }
             self.traffic.add(Flow::MessagesIn, (state.log.log_end_offset().0 - end_before.0) as usize);
             self.set.producer_budget.recount(&mut state);
             self.acknowledge_or_queue(cx, &mut state, is_unhurried);
@@ -277,10 +306,7 @@ impl Replica {
     }
 
     fn append_failed(&self, cx: &mut Cx, error: &AppendError) {
-        let AppendError::Storage(error) = error else {
-            tracing::debug!(partition = %self.name, %error, "an append was refused");
-            return;
-        };
+        let AppendError::Storage(error) = error else { return };
         // A shortage leaves the log unchanged, and appends succeed again once it has passed.
         let Some(shortage) = error.shortage() else { return self.set.fail(cx, error) };
         if !std::mem::replace(&mut self.state.lock().is_short, true) {

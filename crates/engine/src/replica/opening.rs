@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use fencepost_events::{Event, Kind};
 use fencepost_storage::{Log, LogConfig, StorageError};
 use fencepost_types::{ErrorCode, LeaderEpoch, TopicPartition, Uuid};
 
@@ -44,7 +45,11 @@ impl Replicas {
     ///
     /// Errors: the disk fails, or there is no file handle.
     pub fn open(self: &Arc<Self>, cx: &mut Cx, new: &NewReplica) -> Result<(), StorageError> {
-        let log = self.open_log(cx, new)?;
+        let (log, ms) = cx.timed(|| self.open_log(cx, new));
+        let log = log?;
+        if new.predates_start && log.has_directory() && !log.is_unopened() {
+            cx.emit(recovered(&log).with("ms", ms));
+        }
         if let Some((file, error)) = log.unusable_windows() {
             tracing::warn!(partition = %new.name, file, %error, "retries of all but each producer's newest batch will be refused");
         }
@@ -146,6 +151,16 @@ impl Replica {
         self.set.note_damage(&self.name, problem);
         self.take_offline(cx, ErrorCode::KafkaStorageError);
     }
+}
+
+fn recovered(log: &Log) -> Event {
+    let (report, open) = (log.recovery_report(), log.producer_states().open_transaction_count());
+    Event::new(Kind::RecoveryPartition)
+        .partition(log.partition())
+        .with("source", if report.has_replayed { "log" } else { "snapshot" })
+        .with("truncated_bytes", report.cut.as_ref().map_or(0, |cut| cut.bytes))
+        .with("open_transactions", open)
+        .quiet_if(report.is_quiet() && !report.has_replayed && open == 0)
 }
 
 /// Logs one line for each thing that recovery found.

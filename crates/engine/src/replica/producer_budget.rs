@@ -7,10 +7,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
+use fencepost_events::Kind;
 use fencepost_partition::PRODUCER_EVICTION_IDLE_MIN_MS;
-use fencepost_types::{Millis, Now, ProducerId};
+use fencepost_types::{Millis, ProducerId};
 
 use super::{Replica, ReplicaState};
+use crate::kernel::Cx;
 
 /// An eviction frees the limit divided by this, so that not every new producer costs a scan of all others.
 const EVICTION_DIVISOR: usize = 16;
@@ -72,16 +74,16 @@ impl ProducerBudget {
     }
 
     /// Whether a batch of `producer_id` may be appended. Evicts from this replica if that makes room.
-    pub(super) fn admit(&self, now: Now, state: &mut ReplicaState, producer_id: ProducerId) -> bool {
+    pub(super) fn admit(&self, cx: &Cx, state: &mut ReplicaState, producer_id: ProducerId) -> bool {
         if self.has_room(state)
             || producer_id.0 < 0
             || state.log.producer_states().producer(producer_id).is_some()
         {
             return true;
         }
-        if state.producers.evictable_from.is_none_or(|from| now.wall >= from) {
+        if state.producers.evictable_from.is_none_or(|from| cx.now.wall >= from) {
             let limit = self.replica_entries_max.min(self.entries_max);
-            self.evict(now, state, PRODUCER_EVICTION_IDLE_MIN_MS, (limit / EVICTION_DIVISOR).max(1));
+            self.evict(cx, state, PRODUCER_EVICTION_IDLE_MIN_MS, (limit / EVICTION_DIVISOR).max(1));
         }
         let has_room = self.has_room(state);
         self.refused.fetch_add(u64::from(!has_room), Ordering::Relaxed);
@@ -95,20 +97,19 @@ impl ProducerBudget {
 
     /// Evicts from all replicas, longest idle first, until there is some room. Returns the pause before the next sweep, in
     /// milliseconds.
-    pub(super) fn sweep(&self, now: Now, replicas: &[Arc<Replica>], expiration_ms: i64) -> i64 {
+    pub(super) fn sweep(&self, cx: &Cx, replicas: &[Arc<Replica>], expiration_ms: i64) -> i64 {
         let target = self.entries_max - (self.entries_max / EVICTION_DIVISOR).max(1);
         let (mut idle_ms, mut evicted) = (expiration_ms.max(PRODUCER_EVICTION_IDLE_MIN_MS), 0);
         loop {
             for replica in replicas {
                 let surplus = self.entries().saturating_sub(target);
-                replica.visit(|state| evicted += self.evict(now, state, idle_ms, surplus));
+                replica.visit(|state| evicted += self.evict(cx, state, idle_ms, surplus));
             }
             if self.entries() <= target || idle_ms == PRODUCER_EVICTION_IDLE_MIN_MS {
                 break;
             }
             idle_ms = (idle_ms / 2).max(PRODUCER_EVICTION_IDLE_MIN_MS);
         }
-        tracing::warn!(evicted, entries = self.entries(), "the budget of producer entries is used up");
         if evicted == 0 { SWEEP_PAUSE_MS } else { 0 }
     }
 
@@ -121,12 +122,18 @@ impl ProducerBudget {
             && self.entries() < self.entries_max
     }
 
-    fn evict(&self, now: Now, state: &mut ReplicaState, idle_min_ms: i64, count: usize) -> usize {
-        let evicted = state.log.producer_states_mut().evict(now.wall, idle_min_ms, count);
+    fn evict(&self, cx: &Cx, state: &mut ReplicaState, idle_min_ms: i64, count: usize) -> usize {
+        let setting =
+            match self.entries() >= self.entries_max || state.producers.counted < self.replica_entries_max {
+                true => "fencepost.producer.entries.max",
+                false => "fencepost.producer.entries.partition.max",
+            };
+        let evicted = state.log.producer_states_mut().evict(cx.now.wall, idle_min_ms, count);
         if idle_min_ms == PRODUCER_EVICTION_IDLE_MIN_MS {
             state.producers.evictable_from = evicted.look_again_at;
         }
         self.evicted.fetch_add(evicted.producers as u64, Ordering::Relaxed);
+        state.note_removal(cx, Kind::ProducerEntryEvicted, evicted.producers, idle_min_ms, setting);
         self.recount(state);
         evicted.producers
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use fencepost_events::Kind;
 use fencepost_storage::{DiskErrorKind, StorageError};
 
 use super::Replica;
@@ -26,7 +27,14 @@ impl Replicas {
         for replica in self.all() {
             replica.visit(|state| {
                 let expiration_ms = state.log.config().producer_id_expiration_ms;
-                state.log.producer_states_mut().expire(cx.now.wall, expiration_ms);
+                let count = state.log.producer_states_mut().expire(cx.now.wall, expiration_ms).producers;
+                state.note_removal(
+                    cx,
+                    Kind::ProducerEntryExpired,
+                    count,
+                    expiration_ms,
+                    "producer.id.expiration.ms",
+                );
                 self.producer_budget.recount(state);
             });
         }

@@ -126,14 +126,14 @@ impl Replicas {
         state: &mut ReplicaState,
         producer_id: ProducerId,
     ) -> Result<(), ErrorCode> {
-        if self.producer_budget.admit(cx.now, state, producer_id) {
+        if self.producer_budget.admit(cx, state, producer_id) {
             return Ok(());
         }
         if self.producer_budget.begin_sweep() {
             // Other replicas may have idle producers. The retry of this batch then finds room.
             let (set, expiration_ms) = (Arc::clone(self), state.log.config().producer_id_expiration_ms);
             cx.push(move |cx| {
-                let pause_ms = set.producer_budget.sweep(cx.now, &set.all(), expiration_ms);
+                let pause_ms = set.producer_budget.sweep(cx, &set.all(), expiration_ms);
                 cx.after(Lane::Prompt, pause_ms, move |_| set.producer_budget.end_sweep());
             });
         }

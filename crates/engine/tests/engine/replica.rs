@@ -19,7 +19,7 @@ impl Engine {
         let origin = AppendOrigin::Client { produce_version: 12 };
         let batch =
             validate(Some(plain_batch(NOW.wall, &["v"])), &Default::default(), origin, NOW.wall).unwrap();
-        self.enter(|cx| replica.append_as_leader(cx, tenure, &batch, None)).map(|_| ())
+        self.enter(|cx| replica.append_as_leader(cx, tenure, &batch, None, None)).map(|_| ())
     }
 
     fn wait(&self, replica: &Replica, offset: i64, tenure: Tenure) -> Seen<Result<(), ErrorCode>> {

@@ -2,19 +2,51 @@
 //!
 //! Source: KIP-98, KIP-447, KIP-890, KIP-1319, Kafka OffsetMetadataManager.commitTransactionalOffset; coordinator §11.
 
+use alloc::sync::Arc;
+
 use fencepost_coordinator::{Decision, Token};
-use fencepost_types::Now;
+use fencepost_types::{Millis, Now};
 
 use crate::classic::draft::Decided;
 use crate::consumer::fencing;
 use crate::shard::Found;
 use crate::state::classic_group::{ClassicGroup, ClassicState};
-use crate::{Committer, GroupRefusal, GroupShard, Reply, TxnOffsetCommit};
+use crate::{Committer, GroupId, GroupRefusal, GroupShard, Reply, TxnOffsetCommit};
 
 /// From this version on an unknown group and an old member epoch are distinguished from a wrong generation (KIP-1319).
 const PRECISE_ERRORS_FROM: i16 = 6;
 
+/// What a group has now, to explain why it refused a commit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Membership {
+    /// The generation; in a consumer group the member's epoch, or the group's if the committer is no member.
+    pub generation: i32,
+    /// When the latest rebalance made its latest step, if that is known.
+    pub rebalanced_at: Option<Millis>,
+    /// The client id and host of another member that has the committer's instance id.
+    pub rival: Option<(Arc<str>, Arc<str>)>,
+}
+
 impl GroupShard {
+    /// What `group` has in place of `committer`; `None` if it does not exist.
+    pub fn membership(&self, group: &GroupId, committer: &Committer) -> Option<Membership> {
+        let Committer { member_id, instance_id, .. } = committer;
+        let (generation, at, rival) = match self.find(group) {
+            Found::Nothing => return None,
+            Found::Classic(group) => {
+                let holder = instance_id.as_ref().and_then(|id| group.static_members.get(id));
+                let rival = holder.filter(|id| *id != member_id).and_then(|id| group.members.get(id));
+                let rival = rival.map(|it| (it.client_id.clone(), it.client_host.clone()));
+                (group.generation, group.current_state_timestamp, rival)
+            }
+            Found::Consumer(group) => {
+                let epoch = group.members.get(member_id).map_or(group.epoch, |it| it.current.member_epoch);
+                (epoch, group.target_timestamp, None)
+            }
+        };
+        Some(Membership { generation, rebalanced_at: Some(at).filter(|at| at.0 > 0), rival })
+    }
+
     /// Handles a TxnOffsetCommit request.
     pub(crate) fn txn_offset_commit(&self, now: Now, token: Token, request: &TxnOffsetCommit) -> Decided {
         if request.group.is_empty() {

@@ -123,6 +123,16 @@ impl Offsets {
         self.by_group.keys()
     }
 
+    /// The offsets that wait for the end of a producer's transaction.
+    pub fn pending_of(
+        &self,
+        producer: ProducerId,
+    ) -> impl Iterator<Item = (&GroupId, &TopicPartition, Offset)> {
+        self.pending_by_producer.get(&producer).into_iter().flatten().filter_map(move |(group, partition)| {
+            Some((group, partition, self.get(group, partition)?.pending.get(&producer)?.value.offset))
+        })
+    }
+
     /// Whether a group has a pending transactional offset.
     pub fn has_pending(&self, group: &str) -> bool {
         self.of_group(group).any(|(_, offsets)| !offsets.pending.is_empty())

@@ -266,6 +266,7 @@ impl Log {
         let end = self.segments.last().map_or(Offset(0), |last| last.end_offset);
         let known_before = self.segments.get(first_recovered).map_or(end, |segment| segment.base_offset);
         let from = self.load_snapshot_below(known_before, now)?;
+        self.report.has_replayed = from < end || first_recovered < self.segments.len();
         if !is_clean {
             // These snapshots cover data that is not yet validated. Recovery rewrites them.
             self.remove_snapshots_above(known_before)?;

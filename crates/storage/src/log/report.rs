@@ -18,12 +18,14 @@ pub struct RecoveryReport {
     pub checkpoint_beyond_end: Option<Offset>,
     /// Files that did not match the log and were rebuilt, relative to the log directory.
     pub rebuilt: Vec<String>,
+    /// Whether the producer state needed batches of the log, and not only a snapshot.
+    pub has_replayed: bool,
 }
 
 impl RecoveryReport {
     /// Whether there is nothing to report.
     pub fn is_quiet(&self) -> bool {
-        *self == Self::default()
+        *self == Self { has_replayed: self.has_replayed, ..Self::default() }
     }
 }
 

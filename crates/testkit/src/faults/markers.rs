@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fencepost_broker::MarkerPeers;
+use fencepost_broker::{MarkerOrigin, MarkerPeers};
 use fencepost_client::protocol::messages::WriteTxnMarkersRequest;
 use fencepost_client::protocol::messages::write_txn_markers_request::{Markers, Topics};
 use fencepost_client::types::{BrokerId, ErrorCode};
@@ -27,6 +27,7 @@ impl MarkerPeers for FaultyMarkers {
         cx: &mut Cx,
         leader: BrokerId,
         request: &WriteTxnMarkersRequest,
+        origin: &MarkerOrigin,
         codes: &Arc<Gather<ErrorCode>>,
         first_slot: usize,
     ) {
@@ -36,8 +37,9 @@ impl MarkerPeers for FaultyMarkers {
         for (slot, (partition, marker)) in (first_slot..).zip(request.markers.iter().flat_map(split)) {
             let (leaders, own_codes, producer_id) =
                 (Arc::clone(&self.leaders), Arc::clone(codes), marker.producer_id);
-            let single = WriteTxnMarkersRequest { markers: vec![marker] };
-            let write: Task = Box::new(move |cx| leaders.write(cx, leader, &single, &own_codes, slot));
+            let (single, origin) = (WriteTxnMarkersRequest { markers: vec![marker] }, origin.clone());
+            let write: Task =
+                Box::new(move |cx| leaders.write(cx, leader, &single, &origin, &own_codes, slot));
             match self.fate(cx, producer_id, &partition, write) {
                 Fate::Written(write) => write(cx),
                 Fate::Lost => codes.put(cx, slot, ErrorCode::None),

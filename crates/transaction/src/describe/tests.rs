@@ -52,6 +52,9 @@ fn every_state_is_described() {
             producer_id: ProducerId(n as i64 + 1),
             producer_epoch: ProducerEpoch(5),
             partitions,
+            marked: BTreeSet::new(),
+            last_update: txn_in(state, V2).last_update,
+            transaction_version: (state != TransactionState::Empty).then_some(V2),
         };
         assert_eq!(described(&mut coordinator, state.name()), Ok(Reply::Described(expected)));
     }

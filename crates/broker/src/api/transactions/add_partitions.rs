@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fencepost_config::is_internal;
 use fencepost_engine::{ConnectionId, Cx, Gather};
+use fencepost_events::Asker;
 use fencepost_protocol::messages::AddPartitionsToTxnRequest;
 use fencepost_protocol::messages::add_partitions_to_txn_request::Transactions;
 use fencepost_protocol::messages::add_partitions_to_txn_response::{
@@ -17,6 +18,7 @@ use crate::api::Node;
 use crate::api::error_response::refuse;
 use crate::api::exchange::Exchange;
 use crate::api::rights::{CLUSTER, Operation, Right, Rights};
+use crate::transactions::attempt::Attempt;
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 
 /// Topics with the code of each partition.
@@ -50,9 +52,11 @@ pub(crate) fn add_partitions_to_txn(
     let ids: Vec<String> = transactions.iter().map(|entry| entry.transactional_id.clone()).collect();
     // The batched versions are sent by brokers, the older ones by clients.
     let client = (version < AddPartitionsToTxnRequest::TRANSACTIONS_FROM).then_some(exchange.connection.id);
+    let asker = exchange.asker(None);
     let results = Gather::new(cx, transactions.len(), move |_, results| respond(exchange, ids, results));
     for (slot, entry) in transactions.into_iter().enumerate() {
-        AddPartitionsJob { entry, client, results: Arc::clone(&results), slot }.check(node, cx, &rights);
+        AddPartitionsJob { entry, client, results: Arc::clone(&results), slot }
+            .check(node, cx, &rights, &asker);
     }
 }
 
@@ -80,7 +84,7 @@ struct AddPartitionsJob {
 
 impl AddPartitionsJob {
     /// Step 1: checks the partitions against the client's rights and the metadata. If one fails, none is added.
-    fn check(self, node: &Node, cx: &mut Cx, rights: &Rights) {
+    fn check(self, node: &Node, cx: &mut Cx, rights: &Rights, asker: &Asker) {
         let image = node.cluster.image();
         let (mut partitions, mut refused) = (Vec::new(), BTreeMap::new());
         for topic in &self.entry.topics {
@@ -100,35 +104,33 @@ impl AddPartitionsJob {
             }
         }
         if refused.is_empty() {
-            return self.submit(node, cx, partitions);
+            return self.submit(node, cx, asker, partitions);
         }
         let code = |name: &_| refused.get(name).copied().unwrap_or(ErrorCode::OperationNotAttempted);
         self.results.put(cx, self.slot, each_once(codes(&self.entry, code)));
     }
 
     /// Step 2: asks the shard of the transactional id.
-    fn submit(mut self, node: &Node, cx: &mut Cx, partitions: Vec<TopicPartition>) {
+    fn submit(mut self, node: &Node, cx: &mut Cx, asker: &Asker, partitions: Vec<TopicPartition>) {
         let producer = ProducerName {
             transactional_id: &std::mem::take(&mut self.entry.transactional_id),
             producer_id: ProducerId(self.entry.producer_id),
             producer_epoch: ProducerEpoch(self.entry.producer_epoch),
         };
+        let asker = Asker { transactional_id: Some(producer.transactional_id.into()), ..asker.clone() };
         // A response without partitions has no place for an error code.
         if let Some(connection) = self.client.filter(|_| !partitions.is_empty())
             && node.transactions.is_doubtful(connection, producer, &Step::Add)
         {
-            return self.results.put(
-                cx,
-                self.slot,
-                codes(&self.entry, |_| ErrorCode::ConcurrentTransactions),
-            );
+            let code = Attempt::new(asker, producer.producer_id, producer.producer_epoch).doubtful(cx);
+            return self.results.put(cx, self.slot, codes(&self.entry, |_| code));
         }
         let mode = match self.client {
             Some(_) => AddOrVerify::Add(TransactionVersion::V0),
             None => AddOrVerify::before_append(!self.entry.verify_only),
         };
         let finish = Box::new(|cx: &mut Cx, verdict| self.finish(cx, &verdict));
-        node.transactions.add_or_verify(cx, producer, partitions, mode, finish);
+        node.transactions.add_or_verify(cx, asker, producer, partitions, mode, finish);
     }
 
     /// Step 3: turns the verdict into a code for each partition.

@@ -1,12 +1,12 @@
 //! The admin APIs for transactions: DescribeProducers, DescribeTransactions, ListTransactions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Gather};
 use fencepost_protocol::messages::describe_producers_response::{ActiveProducers, Partitions, Topics};
 use fencepost_protocol::messages::describe_transactions_response::{
-    Topics as DescribedTopics, TransactionStates as DescribedStates,
+    MarkedTopics, Topics as DescribedTopics, TransactionStates as DescribedStates,
 };
 use fencepost_protocol::messages::list_transactions_response::TransactionStates as ListedStates;
 use fencepost_protocol::messages::{
@@ -17,6 +17,8 @@ use fencepost_re2::{Alphabet, NamePattern};
 use fencepost_transaction::{ListFilter, StateFilter, TransactionDescription, TransactionListing};
 use fencepost_types::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition};
 
+use super::details::{self, ProducerDetails};
+use super::event_log::event_log;
 use crate::api::Node;
 use crate::api::duplicates::{Duplicates, limit_duplicates};
 use crate::api::exchange::Exchange;
@@ -41,6 +43,7 @@ pub(crate) fn describe_producers(
     let (mut duplicates, mut messages, mut rows) = (Duplicates::new(), MessageBudget::new(), 0);
     let mut topics = Vec::with_capacity(request.topics.len());
     let rights = node.rights(cx, &exchange);
+    let mut details = request.include_details.then(|| ProducerDetails::new(node, &rights));
     for topic in request.topics {
         let refusal = check_readable(&rights, &topic.name).err();
         let topic_name = TopicName::from(topic.name.as_str());
@@ -56,7 +59,7 @@ pub(crate) fn describe_producers(
             if rows >= PRODUCERS_DESCRIBED_MAX {
                 return Some(producers_refused(&name, ErrorCode::InvalidRequest));
             }
-            let row = producers_of(node, &name);
+            let row = producers_of(node, &name, details.as_mut());
             rows += row.active_producers.len();
             Some(row)
         });
@@ -79,7 +82,11 @@ fn check_readable(rights: &Rights, topic: &str) -> Result<(), Fault> {
         .map_err(|code| Fault { code, message: Some(code.sentence().to_owned()) })
 }
 
-fn producers_of(node: &Node, name: &TopicPartition) -> Partitions {
+fn producers_of(
+    node: &Node,
+    name: &TopicPartition,
+    mut detailed: Option<&mut ProducerDetails<'_>>,
+) -> Partitions {
     let refused = |code: ErrorCode| producers_refused(name, code);
     let Some(replica) = node.replicas.get(name) else {
         let code = ErrorCode::UnknownTopicOrPartition;
@@ -90,21 +97,23 @@ fn producers_of(node: &Node, name: &TopicPartition) -> Partitions {
     };
     let described = replica.as_leader(|state| {
         let producers = state.log.producer_states().describe_producers();
-        producers
-            .map(|producer| ActiveProducers {
-                producer_id: producer.producer_id.0,
-                producer_epoch: producer.producer_epoch,
-                last_sequence: producer.last_sequence.0,
-                last_timestamp: producer.last_timestamp.0,
-                coordinator_epoch: producer.coordinator_epoch.0,
-                current_txn_start_offset: producer.current_txn_start_offset.0,
-            })
-            .collect()
+        let rows = producers.map(|producer| ActiveProducers {
+            producer_id: producer.producer_id.0,
+            producer_epoch: producer.producer_epoch,
+            last_sequence: producer.last_sequence.0,
+            last_timestamp: producer.last_timestamp.0,
+            coordinator_epoch: producer.coordinator_epoch.0,
+            current_txn_start_offset: producer.current_txn_start_offset.0,
+        });
+        (rows.collect(), detailed.as_mut().map(|it| it.read(state)))
     });
     match described {
         Err(code) => refused(code),
-        Ok(active_producers) => {
-            Partitions { partition_index: name.partition.0, active_producers, ..Default::default() }
+        Ok((active_producers, mut details)) => {
+            if let Some((detailed, details)) = detailed.zip(details.as_mut()) {
+                detailed.complete(name, details);
+            }
+            Partitions { partition_index: name.partition.0, active_producers, details, ..Default::default() }
         }
     }
 }
@@ -133,11 +142,17 @@ pub(crate) fn describe_transactions(
         let allowed = rights.require(Right::TransactionalId(Operation::Describe), &id);
         match allowed.and_then(|()| cell_for_id(&node.transactions, &id)) {
             Err(code) => gather.put(cx, at, not_described(id, code)),
-            Ok(cell) => cell.call(cx, Describe(id.as_str().into()), move |cx, reply| {
-                let reply = reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply));
-                let row = reply.map_or_else(|code| not_described(id, code), |it| described(&rights, it));
-                gather.put(cx, at, size.count(row));
-            }),
+            Ok(cell) => {
+                let detailed = request.include_details.then_some(cell.replica.name.partition);
+                cell.call(cx, Describe(id.as_str().into()), move |cx, reply| {
+                    let reply = reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply));
+                    let row = reply.map_or_else(
+                        |code| not_described(id, code),
+                        |it| described(cx, &rights, it, detailed),
+                    );
+                    gather.put(cx, at, size.count(row));
+                });
+            }
         }
     }
 }
@@ -157,13 +172,32 @@ fn not_described(transactional_id: String, code: ErrorCode) -> DescribedStates {
     }
 }
 
-fn described(rights: &Rights, description: TransactionDescription) -> DescribedStates {
+/// Groups `names` by topic, without the topics that the client may not describe.
+fn visible_topics(
+    rights: &Rights,
+    names: &BTreeSet<TopicPartition>,
+) -> impl Iterator<Item = (String, Vec<i32>)> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for name in &description.partitions {
+    for name in names {
         topics.entry(&name.topic).or_default().push(name.partition.0);
     }
     let topics =
         topics.into_iter().filter(|(topic, _)| rights.allows(Right::Topic(Operation::Describe), topic));
+    topics.map(|(topic, partitions)| (topic.to_owned(), partitions))
+}
+
+/// `detailed` is the id's partition of the transaction log, if the client asks for details.
+fn described(
+    cx: &Cx,
+    rights: &Rights,
+    description: TransactionDescription,
+    detailed: Option<PartitionIndex>,
+) -> DescribedStates {
+    let details = detailed.map(|index| {
+        let marked = visible_topics(rights, &description.marked)
+            .map(|(topic, partitions)| MarkedTopics { topic, partitions });
+        details::of_transaction(cx, index, &description, marked.collect())
+    });
     DescribedStates {
         error_code: 0,
         transactional_id: description.transactional_id.to_string(),
@@ -172,10 +206,10 @@ fn described(rights: &Rights, description: TransactionDescription) -> DescribedS
         transaction_start_time_ms: description.start.0,
         producer_id: description.producer_id.0,
         producer_epoch: description.producer_epoch.0,
-        topics: topics
-            .map(|(topic, partitions)| DescribedTopics { topic: topic.to_owned(), partitions })
+        topics: visible_topics(rights, &description.partitions)
+            .map(|(topic, partitions)| DescribedTopics { topic, partitions })
             .collect(),
-        details: None,
+        details,
     }
 }
 
@@ -188,6 +222,10 @@ pub(crate) fn list_transactions(
     exchange: Exchange,
     request: ListTransactionsRequest,
 ) {
+    if let Some(filter) = &request.event_filter {
+        let event_log = Some(event_log(&cx.kernel.events, &node.rights(cx, &exchange), filter));
+        return exchange.respond(ListTransactionsResponse { event_log, ..Default::default() });
+    }
     let refuse = |exchange: Exchange, code: ErrorCode| {
         exchange.respond(ListTransactionsResponse { error_code: code.code(), ..Default::default() });
     };

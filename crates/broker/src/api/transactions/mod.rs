@@ -2,10 +2,15 @@
 
 pub(crate) mod add_partitions;
 pub(crate) mod admin;
+mod details;
+mod event_log;
 pub(crate) mod offset_commit;
 pub(crate) mod write_markers;
 
+use std::sync::Arc;
+
 use fencepost_engine::Cx;
+use fencepost_events::Asker;
 use fencepost_protocol::messages::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, EndTxnRequest, EndTxnResponse, InitProducerIdRequest,
     InitProducerIdResponse,
@@ -19,8 +24,12 @@ use super::Node;
 use super::exchange::Exchange;
 use super::rights::{CLUSTER, Operation, Right, Rights};
 use crate::transactions::asks::Initialized;
+use crate::transactions::attempt::Attempt;
 use crate::transactions::cell_for_id;
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
+
+/// How the default client id of Java's admin client begins. Nothing else tells its `fenceProducers` from a new instance.
+const ADMIN_CLIENT_PREFIX: &str = "adminclient-";
 
 /// Assigns a producer its id and epoch.
 ///
@@ -51,10 +60,16 @@ pub(crate) fn init_producer_id(node: &Node, cx: &mut Cx, exchange: Exchange, req
         keep_prepared_txn: request.keep_prepared_txn,
         fresh_producer_id: None,
     };
-    cell.call(cx, ask, move |_, reply| match reply {
+    let is_admin_fence = request.is_admin_fence || exchange.client_id().starts_with(ADMIN_CLIENT_PREFIX);
+    let attempt = Attempt {
+        asker: Asker { is_admin_fence, ..exchange.asker(Some(Arc::clone(&ask.transactional_id))) },
+        producer: expected.map(|it| (it.producer_id, it.producer_epoch)),
+        asked: None,
+    };
+    attempt.call(cx, &cell, ask, move |_, reply| match reply {
         Ok(Initialized::Ready(id, epoch)) => respond_init(exchange, Ok((id, epoch))),
         Ok(Initialized::Fencing) => respond_init(exchange, Err(ErrorCode::ConcurrentTransactions)),
-        Err(error) => respond_init(exchange, Err(error.code())),
+        Err(code) => respond_init(exchange, Err(code)),
     });
 }
 
@@ -105,10 +120,6 @@ pub(crate) fn end_txn(node: &Node, cx: &mut Cx, exchange: Exchange, request: End
         producer_id: ProducerId(request.producer_id),
         producer_epoch: ProducerEpoch(request.producer_epoch),
     };
-    let is_old = transaction_version == TransactionVersion::V0;
-    if is_old && node.transactions.is_doubtful(exchange.connection.id, producer, &Step::End) {
-        return respond_end(exchange, Err(ErrorCode::ConcurrentTransactions));
-    }
     let ask = EndTxn {
         transactional_id: producer.transactional_id.into(),
         producer_id: producer.producer_id,
@@ -117,7 +128,14 @@ pub(crate) fn end_txn(node: &Node, cx: &mut Cx, exchange: Exchange, request: End
         transaction_version,
         fresh_producer_id: None,
     };
-    cell.call(cx, ask, move |_, ended| respond_end(exchange, ended.map_err(|error| error.code())));
+    let asker = exchange.asker(Some(Arc::clone(&ask.transactional_id)));
+    let attempt =
+        Attempt { asked: Some(ask.result), ..Attempt::new(asker, ask.producer_id, ask.producer_epoch) };
+    let is_old = transaction_version == TransactionVersion::V0;
+    if is_old && node.transactions.is_doubtful(exchange.connection.id, producer, &Step::End) {
+        return respond_end(exchange, Err(attempt.doubtful(cx)));
+    }
+    attempt.call(cx, &cell, ask, move |_, ended| respond_end(exchange, ended));
 }
 
 fn respond_end(exchange: Exchange, producer: Result<(ProducerId, ProducerEpoch), ErrorCode>) {
@@ -154,12 +172,14 @@ pub(crate) fn add_offsets_to_txn(
         producer_id: ProducerId(request.producer_id),
         producer_epoch: ProducerEpoch(request.producer_epoch),
     };
+    let asker = exchange.asker(Some(producer.transactional_id.into()));
     if node.transactions.is_doubtful(exchange.connection.id, producer, &Step::Add) {
-        return respond(exchange, ErrorCode::ConcurrentTransactions);
+        let code = Attempt::new(asker, producer.producer_id, producer.producer_epoch).doubtful(cx);
+        return respond(exchange, code);
     }
     let (partitions, add) = (vec![partition.clone()], AddOrVerify::Add(TransactionVersion::V0));
     let added = move |_: &mut Cx, verdict: Verdict| {
         respond(exchange, verdict.of(&partition).err().unwrap_or(ErrorCode::None))
     };
-    node.transactions.add_or_verify(cx, producer, partitions, add, Box::new(added));
+    node.transactions.add_or_verify(cx, asker, producer, partitions, add, Box::new(added));
 }

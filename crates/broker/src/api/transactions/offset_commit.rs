@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use fencepost_engine::{CoordinatorAppend, Cx};
+use fencepost_events::{Asker, Event, Kind, clip};
 use fencepost_group as group;
 use fencepost_partition::VerificationGuard;
 use fencepost_protocol::messages::txn_offset_commit_response::{Partitions, Topics};
@@ -65,7 +66,8 @@ pub(crate) fn txn_offset_commit(
         topics: known,
         existing: node.cluster.topic_facts(),
     };
-    TxnOffsetCommitJob { exchange, places, cell, ask, guard: None }.verify(
+    let asker = exchange.asker(Some(request.transactional_id.as_str().into()));
+    TxnOffsetCommitJob { exchange, asker, places, cell, ask, guard: None }.verify(
         node,
         cx,
         &request.transactional_id,
@@ -75,6 +77,7 @@ pub(crate) fn txn_offset_commit(
 /// Offsets on their way into the log of their group's shard.
 struct TxnOffsetCommitJob {
     exchange: Exchange,
+    asker: Asker,
     places: Places,
     cell: Arc<GroupCell>,
     ask: group::TxnOffsetCommit,
@@ -88,9 +91,10 @@ impl TxnOffsetCommitJob {
         let producer = ProducerName { transactional_id, producer_id, producer_epoch };
         let adds = self.exchange.version() >= IMPLICIT_ADD_FROM;
         if !adds && node.txn_peers.is_doubtful(self.exchange.connection.id, producer, &Step::CommitOffsets) {
-            return self.fail(ErrorCode::CoordinatorLoadInProgress);
+            return self.reject(cx, "doubtful", ErrorCode::CoordinatorLoadInProgress);
         }
-        match self.cell.replica.start_verification(cx, producer_id, producer_epoch, Sequence::NONE, adds) {
+        let (asker, replica) = (self.asker.clone(), &self.cell.replica);
+        match replica.start_verification(cx, producer_id, producer_epoch, Sequence::NONE, adds, &asker) {
             Err(code) => return self.fail(code),
             Ok(None) => return self.commit(cx),
             Ok(guard) => self.guard = guard,
@@ -98,22 +102,72 @@ impl TxnOffsetCommitJob {
         let partitions = vec![self.cell.replica.name.clone()];
         let verified = Box::new(|cx: &mut Cx, verdict: Verdict| match verdict.of(&self.cell.replica.name) {
             Ok(()) => self.commit(cx),
+            Err(code @ ErrorCode::TransactionAbortable) => self.reject(cx, "not_in_transaction", code),
             Err(code) => self.fail(code),
         });
-        node.txn_peers.add_or_verify(cx, producer, partitions, AddOrVerify::before_append(adds), verified);
+        node.txn_peers.add_or_verify(
+            cx,
+            asker,
+            producer,
+            partitions,
+            AddOrVerify::before_append(adds),
+            verified,
+        );
     }
 
     /// Step 2: the group checks the member and appends the offsets. The guard fails the append if the transaction has ended.
     fn commit(self, cx: &mut Cx) {
-        let Self { exchange, places, cell, ask, guard } = self;
-        cell.call_with(cx, CoordinatorAppend { guard, is_unhurried: false }, ask, |_, committed| {
-            respond(exchange, places, committed.map_err(|error| error.code()));
+        let Self { exchange, asker, places, cell, ask, guard } = self;
+        let append = CoordinatorAppend { guard, is_unhurried: false, asker: Some(asker.clone()) };
+        let group::TxnOffsetCommit { producer_id, producer_epoch, .. } = ask;
+        let (group, committer) = (Arc::clone(&ask.group), ask.committer.clone());
+        Arc::clone(&cell).call_with(cx, append, ask, move |cx, committed| {
+            let committed = committed.map_err(|error| error.code());
+            if let Err(code) = committed
+                && let Some(event) = fenced_by_group(&cell, &group, &committer, asker.code_sent(code))
+            {
+                cx.emit(event.asked_by(&asker).producer(producer_id, producer_epoch));
+            }
+            respond(exchange, places, committed);
         });
+    }
+
+    /// [`Self::fail`] for a refusal that neither the replica nor the coordinator has reported.
+    fn reject(self, cx: &Cx, reason: &'static str, code: ErrorCode) {
+        let producer = (self.ask.producer_id, self.ask.producer_epoch);
+        cx.emit(self.cell.replica.rejection(&self.asker, producer, reason, code));
+        self.fail(code);
     }
 
     fn fail(self, code: ErrorCode) {
         respond(self.exchange, self.places, Err(code));
     }
+}
+
+/// The `producer.fenced` for a commit that failed with `code`, if the group has fenced its consumer (KIP-447).
+fn fenced_by_group(
+    cell: &GroupCell,
+    group: &group::GroupId,
+    committer: &group::Committer,
+    code: ErrorCode,
+) -> Option<Event> {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "there are too many error codes to list")]
+    let why = match code {
+        ErrorCode::IllegalGeneration | ErrorCode::StaleMemberEpoch => "group_generation",
+        ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound => "group_member",
+        ErrorCode::FencedInstanceId => "group_instance",
+        _ => return None,
+    };
+    let event = Event::new(Kind::ProducerFenced)
+        .with("why", why)
+        .with("code", code)
+        .with("group", Arc::clone(group))
+        .with("member_id", Arc::<str>::from(clip(&committer.member_id)))
+        .with("got", committer.generation);
+    let Some(current) = cell.read(|shard| shard.membership(group, committer)) else { return Some(event) };
+    let (client_id, host) = current.rival.map(|(id, host)| (Arc::<str>::from(clip(&id)), host)).unzip();
+    let event = event.with("expected", current.generation).with("since", current.rebalanced_at);
+    Some(event.with("by_client_id", client_id).with("by_peer", host))
 }
 
 fn requested_offset(requested: txn_offset_commit_request::Partitions) -> group::PartitionOffset {

@@ -3,15 +3,21 @@
 use std::collections::BTreeMap;
 
 use fencepost_engine::{Cx, Gather};
+use fencepost_events::{Event, Kind};
 use fencepost_protocol::messages::write_txn_markers_response::{Markers, Partitions, Topics};
 use fencepost_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use fencepost_storage::MarkerAppend;
 use fencepost_types::{ErrorCode, ProducerId, TopicPartition};
 
 use crate::api::Node;
 use crate::api::error_response::refuse;
 use crate::api::exchange::Exchange;
 use crate::api::rights::{CLUSTER, Operation, Right};
+use crate::transactions::marker_origin::MarkerOrigin;
 use crate::transactions::markers::{MarkerPeers, marker_appends};
+
+/// The most `admin.abort` events of one request. Admin tools send one marker at a time.
+const ABORT_EVENTS_MAX: usize = 1_000;
 
 /// Writes each marker to each of its partitions, in request order, and responds once all are durable.
 ///
@@ -30,10 +36,46 @@ pub(crate) fn write_txn_markers(
         return refuse(exchange, request, code);
     }
     let named: Vec<_> = marker_appends(&request).map(|(name, marker)| (marker.producer_id, name)).collect();
-    let codes = Gather::new(cx, named.len(), move |_, codes| exchange.respond(response(named, codes)));
-    node.markers.write(cx, node.cluster.node_id, &request, &codes, 0);
+    // A standalone node's coordinators do not use the wire, so the sender is an administrator.
+    let asker = exchange.asker(None);
+    let aborts = marker_appends(&request)
+        .enumerate()
+        .filter_map(|(at, (name, marker))| Some((at, admin_abort(node, &name, marker)?.asked_by(&asker))));
+    let aborts: Vec<_> = aborts.take(ABORT_EVENTS_MAX).collect();
+    let is_single = request.markers.len() == 1;
+    let transactional_id =
+        aborts.first().filter(|_| is_single).and_then(|(_, it)| it.transactional_id.clone());
+    let origin = MarkerOrigin { source: "admin", transactional_id, asker: Some(asker) };
+    let codes = Gather::new(cx, named.len(), move |cx, codes: Vec<ErrorCode>| {
+        aborts.into_iter().filter(|(at, _)| codes[*at].is_none()).for_each(|(_, event)| cx.emit(event));
+        exchange.respond(response(named, codes));
+    });
+    node.markers.write(cx, node.cluster.node_id, &request, &origin, &codes, 0);
     let timeout_ms = i64::from(node.cluster.config().request_timeout_ms);
     codes.fill_after(cx, timeout_ms, |_| ErrorCode::RequestTimedOut);
+}
+
+/// The event for a marker that is about to be written, with the coordinator's view if that is on this node.
+fn admin_abort(node: &Node, name: &TopicPartition, marker: MarkerAppend) -> Option<Event> {
+    let MarkerAppend { producer_id, producer_epoch, result, .. } = marker;
+    let known = node.replicas.get(name)?.with(|state| {
+        let entry = state.log.producer_states().producer(producer_id);
+        let id = state.last_write(producer_id).and_then(|write| write.transactional_id.clone());
+        (entry.and_then(|entry| entry.current_txn_first_offset), id)
+    });
+    let (first_offset, id) = known.ok()?;
+    let (state, view) = id
+        .as_ref()
+        .and_then(|id| {
+            node.transactions.cell_for(id).ok()?.read(|shard| {
+                let txn = shard.get(id).filter(|txn| txn.producer_id == producer_id)?;
+                Some((txn.state.name(), if txn.partitions.contains(name) { "listed" } else { "not_listed" }))
+            })
+        })
+        .unzip();
+    let event = Event::new(Kind::AdminAbort).id(id).producer(producer_id, producer_epoch).partition(name);
+    let event = event.with("result", result).with("first_offset", first_offset);
+    Some(event.with("state", state).with("coordinator_view", view.unwrap_or("unknown")))
 }
 
 fn response(named: Vec<(ProducerId, TopicPartition)>, codes: Vec<ErrorCode>) -> WriteTxnMarkersResponse {

@@ -48,6 +48,12 @@ impl Scene {
         assert_eq!(scene.world.client().call(9, &scene.commit()).topics[0].partitions[0].error_code, 0);
         assert_eq!(scene.world.client().call(1, &join()).error_code, 0);
         assert_eq!(user(&scene.world, NAME).call(2, &CreateDelegationTokenRequest::default()).error_code, 0);
+        // One event names the group, and one is about the topic alone.
+        let mut stale = scene.producer.offset_request(NAME, NAME, 1);
+        stale.member_id = "gone".to_owned();
+        scene.world.client().call(5, &stale);
+        let marker = requests::marker((9_999, 0), false, 0, &[(NAME, 0)]);
+        scene.world.client().call(1, &requests::write_markers(vec![marker]));
         scene
     }
 
@@ -116,10 +122,13 @@ impl Scene {
             WriteTxnMarkers => list![requests::write_markers(vec![requests::marker(id, false, 0, &[(NAME, 0)])])],
             DescribeProducers => list![DescribeProducersRequest {
                 topics: vec![describe_producers_request::Topics { name: name(), partition_indexes: one() }],
-                ..Default::default()
+                include_details: true,
             }],
-            DescribeTransactions => list![DescribeTransactionsRequest { transactional_ids: vec![name()], ..Default::default() }],
-            ListTransactions => list![ListTransactionsRequest::default()],
+            DescribeTransactions => list![DescribeTransactionsRequest { transactional_ids: vec![name()], include_details: true }],
+            ListTransactions => list![
+                ListTransactionsRequest::default(),
+                some!(ListTransactionsRequest { event_filter: Some(Default::default()) }),
+            ],
             JoinGroup => list![some!(JoinGroupRequest { group_id: name(), session_timeout_ms: 10_000, protocols: one() })],
             SyncGroup => list![some!(SyncGroupRequest { group_id: name() })],
             Heartbeat => list![some!(HeartbeatRequest { group_id: name() })],

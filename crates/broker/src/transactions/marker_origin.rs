@@ -1,0 +1,70 @@
+//! Who sends a marker, and the events about one that is rejected or repeated.
+
+use fencepost_engine::{Cx, Replica};
+use fencepost_events::{Asker, Event, Kind};
+use fencepost_storage::MarkerAppend;
+use fencepost_transaction::TransactionalId;
+use fencepost_types::{ErrorCode, ProducerEpoch, TopicPartition};
+
+/// What a WriteTxnMarkers request does not say about its markers.
+#[derive(Clone, Debug)]
+pub struct MarkerOrigin {
+    /// `coordinator`, `admin` or `healing`.
+    pub source: &'static str,
+    /// Their transactional id, if the sender knows it.
+    pub transactional_id: Option<TransactionalId>,
+    /// The request, if it came from the wire.
+    pub asker: Option<Asker>,
+}
+
+/// What a partition knows of a marker's producer before the marker.
+#[derive(Clone, Copy)]
+pub(super) struct BeforeMarker {
+    epoch: ProducerEpoch,
+    has_ended: bool,
+}
+
+impl BeforeMarker {
+    /// `None` if the producer is unknown there.
+    pub(super) fn read(replica: &Replica, marker: MarkerAppend) -> Option<Self> {
+        let before = replica.with(|state| {
+            let entry = state.log.producer_states().producer(marker.producer_id)?;
+            let has_ended = entry.current_txn_first_offset.is_none() && entry.coordinator_epoch.0 >= 0;
+            Some(Self { epoch: entry.producer_epoch, has_ended })
+        });
+        before.ok().flatten()
+    }
+}
+
+impl MarkerOrigin {
+    /// Emits the event for a marker's append, if it needs one.
+    pub(super) fn report(
+        &self,
+        cx: &Cx,
+        name: &TopicPartition,
+        marker: MarkerAppend,
+        before: Option<BeforeMarker>,
+        error: Option<ErrorCode>,
+    ) {
+        let is_strict = marker.transaction_version >= Some(2);
+        let is_repeat = before.is_some_and(|it| it.has_ended && it.epoch == marker.producer_epoch);
+        let event = match error {
+            Some(code) => Event::new(Kind::MarkerRejected).with("code", code),
+            // Under the legacy rule, the first marker of a transaction without records here looks the same.
+            None if is_repeat => {
+                Event::new(Kind::MarkerDuplicate).quiet_if(!is_strict && self.asker.is_none())
+            }
+            None => return,
+        };
+        let event = event
+            .id(self.transactional_id.clone())
+            .producer(marker.producer_id, marker.producer_epoch)
+            .partition(name)
+            .with("result", marker.result)
+            .with("marker_epoch", marker.producer_epoch)
+            .with("stored_epoch", before.map(|it| it.epoch))
+            .with("rule", if is_strict { "strict" } else { "legacy" })
+            .with("source", self.source);
+        cx.emit(self.asker.iter().fold(event, Event::asked_by));
+    }
+}

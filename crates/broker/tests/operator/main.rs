@@ -1,0 +1,3 @@
+//! What the broker tells operators.
+
+mod events;

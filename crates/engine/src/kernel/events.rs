@@ -1,0 +1,182 @@
+//! Where an emitted event goes: to its counter, to the log, and into the journal.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, MutexGuard, OnceLock};
+
+use fencepost_events::{Client, Event, Journal, Kind, Level, LineLimit, Subject, Value};
+use fencepost_types::{Millis, Now};
+
+use super::lock::Lock;
+
+/// The number of journals that subjects are spread over, so that different producers rarely contend.
+const STRIPES: usize = 16;
+/// The `tracing` target of events.
+const TARGET: &str = "fencepost::event";
+
+/// The events of this process. Its locks are leaves.
+pub struct Events {
+    journals: [Lock<Journal>; STRIPES],
+    kinds: [(AtomicU64, Lock<LineLimit>); Kind::ALL.len()],
+    kept: AtomicU64,
+    first_at: OnceLock<Millis>,
+}
+
+/// How often one kind of event has happened since startup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EventCount {
+    /// The kind.
+    pub kind: Kind,
+    /// All its events.
+    pub emitted: u64,
+    /// Those that the rate limit kept out of the log.
+    pub suppressed: u64,
+}
+
+impl Events {
+    pub(super) fn new() -> Self {
+        Self {
+            journals: Default::default(),
+            kinds: std::array::from_fn(|_| Default::default()),
+            kept: AtomicU64::new(0),
+            first_at: OnceLock::new(),
+        }
+    }
+
+    pub(super) fn add(&self, now: Now, mut event: Event) {
+        self.first_at.get_or_init(|| now.wall);
+        let (emitted, limit) = &self.kinds[event.kind as usize];
+        emitted.fetch_add(1, Ordering::Relaxed);
+        let subject_hash = hash(&event.subject());
+        let allowed = if is_logged(event.level) { limit.lock().allow(now.mono, subject_hash) } else { None };
+        if let Some(suppressed) = allowed {
+            log_event(&event, suppressed);
+        }
+        if event.is_kept() {
+            let mut journal = self.journal(subject_hash);
+            event.sequence = self.kept.fetch_add(1, Ordering::Relaxed);
+            journal.add(event);
+        }
+    }
+
+    /// Adds to a `producer.fenced` why, since when and by whom. Without a record of the cause, `why` is `evident`: what
+    /// the current state shows.
+    pub fn explain(&self, fenced: Event, evident: &'static str) -> Event {
+        let Some((why, cause)) = self.journal(hash(&fenced.subject())).cause(&fenced) else {
+            return fenced.with("why", evident).with("known_since", self.known_since());
+        };
+        let by = cause.request.and(cause.client.as_deref());
+        fenced
+            .with("why", why)
+            .with("since", cause.at)
+            .with("by_client_id", by.map(|it| Arc::clone(&it.id)))
+            .with("by_peer", by.map(|it| it.peer))
+            .with("by_principal", by.map(|it| Arc::clone(&it.principal)))
+    }
+
+    /// The newest transition of a transactional id that `is_wanted`.
+    pub fn last_transition(&self, id: &Arc<str>, is_wanted: fn(&Event) -> bool) -> Option<Arc<Event>> {
+        let subject = Subject::Id(Arc::clone(id));
+        self.journal(hash(&subject)).transitions(&subject).find(|event| is_wanted(event)).cloned()
+    }
+
+    /// The client that last changed the state of a transactional id.
+    pub fn last_client(&self, id: &Arc<str>) -> Option<Arc<Client>> {
+        self.last_transition(id, |event| event.client.is_some())?.client.clone()
+    }
+
+    /// The kept events of a transactional id, or all, oldest first.
+    pub fn recent(&self, transactional_id: Option<&str>) -> Vec<Arc<Event>> {
+        let mut events = Vec::new();
+        match transactional_id.map(|id| Subject::Id(id.into())) {
+            Some(subject) => self.journal(hash(&subject)).collect(Some(&subject), &mut events),
+            None => self.journals.iter().for_each(|journal| journal.lock().collect(None, &mut events)),
+        }
+        events.sort_unstable_by_key(|event| event.sequence);
+        events.dedup_by_key(|event| event.sequence);
+        events
+    }
+
+    /// The time of the first event, which is emitted during startup.
+    pub fn known_since(&self) -> Millis {
+        self.first_at.get().copied().unwrap_or(Millis::NONE)
+    }
+
+    /// The counters of all kinds.
+    pub fn counts(&self) -> Vec<EventCount> {
+        let counts = Kind::ALL.iter().zip(&self.kinds).map(|(kind, (emitted, limit))| EventCount {
+            kind: *kind,
+            emitted: emitted.load(Ordering::Relaxed),
+            suppressed: limit.lock().suppressed(),
+        });
+        counts.collect()
+    }
+
+    fn journal(&self, subject_hash: u64) -> MutexGuard<'_, Journal> {
+        self.journals[subject_hash as usize % STRIPES].lock()
+    }
+}
+
+/// Unkeyed, so that the simulator is deterministic.
+fn hash(subject: &Subject) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(subject)
+}
+
+fn is_logged(level: Level) -> bool {
+    match level {
+        Level::Debug => tracing::event_enabled!(target: TARGET, tracing::Level::DEBUG),
+        Level::Info => tracing::event_enabled!(target: TARGET, tracing::Level::INFO),
+        Level::Warn => tracing::event_enabled!(target: TARGET, tracing::Level::WARN),
+    }
+}
+
+/// `tracing` needs the names of fields at compile time. A line has those that its event has, in this order.
+macro_rules! logged_fields {
+    ($($field:ident)*) => {
+        const FIELDS: &[&str] = &[$(stringify!($field)),*];
+
+        fn log_line(level: Level, message: &str, values: &[Option<Box<dyn tracing::Value>>; FIELDS.len()]) {
+            let [$($field),*] = values;
+            match level {
+                Level::Debug => tracing::debug!(target: TARGET, { $($field),* }, "{message}"),
+                Level::Info => tracing::info!(target: TARGET, { $($field),* }, "{message}"),
+                Level::Warn => tracing::warn!(target: TARGET, { $($field),* }, "{message}"),
+            }
+        }
+    };
+}
+
+logged_fields! {
+    event transactional_id producer_id epoch topic partition group member_id
+    result asked cause why reason code since known_since by_client_id by_peer by_principal state coordinator_view
+    old new new_epoch stored_id stored_epoch request_epoch marker_epoch expected got rule source
+    partitions partition_count records count first_offset original_offset lso hw holder
+    started_at last_write_at duration_ms marker_ms timeout_ms overdue_ms age_ms idle_ms ms seconds
+    open_transactions completions_resumed truncated_bytes setting value fix
+    txn_version coordinator_partition client_id peer principal api api_version correlation_id suppressed
+}
+
+/// Writes the log line of `event`, without any limit. A running broker uses [`Cx::emit`](super::Cx::emit) instead.
+pub fn log_event(event: &Event, suppressed: u64) {
+    let mut fields = event.fields();
+    fields.push(("event", Value::Word(event.kind.name())));
+    fields.extend((suppressed > 0).then_some(("suppressed", Value::Number(suppressed as i64))));
+    let values = std::array::from_fn(|at| -> Option<Box<dyn tracing::Value>> {
+        let (_, value) = fields.iter().find(|(name, _)| *name == FIELDS[at])?;
+        Some(if let Value::Number(number) = value { Box::new(*number) } else { Box::new(value.to_string()) })
+    });
+    log_line(event.level, &event.message(), &values);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// No field of any event is missing from its log line.
+    #[test]
+    fn every_field_is_logged() {
+        for field in Kind::ALL.iter().flat_map(|kind| kind.fields()) {
+            assert!(FIELDS.contains(field), "{field}");
+        }
+    }
+}

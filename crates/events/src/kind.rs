@@ -1,0 +1,171 @@
+//! The table of events. `docs/events.md` explains each row.
+
+/// How much attention an event needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Level {
+    /// Not logged by default.
+    Debug,
+    /// Logged.
+    Info,
+    /// An operator probably has to act.
+    Warn,
+}
+
+impl Level {
+    /// Its name in lower case.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Debug => "debug",
+            Self::Info => "info",
+            Self::Warn => "warn",
+        }
+    }
+}
+
+/// Which table of the journal keeps an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Class {
+    /// A change of a transactional id's state.
+    Transition,
+    /// A request that changed nothing. A client can repeat it at will.
+    Refusal,
+    /// Anything else.
+    Incident,
+}
+
+pub(crate) struct Row {
+    name: &'static str,
+    pub(crate) level: Level,
+    pub(crate) class: Class,
+    fields: &'static [&'static str],
+    /// `{x}` stands for field `x`. A part in brackets is left out if one of its fields is.
+    pub(crate) message: &'static str,
+}
+
+macro_rules! kinds {
+    ($($variant:ident $name:literal $level:ident $class:ident [$($field:ident)*] $message:literal)*) => {
+        /// What has happened. The names are stable.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Kind {
+            $(#[doc = concat!("`", $name, "`")] $variant,)*
+        }
+
+        impl Kind {
+            /// Every kind. `kind as usize` is its index.
+            pub const ALL: &'static [Self] = &[$(Self::$variant),*];
+        }
+
+        static ROWS: &[Row] = &[$(Row {
+            name: $name,
+            level: Level::$level,
+            class: Class::$class,
+            fields: &[$(stringify!($field)),*],
+            message: $message,
+        }),*];
+    };
+}
+
+impl Kind {
+    /// The kind called `name`.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|kind| kind.name() == name)
+    }
+
+    /// Its name, such as `producer.fenced`.
+    pub fn name(self) -> &'static str {
+        self.row().name
+    }
+
+    /// The level of its events, unless an event is about nothing of interest.
+    pub fn level(self) -> Level {
+        self.row().level
+    }
+
+    /// The fields that its events may have in addition to the common ones.
+    pub fn fields(self) -> &'static [&'static str] {
+        self.row().fields
+    }
+
+    /// Whether it is a refusal, or something that leads to one.
+    pub fn is_in_fencing_log(self) -> bool {
+        use Kind::*;
+        matches!(self, ProducerFenced | EndTxnRejected | TxnRejected | ProduceRejected | MarkerRejected)
+            || matches!(self, ProducerEpochBumped | ProducerIdRotated | IdExpired)
+            || matches!(self, TxnTimeoutAbort | AdminAbort | AdminFence)
+    }
+
+    pub(crate) fn row(self) -> &'static Row {
+        &ROWS[self as usize]
+    }
+}
+
+kinds! {
+    TxnStarted "txn.started" Debug Transition [state partitions partition_count]
+        "a transaction started[ on {partitions}]"
+    TxnPartitionAdded "txn.partition_added" Debug Transition [state partitions partition_count]
+        "partitions joined the transaction[: {partitions}]"
+    TxnPrepared "txn.prepared" Info Transition
+        [state result cause started_at duration_ms partitions partition_count records new_epoch]
+        "the {result} was decided after {duration_ms} ms (cause: {cause})"
+    TxnCompleted "txn.completed" Info Transition
+        [state result cause started_at duration_ms partitions partition_count records marker_ms]
+        "the {result} is complete; its markers took {marker_ms} ms"
+    TxnTimeoutAbort "txn.timeout_abort" Info Incident
+        [started_at timeout_ms overdue_ms partitions partition_count last_write_at new_epoch]
+        "the coordinator aborted a transaction that was open for longer than its timeout of {timeout_ms} ms"
+    TxnRejected "txn.rejected" Info Refusal [reason state since code]
+        "the request was rejected with {code} ({reason})"
+    TxnHangingDetected "txn.hanging_detected" Warn Incident
+        [topic partition reason first_offset age_ms last_write_at state stored_epoch]
+        "a transaction is hanging[ in {topic}-{partition}][ from offset {first_offset}][ ({reason})]"
+    TxnHealed "txn.healed" Warn Incident [topic partition reason result first_offset age_ms]
+        "a hanging transaction[ in {topic}-{partition}] was ended with a marker[ ({result})]"
+    ProducerInitialized "producer.initialized" Debug Transition [state timeout_ms]
+        "the producer was given its producer id and epoch"
+    ProducerFenced "producer.fenced" Info Refusal
+        [why since by_client_id by_peer by_principal known_since code stored_id stored_epoch request_epoch
+         state topic partition group member_id expected got]
+        "fenced with {code}[ at {topic}-{partition}]: "
+    ProducerEpochBumped "producer.epoch_bumped" Info Transition [state old new why]
+        "the epoch went from {old} to {new}: "
+    ProducerIdRotated "producer.id_rotated" Info Transition [state old new why]
+        "producer id {old} was replaced by {new}: "
+    EndTxnRetryAccepted "endtxn.retry_accepted" Info Refusal [state asked since code]
+        "a repeated {asked} succeeded, because the transaction is already in state {state}"
+    EndTxnRejected "endtxn.rejected" Info Refusal [reason state asked since code]
+        "the {asked} was rejected with {code}[ in state {state}] ({reason})"
+    MarkerRejected "marker.rejected" Warn Refusal
+        [topic partition result marker_epoch stored_epoch rule source code]
+        "a marker[ for {topic}-{partition}] was not written: {code}"
+    MarkerDuplicate "marker.duplicate" Info Refusal [topic partition result marker_epoch stored_epoch rule source]
+        "a marker[ for {topic}-{partition}] repeated an earlier one and ended no transaction"
+    ProduceRejected "produce.rejected" Info Refusal [topic partition reason expected got last_write_at code]
+        "a batch[ for {topic}-{partition}] was rejected with {code} ({reason})[: expected {expected}, got {got}]"
+    ProduceDuplicate "produce.duplicate" Debug Refusal [topic partition original_offset]
+        "a retried batch is already in the log at offset {original_offset}"
+    LsoPinnedLong "lso.pinned_long" Warn Incident [topic partition lso hw holder seconds]
+        "the last stable offset[ of {topic}-{partition}] has not moved for {seconds} s"
+    LsoReleased "lso.released" Info Incident [topic partition lso hw holder seconds]
+        "the last stable offset[ of {topic}-{partition}] moves again after {seconds} s"
+    AdminAbort "admin.abort" Info Incident [topic partition result first_offset state coordinator_view]
+        "an administrator wrote a marker ({result})[ to {topic}-{partition}][, ending the transaction at offset {first_offset}]"
+    AdminFence "admin.fence" Info Incident [state started_at partitions partition_count]
+        "an administrator fenced the producer[ in state {state}]"
+    IdExpired "id.expired" Info Transition [state idle_ms setting]
+        "the transactional id was removed after {idle_ms} ms without use"
+    ProducerEntryExpired "producer_entry.expired" Info Incident [topic partition count idle_ms setting]
+        "idle producers expired[ in {topic}-{partition}]: {count}"
+    ProducerEntryEvicted "producer_entry.evicted" Warn Incident [topic partition count idle_ms setting]
+        "idle producers were evicted[ from {topic}-{partition}] to stay within {setting}: {count}"
+    CoordinatorLoading "coordinator.loading" Info Incident [topic partition]
+        "a coordinator is loading[ {topic}-{partition}]"
+    CoordinatorLoaded "coordinator.loaded" Info Incident
+        [topic partition records ms open_transactions completions_resumed]
+        "a coordinator loaded[ {topic}-{partition}] in {ms} ms"
+    CoordinatorResigned "coordinator.resigned" Info Incident [topic partition]
+        "a coordinator stopped serving[ {topic}-{partition}]"
+    RecoveryPartition "recovery.partition" Info Incident [topic partition source truncated_bytes open_transactions ms]
+        "a partition's producer state was restored from its {source} in {ms} ms"
+    ConfigUnmet "config.unmet" Warn Incident [setting value fix]
+        "{setting} cannot be met"
+}

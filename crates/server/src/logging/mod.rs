@@ -1,0 +1,73 @@
+//! Non-blocking logging to stderr. A line that cannot be written never delays a client or ends the process.
+//!
+//! ```text
+//!   event ─► one line, control characters escaped ─► bounded queue ─► one thread ─► stderr
+//!                                                         └─► full: the line is dropped and counted
+//! ```
+
+mod format;
+
+use std::io::IsTerminal;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
+use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::fmt::format::debug_fn;
+
+pub use format::LogFormat;
+
+/// Capacity of the queue; further lines are dropped.
+const LINES_MAX: usize = 4_096;
+/// Interval between reports of dropped lines.
+const TELL_DROPPED: Duration = Duration::from_secs(10);
+
+static FORMAT: OnceLock<LogFormat> = OnceLock::new();
+static DROPPED: OnceLock<ErrorCounter> = OnceLock::new();
+
+/// Guards the logging thread. Dropping it flushes the queue, for at most a second.
+pub struct Logging {
+    _writing: WorkerGuard,
+}
+
+/// Starts logging to stderr at level `info`, or as set by `FENCEPOST_LOG`. Call it once per process.
+pub fn start_logging(format: LogFormat) -> Logging {
+    let _ = FORMAT.set(format);
+    let filter = tracing_subscriber::EnvFilter::try_from_env("FENCEPOST_LOG")
+        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info"));
+    let colours = std::io::stderr().is_terminal();
+    let queue = NonBlockingBuilder::default().lossy(true).buffered_lines_limit(LINES_MAX);
+    let (writer, writing) = queue.thread_name("log").finish(std::io::stderr());
+    let _ = DROPPED.set(writer.error_counter());
+    let fields = debug_fn(format::write_field).delimited(" ");
+    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
+    // Do not report write errors, because the report would go to stderr too.
+    lines.fmt_fields(fields).with_ansi(colours).log_internal_errors(false).event_format(format).init();
+    Logging { _writing: writing }
+}
+
+/// Whether a program reads the log.
+pub(crate) fn is_structured() -> bool {
+    FORMAT.get().is_some_and(|format| *format != LogFormat::Text)
+}
+
+/// How many lines were dropped since the start.
+pub fn log_lines_dropped() -> u64 {
+    DROPPED.get().map_or(0, |counter| counter.dropped_lines() as u64)
+}
+
+/// Periodically logs how many lines were dropped.
+pub(crate) fn tell_dropped() -> JoinHandle<()> {
+    tokio::spawn(async {
+        let mut told = 0;
+        loop {
+            tokio::time::sleep(TELL_DROPPED).await;
+            let dropped = log_lines_dropped();
+            if dropped > told {
+                tracing::warn!(lines = dropped - told, "log lines were dropped because stderr was blocked");
+                told = dropped;
+            }
+        }
+    })
+}
