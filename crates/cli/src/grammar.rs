@@ -28,6 +28,7 @@ const NOUNS: &[Noun] = &[
     noun("txn", &["transactions", "transaction"], "Find, explain and end transactions"),
     noun("topic", &["topics"], "List, create and delete topics"),
     noun("group", &["groups"], "Show the lag of groups and change their offsets"),
+    noun("bench", &[], "Measure throughput and latency"),
     noun("acl", &["acls"], "List, create and delete ACLs"),
     noun("user", &["users"], "Manage SCRAM users"),
     noun("config", &["configs"], "Show and change the configuration of brokers, topics and groups"),

@@ -54,7 +54,7 @@ pub fn canonical(key: &str) -> &str {
 /// Whether the value of a property, known or not, must be hidden.
 pub fn is_secret(key: &str) -> bool {
     ["password", "passphrase", "secret", "jaas", "user.info"].iter().any(|word| key.contains(word))
-        || [".token", ".key", ".key.pem", "oauthbearer.config"].iter().any(|end| key.ends_with(end))
+        || [".token", ".key", ".key.pem", ".scram", "oauthbearer.config"].iter().any(|end| key.ends_with(end))
 }
 
 /// How to reach a cluster.

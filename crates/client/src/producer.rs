@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use fencepost_protocol::ApiKey;
-use fencepost_protocol::messages::{ProduceRequest, ProduceResponse};
+use fencepost_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 use fencepost_records::BatchBuilder;
 use fencepost_types::{
     ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition,
@@ -41,6 +41,23 @@ pub enum Delivery {
     },
 }
 
+impl Delivery {
+    /// The request for a producer id and where it goes, if one is needed.
+    pub fn first_request(&self) -> Option<(Target, InitProducerIdRequest)> {
+        let (target, transactional_id, transaction_timeout_ms) = match self {
+            Self::Plain { .. } => return None,
+            Self::Idempotent => (Target::Any, None, i32::MAX),
+            Self::Transactional { id, timeout_ms, .. } => {
+                (Target::Transaction(id.clone()), Some(id.clone()), *timeout_ms)
+            }
+        };
+        Some((
+            target,
+            InitProducerIdRequest { transactional_id, transaction_timeout_ms, ..Default::default() },
+        ))
+    }
+}
+
 /// A producer. After a failed or cancelled write it can only abort (K6).
 #[derive(Debug)]
 pub struct Producer {
@@ -60,14 +77,12 @@ impl Producer {
     /// aborts its open transaction.
     pub async fn open(cluster: Cluster, delivery: Delivery) -> Result<Self, ClientError> {
         let (mut identity, mut version) = (Identity::new(""), TransactionVersion::V0);
-        let (mut target, mut request) = (Target::Any, identity.init_producer_id(i32::MAX));
-        request.transactional_id = None;
-        if let Delivery::Transactional { id, timeout_ms, version: wanted } = &delivery {
+        if let Delivery::Transactional { id, version: wanted, .. } = &delivery {
             identity = Identity::new(id);
-            (target, request) = (Target::Transaction(id.clone()), identity.init_producer_id(*timeout_ms));
-            version = wanted.unwrap_or(cluster.link(&target).await?.apis().transaction_version());
+            let offered = cluster.link(&Target::Transaction(id.clone())).await?.apis().transaction_version();
+            version = wanted.unwrap_or(offered);
         }
-        if !matches!(delivery, Delivery::Plain { .. }) {
+        if let Some((target, request)) = delivery.first_request() {
             let response = cluster.call_checked(&target, &request, |response| response.error_code).await?;
             identity.producer_id = ProducerId(response.producer_id);
             identity.producer_epoch = ProducerEpoch(response.producer_epoch);
@@ -223,7 +238,8 @@ impl Producer {
         Target::Transaction(self.identity.transactional_id.clone())
     }
 
-    fn is_transactional(&self) -> bool {
+    /// Whether it writes in transactions.
+    pub fn is_transactional(&self) -> bool {
         matches!(self.delivery, Delivery::Transactional { .. })
     }
 }

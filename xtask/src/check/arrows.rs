@@ -122,6 +122,8 @@ fn package_violations(package: &Value, found: &mut Vec<String>) {
             // A crate that tests itself with a feature on names itself.
             if target != name
                 && !(target == KIT && dependency["kind"] == "dev")
+                && !((name, target) == ("fencepost-server", "fencepost-client")
+                    && dependency["kind"] == "dev")
                 && let Some((_, allowed)) = row
                 && !target.strip_prefix("fencepost-").is_some_and(|t| allowed.contains(&t))
             {

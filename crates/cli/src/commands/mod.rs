@@ -10,9 +10,11 @@ mod group;
 mod health;
 mod help;
 mod positions;
+mod raw;
 #[cfg(test)]
 mod tests;
 mod topic;
+mod traffic;
 mod user;
 mod wait;
 
@@ -45,6 +47,12 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<cluster::Features>(),
     entry::<cluster::SetFeature>(),
     entry::<cluster::ApiVersions>(),
+    entry::<traffic::produce::Produce>(),
+    entry::<traffic::consume::Consume>(),
+    entry::<traffic::bench::Produce>(),
+    entry::<traffic::bench::Txn>(),
+    entry::<traffic::bench::Consume>(),
+    entry::<raw::Raw>(),
     entry::<health::Health>(),
     entry::<doctor::Doctor>(),
     entry::<wait::Ready>(),

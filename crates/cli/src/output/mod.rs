@@ -157,7 +157,7 @@ fn compact_json(value: &Value) -> String {
 }
 
 /// JSON must escape only the control characters below U+0020, but terminals also obey those from U+007F.
-fn printable_json(json: &str) -> String {
+pub(crate) fn printable_json(json: &str) -> String {
     let mut printable = String::with_capacity(json.len());
     for c in json.chars() {
         match c {

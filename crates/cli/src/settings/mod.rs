@@ -34,6 +34,8 @@ pub(crate) struct Settings {
     /// The context that contributes to them.
     pub(crate) context: Option<String>,
     pub(crate) warnings: Vec<String>,
+    /// The keys that were given but are not read.
+    pub(crate) ignored: Vec<String>,
 }
 
 impl Settings {
@@ -74,7 +76,7 @@ impl Settings {
         }
         if let Some(path) = &flags.command_config {
             // Such a file is shared with other clients, so keys that we do not read are no mistake.
-            for (key, value) in files::properties(path)?.iter().rev().filter(|(key, _)| is_known(key)) {
+            for (key, value) in files::properties(path)?.iter().rev() {
                 settings.add(key, value, &format!("--command-config {}", path.display()));
             }
         }
@@ -85,7 +87,9 @@ impl Settings {
     /// Adds a setting below those that there are.
     fn add(&mut self, key: &str, value: &str, origin: &str) {
         let key = canonical(key);
-        if self.get(key).is_none() {
+        if !is_known(key) {
+            self.ignored.push(key.to_owned());
+        } else if self.get(key).is_none() {
             self.all.push(Setting {
                 key: key.to_owned(),
                 value: value.to_owned(),
@@ -95,8 +99,9 @@ impl Settings {
     }
 
     fn add_or_warn(&mut self, key: &str, value: &str, origin: &str) {
+        self.add(key, value, origin);
         if is_known(key) {
-            return self.add(key, value, origin);
+            return;
         }
         let suggestion = similar(key, config::keys()).map(|key| format!("; did you mean {key}?"));
         self.warnings.push(format!("ignored property {key} from {origin}{}", suggestion.unwrap_or_default()));

@@ -109,8 +109,12 @@ impl Cluster {
                 if has_moved || codes.is_err() {
                     lock(&self.shared.routes).forget(target);
                 }
-                again
-                    .extend((may_resend || has_moved || error.code().is_some_and(is_passing)).then_some(*at));
+                // The coordinator may learn of a new topic later than the broker that told us of it.
+                let is_new = job.api_key == ApiKey::AddPartitionsToTxn
+                    && error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+                if may_resend || has_moved || is_new || error.code().is_some_and(is_passing) {
+                    again.insert(*at);
+                }
             }
         }
         again.into_iter().collect()

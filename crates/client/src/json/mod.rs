@@ -37,7 +37,7 @@ pub fn request<R: Request>(request: &R, version: i16) -> Value {
 /// As [`request`]. One that is too large to show field by field is shown as a note.
 pub fn encoded(request: &Encoded) -> Value {
     match layout("request", request.api_key).decode_whole(request.body.clone(), request.version) {
-        Ok(json) => Shown::new(&SECRET_FIELDS).value(json),
+        Ok(json) => Shown::new(true).value(json),
         Err(why) => format!("{} bytes that cannot be shown: {why}", request.body.len()).into(),
     }
 }
@@ -54,7 +54,7 @@ pub fn response(reply: &Reply) -> Result<Value, ClientError> {
             DecodeError::UnsupportedVersion
         })
     })?;
-    Ok(Shown::new(&[]).value(json))
+    Ok(Shown::new(false).value(json))
 }
 
 /// Every field of a request in `version` with its default, and one element in each array of structs.
@@ -95,7 +95,7 @@ fn layout(family: &str, api_key: ApiKey) -> &'static Layout {
 
 /// A field's default. Where that is null but `version` allows no null, it is empty.
 fn default(field: &Field, version: i16) -> Value {
-    let value = Shown::new(&[]).value(field.default_value(version));
+    let value = Shown::new(false).value(field.default_value(version));
     match (value.is_null() && !field.is_nullable(version), field.is_array) {
         (true, true) => json!([]),
         (true, false) => json!(""),
@@ -105,13 +105,13 @@ fn default(field: &Field, version: i16) -> Value {
 
 /// Turns one decoded message into JSON.
 struct Shown {
-    hidden: &'static [&'static str],
+    hides_secrets: bool,
     budget: batches::Budget,
 }
 
 impl Shown {
-    fn new(hidden: &'static [&'static str]) -> Self {
-        Self { hidden, budget: batches::Budget::default() }
+    fn new(hides_secrets: bool) -> Self {
+        Self { hides_secrets, budget: batches::Budget::default() }
     }
 
     fn value(&mut self, json: Json) -> Value {
@@ -135,8 +135,11 @@ impl Shown {
             {
                 object.insert(format!("{prefix}error_name"), code.name().into());
             }
+            let setting =
+                object.get("name").and_then(Value::as_str).filter(|_| name == "value" && json != Json::Null);
+            let is_secret = SECRET_FIELDS.contains(&name) || setting.is_some_and(crate::config::is_secret);
             let value = match (name, json) {
-                _ if self.hidden.contains(&name) => "[hidden]".into(),
+                _ if self.hides_secrets && is_secret => "[hidden]".into(),
                 (RECORDS_FIELD, Json::Bytes(records)) => batches::show(records, &mut self.budget),
                 (_, json) => self.value(json),
             };

@@ -6,3 +6,4 @@ mod contexts;
 mod conventions;
 mod dump_log;
 mod support;
+mod traffic;

@@ -1,5 +1,6 @@
 //! Tests the server over loopback sockets: concurrency, hostile clients, disconnects and shutdown.
 
+mod client;
 mod concurrent;
 mod heavy;
 mod hostile;

@@ -1,0 +1,221 @@
+//! `fencepost consume`: prints records, and what transactions hide. Source: operator §6.
+
+use std::io::{self, IsTerminal};
+use std::num::NonZeroU64;
+use std::ops::ControlFlow;
+use std::time::Instant;
+
+use clap::Args;
+use fencepost_client::committed::{Classified, Status};
+use fencepost_client::consumer::{Isolation, LATEST};
+use fencepost_client::json;
+use fencepost_client::types::TopicPartition;
+use serde_json::Value;
+
+use super::pattern::{Line, Pattern};
+use super::reader::{Offsets, Reader, Start, name, offsets};
+use super::{Place, interruption, isolations};
+use crate::prelude::*;
+
+#[derive(Args)]
+pub(crate) struct Consume {
+    /// What to read.
+    #[arg(value_name = "TOPIC[/PARTITION]", required = true, value_parser = Place::parse, add = complete::topics())]
+    places: Vec<Place>,
+    /// Read only this partition.
+    #[arg(long, short = 'p', value_name = "N")]
+    partition: Option<usize>,
+    /// Where to start in each partition: beginning, end, an offset, -COUNT before the end, or @TIME (UTC, an age such
+    /// as 2h, or milliseconds).
+    #[arg(long, visible_alias = "from", default_value = "beginning", allow_negative_numbers = true, value_parser = Start::parse)]
+    offset: Start,
+    /// Stop at the current end. Otherwise new records are awaited, until --timeout if that is given.
+    #[arg(long, short = 'e')]
+    exit: bool,
+    /// Stop after this many records.
+    #[arg(long, short = 'c', visible_short_alias = 'n', value_name = "N")]
+    count: Option<NonZeroU64>,
+    /// Print each record as in kcat: %t topic, %p partition, %o offset, %T timestamp, %k key, %s value, %K and %S their
+    /// lengths, %R the value's length in 4 bytes, %h headers; also %x status, %i producer id, %e epoch [default: %s\n].
+    #[arg(long, short = 'f', value_name = "TEXT", value_parser = Pattern::parse)]
+    format_string: Option<Pattern>,
+    /// Print null keys and values as NULL.
+    #[arg(long, short = 'Z')]
+    show_null: bool,
+    /// read_uncommitted also prints aborted and undecided records.
+    #[arg(long, alias = "isolation-level", value_name = "LEVEL", default_value = "read_committed", value_parser = isolations())]
+    isolation: Isolation,
+    /// Also print transaction markers, with the value COMMIT or ABORT.
+    #[arg(long)]
+    show_markers: bool,
+    /// Also print the records of aborted transactions.
+    #[arg(long)]
+    show_aborted: bool,
+}
+
+fencepost_inspect::view! {
+    struct Consumed {
+        /// The topic.
+        topic: String,
+        /// The partition's number.
+        partition: i32,
+        /// The record's offset.
+        offset: i64,
+        /// The record's timestamp.
+        timestamp_ms: i64,
+        /// `plain`, `committed`, `aborted`, `undecided` (at or above the last stable offset), `marker` or `control`.
+        status: &'static str,
+        /// The producer id; -1 if there is none.
+        producer_id: i64,
+        /// The producer epoch; -1 if there is none.
+        producer_epoch: i16,
+        /// A string, null, or an object with the field `base64` if it is not UTF-8.
+        key: Value,
+        /// Like the key. `COMMIT` or `ABORT` for a marker.
+        value: Value,
+        /// An array of objects with `key` and `value`.
+        headers: Value,
+    }
+}
+
+impl Command for Consume {
+    const SPEC: Spec = Spec::new("consume", "Print the records of topics, without joining a group")
+        .examples(&[
+            ("Print the committed values and stop", "consume orders -e"),
+            ("See what transactions hide", "consume orders/0 -e --isolation read_uncommitted --show-markers"),
+            ("Follow from the last ten offsets", r"consume orders --offset -10 -f '%p:%o %k=%s\n'"),
+        ])
+        .prints::<Vec<Consumed>>(&[Table::new("", "+topic partition offset +timestamp_ms TXN_STATUS=status producer_id EPOCH=producer_epoch key value +headers")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        if self.format_string.is_some() && session.format() != Format::Table {
+            return Err(Failure::usage("-f cannot be combined with -o or FENCEPOST_OUTPUT"));
+        }
+        let mut partitions = Vec::new();
+        for place in &self.places {
+            partitions.extend(place.partitions(session, self.partition, false).await?);
+        }
+        let mut reader =
+            Reader::new(session.cluster().await?, &partitions, self.offset, self.isolation, !self.exit)
+                .await?;
+        let held_back = self.held_back(session, &partitions, &reader.ends).await?;
+        // A JSON document must be closed after Ctrl-C.
+        let interrupted = interruption(session.format() == Format::Json)?;
+        tokio::select! {
+            () = interrupted => Ok(()),
+            done = self.print_all(session, &mut reader, held_back) => done,
+        }
+    }
+}
+
+impl Consume {
+    async fn print_all(
+        &self,
+        session: &Session,
+        reader: &mut Reader,
+        held_back: Option<String>,
+    ) -> Result<(), Failure> {
+        let has_rows = session.is_format_given() || self.show_markers || self.show_aborted;
+        let pattern = self.format_string.clone().or(Pattern::parse("%s\n").ok().filter(|_| !has_rows));
+        reader.needs_outcomes = pattern.as_ref().is_none_or(Pattern::shows_status);
+        let null: &[u8] = if self.show_null { b"NULL" } else { b"" };
+        let mut line = Line { bytes: Vec::new(), is_terminal: io::stdout().is_terminal(), null };
+        let total = reader.offsets_left();
+        let progress = (self.exit && is_stdout_a_file()).then(|| session.progress("offsets", Some(total)));
+        let (began, mut left) = (Instant::now(), self.count.map_or(u64::MAX, u64::from));
+        while !reader.is_done() {
+            if !self.exit && session.options.connection.timeout.is_some_and(|limit| began.elapsed() >= limit)
+            {
+                break;
+            }
+            let mut printed = Ok(());
+            let mut visit = |partition: &TopicPartition, record: Classified| {
+                if self.shows(record.status) {
+                    printed = print(session, pattern.as_ref(), &mut line, partition, record);
+                    left -= 1;
+                }
+                if printed.is_err() || left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            };
+            reader.round(&mut visit).await?;
+            printed.and_then(|()| session.flush())?;
+            progress.iter().for_each(|bar| bar.set_position(total.saturating_sub(reader.offsets_left())));
+        }
+        drop(progress);
+        if let Some(note) = held_back.filter(|_| left > 0) {
+            session.note(note);
+            session
+                .hint("`fencepost txn who-holds` shows the producer; --isolation read_uncommitted reads on");
+        }
+        match self.count {
+            Some(count) if !reader.is_done() => {
+                Err(Failure::found(format!("timed out after {} of {count} records", count.get() - left))
+                    .hint("`fencepost txn who-holds` shows whether an open transaction holds them back"))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn shows(&self, status: Status) -> bool {
+        let is_uncommitted = self.isolation == Isolation::ReadUncommitted;
+        match status {
+            Status::Plain | Status::Committed => true,
+            Status::Aborted => is_uncommitted || self.show_aborted,
+            Status::Undecided => is_uncommitted,
+            Status::Marker(_) | Status::Control => self.show_markers,
+        }
+    }
+
+    /// A note if `-e` will stop before the high watermark because of an open transaction.
+    async fn held_back(
+        &self,
+        session: &Session,
+        partitions: &[TopicPartition],
+        ends: &Offsets,
+    ) -> Result<Option<String>, Failure> {
+        if !self.exit || self.isolation == Isolation::ReadUncommitted {
+            return Ok(None);
+        }
+        let cluster = session.cluster().await?;
+        let high = offsets(&cluster, partitions, LATEST, Isolation::ReadUncommitted).await?;
+        // Read again, because an ordinary write since `ends` has raised both.
+        let stable = offsets(&cluster, partitions, LATEST, Isolation::ReadCommitted).await?;
+        let held = ends.iter().find(|(partition, end)| stable[partition] == **end && **end < high[partition]);
+        Ok(held.map(|(partition, end)| {
+            format!("an open transaction holds {} at offset {end} of {}", name(partition), high[partition])
+        }))
+    }
+}
+
+fn print(
+    session: &Session,
+    pattern: Option<&Pattern>,
+    line: &mut Line,
+    partition: &TopicPartition,
+    mut it: Classified,
+) -> Result<(), Failure> {
+    if let Status::Marker(marker) = it.status {
+        it.record.key = None;
+        it.record.value = Some(if marker.result.is_commit() { "COMMIT" } else { "ABORT" }.into());
+    }
+    if let Some(pattern) = pattern {
+        pattern.render(line, partition, &it)?;
+        return session.write(&line.bytes);
+    }
+    session.print_item(&Consumed {
+        topic: partition.topic.to_string(),
+        partition: partition.partition.0,
+        offset: it.offset.0,
+        timestamp_ms: it.timestamp.0,
+        status: it.status.name(),
+        producer_id: it.batch.producer_id.0,
+        producer_epoch: it.batch.producer_epoch.0,
+        key: json::bytes(it.record.key.as_deref()),
+        value: json::bytes(it.record.value.as_deref()),
+        headers: json::headers(&it.record.headers),
+    })
+}
+
+/// Behind a pipe, the records may still end up on the terminal, where a progress bar would garble them.
+fn is_stdout_a_file() -> bool {
+    std::fs::metadata("/dev/stdout").is_ok_and(|metadata| metadata.is_file())
+}

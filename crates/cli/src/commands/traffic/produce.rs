@@ -1,0 +1,361 @@
+//! `fencepost produce`: lines become records.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+use std::time::Duration;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, ValueEnum};
+use fencepost_client::producer::{self, Delivery, Producer, partition_for_key};
+use fencepost_client::records::{BatchBuilder, Compression, RecordHeader};
+use fencepost_client::types::{Millis, TopicPartition, TransactionResult, TransactionVersion};
+use fencepost_inspect::text::shell_quote;
+use tokio::sync::mpsc;
+
+use super::{Place, approve, codecs, interruption, transaction_versions};
+use crate::prelude::*;
+
+/// The longest line of input.
+const LINE_BYTES_MAX: usize = 64 << 20;
+/// The input is read in blocks of this size, extended to the end of a line.
+const BLOCK_BYTES: usize = 64 << 10;
+/// The most blocks that are read ahead.
+const BLOCKS_MAX: usize = 16;
+/// The most bytes that a record or a header adds to its key and value.
+const RECORD_OVERHEAD_BYTES: usize = 26;
+
+#[derive(Args)]
+pub(crate) struct Produce {
+    /// Where to write. A missing topic is created if the cluster does that on demand.
+    #[arg(value_name = "TOPIC[/PARTITION]", value_parser = Place::parse, add = complete::topics())]
+    place: Place,
+    /// The records [default: each line of stdin].
+    #[arg(value_name = "RECORD")]
+    records: Vec<String>,
+    /// The partition [default: by the key, as Java's producer chooses it].
+    #[arg(long, short = 'p', value_name = "N")]
+    partition: Option<usize>,
+    /// The key of records that have none of their own.
+    #[arg(long, short = 'k')]
+    key: Option<String>,
+    /// Split each record into key and value at the first occurrence of this text; \t is a tab.
+    #[arg(long, short = 'K', value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    key_separator: Option<String>,
+    /// Add a header to each record; without = its value is null.
+    #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
+    header: Vec<RecordHeader>,
+    /// Send empty keys and values as null, which makes tombstones.
+    #[arg(long, short = 'Z')]
+    empty_as_null: bool,
+    /// The records' timestamp: a UTC time, an age such as 2h, or milliseconds [default: now].
+    #[arg(long, value_name = "TIME", value_parser = parse::time_ms)]
+    timestamp: Option<i64>,
+    /// Compress the batches.
+    #[arg(long, short = 'z', value_name = "CODEC", default_value = "none", value_parser = codecs())]
+    compression: Compression,
+    /// The most bytes that are sent at once, before compression. A larger record is sent alone.
+    #[arg(long, value_name = "N", default_value = "900000", value_parser = clap::value_parser!(u32).range(..=LINE_BYTES_MAX as i64))]
+    batch_bytes: u32,
+    /// Use no producer id; a retry can then write records twice.
+    #[arg(long, conflicts_with = "transactional_id")]
+    no_idempotence: bool,
+    /// Wait for the leader alone (acks=1); implies --no-idempotence.
+    #[arg(long, conflicts_with = "transactional_id")]
+    leader_ack: bool,
+    /// Write all records in one transaction. This fences any running producer with the same id.
+    #[arg(long, value_name = "ID", add = complete::transactional_ids())]
+    transactional_id: Option<String>,
+    /// What to do with the transaction at the end of the input.
+    #[arg(long, default_value = "commit", requires = "transactional_id")]
+    end: End,
+    /// The protocol of the transaction [default: the cluster's transaction.version].
+    #[arg(long, value_name = "1|2", value_parser = transaction_versions(), requires = "transactional_id")]
+    transaction_version: Option<TransactionVersion>,
+    /// When the coordinator aborts the transaction.
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse::duration, requires = "transactional_id")]
+    transaction_timeout: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+enum End {
+    Commit,
+    Abort,
+    Open,
+}
+
+fencepost_inspect::view! {
+    struct Produced {
+        /// The topic.
+        topic: String,
+        /// The number of acknowledged records.
+        records: i64,
+        /// The producer id in the records; -1 without idempotence.
+        producer_id: i64,
+        /// The producer epoch in the records; -1 without idempotence.
+        producer_epoch: i16,
+        /// `committed`, `aborted` or `open`; null if there was no transaction.
+        transaction: Option<&'static str>,
+        /// The partitions that were written to.
+        partitions: Vec<Written>,
+    }
+
+    struct Written {
+        /// The partition's number.
+        partition: i32,
+        /// The number of records.
+        records: i64,
+        /// The offset of the first.
+        first_offset: i64,
+        /// The offset of the last.
+        last_offset: i64,
+    }
+}
+
+impl Command for Produce {
+    const SPEC: Spec = Spec::new("produce", "Write records to a topic")
+        .examples(&[
+            ("Write two records in a transaction", "produce orders first second --transactional-id demo"),
+            ("Write KEY:VALUE lines from stdin, compressed", "produce orders -K : -z zstd"),
+            (
+                "Leave a transaction open, to rehearse the runbook",
+                "produce orders/0 stuck --transactional-id demo --end open",
+            ),
+        ])
+        .prints::<Produced>(&[
+            Table::new("", "topic records producer_id producer_epoch transaction"),
+            Table::new("partitions", "partition records first_offset last_offset"),
+        ])
+        .changes();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        // Writing outside the transaction that the user believes in would be worse than refusing.
+        if self.transactional_id.is_none()
+            && session.settings()?.ignored.iter().any(|key| key == "transactional.id")
+        {
+            return Err(
+                Failure::usage("the property transactional.id is not read").hint("use --transactional-id")
+            );
+        }
+        let fence =
+            self.transactional_id.as_ref().map(|id| format!(" Fence any running producer of `{id}`."));
+        let plan =
+            Plan::new(format!("Write records to `{}`.{}", self.place.topic, fence.unwrap_or_default()));
+        if !approve(session, plan, &self.delivery()).await? {
+            return Ok(());
+        }
+        let mut writer = Writer {
+            command: self,
+            separator: self.key_separator.as_ref().map(|text| text.replace("\\t", "\t")),
+            partitions: self.place.partitions(session, self.partition, true).await?,
+            producer: Producer::open(session.cluster().await?, self.delivery()).await?,
+            turn: producer::now().0 as usize,
+            batches: BTreeMap::new(),
+            pending_bytes: 0,
+            has_sent: false,
+            written: BTreeMap::new(),
+        };
+        match writer.write_input(session).await {
+            Ok(()) => writer.finish(session).await,
+            Err(failure) => {
+                session.note(writer.give_up(&failure).await);
+                Err(failure)
+            }
+        }
+    }
+}
+
+impl Produce {
+    fn delivery(&self) -> Delivery {
+        let timeout_ms = self.transaction_timeout.as_millis().try_into().unwrap_or(i32::MAX);
+        match self.transactional_id.clone() {
+            Some(id) => Delivery::Transactional { id, timeout_ms, version: self.transaction_version },
+            None if self.no_idempotence || self.leader_ack => Delivery::Plain { acks_all: !self.leader_ack },
+            None => Delivery::Idempotent,
+        }
+    }
+}
+
+/// Collects records into batches, and sends them when they are full or the input pauses.
+struct Writer<'a> {
+    command: &'a Produce,
+    separator: Option<String>,
+    partitions: Vec<TopicPartition>,
+    producer: Producer,
+    /// Picks the partition for records without a key. It moves on after each send. Source: KIP-480.
+    turn: usize,
+    batches: BTreeMap<TopicPartition, BatchBuilder>,
+    pending_bytes: usize,
+    has_sent: bool,
+    written: BTreeMap<i32, Written>,
+}
+
+impl Writer<'_> {
+    async fn write_input(&mut self, session: &Session) -> Result<(), Failure> {
+        if !self.command.records.is_empty() {
+            for record in &self.command.records {
+                self.add(record.as_bytes()).await?;
+            }
+            return self.send().await;
+        }
+        let progress = (!io::stdin().is_terminal()).then(|| session.progress("producing", None));
+        if progress.is_none() {
+            session.note("Each line is a record. End with Ctrl-D.");
+        }
+        let mut interrupted = std::pin::pin!(interruption(self.command.transactional_id.is_some())?);
+        let mut blocks = read_stdin();
+        loop {
+            let next = async {
+                let block = blocks.recv().await;
+                // Ctrl-C also ends the program that feeds us. That end of input must not commit, so look for signals.
+                tokio::task::yield_now().await;
+                block
+            };
+            let block = tokio::select! {
+                biased;
+                () = &mut interrupted => return Err(Failure::local("interrupted").hint("the end of the input commits")),
+                block = next => block,
+            };
+            let Some(block) = block.transpose()? else { return self.send().await };
+            for line in block.strip_suffix(b"\n").unwrap_or(&block).split(|byte| *byte == b'\n') {
+                self.add(line).await?;
+            }
+            if blocks.is_empty() {
+                self.send().await?;
+            }
+            progress.iter().for_each(|bar| bar.set_message(self.summary()));
+        }
+    }
+
+    async fn add(&mut self, line: &[u8]) -> Result<(), Failure> {
+        let command = self.command;
+        let split = self.separator.as_ref().and_then(|separator| {
+            let at = line.windows(separator.len()).position(|window| window == separator.as_bytes())?;
+            Some((Some(&line[..at]), &line[at + separator.len()..]))
+        });
+        let (key, value) = split.unwrap_or((command.key.as_ref().map(String::as_bytes), line));
+        let [key, value] =
+            [key, Some(value)].map(|part| part.filter(|it| !(command.empty_as_null && it.is_empty())));
+        let size = |pair: [Option<&[u8]>; 2]| {
+            pair.iter().flatten().fold(RECORD_OVERHEAD_BYTES, |sum, it| sum + it.len())
+        };
+        let headers = command.header.iter().map(|it| size([Some(&it.key), it.value.as_deref()]));
+        let bytes = size([key, value]) + headers.sum::<usize>();
+        if self.pending_bytes + bytes > command.batch_bytes as usize {
+            self.send().await?;
+        }
+        self.pending_bytes += bytes;
+        let count = self.partitions.len();
+        let partition = &self.partitions[key.map_or(self.turn % count, |key| partition_for_key(key, count))];
+        let batch = self
+            .batches
+            .entry(partition.clone())
+            .or_insert_with(|| producer::batch().compression(command.compression));
+        batch.append(command.timestamp.map_or_else(producer::now, Millis), key, value, &command.header);
+        Ok(())
+    }
+
+    async fn send(&mut self) -> Result<(), Failure> {
+        if self.batches.is_empty() {
+            return Ok(());
+        }
+        let counts: Vec<i64> = self.batches.values().map(|batch| batch.record_count().into()).collect();
+        (self.pending_bytes, self.has_sent, self.turn) = (0, true, self.turn + 1);
+        let offsets = self.producer.send(std::mem::take(&mut self.batches)).await?;
+        for ((partition, base_offset), count) in offsets.into_iter().zip(counts) {
+            let new = Written {
+                partition: partition.partition.0,
+                records: 0,
+                first_offset: base_offset.0,
+                last_offset: 0,
+            };
+            let written = self.written.entry(new.partition).or_insert(new);
+            written.records += count;
+            written.last_offset = base_offset.0.saturating_add(count - 1);
+        }
+        Ok(())
+    }
+
+    async fn finish(mut self, session: &Session) -> Result<(), Failure> {
+        let (identity, end) = (self.producer.identity().clone(), self.command.end);
+        let id = shell_quote(&identity.transactional_id);
+        let transaction = self.is_in_transaction().then_some(match end {
+            End::Commit => "committed",
+            End::Abort => "aborted",
+            End::Open => "open",
+        });
+        if transaction.is_some() && end != End::Open {
+            let ended = self.producer.end(TransactionResult::from_committed(end == End::Commit)).await;
+            ended.inspect_err(|_| {
+                session.note(format!("`fencepost txn describe {id}` shows how the transaction ended"))
+            })?;
+        }
+        if !session.is_format_given() {
+            let outcome = transaction.map(|outcome| format!("; the transaction of {id} is {outcome}"));
+            session.note(self.summary() + &outcome.unwrap_or_default());
+            return Ok(());
+        }
+        session.print(&Produced {
+            topic: self.command.place.topic.clone(),
+            records: self.count(),
+            producer_id: identity.producer_id.0,
+            producer_epoch: identity.producer_epoch.0,
+            transaction,
+            partitions: self.written.into_values().collect(),
+        })
+    }
+
+    /// Aborts the transaction if that is safe, and says what is left behind.
+    async fn give_up(&mut self, failure: &Failure) -> String {
+        if !self.is_in_transaction() {
+            return format!("{}; of the last send, any part may be written too", self.summary());
+        }
+        // An unanswered write could arrive after the marker and hang. The timeout's abort raises the epoch instead.
+        if failure.exit() != Exit::Unreachable && self.producer.end(TransactionResult::Abort).await.is_ok() {
+            return "the transaction is aborted".to_owned();
+        }
+        "the transaction is not committed; if it is still open, its timeout aborts it".to_owned()
+    }
+
+    fn is_in_transaction(&self) -> bool {
+        self.has_sent && self.command.transactional_id.is_some()
+    }
+
+    fn count(&self) -> i64 {
+        self.written.values().map(|written| written.records).sum()
+    }
+
+    fn summary(&self) -> String {
+        let count = self.count();
+        format!("wrote {count} record{} to {}", if count == 1 { "" } else { "s" }, self.command.place.topic)
+    }
+}
+
+/// Blocks of whole lines, read by a thread of their own.
+fn read_stdin() -> mpsc::Receiver<io::Result<Vec<u8>>> {
+    let (sender, blocks) = mpsc::channel(BLOCKS_MAX);
+    std::thread::spawn(move || {
+        let mut input = BufReader::with_capacity(BLOCK_BYTES, io::stdin());
+        while read_block(&mut input).transpose().is_some_and(|block| sender.blocking_send(block).is_ok()) {}
+    });
+    blocks
+}
+
+/// Waits for one line, and adds the whole lines that have arrived with it.
+fn read_block(input: &mut BufReader<io::Stdin>) -> io::Result<Option<Vec<u8>>> {
+    let mut block = Vec::new();
+    if input.by_ref().take(LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut block)? > LINE_BYTES_MAX {
+        return Err(io::Error::other(format!("a line is longer than {LINE_BYTES_MAX} bytes")));
+    }
+    let whole = input.buffer().iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+    block.extend_from_slice(&input.buffer()[..whole]);
+    input.consume(whole);
+    Ok((!block.is_empty()).then_some(block))
+}
+
+fn header(text: &str) -> Result<RecordHeader, std::convert::Infallible> {
+    let (key, value) = text.split_once('=').unzip();
+    Ok(RecordHeader {
+        key: key.unwrap_or(text).to_owned().into(),
+        value: value.map(|value| value.to_owned().into()),
+    })
+}

@@ -1,0 +1,171 @@
+//! `produce`, `consume`, `bench` and `raw`.
+
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use fencepost_testkit::TestBroker;
+use serde_json::json;
+
+use crate::support::{Broker, Ran, column};
+
+/// Runs a script that can call `fencepost`.
+fn shell(broker: &Broker, script: &str) -> Ran {
+    let directory = Path::new(env!("CARGO_BIN_EXE_fencepost")).parent().unwrap().display();
+    let mut command = Command::new("sh");
+    command.args(["-c", script]).env_clear().current_dir("/").env("FENCEPOST_BROKERS", broker.bootstrap());
+    Ran::of(command.env("PATH", format!("{directory}:{}", std::env::var("PATH").unwrap())))
+}
+
+fn spawn(broker: &Broker, line: &str) -> Child {
+    broker.command(line).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap()
+}
+
+/// Covers: operator/checklist-15
+#[test]
+fn the_transcripts_are_true() {
+    for page in [include_str!("../../../../docs/produce-consume.md"), include_str!("../../../../docs/raw.md")]
+    {
+        let (broker, page) = (Broker::start(), page.replace("\n>", ""));
+        let blocks = page.split("```console").skip(1).map(|rest| rest.split_once("\n```").unwrap().0);
+        let steps: Vec<_> = blocks.flat_map(|block| block.split("\n$ ").skip(1)).collect();
+        assert!(!steps.is_empty());
+        for step in steps {
+            let (line, expected) = step.split_once('\n').unwrap_or((step, ""));
+            assert_eq!(shell(&broker, &format!("exec 2>&1; {line}")).ok().trim_end(), expected, "{line}");
+        }
+    }
+}
+
+/// The input spans several blocks and batches, and its last line has no end.
+#[test]
+fn lines_arrive_once_and_in_order() {
+    let broker = Broker::start();
+    shell(&broker, r"(seq 30000; printf '\nlast') | fencepost produce t --batch-bytes 50000").ok();
+    let expected: String = (1..=30_000).map(|number| format!("{number}\n")).collect();
+    assert!(broker.ok("consume t -e") == expected + "\nlast\n");
+    assert_eq!(broker.ok("consume t --offset 20000 -c 2"), "20001\n20002\n");
+    let cut = shell(&broker, "fencepost consume t | head -1");
+    assert_eq!((&*cut.stdout, &*cut.stderr), ("1\n", ""));
+}
+
+#[test]
+fn records_keep_their_parts() {
+    let broker = Broker(TestBroker::builder().topic("t", 7).start().unwrap());
+    shell(
+        &broker,
+        r"printf 'abc\t\377\nabc\t\n' | fencepost produce t -K '\t' -Z -H h --timestamp 5000 --leader-ack",
+    )
+    .ok();
+    let records = broker.json("consume t -e");
+    let first = json!({
+        "topic": "t", "partition": 479_470_107 % 7, "offset": 0, "timestamp_ms": 5000, "status": "plain",
+        "producer_id": -1, "producer_epoch": -1, "key": "abc", "value": { "base64": "/w==" },
+        "headers": [{ "key": "h", "value": null }],
+    });
+    assert_eq!(records[0], first);
+    assert_eq!(
+        broker.ok(r"consume t -e --offset 1 -Z -f '%s %S %K %T %i %e %h\x21%%'"),
+        "NULL -1 3 5000 -1 -1 h=NULL!%"
+    );
+    let codecs = ["gzip", "snappy", "lz4", "zstd"];
+    for codec in codecs {
+        broker.ok(&format!("produce t/0 {codec} -z {codec}"));
+    }
+    assert_eq!(column(&broker.json("consume t -e --offset @5001"), "value"), json!(codecs));
+    let fetched =
+        broker.json(r#"raw Fetch '{"topics":[{"topic":"t","partitions":[{"partitionMaxBytes":9999}]}]}'"#);
+    assert_eq!(
+        column(&fetched["body"]["responses"][0]["partitions"][0]["records"], "compression"),
+        json!(codecs)
+    );
+    assert_eq!(broker.json("consume t -e --offset end"), json!([]));
+}
+
+/// Only under version 2 has the marker a higher epoch than the records.
+#[test]
+fn both_transaction_versions_can_be_chosen() {
+    let broker = Broker::start();
+    for version in [1, 2] {
+        let line = format!(
+            "produce t{version} a b --transactional-id {version} --transaction-version {version} --end abort"
+        );
+        let written = json!([{ "partition": 0, "records": 2, "first_offset": 0, "last_offset": 1 }]);
+        assert_eq!(broker.json(&line)["partitions"], written);
+        let records =
+            broker.json(&format!("consume t{version} -c 3 --timeout 1m --show-aborted --show-markers"));
+        assert_eq!(column(&records, "status"), json!(["aborted", "aborted", "marker"]));
+        assert_eq!(column(&records, "producer_epoch"), json!([0, 0, version - 1]));
+    }
+}
+
+/// Records flow while both commands run. A signal aborts even if the input ends with it, and so does a refused write.
+#[test]
+fn an_unfinished_transaction_is_aborted() {
+    let broker = Broker(TestBroker::builder().topic("t", 1).start().unwrap());
+    let mut consumer =
+        spawn(&broker, r"consume t -c 4 --timeout 1m --isolation uncommitted --show-markers -f '%s\n'");
+    let mut lines = BufReader::new(consumer.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let mut producer = spawn(&broker, "produce t --transactional-id a");
+    producer.stdin.as_mut().unwrap().write_all(b"first\n").unwrap();
+    assert_eq!(lines.next().unwrap(), "first");
+    shell(&broker, &format!("kill -INT {}", producer.id())).ok();
+    assert_eq!(producer.wait().unwrap().code(), Some(1));
+    shell(&broker, "(echo second; head -c 1100000 /dev/zero) | fencepost produce t --transactional-id a")
+        .fails(4, "MESSAGE_TOO_LARGE");
+    assert_eq!(lines.collect::<Vec<_>>(), ["ABORT", "second", "ABORT"]);
+    assert!(consumer.wait().unwrap().success());
+}
+
+/// Covers: operator/checklist-8, operator/checklist-14
+#[test]
+fn mistakes_and_dry_runs_write_nothing() {
+    let broker = Broker(TestBroker::builder().topic("orders", 1).start().unwrap());
+    for (line, code, text) in [
+        ("consume ordres", 4, "did you mean `orders`"),
+        ("consume orders --offset 9", 4, "OFFSET_OUT_OF_RANGE"),
+        ("consume orders -f %q", 2, "must be followed"),
+        ("produce orders/1 x", 4, "partitions 0 to 0"),
+        ("produce orders x --end abort", 2, "--transactional-id"),
+        ("produce orders x -X transactional.id=a", 2, "--transactional-id"),
+        ("bench produce orders", 2, "--yes"),
+        ("bench produce --size 2000000000", 2, "1 GiB"),
+        ("raw EndTnx", 2, "did you mean `EndTxn`"),
+        ("raw EndTxn@99", 2, "versions 0 to"),
+        ("raw EndTxn {", 2, "not JSON"),
+        (r#"raw DescribeTransactions '{"transactional_ids":["a"]}'"#, 4, "TRANSACTIONAL_ID_NOT_FOUND"),
+        ("raw Metadata -b 127.0.0.1:1", 3, "cannot connect"),
+    ] {
+        broker.run(line).fails(code, text);
+    }
+    for line in
+        ["produce orders x --transactional-id a", "bench txn orders", r#"raw 22 '{"transactionalId":"a"}'"#]
+    {
+        assert_eq!(
+            column(&broker.json(&format!("{line} --dry-run"))["requests"], "api"),
+            json!(["InitProducerId"])
+        );
+    }
+    assert_eq!(broker.json("raw ListTransactions")["body"]["transaction_states"], json!([]));
+    assert_eq!(broker.ok("consume orders -e --isolation read_uncommitted"), "");
+}
+
+#[test]
+fn a_write_without_acks_waits_for_no_response() {
+    let broker = Broker(TestBroker::builder().topic("t", 1).start().unwrap());
+    let sent =
+        broker.json(r#"raw Produce '{"topic_data":[{"name":"t","partition_data":[{"records":["v"]}]}]}'"#);
+    assert_eq!(sent, json!({ "api": "Produce", "version": 12, "body": null }));
+    assert_eq!(broker.ok("consume t -c 1 --timeout 1m"), "v\n");
+}
+
+/// Three transactions of 4, 4 and 2 records, each over both partitions, are due at 0, 50 and 100 ms.
+#[test]
+fn a_benchmark_writes_what_it_reports() {
+    let broker = Broker(TestBroker::builder().topic("t", 2).start().unwrap());
+    let run = broker.json("bench txn t -y -n 10 -d 5m --batch 4 --spread 2 -c 2 --rate 20 -s 9");
+    assert_eq!([&run["operations"], &run["records"]], [3, 10]);
+    assert!(run["seconds"].as_f64().unwrap() >= 0.1 && run["p50_us"] != 0, "{run}");
+    assert_eq!(broker.ok("consume t/1 -c 5 --timeout 1m -f %x%S"), "committed9".repeat(5));
+    assert_eq!(broker.json("bench consume t -d 5m --isolation read_uncommitted")["records"], 10);
+}
