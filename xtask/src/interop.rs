@@ -4,6 +4,7 @@ mod authorizer;
 mod bounce;
 mod connections;
 mod crash;
+mod dev;
 mod dump;
 mod hostile;
 mod java;
@@ -64,7 +65,7 @@ pub struct Interop {
     #[arg(long)]
     executable: Option<PathBuf>,
     /// Rounds of crash, for each client, of restarts, sequences of differential, and of kills in each scenario of streams: 10; restarts
-    /// in each scenario of bounce: 20; flipped bits of damage, for each kind of file: 200.
+    /// in each scenario of bounce: 20; flipped bits of damage, for each kind of file: 200; starts of dev: 1000.
     #[arg(long)]
     rounds: Option<u32>,
     /// Clients of the crash runner, of the matrix, of secure or of the suites; all by default.
@@ -76,7 +77,7 @@ pub struct Interop {
     /// Only the test methods that match this regular expression.
     #[arg(short = 'm', long)]
     methods: Option<String>,
-    /// The one scenario of streams or of bounce to run, or the cases of hostile (B6, S1).
+    /// The one scenario of streams, bounce or dev to run, or the cases of hostile (B6, S1).
     #[arg(long)]
     scenario: Option<String>,
     /// Number of swaps: by default 20 if swap is named, otherwise 4.

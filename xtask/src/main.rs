@@ -17,6 +17,7 @@ mod fuzz;
 mod interop;
 mod mutate;
 mod nightly;
+mod package;
 mod process;
 mod python;
 mod register;
@@ -56,6 +57,8 @@ enum Task {
     Bench(bench::Bench),
     /// The broker as one static file, which loads nothing else.
     Dist,
+    /// The container image, the Debian package and `cargo install`, each built and run.
+    Package(package::Package),
     /// Writes docs/tests.md from the `Covers:` comments beside the tests.
     Register,
     /// Generates the codecs from the schema, and the reference pages from the code.
@@ -90,6 +93,7 @@ fn main() -> Result<ExitCode> {
         Task::Mutate(options) => mutate::run(&options)?,
         Task::Bench(options) => bench::run(&options)?,
         Task::Dist => dist::run()?,
+        Task::Package(options) => package::run(&options)?,
         Task::Register => register::run()?,
         Task::Codegen { check } => generate(check)?,
         Task::Ci => ci::run(),

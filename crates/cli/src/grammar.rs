@@ -34,6 +34,7 @@ const NOUNS: &[Noun] = &[
     noun("config", &["configs"], "Show and change the configuration of brokers, topics and groups"),
     Noun { default: Some("describe"), ..noun("cluster", &[], "Show brokers, features and API versions") },
     Noun { default: Some("list"), ..noun("context", &["ctx"], "Store how to connect to a cluster") },
+    noun("fault", &["faults"], "Control `fencepost dev`: faults, clock and advertised address"),
     noun("wait", &[], "Wait for a cluster or a partition"),
 ];
 

@@ -48,6 +48,7 @@ pub mod prelude {
     pub use crate::{complete, parse};
 }
 
+pub use commands::fault::{DevState, Hung};
 pub use fencepost_inspect::shape::OUTPUT_VERSION;
 pub use prelude::*;
 pub use run::run;

@@ -8,11 +8,13 @@
 //! - M1: stdout carries the ready line and what a command was asked to print; everything else goes to stderr.
 //! - M2: SIGTERM and SIGINT cause a clean shutdown with exit code 0; a second such signal exits immediately.
 //!   A failure during or after startup prints one line and exits with code 1. SIGHUP reloads the settings,
-//!   SIGQUIT and SIGUSR1 log the broker's state, and SIGUSR2 is ignored.
+//!   SIGQUIT and SIGUSR1 log the broker's state, and SIGUSR2 is ignored. `dev` also ends on SIGHUP, and ignores the rest.
 //! - M3: a closed, full or unread stdout or stderr never ends the process or delays a client.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+mod dev;
 mod dump_log;
+mod entrypoint;
 mod format;
 mod lifecycle;
 mod memory;
@@ -23,6 +25,8 @@ use fencepost_cli::{Entry, program};
 /// The commands that need the broker's code. The others are in `fencepost_cli`.
 const COMMANDS: &[Entry] = &[
     program::<serve::ServeArguments>(),
+    program::<dev::Dev>(),
+    program::<entrypoint::Entrypoint>(),
     program::<format::FormatArguments>(),
     program::<dump_log::DumpLogArguments>(),
 ];

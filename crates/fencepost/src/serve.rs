@@ -114,10 +114,13 @@ pub fn read_settings(
         };
         given.push((key.trim().to_owned(), value.trim().to_owned()));
     }
-    // A variable that is not UTF-8 cannot be a setting.
-    let environment = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let storage = storage.or(arguments.data.clone().map(Storage::Directory));
     let default = Storage::Directory(DEFAULT_DATA.into());
-    Ok(settings_from(&file, environment, given, storage, default, listen)?)
+    Ok(settings_from(&file, environment(), given, storage, default, listen)?)
+}
+
+/// The process's variables. One that is not UTF-8 cannot be a setting.
+pub fn environment() -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }

@@ -65,6 +65,11 @@ impl Builder {
         self
     }
 
+    /// The value that has been given for a key.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.seed.settings.get(key).map(String::as_str)
+    }
+
     /// Keeps the data in a directory, with fsync, instead of in memory.
     pub fn data(self, directory: impl Into<PathBuf>) -> Self {
         Self { storage: Storage::Directory(directory.into()), ..self }

@@ -54,7 +54,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "fencepost-testkit",
         &["config", "security", "records", "storage", "engine", "broker", "server", "client"],
     ),
-    ("fencepost", &["server", "client", "inspect", "console", "cli", "testkit"]),
+    ("fencepost", &["config", "server", "client", "inspect", "console", "cli", "testkit"]),
     ("xtask", &[]),
 ];
 

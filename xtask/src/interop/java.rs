@@ -21,8 +21,8 @@ pub fn command(program: &str) -> Result<Command> {
 pub fn main(project: &str, class: &str, program: &str) -> Result<Command> {
     let mut command = Command::new("java");
     command.args(["-cp", &classpath(project, NEWEST)?]);
-    if project == "streams" {
-        // Several short-lived JVMs share the machine with the broker.
+    if project == "streams" || program == "testkit-starts" {
+        // Short-lived JVMs share the machine with the broker.
         command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"]);
     }
     command.args([class, program]);

@@ -110,6 +110,11 @@ pub const PARTS: &[Part] = &[
         run: |setup, options| versions::epochs(&setup, options.against),
     },
     Part {
+        name: "dev",
+        about: "Java, Python and Go tests with fault points; the first commit of four clients; testkit starts a second",
+        run: |setup, options| super::dev::run(&setup, options),
+    },
+    Part {
         name: "late-commit",
         about: "Commits that race an abort (KAFKA-20785)",
         run: |setup, options| races::late_commit(setup, options.against),

@@ -1,22 +1,20 @@
 //! `fencepost health`: readiness, from `/readyz` or over the Kafka protocol. Source: operator §10.
 
-use std::io;
 use std::time::Duration;
 
 use clap::Args;
 use fencepost_client::protocol::messages::{ListGroupsRequest, ListTransactionsRequest};
 use fencepost_client::types::ErrorCode;
-use fencepost_client::{ClientError, Cluster, Config, ErrorKind, Target, requests};
+use fencepost_client::{ClientError, Cluster, ErrorKind, Target, requests};
 use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use futures_util::future::join_all;
 use serde::Deserialize;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::admin_listener::AdminListener;
 use super::change::listed;
 use crate::prelude::*;
 use crate::settings::variable;
 
-const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 /// How long one request of a check may take, so that a dead broker is reported and not waited for.
 pub(super) const PROBE_TIME_MAX: Duration = Duration::from_secs(10);
 pub(super) const TABLES: &[Table] = &[Table::new(
@@ -109,40 +107,13 @@ impl Probe {
     }
 }
 
-/// `is_own` means that `url` is the setting of a broker in this container, whose certificate need not name loopback.
 async fn over_http(session: &Session, url: &str, is_own: bool) -> Result<Readiness, Failure> {
-    let (scheme, address) = url.split_once("://").unwrap_or(("http", url));
-    let address = match (scheme, address.split('/').next().and_then(|address| address.rsplit_once(':'))) {
-        ("http" | "https", Some(("" | "0.0.0.0", port))) => format!("127.0.0.1:{port}"),
-        ("http" | "https", Some(("[::]", port))) => format!("[::1]:{port}"),
-        ("http" | "https", Some((host, port))) => format!("{host}:{port}"),
-        _ => return Err(Failure::usage(format!("{url} is not HOST:PORT or https://HOST:PORT"))),
-    };
-    let mut properties = Vec::new();
-    if scheme == "https" {
-        properties = session.properties()?;
-        properties.push(("security.protocol".to_owned(), "SSL".to_owned()));
-        properties
-            .extend(is_own.then(|| ("enable.ssl.certificate.verification".to_owned(), "false".to_owned())));
-    }
-    let connector = Cluster::new(Config::from_properties(&properties)?)?.connector();
-    let exchange = async {
-        let mut stream = connector.connect(&address).await?;
-        // In HTTP/1.0 the body is not chunked and ends with the connection.
-        stream.write_all(format!("GET /readyz HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).await?;
-        stream.flush().await?;
-        let mut response = Vec::new();
-        let ended = stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await;
-        let text = String::from_utf8_lossy(&response);
-        let readiness = text.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str(body).ok());
-        readiness
-            .ok_or_else(|| ended.err().unwrap_or_else(|| io::Error::other("it is not an admin listener")))
-    };
-    let read = tokio::time::timeout(session.timeout().min(PROBE_TIME_MAX), exchange).await;
-    read.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|error| {
-        Failure::unreachable(format!("cannot read {scheme}://{address}/readyz: {error}"))
-            .hint("check the broker's fencepost.admin.listener, or use -b for its Kafka port")
-    })
+    let listener = AdminListener::new(session, url, is_own)?;
+    let read = listener.call("GET", "/readyz", session.timeout().min(PROBE_TIME_MAX)).await;
+    read.and_then(|(_, body)| Readiness::deserialize(body).map_err(|_| listener.failure("/readyz", None)))
+        .map_err(|failure| {
+            failure.hint("check the broker's fencepost.admin.listener, or use -b for its Kafka port")
+        })
 }
 
 /// A cluster is ready if every broker responds, and every partition of the coordinators has a leader and is loaded.

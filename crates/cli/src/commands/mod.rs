@@ -1,11 +1,13 @@
 //! The commands that are clients of a cluster, and those about the command line itself.
 
 mod acl;
+mod admin_listener;
 mod change;
 mod cluster;
 mod config;
 mod context;
 mod doctor;
+pub(crate) mod fault;
 mod group;
 mod health;
 mod help;
@@ -57,6 +59,12 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<doctor::Doctor>(),
     entry::<wait::Ready>(),
     entry::<wait::Lso>(),
+    entry::<fault::Inject>(),
+    entry::<fault::List>(),
+    entry::<fault::Clear>(),
+    entry::<fault::Hang>(),
+    entry::<fault::Advance>(),
+    entry::<fault::Advertise>(),
     entry::<context::List>(),
     entry::<context::Set>(),
     entry::<context::Use>(),

@@ -15,7 +15,7 @@ use sd_notify::NotifyState;
 use tokio::runtime::{Builder, Handle};
 use tokio::time::{Instant, interval_at, sleep};
 
-use signals::{SignalAction, Signals};
+pub use signals::{SignalAction, Signals};
 use systemd::Systemd;
 
 /// The time between two lines about a slow startup or shutdown.

@@ -4,6 +4,8 @@ mod admin;
 mod checks;
 mod contexts;
 mod conventions;
+mod dev;
 mod dump_log;
+mod migration;
 mod support;
 mod traffic;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use fencepost_client::types::{ErrorCode, Millis, TransactionResult::Commit};
 use fencepost_kit::{PATIENCE, requests, single_batch};
-use fencepost_testkit::{Coordinator, Error, Fault};
+use fencepost_testkit::{Coordinator, Error, Fault, TestBroker};
 
 use crate::{NOTHING, begin, broker, commit, settle, socket, state, visible};
 
@@ -44,7 +44,7 @@ fn markers_are_withheld_and_released() {
 /// The delay runs on the broker's clock.
 #[test]
 fn markers_are_delayed() {
-    let broker = broker();
+    let broker = TestBroker::builder().topic("t", 2).start().unwrap();
     broker.inject(Fault::DelayMarkers { partition: None, delay: HOUR }).unwrap();
     commit(&broker, "a");
     broker.advance(HOUR / 2).unwrap();

@@ -49,6 +49,10 @@ fn logs_are_kept_apart() {
         broker.log().iter().filter(|line| line.field("fault") == Some("withhold-markers")).count()
     };
     assert_eq!(brokers.each_ref().map(hits), [3, 0]);
+    let completed = brokers[1].wait_for_event("txn.completed", PATIENCE).unwrap();
+    assert_eq!(completed.field("transactional_id"), Some("a"));
+    assert_eq!(brokers.each_ref().map(|broker| broker.events("txn.completed").len()), [0, 1]);
+    assert!(brokers[0].wait_for_event("txn.completed", Duration::ZERO).is_err());
 }
 
 /// TK2, also with open connections, waiting requests and a failed startup. It counts in a process of its own.

@@ -24,6 +24,9 @@ public final class Main {
                 case "replaced" -> System.out.println(Replaced.run(options));
                 case "turns" -> System.out.println(Turns.run(options));
                 case "bounce" -> System.out.println(Bounce.run(options));
+                case "dev-faults" -> System.out.println(Dev.faults());
+                case "first-commit" -> Dev.firstCommit();
+                case "testkit-starts" -> System.out.println(Dev.starts(options));
                 default -> throw new IllegalArgumentException("no program named " + arguments[0]);
             }
         } catch (Exception e) {

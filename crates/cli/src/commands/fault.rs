@@ -1,0 +1,233 @@
+//! `fencepost fault`: the fault API of `fencepost dev`. Source: operator §7.
+
+use clap::Args;
+use serde::Deserialize;
+
+use super::admin_listener::AdminListener;
+use crate::prelude::*;
+
+const TABLES: &[Table] = &[Table::new("", "faults ahead_ms +broker_time_ms")];
+
+fencepost_inspect::view! {
+    /// What every call of the fault API returns.
+    #[derive(Deserialize)]
+    pub struct DevState {
+        /// The time on the broker's clock.
+        pub broker_time_ms: u64,
+        /// How far that clock has been advanced.
+        pub ahead_ms: u64,
+        /// The faults in effect, as `fault inject` takes them, with what is left of their counts.
+        pub faults: Vec<String>,
+        /// The transaction that this call has left hanging.
+        pub hanging: Option<Hung>,
+    }
+
+    /// The result of `fault hang`.
+    #[derive(Deserialize)]
+    pub struct Hung {
+        /// Its transactional id.
+        pub transactional_id: String,
+        /// Its producer id.
+        pub producer_id: i64,
+        /// Its producer epoch.
+        pub producer_epoch: i16,
+        /// The offset at which readers stop.
+        pub first_offset: i64,
+    }
+}
+
+#[derive(Args)]
+struct DevBroker {
+    /// The admin listener of `fencepost dev`, as its ready line shows it.
+    #[arg(
+        long,
+        value_name = "[http://]HOST:PORT",
+        env = "FENCEPOST_ADMIN",
+        hide_env_values = true,
+        default_value = "127.0.0.1:9644"
+    )]
+    admin: String,
+}
+
+impl DevBroker {
+    async fn call(
+        &self,
+        session: &Session,
+        method: &str,
+        call: &str,
+        parameters: &[(&str, &str)],
+    ) -> Result<(), Failure> {
+        let mut path = format!("/v1/dev/{}", encoded(call));
+        for (at, (key, value)) in parameters.iter().enumerate() {
+            path += &format!("{}{}={}", if at == 0 { '?' } else { '&' }, encoded(key), encoded(value));
+        }
+        if method != "GET"
+            && !session.approve(&Plan::new(format!("Send {method} {path} to {}.", self.admin)))?
+        {
+            return Ok(());
+        }
+        let hint = "start `fencepost dev`, and give the URL of its ready line as --admin";
+        let listener = AdminListener::new(session, &self.admin, false)?;
+        let (status, mut body) =
+            listener.call(method, &path, session.timeout()).await.map_err(|failure| failure.hint(hint))?;
+        match (
+            body.get_mut("data").and_then(|data| DevState::deserialize(data.take()).ok()),
+            status,
+            body["error"].as_str(),
+        ) {
+            (Some(state), ..) => session.print(&state),
+            (None, 400, Some(error)) => Err(Failure::usage(error)),
+            (None, 503, error) => {
+                Err(Failure::unreachable(error.unwrap_or("the broker is starting")).hint("try again"))
+            }
+            (None, ..) => Err(Failure::unreachable(format!("{} has no fault API", self.admin)).hint(hint)),
+        }
+    }
+}
+
+fn encoded(text: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._/:".contains(&byte);
+    text.bytes()
+        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
+        .collect()
+}
+
+const fn spec(path: &'static str, about: &'static str) -> Spec {
+    Spec::new(path, about).prints::<DevState>(TABLES).offline()
+}
+
+#[derive(Args)]
+pub(super) struct List {
+    #[command(flatten)]
+    broker: DevBroker,
+}
+
+impl Command for List {
+    const SPEC: Spec = spec("fault list", "Show the faults in effect and the clock")
+        .aliases(&["ls"])
+        .examples(&[("See whether a fault has been hit", "fault list")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        self.broker.call(session, "GET", "faults", &[]).await
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Inject {
+    /// The fault; the examples show each with its parameters.
+    name: String,
+    /// Its parameters, all optional.
+    #[arg(value_name = "KEY=VALUE")]
+    parameters: Vec<String>,
+    #[command(flatten)]
+    broker: DevBroker,
+}
+
+impl Command for Inject {
+    const SPEC: Spec = spec("fault inject", "Put a fault into effect").changes().examples(&[
+        ("Lose the response to the next commit", "fault inject drop-response api=EndTxn count=1"),
+        ("Write markers late", "fault inject delay-markers delay=5s partition=orders/0"),
+        ("Hold markers back until `fault clear`", "fault inject withhold-markers partition=orders/0"),
+        ("Make the next transaction hang", "fault inject lose-markers partition=orders/0 count=1"),
+        (
+            "Stall the coordinator of transactions, or of groups",
+            "fault inject pause-coordinator of=transactions",
+        ),
+        ("Crash between a decision and its markers", "fault inject crash-after-prepare down=2s"),
+        (
+            "Fail the third write of transaction state",
+            "fault inject fail-write nth=3 topic=__transaction_state",
+        ),
+    ]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let pairs = parse::pairs(&self.parameters)?;
+        let parameters: Vec<_> = pairs.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+        self.broker.call(session, "POST", &format!("faults/{}", self.name), &parameters).await
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Clear {
+    /// Only the faults of this name.
+    name: Option<String>,
+    #[command(flatten)]
+    broker: DevBroker,
+}
+
+impl Command for Clear {
+    const SPEC: Spec = spec("fault clear", "End faults, and release what they hold back")
+        .changes()
+        .examples(&[("Release withheld markers", "fault clear withhold-markers")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let call = self.name.as_ref().map_or("faults".to_owned(), |name| format!("faults/{name}"));
+        self.broker.call(session, "DELETE", &call, &[]).await
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Hang {
+    /// The partition.
+    #[arg(value_name = "TOPIC/PARTITION")]
+    partition: String,
+    #[command(flatten)]
+    broker: DevBroker,
+}
+
+impl Command for Hang {
+    const SPEC: Spec = spec("fault hang", "Leave a hanging transaction in a partition")
+        .prints::<DevState>(&[Table::new(
+            "hanging",
+            "transactional_id producer_id producer_epoch first_offset",
+        )])
+        .changes()
+        .examples(&[("Rehearse the runbook", "fault hang orders/0")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        self.broker.call(session, "POST", "hang", &[("partition", &self.partition)]).await
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Advance {
+    /// How far, such as 30s, 15m or 8d.
+    duration: String,
+    #[command(flatten)]
+    broker: DevBroker,
+}
+
+impl Command for Advance {
+    const SPEC: Spec =
+        spec("fault advance", "Move the broker's clock forward, and wait for all that becomes due")
+            .changes()
+            .examples(&[("Let open transactions time out", "fault advance 15m")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        self.broker.call(session, "POST", "advance", &[("by", &self.duration)]).await
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Advertise {
+    /// The address that clients are to use.
+    #[arg(value_name = "HOST:PORT")]
+    address: String,
+    /// The name of the listener [default: the first].
+    #[arg(long)]
+    listener: Option<String>,
+    #[command(flatten)]
+    broker: DevBroker,
+}
+
+impl Command for Advertise {
+    const SPEC: Spec = spec("fault advertise", "Set the address that new connections are given")
+        .changes()
+        .examples(&[("Tell a broker in a container its mapped port", "fault advertise localhost:32768")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let mut parameters = vec![("address", self.address.as_str())];
+        parameters.extend(self.listener.as_deref().map(|name| ("listener", name)));
+        self.broker.call(session, "POST", "advertise", &parameters).await
+    }
+}

@@ -1,0 +1,167 @@
+"""Runs what the packages contain. `cargo xtask package` starts this as root, in new mount and network namespaces.
+
+  check.py image SCRATCH CONTEXT ARCHIVE      builds the image with buildah, and writes it to ARCHIVE
+  check.py deb SCRATCH PACKAGE
+  check.py installed SCRATCH EXECUTABLE
+
+No container engine or systemd runs here. A process gets the root, user, variables and command that either would give it.
+"""
+import configparser
+import contextlib
+import fcntl
+import json
+import os
+import pathlib
+import shlex
+import shutil
+import socket
+import struct
+import subprocess
+import sys
+
+import yaml
+
+REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(REPOSITORY / 'testing/bench'))
+
+from first_commit import commit  # noqa: E402
+
+IMAGE_BYTES_MAX = 20_000_000
+# systemd rates a unit from 0 (locked down) to 100.
+EXPOSURE_MAX = 20
+PATIENCE_S = 60
+
+
+def run(*command):
+    assert shutil.which(command[0]), f'{command[0]} is not installed'
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert done.returncode == 0, f'{command}: {done.stdout}{done.stderr}'
+    return done.stdout.strip()
+
+
+class Root:
+    """A copy of a file tree, in which commands run as one user. With `read_only`, only the volumes can be written."""
+
+    def __init__(self, tree, path, user, environment, volumes, read_only=True):
+        self.path, self.user, self.environment = path, user, environment
+        run('cp', '-a', tree, path)
+        for name, content in [('dev/urandom', ''), ('etc/hosts', '127.0.0.1 localhost\n127.0.0.2 broker\n')]:
+            (path / name).parent.mkdir(exist_ok=True)
+            (path / name).write_text(content)
+        for directory in [path, *(f'{path}{volume}' for volume in volumes)]:
+            run('mount', '--bind', directory, directory)
+        run('mount', '--bind', '/dev/urandom', path / 'dev/urandom')
+        if read_only:
+            run('mount', '-o', 'remount,bind,ro', path)
+
+    def spawn(self, command):
+        chroot = shutil.which('chroot', path=os.environ['PATH'] + ':/usr/sbin')
+        return spawn([chroot, f'--userspec={self.user}', self.path, *command], self.environment)
+
+    def succeeds(self, command):
+        process = self.spawn(command)
+        process.communicate(timeout=PATIENCE_S)
+        return process.returncode == 0
+
+
+def spawn(command, environment=None):
+    return subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+
+
+@contextlib.contextmanager
+def serving(process, host='127.0.0.1'):
+    """The broker commits a transaction on port 9092, and exits cleanly on SIGTERM."""
+    try:
+        assert process.stdout.readline().startswith('fencepost ready'), process.stderr.read()
+        commit(host, 9092)
+        yield
+    finally:
+        process.terminate()
+        _, log = process.communicate(timeout=PATIENCE_S)
+    assert process.returncode == 0, log
+
+
+def image(scratch, context, archive):
+    buildah = ['buildah', '--root', scratch / 'images', '--runroot', scratch / 'run', '--storage-driver', 'vfs']
+    # The OCI format has no HEALTHCHECK.
+    run(*buildah, 'build', '--format', 'docker', '--isolation', 'chroot', '--file', REPOSITORY / 'deploy/Dockerfile', '--tag', 'fencepost', context)
+    archive.unlink(missing_ok=True)
+    run(*buildah, 'push', 'fencepost', f'docker-archive:{archive}:fencepost:latest')
+    config = json.loads(run(*buildah, 'inspect', '--type', 'image', 'fencepost'))['Docker']['config']
+    tree = run(*buildah, 'mount', run(*buildah, 'from', '--pull-never', 'fencepost'))
+    assert int(config['User'].split(':')[0]) != 0
+    services = {'default': {'read_only': True}, 'dev': {'read_only': True, 'command': 'dev --topic orders:3'}}
+    for file in ('deploy/compose.yaml', 'testing/package/migrated.yaml'):
+        services |= yaml.safe_load((REPOSITORY / file).read_text().replace('$$', '$'))['services']
+    for name, service in services.items():
+        container(tree, scratch / name, config, service)
+        print(f'OK image as {name}: commits, is healthy, stops and restarts')
+    size = archive.stat().st_size
+    assert size < IMAGE_BYTES_MAX, f'the image has {size} bytes'
+    print(f'OK {archive.name}: {size / 1e6:.1f} MB')
+
+
+def container(tree, path, config, service):
+    environment = dict(pair.split('=', 1) for pair in config['Env']) | {key: str(value) for key, value in service.get('environment', {}).items()}
+    [volume] = config['Volumes']
+    assert all(mount.endswith(f':{volume}') for mount in service.get('volumes', []))
+    root = Root(tree, path, config['User'], environment, [volume], service.get('read_only', False))
+    command, health = shlex.split(service.get('command', '')) or config['Cmd'], config['Healthcheck']['Test'][1:]
+    for _ in range(2):
+        # Not 127.0.0.1, which a client outside the container could not reach.
+        with serving(root.spawn(config['Entrypoint'] + command), '127.0.0.2'):
+            assert root.succeeds(health)
+            for port in service.get('ports', []):
+                socket.create_connection(('127.0.0.2', port.split(':')[-1])).close()
+    assert not root.succeeds(health)
+    meta = pathlib.Path(f'{path}{environment.get("KAFKA_LOG_DIRS", volume)}/meta.properties')
+    assert not meta.exists() if command[0] == 'dev' else f'cluster.id={environment.get("CLUSTER_ID", "")}' in meta.read_text()
+
+
+def deb(scratch, package):
+    tree = scratch / 'unpacked'
+    run('dpkg-deb', '--raw-extract', package, tree)
+    assert (tree / 'DEBIAN/conffiles').read_text().split() == ['/etc/fencepost/server.properties']
+    for script in ('postinst', 'prerm', 'postrm'):
+        run('sh', '-n', tree / 'DEBIAN' / script)
+        assert 'fencepost.service' in (tree / 'DEBIAN' / script).read_text(), script
+    [unit] = tree.glob('**/systemd/system/fencepost.service')
+    installed_unit = scratch / unit.name
+    installed_unit.write_text(unit.read_text().replace('ExecStart=', f'ExecStart={tree}'))
+    run('systemd-analyze', 'verify', '--recursive-errors=no', installed_unit)
+    rating = run('systemd-analyze', 'security', '--offline=true', f'--threshold={EXPOSURE_MAX}', installed_unit).splitlines()[-1]
+    parsed = configparser.ConfigParser(strict=False, interpolation=None)
+    parsed.read(unit)
+    run_unit(tree, scratch / 'host', parsed['Service'])
+    print(f'OK {package.name}: {package.stat().st_size / 1e6:.1f} MB; its unit commits and notifies {rating}')
+
+
+def run_unit(tree, path, service):
+    state = f'/var/lib/{service["StateDirectory"]}'
+    run('install', '-d', '-o', '999', '-g', '999', '-m', service['StateDirectoryMode'], f'{tree}{state}')
+    environment = {'NOTIFY_SOCKET': '@notify', 'WATCHDOG_USEC': str(int(service['WatchdogSec']) * 10**6)}
+    root = Root(tree, path, '999:999', environment, [state])
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind('\0notify')
+        manager.settimeout(PATIENCE_S)
+        with serving(root.spawn(shlex.split(service['ExecStart']))):
+            assert root.succeeds(['/usr/bin/fencepost', 'health'])
+        missing = {'READY=1', 'WATCHDOG=1', 'STOPPING=1'}
+        while missing:
+            missing -= set(manager.recv(4096).decode().splitlines())
+
+
+def installed(scratch, executable):
+    with serving(spawn([executable, 'serve', '--data', scratch / 'data'])):
+        print('OK cargo install: the executable commits')
+
+
+def bring_loopback_up():
+    set_interface_flags, up = 0x8914, 1
+    with socket.socket() as handle:
+        fcntl.ioctl(handle, set_interface_flags, struct.pack('16sH22x', b'lo', up))
+
+
+if __name__ == '__main__':
+    bring_loopback_up()
+    {'image': image, 'deb': deb, 'installed': installed}[sys.argv[1]](*map(pathlib.Path, sys.argv[2:]))
