@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::keys::{AssignorChoice, Durability, GroupMigration, GroupProtocol, Scope};
+use crate::keys::{AssignorChoice, Durability, GroupMigration, GroupProtocol, HangingMode, Scope};
 use crate::overrides::Configs;
 use crate::resolve::ConfigView;
 use crate::statics::StaticConfig;
@@ -27,6 +27,8 @@ typed_config! {
         producer_entries_max: i64 = "fencepost.producer.entries.max",
         producer_entries_partition_max: i64 = "fencepost.producer.entries.partition.max",
         transactional_ids_max: i64 = "fencepost.transactional.ids.max",
+        hanging_transactions: HangingMode = "fencepost.hanging.transactions",
+        lso_pinned_long_ms: i64 = "fencepost.lso.pinned.long.ms",
         test_initial_producer_epoch: i16 = "fencepost.test.initial.producer.epoch",
         socket_request_max_bytes: i32 = "socket.request.max.bytes",
         socket_listen_backlog_size: i32 = "socket.listen.backlog.size",

@@ -138,6 +138,11 @@ impl ProducerStates {
         self.ongoing.len()
     }
 
+    /// The producers that have an open transaction, oldest first.
+    pub fn open_producers(&self) -> impl Iterator<Item = ProducerId> {
+        self.ongoing.iter().map(|(_, producer_id)| *producer_id)
+    }
+
     /// The entry for one producer.
     pub fn producer(&self, producer_id: ProducerId) -> Option<&ProducerEntry> {
         self.producers.get(&producer_id)

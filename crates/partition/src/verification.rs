@@ -20,6 +20,11 @@ const VERIFICATIONS_MAX: usize = 16_384;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VerificationGuard(pub u64);
 
+impl VerificationGuard {
+    /// Matches no verification, so its batch can join an open transaction but cannot open one.
+    pub const JOIN_ONLY: Self = Self(0);
+}
+
 /// A producer whose transaction here is being verified.
 ///
 /// Source: Kafka VerificationStateEntry.
@@ -105,6 +110,11 @@ impl ProducerStates {
     /// The verification that `producer_id` has begun here, if any.
     pub fn verification(&self, producer_id: ProducerId) -> Option<&VerificationEntry> {
         self.verifications.get(&producer_id)
+    }
+
+    /// Puts an entry back after a marker that ended no transaction of the coordinator, so that its guard stays valid.
+    pub fn resume_verification(&mut self, producer_id: ProducerId, entry: VerificationEntry) {
+        self.verifications.insert(producer_id, entry);
     }
 
     /// Removes the verification entry when transactional data or a marker is appended. The exception is a version 2

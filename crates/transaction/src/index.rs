@@ -2,7 +2,7 @@
 
 use alloc::collections::BTreeSet;
 
-use fencepost_types::Millis;
+use fencepost_types::{Millis, ProducerId};
 
 use crate::state::{TransactionalId, TxnMetadata};
 
@@ -59,5 +59,29 @@ impl Index {
     /// Decided transactions that are not complete.
     pub(crate) fn completing(&self) -> impl Iterator<Item = &TransactionalId> {
         self.completing.iter()
+    }
+}
+
+/// Finds a transactional id by its current, next or replaced producer id. Derived entirely from the entries.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Owners(BTreeSet<(ProducerId, TransactionalId)>);
+
+impl Owners {
+    /// Follows the entry of `id` from `old` to `new`. Most records change no producer id.
+    pub(crate) fn update(&mut self, id: &TransactionalId, old: Option<&TxnMetadata>, new: Option<&TxnMetadata>) {
+        let [old, new] = [old, new].map(|txn| txn.map(|txn| [txn.producer_id, txn.next_producer_id, txn.replaced_producer_id]));
+        if old == new {
+            return;
+        }
+        for producer_id in old.into_iter().flatten() {
+            self.0.remove(&(producer_id, id.clone()));
+        }
+        let owned = new.into_iter().flatten().filter(|producer_id| *producer_id != ProducerId::NONE);
+        self.0.extend(owned.map(|producer_id| (producer_id, id.clone())));
+    }
+
+    pub(crate) fn of(&self, producer_id: ProducerId) -> Option<&TransactionalId> {
+        let (found, id) = self.0.range((producer_id, TransactionalId::default())..).next()?;
+        (*found == producer_id).then_some(id)
     }
 }

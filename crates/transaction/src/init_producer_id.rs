@@ -2,11 +2,11 @@
 //!
 //! Source: KIP-98, KIP-360; Kafka TransactionCoordinator.handleInitProducerId.
 
-use fencepost_coordinator::Token;
+use fencepost_coordinator::{Decision, Token};
 use fencepost_types::{Now, ProducerEpoch, ProducerId};
 
 use crate::errors::Refusal;
-use crate::request::{ExpectedProducer, InitProducerId, Reply};
+use crate::request::{ExpectedProducer, FenceIdle, InitProducerId, Reply};
 use crate::shard::{Outcome, TransactionShard, fenced, fresh_producer_id};
 use crate::state::{TWO_PHASE_COMMIT_TIMEOUT_MS, TransactionState, TxnMetadata};
 
@@ -49,6 +49,20 @@ impl TransactionShard {
                 self.write(id, after, token, Reply::ProducerId { producer_id, producer_epoch })
             }
         }
+    }
+
+    /// Writes what the producer's own InitProducerId would, so that it can recover by sending one (KIP-360).
+    pub(crate) fn decide_fence_idle(&self, now: Now, token: Token, request: &FenceIdle) -> Outcome {
+        let id = &request.transactional_id;
+        let txn = self.lookup(id)?;
+        if self.entries[id].offset != request.seen_at || !txn.state.is_expirable() {
+            let TxnMetadata { producer_id, producer_epoch, .. } = *txn;
+            return Ok(Decision::answer(token, Reply::ProducerId { producer_id, producer_epoch }));
+        }
+        let NextProducer { producer_id, producer_epoch, last_producer_epoch } =
+            NextProducer::after(txn, txn.producer_epoch, request.fresh_producer_id)?;
+        let fenced = txn.initialized(producer_id, producer_epoch, last_producer_epoch, txn.timeout_ms, now.wall);
+        self.write(id, fenced, token, Reply::ProducerId { producer_id, producer_epoch })
     }
 
     /// Runs the stateless checks and returns the timeout to store.

@@ -39,6 +39,8 @@
 //! - X7: [`Request::Tick`] aborts an open transaction as soon as its age exceeds its timeout. Age is measured on the
 //!   monotonic clock. The persisted wall-clock start time is consulted only once, during loading.
 //! - X8: a decision writes at most one record, except for the tombstones of expired ids.
+//! - X9: [`judge`] advises an abort only for records that no commit held and that their writer can no longer commit, and
+//!   a commit only for records of a committed transaction.
 //!
 //! Source: KIP-98, KIP-360, KIP-588, KIP-664, KIP-890, KIP-939, KIP-994, KIP-1228; Kafka TransactionCoordinator,
 //! TransactionStateManager, TransactionMetadata, TransactionMarkerChannelManager.
@@ -53,6 +55,7 @@ mod describe;
 mod end_txn;
 mod errors;
 mod fencing;
+mod hanging;
 mod index;
 mod init_producer_id;
 mod markers;
@@ -70,10 +73,13 @@ pub use errors::{
     CoordinatorApi, MarkerAction, Refusal, append_code, code_for_version, marker_action, produce_code,
     txn_offset_commit_code,
 };
+pub use hanging::{
+    CoordinatorView, Finding, HangingReason, History, HistorySearch, Listing, OpenRecords, Remedy, judge,
+};
 pub use markers::{MarkerProgress, MarkersOwed};
 pub use record::{TransactionRecord, TransactionValue, value_version};
 pub use request::{
-    AddPartitions, EndTxn, ExpectedProducer, InitProducerId, ListFilter, Markers, MarkersLeft, Reply,
+    AddPartitions, EndTxn, ExpectedProducer, FenceIdle, InitProducerId, ListFilter, Markers, MarkersLeft, Reply,
     Request, StateFilter, TickOutcome, TransactionDescription, TransactionListing, VerifyPartitions,
 };
 pub use shard::{ShardConfig, Soft, TransactionShard};

@@ -10,6 +10,7 @@ use fencepost_types::{
     Now, Offset, ProducerEpoch, ProducerId, TopicPartition, TransactionResult, TransactionVersion,
 };
 
+use crate::hanging::Listing;
 use crate::request::{Markers, MarkersLeft, Reply};
 use crate::shard::{Entry, Outcome, Soft, TransactionShard};
 use crate::state::TransactionalId;
@@ -93,6 +94,24 @@ impl TransactionShard {
             .get_key_value(transactional_id)
             .and_then(|(id, entry)| self.progress_of(id, entry))
             .is_some_and(|known| !known.given_up.is_empty())
+    }
+
+    /// The producer id and partition of every marker that was given up.
+    pub fn markers_given_up(&self) -> impl Iterator<Item = (ProducerId, TopicPartition)> {
+        self.progress.iter().flat_map(|(id, known)| {
+            let producer_id = self.entries[id].txn.producer_id;
+            known.given_up.iter().map(move |partition| (producer_id, partition.clone()))
+        })
+    }
+
+    /// Whether `partition` will get a marker of this transaction.
+    pub(crate) fn listing(&self, id: &TransactionalId, entry: &Entry, partition: &TopicPartition) -> Listing {
+        match self.progress_of(id, entry) {
+            Some(known) if known.given_up.contains(partition) => Listing::Refused,
+            Some(known) if known.settled.contains(partition) => Listing::Absent,
+            Some(_) | None if entry.txn.partitions.contains(partition) => Listing::Listed,
+            Some(_) | None => Listing::Absent,
+        }
     }
 
     /// The partitions without a marker, including those given up.

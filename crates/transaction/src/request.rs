@@ -30,6 +30,8 @@ pub enum Request {
     /// Leaders have permanently rejected these markers. They are not retried until the next load
     /// (coordinator trap 18).
     MarkersGivenUp(Markers),
+    /// Fences the producer of an id that has no transaction, before its hanging records are aborted.
+    FenceIdle(FenceIdle),
     /// Describes one transactional id.
     Describe {
         /// The id to describe.
@@ -127,6 +129,17 @@ pub struct EndTxn {
     pub result: TransactionResult,
     /// V2 for EndTxn 5 and above, otherwise V0. Depends only on the request version.
     pub transaction_version: TransactionVersion,
+    /// A fresh producer id, if the request was refused with [`Refusal::ProducerIdNeeded`] before.
+    pub fresh_producer_id: Option<ProducerId>,
+}
+
+/// Bumps the epoch of an idle id, unless the id has changed. The reply is [`Reply::ProducerId`] either way.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct FenceIdle {
+    /// The transactional id.
+    pub transactional_id: TransactionalId,
+    /// The offset of the record that must still be its newest.
+    pub seen_at: Offset,
     /// A fresh producer id, if the request was refused with [`Refusal::ProducerIdNeeded`] before.
     pub fresh_producer_id: Option<ProducerId>,
 }

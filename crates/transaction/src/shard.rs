@@ -7,7 +7,7 @@ use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
 use fencepost_types::{Deadline, Millis, Nanos, Now, Offset, ProducerEpoch, ProducerId, TransactionVersion};
 
 use crate::errors::Refusal;
-use crate::index::Index;
+use crate::index::{Index, Owners};
 use crate::markers::{MarkerProgress, Progress};
 use crate::record::{TransactionRecord, TransactionValue, value_version};
 use crate::request::{Reply, Request};
@@ -69,6 +69,7 @@ pub struct TransactionShard {
     pub(crate) entries: BTreeMap<TransactionalId, Entry>,
     /// Secondary indexes over `entries`.
     pub(crate) index: Index,
+    pub(crate) owners: Owners,
     /// Marker progress since the decision or the last load. Not persisted.
     pub(crate) progress: BTreeMap<TransactionalId, Progress>,
     /// Deadlines of open transactions. Not persisted; the log has only their wall-clock start times.
@@ -92,6 +93,7 @@ impl TransactionShard {
             config,
             entries: BTreeMap::new(),
             index: Index::default(),
+            owners: Owners::default(),
             progress: BTreeMap::new(),
             timeouts: Timeouts::default(),
         }
@@ -233,6 +235,7 @@ impl Shard for TransactionShard {
                 self.decide_markers_settled(now, token, markers)
             }
             Request::MarkersGivenUp(markers) => self.decide_markers_given_up(token, markers),
+            Request::FenceIdle(request) => self.decide_fence_idle(now, token, request),
             Request::Describe { transactional_id } => self.decide_describe(token, transactional_id),
             Request::List(filter) => self.decide_list(now, token, filter),
             Request::Tick { fresh_producer_id } => self.decide_tick(now, token, *fresh_producer_id),
@@ -240,8 +243,10 @@ impl Shard for TransactionShard {
     }
 
     fn replay(&mut self, at: LogPosition, record: &TransactionRecord) {
-        let id = &record.transactional_id;
-        let old = self.entries.remove(id);
+        // The first copy of the name is kept, so that the entry and the indexes share it.
+        let (known, old) = self.entries.remove_entry(&record.transactional_id).unzip();
+        let id = known.as_ref().unwrap_or(&record.transactional_id);
+        self.owners.update(id, old.as_ref().map(|old| &old.txn), record.value.as_ref().map(|new| &new.txn));
         if let Some(old) = &old {
             self.index.remove(id, &old.txn);
             if !record.value.as_ref().is_some_and(|new| is_same_open_transaction(&old.txn, &new.txn)) {
@@ -293,10 +298,11 @@ impl Shard for TransactionShard {
 
 impl TransactionShard {
     fn check_entries(&self) {
-        let mut index = Index::default();
+        let (mut index, mut owners) = (Index::default(), Owners::default());
         let mut producer_ids = BTreeSet::new();
         for (id, Entry { txn, .. }) in &self.entries {
             index.insert(id, txn);
+            owners.update(id, None, Some(txn));
             assert!(producer_ids.insert(txn.producer_id), "X2: {id} shares producer id {}", txn.producer_id);
             if txn.next_producer_id != ProducerId::NONE {
                 assert!(producer_ids.insert(txn.next_producer_id), "X2: {id} shares its next producer id");
@@ -320,6 +326,7 @@ impl TransactionShard {
             }
         }
         assert_eq!(index, self.index, "the index does not match the entries");
+        assert_eq!(owners, self.owners, "the owners do not match the entries");
     }
 }
 

@@ -35,6 +35,7 @@ impl Coordinator {
         for shard in [&mut live, &mut loaded] {
             let durable: Vec<_> = shard.as_loaded().map(|(_, txn)| txn).collect();
             shard.entries.values_mut().zip(durable).for_each(|(entry, txn)| entry.txn = txn);
+            shard.owners = Default::default();
         }
         assert_eq!(live, loaded);
     }

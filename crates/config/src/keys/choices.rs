@@ -51,6 +51,18 @@ choice! {
 }
 
 choice! {
+    /// What the broker does about hanging transactions.
+    HangingMode {
+        /// Nothing.
+        Off = "off",
+        /// It reports them.
+        Report = "report",
+        /// It reports them, and ends those whose outcome it can prove.
+        Heal = "heal",
+    }
+}
+
+choice! {
     /// The codec in which a topic's batches are kept.
     CompressionChoice {
         /// None.

@@ -3,7 +3,7 @@
 use super::Kind::{Boolean, List, Long, Password, Short, String};
 use super::Rule::{Any, AtLeast, Between, OneOf};
 use super::Update::{ClusterWide, ReadOnly};
-use super::{Durability, Key, key};
+use super::{Durability, HangingMode, Key, key};
 
 /// The keys, in order of name.
 #[rustfmt::skip]
@@ -16,10 +16,14 @@ pub(super) const KEYS: &[Key] = &[
         "First SCRAM users of a new data directory, as for `fencepost format --add-scram`, separated by semicolons.").used(),
     key("fencepost.durability", String, Some("fsync"), OneOf(Durability::NAMES), ReadOnly,
         "What an acknowledged record survives: fsync a crash of the machine, page-cache one of the process.").used(),
+    key("fencepost.hanging.transactions", String, Some("report"), OneOf(HangingMode::NAMES), ClusterWide,
+        "What is done about an open transaction that no coordinator will end: off nothing, report an event and a metric, heal also a marker if the outcome is proven.").used(),
     key("fencepost.liveness.stall.ms", Long, Some("60000"), AtLeast(1), ReadOnly,
         "Time that a thread may spend in one step, such as an fsync, before /livez fails and systemd's watchdog gets no more pings.").used(),
     key("fencepost.login.timeout.ms", Long, Some("10000"), AtLeast(1), ClusterWide,
         "Time for a new connection's TLS handshake and SASL login together; then it is closed. A listener can have its own.").used(),
+    key("fencepost.lso.pinned.long.ms", Long, Some("30000"), AtLeast(250), ClusterWide,
+        "Age at which a transaction that holds the last stable offset is reported with the event lso.pinned_long.").used(),
     key("fencepost.metrics.listener", String, None, Any, ReadOnly,
         "HOST:PORT or https://HOST:PORT for /metrics, /lag and the probes, all without a login.").used(),
     key("fencepost.metrics.per.partition", Boolean, Some("true"), Any, ClusterWide,

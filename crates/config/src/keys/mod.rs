@@ -25,7 +25,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use choices::{
-    AssignorChoice, CleanupChoice, CompressionChoice, Durability, GroupMigration, GroupProtocol,
+    AssignorChoice, CleanupChoice, CompressionChoice, Durability, GroupMigration, GroupProtocol, HangingMode,
     TimestampChoice,
 };
 pub(crate) use from_value::FromValue;

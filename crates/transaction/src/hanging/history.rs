@@ -1,0 +1,81 @@
+//! The decisions that held a partition, found in the coordinators' logs. A shard keeps only the newest record of an id, and a
+//! Complete record names no partitions.
+
+use core::ops::RangeInclusive;
+
+use fencepost_types::{Millis, Offset, ProducerEpoch, ProducerId, TopicPartition, TransactionResult};
+
+use crate::record::TransactionValue;
+
+/// The decided transactions that held one partition, for some epochs of one producer id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct History {
+    pub(super) commits: u64,
+    pub(super) aborts: u64,
+    /// When the last commit was decided, if that was under version 2.
+    pub(super) version_2_commit_at: Option<Millis>,
+    /// Whether no such decision can have been removed from the log.
+    pub(super) is_whole: bool,
+}
+
+/// Builds a [`History`] from every log that may have the producer id, one log after the other.
+#[derive(Clone, Debug)]
+pub struct HistorySearch {
+    /// The producer id to look for.
+    pub producer_id: ProducerId,
+    partition: TopicPartition,
+    epochs: RangeInclusive<ProducerEpoch>,
+    found: History,
+    /// No decision of these epochs comes before this offset. Set once the producer id has appeared.
+    begins_at: Option<Offset>,
+    /// The log that has the producer id has been read, and no other can have it (X2).
+    is_done: bool,
+}
+
+impl HistorySearch {
+    /// A search that has read nothing.
+    pub fn new(producer_id: ProducerId, partition: TopicPartition, epochs: RangeInclusive<ProducerEpoch>) -> Self {
+        let found = History { commits: 0, aborts: 0, version_2_commit_at: None, is_whole: true };
+        Self { producer_id, partition, epochs, found, begins_at: None, is_done: false }
+    }
+
+    /// Reads the next record of the current log.
+    pub fn read(&mut self, offset: Offset, TransactionValue { version, txn }: &TransactionValue) {
+        if txn.producer_id != self.producer_id {
+            return;
+        }
+        let begins_at = self.begins_at.get_or_insert(Offset(0));
+        if txn.undecided_from() <= self.epochs.start().0.into() {
+            *begins_at = offset;
+        }
+        let Some(result) = txn.state.completing() else { return };
+        // A version 0 value does not show a bump, and neither does an abort by the coordinator below version 2.
+        let may_hide_bump = !txn.is_bumped() && (*version == 0 || result == TransactionResult::Abort);
+        let lowest = ProducerEpoch(txn.data_epoch().0.saturating_sub(may_hide_bump.into()));
+        let is_of_epochs = self.epochs.contains(&txn.data_epoch()) || self.epochs.contains(&lowest);
+        if !is_of_epochs || !txn.partitions.contains(&self.partition) {
+            return;
+        }
+        match result {
+            TransactionResult::Abort => self.found.aborts += 1,
+            TransactionResult::Commit => {
+                self.found.commits += 1;
+                self.found.version_2_commit_at = txn.is_bumped().then_some(txn.last_update);
+            }
+        }
+    }
+
+    /// Ends the current log, in which no record was missing or unreadable from `intact_from` on.
+    pub fn end_log(&mut self, intact_from: Offset) {
+        match self.begins_at {
+            _ if self.is_done => {}
+            Some(begins_at) => (self.found.is_whole, self.is_done) = (intact_from <= begins_at, true),
+            None => self.found.is_whole &= intact_from == Offset(0),
+        }
+    }
+
+    /// The result, after the last log.
+    pub fn history(&self) -> History {
+        self.found
+    }
+}

@@ -1,0 +1,119 @@
+//! Whether a transaction that is open in a partition hangs, and what may be done about it (decision 51).
+//!
+//! ```text
+//! OpenRecords (leader) ─────────┐
+//! CoordinatorView (shard) ──────┼─► judge ─► Finding { reason, remedy }
+//! History (coordinator's log) ──┘
+//! ```
+//!
+//! The caller reads the partition first and the coordinator second. It acts only if the partition still has the same open
+//! records afterwards, and only on a view that is durable.
+//!
+//! Source: KIP-664, operator §1.3.
+
+mod finding;
+mod history;
+mod view;
+
+use core::ops::RangeInclusive;
+
+use fencepost_types::{Millis, ProducerEpoch, ProducerId};
+
+use crate::state::TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
+pub use finding::{Finding, HangingReason, Remedy};
+pub use history::{History, HistorySearch};
+pub use view::{CoordinatorView, Listing};
+
+/// What a leader knows about the undecided records of one producer in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OpenRecords {
+    /// Their producer.
+    pub producer_id: ProducerId,
+    /// The epochs of the first and the last batch. A batch of a newer epoch joins what an older one left open.
+    pub epochs: RangeInclusive<ProducerEpoch>,
+    /// The timestamp of the last batch. The client chose it, so it can only speak against a remedy.
+    pub last_timestamp: Millis,
+    /// Whether they may belong to a finished transaction whose marker was lost. By X4 they cannot, if the leader saw them
+    /// arrive while this coordinator was running.
+    pub may_lack_marker: bool,
+    /// What the coordinator's log has for these epochs, once it has been read.
+    pub history: Option<History>,
+    /// The start time of a transaction that was still ongoing after the last of them had been written.
+    pub written_during: Option<Millis>,
+}
+
+/// Judges one producer in one partition; `None` if nothing is wrong. `open` is `None` if it has no open transaction there, and
+/// `view` is `None` if no coordinator knows its producer id. Age plays no part, so a two-phase transaction never hangs.
+pub fn judge(open: Option<&OpenRecords>, view: Option<&CoordinatorView>) -> Option<Finding> {
+    match view.map(|view| (view, view.listing)) {
+        Some((_, Listing::Listed)) => None,
+        Some((view, Listing::Refused)) => {
+            Some(Finding { reason: HangingReason::MarkerRefused, remedy: after_refusal(open, view) })
+        }
+        Some((_, Listing::Absent)) | None => open.map(|open| {
+            let remedy = by_past(open, view).or_else(|| by_future(open, view?)).unwrap_or(Remedy::Abort);
+            Finding { reason: reason(open, view), remedy }
+        }),
+    }
+}
+
+fn reason(open: &OpenRecords, view: Option<&CoordinatorView>) -> HangingReason {
+    let Some(view) = view else { return HangingReason::UnknownProducer };
+    let epoch = *open.epochs.end();
+    match view.state {
+        _ if open.producer_id == view.next_producer_id => HangingReason::NotAdded,
+        _ if open.producer_id != view.producer_id => HangingReason::ReplacedProducer,
+        _ if epoch > view.producer_epoch => HangingReason::FutureEpoch,
+        _ if epoch < view.data_epoch => HangingReason::StaleEpoch,
+        Empty => HangingReason::NeverBegun,
+        Ongoing | PrepareCommit | PrepareAbort => HangingReason::NotAdded,
+        CompleteCommit | CompleteAbort => HangingReason::Ended,
+    }
+}
+
+/// The decision stands, but its marker was refused. A commit is carried out only for records of its own epoch.
+fn after_refusal(open: Option<&OpenRecords>, view: &CoordinatorView) -> Remedy {
+    match open {
+        None => Remedy::Complete,
+        Some(open) if view.state != PrepareCommit || *open.epochs.start() > view.data_epoch => Remedy::Abort,
+        Some(open) if open.epochs == (view.data_epoch..=view.data_epoch) => Remedy::Commit,
+        Some(_) => Remedy::MixedEpochs,
+    }
+}
+
+/// What stands against an abort because a finished commit may have held the records.
+fn by_past(open: &OpenRecords, view: Option<&CoordinatorView>) -> Option<Remedy> {
+    if !open.may_lack_marker {
+        return None;
+    }
+    let Some(history) = open.history else { return Some(Remedy::ReadLog) };
+    if history.commits == 0 {
+        let is_unused = view.is_some_and(|view| {
+            view.producer_id == open.producer_id && i32::from(open.epochs.start().0) >= view.undecided_from
+        });
+        return (!history.is_whole && !is_unused).then_some(Remedy::LogCompacted);
+    }
+    if open.epochs.start() != open.epochs.end() {
+        return Some(Remedy::MixedEpochs);
+    }
+    // Under version 2 an epoch has one transaction (X3), and its marker would have fenced any later write.
+    let is_only = history.is_whole && history.commits == 1 && history.aborts == 0;
+    let is_theirs = history.version_2_commit_at.is_some_and(|decided| open.last_timestamp <= decided);
+    Some(if is_only && is_theirs { Remedy::Commit } else { Remedy::MayBeCommitted })
+}
+
+/// What stands against an abort because the writer can still add the partition and commit, expecting these records in it.
+fn by_future(open: &OpenRecords, view: &CoordinatorView) -> Option<Remedy> {
+    let is_current = open.producer_id == view.producer_id && open.epochs.contains(&view.producer_epoch);
+    let has_ended = open.written_during.is_some_and(|start| view.ongoing_since() != Some(start));
+    if has_ended || !(is_current || open.producer_id == view.next_producer_id) {
+        return None;
+    }
+    Some(match view.state {
+        Ongoing | PrepareCommit | PrepareAbort => Remedy::AwaitEnd,
+        Empty | CompleteCommit | CompleteAbort => Remedy::FenceAndAbort,
+    })
+}
+
+#[cfg(test)]
+mod tests;

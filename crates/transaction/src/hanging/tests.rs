@@ -1,0 +1,174 @@
+use alloc::string::String;
+use alloc::vec::Vec;
+use alloc::{format, vec};
+
+use fencepost_coordinator::{LogPosition, Shard, Token};
+use fencepost_types::{Now, Offset, TopicPartition, TransactionVersion};
+
+use super::*;
+use crate::*;
+
+const P: ProducerId = ProducerId(7);
+const DECIDED: Millis = Millis(1_000);
+
+/// The coordinator's log | the open records | the finding.
+///
+/// A record is a state and an epoch, with flags: `p` lists the partition, `v2` is of transaction version 2, `v0` has value
+/// version 0, `retry` has a last epoch. `gap` is a record that compaction has removed. The open records are their first and
+/// last epoch, with flags: `old` were not seen arriving, `late` are dated after the decision, `during` and `before` were
+/// seen during the newest transaction or an earlier one.
+const TABLE: &str = "
+    Ongoing 5 p                                        | 5 5          | healthy
+    Ongoing 5 p                                        | 3 9 old      | healthy
+    PrepareCommit 6 p v2                               | 5 5          | healthy
+    PrepareAbort 5 p                                   | 5 5          | healthy
+    CompleteCommit 5                                   |              | healthy
+                                                       |              | healthy
+                                                       | 0 0          | unknown_producer abort
+    Empty 0 rotated                                    | 0 0          | replaced_producer abort
+    PrepareCommit 32767 p v2 rotating                  | 0 0          | not_added await_end
+    Empty 6                                            | 5 5          | stale_epoch abort
+    Ongoing 6                                          | 5 5          | stale_epoch abort
+    Empty 5                                            | 6 6          | future_epoch abort
+    Empty 5                                            | 5 6          | future_epoch fence_and_abort
+    Empty 5                                            | 5 5          | never_begun fence_and_abort
+    CompleteAbort 5                                    | 5 5          | ended fence_and_abort
+    PrepareCommit 5 p, CompleteCommit 5                | 5 5          | ended fence_and_abort
+    CompleteCommit 6 v2                                | 5 5          | ended abort
+    CompleteCommit 6 v2                                | 6 6          | ended fence_and_abort
+    Ongoing 5                                          | 5 5          | not_added await_end
+    Ongoing 5                                          | 5 5 during   | not_added await_end
+    Ongoing 5                                          | 5 5 before   | not_added abort
+    CompleteCommit 5                                   | 5 5 during   | ended abort
+    PrepareCommit 5 p written                          | 5 5          | not_added await_end
+    PrepareAbort 5 p refused                           |              | marker_refused complete
+    PrepareAbort 5 p refused                           | 5 9          | marker_refused abort
+    PrepareCommit 5 p refused                          | 5 5          | marker_refused commit
+    PrepareCommit 6 p v2 refused                       | 5 5          | marker_refused commit
+    PrepareCommit 6 p v2 refused                       | 6 6          | marker_refused abort
+    PrepareCommit 6 p v2 refused                       | 5 6          | marker_refused mixed_epochs
+    PrepareCommit 5 p refused                          | 4 5          | marker_refused mixed_epochs
+    CompleteAbort 5                                    | 5 5 old unread | ended read_log
+                                                       | 0 0 old      | unknown_producer abort
+    gap                                                | 0 0 old      | unknown_producer log_compacted
+    PrepareAbort 5 p, CompleteAbort 5                  | 5 5 old      | ended fence_and_abort
+    PrepareCommit 5, CompleteCommit 5                  | 5 5 old      | ended fence_and_abort
+    PrepareCommit 5 p, CompleteCommit 5                | 5 5 old      | ended may_be_committed
+    PrepareCommit 5 p, PrepareAbort 5, CompleteAbort 5 | 5 5 old      | ended may_be_committed
+    PrepareCommit 5 p, Empty 6                         | 5 5 old      | stale_epoch may_be_committed
+    PrepareCommit 5 p, expired                         | 5 5 old      | unknown_producer may_be_committed
+    PrepareCommit 4 p, PrepareCommit 6 p, Empty 7      | 5 5 old      | stale_epoch abort
+    PrepareCommit 6 p v0, Empty 7                      | 5 5 old      | stale_epoch may_be_committed
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old      | ended commit
+    PrepareCommit 6 p v2, expired                      | 5 5 old      | unknown_producer commit
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old late | ended may_be_committed
+    PrepareCommit 6 p v2, Empty 8                      | 5 6 old      | stale_epoch mixed_epochs
+    PrepareAbort 5 p, PrepareCommit 6 p v2, Empty 7    | 5 5 old      | stale_epoch may_be_committed
+    PrepareCommit 5 p v2, PrepareAbort 6 p v2, Empty 7 | 5 5 old      | stale_epoch abort
+    gap, CompleteAbort 5                               | 5 5 old      | ended log_compacted
+    gap, CompleteCommit 6 v2                           | 5 5 old      | ended log_compacted
+    gap, Empty 5, PrepareAbort 5 p, Empty 6            | 5 5 old      | stale_epoch abort
+    Empty 5, gap, PrepareAbort 5 p, Empty 6            | 5 5 old      | stale_epoch log_compacted
+    gap, Empty 5, gap                                  | 5 5 old      | never_begun fence_and_abort
+    gap, Empty 5 retry                                 | 5 5 old      | never_begun log_compacted
+";
+
+fn partition() -> TopicPartition {
+    TopicPartition::new("t", 0)
+}
+
+fn value(words: &[&str]) -> Option<TransactionValue> {
+    let state = TransactionState::from_name(words[0])?;
+    let new = TxnMetadata::new(P, ProducerEpoch(words[1].parse().unwrap()), 60_000, DECIDED);
+    let mut value = TransactionValue { version: 1, txn: TxnMetadata { state, start: Millis(500), ..new } };
+    for flag in &words[2..] {
+        let txn = &mut value.txn;
+        match *flag {
+            "p" => txn.partitions.extend([partition()]),
+            "v2" => txn.client_transaction_version = TransactionVersion::V2,
+            "v0" => value.version = 0,
+            "retry" => txn.last_producer_epoch = ProducerEpoch(4),
+            "rotated" => (txn.producer_id, txn.replaced_producer_id) = (ProducerId(8), P),
+            "rotating" => (txn.producer_id, txn.next_producer_id) = (ProducerId(6), P),
+            other => assert!(["written", "refused"].contains(&other)),
+        }
+    }
+    Some(value)
+}
+
+/// Replays a log of the table into a shard and a search.
+fn load(log: &str, epochs: RangeInclusive<ProducerEpoch>) -> (TransactionShard, HistorySearch) {
+    let mut shard = TransactionShard::new(ShardConfig::default());
+    let (mut search, mut intact_from) = (HistorySearch::new(P, partition(), epochs), Offset(0));
+    for (offset, record) in (0..).map(Offset).zip(log.split_terminator(", ")) {
+        if record == "gap" {
+            intact_from = offset.next();
+            continue;
+        }
+        let value = value(&record.split(' ').collect::<Vec<_>>());
+        value.iter().for_each(|value| search.read(offset, value));
+        let (producer_id, producer_epoch) = (ProducerId::NONE, ProducerEpoch::NONE);
+        let at = LogPosition { offset, producer_id, producer_epoch, is_transactional: false };
+        shard.replay(at, &TransactionRecord { transactional_id: "x".into(), value });
+        let markers = Markers { transactional_id: "x".into(), decided_at: offset, partitions: vec![partition()] };
+        if record.ends_with("written") {
+            shard.absorb_progress(MarkerProgress::Settled(markers));
+        } else if record.ends_with("refused") {
+            shard.absorb_progress(MarkerProgress::GivenUp(markers));
+        }
+    }
+    search.end_log(intact_from);
+    (shard, search)
+}
+
+fn finding(log: &str, records: &str) -> String {
+    let words: Vec<_> = records.split_whitespace().collect();
+    let epoch = |at: usize| ProducerEpoch(words.get(at).map_or(0, |word| word.parse().unwrap()));
+    let has = |flag| words.contains(&flag);
+    let (shard, search) = load(log, epoch(0)..=epoch(1));
+    let open = (!words.is_empty()).then(|| OpenRecords {
+        producer_id: P,
+        epochs: epoch(0)..=epoch(1),
+        last_timestamp: DECIDED.plus(has("late").into()),
+        may_lack_marker: has("old"),
+        history: (!has("unread")).then(|| search.history()),
+        written_during: has("during").then_some(Millis(500)).or(has("before").then_some(Millis(400))),
+    });
+    judge(open.as_ref(), shard.view_of(P, &partition()).as_ref())
+        .map_or("healthy".into(), |found| format!("{} {}", found.reason.name(), found.remedy.name()))
+}
+
+/// Every row of the table holds, and the table has every reason and every remedy.
+/// Covers: operator/checklist-2
+#[test]
+fn the_rule_for_hanging_transactions() {
+    for row in TABLE.trim().lines() {
+        let cells: Vec<_> = row.split('|').map(str::trim).collect();
+        assert_eq!(finding(cells[0], cells[1]), cells[2], "{row}");
+    }
+    assert!(HangingReason::ALL.iter().all(|reason| TABLE.contains(&format!("| {} ", reason.name()))));
+    assert!(Remedy::ALL.iter().all(|remedy| TABLE.contains(&format!(" {}\n", remedy.name()))));
+}
+
+/// Gaps in other logs matter only while no log has the producer id.
+#[test]
+fn only_the_producers_own_log_must_be_whole() {
+    for (log, is_whole) in [("Empty 5", true), ("", false)] {
+        let (_, mut search) = load(log, ProducerEpoch(5)..=ProducerEpoch(5));
+        search.end_log(Offset(9));
+        search.end_log(Offset(0));
+        assert_eq!(search.history().is_whole, is_whole, "{log}");
+    }
+}
+
+/// A fence bumps the epoch only of an idle id that has not changed since it was judged.
+#[test]
+fn only_an_unchanged_idle_id_is_fenced() {
+    for (log, epoch) in [("CompleteAbort 5", Some(6)), ("Ongoing 5", None), ("Empty 5, Empty 6", None)] {
+        let (shard, _) = load(log, ProducerEpoch(5)..=ProducerEpoch(5));
+        let fence = FenceIdle { transactional_id: "x".into(), seen_at: Offset(0), fresh_producer_id: None };
+        let decision = shard.decide(Now::default(), Token(1), &Request::FenceIdle(fence)).unwrap();
+        let written = decision.records.first().and_then(|record| record.value.as_ref());
+        assert_eq!(written.map(|value| value.txn.producer_epoch.0), epoch, "{log}");
+    }
+}

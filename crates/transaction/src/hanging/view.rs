@@ -1,0 +1,87 @@
+//! What a shard knows about one producer id and one partition.
+
+use fencepost_types::{Millis, Offset, ProducerEpoch, ProducerId, TopicPartition};
+
+use crate::shard::TransactionShard;
+use crate::state::{TransactionState, TransactionalId, TxnMetadata};
+
+/// The state of the transactional id that has, had or is about to get a producer id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CoordinatorView {
+    /// The id.
+    pub transactional_id: TransactionalId,
+    /// The offset of its newest record.
+    pub offset: Offset,
+    /// Its state.
+    pub state: TransactionState,
+    /// Its current producer id.
+    pub producer_id: ProducerId,
+    /// Its current epoch.
+    pub producer_epoch: ProducerEpoch,
+    /// Whether the partition is in its transaction.
+    pub listing: Listing,
+    pub(super) next_producer_id: ProducerId,
+    pub(super) start: Millis,
+    pub(super) data_epoch: ProducerEpoch,
+    pub(super) undecided_from: i32,
+}
+
+/// Whether a partition will get a marker for a producer id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listing {
+    /// It is not in the transaction, or already has its marker.
+    Absent,
+    /// It is in the transaction, and its marker is still to come.
+    Listed,
+    /// It has refused its marker, and the coordinator has given up.
+    Refused,
+}
+
+impl CoordinatorView {
+    /// The start time of the transaction, while it is ongoing.
+    pub fn ongoing_since(&self) -> Option<Millis> {
+        (self.state == TransactionState::Ongoing).then_some(self.start)
+    }
+}
+
+impl TransactionShard {
+    /// The view of `producer_id` for `partition`; `None` if no id of this shard knows the producer id.
+    pub fn view_of(&self, producer_id: ProducerId, partition: &TopicPartition) -> Option<CoordinatorView> {
+        let id = self.owners.of(producer_id)?;
+        let entry = self.entries.get(id)?;
+        let txn = &entry.txn;
+        let is_current = producer_id == txn.producer_id;
+        Some(CoordinatorView {
+            transactional_id: id.clone(),
+            offset: entry.offset,
+            state: txn.state,
+            producer_id: txn.producer_id,
+            producer_epoch: txn.producer_epoch,
+            listing: if is_current { self.listing(id, entry, partition) } else { Listing::Absent },
+            next_producer_id: txn.next_producer_id,
+            start: txn.start,
+            data_epoch: txn.data_epoch(),
+            undecided_from: txn.undecided_from(),
+        })
+    }
+}
+
+impl TxnMetadata {
+    /// Whether the transaction is decided under version 2, so that the epoch is already the next one's.
+    pub(super) fn is_bumped(&self) -> bool {
+        let is_decided = !matches!(self.state, TransactionState::Empty | TransactionState::Ongoing);
+        is_decided && self.client_transaction_version.bumps_epoch()
+    }
+
+    /// The epoch of the transaction's records.
+    pub(super) fn data_epoch(&self) -> ProducerEpoch {
+        ProducerEpoch(self.producer_epoch.0.saturating_sub(self.is_bumped().into()))
+    }
+
+    /// The lowest epoch in which certainly no transaction has been decided. With a last epoch, an Empty record may come from a
+    /// retried InitProducerId, which does not bump.
+    pub(super) fn undecided_from(&self) -> i32 {
+        let is_new = self.state == TransactionState::Empty && self.last_producer_epoch == ProducerEpoch::NONE;
+        i32::from(self.producer_epoch.0) + i32::from(!is_new && !self.is_bumped())
+    }
+}
