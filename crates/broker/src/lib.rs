@@ -7,6 +7,7 @@
 //! life/  observe/    startup, chores, shutdown; metrics, lag, checks
 //! broker.rs          owns all parts; the edge's entry points
 //! api/               the table of APIs, and their handlers by family
+//! hanging/           detection and healing of hanging transactions
 //! transactions/      the transaction coordinator's host, markers, producer ids
 //! groups/            the group coordinator's host
 //! quotas.rs          the quotas in effect, and their accounts
@@ -20,7 +21,7 @@
 //! - B3: a response never precedes what it promises. It waits for the high watermark, or for the checkpoint of a log start
 //!   offset.
 //! - B4: the Produce requests of a connection are appended in the order in which they arrived.
-//! - B5: locks are taken in the order publisher, shard, replica; table of fetch sessions, session; quota ledger,
+//! - B5: locks are taken in the order publisher, shard, replica; hanging cases, replica; table of fetch sessions, session; quota ledger,
 //!   account; and login, token credentials. Under any other lock of this crate, at most a deadline is added or cancelled.
 //! - B6: whatever is kept for clients (parked requests, sessions, watches) has a limit and is freed with the response.
 //! - B7: a request that is heavy by its declared sizes runs through [`Edge::work`], never on the thread that read it.
@@ -30,6 +31,7 @@ mod api;
 mod broker;
 mod cluster;
 mod groups;
+mod hanging;
 mod life;
 mod observe;
 mod quotas;
@@ -53,6 +55,8 @@ pub use fencepost_engine::{
     Allowed, ConnectionId, Edge, EventCount, Lane, LogLimit, Recovering, ShardCounts, Span, SyncRound, Work,
     events, log_event,
 };
+pub use fencepost_transaction::{HangingReason, Remedy};
+pub use hanging::{HangingCounts, HangingTransaction};
 pub use life::reload::Reloaded;
 pub use observe::lag::{GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft};
 pub use observe::readings::Standing;

@@ -45,6 +45,7 @@ pub use replica::cleaning::{Cleaner, CleanerPace, CleanerReport};
 pub use replica::config::{HighWatermarkRule, ReplicaConfig};
 pub use replica::fetch_wait::{Available, FetchPoint, FetchWait, FetchWatch};
 pub use replica::log_starts::LogStarts;
+pub use replica::open_txns::{OpenTxn, TxnWatcher};
 pub use replica::opening::NewReplica;
 pub use replica::producer_budget::ProducerBudget;
 pub use replica::role::Tenure;

@@ -116,10 +116,12 @@ kinds! {
     TxnRejected "txn.rejected" Info Refusal [reason state since code]
         "the request was rejected with {code} ({reason})"
     TxnHangingDetected "txn.hanging_detected" Warn Incident
-        [topic partition reason first_offset age_ms last_write_at state stored_epoch]
+        [topic partition reason remedy first_offset age_ms last_write_at state stored_epoch]
         "a transaction is hanging[ in {topic}-{partition}][ from offset {first_offset}][ ({reason})]"
-    TxnHealed "txn.healed" Warn Incident [topic partition reason result first_offset age_ms]
-        "a hanging transaction[ in {topic}-{partition}] was ended with a marker[ ({result})]"
+    TxnHangingUnproven "txn.hanging_unproven" Warn Incident [topic partition reason remedy first_offset age_ms last_write_at]
+        "a hanging transaction[ in {topic}-{partition}] may hold committed records, so an operator must decide it[ ({remedy})]"
+    TxnHealed "txn.healed" Warn Incident [topic partition reason result first_offset age_ms last_write_at]
+        "a hanging transaction[ in {topic}-{partition}] was healed[ ({result})]"
     ProducerInitialized "producer.initialized" Debug Transition [state timeout_ms]
         "the producer was given its producer id and epoch"
     ProducerFenced "producer.fenced" Info Refusal

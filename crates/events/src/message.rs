@@ -27,6 +27,7 @@ impl Event {
             "timeout" | "timed_out" => "the transaction timed out, and the coordinator aborted it",
             "admin" | "admin_fence" => "an administrator[ at {by_peer}] fenced the producer",
             "admin_abort" => "an administrator[ at {by_peer}] wrote a marker with a higher epoch",
+            "healed" => "the broker fenced the producer to abort records that it wrote outside a transaction",
             "client" => "the producer requested a new epoch",
             "exhausted" => "its epochs were used up",
             "id_rotated" => "the producer id had used up its epochs and was replaced",

@@ -68,8 +68,14 @@ pub(crate) struct Owners(BTreeSet<(ProducerId, TransactionalId)>);
 
 impl Owners {
     /// Follows the entry of `id` from `old` to `new`. Most records change no producer id.
-    pub(crate) fn update(&mut self, id: &TransactionalId, old: Option<&TxnMetadata>, new: Option<&TxnMetadata>) {
-        let [old, new] = [old, new].map(|txn| txn.map(|txn| [txn.producer_id, txn.next_producer_id, txn.replaced_producer_id]));
+    pub(crate) fn update(
+        &mut self,
+        id: &TransactionalId,
+        old: Option<&TxnMetadata>,
+        new: Option<&TxnMetadata>,
+    ) {
+        let [old, new] = [old, new]
+            .map(|txn| txn.map(|txn| [txn.producer_id, txn.next_producer_id, txn.replaced_producer_id]));
         if old == new {
             return;
         }

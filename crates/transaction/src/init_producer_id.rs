@@ -61,7 +61,8 @@ impl TransactionShard {
         }
         let NextProducer { producer_id, producer_epoch, last_producer_epoch } =
             NextProducer::after(txn, txn.producer_epoch, request.fresh_producer_id)?;
-        let fenced = txn.initialized(producer_id, producer_epoch, last_producer_epoch, txn.timeout_ms, now.wall);
+        let fenced =
+            txn.initialized(producer_id, producer_epoch, last_producer_epoch, txn.timeout_ms, now.wall);
         self.write(id, fenced, token, Reply::ProducerId { producer_id, producer_epoch })
     }
 

@@ -79,8 +79,8 @@ pub use hanging::{
 pub use markers::{MarkerProgress, MarkersOwed};
 pub use record::{TransactionRecord, TransactionValue, value_version};
 pub use request::{
-    AddPartitions, EndTxn, ExpectedProducer, FenceIdle, InitProducerId, ListFilter, Markers, MarkersLeft, Reply,
-    Request, StateFilter, TickOutcome, TransactionDescription, TransactionListing, VerifyPartitions,
+    AddPartitions, EndTxn, ExpectedProducer, FenceIdle, InitProducerId, ListFilter, Markers, MarkersLeft,
+    Reply, Request, StateFilter, TickOutcome, TransactionDescription, TransactionListing, VerifyPartitions,
 };
 pub use shard::{ShardConfig, Soft, TransactionShard};
 pub use state::{TWO_PHASE_COMMIT_TIMEOUT_MS, TransactionState, TransactionalId, TxnMetadata};

@@ -33,6 +33,7 @@ use fencepost_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition, Uuid
 use crate::cluster::controller::ControllerClient;
 use crate::cluster::view::ClusterView;
 use crate::groups::GroupCoordinator;
+use crate::hanging::Detector;
 use crate::quotas::Quotas;
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::markers::LocalMarkers;
@@ -58,6 +59,7 @@ pub(crate) struct Node {
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) audit: Arc<audit::Audit>,
     pub(crate) markers: Arc<LocalMarkers>,
+    pub(crate) hanging: Arc<Detector>,
     pub(crate) fetch_sessions: Arc<FetchSessions>,
     pub(crate) fetch_waits: fetch::WaitBudget,
     pub(crate) versions: ServedVersions,

@@ -34,6 +34,7 @@ use crate::cluster::metadata_log::{CheckedLog, METADATA_TOPIC, MetadataLog, form
 use crate::cluster::replicas::ReplicaApplier;
 use crate::cluster::view::ClusterView;
 use crate::groups::GroupHost;
+use crate::hanging::Detector;
 use crate::quotas::Quotas;
 use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
@@ -126,6 +127,7 @@ impl Broker {
             Arc::new(replicas),
             groups.clone(),
             transactions.clone(),
+            self.node.hanging.applier(&self.kernel),
             self.snapshots.clone(),
             self.node.quotas.clone(),
         ]
@@ -248,6 +250,7 @@ fn node(
     let transactions = Shards::new(TRANSACTION_STATE_TOPIC, host);
     let audit: Arc<Audit> = Arc::default();
     Arc::new(Node {
+        hanging: Detector::new(cluster.clone(), replicas.clone(), markers.clone(), transactions.clone()),
         txn_peers: transactions.clone(),
         quotas: Quotas::new(&cluster.config()),
         authorization: authorizer

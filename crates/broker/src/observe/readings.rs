@@ -1,10 +1,11 @@
 //! The numbers that metrics show.
 
 use fencepost_engine::Replica;
-use fencepost_types::{ErrorCode, Now, Offset, TopicPartition};
+use fencepost_types::{ErrorCode, Millis, Now, Offset, TopicPartition};
 
 use crate::api::audit::AuditCount;
 use crate::broker::Broker;
+use crate::hanging::{HangingCounts, HangingTransaction};
 use crate::quotas::{QuotaKind, QuotaReport};
 
 /// The current offsets of a partition.
@@ -22,12 +23,24 @@ pub struct Standing {
     pub log_end_offset: Offset,
     /// The number of open transactions.
     pub open_transactions: usize,
+    /// When the oldest of them began.
+    pub pinned_since: Option<Millis>,
 }
 
 impl Broker {
     /// The offsets of every online partition, ordered by name, without the metadata log.
     pub fn standings(&self) -> Vec<Standing> {
         self.node.replicas.all().iter().filter_map(|replica| standing(replica).ok()).collect()
+    }
+
+    /// The transactions that hang now, ordered by partition and producer id.
+    pub fn hanging_transactions(&self) -> Vec<HangingTransaction> {
+        self.node.hanging.all()
+    }
+
+    /// How many have been detected and healed since startup.
+    pub fn hanging_counts(&self) -> HangingCounts {
+        self.node.hanging.counts()
     }
 
     /// The number of producer entries in all partitions.
@@ -84,5 +97,6 @@ pub(super) fn standing(replica: &Replica) -> Result<Standing, ErrorCode> {
         high_watermark: state.log.high_watermark(),
         log_end_offset: state.log.log_end_offset(),
         open_transactions: state.log.producer_states().open_transaction_count(),
+        pinned_since: state.oldest_open_txn().map(|open| open.since),
     })
 }

@@ -2,8 +2,8 @@
 
 use fencepost_engine::asks;
 use fencepost_transaction::{
-    AddPartitions, EndTxn, InitProducerId, ListFilter, Markers, Reply, Request, TransactionDescription,
-    TransactionListing, TransactionalId, VerifyPartitions,
+    AddPartitions, EndTxn, FenceIdle, InitProducerId, ListFilter, Markers, Reply, Request,
+    TransactionDescription, TransactionListing, TransactionalId, VerifyPartitions,
 };
 use fencepost_types::{ProducerEpoch, ProducerId, TopicPartition};
 
@@ -47,6 +47,7 @@ asks! {
         |ask| Request::EndTxn(ask),
         Reply::Ended { producer_id, producer_epoch } => (producer_id, producer_epoch),
     }
+    FenceIdle => () { |ask| Request::FenceIdle(ask), Reply::ProducerId { .. } => () }
     MarkerReport => () {
         |report| match report {
             MarkerReport::Written(markers) => Request::MarkersWritten(markers),

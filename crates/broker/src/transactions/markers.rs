@@ -14,7 +14,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use fencepost_engine::{CoordinatorAppend, Cx, Gather, Lane, Replica, Replicas, Task, Tenure};
+use fencepost_engine::{CoordinatorAppend, Cx, Gather, Lane, OpenTxn, Replica, Replicas, Task, Tenure};
 use fencepost_protocol::messages::WriteTxnMarkersRequest;
 use fencepost_protocol::messages::write_txn_markers_request::{self as wire, Topics};
 use fencepost_storage::MarkerAppend;
@@ -157,9 +157,10 @@ impl MarkerRound {
         let reporter = Arc::clone(cell);
         cell.call_with(cx, unhurried, report.clone(), move |cx, reply| match reply {
             Ok(()) => {
-                // The transaction will not complete before the next load, so parked requests need not wait for it.
+                // The transaction completes only by healing or after the next load, so parked requests need not wait for it.
                 if let MarkerReport::GivenUp(markers) = &report {
                     reporter.host.completing.resume(cx, &markers.transactional_id);
+                    reporter.host.watches.given_up(cx, &reporter, markers);
                 }
             }
             Err(_) if reporter.coordinator_epoch().is_err() => {}
@@ -212,6 +213,12 @@ pub trait MarkerPeers: Send + Sync {
         codes: &Arc<Gather<ErrorCode>>,
         first_slot: usize,
     );
+
+    /// Whether a commit marker has ever been acknowledged without being written, as by an injected fault. Healing then trusts
+    /// only the coordinator's log.
+    fn has_lost_markers(&self) -> bool {
+        false
+    }
 }
 
 /// Writes markers to the partitions that this broker leads. On a standalone node there are no others.
@@ -239,10 +246,9 @@ impl MarkerPeers for LocalMarkers {
         first_slot: usize,
     ) {
         for (slot, (name, marker)) in (first_slot..).zip(marker_appends(request)) {
-            match self.append(cx, &name, marker, origin) {
+            match self.append(cx, &name, marker, origin, None) {
                 Err(code) => codes.put(cx, slot, code),
                 Ok((replica, tenure, offset)) => {
-                    self.written.fetch_add(1, Ordering::Relaxed);
                     let codes = Arc::clone(codes);
                     replica.wait(cx, offset.next(), tenure, move |cx, acknowledged| {
                         codes.put(cx, slot, acknowledged.err().unwrap_or(ErrorCode::None));
@@ -268,12 +274,14 @@ impl LocalMarkers {
         self.written.load(Ordering::Relaxed)
     }
 
-    fn append(
+    /// Appends one marker; see [`Replica::append_marker`].
+    pub(crate) fn append(
         &self,
         cx: &mut Cx,
         name: &TopicPartition,
         marker: MarkerAppend,
         origin: &MarkerOrigin,
+        heals: Option<OpenTxn>,
     ) -> Result<(Arc<Replica>, Tenure, Offset), ErrorCode> {
         let replica = self.replicas.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let tenure = replica.tenure()?;
@@ -281,11 +289,12 @@ impl LocalMarkers {
         let appended = if name.topic == self.groups.topic {
             // The group shard must replay the marker with the append (coordinator §11.4). While it loads, the sender retries.
             let cell = self.groups.cell_at(name.partition).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-            cell.append_marker(cx, marker)
+            cell.append_marker(cx, marker, heals)
         } else {
-            replica.append_marker(cx, tenure, marker)
+            replica.append_marker(cx, tenure, marker, heals)
         };
         origin.report(cx, name, marker, before, appended.err());
+        self.written.fetch_add(appended.is_ok().into(), Ordering::Relaxed);
         Ok((replica, tenure, appended?))
     }
 }

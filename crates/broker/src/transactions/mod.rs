@@ -11,12 +11,14 @@ pub(crate) mod asks;
 pub(crate) mod attempt;
 mod budget;
 mod completing;
+mod log_search;
 pub(crate) mod marker_origin;
 pub(crate) mod markers;
 mod order;
 pub(crate) mod peers;
 mod producer_ids;
 mod transitions;
+pub(crate) mod witness;
 
 use std::sync::Arc;
 
@@ -33,9 +35,11 @@ use crate::cluster::controller::ControllerClient;
 use crate::cluster::view::ClusterView;
 use budget::IdBudget;
 use completing::Completing;
+use log_search::LogSearches;
 use markers::MarkerPeers;
 use order::RequestOrder;
 use producer_ids::ProducerIds;
+use witness::Watches;
 
 /// All transaction shards of this broker.
 pub(crate) type TransactionCoordinator = Shards<TransactionHost>;
@@ -46,6 +50,8 @@ pub(crate) type TransactionCell = ShardCell<TransactionHost>;
 pub(crate) struct TransactionHost {
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) id_budget: IdBudget,
+    pub(crate) watches: Watches,
+    searches: LogSearches,
     cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     marker_peers: Arc<dyn MarkerPeers>,
@@ -64,6 +70,8 @@ impl TransactionHost {
         Self {
             producer_ids: ProducerIds::new(controller),
             id_budget: IdBudget::default(),
+            watches: Watches::default(),
+            searches: LogSearches::default(),
             cluster,
             replicas,
             marker_peers,
@@ -163,6 +171,7 @@ impl ShardHost for TransactionHost {
         records: &[TransactionRecord],
     ) -> Option<Task> {
         cell.host.id_budget.set_count(cell, shard.transactions().len());
+        cell.host.watches.replayed(cx, cell, records);
         markers::after_replay(cx, cell, shard, records)
     }
 
@@ -233,6 +242,7 @@ fn is_of_producer(request: &Request) -> bool {
         | Request::MarkersGivenUp(_)
         | Request::Describe { .. }
         | Request::List(_)
+        | Request::FenceIdle(_)
         | Request::Tick { .. } => false,
     }
 }
@@ -242,6 +252,7 @@ fn producer_id_slot(request: &mut Request) -> Option<&mut Option<ProducerId>> {
     match request {
         Request::InitProducerId(init) => Some(&mut init.fresh_producer_id),
         Request::EndTxn(end) => Some(&mut end.fresh_producer_id),
+        Request::FenceIdle(fence) => Some(&mut fence.fresh_producer_id),
         Request::Tick { fresh_producer_id } => Some(fresh_producer_id),
         Request::AddPartitions(_)
         | Request::VerifyPartitions(_)

@@ -162,6 +162,8 @@ impl Transition<'_> {
             } else if held != Some((self.before.producer_id, self.before.producer_epoch)) {
                 return "new_instance";
             }
+        } else if let Request::FenceIdle(_) = self.request {
+            return "healed";
         }
         if matches!(self.request, Request::Tick { .. }) { "timeout" } else { "client" }
     }

@@ -59,8 +59,8 @@ fn a_request_waits_for_a_completing_transaction() {
     assert_eq!(started.response().error_code, ErrorCode::ConcurrentTransactions.code());
     let again = world.client().call(5, &init("x", 60_000));
     assert_eq!(again.error_code, 0);
-    // Let the deferred sync of the Complete record run.
-    world.advance_ms(5);
+    // Let the deferred sync of the Complete record run, and the time for reviews pass.
+    world.advance_ms(250);
     assert_eq!(world.broker().next_deadline(), housekeeping_only(&world), "no deadline is left behind");
 }
 

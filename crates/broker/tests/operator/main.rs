@@ -1,3 +1,4 @@
 //! What the broker tells operators.
 
 mod events;
+mod hanging;

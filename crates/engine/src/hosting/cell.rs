@@ -20,6 +20,7 @@ use super::ask::{Ask, AskError, AskResult, OnReply, Submission};
 use super::load::{ShardLog, encode_batch, position};
 use crate::kernel::lock::Lock;
 use crate::kernel::{Cx, Task};
+use crate::replica::open_txns::OpenTxn;
 use crate::replica::role::Tenure;
 use crate::replica::{CoordinatorAppend, Replica};
 
@@ -223,9 +224,14 @@ where
     /// Appends a transaction marker to the shard's log and replays it, in one step. Returns its offset.
     ///
     /// Errors: as for [`Replica::append_marker`].
-    pub fn append_marker(self: &Arc<Self>, cx: &mut Cx, marker: MarkerAppend) -> Result<Offset, ErrorCode> {
+    pub fn append_marker(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        marker: MarkerAppend,
+        heals: Option<OpenTxn>,
+    ) -> Result<Offset, ErrorCode> {
         let mut state = self.state.lock();
-        let offset = self.replica.append_marker(cx, self.tenure, marker)?;
+        let offset = self.replica.append_marker(cx, self.tenure, marker, heals)?;
         let MarkerAppend { producer_id, producer_epoch, result, .. } = marker;
         state.shard.replay_marker(
             LogPosition { offset, producer_id, producer_epoch, is_transactional: true },

@@ -148,7 +148,7 @@ macro_rules! logged_fields {
 
 logged_fields! {
     event transactional_id producer_id epoch topic partition group member_id
-    result asked cause why reason code since known_since by_client_id by_peer by_principal state coordinator_view
+    result asked cause why reason remedy code since known_since by_client_id by_peer by_principal state coordinator_view
     old new new_epoch stored_id stored_epoch request_epoch marker_epoch expected got rule source
     partitions partition_count records count first_offset original_offset lso hw holder
     started_at last_write_at duration_ms marker_ms timeout_ms overdue_ms age_ms idle_ms ms seconds

@@ -1,4 +1,4 @@
-//! A replica: this broker's copy of one partition. This file holds the whole write path.
+//! A replica: this broker's copy of one partition. This file holds the write path.
 //!
 //! ```text
 //! append ─► sync queue ─► SyncRound (no lock) ─► high watermark ─► waits end, fetches wake
@@ -13,6 +13,8 @@ pub(crate) mod cleaning;
 pub(crate) mod config;
 pub(crate) mod fetch_wait;
 pub(crate) mod log_starts;
+mod markers;
+pub(crate) mod open_txns;
 pub(crate) mod opening;
 pub(crate) mod producer_budget;
 mod retention;
@@ -29,7 +31,7 @@ use fencepost_events::Asker;
 use fencepost_partition::VerificationGuard;
 use fencepost_records::{Batch, BatchHeader, ValidatedBatch};
 use fencepost_storage::{
-    AppendError, AppendOutcome, FlushScope, FlushTicket, Log, LogConfig, MarkerAppend, Shortage, StorageError,
+    AppendError, AppendOutcome, FlushScope, FlushTicket, Log, LogConfig, Shortage, StorageError,
 };
 use fencepost_types::{
     ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid,
@@ -40,6 +42,7 @@ use crate::kernel::deadlines::Lane;
 use crate::kernel::lock::Lock;
 use config::{HighWatermarkRule, ReplicaConfig};
 use fetch_wait::FetchWatches;
+use open_txns::OpenTxns;
 use producer_budget::ProducerCount;
 use role::{Role, Tenure};
 use set::Replicas;
@@ -79,6 +82,7 @@ pub struct ReplicaState {
     sync: SyncState,
     producers: ProducerCount,
     writers: BTreeMap<ProducerId, LastWrite>,
+    open_txns: OpenTxns,
     /// Whether the last append lacked disk space or a file handle. Logged once, not for every retry.
     is_short: bool,
     /// A log start offset that survives any restart.
@@ -144,6 +148,7 @@ impl Replica {
             sync: SyncState::default(),
             producers: ProducerCount::default(),
             writers: BTreeMap::new(),
+            open_txns: OpenTxns::default(),
             is_short: false,
         };
         Arc::new(Self {
@@ -197,7 +202,10 @@ impl Replica {
             producers.start_verification(cx.now.wall, producer_id, producer_epoch, base_sequence, adds);
         let report =
             |refusal: &_| self.report_refusal(cx, &state, asker, (producer_id, producer_epoch), *refusal);
-        started.inspect_err(report).map_err(|refusal| refusal.code())
+        let guard = started.inspect_err(report).map_err(|refusal| refusal.code())?;
+        // Differs from Kafka, which skips the add if a stray write has opened the transaction. The commit then misses this batch.
+        let must_add = adds && state.open_txns.is_suspect(producer_id);
+        Ok(guard.or(must_add.then_some(VerificationGuard::JOIN_ONLY)))
     }
 
     /// Appends a produced batch.
@@ -211,10 +219,11 @@ impl Replica {
         guard: Option<VerificationGuard>,
         asker: Option<&Asker>,
     ) -> Result<AppendOutcome, ErrorCode> {
-        let now = cx.now;
-        let outcome = self.append(cx, tenure, Some((batch.header(), asker)), false, |state| {
+        let outcome = self.append(cx, tenure, Some((batch.header(), asker)), false, |cx, state| {
             let verifies = state.config.verifies_transactions;
-            state.log.append_as_leader(now, batch, state.leader_epoch, guard, verifies)
+            let outcome = state.log.append_as_leader(cx.now, batch, state.leader_epoch, guard, verifies)?;
+            self.track_batch(cx, state, batch.header(), guard.is_some());
+            Ok(outcome)
         })?;
         if let (AppendOutcome::Duplicate { base_offset, .. }, Some(asker)) = (outcome, asker) {
             self.report_duplicate(cx, asker, batch.header(), base_offset);
@@ -230,31 +239,12 @@ impl Replica {
         batch: &Batch,
         options: &CoordinatorAppend,
     ) -> Result<Offset, ErrorCode> {
-        let now = cx.now;
-        self.append(
-            cx,
-            tenure,
-            Some((batch.header(), options.asker.as_ref())),
-            options.is_unhurried,
-            |state| {
-                let (epoch, verifies) = (state.leader_epoch, state.config.verifies_transactions);
-                Ok(state.log.append_as_coordinator(now, batch, epoch, options.guard, verifies)?.base_offset)
-            },
-        )
-    }
-
-    /// Appends a transaction marker and returns its offset.
-    ///
-    /// Errors: `tenure` is over, the marker is fenced, or the disk fails.
-    pub fn append_marker(
-        self: &Arc<Self>,
-        cx: &mut Cx,
-        tenure: Tenure,
-        marker: MarkerAppend,
-    ) -> Result<Offset, ErrorCode> {
-        let now = cx.now;
-        self.append(cx, tenure, None, false, |state| {
-            Ok(state.log.append_marker(now, marker, state.leader_epoch)?.base_offset)
+        let data = Some((batch.header(), options.asker.as_ref()));
+        self.append(cx, tenure, data, options.is_unhurried, |cx, state| {
+            let (epoch, verifies) = (state.leader_epoch, state.config.verifies_transactions);
+            let appended = state.log.append_as_coordinator(cx.now, batch, epoch, options.guard, verifies)?;
+            self.track_batch(cx, state, batch.header(), options.guard.is_some());
+            Ok(appended.base_offset)
         })
     }
 
@@ -265,7 +255,7 @@ impl Replica {
         tenure: Tenure,
         data: Option<(&BatchHeader, Option<&Asker>)>,
         is_unhurried: bool,
-        write: impl FnOnce(&mut ReplicaState) -> Result<T, AppendError>,
+        write: impl FnOnce(&mut Cx, &mut ReplicaState) -> Result<T, AppendError>,
     ) -> Result<T, ErrorCode> {
         let mut state = self.state.lock();
         state.role.check(tenure)?;
@@ -280,7 +270,7 @@ impl Replica {
             return Err(code);
         }
         let end_before = state.log.log_end_offset();
-        let appended = match write(&mut state) {
+        let appended = match write(cx, &mut state) {
             Ok(appended) => appended,
             Err(error) => {
                 if let (AppendError::Produce(refusal), Some((asker, producer))) = (&error, sender) {

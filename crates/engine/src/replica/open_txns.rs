@@ -14,7 +14,7 @@ use crate::kernel::Cx;
 use crate::kernel::deadlines::{DeadlineKey, Lane};
 
 /// A transaction is reviewed once, when it has been open this long. Most have ended by then.
-pub const TXN_REVIEW_MS: i64 = 250;
+const TXN_REVIEW_MS: i64 = 250;
 /// The most reviews of one replica in one turn of the timer thread.
 const REVIEWS_AT_ONCE_MAX: usize = 256;
 
@@ -156,15 +156,29 @@ impl Replica {
                 open.review_at = cx.now.mono;
                 state.open_txns.reviews.insert((cx.now.mono, producer_id));
             } else if let Some(txn) = state.logged_txn(producer_id, cx.now.wall) {
-                let txn = OpenTxn { first_epoch: ProducerEpoch(0), since: not_after(txn.last_timestamp, txn.since), ..txn };
+                let txn = OpenTxn {
+                    first_epoch: ProducerEpoch(0),
+                    since: not_after(txn.last_timestamp, txn.since),
+                    ..txn
+                };
                 state.open_txns.insert(txn, cx.now.mono, true);
             }
         }
         self.wake_at(cx, state, cx.now.mono);
     }
 
-    /// Notes a transactional batch that has just been appended.
-    pub(super) fn track_batch(self: &Arc<Self>, cx: &Cx, state: &mut ReplicaState, producer_id: ProducerId, is_verified: bool) {
+    /// Notes a batch that has just been accepted.
+    pub(super) fn track_batch(
+        self: &Arc<Self>,
+        cx: &Cx,
+        state: &mut ReplicaState,
+        header: &BatchHeader,
+        is_verified: bool,
+    ) {
+        if !header.is_transactional() {
+            return;
+        }
+        let producer_id = header.producer_id;
         let Some(logged) = state.logged_txn(producer_id, cx.now.wall) else { return };
         if let Some(Tracked { txn, .. }) = state.open_txns.by_producer.get_mut(&producer_id) {
             let is_unverified = txn.is_unverified && !is_verified;
@@ -177,7 +191,12 @@ impl Replica {
     }
 
     /// Notes a marker that has just been appended.
-    pub(super) fn track_marker(self: &Arc<Self>, cx: &mut Cx, state: &mut ReplicaState, producer_id: ProducerId) {
+    pub(super) fn track_marker(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        state: &mut ReplicaState,
+        producer_id: ProducerId,
+    ) {
         let Some(ended) = state.open_txns.by_producer.remove(&producer_id) else { return };
         state.open_txns.reviews.remove(&(ended.review_at, producer_id));
         if !ended.is_flagged && !ended.is_pinned_long {
@@ -229,7 +248,10 @@ impl Replica {
         if let Some(&(next, _)) = state.open_txns.reviews.first() {
             self.wake_at(cx, state, next);
         }
-        let Some(holder) = state.oldest_open_txn().and_then(|txn| state.read_open_txn(txn.producer_id)) else { return };
+        let Some(holder) = state.oldest_open_txn().and_then(|txn| state.read_open_txn(txn.producer_id))
+        else {
+            return;
+        };
         let left_ms = watcher.pinned_long_ms().saturating_sub(cx.now.wall.since(holder.since).max(0));
         if left_ms > 0 {
             self.wake_at(cx, state, cx.now.mono.plus_ms(left_ms));

@@ -56,6 +56,7 @@ impl Replicas {
         let replica = Replica::new(self, new.topic_id, new.leader_epoch, new.is_leader, log, new.config);
         replica.visit(|state| self.producer_budget.recount(state));
         self.members_mut().by_name.insert(new.name.clone(), Arc::clone(&replica));
+        replica.review_open_txns(cx);
         if cx.kernel.health.has_log_dir_failed() {
             replica.take_offline(cx, ErrorCode::KafkaStorageError);
         }

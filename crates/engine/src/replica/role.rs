@@ -68,6 +68,7 @@ impl Replica {
             let durable_end = state.log.durable_end();
             state.advance_high_watermark(cx, durable_end);
             self.acknowledge_or_queue(cx, &mut state, false);
+            self.track_all(cx, &mut state);
         }
     }
 
@@ -142,5 +143,6 @@ impl ReplicaState {
             cx.push(move |cx| then(cx, Err(code)));
         }
         self.fetches.wake_all(cx);
+        self.open_txns = Default::default();
     }
 }

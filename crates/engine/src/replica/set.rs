@@ -1,11 +1,12 @@
 //! The replicas of a log directory, and what they share: the sync queue, the producer budget, and failure.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 
 use fencepost_storage::{LogDir, StorageError};
 use fencepost_types::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition};
 
+use super::open_txns::TxnWatcher;
 use super::producer_budget::ProducerBudget;
 use super::traffic::Traffic;
 use super::{Replica, ReplicaState};
@@ -22,6 +23,7 @@ pub struct Replicas {
     pub(super) sync_queue: Lock<VecDeque<Arc<Replica>>>,
     /// Whether the checkpoint files still have entries of deleted partitions.
     pub(super) has_stale_checkpoints: Lock<bool>,
+    pub(super) txn_watcher: OnceLock<Weak<dyn TxnWatcher>>,
     members: RwLock<Members>,
 }
 
@@ -44,6 +46,7 @@ impl Replicas {
             producer_budget,
             sync_queue: Lock::default(),
             has_stale_checkpoints: Lock::default(),
+            txn_watcher: OnceLock::new(),
             members: RwLock::default(),
         })
     }

@@ -33,6 +33,8 @@ pub(super) struct State {
     syncs: Vec<SyncRound>,
     /// The producer whose markers are lost, whatever the faults are.
     pub(super) hanging_producer_id: Option<i64>,
+    /// Whether a commit marker has been lost since the broker started.
+    pub(super) has_lost_commit: bool,
 }
 
 impl State {

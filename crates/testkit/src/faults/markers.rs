@@ -22,6 +22,10 @@ impl MarkerPeers for FaultyMarkers {
         self.leaders.version(leader)
     }
 
+    fn has_lost_markers(&self) -> bool {
+        self.faults.state.lock().has_lost_commit
+    }
+
     fn write(
         &self,
         cx: &mut Cx,
@@ -37,12 +41,16 @@ impl MarkerPeers for FaultyMarkers {
         for (slot, (partition, marker)) in (first_slot..).zip(request.markers.iter().flat_map(split)) {
             let (leaders, own_codes, producer_id) =
                 (Arc::clone(&self.leaders), Arc::clone(codes), marker.producer_id);
+            let is_commit = marker.transaction_result;
             let (single, origin) = (WriteTxnMarkersRequest { markers: vec![marker] }, origin.clone());
             let write: Task =
                 Box::new(move |cx| leaders.write(cx, leader, &single, &origin, &own_codes, slot));
             match self.fate(cx, producer_id, &partition, write) {
                 Fate::Written(write) => write(cx),
-                Fate::Lost => codes.put(cx, slot, ErrorCode::None),
+                Fate::Lost => {
+                    self.faults.state.lock().has_lost_commit |= is_commit;
+                    codes.put(cx, slot, ErrorCode::None);
+                }
                 Fate::Held => {}
             }
         }

@@ -63,6 +63,20 @@ fn a_marker_is_lost() {
     assert_eq!((visible(&broker, 0), visible(&broker, 1)), (vec![], vec!["a".to_owned()]));
 }
 
+/// Healing aborts a hung partition, and never a commit whose marker was lost, even if nothing was verified.
+#[test]
+fn healing_knows_of_lost_markers() {
+    let builder = fencepost_testkit::TestBroker::builder().topic("t", 2).transaction_version(1);
+    let builder = builder.set("transaction.partition.verification.enable", "false");
+    let broker = builder.set("fencepost.hanging.transactions", "heal").start().unwrap();
+    broker.hang_partition("t", 1).unwrap();
+    broker.wait_for_event("txn.healed", PATIENCE).unwrap();
+    broker.inject(Fault::LoseMarkers { partition: None, count: 1 }).unwrap();
+    commit(&broker, "a");
+    broker.wait_for_event("txn.hanging_unproven", PATIENCE).unwrap();
+    assert_eq!(broker.events("txn.healed").len(), 1);
+}
+
 /// Neither time nor a restart ends the hanging transaction. An operator's abort does.
 #[test]
 fn a_partition_hangs() {

@@ -34,7 +34,11 @@ pub struct HistorySearch {
 
 impl HistorySearch {
     /// A search that has read nothing.
-    pub fn new(producer_id: ProducerId, partition: TopicPartition, epochs: RangeInclusive<ProducerEpoch>) -> Self {
+    pub fn new(
+        producer_id: ProducerId,
+        partition: TopicPartition,
+        epochs: RangeInclusive<ProducerEpoch>,
+    ) -> Self {
         let found = History { commits: 0, aborts: 0, version_2_commit_at: None, is_whole: true };
         Self { producer_id, partition, epochs, found, begins_at: None, is_done: false }
     }

@@ -19,7 +19,9 @@ use core::ops::RangeInclusive;
 
 use fencepost_types::{Millis, ProducerEpoch, ProducerId};
 
-use crate::state::TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
+use crate::state::TransactionState::{
+    CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit,
+};
 pub use finding::{Finding, HangingReason, Remedy};
 pub use history::{History, HistorySearch};
 pub use view::{CoordinatorView, Listing};

@@ -110,7 +110,8 @@ fn load(log: &str, epochs: RangeInclusive<ProducerEpoch>) -> (TransactionShard, 
         let (producer_id, producer_epoch) = (ProducerId::NONE, ProducerEpoch::NONE);
         let at = LogPosition { offset, producer_id, producer_epoch, is_transactional: false };
         shard.replay(at, &TransactionRecord { transactional_id: "x".into(), value });
-        let markers = Markers { transactional_id: "x".into(), decided_at: offset, partitions: vec![partition()] };
+        let markers =
+            Markers { transactional_id: "x".into(), decided_at: offset, partitions: vec![partition()] };
         if record.ends_with("written") {
             shard.absorb_progress(MarkerProgress::Settled(markers));
         } else if record.ends_with("refused") {

@@ -32,7 +32,8 @@ impl<'a> ProducerDetails<'a> {
 
     /// Step 1, under the replica's lock: what the partition knows.
     pub(super) fn read(&mut self, state: &ReplicaState) -> Details {
-        let mut details = Details::default();
+        let pinned_since_ms = state.oldest_open_txn().map_or(-1, |open| open.since.0);
+        let mut details = Details { pinned_since_ms, ..Details::default() };
         for (producer_id, entry) in state.log.producer_states().producers() {
             let is_open = entry.current_txn_first_offset.is_some();
             if self.bytes < if is_open { DETAIL_BYTES_MAX } else { IDLE_DETAIL_BYTES_MAX } {
@@ -49,6 +50,14 @@ impl<'a> ProducerDetails<'a> {
     /// Step 2, without that lock: adds what others know, and removes the ids that the client may not describe.
     pub(super) fn complete(&mut self, name: &TopicPartition, details: &mut Details) {
         for row in &mut details.producers {
+            if let Some(hanging) = self.node.hanging.of(name, ProducerId(row.producer_id)) {
+                row.hanging_reason = Some(hanging.reason.name().to_owned());
+                row.hanging_remedy = Some(hanging.remedy.name().to_owned());
+                if let Some(id) = hanging.transactional_id.filter(|_| self.bytes < DETAIL_BYTES_MAX) {
+                    self.bytes += id.len();
+                    row.transactional_id = Some(id.to_string());
+                }
+            }
             row.transactional_id.take_if(|id| !self.rights.allows(Right::TransactionalId(Describe), id));
             if name.topic == self.node.groups.topic {
                 self.add_staged_offsets(name.partition, row);
@@ -93,6 +102,7 @@ fn producer(state: &ReplicaState, producer_id: ProducerId, entry: &ProducerEntry
         peer: write.map(|it| it.client.peer.to_string()),
         principal: write.map(|it| it.client.principal.to_string()),
         last_write_ms: write.map_or(-1, |it| it.at.0),
+        open_since_ms: state.open_txn(producer_id).map_or(-1, |open| open.since.0),
         expires_at_ms: if entry.current_txn_first_offset.is_none() { expires_at.0 } else { -1 },
         batches: batches.collect(),
         ..Producers::default()

@@ -1,0 +1,157 @@
+//! Finds and heals the hanging transactions of the partitions that this broker leads (decision 51). The rule is
+//! [`fencepost_transaction::judge`]; this module gathers its inputs and carries out its remedy.
+//!
+//! ```text
+//! open for 250 ms, a new tenure, a coordinator's load, a new mode ─┐
+//! the id has changed, its marker was given up ─────────────────────┴─► review.rs ─► a case, an event
+//!                         ▲────────── search, fence, marker, release ◄─────┘
+//! ```
+
+mod report;
+mod review;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
+
+use fencepost_config::TRANSACTION_STATE_TOPIC;
+use fencepost_config::keys::HangingMode;
+use fencepost_engine::{Cx, Kernel, Lane, Lock, OpenTxn, Replica, Replicas, Tenure, TxnWatcher};
+use fencepost_storage::StorageError;
+use fencepost_transaction::History;
+use fencepost_types::{Millis, Nanos, ProducerId};
+
+use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
+use crate::cluster::view::ClusterView;
+use crate::transactions::TransactionCoordinator;
+use crate::transactions::markers::LocalMarkers;
+use crate::transactions::witness::{Suspect, TxnWitness};
+pub use report::{HangingCounts, HangingTransaction};
+use review::Review;
+
+/// The leader's side of detection and healing.
+pub(crate) struct Detector {
+    cluster: Arc<ClusterView>,
+    replicas: Arc<Replicas>,
+    markers: Arc<LocalMarkers>,
+    witness: Arc<dyn TxnWitness>,
+    /// At most one for each producer entry or refused marker. Locked before a replica.
+    cases: Lock<BTreeMap<Suspect, Case>>,
+    detected: AtomicU64,
+    healed: AtomicU64,
+}
+
+/// A hanging transaction that has been reported, with what its reviews have learned.
+struct Case {
+    report: HangingTransaction,
+    replica: Arc<Replica>,
+    tenure: Tenure,
+    /// The transaction at the last review.
+    open: Option<OpenTxn>,
+    /// See [`fencepost_transaction::OpenRecords`]. It holds only as long as `open` does.
+    written_during: Option<Millis>,
+    /// The result of a search, with the transaction that it was made for.
+    history: Option<(OpenTxn, History)>,
+    /// Whether a step of the remedy is under way. A review follows it.
+    is_busy: bool,
+    is_healed: bool,
+}
+
+impl Detector {
+    /// A detector that `replicas` and the local `coordinator` notify.
+    pub(crate) fn new(
+        cluster: Arc<ClusterView>,
+        replicas: Arc<Replicas>,
+        markers: Arc<LocalMarkers>,
+        coordinator: Arc<TransactionCoordinator>,
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|this: &Weak<Self>| {
+            replicas.watch_transactions(this.clone());
+            let this = this.clone();
+            let on_refusal = move |cx: &mut Cx, suspect: Suspect| {
+                if let Some(detector) = this.upgrade() {
+                    detector.review_suspect(cx, &suspect);
+                }
+            };
+            coordinator.host.watches.on_refusal.get_or_init(|| Box::new(on_refusal));
+            let (cases, detected, healed) = Default::default();
+            Self { cluster, replicas, markers, witness: coordinator, cases, detected, healed }
+        })
+    }
+
+    /// The applier that keeps this detector in step with the metadata and the settings.
+    pub(crate) fn applier(self: &Arc<Self>, kernel: &Arc<Kernel>) -> Arc<dyn Applier> {
+        let settings = Lock::new(self.settings());
+        Arc::new(DetectorApplier { detector: Arc::clone(self), kernel: Arc::downgrade(kernel), settings })
+    }
+
+    fn mode(&self) -> HangingMode {
+        self.cluster.config().hanging_transactions
+    }
+
+    fn settings(&self) -> (HangingMode, i64) {
+        (self.mode(), self.pinned_long_ms())
+    }
+
+    fn review_suspect(self: Arc<Self>, cx: &mut Cx, (partition, producer_id): &Suspect) {
+        if let Some(replica) = self.replicas.get(partition) {
+            self.review(cx, replica, *producer_id);
+        }
+    }
+
+    fn review_all(&self, cx: &mut Cx) {
+        if self.mode() == HangingMode::Off {
+            self.cases.lock().clear();
+        }
+        self.replicas.all().iter().for_each(|replica| replica.review_open_txns(cx));
+        self.witness.repeat_refusals(cx);
+    }
+}
+
+impl TxnWatcher for Detector {
+    fn review(self: Arc<Self>, cx: &mut Cx, replica: Arc<Replica>, producer_id: ProducerId) {
+        if self.mode() != HangingMode::Off {
+            Review::begin(self, cx, replica, producer_id);
+        }
+    }
+
+    fn pinned_long_ms(&self) -> i64 {
+        self.cluster.config().lso_pinned_long_ms
+    }
+
+    fn pinned(&self, cx: &mut Cx, replica: &Replica, holder: OpenTxn, is_released: bool) {
+        report::pinned(cx, &*self.witness, replica, holder, is_released);
+    }
+}
+
+struct DetectorApplier {
+    detector: Arc<Detector>,
+    kernel: Weak<Kernel>,
+    settings: Lock<(HangingMode, i64)>,
+}
+
+impl Applier for DetectorApplier {
+    fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
+        let detector = Arc::clone(&self.detector);
+        if !change.local.deleted.is_empty() || !change.local.followers.is_empty() {
+            detector.cases.lock().retain(|_, case| case.replica.tenure() == Ok(case.tenure));
+        }
+        let mut leaders = change.local.leaders.iter();
+        if change.is_first {
+            // Every replica has just been opened, which schedules its reviews.
+            *self.settings.lock() = detector.settings();
+        } else if leaders.any(|led| &*led.partition.topic.name == TRANSACTION_STATE_TOPIC) {
+            cx.push(move |cx| detector.review_all(cx));
+        }
+        Ok(())
+    }
+
+    fn configure(&self, _: ChangedConfigs) {
+        let (detector, settings) = (Arc::clone(&self.detector), self.detector.settings());
+        if std::mem::replace(&mut *self.settings.lock(), settings) != settings
+            && let Some(kernel) = self.kernel.upgrade()
+        {
+            kernel.at(Lane::Chores, Nanos(0), move |cx| detector.review_all(cx));
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! One review of one producer in one partition. Every step of a remedy ends in a new review, so no step relies on a stale one.
+
+use std::sync::Arc;
+
+use fencepost_config::keys::HangingMode;
+use fencepost_engine::{Cx, Lane, OpenTxn, Replica, Tenure, TxnWatcher};
+use fencepost_storage::MarkerAppend;
+use fencepost_transaction::{CoordinatorView, Finding, HistorySearch, OpenRecords, Remedy, judge};
+use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset, ProducerId, TransactionResult};
+
+use super::{Case, Detector, HangingTransaction};
+use crate::transactions::marker_origin::MarkerOrigin;
+use crate::transactions::witness::{Suspect, Then};
+
+/// The pause after a step that failed, or that found the transaction changed.
+const RETRY_MS: i64 = 250;
+
+/// What the partition held before the coordinator was asked, and what the coordinator replied.
+pub(super) struct Review {
+    detector: Arc<Detector>,
+    replica: Arc<Replica>,
+    tenure: Tenure,
+    suspect: Suspect,
+    open: Option<OpenTxn>,
+    view: Option<CoordinatorView>,
+}
+
+impl Review {
+    /// Step 1: reads the partition, then asks the coordinator.
+    pub(super) fn begin(
+        detector: Arc<Detector>,
+        cx: &mut Cx,
+        replica: Arc<Replica>,
+        producer_id: ProducerId,
+    ) {
+        let read = replica.with(|state| (state.tenure(), state.read_open_txn(producer_id)));
+        let Ok((Ok(tenure), open)) = read else { return };
+        let (witness, suspect) = (Arc::clone(&detector.witness), (replica.name.clone(), producer_id));
+        let review = Self { detector, replica, tenure, suspect: suspect.clone(), open, view: None };
+        let then: Then<Result<Option<CoordinatorView>, ErrorCode>> = Box::new(move |cx, view| match view {
+            Ok(view) => Self { view, ..review }.conclude(cx),
+            // Without the coordinator nothing is known. Its next load has everything reviewed.
+            Err(_) => drop(review.detector.cases.lock().remove(&review.suspect)),
+        });
+        witness.view(cx, &suspect, then);
+    }
+
+    /// Step 2: judges, provided that the same transaction is still open. Had the coordinator ended it, it would not be.
+    fn conclude(self, cx: &mut Cx) {
+        let mut cases = self.detector.cases.lock();
+        let continues = |case: &Case| self.open.is_none() || start_of(case.open) == start_of(self.open);
+        let records = self.records(cases.get(&self.suspect).filter(|case| continues(case)));
+        let mode = self.detector.mode();
+        let finding = judge(records.as_ref(), self.view.as_ref()).filter(|_| mode != HangingMode::Off);
+        if !self.is_current(finding.is_some()) {
+            drop(cases);
+            return cx.push(move |cx| self.detector.review(cx, self.replica, self.suspect.1));
+        }
+        let known = cases.remove(&self.suspect).filter(continues);
+        let mut step = None;
+        if let Some(finding) = finding {
+            let mut case = self.case(cx, known, finding);
+            let ongoing = self.view.as_ref().and_then(CoordinatorView::ongoing_since);
+            case.written_during = records.and_then(|records| records.written_during).or(ongoing);
+            if has_step(finding.remedy, mode) && !std::mem::replace(&mut case.is_busy, true) {
+                step = Some(case.report.clone());
+            }
+            cases.insert(self.suspect.clone(), case);
+        }
+        drop(cases);
+        match step {
+            Some(report) => self.act(cx, report),
+            None if finding.is_some() || self.open.is_some() => self.watch(cx),
+            None => {}
+        }
+    }
+
+    fn records(&self, case: Option<&Case>) -> Option<OpenRecords> {
+        let open = self.open?;
+        let is_of_these = |txn: &OpenTxn| {
+            (txn.first_offset, txn.producer_epoch) == (open.first_offset, open.producer_epoch)
+        };
+        let searched = case.and_then(|case| case.history).filter(|(txn, _)| is_of_these(txn));
+        Some(OpenRecords {
+            producer_id: open.producer_id,
+            epochs: open.first_epoch..=open.producer_epoch,
+            last_timestamp: open.last_timestamp,
+            may_lack_marker: !open.is_unverified || self.detector.witness.may_lose_markers(),
+            history: searched.map(|(_, history)| history),
+            written_during: case.filter(|case| case.open == self.open).and_then(|case| case.written_during),
+        })
+    }
+
+    /// Whether the partition is as in step 1, apart from further batches. If so and it `hangs`, its end will be reviewed.
+    fn is_current(&self, hangs: bool) -> bool {
+        let producer_id = self.suspect.1;
+        let is_current = self.replica.with(|state| {
+            let is_same = state.tenure() == Ok(self.tenure)
+                && start_of(state.open_txn(producer_id)) == start_of(self.open);
+            if is_same && hangs {
+                state.flag_open_txn(producer_id);
+            }
+            is_same
+        });
+        is_current == Ok(true)
+    }
+
+    /// Updates the known case, or opens and reports a new one.
+    fn case(&self, cx: &Cx, known: Option<Case>, finding: Finding) -> Case {
+        let Self { open, tenure, .. } = *self;
+        let since = known.as_ref().map_or(cx.now.wall, |known| known.report.since);
+        let mut report = HangingTransaction::new(&self.suspect, open, self.view.as_ref(), since, finding);
+        if let Some(known) =
+            known.as_ref().filter(|known| has_step(known.report.remedy, self.detector.mode()))
+        {
+            // Our own fence does not change why the transaction hangs.
+            report.reason = known.report.reason;
+        }
+        if known.is_none() {
+            self.detector.report_detected(cx, &self.replica, &report, self.view.as_ref());
+        }
+        if finding.remedy.is_unproven()
+            && known.as_ref().is_none_or(|known| known.report.remedy != finding.remedy)
+        {
+            report.report_unproven(cx, &self.replica);
+        }
+        match known {
+            Some(known) => Case { report, open, ..known },
+            None => Case {
+                report,
+                replica: Arc::clone(&self.replica),
+                tenure,
+                open,
+                written_during: None,
+                history: None,
+                is_busy: false,
+                is_healed: false,
+            },
+        }
+    }
+
+    /// Step 3, if there is nothing to do now: waits for news from the coordinator.
+    fn watch(self, cx: &mut Cx) {
+        let Some(view) = &self.view else { return };
+        let (detector, replica) = (Arc::downgrade(&self.detector), Arc::downgrade(&self.replica));
+        let (producer_id, start) = (self.suspect.1, start_of(self.open));
+        let on_change = move |cx: &mut Cx| {
+            // A healthy transaction has ended by now, and the next one has a review of its own.
+            if let (Some(detector), Some(replica)) = (detector.upgrade(), replica.upgrade())
+                && replica.with(|state| start_of(state.open_txn(producer_id))) == Ok(start)
+            {
+                detector.review(cx, replica, producer_id);
+            }
+        };
+        self.detector.witness.watch(cx, &self.suspect, view, Box::new(on_change));
+    }
+
+    /// Step 3 otherwise: takes the next step of the remedy.
+    fn act(self, cx: &mut Cx, report: HangingTransaction) {
+        match (report.remedy, self.open, &self.view) {
+            (Remedy::ReadLog, Some(open), _) => self.search(cx, open),
+            (Remedy::Abort, Some(open), _) => self.write_marker(cx, open, TransactionResult::Abort, report),
+            (Remedy::Commit, Some(open), _) => self.write_marker(cx, open, TransactionResult::Commit, report),
+            (Remedy::FenceAndAbort, _, Some(view)) => {
+                self.detector.witness.fence(cx, view, self.after_step())
+            }
+            (Remedy::Complete, _, Some(view)) => self.release(cx, view.clone(), report),
+            (remedy, ..) => unreachable!("{remedy:?} is no step for {:?}, {:?}", self.open, self.view),
+        }
+    }
+
+    fn search(&self, cx: &mut Cx, open: OpenTxn) {
+        let (detector, suspect, done) =
+            (Arc::downgrade(&self.detector), self.suspect.clone(), self.after_step());
+        let search =
+            HistorySearch::new(open.producer_id, suspect.0.clone(), open.first_epoch..=open.producer_epoch);
+        let found = move |cx: &mut Cx, history| {
+            let Some(detector) = detector.upgrade() else { return };
+            detector.cases.lock().entry(suspect).and_modify(|case| case.history = Some((open, history)));
+            done(cx, Ok(()));
+        };
+        let id = self.view.as_ref().map(|view| &*view.transactional_id);
+        self.detector.witness.search(cx, id, search, Box::new(found));
+    }
+
+    /// Ends exactly `open`. The marker has the coordinator's epoch if that is higher, which fences the writer here too. It keeps
+    /// the partition's coordinator epoch, so it fences no coordinator.
+    fn write_marker(self, cx: &mut Cx, open: OpenTxn, result: TransactionResult, report: HangingTransaction) {
+        let OpenTxn { producer_id, producer_epoch, .. } = open;
+        let current = self.view.as_ref().filter(|view| view.producer_id == producer_id);
+        let last = self
+            .replica
+            .with(|state| Some(state.log.producer_states().producer(producer_id)?.coordinator_epoch));
+        let marker = MarkerAppend {
+            producer_id,
+            producer_epoch: current.map_or(producer_epoch, |view| view.producer_epoch.max(producer_epoch)),
+            result,
+            coordinator_epoch: last.ok().flatten().unwrap_or_default().max(CoordinatorEpoch(0)),
+            transaction_version: None,
+        };
+        let done = self.after_step();
+        let origin = MarkerOrigin {
+            source: "healing",
+            transactional_id: report.transactional_id.clone(),
+            asker: None,
+        };
+        match self.detector.markers.append(cx, &self.suspect.0, marker, &origin, Some(open)) {
+            Err(code) => done(cx, Err(code)),
+            Ok((replica, tenure, offset)) => replica.wait(cx, offset.next(), tenure, move |cx, durable| {
+                if durable.is_ok() {
+                    self.detector.cases.lock().entry(self.suspect).and_modify(|case| case.is_healed = true);
+                    self.detector.report_healed(cx, &self.replica, &report);
+                }
+                done(cx, durable);
+            }),
+        }
+    }
+
+    /// Lets the coordinator complete, once whatever ended the transaction here is durable.
+    fn release(&self, cx: &mut Cx, view: CoordinatorView, report: HangingTransaction) {
+        let (detector, replica, done) =
+            (Arc::clone(&self.detector), Arc::clone(&self.replica), self.after_step());
+        let is_reported = detector.cases.lock().get(&self.suspect).is_some_and(|case| case.is_healed);
+        let (witness, partition) = (Arc::clone(&detector.witness), self.suspect.0.clone());
+        let released = move |cx: &mut Cx, released: Result<(), ErrorCode>| {
+            if released.is_ok() && !is_reported {
+                detector.report_healed(cx, &replica, &report);
+            }
+            done(cx, released);
+        };
+        self.replica.wait(cx, self.replica.log_end_offset(), self.tenure, move |cx, durable| match durable {
+            Ok(()) => witness.release(cx, &view, partition, Box::new(released)),
+            Err(code) => released(cx, Err(code)),
+        });
+    }
+
+    /// Step 4: reviews again, at once or after a pause if the step has failed.
+    fn after_step(&self) -> Then<Result<(), ErrorCode>> {
+        let (detector, suspect) = (Arc::downgrade(&self.detector), self.suspect.clone());
+        let resume = move |cx: &mut Cx| {
+            let Some(detector) = detector.upgrade() else { return };
+            detector.cases.lock().entry(suspect.clone()).and_modify(|case| case.is_busy = false);
+            detector.review_suspect(cx, &suspect);
+        };
+        Box::new(|cx, result| match result {
+            Ok(()) => cx.push(resume),
+            Err(_) => {
+                cx.after(Lane::Prompt, RETRY_MS, resume);
+            }
+        })
+    }
+}
+
+/// Whether the broker does something about `remedy`. A search changes nothing, and tells the operator whether an abort is safe.
+fn has_step(remedy: Remedy, mode: HangingMode) -> bool {
+    match remedy {
+        Remedy::ReadLog => true,
+        Remedy::Abort | Remedy::FenceAndAbort | Remedy::Commit | Remedy::Complete => {
+            mode == HangingMode::Heal
+        }
+        Remedy::AwaitEnd | Remedy::MayBeCommitted | Remedy::LogCompacted | Remedy::MixedEpochs => false,
+    }
+}
+
+/// Within a tenure, the first offset identifies a transaction.
+fn start_of(open: Option<OpenTxn>) -> Option<Offset> {
+    open.map(|open| open.first_offset)
+}

@@ -1,0 +1,224 @@
+//! What a partition leader asks of the coordinators about a transaction that may hang.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use fencepost_engine::{Cx, Gather, Lane, Lock, Task};
+use fencepost_transaction::{
+    CoordinatorView, FenceIdle, History, HistorySearch, Listing, Markers, TransactionRecord, TransactionalId,
+};
+use fencepost_types::{ErrorCode, ProducerId, TopicPartition};
+
+use super::asks::MarkerReport;
+use super::{TransactionCell, TransactionCoordinator};
+
+/// The number of locks that the shards' watches are spread over.
+const STRIPES: usize = 64;
+/// The most watches under one lock.
+const WATCHES_MAX: usize = 16_384;
+/// A watch that finds no room ends after this time instead.
+const UNWATCHED_MS: i64 = 10_000;
+
+/// One producer in one partition.
+pub(crate) type Suspect = (TopicPartition, ProducerId);
+/// The continuation of a request to a coordinator.
+pub(crate) type Then<T> = Box<dyn FnOnce(&mut Cx, T) + Send>;
+
+/// How a partition leader reaches the coordinators about its open transactions, wherever they run.
+pub(crate) trait TxnWitness: Send + Sync {
+    /// The current coordinator's view; `None` if no shard knows the producer id. Unless it lists the partition, the view is
+    /// durable. Errors: a shard that may know the producer id does not serve.
+    fn view(&self, cx: &mut Cx, suspect: &Suspect, then: Then<Result<Option<CoordinatorView>, ErrorCode>>);
+
+    /// Runs `task` once the id has changed from `seen` in a way that concerns the suspect. Replaces the suspect's last watch.
+    fn watch(&self, cx: &mut Cx, suspect: &Suspect, seen: &CoordinatorView, task: Task);
+
+    /// Runs `search` over the log of `id`, or over all logs.
+    fn search(&self, cx: &mut Cx, id: Option<&str>, search: HistorySearch, then: Then<History>);
+
+    /// Fences the id's producer, unless the id has changed from `seen`.
+    fn fence(&self, cx: &mut Cx, seen: &CoordinatorView, then: Then<Result<(), ErrorCode>>);
+
+    /// Reports that `partition`, which has refused the marker of the decision in `seen`, no longer needs it.
+    fn release(
+        &self,
+        cx: &mut Cx,
+        seen: &CoordinatorView,
+        partition: TopicPartition,
+        then: Then<Result<(), ErrorCode>>,
+    );
+
+    /// Notifies the leaders again of every marker that was given up.
+    fn repeat_refusals(&self, cx: &mut Cx);
+
+    /// Whether a running coordinator may have completed a commit without one of its markers.
+    fn may_lose_markers(&self) -> bool;
+}
+
+/// The coordinators of this process. On a standalone node there are no others.
+impl TxnWitness for TransactionCoordinator {
+    fn view(&self, cx: &mut Cx, suspect: &Suspect, then: Then<Result<Option<CoordinatorView>, ErrorCode>>) {
+        let cells = self.all();
+        for cell in &cells {
+            let Some(view) = cell.read(|shard| shard.view_of(suspect.1, &suspect.0)) else { continue };
+            if view.listing == Listing::Listed {
+                return then(cx, Ok(Some(view)));
+            }
+            return cell.replica.wait(cx, view.offset.next(), cell.tenure, |cx, durable| {
+                then(cx, durable.map(|()| Some(view)));
+            });
+        }
+        if !has_all_shards(self, &cells) {
+            return then(cx, Err(ErrorCode::CoordinatorNotAvailable));
+        }
+        // The tombstone of the id may not be durable yet.
+        let waits = Gather::new(cx, cells.len(), |cx, durable: Vec<Result<(), ErrorCode>>| {
+            then(cx, durable.into_iter().find_map(Result::err).map_or(Ok(None), Err));
+        });
+        for (slot, cell) in cells.iter().enumerate() {
+            let (waits, end) = (Arc::clone(&waits), cell.replica.log_end_offset());
+            cell.replica.wait(cx, end, cell.tenure, move |cx, durable| waits.put(cx, slot, durable));
+        }
+    }
+
+    fn watch(&self, cx: &mut Cx, suspect: &Suspect, seen: &CoordinatorView, task: Task) {
+        // The next load of the shard has every transaction reviewed.
+        let Ok(cell) = self.cell_for(&seen.transactional_id) else { return };
+        cell.read(|shard| {
+            if shard.view_of(suspect.1, &suspect.0).as_ref() == Some(seen) {
+                self.host.watches.add(cx, &cell, suspect, seen, task);
+            } else {
+                cx.push_boxed(task);
+            }
+        });
+    }
+
+    fn search(&self, cx: &mut Cx, id: Option<&str>, mut search: HistorySearch, then: Then<History>) {
+        let cells = match id {
+            Some(id) => self.cell_for(id).ok().map(|cell| vec![cell]),
+            None => Some(self.all()).filter(|cells| has_all_shards(self, cells)),
+        };
+        match cells {
+            Some(cells) => self.host.searches.add(cx, &cells, search, then),
+            None => {
+                search.end_log(super::log_search::NOTHING_INTACT);
+                then(cx, search.history());
+            }
+        }
+    }
+
+    fn fence(&self, cx: &mut Cx, seen: &CoordinatorView, then: Then<Result<(), ErrorCode>>) {
+        let id = &seen.transactional_id;
+        let fence =
+            FenceIdle { transactional_id: Arc::clone(id), seen_at: seen.offset, fresh_producer_id: None };
+        self.call(cx, id, fence, |cx, fenced| then(cx, fenced.map_err(|error| error.code())));
+    }
+
+    fn release(
+        &self,
+        cx: &mut Cx,
+        seen: &CoordinatorView,
+        partition: TopicPartition,
+        then: Then<Result<(), ErrorCode>>,
+    ) {
+        let id = &seen.transactional_id;
+        let markers = Markers {
+            transactional_id: Arc::clone(id),
+            decided_at: seen.offset,
+            partitions: vec![partition],
+        };
+        self.call(cx, id, MarkerReport::Written(markers), |cx, done| {
+            then(cx, done.map_err(|error| error.code()))
+        });
+    }
+
+    fn repeat_refusals(&self, cx: &mut Cx) {
+        for cell in self.all() {
+            for (producer_id, partition) in cell.read(|shard| shard.markers_given_up().collect::<Vec<_>>()) {
+                self.host.watches.refused(cx, (partition, producer_id));
+            }
+        }
+    }
+
+    fn may_lose_markers(&self) -> bool {
+        self.host.marker_peers.has_lost_markers()
+    }
+}
+
+fn has_all_shards(coordinator: &TransactionCoordinator, cells: &[Arc<TransactionCell>]) -> bool {
+    let image = coordinator.host.cluster.image();
+    image.topic_by_name(&coordinator.topic).is_some_and(|topic| topic.partitions.len() == cells.len())
+}
+
+/// The leaders that wait for news of a transactional id.
+pub(crate) struct Watches {
+    stripes: [Lock<Stripe>; STRIPES],
+    /// Notifies a partition's leader that its marker was given up. Set during startup.
+    pub(crate) on_refusal: OnceLock<Box<dyn Fn(&mut Cx, Suspect) + Send + Sync>>,
+}
+
+#[derive(Default)]
+struct Stripe {
+    by_id: BTreeMap<TransactionalId, BTreeMap<Suspect, (Listing, Task)>>,
+    count: usize,
+}
+
+impl Default for Watches {
+    fn default() -> Self {
+        Self { stripes: std::array::from_fn(|_| Lock::default()), on_refusal: OnceLock::new() }
+    }
+}
+
+impl Watches {
+    /// Ends the watches on the ids of `records`, except for partitions that were listed and still are.
+    pub(super) fn replayed(&self, cx: &mut Cx, cell: &TransactionCell, records: &[TransactionRecord]) {
+        for TransactionRecord { transactional_id, value } in records {
+            let lists =
+                |name: &TopicPartition| value.as_ref().is_some_and(|new| new.txn.partitions.contains(name));
+            self.wake(cx, cell, transactional_id, &lists);
+        }
+    }
+
+    /// Ends the watches on a transaction that will not complete, and notifies the leaders that refused its markers.
+    pub(super) fn given_up(&self, cx: &mut Cx, cell: &TransactionCell, markers: &Markers) {
+        let id = &markers.transactional_id;
+        self.wake(cx, cell, id, &|_| false);
+        if let Some(producer_id) = cell.read(|shard| shard.get(id).map(|txn| txn.producer_id)) {
+            markers.partitions.iter().for_each(|name| self.refused(cx, (name.clone(), producer_id)));
+        }
+    }
+
+    fn refused(&self, cx: &mut Cx, suspect: Suspect) {
+        if let Some(notify) = self.on_refusal.get() {
+            notify(cx, suspect);
+        }
+    }
+
+    fn add(&self, cx: &Cx, cell: &TransactionCell, suspect: &Suspect, seen: &CoordinatorView, task: Task) {
+        let Stripe { by_id, count } = &mut *self.stripe(cell).lock();
+        if *count >= WATCHES_MAX {
+            cx.after(Lane::Chores, UNWATCHED_MS, task);
+            return;
+        }
+        let of_id = by_id.entry(Arc::clone(&seen.transactional_id)).or_default();
+        *count += usize::from(of_id.insert(suspect.clone(), (seen.listing, task)).is_none());
+    }
+
+    fn wake(&self, cx: &mut Cx, cell: &TransactionCell, id: &str, lists: &dyn Fn(&TopicPartition) -> bool) {
+        let Stripe { by_id, count } = &mut *self.stripe(cell).lock();
+        let Some(of_id) = by_id.get_mut(id) else { return };
+        for (_, (_, task)) in
+            of_id.extract_if(.., |(name, _), (seen, _)| *seen != Listing::Listed || !lists(name))
+        {
+            *count -= 1;
+            cx.push_boxed(task);
+        }
+        if of_id.is_empty() {
+            by_id.remove(id);
+        }
+    }
+
+    fn stripe(&self, cell: &TransactionCell) -> &Lock<Stripe> {
+        &self.stripes[cell.replica.name.partition.0.unsigned_abs() as usize % STRIPES]
+    }
+}

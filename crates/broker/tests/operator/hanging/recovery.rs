@@ -1,0 +1,101 @@
+//! Transactions that already hang at startup.
+
+use fencepost_kit::requests::committed_offset;
+
+use super::*;
+
+/// Ends the transaction and restarts without its markers, as after Kafka has dropped them (coordinator trap 35).
+fn lose_markers(x: &Producer, version: i16, committed: bool) {
+    let world = x.client.world();
+    let before = world.disk.copy();
+    x.end(version, committed);
+    second(world);
+    world.kill();
+    for path in
+        before.files().iter().filter(|path| path.starts_with("t-") || path.starts_with("__consumer_offsets-"))
+    {
+        world.disk.put(path, &before.content(path));
+    }
+    world.start();
+}
+
+/// After a restart, the coordinator's log proves that no commit held the records.
+#[test]
+fn strays_are_healed_after_a_restart() {
+    let (world, x) = start(&[HEAL]);
+    transact(&x, "kept", true);
+    let x = Producer::start(world.client(), "x");
+    transact(&x, "dropped", false);
+    write(&x, "late");
+    write(&Producer::holding(world.client(), "nobody", (7_000, 0)), "stray");
+    world.restart();
+    second(&world);
+    assert_eq!(counts(&world), (2, 2));
+    assert_eq!(visible(&world), ["kept"]);
+}
+
+/// Under version 2, lost markers are written with the transaction's own outcome, although the id has moved on.
+#[test]
+fn lost_markers_of_version_2_are_replaced() {
+    for (committed, values, offset) in [(true, &["a", "b"][..], 7), (false, &["a"], -1)] {
+        let (world, x) = start(&[(VERIFICATION, "true")]);
+        x.produce(12, "t", 0, &["a"]);
+        x.end(5, true);
+        x.produce(12, "t", 0, &["b"]);
+        x.client.call(5, &x.offset_request("g", "t", 7));
+        lose_markers(&x, 5, committed);
+        Producer::start(world.client(), "x");
+        world.restart();
+        set(&world, HEAL);
+        assert_eq!(counts(&world), (2, 2));
+        assert_eq!(visible(&world), values);
+        assert_eq!(committed_offset(&world.client(), "g", "t", true), (offset, 0));
+    }
+}
+
+/// Below version 2, a lost commit marker looks like a late write. It is never aborted, even after the id has expired.
+#[test]
+fn a_possible_commit_is_only_reported() {
+    let (world, x) = start(&[HEAL, ("transactional.id.expiration.ms", "5000")]);
+    x.add_partition("t", 0);
+    write(&x, "committed");
+    lose_markers(&x, OLD_END, true);
+    second(&world);
+    assert_eq!(findings(&world), ["ended may_be_committed"]);
+    assert_eq!(events::events(&world, "txn.hanging_unproven", "remedy"), ["may_be_committed"]);
+    world.advance_ms(5_000);
+    world.restart();
+    second(&world);
+    assert_eq!(findings(&world), ["unknown_producer may_be_committed"]);
+    assert_eq!(world.log_ends("t")[0], 1);
+}
+
+/// Once compaction has removed the commit, its absence proves nothing.
+#[test]
+fn a_compacted_log_is_no_proof() {
+    let (world, x) = start(&[("log.roll.ms", "5000"), ("log.cleaner.min.cleanable.ratio", "0")]);
+    x.produce(12, "t", 0, &["committed"]);
+    lose_markers(&x, 5, true);
+    for _ in 0..3 {
+        Producer::start(world.client(), "x");
+        world.advance_ms(20_000);
+    }
+    world.restart();
+    set(&world, HEAL);
+    assert_eq!(findings(&world), ["stale_epoch log_compacted"]);
+}
+
+/// A shard that cannot be loaded may know the producer id.
+#[test]
+fn nothing_is_judged_without_the_coordinator() {
+    let (world, x) = start(&[HEAL]);
+    x.produce(12, "t", 0, &["open"]);
+    world.broker().stop(&|| world.now()).unwrap();
+    world.kill();
+    let is_log = |path: &String| path.starts_with("__transaction_state-") && path.ends_with(".log");
+    world.disk.flip_bits(&world.disk.files().into_iter().find(is_log).unwrap(), 70, 1);
+    world.try_start().unwrap();
+    world.advance_ms(1_000);
+    assert!(world.log_ends("__transaction_state").len() < 2, "the shard is offline");
+    assert_eq!(counts(&world), (0, 0));
+}
