@@ -12,16 +12,20 @@ producers, offsets at both isolation levels, records, markers, aborted transacti
 
 Intended differences (differential_known.py) are counted, and end their sequence if the states diverge. Any other difference fails
 the run and prints the sequence. Repeat it with `--seed` and `--rounds 1`.
+
+Fencepost heals hanging transactions. It may report one only in a sequence whose transaction is stuck in a Prepare state on Kafka. It
+must then complete that transaction with Kafka's decision, and a commit must have no aborted records that Kafka does not have.
 """
 import argparse
 import collections
 import pathlib
+import re
 import signal
 import sys
 import time
 
 from differential_known import KNOWN, explained
-from differential_sides import PATIENCE_S, Side, differences
+from differential_sides import PATIENCE_S, Side, differences, errors
 from differential_steps import PARTITIONS, Sequence
 from exhaust_epochs import exhaust
 from process import Node
@@ -43,7 +47,7 @@ class Run(Sequence):
         self.sides = [Side(name, node, self.topic) for name, node in nodes.items()]
         # `past` has the steps that change state. `trace` also has the read-only ones.
         self.past, self.trace, self.known = [], [], []
-        self.restarted, self.over, self.failed = False, False, False
+        self.restarted, self.over, self.failed, self.stuck = False, False, False, False
         for side in self.sides:
             side.make_topic(PARTITIONS)
             for name in self.names:
@@ -69,6 +73,10 @@ class Run(Sequence):
         kafka, fencepost = (side.ask(step.connection, step.api, step.version, step.fields) for side in self.sides)
         unexplained, reasons = explained(step, self, differences(kafka, fencepost))
         self.known += sorted(reason.name for reason in reasons)
+        if unexplained and 'CONCURRENT_TRANSACTIONS' in errors(kafka):
+            # Kafka is stuck in the abort that this InitProducerId began, and Fencepost has gone on.
+            self.stuck = self.over = step.api == 'InitProducerId' and 'CONCURRENT_TRANSACTIONS' not in errors(fencepost)
+            unexplained = [] if self.stuck else unexplained
         self.trace.append((step, kafka, unexplained))
         self.failed = bool(unexplained)
         self.over = self.over or self.failed or any(reason.parts for reason in reasons)
@@ -81,11 +89,25 @@ class Run(Sequence):
         for side in () if self.over else self.sides:
             while 'Prepare' in repr(side.ask(0, step.api, step.version, step.fields)):
                 if time.monotonic() > deadline:
-                    self.compare(step)
-                    self.over = True
+                    self.check_healed(step)
                     return
         if not self.over:
             self.compare(step)
+
+    def check_healed(self, step):
+        """Ends the sequence, in which a partition has refused a marker. Fencepost must have carried out the decision."""
+        kafka, fencepost = (side.ask(0, step.api, step.version, step.fields) for side in self.sides)
+        decided, found = ({row['transactional_id']: row['transaction_state'] for row in answer['transaction_states']}
+                          for answer in (kafka, fencepost))
+        unexplained = differences({name: state.replace('Prepare', 'Complete') for name, state in decided.items()}, found)
+        if 'PrepareCommit' in decided.values():
+            unexplained += differences(*map(self.abort_markers, self.sides), ('abort markers',))
+        self.trace.append((step, kafka, unexplained))
+        self.over, self.stuck, self.failed = True, True, bool(unexplained)
+
+    def abort_markers(self, side):
+        fetched = (side.probes[0].fetch(self.topic, 0, index, max_wait_ms=0) for index in range(PARTITIONS))
+        return [[batch['base'] for batch in one['batches'] if batch.get('marker') == 'ABORT'] for one in fetched]
 
     def view(self):
         for step in self.views():
@@ -148,8 +170,10 @@ def main():
     parser.add_argument('--seed', type=int, default=1)
     options = parser.parse_args()
     tag, data = f'{time.time_ns() // 1_000_000 % 1_000_000:06d}', pathlib.Path(options.data)
-    nodes = {'kafka': Node(options.kafka, str(data / 'kafka'), *SETTINGS), 'fencepost': Node(options.fencepost, str(data / 'fencepost'), *SETTINGS)}
+    nodes = {'kafka': Node(options.kafka, str(data / 'kafka'), *SETTINGS),
+             'fencepost': Node(options.fencepost, str(data / 'fencepost'), *SETTINGS, 'fencepost.hanging.transactions=heal')}
     seeds, sums, asked, failed = range(options.seed, options.seed + options.rounds), collections.Counter(), 0, []
+    stuck = set()
     try:
         for node in nodes.values():
             # Use up producer id 0, because error responses also carry that value.
@@ -160,9 +184,14 @@ def main():
                 asked += len(run.trace)
                 sums.update(run.known)
                 failed += [run.seed] if run.failed else []
+                stuck |= {run.seed} if run.stuck else set()
     finally:
         for node in nodes.values():
             node.kill()
+    alarms = (line for line in nodes['fencepost'].output().splitlines() if 'txn.hanging_detected' in line)
+    alarmed = {int(found[1]) if (found := re.search(rf'differential-{tag}-(\d+)', line)) else -1 for line in alarms}
+    print(f'{len(stuck)} sequences stuck on Kafka; false alarms: {sorted(alarmed - stuck) or 0}; not reported: {sorted(stuck - alarmed) or 0}')
+    failed += sorted(alarmed ^ stuck)
     for known in KNOWN:
         print(f'{sums[known.name]} times {known.name}: {known.said}')
     print(f'{"FAIL" if failed else "OK"} differential: {len(seeds)} sequences, {asked} answers; different: {failed or "none"}')

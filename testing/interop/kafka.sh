@@ -112,6 +112,7 @@ class_of() {
     acls) class=AclCommand ;;
     delegation-tokens) class=DelegationTokenCommand ;;
     features) class=FeatureCommand ;;
+    jmx) class=JmxTool ;;
     dump-log) class=DumpLogSegments ;;
     *) echo "no tool named $1" >&2; exit 2 ;;
   esac

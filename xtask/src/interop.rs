@@ -6,6 +6,7 @@ mod connections;
 mod crash;
 mod dev;
 mod dump;
+mod hanging;
 mod hostile;
 mod java;
 mod kafka_tests;
@@ -65,7 +66,8 @@ pub struct Interop {
     #[arg(long)]
     executable: Option<PathBuf>,
     /// Rounds of crash, for each client, of restarts, sequences of differential, and of kills in each scenario of streams: 10; restarts
-    /// in each scenario of bounce: 20; flipped bits of damage, for each kind of file: 200; starts of dev: 1000.
+    /// in each scenario of bounce: 20; flipped bits of damage, for each kind of file: 200; starts of dev: 1000;
+    /// transactions of hanging: 100.
     #[arg(long)]
     rounds: Option<u32>,
     /// Clients of the crash runner, of the matrix, of secure or of the suites; all by default.
@@ -77,7 +79,7 @@ pub struct Interop {
     /// Only the test methods that match this regular expression.
     #[arg(short = 'm', long)]
     methods: Option<String>,
-    /// The one scenario of streams, bounce or dev to run, or the cases of hostile (B6, S1).
+    /// The one scenario of streams, bounce or dev to run, or the cases of hostile (B6, S1); `fencepost` leaves Kafka out of hanging.
     #[arg(long)]
     scenario: Option<String>,
     /// Number of swaps: by default 20 if swap is named, otherwise 4.

@@ -27,6 +27,7 @@
 //! 5. An acknowledged record survives every crash that the durability setting covers.
 //! 6. No client and no file makes the broker panic, or respond to another request than the one sent.
 //! 7. A transaction ends by its client or by its timeout, and the last stable offset then advances.
+//! 8. A producer that follows the protocol is never reported as hanging, and healing never loses a commit.
 //! - S4: the simulator injects only faults that the guarantees cover: see [`network`] for late requests, and
 //!   [`faults::Accident::covered_by`] for crashes.
 

@@ -21,6 +21,8 @@ use crate::trace::{Fingerprint, Trace};
 
 /// Nanoseconds in a millisecond.
 pub const MS: u64 = 1_000_000;
+/// Only transactional ids with this prefix may hang.
+pub(crate) const CARELESS: &str = "careless";
 /// Wall time at which every run begins.
 const WALL_START_MS: i64 = 1_700_000_000_000;
 /// This many events at one instant count as a livelock.
@@ -95,6 +97,8 @@ pub struct World {
     pub(crate) armed: Option<Accident>,
     pub(crate) accidents: u64,
     pub(crate) steps_to_accident: u64,
+    /// Whether any transaction may hang.
+    pub(crate) has_careless_producers: bool,
     next_order: u64,
     events: BinaryHeap<Reverse<Planned>>,
     steps: u64,
@@ -125,6 +129,7 @@ impl World {
             armed: None,
             accidents: 0,
             steps_to_accident: faults.accident_every_steps,
+            has_careless_producers: false,
             next_order: 0,
             events: BinaryHeap::new(),
             steps: 0,
@@ -345,6 +350,11 @@ impl World {
         }
         let Some(node) = &mut self.node else { return 0 };
         node.broker.check();
+        for txn in node.broker.hanging_transactions() {
+            let is_careless = txn.transactional_id.as_ref().is_some_and(|id| id.starts_with(CARELESS));
+            assert!(is_careless, "a false alarm: {txn:?}");
+        }
+        assert!(self.has_careless_producers || node.broker.hanging_counts().detected == 0, "a false alarm");
         if node.edge.take_deadline_changed() {
             node.look_at_deadline();
         }

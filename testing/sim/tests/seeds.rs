@@ -32,6 +32,14 @@ fn seeds_differ_and_everything_happens() {
     assert!(summaries.iter().all(|summary| summary.accidents > 0));
 }
 
+/// Healing loses no commit in a few runs with careless producers and crashes.
+#[test]
+fn healing_loses_no_commit() {
+    let summaries: Vec<_> =
+        (0..2 * SEEDS).map(|seed| Scenario::Hanging.run(seed, Trace::new(false))).collect();
+    assert!(summaries.iter().any(|run| run.committed > 0 && run.aborted > 0 && run.accidents > 0));
+}
+
 /// Every saved seed can be read.
 #[test]
 fn saved_seeds_can_be_read() {

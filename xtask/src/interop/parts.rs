@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 
+use super::hanging::{self, without_alarms};
 use super::{
     Checks, Interop, bounce, connections, crash, dump, hostile, kafka_tests, matrix, races, secure, streams,
     swap, versions,
@@ -117,12 +118,16 @@ pub const PARTS: &[Part] = &[
     Part {
         name: "late-commit",
         about: "Commits that race an abort (KAFKA-20785)",
-        run: |setup, options| races::late_commit(setup, options.against),
+        run: |setup, options| {
+            without_alarms(setup, options, &|setup| races::late_commit(setup, options.against))
+        },
     },
     Part {
         name: "delayed-requests",
         about: "Requests delayed into the next transaction (KAFKA-17754)",
-        run: |setup, options| races::delayed_requests(setup, options.against),
+        run: |setup, options| {
+            without_alarms(setup, options, &|setup| races::delayed_requests(setup, options.against))
+        },
     },
     Part {
         name: "differential",
@@ -130,9 +135,18 @@ pub const PARTS: &[Part] = &[
         run: |setup, options| super::differential(&setup, options),
     },
     Part {
+        name: "hanging",
+        about: "Twelve kinds of hanging transaction: time to detection and healing, against Kafka's gauge",
+        run: |setup, options| hanging::run(&setup, options),
+    },
+    Part {
         name: "crash",
         about: "Workers and the broker are killed in the middle of transactions",
-        run: |setup, options| crash::run(setup, options.rounds(), options.seed, &options.clients),
+        run: |setup, options| {
+            without_alarms(setup, options, &|setup| {
+                crash::run(setup, options.rounds(), options.seed, &options.clients)
+            })
+        },
     },
     Part {
         name: "restarts",
@@ -142,7 +156,7 @@ pub const PARTS: &[Part] = &[
     Part {
         name: "bounce",
         about: "The broker is stopped or killed under a producer with five requests in flight",
-        run: |setup, options| bounce::run(&setup, options),
+        run: |setup, options| without_alarms(setup, options, &|setup| bounce::run(&setup, options)),
     },
     Part {
         name: "full-disk",
@@ -162,7 +176,7 @@ pub const PARTS: &[Part] = &[
     Part {
         name: "streams",
         about: "Kafka Streams counts exactly while instances and the broker are killed",
-        run: |setup, options| streams::run(&setup, options),
+        run: |setup, options| without_alarms(setup, options, &|setup| streams::run(&setup, options)),
     },
     Part {
         name: "suites",

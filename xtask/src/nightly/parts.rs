@@ -20,6 +20,7 @@ pub const PARTS: &[Part] = &[
     interop("dump", 15),
     interop("secure", 30),
     interop("epochs", 20),
+    interop("hanging", 25).scaled("--rounds", 100).alone(),
     interop("dev", 20).alone(),
     task("package", "package", 45, "The image, the Debian package and `cargo install`, each built and run"),
     interop("restarts", 30).scaled("--rounds", 30),

@@ -50,7 +50,7 @@ const TIMEOUT_MS_MAX: u64 = 2_000;
 const CREATE_TOPICS_VERSION: i16 = 7;
 
 /// The partition of account `number`.
-fn account(number: i32) -> TopicPartition {
+pub(super) fn account(number: i32) -> TopicPartition {
     TopicPartition::new(ACCOUNTS, number)
 }
 
@@ -60,7 +60,7 @@ type SharedLedger = Rc<RefCell<Ledger>>;
 /// Runs the scenario.
 pub fn run(seed: u64, trace: Trace) -> Summary {
     let mut rng = Rng::new(seed);
-    let settings = settings(&mut rng);
+    let settings = settings(&mut rng, true);
     let faults = Faults::any(&mut rng, settings.durability);
     let world = World::new(rng.bits(), faults, settings, trace);
     let handle = Handle::new(&world);
@@ -87,8 +87,10 @@ pub fn run(seed: u64, trace: Trace) -> Summary {
     Summary { fingerprint: world.fingerprint(), accidents, committed, unknown, aborted }
 }
 
-fn settings(rng: &mut Rng) -> BrokerSettings {
+pub(super) fn settings(rng: &mut Rng, verifies: bool) -> BrokerSettings {
     let pairs = [
+        ("fencepost.hanging.transactions", "heal"),
+        ("transaction.partition.verification.enable", if verifies { "true" } else { "false" }),
         ("fencepost.durability", rng.pick(&["fsync", "fsync", "page-cache"])),
         ("offsets.topic.num.partitions", INTERNAL_PARTITIONS),
         ("transaction.state.log.num.partitions", INTERNAL_PARTITIONS),
@@ -117,7 +119,7 @@ fn habits(rng: &mut Rng, number: u64) -> Habits {
 }
 
 /// Creates the topic, with `segment_ms` set so that it can roll several segments.
-async fn open_accounts(handle: Handle, segment_ms: u64) {
+pub(super) async fn open_accounts(handle: Handle, segment_ms: u64) {
     let mut client = SimClient::new(&handle, "admin", true);
     let topic = Topics {
         name: ACCOUNTS.to_owned(),

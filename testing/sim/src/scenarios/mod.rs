@@ -1,6 +1,7 @@
 //! The simulation scenarios.
 
 pub mod bank;
+pub mod hanging;
 
 use crate::trace::{Fingerprint, Trace};
 
@@ -9,6 +10,8 @@ use crate::trace::{Fingerprint, Trace};
 pub enum Scenario {
     /// Transfers between two accounts: see [`bank`].
     Bank,
+    /// Hanging transactions are healed: see [`hanging`].
+    Hanging,
 }
 
 /// The statistics of a run.
@@ -28,12 +31,13 @@ pub struct Summary {
 
 impl Scenario {
     /// All layouts.
-    pub const ALL: [Self; 1] = [Self::Bank];
+    pub const ALL: [Self; 2] = [Self::Bank, Self::Hanging];
 
     /// Its name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Bank => "bank",
+            Self::Hanging => "hanging",
         }
     }
 
@@ -46,6 +50,7 @@ impl Scenario {
     pub fn run(self, seed: u64, trace: Trace) -> Summary {
         match self {
             Self::Bank => bank::run(seed, trace),
+            Self::Hanging => hanging::run(seed, trace),
         }
     }
 }
