@@ -7,6 +7,7 @@
 #   kafka.sh tool NAME [ARGUMENT]…                            run one of Kafka's tools: topics, configs, …
 #   kafka.sh steps NAME [ARGUMENT]…                           run a tool once per input line of arguments, in one process
 #   kafka.sh grid SEED SETS                                   print decisions of Kafka's authorizer on random ACLs
+#   kafka.sh lso-gap HOST:PORT TOPIC                          print high watermark minus last stable offset, by the Java consumer
 #   kafka.sh classpath                                        print the class path
 #
 # `serve` keeps its process id, prints `fencepost ready HOST:PORT` once the port is open, and logs to stderr. KAFKA_HEAP sets the heap
@@ -141,6 +142,7 @@ case $command in
   tool) install; tool "$@" ;;
   steps) install; steps "$@" ;;
   grid) install; run "$here/kafka/AuthorizerGrid.java" "$@" ;;
+  lso-gap) install; run "$here/kafka/LsoGap.java" "$@" ;;
   classpath) install; echo "$cache/jars/*" ;;
-  *) sed -n '2,13p' "$0"; exit 2 ;;
+  *) sed -n '2,14p' "$0"; exit 2 ;;
 esac

@@ -191,6 +191,7 @@ def compared(transcript):
     return [line for line in difflib.ndiff(wanted, transcript) if line[0] in '+-']
 
 
+# Covers: operator/checklist-1
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split('\n', maxsplit=1)[0])
     parser.add_argument('--bootstrap', default='127.0.0.1:9092')

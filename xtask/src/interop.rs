@@ -49,7 +49,7 @@ const ROUNDS: u32 = 10;
 /// Default number of flipped bits in each kind of file.
 const FLIPS: u32 = 200;
 /// The quick parts that cannot run against Kafka.
-const ONLY_OURS: [&str; 1] = ["security-guide"];
+const ONLY_OURS: [&str; 1] = ["docs"];
 
 /// What to run.
 #[derive(Args, Debug, Default)]
@@ -80,11 +80,18 @@ pub struct Interop {
     #[arg(short = 'm', long)]
     methods: Option<String>,
     /// The one scenario of streams, bounce or dev to run, or the cases of hostile (B6, S1); `fencepost` leaves Kafka out of hanging.
+    /// For docs, one page such as docs/runbook.md.
     #[arg(long)]
     scenario: Option<String>,
     /// Number of swaps: by default 20 if swap is named, otherwise 4.
     #[arg(long)]
     swaps: Option<u32>,
+    /// Partitions of txn-commands; 10,000 by default.
+    #[arg(long)]
+    partitions: Option<u32>,
+    /// Let docs write the output of commands into the pages.
+    #[arg(long)]
+    record: bool,
     /// Seed of the random choices.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -181,6 +188,23 @@ fn transactions_tool(mut setup: Setup) -> Result<Checks> {
     // A transaction can only be made to hang when verification is off.
     setup.settings.push("transaction.partition.verification.enable=false".into());
     tool_script("transactions tool", "testing/interop/transactions_tool.py", &Broker::start(setup)?)
+}
+
+fn docs(setup: &Setup, options: &Interop) -> Result<Checks> {
+    // Some pages call Kafka's tools.
+    Program::Kafka.prepare()?;
+    let mut command = python_program(&interpreter()?, "testing/interop/docs.py");
+    command.args([&setup.executable, &setup.data]).args(options.scenario.as_deref().map(at));
+    Ok(vec![check("docs", command.args(options.record.then_some("--record")))])
+}
+
+fn txn_commands(setup: &Setup, options: &Interop) -> Result<Checks> {
+    ensure!(options.against == Program::Fencepost, "txn-commands starts both brokers itself");
+    Program::Kafka.prepare()?;
+    let mut command = python_program(&interpreter()?, "testing/interop/txn_commands.py");
+    command.args([&setup.executable, &setup.data]);
+    command.args(options.partitions.map(|count| format!("--partitions={count}")));
+    Ok(vec![check_within("txn commands", &mut command, PART_MAX * 5)])
 }
 
 fn restarts(setup: &Setup, options: &Interop) -> Result<Checks> {

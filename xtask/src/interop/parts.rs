@@ -11,7 +11,7 @@ use crate::broker::{Broker, Setup};
 
 /// The parts that run when none is named.
 pub const QUICK: [&str; 7] =
-    ["python", "java", "tools", "connections", "quick-matrix", "quick-secure", "security-guide"];
+    ["python", "java", "tools", "connections", "quick-matrix", "quick-secure", "docs"];
 
 /// One named group of checks.
 pub struct Part {
@@ -66,9 +66,9 @@ pub const PARTS: &[Part] = &[
         run: |setup, options| secure::run(&setup, options, true),
     },
     Part {
-        name: "security-guide",
-        about: "Every block of docs/security.md",
-        run: |setup, _| secure::with_tools(&setup, "guide"),
+        name: "docs",
+        about: "The shell blocks of the README, the runbook and the other tested pages",
+        run: |setup, options| super::docs(&setup, options),
     },
     Part {
         name: "secure",
@@ -89,6 +89,11 @@ pub const PARTS: &[Part] = &[
         name: "transactions-tool",
         about: "Kafka's transactions tool, including a hanging transaction",
         run: |setup, _| super::transactions_tool(setup),
+    },
+    Part {
+        name: "txn-commands",
+        about: "`fencepost txn` on both brokers, and `txn hanging` timed against Kafka's find-hanging",
+        run: |setup, options| super::txn_commands(&setup, options),
     },
     Part {
         name: "features",

@@ -35,14 +35,9 @@ pub fn run(setup: &Setup, options: &Interop, quick: bool) -> Result<Checks> {
         }
     }
     if !quick && options.clients.is_empty() {
-        checks.extend(with_tools(setup, "tools")?);
+        Program::Kafka.prepare()?;
+        let mut command = python_program(&interpreter()?, "testing/interop/secure/tools.py");
+        checks.push(check("secure tools", command.arg(&setup.executable).arg(setup.data.join("tools"))));
     }
     Ok(checks)
-}
-
-/// Runs a script of `testing/interop/secure` that starts its own broker and calls Kafka's tools.
-pub fn with_tools(setup: &Setup, script: &str) -> Result<Checks> {
-    Program::Kafka.prepare()?;
-    let mut command = python_program(&interpreter()?, &format!("testing/interop/secure/{script}.py"));
-    Ok(vec![check(&format!("secure {script}"), command.arg(&setup.executable).arg(setup.data.join(script)))])
 }

@@ -1,0 +1,171 @@
+#!/usr/bin/env python3
+"""Runs the shell blocks of each page that has the line `<!-- tested -->`. docs/contributing.md describes the markup."""
+import argparse
+import concurrent.futures
+import contextlib
+import dataclasses
+import os
+import pathlib
+import re
+import shlex
+import signal
+import subprocess
+import sys
+import tempfile
+import textwrap
+
+from process import KAFKA
+from secured import ISSUER, Issuer, free_ports
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+PORTS = [*map(str, range(9092, 9100)), '9404', '9644']
+LIMIT_S, PAGES_AT_ONCE = 200, 3
+MARKUP = re.compile(r'^<!-- run:(?P<setup>.*?)-->|(?P<skip>^ *<!-- not run:[^\n]*-->\s*?)?^ *```(?P<language>\w*)[^\n]*\n(?P<body>.*?)^ *```$', re.M | re.S)
+PROMPT = re.compile(r'^ *\$ (?P<command>(?:.*\\\n)*.*)\n(?P<output>(?:(?! *\$ ).*\n)*)', re.M)
+SPAN = r'\d+(\.\d+)? ?(ms|s|m|h|d)\b'
+# What differs from run to run, and what stands for it in a comparison.
+VARYING = [(r'\d{4}-\d\d-\d\dT[\d:.]+Z|\b\d{13}\b', 'TIME'), (r'(?<=[\w\]]):\d{4,5}\b', ':PORT'), (rf'(?<![\w.]){SPAN}( {SPAN})?', 'SPAN'),
+           (r'\(in SPAN\)', '(SPAN ago)'), (r'\s+', ' ')]
+# A broker that the page starts on the default ports gets the mapped ones.
+WRAPPER = '''#!/bin/sh
+case " $* " in
+  " dev "*--port*|" serve "*--listen*|" serve "*--config*|" serve "*listeners=*) ;;
+  " dev "*--admin-port*) set -- "$@" --port 9092 ;;
+  " dev "*) set -- "$@" --port 9092 --admin-port 9644 ;;
+  " serve "*) set -- "$@" --listen 127.0.0.1:9092 ;;
+esac
+'''
+
+
+@dataclasses.dataclass
+class Step:
+    """A `sh` block, or one command of a `console` block."""
+    command: str
+    wanted: str = ''
+    wanted_status: str = '0'
+    # Where the page has the output of a console command.
+    place: tuple | None = None
+
+    def accepts(self, printed):
+        if self.place is None or self.command.endswith('&'):
+            return all(re.search(pattern(line), comparable(printed)) for line in self.wanted.splitlines())
+        return re.fullmatch(pattern(self.wanted), comparable(printed))
+
+    def script(self, output):
+        """Each step has its own output file, so that a background job cannot write into a later step's."""
+        # Only a console command may fail. `||` turns `set -e` off for it.
+        tolerance = '|| step_status=$?' if self.place else ''
+        return f'step_status=0; {{ {self.command}\n}} >> {output} 2>&1 {tolerance}\necho $step_status > {output}.status\n'
+
+
+def comparable(text):
+    for varying, word in VARYING:
+        text = re.sub(varying, word, text)
+    return text.strip()
+
+
+def pattern(wanted):
+    return '.*'.join(re.escape(part.strip()) for part in comparable(wanted).split('...'))
+
+
+def parse(page):
+    steps, after_sh = [], None
+    for block in MARKUP.finditer(page):
+        language = None if block['skip'] else block['language']
+        if block['setup'] or language in ('sh', 'bash'):
+            steps.append(Step(block['setup'] or textwrap.dedent(block['body'])))
+            after_sh = block.end() if language else None
+        elif language == 'text' and after_sh and page[after_sh:block.start()].isspace():
+            steps[-1].wanted = block['body']
+        elif language == 'console':
+            for line in PROMPT.finditer(page, *block.span('body')):
+                if line['command'] == 'echo $?':
+                    steps[-1].wanted_status = line['output'].strip()
+                else:
+                    steps.append(Step(line['command'], line['output'], place=line.span('output')))
+    return steps
+
+
+def substitute(text, words):
+    return re.sub(rf'\b({"|".join(map(re.escape, words))})\b', lambda found: words[found[0]], text)
+
+
+def install(folder, executable, page, words):
+    """Provides the commands under the names that the page uses."""
+    scripts = {f'kafka-{tool}.sh': f'#!/bin/sh\nexec "{KAFKA}" tool {tool} "$@"\n' for tool in re.findall(r'kafka-([a-z-]+)\.sh', page)}
+    scripts['fencepost'] = substitute(WRAPPER, words) + f'exec "{executable}" "$@"\n'
+    for name, text in scripts.items():
+        (folder / name).write_text(text)
+        (folder / name).chmod(0o755)
+
+
+def run(steps, folder, words):
+    """Runs the steps in one shell, and ends whatever they leave running."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith('FENCEPOST_')}
+    environment |= {'PATH': f'{folder}:{os.environ["PATH"]}', 'XDG_CONFIG_HOME': str(folder / 'config'),
+                    'FENCEPOST_BROKERS': f'localhost:{words["9092"]}', 'FENCEPOST_ADMIN': f'localhost:{words["9644"]}'}
+    mapped = [dataclasses.replace(step, command=substitute(step.command, words)) for step in steps]
+    script = ''.join(step.script(shlex.quote(str(folder / str(index)))) for index, step in enumerate(mapped))
+    (folder / 'work').mkdir()
+    shell = subprocess.Popen(['bash', '-euo', 'pipefail', '-c', script], cwd=folder / 'work', env=environment, stdin=subprocess.DEVNULL,
+                             start_new_session=True)
+    try:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            shell.wait(LIMIT_S)
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGKILL)
+        shell.wait()
+
+
+def read(file):
+    return file.read_text(errors='replace') if file.exists() else ''
+
+
+# Covers: operator/checklist-15
+def check_page(path, ports, options):
+    """Returns the number of steps and a message for each that failed."""
+    page, folder = path.read_text(), pathlib.Path(tempfile.mkdtemp(prefix=f'{path.stem}-', dir=options.folder))
+    steps, words = parse(page), dict(zip(PORTS, map(str, ports), strict=True))
+    if f'{ISSUER}/keys' in page:
+        words[f'{ISSUER}/keys'] = Issuer(folder).url
+    install(folder, options.executable, page, words)
+    run(steps, folder, words)
+    failures, updates = [] if steps else ['it has no block to run'], []
+    for index, step in enumerate(steps):
+        printed = substitute(read(folder / str(index)), {free: word for word, free in words.items()})
+        status = read(folder / f'{index}.status').strip()
+        if not status:
+            failures.append(f'this failed or did not end:\n{step.command}\n{printed}')
+            break
+        if status != step.wanted_status:
+            failures.append(f'status {status}, not {step.wanted_status}:\n$ {step.command}\n{printed}')
+        elif not step.accepts(printed) and options.record and step.place:
+            updates.append((*step.place, printed))
+        elif not step.accepts(printed):
+            failures.append(f'$ {step.command}\n--- the page has\n{step.wanted}--- it printed\n{printed}')
+    for start, end, printed in reversed(updates):
+        page = page[:start] + printed + page[end:]
+        path.write_text(page)
+    return len(steps), failures
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    for name, count in (('executable', None), ('folder', None), ('pages', '*')):
+        parser.add_argument(name, nargs=count, type=lambda text: pathlib.Path(text).resolve())
+    parser.add_argument('--record', action='store_true', help='write the output of console commands into the page where it differs')
+    options = parser.parse_args()
+    options.folder.mkdir(parents=True, exist_ok=True)
+    everything = [ROOT / 'README.md', *sorted(ROOT.glob('docs/**/*.md'))]
+    pages = options.pages or [page for page in everything if '<!-- tested -->' in page.read_text().splitlines()]
+    ports = free_ports(len(pages) * len(PORTS))
+    with concurrent.futures.ThreadPoolExecutor(PAGES_AT_ONCE) as pool:
+        results = list(pool.map(lambda at: check_page(pages[at], ports[at::len(pages)], options), range(len(pages))))
+    for page, (count, failures) in zip(pages, results, strict=True):
+        print('\n'.join(f'FAIL {page.name}: {failure}' for failure in failures) or f'OK {page.name}: {count} steps')
+    return not pages or any(failures for _, failures in results)
+
+
+if __name__ == '__main__':
+    sys.exit(main())
