@@ -101,8 +101,8 @@ def install(folder, executable, page, words):
 
 def run(steps, folder, words):
     """Runs the steps in one shell, and ends whatever they leave running."""
-    environment = {name: value for name, value in os.environ.items() if not name.startswith('FENCEPOST_')}
-    environment |= {'PATH': f'{folder}:{os.environ["PATH"]}', 'XDG_CONFIG_HOME': str(folder / 'config'),
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(('FENCEPOST_', 'XDG_'))}
+    environment |= {'PATH': f'{folder}:{os.environ["PATH"]}', 'HOME': str(folder / 'work'),
                     'FENCEPOST_BROKERS': f'localhost:{words["9092"]}', 'FENCEPOST_ADMIN': f'localhost:{words["9644"]}'}
     mapped = [dataclasses.replace(step, command=substitute(step.command, words)) for step in steps]
     script = ''.join(step.script(shlex.quote(str(folder / str(index)))) for index, step in enumerate(mapped))

@@ -188,6 +188,10 @@ fn warnings(plan: &AbortPlan) -> Vec<String> {
     let has_committed = matches!(it.coordinator_state.as_deref(), Some("PrepareCommit" | "CompleteCommit"));
     let warnings = [
         (
+            it.needs_fencing(),
+            "the producer is not fenced. If it still runs, it could commit without these records",
+        ),
+        (
             is_unproven && has_committed,
             "the producer's last transaction committed. If these records belong to it, the abort loses part of a commit",
         ),

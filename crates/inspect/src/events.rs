@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use fencepost_client::protocol::messages::list_transactions_request::EventFilter;
 use fencepost_client::protocol::messages::{ListTransactionsRequest, list_transactions_response};
+use fencepost_events::Kind;
 
 use crate::error::{InspectError, Omissions, Result};
 use crate::inspector::Inspector;
@@ -19,27 +20,15 @@ impl Inspector {
 
     /// The latest `limit` refusals and the changes of epoch behind them, of one id or of all.
     pub async fn fencing_log(&self, id: Option<&str>, limit: usize) -> Result<Events> {
-        let kinds = [
-            "producer.fenced",
-            "endtxn.rejected",
-            "txn.rejected",
-            "produce.rejected",
-            "marker.rejected",
-            "producer.epoch_bumped",
-            "producer.id_rotated",
-            "id.expired",
-            "txn.timeout_abort",
-            "admin.abort",
-            "admin.fence",
-        ];
+        let kinds: Vec<Kind> = Kind::ALL.iter().copied().filter(|kind| kind.is_in_fencing_log()).collect();
         self.events(id, &kinds, limit).await
     }
 
     /// Asks every broker, because partition leaders have events of an id too. No kinds means all.
-    pub(crate) async fn events(&self, id: Option<&str>, kinds: &[&str], limit: usize) -> Result<Events> {
+    pub(crate) async fn events(&self, id: Option<&str>, kinds: &[Kind], limit: usize) -> Result<Events> {
         let filter = EventFilter {
             transactional_id: id.map(String::from),
-            names: kinds.iter().map(|kind| (*kind).to_owned()).collect(),
+            names: kinds.iter().map(|kind| kind.name().to_owned()).collect(),
             limit: limit.clamp(1, EVENTS_MAX) as i32,
             ..Default::default()
         };
@@ -75,9 +64,10 @@ impl Events {
     /// Among the events of one id, the answer to "why was I fenced?": the latest refusal, or else the latest change
     /// that would lead to one.
     pub fn why_fenced(&self) -> Option<&Event> {
-        let latest = |kinds: &[&str]| self.events.iter().rfind(|it| kinds.contains(&it.event.as_str()));
-        latest(&["producer.fenced"])
-            .or_else(|| latest(&["producer.epoch_bumped", "producer.id_rotated", "id.expired"]))
+        let latest =
+            |kinds: &[Kind]| self.events.iter().rfind(|it| kinds.iter().any(|kind| kind.name() == it.event));
+        latest(&[Kind::ProducerFenced])
+            .or_else(|| latest(&[Kind::ProducerEpochBumped, Kind::ProducerIdRotated, Kind::IdExpired]))
     }
 }
 

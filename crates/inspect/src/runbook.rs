@@ -11,7 +11,7 @@ impl Inspector {
         let on_partition =
             |verb, options: &[&str]| Some(self.command_on(&["txn", verb], &partition, options));
         let records = on_partition("records", &["--from", &offset]);
-        let step = |anchor, title, advice, commands: [Option<String>; 2]| Step {
+        let step = |anchor, title, advice, commands: Vec<Option<String>>| Step {
             anchor,
             title,
             advice,
@@ -22,31 +22,35 @@ impl Inspector {
                 "live-transaction",
                 "Live transaction",
                 "The producer can still commit. Fix the application, or fence it to abort the whole transaction now.",
-                [on_id("describe"), on_id("fence")],
+                vec![on_id("describe"), on_id("fence")],
             ),
             Verdict::Completing => step(
                 "missing-marker",
                 "Missing marker",
                 "The transaction is decided. Do not abort it. Find out why the partition does not take the marker.",
-                [on_id("describe"), Some(self.command_on(&["topic", "describe"], &it.topic, &[]))],
+                vec![on_id("describe"), Some(self.command_on(&["topic", "describe"], &it.topic, &[]))],
             ),
             Verdict::Hanging if it.may_be_committed() || it.is_listed => step(
                 "possible-commit",
                 "Possible commit",
                 "The records may belong to a transaction that commits, and an abort would lose them. Examine them first.",
-                [records, on_id("history")],
+                vec![records, on_id("history")],
             ),
             Verdict::Hanging => step(
                 "hanging-transaction",
                 "Hanging transaction",
-                "No coordinator will end this transaction. Look at its records, then abort it.",
-                [records, on_partition("abort", &["--start-offset", &offset])],
+                "No coordinator will end it. Look at its records, stop or fence its producer, then abort it.",
+                vec![
+                    records,
+                    on_id("fence").filter(|_| it.needs_fencing()),
+                    on_partition("abort", &["--start-offset", &offset]),
+                ],
             ),
             Verdict::Unknown => step(
                 "unknown-verdict",
                 "Unknown verdict",
                 "Do not abort it. Retry when all brokers respond, as a user who may describe every transactional id.",
-                [on_partition("describe-producers", &[]), on_partition("hanging", &[])],
+                vec![on_partition("describe-producers", &[]), on_partition("hanging", &[])],
             ),
         }
     }

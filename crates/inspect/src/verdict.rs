@@ -200,6 +200,11 @@ impl OpenTransaction {
         ms <= 0 || self.last_write_at_ms.is_none_or(|at| now_ms() - at > ms)
     }
 
+    /// Whether the broker has found that the producer could still add the partition and commit.
+    pub(crate) fn needs_fencing(&self) -> bool {
+        self.hanging_remedy.as_deref() == Some("fence_and_abort")
+    }
+
     /// Whether the broker has judged it, and found no proof that an abort is right.
     pub(crate) fn may_be_committed(&self) -> bool {
         self.hanging_remedy.as_deref().is_some_and(|remedy| !matches!(remedy, "abort" | "fence_and_abort"))

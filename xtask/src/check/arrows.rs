@@ -46,7 +46,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["broker", "engine", "dump", "keystore", "storage", "protocol", "config", "security", "types"],
     ),
     ("fencepost-client", &["types", "protocol", "records", "security", "keystore", "layout"]),
-    ("fencepost-inspect", &["types", "records", "client"]),
+    ("fencepost-inspect", &["types", "records", "client", "events"]),
     ("fencepost-console", &["client", "inspect"]),
     ("fencepost-top", &["client", "inspect"]),
     ("fencepost-cli", &["config", "client", "inspect", "top"]),

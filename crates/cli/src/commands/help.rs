@@ -16,6 +16,8 @@ macro_rules! guides {
 
 /// The pages of `docs` that an operator may need on a machine without a browser.
 pub(super) const GUIDES: &[(&str, &str)] = guides![
+    "runbook",
+    "txn",
     "operations",
     "security",
     "listeners",

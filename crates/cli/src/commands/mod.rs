@@ -17,6 +17,7 @@ mod raw;
 mod tests;
 mod topic;
 mod traffic;
+mod txn;
 mod user;
 mod wait;
 
@@ -24,6 +25,18 @@ use crate::entry::{Entry, entry, program};
 
 /// In the order of `--help`.
 pub(crate) const ALL: &[Entry] = &[
+    entry::<txn::WhoHolds>(),
+    entry::<txn::Hanging>(),
+    entry::<txn::Lag>(),
+    entry::<txn::List>(),
+    entry::<txn::Describe>(),
+    entry::<txn::History>(),
+    entry::<txn::FencingLog>(),
+    entry::<txn::DescribeProducers>(),
+    entry::<txn::Records>(),
+    entry::<txn::Timeline>(),
+    entry::<txn::Abort>(),
+    entry::<txn::Fence>(),
     entry::<topic::List>(),
     entry::<topic::Describe>(),
     entry::<topic::Create>(),

@@ -9,3 +9,4 @@ mod dump_log;
 mod migration;
 mod support;
 mod traffic;
+mod txn;

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use fencepost_client::ClientError;
 use fencepost_client::consumer::Isolation;
 use fencepost_client::protocol::ApiKey;
+use fencepost_events::Kind;
 use fencepost_types::{Offset, TopicPartition};
 
 use crate::error::{Omissions, Result};
@@ -38,7 +39,7 @@ impl Inspector {
         let owners = self.owners(&producer_ids, &mut Omissions::default()).await;
         let mut events = Vec::new();
         if spans.iter().any(|it| it.outcome == Outcome::Aborted) {
-            let kinds = ["txn.completed", "admin.abort", "txn.healed"];
+            let kinds = [Kind::TxnCompleted, Kind::AdminAbort, Kind::TxnHealed];
             events = self.events(None, &kinds, EVENTS_MAX).await.map(|it| it.events).unwrap_or_default();
         }
         for span in &mut spans {
@@ -106,7 +107,7 @@ fn abort_cause(partition: &Partition, span: &Span, events: &[Event]) -> Option<S
             && number(it, "first_offset") == Some(span.first_offset)
     });
     if let Some(event) = local {
-        return Some(if event.event == "txn.healed" { "healed" } else { "admin" }.to_owned());
+        return Some(if event.event == Kind::TxnHealed.name() { "healed" } else { "admin" }.to_owned());
     }
     let completed = events.find(|it| {
         it.fields.get("result").is_some_and(|result| result == "abort")

@@ -1,0 +1,13 @@
+//! `fencepost txn`: the views of `fencepost-inspect` as commands. Each also takes the spelling of
+//! `kafka-transactions.sh`, and the wrong one that runbooks on the web have. Source: operator §1.1, operator §1.2.
+
+mod arguments;
+mod end;
+mod ids;
+mod log;
+mod partitions;
+
+pub use end::{Abort, Fence};
+pub use ids::{Describe, FencingLog, History, List};
+pub use log::{Records, Timeline};
+pub use partitions::{DescribeProducers, Hanging, Lag, WhoHolds};

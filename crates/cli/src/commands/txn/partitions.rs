@@ -1,0 +1,196 @@
+//! The commands that start from the partitions.
+
+use std::time::Duration;
+
+use clap::Args;
+use fencepost_inspect::view::{self, Omission, OpenTransaction, Step, Verdict};
+
+use super::arguments::{Place, Replicas, is_table, millis};
+use crate::prelude::*;
+
+#[derive(Args)]
+pub struct WhoHolds {
+    #[command(flatten)]
+    place: Place,
+    /// Also exit with 1 if a live transaction has held a partition for this long.
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    fail_after: Option<Duration>,
+    /// Show at most this many partitions.
+    #[arg(long, value_name = "N")]
+    limit: Option<usize>,
+}
+
+impl Command for WhoHolds {
+    const SPEC: Spec = Spec::new("txn who-holds", "Show who holds back read_committed consumers; exits with 1 if a holder hangs")
+        .aliases(&["stuck"])
+        .examples(&[
+            ("Find out why a consumer stands still", "txn who-holds orders/0"),
+            ("Fail if any partition has been held for five minutes", "txn who-holds --fail-after 5m"),
+        ])
+        .prints::<view::Stuck>(&[
+            Table::new(
+                "partitions",
+                "topic partition +leader LSO=last_stable_offset HW=high_watermark +UNDECIDED=undecided_records \
+                 HELD_FOR=holder.age_ms +SINCE=holder.open_since_ms HOLDER=holder.transactional_id \
+                 PRODUCER_ID=holder.producer_id +EPOCH=holder.producer_epoch LAST_CLIENT=holder.last_client \
+                 WAITING=waiting_groups.group_id COORDINATOR=holder.opinion",
+            ),
+            Table::new(
+                "partitions.others",
+                "topic partition ALSO_OPEN_AT=start_offset AGE=age_ms transactional_id producer_id COORDINATOR=opinion",
+            ),
+        ])
+        .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let scope = self.place.scope()?;
+        let progress = session.progress("Searching", None);
+        let view = session.inspector().await?.stuck(&scope, self.limit.unwrap_or(usize::MAX)).await?;
+        drop(progress);
+        session.print(&view)?;
+        let is_bad = |it: &OpenTransaction| {
+            it.verdict == Verdict::Hanging
+                || self.fail_after.is_some_and(|limit| it.age_ms >= Some(millis(limit)))
+        };
+        let bad: Vec<_> = view.partitions.iter().filter(|it| is_bad(&it.holder)).collect();
+        if let Some(first) = bad.first().copied().or(view.partitions.first()) {
+            advise(session, &first.holder, &first.next_step);
+        } else if view.omissions.is_empty() && view.partitions_held == 0 && is_table(session) {
+            session.note(format!(
+                "No transaction holds readers back in {}.",
+                count(view.partitions_examined, "partition")
+            ));
+        }
+        conclude(session, bad.len(), "stuck partition", &view.omissions)
+    }
+}
+
+#[derive(Args)]
+pub struct Hanging {
+    #[command(flatten)]
+    replicas: Replicas,
+    /// Ignore producers that wrote within this time, as Kafka's tool does for 15 minutes. It is not needed against false
+    /// alarms.
+    #[arg(long, value_name = "MINUTES", default_value_t = 0)]
+    max_transaction_timeout: u32,
+}
+
+impl Command for Hanging {
+    const SPEC: Spec = Spec::new("txn hanging", "Find transactions that no coordinator will end; exits with 1 if there are any")
+        .aliases(&["find-hanging", "--find-hanging"])
+        .examples(&[("Search the whole cluster", "txn hanging"), ("Search one broker's replicas", "txn hanging --broker-id 3")])
+        .prints::<view::Hanging>(&[
+            Table::new(
+                "transactions",
+                "topic partition start_offset producer_id EPOCH=producer_epoch +coordinator_epoch transactional_id \
+                 AGE=age_ms +LAST_WRITE=last_write_at_ms last_client +REASON=hanging_reason +REMEDY=hanging_remedy \
+                 +COORDINATOR=opinion",
+            ),
+            Table::new("unverified", "topic partition start_offset producer_id AGE=age_ms NOT_VERIFIED=opinion"),
+        ])
+        .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let (scope, inspector) = (self.replicas.scope(session)?, session.inspector().await?);
+        let progress = session.progress("Searching", None);
+        let view = inspector.hanging(&scope, i64::from(self.max_transaction_timeout) * 60_000).await?;
+        drop(progress);
+        session.print(&view)?;
+        if let Some(first) = view.transactions.first().or(view.unverified.first()) {
+            advise(session, first, &inspector.next_step(first));
+        } else if view.omissions.is_empty() && is_table(session) {
+            session
+                .note(format!("No hanging transaction in {}.", count(view.partitions_examined, "partition")));
+        }
+        conclude(session, view.transactions.len(), "hanging transaction", &view.omissions)
+    }
+}
+
+#[derive(Args)]
+pub struct Lag {
+    #[command(flatten)]
+    place: Place,
+    /// Only partitions whose last stable offset is below the high watermark.
+    #[arg(long)]
+    nonzero: bool,
+    /// Wait this long, and show only partitions whose last stable offset stood still while the high watermark moved.
+    /// Exit with 1 if there are any.
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    frozen_for: Option<Duration>,
+}
+
+impl Command for Lag {
+    const SPEC: Spec = Spec::new("txn lag", "Show the gap between last stable offset and high watermark")
+        .examples(&[
+            ("Show the gaps of a topic", "txn lag orders"),
+            ("Probe from cron", "txn lag --frozen-for 15m"),
+        ])
+        .prints::<view::Lag>(&[Table::new(
+            "partitions",
+            "topic partition +leader LSO=last_stable_offset HW=high_watermark lag",
+        )])
+        .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let (scope, inspector) = (self.place.scope()?, session.inspector().await?);
+        let mut view = inspector.lag(&scope).await?;
+        if let Some(wait) = self.frozen_for {
+            let _progress = session.progress("Waiting for the second reading", None);
+            tokio::time::sleep(wait).await;
+            view = inspector.lag(&scope).await?.frozen_since(view);
+        }
+        view.partitions.retain(|it| it.lag > 0 || !self.nonzero);
+        session.print(&view)?;
+        conclude(
+            session,
+            self.frozen_for.map_or(0, |_| view.partitions.len()),
+            "frozen partition",
+            &view.omissions,
+        )
+    }
+}
+
+#[derive(Args)]
+pub struct DescribeProducers {
+    #[command(flatten)]
+    replicas: Replicas,
+}
+
+impl Command for DescribeProducers {
+    const SPEC: Spec = Spec::new("txn describe-producers", "Show the producers that partitions remember")
+        .aliases(&["producers", "--describe-producers"])
+        .examples(&[("Include expiry and the remembered batches", "txn describe-producers orders/0 -o wide")])
+        .prints::<view::Producers>(&[Table::new(
+            "producers",
+            "topic partition producer_id EPOCH=producer_epoch +coordinator_epoch last_sequence LAST_WRITE=last_write_at_ms \
+             start_offset transactional_id +last_client +EXPIRES=expires_at_ms +BATCHES_AT=batches.first_offset",
+        )])
+        .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let view = session.inspector().await?.producers(&self.replicas.scope(session)?).await?;
+        session.print(&view)?;
+        session.require_complete(&view.omissions)
+    }
+}
+
+fn advise(session: &Session, it: &OpenTransaction, step: &Step) {
+    if is_table(session) {
+        session.note(format!("{} in {}/{}. {}", step.title, it.topic, it.partition, step.advice));
+        step.commands.iter().for_each(|command| session.note(format!("  {command}")));
+    }
+}
+
+/// A finding decides the exit code even if the search was partial. Without one, only a complete search succeeds.
+fn conclude(session: &Session, found: usize, noun: &str, omissions: &[Omission]) -> Result<(), Failure> {
+    let complete = session.require_complete(omissions);
+    match found {
+        0 => complete,
+        _ => Err(Failure::found(format!("found {}", count(found, noun)))
+            .hint("`fencepost help runbook` explains each step")),
+    }
+}
+
+fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
