@@ -14,7 +14,8 @@
 //!   it reads, or belongs to a producer.
 //! - K4: a negotiated version is one that both sides know.
 //! - K5: every call has a deadline, whatever the brokers answer.
-//! - K6: a producer does not commit after a write has failed or was cancelled.
+//! - K6: a producer does not commit after a write has failed or was cancelled, and does not write while the outcome of
+//!   an EndTxn is unknown.
 //!
 //! [`requests`] and [`committed`] do no I/O and read no clock; the simulator builds its requests with them.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]

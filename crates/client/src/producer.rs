@@ -70,6 +70,8 @@ pub struct Producer {
     added: BTreeSet<TopicPartition>,
     /// The outcome of the last write; an error while one is under way.
     health: Result<(), ClientError>,
+    /// An end that has neither succeeded nor been refused for good. Only repeating it is safe.
+    ending: Option<TransactionResult>,
 }
 
 impl Producer {
@@ -88,7 +90,7 @@ impl Producer {
             identity.producer_epoch = ProducerEpoch(response.producer_epoch);
         }
         let (sequences, added) = Default::default();
-        Ok(Self { cluster, delivery, identity, version, sequences, added, health: Ok(()) })
+        Ok(Self { cluster, delivery, identity, version, sequences, added, health: Ok(()), ending: None })
     }
 
     /// The current producer id and epoch.
@@ -134,8 +136,15 @@ impl Producer {
         }
         let (cluster, request) =
             (self.cluster_at(|versions| versions.end_txn), self.identity.end_txn(result));
+        if *self.ending.get_or_insert(result) != result {
+            return Err(ClientError::Incomplete(ApiKey::EndTxn));
+        }
         let response =
-            cluster.call_checked(&self.coordinator(), &request, |response| response.error_code).await?;
+            cluster.call_checked(&self.coordinator(), &request, |response| response.error_code).await;
+        if response.as_ref().err().is_none_or(|error| error.code().is_some_and(|code| !code.is_retriable())) {
+            self.ending = None;
+        }
+        let response = response?;
         self.added.clear();
         let next = (ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch));
         if next.0 != ProducerId::NONE && next != (self.identity.producer_id, self.identity.producer_epoch) {
@@ -148,6 +157,9 @@ impl Producer {
 
     fn begin_write(&mut self, api_key: ApiKey) -> Result<(), ClientError> {
         self.health.clone()?;
+        if self.ending.is_some() {
+            return Err(ClientError::Incomplete(ApiKey::EndTxn));
+        }
         self.health = Err(ClientError::Incomplete(api_key));
         Ok(())
     }

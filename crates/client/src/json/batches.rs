@@ -59,7 +59,7 @@ fn show_batch(batch: &Batch, budget: &mut Budget) -> Option<Value> {
     budget.take(OBJECT_BYTES)?;
     batch.verify_crc().ok()?;
     // A failed decompression may have been expensive, so there is at most one.
-    let records = batch.records().inspect_err(|_| budget.0 = usize::MAX).ok()?;
+    let records = crate::committed::records(batch).inspect_err(|_| budget.0 = usize::MAX).ok()?;
     budget.take(records.payload().len())?;
     let (header, mut shown) = (batch.header(), Vec::new());
     for record in records {

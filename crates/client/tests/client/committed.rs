@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use fencepost_client::committed;
 use fencepost_client::requests::Identity;
 use fencepost_protocol::messages::fetch_response::{AbortedTransactions, Partitions};
-use fencepost_records::EndTxnMarker;
+use fencepost_records::{EndTxnMarker, RecordHeader};
 use fencepost_types::{
     CoordinatorEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence, TransactionResult,
 };
@@ -60,6 +60,23 @@ fn records_below_the_offset_asked_for_are_left_out() {
     let mut records = Vec::new();
     committed::committed(&interleaved(), Offset(2), &mut records).expect("good batches");
     assert_eq!(records.iter().map(|record| record.offset).collect::<Vec<_>>(), [Offset(4)]);
+}
+
+#[test]
+fn the_headers_of_a_record_are_bounded() {
+    for (count, is_read) in [(100_000, true), (100_001, false)] {
+        let mut batch = fencepost_client::producer::batch();
+        batch.append(Millis(1), None, None, &[]);
+        batch.append(
+            Millis(999),
+            None,
+            Some(b"v"),
+            &vec![RecordHeader { key: "".into(), value: None }; count],
+        );
+        let records = Some([batch.build().unwrap().into_bytes()].into_iter().collect());
+        let answer = Partitions { records, ..Partitions::default() };
+        assert_eq!(committed::committed(&answer, Offset(0), &mut Vec::new()).is_ok(), is_read);
+    }
 }
 
 /// A record counts as committed only below the last stable offset of a response that lists the aborts.

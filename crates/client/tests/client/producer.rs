@@ -85,6 +85,18 @@ async fn a_failed_or_cancelled_write_is_not_committed() {
     assert_eq!(fake.asked(ApiKey::EndTxn).len(), 1);
 }
 
+/// K6: a write after an unanswered abort could join the old transaction, or belong to none.
+#[tokio::test]
+async fn an_unanswered_end_must_be_repeated() {
+    let (fake, mut producer) = open(1).await;
+    send(&mut producer).await.unwrap();
+    fake.fail(ApiKey::EndTxn, (0..4).map(|_| Fault::Raw(b"")));
+    assert!(producer.end(Abort).await.is_err());
+    assert!(send(&mut producer).await.is_err() && producer.end(Commit).await.is_err());
+    producer.end(Abort).await.unwrap();
+    send(&mut producer).await.unwrap();
+}
+
 /// The hashes are those of Kafka's `Utils.murmur2`.
 #[test]
 fn keys_are_hashed_as_in_java() {

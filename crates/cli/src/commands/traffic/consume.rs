@@ -158,9 +158,9 @@ impl Consume {
     fn shows(&self, status: Status) -> bool {
         let is_uncommitted = self.isolation == Isolation::ReadUncommitted;
         match status {
-            Status::Plain | Status::Committed => true,
+            // Under read_committed the broker sends nothing that is undecided.
+            Status::Plain | Status::Committed | Status::Undecided => true,
             Status::Aborted => is_uncommitted || self.show_aborted,
-            Status::Undecided => is_uncommitted,
             Status::Marker(_) | Status::Control => self.show_markers,
         }
     }
