@@ -74,9 +74,9 @@ pub use errors::{
     txn_offset_commit_code,
 };
 pub use hanging::{
-    CoordinatorView, Finding, HangingReason, History, HistorySearch, Listing, OpenRecords, Remedy, judge,
+    CoordinatorView, Finding, HangingReason, History, HistorySearch, OngoingAt, OpenRecords, Remedy, judge,
 };
-pub use markers::{MarkerProgress, MarkersOwed};
+pub use markers::{Listing, MarkerProgress, MarkersOwed};
 pub use record::{TransactionRecord, TransactionValue, value_version};
 pub use request::{
     AddPartitions, EndTxn, ExpectedProducer, FenceIdle, InitProducerId, ListFilter, Markers, MarkersLeft,

@@ -10,7 +10,6 @@ use fencepost_types::{
     Now, Offset, ProducerEpoch, ProducerId, TopicPartition, TransactionResult, TransactionVersion,
 };
 
-use crate::hanging::Listing;
 use crate::request::{Markers, MarkersLeft, Reply};
 use crate::shard::{Entry, Outcome, Soft, TransactionShard};
 use crate::state::TransactionalId;
@@ -45,6 +44,17 @@ pub enum MarkerProgress {
     GivenUp(Markers),
     /// The transaction is complete.
     Done(TransactionalId),
+}
+
+/// Whether a partition will get a marker for a producer id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listing {
+    /// It is not in the transaction, or already has its marker.
+    Absent,
+    /// It is in the transaction, and its marker is still to come.
+    Listed,
+    /// It has refused its marker, and the coordinator has given up.
+    Refused,
 }
 
 /// The marker progress of one decision.

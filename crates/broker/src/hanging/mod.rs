@@ -18,8 +18,8 @@ use fencepost_config::TRANSACTION_STATE_TOPIC;
 use fencepost_config::keys::HangingMode;
 use fencepost_engine::{Cx, Kernel, Lane, Lock, OpenTxn, Replica, Replicas, Tenure, TxnWatcher};
 use fencepost_storage::StorageError;
-use fencepost_transaction::History;
-use fencepost_types::{Millis, Nanos, ProducerId};
+use fencepost_transaction::{History, OngoingAt};
+use fencepost_types::{Nanos, ProducerId};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
@@ -49,7 +49,7 @@ struct Case {
     /// The transaction at the last review.
     open: Option<OpenTxn>,
     /// See [`fencepost_transaction::OpenRecords`]. It holds only as long as `open` does.
-    written_during: Option<Millis>,
+    written_during: Option<OngoingAt>,
     /// The result of a search, with the transaction that it was made for.
     history: Option<(OpenTxn, History)>,
     /// Whether a step of the remedy is under way. A review follows it.

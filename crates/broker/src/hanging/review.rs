@@ -9,8 +9,9 @@ use fencepost_transaction::{CoordinatorView, Finding, HistorySearch, OpenRecords
 use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset, ProducerId, TransactionResult};
 
 use super::{Case, Detector, HangingTransaction};
+use crate::transactions::asks::Then;
 use crate::transactions::marker_origin::MarkerOrigin;
-use crate::transactions::witness::{Suspect, Then};
+use crate::transactions::witness::Suspect;
 
 /// The pause after a step that failed, or that found the transaction changed.
 const RETRY_MS: i64 = 250;
@@ -60,7 +61,8 @@ impl Review {
         let mut step = None;
         if let Some(finding) = finding {
             let mut case = self.case(cx, known, finding);
-            let ongoing = self.view.as_ref().and_then(CoordinatorView::ongoing_since);
+            let awaited = self.view.as_ref().filter(|_| finding.remedy == Remedy::AwaitEnd);
+            let ongoing = awaited.and_then(CoordinatorView::ongoing);
             case.written_during = records.and_then(|records| records.written_during).or(ongoing);
             if has_step(finding.remedy, mode) && !std::mem::replace(&mut case.is_busy, true) {
                 step = Some(case.report.clone());
@@ -183,17 +185,16 @@ impl Review {
         self.detector.witness.search(cx, id, search, Box::new(found));
     }
 
-    /// Ends exactly `open`. The marker has the coordinator's epoch if that is higher, which fences the writer here too. It keeps
-    /// the partition's coordinator epoch, so it fences no coordinator.
+    /// Ends exactly `open`. The marker keeps the partition's coordinator epoch, so it fences no coordinator.
     fn write_marker(self, cx: &mut Cx, open: OpenTxn, result: TransactionResult, report: HangingTransaction) {
         let OpenTxn { producer_id, producer_epoch, .. } = open;
-        let current = self.view.as_ref().filter(|view| view.producer_id == producer_id);
+        let marker_epoch = self.view.as_ref().map(|view| view.marker_epoch(producer_id, producer_epoch));
         let last = self
             .replica
             .with(|state| Some(state.log.producer_states().producer(producer_id)?.coordinator_epoch));
         let marker = MarkerAppend {
             producer_id,
-            producer_epoch: current.map_or(producer_epoch, |view| view.producer_epoch.max(producer_epoch)),
+            producer_epoch: marker_epoch.unwrap_or(producer_epoch),
             result,
             coordinator_epoch: last.ok().flatten().unwrap_or_default().max(CoordinatorEpoch(0)),
             transaction_version: None,

@@ -1,6 +1,6 @@
 //! What the broker asks of a transaction shard, each with the type of its reply.
 
-use fencepost_engine::asks;
+use fencepost_engine::{Cx, asks};
 use fencepost_transaction::{
     AddPartitions, EndTxn, FenceIdle, InitProducerId, ListFilter, Markers, Reply, Request,
     TransactionDescription, TransactionListing, TransactionalId, VerifyPartitions,
@@ -8,6 +8,9 @@ use fencepost_transaction::{
 use fencepost_types::{ProducerEpoch, ProducerId, TopicPartition};
 
 use super::TransactionHost;
+
+/// The continuation of a request to a coordinator.
+pub(crate) type Then<T> = Box<dyn FnOnce(&mut Cx, T) + Send>;
 
 /// Describes one transactional id.
 pub(crate) struct Describe(pub(crate) TransactionalId);

@@ -11,7 +11,7 @@ use fencepost_transaction::{History, HistorySearch, TransactionRecord};
 use fencepost_types::{Offset, PartitionIndex, ProducerId};
 
 use super::TransactionCell;
-use super::witness::Then;
+use super::asks::Then;
 
 /// Log bytes read in one step.
 const STEP_BYTES: usize = 256 << 10;

@@ -9,7 +9,7 @@ use fencepost_transaction::{
 };
 use fencepost_types::{ErrorCode, ProducerId, TopicPartition};
 
-use super::asks::MarkerReport;
+use super::asks::{MarkerReport, Then};
 use super::{TransactionCell, TransactionCoordinator};
 
 /// The number of locks that the shards' watches are spread over.
@@ -21,8 +21,6 @@ const UNWATCHED_MS: i64 = 10_000;
 
 /// One producer in one partition.
 pub(crate) type Suspect = (TopicPartition, ProducerId);
-/// The continuation of a request to a coordinator.
-pub(crate) type Then<T> = Box<dyn FnOnce(&mut Cx, T) + Send>;
 
 /// How a partition leader reaches the coordinators about its open transactions, wherever they run.
 pub(crate) trait TxnWitness: Send + Sync {

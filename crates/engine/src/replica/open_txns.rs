@@ -3,12 +3,11 @@
 //! A transaction that ends before its review costs two map entries under the replica's own lock. None of this is persisted.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use fencepost_records::BatchHeader;
 use fencepost_types::{Millis, Nanos, Offset, ProducerEpoch, ProducerId};
 
-use super::set::Replicas;
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
 use crate::kernel::deadlines::{DeadlineKey, Lane};
@@ -78,17 +77,6 @@ impl OpenTxns {
         self.reviews.insert((review_at, txn.producer_id));
         let tracked = Tracked { txn, review_at, is_unread, is_flagged: false, is_pinned_long: false };
         self.by_producer.insert(txn.producer_id, tracked);
-    }
-}
-
-impl Replicas {
-    /// Sets the watcher, once, before any replica is opened.
-    pub fn watch_transactions(&self, watcher: Weak<dyn TxnWatcher>) {
-        self.txn_watcher.get_or_init(|| watcher);
-    }
-
-    fn watcher(&self) -> Option<Arc<dyn TxnWatcher>> {
-        self.txn_watcher.get()?.upgrade()
     }
 }
 

@@ -23,7 +23,7 @@ pub struct Replicas {
     pub(super) sync_queue: Lock<VecDeque<Arc<Replica>>>,
     /// Whether the checkpoint files still have entries of deleted partitions.
     pub(super) has_stale_checkpoints: Lock<bool>,
-    pub(super) txn_watcher: OnceLock<Weak<dyn TxnWatcher>>,
+    txn_watcher: OnceLock<Weak<dyn TxnWatcher>>,
     members: RwLock<Members>,
 }
 
@@ -49,6 +49,15 @@ impl Replicas {
             txn_watcher: OnceLock::new(),
             members: RwLock::default(),
         })
+    }
+
+    /// Sets the watcher, once, before any replica is opened.
+    pub fn watch_transactions(&self, watcher: Weak<dyn TxnWatcher>) {
+        self.txn_watcher.get_or_init(|| watcher);
+    }
+
+    pub(super) fn watcher(&self) -> Option<Arc<dyn TxnWatcher>> {
+        self.txn_watcher.get()?.upgrade()
     }
 
     /// The replica of a partition.

@@ -19,12 +19,13 @@ use core::ops::RangeInclusive;
 
 use fencepost_types::{Millis, ProducerEpoch, ProducerId};
 
+use crate::markers::Listing;
 use crate::state::TransactionState::{
     CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit,
 };
 pub use finding::{Finding, HangingReason, Remedy};
 pub use history::{History, HistorySearch};
-pub use view::{CoordinatorView, Listing};
+pub use view::{CoordinatorView, OngoingAt};
 
 /// What a leader knows about the undecided records of one producer in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,8 +41,8 @@ pub struct OpenRecords {
     pub may_lack_marker: bool,
     /// What the coordinator's log has for these epochs, once it has been read.
     pub history: Option<History>,
-    /// The start time of a transaction that was still ongoing after the last of them had been written.
-    pub written_during: Option<Millis>,
+    /// A transaction of their writer that was still ongoing after the last of them had been written.
+    pub written_during: Option<OngoingAt>,
 }
 
 /// Judges one producer in one partition; `None` if nothing is wrong. `open` is `None` if it has no open transaction there, and
@@ -107,7 +108,7 @@ fn by_past(open: &OpenRecords, view: Option<&CoordinatorView>) -> Option<Remedy>
 /// What stands against an abort because the writer can still add the partition and commit, expecting these records in it.
 fn by_future(open: &OpenRecords, view: &CoordinatorView) -> Option<Remedy> {
     let is_current = open.producer_id == view.producer_id && open.epochs.contains(&view.producer_epoch);
-    let has_ended = open.written_during.is_some_and(|start| view.ongoing_since() != Some(start));
+    let has_ended = open.written_during.is_some_and(|seen| view.is_after(seen));
     if has_ended || !(is_current || open.producer_id == view.next_producer_id) {
         return None;
     }

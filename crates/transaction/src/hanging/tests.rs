@@ -15,8 +15,8 @@ const DECIDED: Millis = Millis(1_000);
 ///
 /// A record is a state and an epoch, with flags: `p` lists the partition, `v2` is of transaction version 2, `v0` has value
 /// version 0, `retry` has a last epoch. `gap` is a record that compaction has removed. The open records are their first and
-/// last epoch, with flags: `old` were not seen arriving, `late` are dated after the decision, `during` and `before` were
-/// seen during the newest transaction or an earlier one.
+/// last epoch, with flags: `old` were not seen arriving, `late` are dated after the decision, `during`, `before` and
+/// `after` were seen during the newest transaction, an earlier one, or one that this view does not have yet.
 const TABLE: &str = "
     Ongoing 5 p                                        | 5 5          | healthy
     Ongoing 5 p                                        | 3 9 old      | healthy
@@ -40,6 +40,7 @@ const TABLE: &str = "
     Ongoing 5                                          | 5 5 during   | not_added await_end
     Ongoing 5                                          | 5 5 before   | not_added abort
     CompleteCommit 5                                   | 5 5 during   | ended abort
+    CompleteCommit 5                                   | 5 5 after    | ended fence_and_abort
     PrepareCommit 5 p written                          | 5 5          | not_added await_end
     PrepareAbort 5 p refused                           |              | marker_refused complete
     PrepareAbort 5 p refused                           | 5 9          | marker_refused abort
@@ -127,13 +128,17 @@ fn finding(log: &str, records: &str) -> String {
     let epoch = |at: usize| ProducerEpoch(words.get(at).map_or(0, |word| word.parse().unwrap()));
     let has = |flag| words.contains(&flag);
     let (shard, search) = load(log, epoch(0)..=epoch(1));
+    let seen = [("during", -1, 500), ("before", -1, 400), ("after", 9, 600)]
+        .into_iter()
+        .find(|(flag, ..)| has(*flag));
     let open = (!words.is_empty()).then(|| OpenRecords {
         producer_id: P,
         epochs: epoch(0)..=epoch(1),
         last_timestamp: DECIDED.plus(has("late").into()),
         may_lack_marker: has("old"),
         history: (!has("unread")).then(|| search.history()),
-        written_during: has("during").then_some(Millis(500)).or(has("before").then_some(Millis(400))),
+        written_during: seen
+            .map(|(_, offset, start)| OngoingAt { offset: Offset(offset), start: Millis(start) }),
     });
     judge(open.as_ref(), shard.view_of(P, &partition()).as_ref())
         .map_or("healthy".into(), |found| format!("{} {}", found.reason.name(), found.remedy.name()))

@@ -2,6 +2,7 @@
 
 use fencepost_types::{Millis, Offset, ProducerEpoch, ProducerId, TopicPartition};
 
+use crate::markers::Listing;
 use crate::shard::TransactionShard;
 use crate::state::{TransactionState, TransactionalId, TxnMetadata};
 
@@ -26,21 +27,37 @@ pub struct CoordinatorView {
     pub(super) undecided_from: i32,
 }
 
-/// Whether a partition will get a marker for a producer id.
+/// A transaction, as one record of its id showed it to be ongoing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Listing {
-    /// It is not in the transaction, or already has its marker.
-    Absent,
-    /// It is in the transaction, and its marker is still to come.
-    Listed,
-    /// It has refused its marker, and the coordinator has given up.
-    Refused,
+pub struct OngoingAt {
+    pub(super) offset: Offset,
+    pub(super) start: Millis,
 }
 
 impl CoordinatorView {
-    /// The start time of the transaction, while it is ongoing.
-    pub fn ongoing_since(&self) -> Option<Millis> {
-        (self.state == TransactionState::Ongoing).then_some(self.start)
+    /// The transaction, if it is ongoing.
+    pub fn ongoing(&self) -> Option<OngoingAt> {
+        (self.state == TransactionState::Ongoing)
+            .then_some(OngoingAt { offset: self.offset, start: self.start })
+    }
+
+    /// The epoch of a healing marker for records of `producer_id` whose last epoch is `epoch`.
+    ///
+    /// An older writer is fenced in the partition too. An epoch that is still to be issued is skipped there, or the first batch
+    /// of its real holder would be dropped as a retry of the aborted one.
+    pub fn marker_epoch(&self, producer_id: ProducerId, epoch: ProducerEpoch) -> ProducerEpoch {
+        if producer_id != self.producer_id {
+            epoch
+        } else if epoch > self.data_epoch {
+            epoch.next().unwrap_or(ProducerEpoch::MAX)
+        } else {
+            self.producer_epoch
+        }
+    }
+
+    /// Whether `seen` has been decided. Views can reach a leader out of order.
+    pub(super) fn is_after(&self, seen: OngoingAt) -> bool {
+        self.offset > seen.offset && self.ongoing().is_none_or(|now| now.start != seen.start)
     }
 }
 

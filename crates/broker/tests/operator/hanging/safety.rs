@@ -159,3 +159,19 @@ fn a_refused_commit_is_never_aborted() {
     assert_eq!(transaction_state(&world.client(), "x"), "CompleteCommit");
     assert_eq!(visible(&world), ["kept", "stray"]);
 }
+
+/// After healing, the real holder of an impostor's epoch is not told that its first batch is a duplicate. It gets an error,
+/// aborts, and goes on.
+#[test]
+fn an_aborted_batch_is_not_mistaken_for_the_next_epochs() {
+    let (world, x) = start(&[HEAL]);
+    x.produce(12, "t", 0, &["dropped"]);
+    write(&Producer::holding(world.client(), "other", (x.id.get().0, 1)), "stray");
+    x.end(5, false);
+    let first = x.client.call(12, &x.produce_request("t", 0, &["refused"]));
+    assert_eq!(first.responses[0].partition_responses[0].error_code, ErrorCode::InvalidProducerEpoch.code());
+    x.end(5, false);
+    x.produce(12, "t", 0, &["kept"]);
+    x.end(5, true);
+    assert_eq!(visible(&world), ["kept"]);
+}
