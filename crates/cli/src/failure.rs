@@ -5,6 +5,7 @@ use std::io;
 
 use fencepost_client::types::ErrorCode;
 use fencepost_client::{ClientError, ErrorKind};
+use fencepost_events::reference::meaning;
 use fencepost_inspect::InspectError;
 
 use crate::names::Name;
@@ -74,7 +75,7 @@ impl Failure {
 
     /// A broker responded to `what` with `code`, and perhaps with an error message.
     pub fn refused(what: impl Display, code: ErrorCode, message: Option<&str>) -> Self {
-        let message = message.filter(|message| !message.is_empty()).unwrap_or(code.sentence());
+        let message = message.filter(|message| !message.is_empty()).unwrap_or_else(|| meaning(code));
         Self::new(Exit::Refused, &format_args!("{what}: {code} ({}): {message}", code.code()))
             .hint(format!("`fencepost explain {code}` lists causes and fixes"))
     }

@@ -49,7 +49,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-inspect", &["types", "records", "client", "events"]),
     ("fencepost-console", &["client", "inspect"]),
     ("fencepost-top", &["client", "inspect"]),
-    ("fencepost-cli", &["config", "client", "inspect", "top"]),
+    ("fencepost-cli", &["events", "config", "client", "inspect", "top"]),
     (
         "fencepost-testkit",
         &["config", "security", "records", "storage", "engine", "broker", "server", "client"],

@@ -42,8 +42,9 @@ impl Outcome {
     /// `result` holds if `code` is 0.
     pub(super) fn new(name: &str, result: &str, code: i16, message: Option<String>) -> Self {
         let known = requests::code(code);
-        let message =
-            message.filter(|message| !message.is_empty()).unwrap_or_else(|| known.sentence().to_owned());
+        let message = message
+            .filter(|message| !message.is_empty())
+            .unwrap_or_else(|| fencepost_events::reference::meaning(known).to_owned());
         let error = (code != 0).then_some(Refusal { name: known.name(), code, message });
         Self { name: name.to_owned(), result: if code == 0 { result } else { "refused" }.to_owned(), error }
     }

@@ -19,6 +19,8 @@ pub(super) const GUIDES: &[(&str, &str)] = guides![
     "runbook",
     "txn",
     "operations",
+    "hanging",
+    "history",
     "security",
     "listeners",
     "sasl",
@@ -30,8 +32,8 @@ pub(super) const GUIDES: &[(&str, &str)] = guides![
     "limits",
     "glossary"
 ];
-/// The pages that are made from the code.
-const GENERATED: [&str; 2] = ["commands", "configuration"];
+/// The pages that are made from the code, or that another crate holds.
+const GENERATED: [&str; 4] = ["commands", "configuration", "errors", "events"];
 
 fn guide_names() -> impl Iterator<Item = &'static str> {
     GUIDES.iter().map(|(name, _)| *name).chain(GENERATED)
@@ -41,6 +43,8 @@ fn guide(session: &Session, name: &str) -> Option<String> {
     match name {
         "commands" => Some(reference::page(&session.catalog)),
         "configuration" => Some(fencepost_config::render_configuration_page()),
+        "errors" => Some(fencepost_events::reference::ERRORS.to_owned()),
+        "events" => Some(fencepost_events::reference::EVENTS.to_owned()),
         "guides" => {
             let line = |name| {
                 Some(format!(

@@ -7,6 +7,7 @@ mod cluster;
 mod config;
 mod context;
 mod doctor;
+mod explain;
 pub(crate) mod fault;
 mod group;
 mod health;
@@ -83,6 +84,7 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<context::Use>(),
     entry::<context::Delete>(),
     entry::<context::Trust>(),
+    program::<explain::Explain>(),
     program::<help::Completion>(),
     program::<help::Cheat>(),
     program::<help::Help>(),

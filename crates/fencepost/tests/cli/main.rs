@@ -6,6 +6,7 @@ mod contexts;
 mod conventions;
 mod dev;
 mod dump_log;
+mod explain;
 mod migration;
 mod support;
 mod traffic;

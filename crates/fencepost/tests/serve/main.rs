@@ -2,6 +2,7 @@
 //! kill.
 
 mod audit;
+mod events;
 mod format;
 mod handles;
 mod listeners;

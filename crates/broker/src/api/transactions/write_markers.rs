@@ -7,6 +7,7 @@ use fencepost_events::{Event, Kind};
 use fencepost_protocol::messages::write_txn_markers_response::{Markers, Partitions, Topics};
 use fencepost_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use fencepost_storage::MarkerAppend;
+use fencepost_transaction::Listing;
 use fencepost_types::{ErrorCode, ProducerId, TopicPartition};
 
 use crate::api::Node;
@@ -63,19 +64,16 @@ fn admin_abort(node: &Node, name: &TopicPartition, marker: MarkerAppend) -> Opti
         let id = state.last_write(producer_id).and_then(|write| write.transactional_id.clone());
         (entry.and_then(|entry| entry.current_txn_first_offset), id)
     });
-    let (first_offset, id) = known.ok()?;
-    let (state, view) = id
-        .as_ref()
-        .and_then(|id| {
-            node.transactions.cell_for(id).ok()?.read(|shard| {
-                let txn = shard.get(id).filter(|txn| txn.producer_id == producer_id)?;
-                Some((txn.state.name(), if txn.partitions.contains(name) { "listed" } else { "not_listed" }))
-            })
-        })
-        .unzip();
+    let (first_offset, claimed_id) = known.ok()?;
+    let view =
+        node.transactions.all().iter().find_map(|cell| cell.read(|shard| shard.view_of(producer_id, name)));
+    let (id, state, view) = view.map_or((claimed_id, None, "unknown"), |view| {
+        let listing = if view.listing == Listing::Absent { "not_listed" } else { "listed" };
+        (Some(view.transactional_id), Some(view.state.name()), listing)
+    });
     let event = Event::new(Kind::AdminAbort).id(id).producer(producer_id, producer_epoch).partition(name);
     let event = event.with("result", result).with("first_offset", first_offset);
-    Some(event.with("state", state).with("coordinator_view", view.unwrap_or("unknown")))
+    Some(event.with("state", state).with("coordinator_view", view))
 }
 
 fn response(named: Vec<(ProducerId, TopicPartition)>, codes: Vec<ErrorCode>) -> WriteTxnMarkersResponse {

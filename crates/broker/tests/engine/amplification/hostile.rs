@@ -154,6 +154,11 @@ fn of_topics() -> Vec<Hostile> {
                 some!(describe_producers_request::Topics { name: s("t"), partition_indexes: times(0, n) });
             some!(DescribeProducersRequest { topics: vec![topic] })
         }),
+        hostile("a partition, with details", |n| {
+            let topic =
+                some!(describe_producers_request::Topics { name: s("t"), partition_indexes: times(0, n) });
+            DescribeProducersRequest { topics: vec![topic], include_details: true }
+        }),
     ]
 }
 
@@ -261,6 +266,10 @@ fn of_transactions() -> Vec<Hostile> {
         hostile("an id", |n| some!(DescribeTransactionsRequest { transactional_ids: times(s("x"), n) })),
         hostile("a state", |n| {
             some!(ListTransactionsRequest { state_filters: times(s("Ongoing"), n), duration_filter: -1 })
+        }),
+        hostile("an event's name", |n| {
+            let filter = some!(list_transactions_request::EventFilter { names: times(s("txn.started"), n) });
+            some!(ListTransactionsRequest { event_filter: Some(filter) })
         }),
     ]
 }

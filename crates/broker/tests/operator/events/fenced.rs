@@ -105,6 +105,7 @@ fn by_an_administrator() {
 fn by_a_marker() {
     let (world, producer) = open_transaction(&[]);
     let (id, _) = producer.id.get();
+    world.restart();
     assert_eq!(abort(&world, (id, 1)), 0);
     assert_last(
         &world,

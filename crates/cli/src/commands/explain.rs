@@ -1,0 +1,123 @@
+//! `fencepost explain`: the reference page of an error code or an event.
+
+use clap::Args;
+use clap_complete::ArgValueCandidates;
+use fencepost_client::types::ErrorCode;
+use fencepost_events::Kind;
+use fencepost_events::reference::{Page, pages};
+
+use crate::page;
+use crate::prelude::*;
+
+/// Java's exceptions whose names are not those of their codes, as [`simplified`] returns them.
+const EXCEPTIONS: [(&str, ErrorCode); 8] = [
+    ("outofordersequence", ErrorCode::OutOfOrderSequenceNumber),
+    ("invalidpidmapping", ErrorCode::InvalidProducerIdMapping),
+    ("invalidtxntimeout", ErrorCode::InvalidTransactionTimeout),
+    ("recordtoolarge", ErrorCode::MessageTooLarge),
+    ("recordbatchtoolarge", ErrorCode::RecordListTooLarge),
+    ("corruptrecord", ErrorCode::CorruptMessage),
+    ("topicexists", ErrorCode::TopicAlreadyExists),
+    ("groupnotempty", ErrorCode::NonEmptyGroup),
+];
+
+fencepost_inspect::view! {
+    /// An error code or an event.
+    pub struct Explanation {
+        /// Its name.
+        pub name: String,
+        /// `error` or `event`.
+        pub kind: String,
+        /// The number of an error code.
+        pub code: Option<i16>,
+        /// Whether the Java client classes the error code as retriable.
+        pub retriable: Option<bool>,
+        /// The usual log level of an event.
+        pub level: Option<String>,
+        /// What it means, in one line.
+        pub meaning: String,
+        /// The rule behind an error code, or a note on an event.
+        pub cause: Option<String>,
+        /// What typically leads to it.
+        pub reasons: Vec<String>,
+        /// The events that accompany an error code.
+        pub events: Vec<String>,
+        /// The fields of an event, apart from the common ones.
+        pub fields: Vec<String>,
+        /// What to do; `None` for an error code that Fencepost does not return.
+        pub fix: Option<String>,
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Explain {
+    /// The name, number or Java exception of an error code, or the name of an event. Without it, all are listed.
+    #[arg(value_name = "CODE|EVENT", allow_negative_numbers = true)]
+    #[arg(add = ArgValueCandidates::new(|| complete::candidates(pages().map(|page| page.name.to_owned()).collect())))]
+    name: Option<String>,
+}
+
+impl Program for Explain {
+    const SPEC: Spec = Spec::new("explain", "Explain an error code or an event")
+        .examples(&[
+            ("Show the causes of an error, and its fix", "explain PRODUCER_FENCED"),
+            ("Look up a number", "explain 47"),
+            ("Show the fields of an event", "explain txn.timeout_abort"),
+        ])
+        .prints::<Vec<Explanation>>(&[Table::new("", "name code +retriable +level meaning")])
+        .offline();
+
+    fn run(self, session: &Session) -> Result<(), Failure> {
+        let Some(name) = self.name else {
+            return session.print(&pages().map(explanation).collect::<Vec<_>>());
+        };
+        let found = find(&name).ok_or_else(|| unknown(&name))?;
+        if matches!(session.format(), Format::Table | Format::Wide) {
+            let markdown = format!("# {}\n\n{}\n", found.name, found.text);
+            return session.write(page::render(&markdown, session.has_color()).as_bytes());
+        }
+        session.print(&vec![explanation(found)])
+    }
+}
+
+fn find(name: &str) -> Option<Page> {
+    use fencepost_events::reference::page;
+    if let Ok(number) = name.parse() {
+        return page(ErrorCode::from_code(number)?.name());
+    }
+    let simple = simplified(name.strip_prefix("org.apache.kafka.common.errors.").unwrap_or(name));
+    let exception = EXCEPTIONS.iter().find(|(exception, _)| *exception == simple);
+    page(exception.map_or(name, |(_, code)| code.name()))
+        .or_else(|| pages().find(|it| simplified(it.name) == simple))
+}
+
+/// Clients spell a code in many ways: `TopicAuthorizationException` is `TOPIC_AUTHORIZATION_FAILED`.
+fn simplified(name: &str) -> String {
+    let letters = name.replace(['_', '-', '.', ' '], "").to_lowercase();
+    letters.trim_end_matches("exception").trim_end_matches("error").trim_end_matches("failed").to_owned()
+}
+
+fn unknown(name: &str) -> Failure {
+    Failure::usage(format!("there is no error code or event `{name}`"))
+        .hint("`fencepost explain` lists them all")
+        .suggest(similar(name, pages().map(|page| page.name)))
+}
+
+fn explanation(page: Page) -> Explanation {
+    let (code, kind) =
+        (ErrorCode::ALL.iter().find(|code| code.name() == page.name), Kind::from_name(page.name));
+    let paragraph = |label| page.part(label).map(|text| text.replace('\n', " "));
+    Explanation {
+        name: page.name.to_owned(),
+        kind: if code.is_some() { "error" } else { "event" }.to_owned(),
+        code: code.map(|code| code.code()),
+        retriable: code.map(|code| code.is_retriable()),
+        level: kind.map(|kind| kind.level().name().to_owned()),
+        meaning: page.meaning().to_owned(),
+        cause: paragraph("Cause").or_else(|| paragraph("Note")),
+        reasons: page.items("Typical reasons").map(str::to_owned).collect(),
+        events: page.events().map(str::to_owned).collect(),
+        fields: kind.into_iter().flat_map(Kind::fields).map(|field| (*field).to_owned()).collect(),
+        fix: paragraph("Fix"),
+    }
+}
