@@ -146,7 +146,7 @@ fn generated_code() -> Result<()> {
 }
 
 /// The pages of `docs` that `fencepost help` makes from the code.
-const REFERENCE_PAGES: [&str; 2] = ["configuration", "commands"];
+const REFERENCE_PAGES: [&str; 3] = ["configuration", "commands", "metrics"];
 
 fn reference_pages() -> Result<()> {
     for (path, page) in render_reference_pages()? {

@@ -11,6 +11,7 @@ mod hostile;
 mod java;
 mod kafka_tests;
 mod matrix;
+mod monitoring;
 pub mod parts;
 mod races;
 mod secure;

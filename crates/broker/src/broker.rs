@@ -20,6 +20,7 @@ use crate::cluster::appliers::Publisher;
 use crate::cluster::controller::embedded::EmbeddedController;
 use crate::cluster::logins::jwks::JwksSource;
 use crate::cluster::metadata_log::MetadataSnapshots;
+use crate::probe::{RequestProbe, TxnProbe};
 use crate::quotas::QuotaKind;
 use crate::settings::SocketOptions;
 
@@ -39,7 +40,25 @@ pub struct Broker {
 impl Broker {
     /// Takes one request frame, without its length. `respond` is called once, perhaps much later and on another thread.
     pub fn handle(&self, now: Now, connection: &Arc<Connection>, frame: Bytes, respond: Respond) {
-        self.kernel.enter(now, |cx| dispatch(&self.node, cx, connection, frame, respond));
+        self.handle_probed(now, connection, frame, respond, None);
+    }
+
+    /// [`Self::handle`] with a probe that follows the request.
+    pub fn handle_probed(
+        &self,
+        now: Now,
+        connection: &Arc<Connection>,
+        frame: Bytes,
+        respond: Respond,
+        probe: Option<Arc<dyn RequestProbe>>,
+    ) {
+        self.kernel.enter(now, |cx| dispatch(&self.node, cx, connection, frame, respond, probe));
+    }
+
+    /// Reports verifications and markers to `probe` from now on. Only the first call has an effect.
+    pub fn probe_transactions(&self, probe: Arc<dyn TxnProbe>) {
+        self.node.transactions.host.probe.fill(&probe);
+        self.node.markers.probe.fill(&probe);
     }
 
     /// Reports that a connection is closed, so that its Fetch stops waiting.

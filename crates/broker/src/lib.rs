@@ -12,6 +12,7 @@
 //! groups/            the group coordinator's host
 //! quotas.rs          the quotas in effect, and their accounts
 //! cluster/           the metadata image and its appliers, the controller, the metadata log
+//! probe.rs           how the edge times requests and markers
 //! ```
 //!
 //! Invariants, in addition to the engine's
@@ -34,6 +35,7 @@ mod groups;
 mod hanging;
 mod life;
 mod observe;
+mod probe;
 mod quotas;
 mod settings;
 mod start_error;
@@ -41,7 +43,7 @@ mod start_error;
 mod testing;
 mod transactions;
 
-pub use api::audit::AuditCount;
+pub use api::audit::{AuditCount, LoginCounts};
 pub use api::dispatch::rights_of;
 pub use api::exchange::{Connection, Outcome, Respond, WORKS_OF_A_CONNECTION_MAX};
 pub use api::frame::{Chunk, Frame};
@@ -52,16 +54,18 @@ pub use cluster::logins::jwks::{JwksSettings, JwksSource};
 pub use cluster::metadata_log::format::Format;
 pub use fencepost_config::{Durability, SecurityProtocol};
 pub use fencepost_engine::{
-    Allowed, ConnectionId, Edge, EventCount, Lane, LogLimit, Recovering, ShardCounts, Span, SyncRound, Work,
-    events, log_event,
+    Allowed, ConnectionId, Edge, EventCount, Flow, Lane, LogLimit, Recovering, ShardCounts, Span, SyncRound,
+    Work, events, log_event,
 };
 pub use fencepost_transaction::{HangingReason, Remedy};
 pub use hanging::{HangingCounts, HangingTransaction};
 pub use life::reload::Reloaded;
+pub use observe::census::{Census, PartitionCensus, TopicCensus, TransactionCensus};
 pub use observe::lag::{GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft};
 pub use observe::readings::Standing;
 pub use observe::recovery::Recovered;
 pub use observe::verify::KnownWindows;
+pub use probe::{RequestProbe, TxnProbe};
 pub use quotas::{QuotaKind, QuotaReport, QuotaUsage};
 pub use settings::{BrokerSettings, SocketOptions};
 pub use start_error::StartError;

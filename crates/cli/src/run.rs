@@ -16,10 +16,11 @@ use crate::session::Session;
 use crate::{commands, complete, reference};
 
 /// Runs the command that the process's arguments name: one of `own`, which the binary defines, or one of this crate's.
-pub fn run(own: &[Entry]) -> ExitCode {
+/// `metrics_page` renders the reference of the broker's metrics.
+pub fn run(own: &[Entry], metrics_page: fn() -> String) -> ExitCode {
     let entries = [own, commands::ALL].concat();
     let catalog = entries.iter().map(|entry| entry.declaration).collect();
-    let mut session = Session::new(ROOT, Options::default(), catalog);
+    let mut session = Session::new(ROOT, Options::default(), catalog, metrics_page);
     let done = dispatch(&entries, std::env::args_os().skip(1).collect(), &mut session);
     let finished = session.finish(done.is_ok());
     match done.and(finished) {
@@ -54,7 +55,7 @@ fn dispatch(entries: &[Entry], arguments: Vec<OsString>, session: &mut Session) 
         return Err(Failure::usage("no command was given").hint("choose one of those above"));
     };
     let spec = declaration.spec;
-    *session = Session::new(spec, Options::read(&spec, &matches)?, catalog);
+    *session = Session::new(spec, Options::read(&spec, &matches)?, catalog, session.metrics_page);
     if let Some(spelling) = selection.spelling {
         session.note(format!("note: the official spelling of {spelling} is `fencepost {}`", spec.path));
     }

@@ -26,6 +26,7 @@ pub struct Session {
     spec: Spec,
     pub(crate) options: Options,
     pub(crate) catalog: Vec<Declaration>,
+    pub(crate) metrics_page: fn() -> String,
     /// Whether the command runs again when it returns.
     pub(crate) is_watching: Cell<bool>,
     settings: OnceCell<Result<Settings, Failure>>,
@@ -34,7 +35,12 @@ pub struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(spec: Spec, options: Options, catalog: Vec<Declaration>) -> Self {
+    pub(crate) fn new(
+        spec: Spec,
+        options: Options,
+        catalog: Vec<Declaration>,
+        metrics_page: fn() -> String,
+    ) -> Self {
         Self {
             printer: RefCell::new(Printer::new(spec, &options)),
             is_watching: Cell::new(options.watch.watch),
@@ -43,6 +49,7 @@ impl Session {
             spec,
             options,
             catalog,
+            metrics_page,
         }
     }
 

@@ -33,5 +33,5 @@ const COMMANDS: &[Entry] = &[
 
 fn main() -> std::process::ExitCode {
     memory::give_large_buffers_back();
-    fencepost_cli::run(COMMANDS)
+    fencepost_cli::run(COMMANDS, fencepost_server::metrics_page)
 }

@@ -14,6 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::farewell::{LINGER, Stop};
 use crate::load::{Load, Lost, Progress};
+use crate::meters::{Mark, Timing};
 use crate::transport::Writing;
 
 /// Maximum number of slices in one vectored write.
@@ -28,15 +29,19 @@ thread_local! {
     static PIECE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
+/// The outcome of a request, and its timing if there are metrics.
+pub(crate) type Answer = (Outcome, Option<Arc<Timing>>);
+
 /// Writes the responses from `queue` until the queue or the connection closes.
 pub(crate) async fn write_answers(
     mut writing: Writing,
-    mut queue: mpsc::Receiver<oneshot::Receiver<Outcome>>,
+    mut queue: mpsc::Receiver<oneshot::Receiver<Answer>>,
     load: Arc<Load>,
     mut patience: Patience,
 ) {
     while let Some(answer) = queue.recv().await {
-        let Ok(outcome) = answer.await else { break };
+        let Ok((outcome, timing)) = answer.await else { break };
+        timing.iter().for_each(|timing| timing.mark(Mark::Writer));
         match &outcome {
             Outcome::Frame(frame) => {
                 if let Err(lost) = write_frame(&mut writing, frame, &mut patience).await {
@@ -50,6 +55,7 @@ pub(crate) async fn write_answers(
             Outcome::Nothing => {}
             Outcome::Close => break,
         }
+        timing.iter().for_each(|timing| timing.mark(Mark::Written));
         load.written(&outcome);
     }
 }
@@ -217,7 +223,7 @@ mod tests {
     /// A test connection served by [`write_answers`].
     struct Answering {
         client: TcpStream,
-        answers: mpsc::Sender<oneshot::Receiver<Outcome>>,
+        answers: mpsc::Sender<oneshot::Receiver<Answer>>,
         load: Arc<Load>,
         writer: tokio::task::JoinHandle<()>,
         _stop: watch::Sender<bool>,
@@ -241,7 +247,7 @@ mod tests {
             let (sender, receiver) = oneshot::channel();
             let outcome = Outcome::Frame(frame);
             self.load.answered(false, &outcome);
-            sender.send(outcome).unwrap();
+            assert!(sender.send((outcome, None)).is_ok());
             self.answers.send(receiver).await.unwrap();
         }
     }

@@ -13,18 +13,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use fencepost_broker::{Broker, Connection, Outcome, Respond};
+use fencepost_broker::{Broker, Connection, Respond};
 use fencepost_types::Now;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::answers::{Patience, write_answers};
+use crate::answers::{Answer, Patience, write_answers};
 use crate::clock::Clock;
 use crate::farewell::{LINGER, STOPPED, Stop, say_farewell};
 use crate::harness::Hooks;
 use crate::load::{Arriving, Held, Load, Lost, Progress, is_fetch};
+use crate::meters::{Mark, Meters, Timing};
 use crate::rest::{rest, was_muted_within};
 use crate::transport::{Reading, Writing};
 
@@ -46,6 +47,7 @@ pub(crate) struct Service {
     pub(crate) broker: Arc<Broker>,
     pub(crate) clock: Clock,
     pub(crate) hooks: Option<Arc<dyn Hooks>>,
+    pub(crate) meters: Option<Arc<Meters>>,
     pub(crate) request_bytes_max: usize,
     pub(crate) idle: Duration,
     /// The memory held by all connections.
@@ -54,12 +56,24 @@ pub(crate) struct Service {
 }
 
 impl Service {
+    /// Begins to time a request that has just been read.
+    pub(crate) fn timing(&self, connection: &Connection, frame: &[u8]) -> Option<Arc<Timing>> {
+        self.meters.as_ref()?.request(connection, frame)
+    }
+
     /// Gives a request to the broker.
-    pub(crate) fn handle(&self, now: Now, connection: &Arc<Connection>, frame: Bytes, mut respond: Respond) {
+    pub(crate) fn handle(
+        &self,
+        now: Now,
+        connection: &Arc<Connection>,
+        frame: Bytes,
+        mut respond: Respond,
+        timing: Option<Arc<Timing>>,
+    ) {
         if let Some(hooks) = &self.hooks {
             respond = hooks.respond(&frame, respond);
         }
-        self.broker.handle(now, connection, frame, respond);
+        self.broker.handle_probed(now, connection, frame, respond, timing.map(|timing| timing as _));
     }
 }
 
@@ -91,7 +105,7 @@ async fn read_requests(
     service: &Service,
     connection: &Arc<Connection>,
     mut reading: Reading,
-    answers: mpsc::Sender<oneshot::Receiver<Outcome>>,
+    answers: mpsc::Sender<oneshot::Receiver<Answer>>,
     load: Arc<Load>,
     mut writer: Writer,
     last_request: &AtomicU64,
@@ -115,7 +129,7 @@ async fn read_requests(
             Err(IDLE) => return IDLE,
             Err(why) => break why,
         };
-        let (sender, receiver) = oneshot::channel();
+        let ((sender, receiver), timing) = (oneshot::channel(), service.timing(connection, &frame));
         let room = async {
             load.is_light_enough(&frame).await;
             answers.send(receiver).await.map_err(|_| CUT_OFF)
@@ -131,15 +145,16 @@ async fn read_requests(
         }
         let (load, was_fetch) = (Arc::clone(&load), is_fetch(&frame));
         load.taken_in(was_fetch);
-        let frame = arriving.hand_over(frame);
+        let (frame, probe) = (arriving.hand_over(frame), timing.clone());
         let respond = Box::new(move |outcome| {
             load.answered(was_fetch, &outcome);
+            timing.iter().for_each(|timing| timing.mark(Mark::Outcome));
             // The connection may have closed before the response is ready.
-            let _ = sender.send(outcome);
+            let _ = sender.send((outcome, timing));
         });
         let (_steady, now) = (service.clock.steady(), service.clock.now());
         last_request.store(now.mono.0, Ordering::Relaxed);
-        service.handle(now, connection, frame, respond);
+        service.handle(now, connection, frame, respond, probe);
     };
     // A client that has only half-closed still gets the responses to its earlier requests.
     drop(answers);

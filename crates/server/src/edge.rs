@@ -6,6 +6,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
+use fencepost_broker::events::Event;
 use fencepost_broker::{Broker, Edge, Lane, Recovering, Work};
 use fencepost_types::Nanos;
 use tokio::sync::Notify;
@@ -13,6 +14,7 @@ use tokio::sync::Notify;
 use crate::clock::Clock;
 use crate::harness::Hooks;
 use crate::health::{Health, Phase, Pulse};
+use crate::meters::Meters;
 use crate::timer::{Timer, run_timer};
 use crate::workers::{Does, Workers};
 
@@ -25,6 +27,7 @@ const RANDOM_POOL_BYTES: usize = 512;
 pub(crate) struct RealEdge {
     pub(crate) health: Health,
     pub(crate) hooks: Option<Arc<dyn Hooks>>,
+    pub(crate) meters: Option<Arc<Meters>>,
     started: Instant,
     prompt: Timer,
     chores: Timer,
@@ -49,12 +52,17 @@ struct RandomPool {
 }
 
 impl RealEdge {
-    pub(crate) fn new(health: Health, hooks: Option<Arc<dyn Hooks>>) -> std::io::Result<Self> {
+    pub(crate) fn new(
+        health: Health,
+        hooks: Option<Arc<dyn Hooks>>,
+        meters: Option<Arc<Meters>>,
+    ) -> std::io::Result<Self> {
         let source = File::open("/dev/urandom")?;
         let pool = RandomPool { source, bytes: [0; RANDOM_POOL_BYTES], used: RANDOM_POOL_BYTES };
         Ok(Self {
             health,
             hooks,
+            meters,
             started: Instant::now(),
             prompt: Timer::default(),
             chores: Timer::default(),
@@ -88,11 +96,13 @@ impl RealEdge {
 
     /// [`Broker::sync_next`], unless the harness holds the round back.
     fn sync_next(&self, broker: &Broker, clock: &Clock) -> bool {
-        let Some(hooks) = &self.hooks else { return broker.sync_next(|| clock.now()) };
         let _steady = clock.steady();
         let Some(round) = broker.begin_sync() else { return false };
-        if let Some(round) = hooks.sync(round) {
-            broker.finish_sync(round, || clock.now());
+        let round = if let Some(hooks) = &self.hooks { hooks.sync(round) } else { Some(round) };
+        if let Some(round) = round {
+            let (begun, synced) = (Instant::now(), round.run());
+            self.meters.iter().for_each(|meters| meters.sync_times.record_time(begun.elapsed()));
+            broker.end_sync(clock.now(), round, synced);
         }
         true
     }
@@ -133,6 +143,10 @@ impl Edge for RealEdge {
 
     fn recovering(&self, what: Recovering<'_>, done: usize, total: usize) {
         self.health.recovering(what, done, total);
+    }
+
+    fn event(&self, event: &Event) {
+        self.meters.iter().for_each(|meters| meters.event(event));
     }
 
     fn stopwatch(&self) -> Nanos {

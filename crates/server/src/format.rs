@@ -23,6 +23,6 @@ pub fn format_disk(
     settings: &ServerSettings,
     format: &Format,
 ) -> Result<Option<String>, ServerError> {
-    let edge = RealEdge::new(Health::default(), None)?;
+    let edge = RealEdge::new(Health::default(), None, None)?;
     Ok(format.run(disk, &settings.broker, Clock::start().now().wall, &|| edge.random())?)
 }

@@ -2,30 +2,21 @@
 //!
 //! Source: KIP-768.
 
-use std::error::Error;
-use std::future::poll_fn;
 use std::io::Read;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_broker::{Broker, JwksSettings, JwksSource};
 use fencepost_security::sasl::{JWKS_BYTES_MAX, KeySet};
-use hyper::body::Body;
-use hyper::header::{ACCEPT, HOST, USER_AGENT};
+use hyper::header::{ACCEPT, USER_AGENT};
 use hyper::{Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_rustls::TlsConnector;
 
 use crate::error::ServerError;
-use crate::tls::read_truststore;
+use crate::http_client::{self, Fetched};
 
 /// The longest that one fetch may take.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(10);
@@ -33,8 +24,6 @@ const FETCH_TIME_MAX: Duration = Duration::from_secs(10);
 const MISS_PAUSE: Duration = Duration::from_secs(10);
 /// The least time between any two fetches, whatever the settings say.
 const PAUSE_MS_MIN: i64 = 10;
-
-type Fetched<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Loads every listener's keys, and keeps them fresh until the returned tasks are dropped.
 ///
@@ -127,10 +116,7 @@ impl Location {
         if let Some(path) = settings.url.strip_prefix("file:") {
             return Ok(Self::File(path.strip_prefix("//").unwrap_or(path).to_owned()));
         }
-        let url: Uri = settings.url.parse()?;
-        if url.authority().is_some_and(|authority| authority.as_str().contains('@')) {
-            return Err("a user name in the URL is not supported".into());
-        }
+        let url = http_client::parse_url(&settings.url)?;
         let tls = match url.scheme_str() {
             Some("http") => None,
             Some("https") => Some(connector(settings)?),
@@ -157,20 +143,7 @@ fn connector(settings: &JwksSettings) -> Fetched<TlsConnector> {
         }
         None => option("certificates").map(|pem| pem.clone().into_bytes()),
     };
-    let trusted = match store {
-        Some(store) => read_truststore(&store, option("password").map_or("", String::as_str))
-            .map_err(|why| format!("the trust store {why}"))?,
-        None => rustls_native_certs::load_native_certs().certs,
-    };
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trusted);
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange (decision 46)")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(Arc::new(config).into())
+    http_client::connector(store, option("password").map_or("", String::as_str))
 }
 
 /// Reads just enough of an oversized file for [`KeySet::parse`] to refuse it.
@@ -184,38 +157,13 @@ async fn read(path: String) -> Fetched<Vec<u8>> {
 }
 
 async fn download(url: &Uri, tls: Option<&TlsConnector>) -> Fetched<Vec<u8>> {
-    let authority = url.authority().ok_or("it has no host")?;
-    let request = Request::get(url.path_and_query().map_or("/", |path| path.as_str()))
-        .header(HOST, authority.as_str())
+    let request = Request::get(url)
         .header(ACCEPT, "application/jwk-set+json, application/json")
         .header(USER_AGENT, "fencepost")
-        .body(String::new())?;
-    let host = authority.host().trim_matches(['[', ']']);
-    let port = authority.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
-    let stream = TcpStream::connect((host, port)).await?;
-    match tls {
-        Some(tls) => get(tls.connect(ServerName::try_from(host.to_owned())?, stream).await?, request).await,
-        None => get(stream, request).await,
-    }
-}
-
-async fn get(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    request: Request<String>,
-) -> Fetched<Vec<u8>> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // Dropping the set closes the socket, also after a timeout.
-    let mut driver = JoinSet::new();
-    driver.spawn(connection);
-    let response = sender.send_request(request).await?;
+        .body(bytes::Bytes::new())?;
+    let response = http_client::send(request, tls, JWKS_BYTES_MAX).await?;
     if response.status() != StatusCode::OK {
         return Err(format!("the provider responded with {}", response.status()).into());
     }
-    let (mut body, mut document) = (response.into_body(), Vec::new());
-    while document.len() <= JWKS_BYTES_MAX
-        && let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await
-    {
-        document.extend_from_slice(&frame?.into_data().unwrap_or_default());
-    }
-    Ok(document)
+    Ok(response.into_body().into())
 }

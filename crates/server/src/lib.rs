@@ -5,6 +5,7 @@
 //! socket ─► listeners/: limits, TLS handshake, login
 //!           connection.rs: frame ─► Broker::handle ─► Outcome ─► answers.rs ─► socket (in the order of the requests)
 //!           edge.rs: timer ─► Broker::tick      syncers ─► Broker::sync_next
+//!           meters/: requests, markers and events as they happen ─► metrics/, traces/
 //!           health/, metrics/: what the broker shows of itself ─► admin_http/
 //! ```
 //!
@@ -31,16 +32,19 @@ mod format;
 mod handles;
 mod harness;
 mod health;
+mod http_client;
 mod jwks;
 mod listeners;
 mod load;
 mod logging;
+mod meters;
 mod metrics;
 mod pending_logins;
 mod rest;
 mod server;
 mod timer;
 mod tls;
+mod traces;
 mod transport;
 mod workers;
 
@@ -57,5 +61,7 @@ pub use format::{format_directory, format_disk};
 pub use harness::{Harness, Hooks};
 pub use health::{Checkup, Health, Missing, Phase, Step};
 pub use logging::{LogFormat, Logging, start_logging};
+pub use metrics::metrics_page;
 pub use server::{Server, StartOptions, open_disk};
 pub use tls::{read_keystore, read_truststore};
+pub use traces::{Tracer, Traces};

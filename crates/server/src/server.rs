@@ -27,7 +27,9 @@ use crate::jwks;
 use crate::listeners::{Acceptor, ListenerSet, bind_all, listen_all};
 use crate::load::{HELD_BYTES_MAX, Held};
 use crate::logging::{log_lines_dropped, tell_dropped};
-use crate::metrics::Metrics;
+use crate::meters::Meters;
+use crate::metrics::{Metrics, resident_bytes};
+use crate::traces::Tracer;
 
 /// What the program around a server adds to it.
 #[derive(Default)]
@@ -37,6 +39,8 @@ pub struct StartOptions {
     /// Makes the routes for every path of the admin listener that the server does not serve itself. Called once, before the
     /// server is ready, and only if there is an admin listener. Handlers share one thread with the probes and must not block.
     pub admin_routes: Option<Box<dyn FnOnce(&Server) -> Router + Send>>,
+    /// Takes the spans; see [`crate::Traces`].
+    pub tracer: Option<Tracer>,
     /// Only the testkit has one.
     pub harness: Option<Harness>,
 }
@@ -86,7 +90,9 @@ impl Server {
         let http =
             AdminHttp::open(&settings.broker.statics, &config, listeners.is_secured(), &health, &clock)
                 .await?;
-        let edge = Arc::new(RealEdge::new(health.clone(), hooks.clone())?);
+        let is_metered = http.metrics_address().is_some() || options.tracer.is_some();
+        let meters = is_metered.then(|| Meters::new(options.tracer));
+        let edge = Arc::new(RealEdge::new(health.clone(), hooks.clone(), meters.clone())?);
         let broker = load(settings, disk, listeners.for_broker(), Arc::clone(&edge), clock.clone()).await?;
         health.begin(Step::LoginKeys);
         // A clean stop spares the next start a recovery.
@@ -100,12 +106,12 @@ impl Server {
             broker: Arc::clone(&broker),
             clock: clock.clone(),
             hooks,
+            meters,
             request_bytes_max: broker.request_bytes_max(),
             idle: Duration::from_millis(broker.connection_idle_ms_max() as u64),
             held: Arc::clone(&held),
             stop: Stop::new(stop),
         };
-        let metrics = Metrics::new(&broker, &edge, clock.clone(), &listeners);
         // Clients can connect only from here on (E2).
         let sockets = listen_all(bound, broker.socket_options())?;
         let acceptor = Acceptor::new(service, Arc::clone(&listeners), sockets, limits.connections_max);
@@ -127,10 +133,23 @@ impl Server {
             telling,
             _jwks: jwks,
         };
-        let admin_routes = server.admin_address().and(options.admin_routes).map(|routes| routes(&server));
-        server.http.serve(Started { broker: Arc::downgrade(&server.broker), metrics, admin_routes });
+        server.serve_http(server.admin_address().and(options.admin_routes).map(|routes| routes(&server)));
         health.run(&server.broker, Duration::from_millis(config.liveness_stall_ms as u64));
         Ok(server)
+    }
+
+    fn serve_http(&self, admin_routes: Option<Router>) {
+        let metrics = Metrics {
+            broker: Arc::downgrade(&self.broker),
+            edge: Arc::clone(&self.edge),
+            clock: self.clock.clone(),
+            listeners: Arc::clone(&self.listeners),
+            https: self.http.tls().cloned().collect(),
+            held: Arc::clone(&self.held),
+            network: tokio::runtime::Handle::current(),
+            rates: Default::default(),
+        };
+        self.http.serve(Started { metrics, admin_routes });
     }
 
     /// Where the first listener for clients is bound.
@@ -210,13 +229,6 @@ impl Server {
     }
 }
 
-/// The process's resident memory; `None` if the OS does not report it.
-fn resident_bytes() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: u64 = text.split_whitespace().nth(1)?.parse().ok()?;
-    Some(pages * rustix::param::page_size() as u64)
-}
-
 /// Recovers the data on a blocking thread. This may take long, and the caller may drop the future.
 async fn load(
     settings: ServerSettings,
@@ -234,6 +246,7 @@ async fn load(
         };
         let broker =
             Broker::start_with(disk, edge.clone(), settings.broker, listeners, &|| clock.now(), &markers)?;
+        edge.meters.iter().for_each(|meters| broker.probe_transactions(meters.clone()));
         // The markers of decided transactions wait for these syncs.
         edge.health.begin(Step::Transactions);
         while broker.sync_next(|| clock.now()) {}

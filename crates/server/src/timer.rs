@@ -6,15 +6,10 @@ use std::time::Duration;
 
 use fencepost_broker::{Broker, Lane};
 use fencepost_types::Nanos;
-use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 use crate::clock::Clock;
 use crate::health::Pulse;
-
-/// Upper bound of the first lateness bucket, in seconds.
-const LATENESS_BUCKET_MIN_S: f64 = 0.000_05;
-/// Number of lateness buckets. Each is twice the previous one, up to 1.6 s.
-const LATENESS_BUCKETS: u16 = 16;
+use crate::meters::Histogram;
 
 /// Later than every deadline.
 const NEVER: Nanos = Nanos(u64::MAX);
@@ -36,8 +31,7 @@ struct Signal {
 impl Default for Timer {
     fn default() -> Self {
         let signal = Signal { looks_at: NEVER, look_again: false, stopping: false };
-        let buckets = exponential_buckets(LATENESS_BUCKET_MIN_S, 2.0, LATENESS_BUCKETS);
-        Self { signal: Mutex::new(signal), changed: Condvar::new(), lateness: Histogram::new(buckets) }
+        Self { signal: Mutex::new(signal), changed: Condvar::new(), lateness: Histogram::default() }
     }
 }
 
@@ -61,7 +55,7 @@ impl Timer {
         self.changed.notify_one();
     }
 
-    /// Seconds from a deadline until all work due at that time was processed.
+    /// The time from a deadline until all work due at that time was processed.
     pub(crate) fn lateness(&self) -> &Histogram {
         &self.lateness
     }
@@ -102,7 +96,7 @@ pub(crate) fn run_timer(broker: &Arc<Broker>, timer: &Timer, lane: Lane, clock: 
         let _steady = clock.steady();
         pulse.step(|| broker.tick_lane(lane, clock.now()));
         let late_ns = clock.now().mono.0.saturating_sub(at.0);
-        timer.lateness.observe(Duration::from_nanos(late_ns).as_secs_f64());
+        timer.lateness.record_time(Duration::from_nanos(late_ns));
     }
 }
 

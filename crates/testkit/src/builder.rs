@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use fencepost_config::StaticConfig;
 use fencepost_config::keys::listener_key;
-use fencepost_server::{Format, Server, ServerError, Storage, settings_from};
+use fencepost_server::{Format, Server, ServerError, Storage, Tracer, settings_from};
 use tracing::Level;
 
 use crate::broker::TestBroker;
@@ -37,6 +37,7 @@ pub struct Builder {
     release: Option<String>,
     log_level: Option<Level>,
     admin_routes: Option<AdminRoutes>,
+    tracer: Option<Tracer>,
 }
 
 impl TestBroker {
@@ -54,6 +55,7 @@ impl TestBroker {
             release: None,
             log_level: Some(Level::INFO),
             admin_routes: None,
+            tracer: None,
         }
     }
 }
@@ -135,6 +137,11 @@ impl Builder {
         Self { admin_routes: Some(Arc::new(make)), ..self }
     }
 
+    /// Sends spans to `tracer`; see [`fencepost_server::Traces`].
+    pub fn tracer(self, tracer: Option<Tracer>) -> Self {
+        Self { tracer, ..self }
+    }
+
     /// Starts the broker. When this returns, the topics, users and ACLs exist and the first request of every kind succeeds.
     ///
     /// Errors: an option is invalid, or the port or the directory is in use.
@@ -149,7 +156,10 @@ impl Builder {
         let given = self.settings()?.into_iter().collect();
         let settings = settings_from("", [], given, Some(self.storage.clone()), self.storage, self.listen)?;
         let format = self.release.map(|release| Format { release: Some(release), ..Format::default() });
-        TestBroker::launch(Plan { settings, format, seed: self.seed, admin_routes: self.admin_routes }, log)
+        TestBroker::launch(
+            Plan { settings, format, seed: self.seed, admin_routes: self.admin_routes, tracer: self.tracer },
+            log,
+        )
     }
 
     fn settings(&self) -> Result<Settings, Error> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use fencepost_broker::{Broker, Listener, MarkerPeers, Respond, SyncRound};
 use fencepost_engine::Lock;
 use fencepost_server::{
-    Format, Harness, Hooks, Server, ServerError, ServerSettings, StartOptions, format_disk, open_disk,
+    Format, Harness, Hooks, Server, ServerError, ServerSettings, StartOptions, Tracer, format_disk, open_disk,
 };
 use fencepost_storage::Disk;
 use tokio::net::TcpSocket;
@@ -33,6 +33,7 @@ pub(crate) struct Plan {
     pub(crate) format: Option<Format>,
     pub(crate) seed: Seed,
     pub(crate) admin_routes: Option<AdminRoutes>,
+    pub(crate) tracer: Option<Tracer>,
 }
 
 pub(crate) type AdminRoutes = Arc<dyn Fn(&Server, Control) -> axum::Router + Send + Sync>;
@@ -173,7 +174,8 @@ impl Supervisor {
         let (seed, commands) = (std::mem::take(&mut self.plan.seed), self.commands.clone());
         let seams = Arc::new(Seams { control, faults, seed, seed_error: Lock::new(None), commands });
         let harness = Some(Harness { clock, disk, hooks: seams.clone() });
-        let mut options = StartOptions { harness, ..StartOptions::default() };
+        let mut options =
+            StartOptions { harness, tracer: self.plan.tracer.clone(), ..StartOptions::default() };
         if let Some(routes) = self.plan.admin_routes.clone() {
             let control = self.control.clone();
             options.admin_routes = Some(Box::new(move |server| routes(server, control)));

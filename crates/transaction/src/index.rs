@@ -4,11 +4,15 @@ use alloc::collections::BTreeSet;
 
 use fencepost_types::{Millis, ProducerId};
 
-use crate::state::{TransactionalId, TxnMetadata};
+use crate::state::{TransactionState, TransactionalId, TxnMetadata};
 
-/// Indexes the expirable and the completing transactional ids. Derived entirely from the entries.
+/// Indexes the expirable, the open and the completing transactional ids. Derived entirely from the entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Index {
+    /// The number of ids, in the order of [`TransactionState::ALL`].
+    pub(crate) by_state: [usize; TransactionState::ALL.len()],
+    /// Transactions that are not complete, by their start.
+    open: BTreeSet<(Millis, TransactionalId)>,
     /// Ids without an open transaction, by their last update.
     unused: BTreeSet<(Millis, TransactionalId)>,
     /// Decided transactions that are not complete.
@@ -19,8 +23,11 @@ pub(crate) struct Index {
 
 impl Index {
     pub(crate) fn insert(&mut self, id: &TransactionalId, txn: &TxnMetadata) {
+        self.by_state[txn.state as usize] += 1;
         if txn.state.is_expirable() {
             self.unused.insert((txn.last_update, id.clone()));
+        } else if txn.start != Millis::NONE {
+            self.open.insert((txn.start, id.clone()));
         }
         if txn.state.completing().is_some() {
             self.completing.insert(id.clone());
@@ -31,11 +38,19 @@ impl Index {
     }
 
     pub(crate) fn remove(&mut self, id: &TransactionalId, txn: &TxnMetadata) {
+        self.by_state[txn.state as usize] -= 1;
         if txn.state.is_expirable() {
             self.unused.remove(&(txn.last_update, id.clone()));
+        } else {
+            self.open.remove(&(txn.start, id.clone()));
         }
         self.completing.remove(id);
         self.without_partitions.remove(id);
+    }
+
+    /// When the oldest transaction that is not complete started.
+    pub(crate) fn oldest_start(&self) -> Option<Millis> {
+        self.open.first().map(|(start, _)| *start)
     }
 
     /// When the next unused id expires, given `expiration_ms`.

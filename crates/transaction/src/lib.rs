@@ -64,6 +64,7 @@ mod record;
 mod request;
 mod shard;
 mod state;
+mod tally;
 mod tick;
 mod timeouts;
 mod transition;
@@ -84,6 +85,7 @@ pub use request::{
 };
 pub use shard::{ShardConfig, Soft, TransactionShard};
 pub use state::{TWO_PHASE_COMMIT_TIMEOUT_MS, TransactionState, TransactionalId, TxnMetadata};
+pub use tally::Tally;
 
 #[cfg(test)]
 mod testing;

@@ -43,7 +43,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "fencepost-server",
-        &["broker", "engine", "dump", "keystore", "storage", "protocol", "config", "security", "types"],
+        &[
+            "broker", "engine", "dump", "keystore", "storage", "protocol", "records", "config", "security",
+            "types",
+        ],
     ),
     ("fencepost-client", &["types", "protocol", "records", "security", "keystore", "layout"]),
     ("fencepost-inspect", &["types", "records", "client", "events"]),

@@ -10,8 +10,8 @@ use super::{
 use crate::broker::{Broker, Setup};
 
 /// The parts that run when none is named.
-pub const QUICK: [&str; 7] =
-    ["python", "java", "tools", "connections", "quick-matrix", "quick-secure", "docs"];
+pub const QUICK: [&str; 8] =
+    ["python", "java", "tools", "connections", "quick-matrix", "quick-secure", "monitoring", "docs"];
 
 /// One named group of checks.
 pub struct Part {
@@ -44,6 +44,16 @@ pub const PARTS: &[Part] = &[
         name: "connections",
         about: "200 connections at once",
         run: |setup, _| Ok(vec![("200 connections".into(), connections::check(&mut Broker::start(setup)?))]),
+    },
+    Part {
+        name: "monitoring",
+        about: "The alert rules and the dashboard, with promtool and a real Prometheus",
+        run: |setup, _| super::monitoring::run(&setup),
+    },
+    Part {
+        name: "scrape",
+        about: "What a scrape of 10,000 partitions takes, and what it costs a producer",
+        run: |setup, _| super::monitoring::scrape(&setup),
     },
     Part {
         name: "swap",

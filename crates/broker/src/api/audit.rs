@@ -73,8 +73,21 @@ pub struct AuditCount {
     pub suppressed: u64,
 }
 
+/// The logins on one listener.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LoginCounts {
+    /// Successful first logins.
+    pub accepted: u64,
+    /// Successful re-authentications.
+    pub renewed: u64,
+    /// Failures of either.
+    pub refused: u64,
+}
+
 /// Writes and counts the events. Each kind has its own limit, so a flood of one kind hides no other.
 pub(crate) struct Audit {
+    /// By listener.
+    pub(crate) logins: Lock<BTreeMap<String, LoginCounts>>,
     accepted: Kind,
     refused: Kind,
     denied: Kind,
@@ -87,6 +100,7 @@ impl Default for Audit {
         let changed =
             ["acl_changed", "credential_changed", "token_changed", "quota_changed", "config_changed"];
         Self {
+            logins: Lock::default(),
             accepted: Kind::new("login_accepted", ACCESS_LINES_MAX),
             refused: Kind::new("login_refused", ACCESS_LINES_MAX),
             denied: Kind::new("access_denied", ACCESS_LINES_MAX),
@@ -118,6 +132,11 @@ impl Audit {
         mechanism: &str,
         login: Login<'_>,
     ) {
+        match (login, self.logins.lock().entry(listener.to_owned()).or_default()) {
+            (Login::Accepted, counts) => counts.accepted += 1,
+            (Login::Renewed, counts) => counts.renewed += 1,
+            (Login::Refused { .. }, counts) => counts.refused += 1,
+        }
         let (kind, refusal) = match login {
             Login::Accepted | Login::Renewed => (&self.accepted, None),
             Login::Refused { user, reason } => (&self.refused, Some((user, reason))),

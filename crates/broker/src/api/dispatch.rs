@@ -26,6 +26,7 @@ use super::security::{acls, quotas, sasl, scram, tokens};
 use super::topics::{self, placement, records};
 use super::transactions::{self, add_partitions, offset_commit, write_markers};
 use super::{Node, login, weight};
+use crate::probe::RequestProbe;
 
 /// Takes one frame. If it cannot be decoded, or its version is not served, the connection is closed: the client could not
 /// decode any response (wire-apis §2).
@@ -35,11 +36,12 @@ pub(crate) fn dispatch(
     connection: &Arc<Connection>,
     frame: Bytes,
     respond: Respond,
+    probe: Option<Arc<dyn RequestProbe>>,
 ) {
     if let Some(login) = &connection.login
         && !login::admits(login, cx.now.mono, &frame)
     {
-        return login::step(node, cx, connection, login, frame, respond);
+        return login::step(node, cx, connection, login, frame, respond, probe.as_deref());
     }
     let frame_bytes = frame.len();
     let mut reader = Reader::new(frame);
@@ -51,7 +53,7 @@ pub(crate) fn dispatch(
         log_close(node, cx, connection, format_args!("there is no API {}", header.api_key_code));
         return respond(Outcome::Close);
     };
-    let mut exchange = Exchange::new(Arc::clone(connection), header, api_key, respond);
+    let mut exchange = Exchange::new(Arc::clone(connection), header, api_key, respond, probe);
     let (api, version, Row { gate, rights, .. }) = (api_key.name(), exchange.version(), row(api_key));
     tracing::trace!(api, version, listener = exchange.listener().name, principal = %exchange.principal(), ?rights, "request");
     if !node.versions.is_served(api_key, version) || !exchange.listener().serves(api_key) {
@@ -119,7 +121,10 @@ impl Admitted {
         };
         let Some(body) = body else { return self.exchange.close() };
         self.exchange.charge_request(node, cx, &body);
+        let probe = self.exchange.probe.clone();
+        probe.iter().for_each(|probe| probe.handler_begins(self.exchange.client_id(), &body));
         handle(node, cx, self.exchange, body);
+        probe.iter().for_each(|probe| probe.handler_returned());
     }
 }
 

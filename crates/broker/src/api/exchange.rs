@@ -20,6 +20,7 @@ use fencepost_types::Nanos;
 
 use super::frame::Frame;
 use crate::cluster::listeners::Listener;
+use crate::probe::RequestProbe;
 use crate::quotas::ThreadTime;
 
 /// The most queued pieces of heavy work of one connection: a batch that has its turn, a Produce that is being decoded,
@@ -51,6 +52,7 @@ pub(crate) struct Exchange {
     pub(super) throttle_ms: i32,
     /// `None` unless the client has a request quota.
     pub(super) thread_time: Option<Arc<ThreadTime>>,
+    pub(super) probe: Option<Arc<dyn RequestProbe>>,
 }
 
 impl Exchange {
@@ -59,8 +61,9 @@ impl Exchange {
         header: RequestHeader,
         api_key: ApiKey,
         respond: Respond,
+        probe: Option<Arc<dyn RequestProbe>>,
     ) -> Self {
-        Self { connection, api_key, header, respond, turn: None, throttle_ms: 0, thread_time: None }
+        Self { connection, api_key, header, respond, turn: None, throttle_ms: 0, thread_time: None, probe }
     }
 
     /// The version of the request and of its response.
@@ -136,6 +139,7 @@ impl Exchange {
 
     fn send(self, version: i16, mut response: ResponseBody, parts: Vec<FilePart>) {
         response.set_throttle_time_ms(self.throttle_ms);
+        self.probe.iter().for_each(|probe| probe.responds(&response, self.throttle_ms));
         let body = encode_response(self.header.correlation_id, self.api_key, version, &response);
         (self.respond)(Outcome::Frame(Frame::new(body.into_pieces(), parts)));
     }

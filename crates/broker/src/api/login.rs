@@ -18,6 +18,7 @@ use super::frame::Frame;
 use super::{Node, audit};
 use crate::cluster::logins::LoginSettings;
 use crate::cluster::logins::accounts::ImageAccounts;
+use crate::probe::RequestProbe;
 
 /// The largest request other than SaslAuthenticate that is decoded during a login. A larger one closes the connection.
 const DECODED_BYTES_MAX: usize = 16 * 1024;
@@ -35,6 +36,7 @@ pub(super) fn step(
     login: &Lock<Login>,
     frame: Bytes,
     respond: Respond,
+    probe: Option<&dyn RequestProbe>,
 ) {
     let (logins, listener) = (&node.cluster.logins, connection.listener.name.as_str());
     let Some(settings) = logins.of(listener) else { return respond(Outcome::Close) };
@@ -56,6 +58,7 @@ pub(super) fn step(
             source.report_miss();
         }
     }
+    probe.iter().for_each(|probe| probe.login_step(code_of(&step)));
     let reply = match step {
         Step::Proceed => message.response(&settings, ErrorCode::None),
         Step::Challenge(token) | Step::Object(token, _) => message.token(token, 0),
@@ -71,6 +74,14 @@ pub(super) fn step(
         }
     };
     respond(reply.map_or(Outcome::Close, Outcome::Frame));
+}
+
+fn code_of(step: &Step) -> ErrorCode {
+    match step {
+        Step::Proceed | Step::Challenge(_) | Step::Object(..) | Step::Accept { .. } => ErrorCode::None,
+        Step::Fail(Farewell::Error(code), _) => *code,
+        Step::Fail(..) => ErrorCode::SaslAuthenticationFailed,
+    }
 }
 
 /// Ends the connection. Only the encoded response is kept during the delay.

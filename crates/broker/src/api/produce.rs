@@ -202,7 +202,8 @@ impl ProduceJob {
     /// Appends one ready part. Returns false if there was none.
     fn append_next(&mut self, cx: &mut Cx) -> bool {
         let Some(part) = self.ready.pop_front() else { return false };
-        let slot = part.slot;
+        let (slot, replica, bytes) =
+            (part.slot, Arc::clone(&part.replica), part.records.as_ref().map_or(0, Bytes::len));
         // As in Kafka these checks follow the verification, so a partition that was added stays in its transaction.
         let appended = if !matches!(self.acks, -1..=1) {
             Err(PartitionResult::refused(ErrorCode::InvalidRequiredAcks))
@@ -211,6 +212,7 @@ impl ProduceJob {
         } else {
             part.append(cx, &self.asker)
         };
+        replica.traffic.count_produce(bytes, appended.as_ref().err().map(|result| result.code));
         match appended {
             Ok(appended) => self.appended.push(appended),
             Err(result) => self.results.put(slot, result),

@@ -1,10 +1,12 @@
 //! This broker's identity, the current image, and the current settings. Reading takes no lock.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use fencepost_config::{BrokerConfig, ConfigView, StaticConfig, TopicConfig};
 use fencepost_group::{TopicFacts, Topics};
+use fencepost_metadata::image::LeaderRecoveryState;
 use fencepost_metadata::{Delta, Image};
 use fencepost_storage::LogDir;
 use fencepost_types::{BrokerId, TopicPartition, Uuid};
@@ -20,6 +22,7 @@ pub(crate) struct ClusterView {
     pub(crate) directory_id: Uuid,
     pub(crate) listeners: Listeners,
     pub(crate) logins: Logins,
+    pub(crate) unclean_elections: AtomicU64,
     image: ArcSwap<Image>,
     topic_facts: ArcSwap<Topics>,
     statics: ArcSwap<StaticConfig>,
@@ -50,6 +53,7 @@ impl ClusterView {
             directory_id: log_dir.directory_id(),
             listeners,
             logins,
+            unclean_elections: AtomicU64::new(0),
             image: ArcSwap::default(),
             topic_facts: ArcSwap::default(),
             statics: ArcSwap::from_pointee(settings.statics.clone()),
@@ -126,6 +130,11 @@ impl ClusterView {
     }
 
     pub(super) fn set_image(&self, image: Arc<Image>, delta: &Delta) {
+        let elections = delta.partitions.iter().filter(|it| {
+            it.new.has_leader() && it.old.as_ref().is_some_and(|old| old.leader != it.new.leader)
+        });
+        let unclean = elections.filter(|it| it.new.leader_recovery_state == LeaderRecoveryState::Recovering);
+        self.unclean_elections.fetch_add(unclean.count() as u64, Ordering::Relaxed);
         // In this order, a request that finds a topic in the image also finds it among the facts. A delta of both topics and
         // ACLs has at least two records, and so two versions to give.
         let version = image.offset().0;

@@ -205,6 +205,11 @@ impl Review {
             transactional_id: report.transactional_id.clone(),
             asker: None,
         };
+        let timed = self.detector.markers.probe.marker(self.suspect.0.clone(), marker);
+        let done = move |cx: &mut Cx, written: Result<(), ErrorCode>| {
+            timed(written.err().unwrap_or(ErrorCode::None));
+            done(cx, written);
+        };
         match self.detector.markers.append(cx, &self.suspect.0, marker, &origin, Some(open)) {
             Err(code) => done(cx, Err(code)),
             Ok((replica, tenure, offset)) => replica.wait(cx, offset.next(), tenure, move |cx, durable| {

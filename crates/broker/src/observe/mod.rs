@@ -1,5 +1,6 @@
 //! Inspecting a running broker: metrics, lag, a report for operators, and checks for tests.
 
+pub(crate) mod census;
 pub(crate) mod lag;
 pub(crate) mod readings;
 pub(crate) mod recovery;

@@ -3,7 +3,7 @@
 use fencepost_engine::Replica;
 use fencepost_types::{ErrorCode, Millis, Now, Offset, TopicPartition};
 
-use crate::api::audit::AuditCount;
+use crate::api::audit::{AuditCount, LoginCounts};
 use crate::broker::Broker;
 use crate::hanging::{HangingCounts, HangingTransaction};
 use crate::quotas::{QuotaKind, QuotaReport};
@@ -81,6 +81,11 @@ impl Broker {
     /// The counts of each kind of audit event.
     pub fn audit_counts(&self) -> Vec<AuditCount> {
         self.node.audit.counts()
+    }
+
+    /// The logins on one listener since startup.
+    pub fn login_counts(&self, listener: &str) -> LoginCounts {
+        self.node.audit.logins.lock().get(listener).copied().unwrap_or_default()
     }
 
     /// The number of markers appended since startup.

@@ -31,6 +31,7 @@ use super::asks::MarkerReport;
 use super::marker_origin::{BeforeMarker, MarkerOrigin};
 use super::{TransactionCell, TransactionHost};
 use crate::groups::GroupCoordinator;
+use crate::probe::ProbeSlot;
 
 /// The first back-off after a marker that could not be written. It doubles with each round.
 const RETRY_MS_MIN: i64 = 10;
@@ -166,7 +167,11 @@ impl MarkerRound {
             Err(_) if reporter.coordinator_epoch().is_err() => {}
             Err(error) => {
                 tracing::warn!(code = %error.code(), "a transaction could not be completed; trying again");
-                cx.after(Lane::Prompt, RETRY_MS_MAX, move |cx| Self::report(cx, &reporter, report));
+                reporter.host.completions_retried.fetch_add(1, Ordering::Relaxed);
+                cx.after(Lane::Prompt, RETRY_MS_MAX, move |cx| {
+                    reporter.host.completions_retried.fetch_sub(1, Ordering::Relaxed);
+                    Self::report(cx, &reporter, report);
+                });
             }
         });
     }
@@ -229,6 +234,7 @@ pub(crate) struct LocalMarkers {
     replicas: Arc<Replicas>,
     groups: Arc<GroupCoordinator>,
     written: AtomicU64,
+    pub(crate) probe: ProbeSlot,
 }
 
 impl MarkerPeers for LocalMarkers {
@@ -246,14 +252,15 @@ impl MarkerPeers for LocalMarkers {
         first_slot: usize,
     ) {
         for (slot, (name, marker)) in (first_slot..).zip(marker_appends(request)) {
+            let (codes, timed) = (Arc::clone(codes), self.probe.marker(name.clone(), marker));
+            let end = move |cx: &mut Cx, acknowledged: Result<(), ErrorCode>| {
+                let code = acknowledged.err().unwrap_or(ErrorCode::None);
+                timed(code);
+                codes.put(cx, slot, code);
+            };
             match self.append(cx, &name, marker, origin, None) {
-                Err(code) => codes.put(cx, slot, code),
-                Ok((replica, tenure, offset)) => {
-                    let codes = Arc::clone(codes);
-                    replica.wait(cx, offset.next(), tenure, move |cx, acknowledged| {
-                        codes.put(cx, slot, acknowledged.err().unwrap_or(ErrorCode::None));
-                    });
-                }
+                Err(code) => end(cx, Err(code)),
+                Ok((replica, tenure, offset)) => replica.wait(cx, offset.next(), tenure, end),
             }
         }
     }
@@ -266,7 +273,14 @@ impl LocalMarkers {
         replicas: Arc<Replicas>,
         groups: Arc<GroupCoordinator>,
     ) -> Arc<Self> {
-        Arc::new(Self { node_id, versions, replicas, groups, written: AtomicU64::new(0) })
+        Arc::new(Self {
+            node_id,
+            versions,
+            replicas,
+            groups,
+            written: AtomicU64::new(0),
+            probe: ProbeSlot::default(),
+        })
     }
 
     /// The number of markers appended since startup.

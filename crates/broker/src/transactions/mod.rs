@@ -21,6 +21,7 @@ mod transitions;
 pub(crate) mod witness;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use fencepost_engine::{Cx, LogLimit, Replicas, ShardCell, ShardHost, ShardLog, Shards, Submission, Task};
 use fencepost_events::{Asker, Event};
@@ -33,6 +34,7 @@ use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::controller::ControllerClient;
 use crate::cluster::view::ClusterView;
+use crate::probe::ProbeSlot;
 use budget::IdBudget;
 use completing::Completing;
 use log_search::LogSearches;
@@ -51,6 +53,9 @@ pub(crate) struct TransactionHost {
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) id_budget: IdBudget,
     pub(crate) watches: Watches,
+    pub(crate) probe: ProbeSlot,
+    /// Completions whose append has failed and waits for its retry.
+    pub(crate) completions_retried: AtomicUsize,
     searches: LogSearches,
     cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
@@ -71,6 +76,8 @@ impl TransactionHost {
             producer_ids: ProducerIds::new(controller),
             id_budget: IdBudget::default(),
             watches: Watches::default(),
+            probe: ProbeSlot::default(),
+            completions_retried: AtomicUsize::new(0),
             searches: LogSearches::default(),
             cluster,
             replicas,

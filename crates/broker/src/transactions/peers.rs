@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use fencepost_engine::{ConnectionId, Cx};
 use fencepost_events::Asker;
+use fencepost_protocol::ApiKey;
 use fencepost_transaction::{AddPartitions, ProducerName, Step, VerifyPartitions};
 use fencepost_types::{ErrorCode, TopicPartition, TransactionVersion};
 
@@ -71,8 +72,18 @@ impl TxnPeers for TransactionCoordinator {
         producer: ProducerName<'_>,
         partitions: Vec<TopicPartition>,
         mode: AddOrVerify,
-        then: Box<dyn FnOnce(&mut Cx, Verdict) + Send>,
+        mut then: Box<dyn FnOnce(&mut Cx, Verdict) + Send>,
     ) {
+        // A client's own request to add partitions is no verification.
+        if let Some((probe, begun)) = self.host.probe.begin()
+            && [ApiKey::Produce.name(), ApiKey::TxnOffsetCommit.name()].contains(&asker.request.api)
+        {
+            let asked = partitions.len();
+            then = Box::new(move |cx, verdict| {
+                probe.verified(begun, verdict.0.as_ref().map_or(asked, BTreeSet::len));
+                then(cx, verdict);
+            });
+        }
         let ProducerName { transactional_id, producer_id, producer_epoch } = producer;
         let cell = match cell_for_id(self, transactional_id) {
             Ok(cell) => cell,

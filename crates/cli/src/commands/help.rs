@@ -21,6 +21,7 @@ pub(super) const GUIDES: &[(&str, &str)] = guides![
     "operations",
     "hanging",
     "history",
+    "monitoring",
     "security",
     "listeners",
     "sasl",
@@ -33,7 +34,7 @@ pub(super) const GUIDES: &[(&str, &str)] = guides![
     "glossary"
 ];
 /// The pages that are made from the code, or that another crate holds.
-const GENERATED: [&str; 4] = ["commands", "configuration", "errors", "events"];
+const GENERATED: [&str; 5] = ["commands", "configuration", "errors", "events", "metrics"];
 
 fn guide_names() -> impl Iterator<Item = &'static str> {
     GUIDES.iter().map(|(name, _)| *name).chain(GENERATED)
@@ -45,6 +46,7 @@ fn guide(session: &Session, name: &str) -> Option<String> {
         "configuration" => Some(fencepost_config::render_configuration_page()),
         "errors" => Some(fencepost_events::reference::ERRORS.to_owned()),
         "events" => Some(fencepost_events::reference::EVENTS.to_owned()),
+        "metrics" => Some((session.metrics_page)()),
         "guides" => {
             let line = |name| {
                 Some(format!(

@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use fencepost_cli::prelude::*;
 use fencepost_inspect::shape::Envelope;
-use fencepost_server::{LogFormat, ServerError, start_logging};
+use fencepost_server::{LogFormat, ServerError, Traces, start_logging};
 use fencepost_testkit::{Builder, Error, TestBroker};
 use tokio::task::spawn_blocking;
 
@@ -108,7 +108,9 @@ impl Program for Dev {
 
 impl Dev {
     async fn serve(&self, session: &Session) -> Result<(), Failure> {
-        let options = self.options().map_err(|failure| failure.hint(HELP))?;
+        let traces = Traces::from_environment();
+        let options =
+            self.options().map_err(|failure| failure.hint(HELP))?.tracer(traces.as_ref().map(Traces::tracer));
         let (builder, signals) = (self.listeners(options), Signals::listen()?);
         let mut end = std::pin::pin!(self.end(signals));
         let starting = builder.clone().capture(None).admin_routes(|_, control| routes::router(control));
@@ -121,6 +123,7 @@ impl Dev {
             error = broker.failure() => return Err(failure(error)),
             () = end => {}
         }
+        traces.into_iter().for_each(Traces::flush);
         if self.data.is_none() {
             // The exit frees the memory faster, and does not wait for a request in progress.
             std::mem::forget(broker);

@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::bail;
-use fencepost_server::{Health, Missing, Server, ServerSettings, StartOptions, Step};
+use fencepost_server::{Health, Missing, Server, ServerSettings, StartOptions, Step, Traces};
 use sd_notify::NotifyState;
 use tokio::runtime::{Builder, Handle};
 use tokio::time::{Instant, interval_at, sleep};
@@ -37,10 +37,14 @@ pub async fn run(
     let (signals, runtime) = (Signals::listen()?, Builder::new_multi_thread().enable_all().build()?);
     let mut process = Process { signals, network: runtime.handle().clone(), systemd, health, reread };
     let life = async {
+        let traces = Traces::from_environment();
+        let options = StartOptions { tracer: traces.as_ref().map(Traces::tracer), ..options };
         let Some(server) = process.start(settings, options).await? else { return Ok(()) };
         on_ready(&server).await?;
         process.serve(&server).await?;
-        process.stop(server).await
+        process.stop(server).await?;
+        traces.into_iter().for_each(Traces::flush);
+        Ok(())
     };
     let ended = tokio::select! {
         ended = life => ended,
@@ -167,6 +171,11 @@ impl Process<'_> {
         loop {
             tokio::select! {
                 biased;
+                _ = ticks.tick() => {
+                    let status = format!("stopping: {:.0} s left", limit.saturating_sub(begun.elapsed()).as_secs_f64());
+                    tracing::info!("{status}; a second signal exits at once");
+                    self.systemd.notify(&[], &status);
+                }
                 stopped = &mut stopping => {
                     stopped??;
                     tracing::info!(took_ms = begun.elapsed().as_millis() as u64, "stopped");
@@ -175,11 +184,6 @@ impl Process<'_> {
                 action = self.signals.next() => if let SignalAction::End(signal) = action {
                     bail!("a second {signal} interrupted the shutdown; the next start will run recovery");
                 },
-                _ = ticks.tick() => {
-                    let status = format!("stopping: {:.0} s left", limit.saturating_sub(begun.elapsed()).as_secs_f64());
-                    tracing::info!("{status}; a second signal exits at once");
-                    self.systemd.notify(&[], &status);
-                }
                 () = &mut overdue => {
                     bail!("the shutdown took longer than fencepost.shutdown.timeout.ms; the next start will run recovery");
                 }

@@ -5,11 +5,13 @@ mod audit;
 mod events;
 mod format;
 mod handles;
+mod lifecycle;
 mod listeners;
 mod logging;
 mod memory;
 mod process;
 mod signals;
+mod traces;
 
 use std::time::Duration;
 

@@ -16,6 +16,7 @@ mod routes;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use fencepost_config::{BrokerConfig, ConfigView, Configs, StaticConfig};
 use fencepost_types::BrokerId;
@@ -30,6 +31,9 @@ use connections::HttpLimits;
 pub use connections::HttpPeer;
 pub(crate) use routes::Started;
 use routes::{Serves, Site};
+
+/// How long closing waits for a scrape, which keeps the directory locked but may be stuck on a failed disk.
+const LAST_SCRAPE_MAX: Duration = Duration::from_secs(5);
 
 /// The running HTTP listeners. Dropping this closes them, and waits for a scrape that is in progress.
 pub(crate) struct AdminHttp {
@@ -135,22 +139,17 @@ impl AdminHttp {
         let (sites, mut stop): (Vec<_>, _) = (sites.collect(), self.stopping.subscribe());
         // The thread makes its own runtime, because the caller's runtime would not allow dropping it after an error.
         let serve = move || -> std::io::Result<()> {
-            tokio::runtime::Builder::new_current_thread()
+            let runtime = tokio::runtime::Builder::new_current_thread()
                 .thread_name("http-work")
                 .enable_all()
-                .build()?
-                .block_on(async {
-                    for (socket, (tls, router)) in sockets.into_iter().zip(sites) {
-                        tokio::spawn(connections::serve(
-                            TcpListener::from_std(socket)?,
-                            tls,
-                            router,
-                            HttpLimits::DEFAULT,
-                        ));
-                    }
-                    let _dropped = stop.changed().await;
-                    Ok(())
-                })
+                .build()?;
+            for (socket, (tls, router)) in sockets.into_iter().zip(sites) {
+                let socket = runtime.block_on(async { TcpListener::from_std(socket) })?;
+                runtime.spawn(connections::serve(socket, tls, router, HttpLimits::DEFAULT));
+            }
+            let _dropped = runtime.block_on(stop.changed());
+            runtime.shutdown_timeout(LAST_SCRAPE_MAX);
+            Ok(())
         };
         let log = tracing::dispatcher::get_default(Clone::clone);
         std::thread::Builder::new().name("http".to_owned()).spawn(move || {

@@ -1,6 +1,6 @@
 //! What the HTTP listeners serve.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 
 use axum::extract::{Query, Request, State};
 use axum::http::StatusCode;
@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use bytes::Bytes;
-use fencepost_broker::{Broker, LagLimits};
+use fencepost_broker::LagLimits;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use serde_json::json;
@@ -44,8 +44,6 @@ pub(super) struct Site {
 
 /// What exists only after recovery.
 pub(crate) struct Started {
-    /// Weak, so that a connection cannot keep the directory locked.
-    pub(crate) broker: Weak<Broker>,
     pub(crate) metrics: Metrics,
     pub(crate) admin_routes: Option<Router>,
 }
@@ -130,7 +128,8 @@ async fn lag_page(State(site): State<Arc<Site>>, Query(query): Query<Vec<(String
         _ => return (StatusCode::BAD_REQUEST, "ask /lag or /lag?group=NAME\n").into_response(),
     };
     let page = move |site: &Site| {
-        let report = site.started.get()?.broker.upgrade()?.lag(group.as_deref(), LagLimits::default());
+        let report =
+            site.started.get()?.metrics.broker.upgrade()?.lag(group.as_deref(), LagLimits::default());
         Some(lag::json_of(&report).to_string())
     };
     site.compute("application/json", Box::new(page)).await.unwrap_or_else(not_running)

@@ -44,6 +44,11 @@ impl Pulse {
         Duration::from_nanos(self.now_ns().saturating_sub(self.busy_since_ns.load(Ordering::Relaxed)))
     }
 
+    /// The time in all steps that have ended.
+    pub(crate) fn busy(&self) -> Duration {
+        Duration::from_nanos(self.busy_ns.load(Ordering::Relaxed))
+    }
+
     fn now_ns(&self) -> u64 {
         self.origin.elapsed().as_nanos() as u64
     }

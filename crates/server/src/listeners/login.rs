@@ -135,9 +135,15 @@ impl Accepted {
     ) -> Option<()> {
         let Service { broker, clock, held, idle, stop, .. } = &self.service;
         let frame = read_exact_frame(reading, broker.login_frame_bytes_max(connection)?).await?;
-        let (sender, outcome) = oneshot::channel();
+        let ((sender, outcome), timing) = (oneshot::channel(), self.service.timing(connection, &frame));
         // The connection may have closed before the response is ready.
-        self.service.handle(clock.now(), connection, frame, Box::new(|outcome| drop(sender.send(outcome))));
+        self.service.handle(
+            clock.now(),
+            connection,
+            frame,
+            Box::new(|outcome| drop(sender.send(outcome))),
+            timing,
+        );
         match outcome.await.ok()? {
             Outcome::Frame(frame) => {
                 let mut patience = Patience::new(*idle, stop.clone(), Arc::new(Load::new(held, self.peer)));

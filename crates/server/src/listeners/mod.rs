@@ -2,17 +2,15 @@
 //!
 //! ```text
 //! bind.rs ─► accept.rs: limits.rs ─► login.rs: TLS, then SASL ─► connection.rs
-//!            set.rs: what they share, and how settings reach it ─► metrics.rs
+//!            set.rs: what they share, and how settings reach it
 //! ```
 
 mod accept;
 mod bind;
 mod limits;
 mod login;
-mod metrics;
 mod set;
 
 pub(crate) use accept::Acceptor;
 pub(crate) use bind::{bind_all, listen_all};
-pub(crate) use metrics::ListenerMetrics;
-pub(crate) use set::ListenerSet;
+pub(crate) use set::{Dropped, ListenerSet, OpenListener};

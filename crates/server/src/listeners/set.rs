@@ -17,29 +17,29 @@ use crate::tls::{TlsListener, TlsSettings};
 
 /// All listeners, in the order of `listeners`.
 pub(crate) struct ListenerSet {
-    pub(super) all: Vec<Arc<OpenListener>>,
+    pub(crate) all: Vec<Arc<OpenListener>>,
     pub(super) limits: watch::Sender<Arc<Limits>>,
-    pub(super) pending: Arc<PendingLogins>,
+    pub(crate) pending: Arc<PendingLogins>,
 }
 
 /// One listener.
-pub(super) struct OpenListener {
-    pub(super) advertised: Listener,
+pub(crate) struct OpenListener {
+    pub(crate) advertised: Listener,
     address: SocketAddr,
     /// Whether it has a wildcard address and no advertised host. Each client is then given the host that it connected to.
     pub(super) echoes_host: bool,
     /// Whether it is the inter-broker listener and clients have another. The broker's quota then does not hold it back.
     pub(super) is_protected: bool,
-    pub(super) tls: Option<Arc<TlsListener>>,
-    pub(super) connections: AtomicUsize,
-    pub(super) accepted: AtomicU64,
-    pub(super) dropped: [(AtomicU64, LogLimit); Dropped::ALL.len()],
+    pub(crate) tls: Option<Arc<TlsListener>>,
+    pub(crate) connections: AtomicUsize,
+    pub(crate) accepted: AtomicU64,
+    pub(crate) dropped: [(AtomicU64, LogLimit); Dropped::ALL.len()],
     clock: Clock,
 }
 
 /// Why a limit closed a connection.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Dropped {
+pub(crate) enum Dropped {
     AddressLimit,
     AddressRate,
     ProcessLimit,
@@ -49,7 +49,7 @@ pub(super) enum Dropped {
 }
 
 impl Dropped {
-    pub(super) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 6] = [
         Self::AddressLimit,
         Self::AddressRate,
         Self::ProcessLimit,
@@ -59,7 +59,7 @@ impl Dropped {
     ];
 
     /// The label of its metric, and the text of its log line.
-    pub(super) fn label_and_text(self) -> (&'static str, &'static str) {
+    pub(crate) fn label_and_text(self) -> (&'static str, &'static str) {
         match self {
             Self::AddressLimit => ("address_limit", "too many connections from one address"),
             Self::AddressRate => ("address_rate", "its address is over its connection_creation_rate"),

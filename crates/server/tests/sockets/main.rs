@@ -2,6 +2,7 @@
 
 mod client;
 mod concurrent;
+mod health;
 mod heavy;
 mod hostile;
 mod key_effects;

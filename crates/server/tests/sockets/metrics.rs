@@ -32,7 +32,7 @@ fn the_page_shows_what_is_there() {
     let address = server.metrics_address().unwrap();
     let before = get(address, "/metrics");
     assert!(before.starts_with("HTTP/1.1 200"), "{before}");
-    assert_eq!(value(&before, "fencepost_transactional_ids"), Some("0"));
+    assert_eq!(value(&before, r#"fencepost_transactional_ids{state="Empty"}"#), Some("0"));
     assert_eq!(value(&before, "fencepost_transactional_ids_max"), Some("2000000"));
     assert_eq!(value(&before, "fencepost_transactional_ids_refused_total"), Some("0"));
     assert!(value(&before, "fencepost_deadline_lateness_seconds_count").is_some(), "{before}");
@@ -49,7 +49,7 @@ fn the_page_shows_what_is_there() {
     assert_eq!(client.call(4, &init).error_code, 0);
     assert_eq!(client.write("seen", 0, batch(b"value")), 0);
     let after = get(address, "/metrics");
-    assert_eq!(value(&after, "fencepost_transactional_ids"), Some("1"));
+    assert_eq!(value(&after, r#"fencepost_transactional_ids{state="Empty"}"#), Some("1"));
     let of_topic = |name: &str| value(&after, &format!(r#"{name}{{topic="seen",partition="0"}}"#));
     assert_eq!(of_topic("kafka_log_log_logendoffset"), Some("1"), "{after}");
     assert_eq!(of_topic("kafka_cluster_partition_laststableoffsetlag"), Some("0"));

@@ -85,8 +85,8 @@ fn quotas_and_audit_events_are_metrics() {
     client.send_bytes(&[&(frame.len() as u32).to_be_bytes()[..], &frame].concat());
     let throttle_ms = decode_response::<ProduceRequest>(9, 1, client.read_frame().unwrap()).throttle_time_ms;
     let page = get(server.metrics_address().unwrap(), "/metrics");
-    let series = r#"kafka_server_produce_throttle_time{user="",client_id="a%22%7D%201%0A"}"#;
-    assert_eq!(value(&page, series), Some(format!("{throttle_ms}.0").as_str()), "{page}");
+    let series = r#"kafka_server_produce_throttle_time{client_id="a%22%7D%201%0A"}"#;
+    assert_eq!(value(&page, series), Some(throttle_ms.to_string().as_str()), "{page}");
     assert_eq!(value(&page, r#"fencepost_quota_accounts{quota="producer_byte_rate"}"#), Some("1"));
     assert_eq!(value(&page, r#"fencepost_audit_events_total{event="quota_changed"}"#), Some("1"));
 }

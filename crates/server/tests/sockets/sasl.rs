@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use fencepost_kit::{PATIENCE, SocketClient};
+use fencepost_kit::SocketClient;
 use fencepost_protocol::messages::{ProduceRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
 use fencepost_server::{ServerError, read_keystore};
 use fencepost_types::ErrorCode;
@@ -13,7 +13,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use crate::pki::Pki;
-use crate::support::{TestServer, batch, long_poll, produce};
+use crate::support::{TestServer, batch, eventually, long_poll, produce};
 
 const JWKS: &str = include_str!("../../../security/testdata/jwks.json");
 const LISTENERS: &str = "listeners=SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0";
@@ -84,14 +84,6 @@ fn accepts(server: &TestServer, algorithm: &str) -> bool {
     client.call(1, &handshake("OAUTHBEARER"));
     let message = format!("n,,\x01auth=Bearer {}\x01\x01", fixture["tokens"][algorithm].as_str().unwrap());
     client.call(2, &token(&message)).session_lifetime_ms > 0
-}
-
-fn eventually(holds: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < PATIENCE);
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }
 
 /// An identity provider that serves each document once, and `""` as an error. Returns its port and the time of each request.

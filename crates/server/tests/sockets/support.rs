@@ -2,9 +2,10 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fencepost_kit::{SocketClient, requests, single_batch};
+use fencepost_kit::{PATIENCE, SocketClient, requests, single_batch};
 use fencepost_protocol::messages::{
     ApiVersionsRequest, FetchRequest, IncrementalAlterConfigsRequest, ProduceRequest,
     incremental_alter_configs_request,
@@ -162,4 +163,14 @@ pub fn produce(topic: &str, index: i32, records: Bytes) -> ProduceRequest {
 /// A batch of one record.
 pub fn batch(value: &[u8]) -> Bytes {
     single_batch(Millis(1_700_000_000_000), None, value)
+}
+
+/// Waits until `holds`.
+#[track_caller]
+pub fn eventually(holds: impl Fn() -> bool) {
+    let begun = Instant::now();
+    while !holds() {
+        assert!(begun.elapsed() < PATIENCE);
+        std::thread::sleep(Duration::from_millis(5));
+    }
 }

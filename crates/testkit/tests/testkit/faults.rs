@@ -206,3 +206,18 @@ fn faults_have_a_text_form() {
     }
     assert_eq!((0..100).filter(|_| broker.inject(Fault::drop_end_txn_response()).is_ok()).count(), 64);
 }
+
+/// A transaction that was decided before a crash is complete before the first client can connect.
+///
+/// Covers: operator/checklist-12
+#[test]
+fn a_decided_transaction_completes_before_the_listener_opens() {
+    let broker = broker();
+    broker.inject(Fault::WithholdMarkers { partition: None }).unwrap();
+    commit(&broker, "a");
+    broker.crash().unwrap();
+    let before = broker.log().len();
+    broker.restart().unwrap();
+    let mut startup = broker.log().into_iter().skip(before).take_while(|line| line.message != "listening");
+    assert!(startup.any(|line| line.field("event") == Some("txn.completed")));
+}

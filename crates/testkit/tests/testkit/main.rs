@@ -2,6 +2,7 @@
 
 mod faults;
 mod life;
+mod metrics;
 mod options;
 mod time;
 

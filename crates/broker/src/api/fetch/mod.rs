@@ -329,6 +329,7 @@ impl Parked {
                     None => Some(exchange),
                 };
                 if let Some(exchange) = admitted {
+                    read::count(&wanted, &parts);
                     response::respond(&self.cluster, exchange, plan, parts);
                 }
             });

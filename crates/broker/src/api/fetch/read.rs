@@ -1,6 +1,6 @@
 //! Reading the partitions of a Fetch.
 
-use fencepost_engine::ReplicaState;
+use fencepost_engine::{Flow, ReplicaState};
 use fencepost_partition::AbortedTxn;
 use fencepost_storage::LogRecords;
 use fencepost_types::{ErrorCode, LeaderEpoch, Offset};
@@ -78,6 +78,19 @@ pub(crate) fn read_all(reading: &Reading, wanted: &[Wanted]) -> Vec<Part> {
         parts.push(part);
     }
     parts
+}
+
+/// Counts the parts that a response is about to carry.
+pub(crate) fn count(wanted: &[Wanted], parts: &[Part]) {
+    for (wanted, part) in wanted.iter().zip(parts) {
+        let Ok(replica) = &wanted.found else { continue };
+        replica.traffic.add(Flow::Fetches, 1);
+        if matches!(part.outcome, Outcome::Refused { .. }) {
+            replica.traffic.add(Flow::FailedFetches, 1);
+        } else if part.bytes() > 0 {
+            replica.traffic.add(Flow::BytesOut, part.bytes());
+        }
+    }
 }
 
 /// What remains of the limits for the following partitions.

@@ -1,0 +1,189 @@
+//! Everything that one scrape reads of the partitions, the transactions and the cluster. It holds one replica's or one shard's
+//! lock at a time, and visits no idle transactional id or producer.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use fencepost_config::keys::Scope;
+use fencepost_engine::{CleanerReport, Replica, Traffic};
+use fencepost_storage::DiskSpace;
+use fencepost_transaction::TransactionState;
+use fencepost_types::{Now, PartitionIndex, TopicName, TopicPartition};
+
+use super::readings::{Standing, standing};
+use crate::broker::Broker;
+
+/// The state of a broker in numbers.
+#[derive(Debug)]
+pub struct Census {
+    /// The topics that have a replica here, ordered by name.
+    pub topics: Vec<TopicCensus>,
+    /// The traffic since startup, including that of deleted topics.
+    pub traffic: Traffic,
+    /// The transaction coordinator.
+    pub transactions: TransactionCensus,
+    /// The log cleaner.
+    pub cleaner: CleanerReport,
+    /// The disk of the log directory; `None` in memory.
+    pub disk: Option<DiskSpace>,
+    /// Whether this node leads the metadata log.
+    pub is_active_controller: bool,
+    /// The registered brokers that are not fenced.
+    pub active_brokers: usize,
+    /// Leaders elected from outside the in-sync and eligible replicas, since startup.
+    pub unclean_elections: u64,
+    /// Whether the log directory has failed.
+    pub is_log_dir_offline: bool,
+    /// `fencepost.metrics.per.partition`.
+    pub is_per_partition: bool,
+    /// `transaction.max.timeout.ms`.
+    pub transaction_timeout_ms_max: i32,
+}
+
+/// One topic.
+#[derive(Debug)]
+pub struct TopicCensus {
+    /// Its name.
+    pub name: TopicName,
+    /// The traffic of its replicas.
+    pub traffic: Traffic,
+    /// Its replicas, in order.
+    pub partitions: Vec<PartitionCensus>,
+}
+
+/// One replica.
+#[derive(Debug)]
+pub struct PartitionCensus {
+    /// Its number.
+    pub index: PartitionIndex,
+    /// Its offsets; `None` if it is offline.
+    pub standing: Option<Standing>,
+    /// Whether it leads.
+    pub is_leader: bool,
+    /// Whether no broker serves the partition.
+    pub is_offline: bool,
+    /// The size of its segments.
+    pub size_bytes: u64,
+    /// The number of its segments.
+    pub segments: usize,
+    /// Whether its oldest open transaction is late by the rule of KIP-664.
+    pub is_late: bool,
+    /// Whether the broker has found a hanging transaction in it.
+    pub is_hanging: bool,
+    /// The number of assigned replicas.
+    pub replicas: usize,
+    /// The number of in-sync replicas. A damaged one is not in sync.
+    pub in_sync: usize,
+    /// `min.insync.replicas`, but at most `replicas`.
+    pub in_sync_min: usize,
+}
+
+/// The transaction coordinator.
+#[derive(Debug, Default)]
+pub struct TransactionCensus {
+    /// Each state's name, whether a transaction is open in it, and the number of transactional ids.
+    pub states: Vec<(&'static str, bool, usize)>,
+    /// The age of the oldest transaction that is not complete; 0 without one.
+    pub oldest_open_ms: i64,
+    /// The markers that decided transactions lack.
+    pub markers_pending: usize,
+    /// The age of the oldest decision that is not complete; 0 without one.
+    pub oldest_decided_ms: i64,
+    /// The pending markers whose partitions no broker serves.
+    pub markers_without_leader: usize,
+    /// Completions that could not be written and wait for a retry.
+    pub completions_retried: usize,
+}
+
+impl Broker {
+    /// Counts everything. May wait for a disk.
+    pub fn census(&self, now: Now) -> Census {
+        let (cluster, replicas) = (&self.node.cluster, &self.node.replicas);
+        let hanging = self
+            .hanging_transactions()
+            .into_iter()
+            .filter_map(|hanging| hanging.first_offset.and(Some(hanging.partition)))
+            .collect();
+        let all = replicas.all();
+        let topics = all
+            .chunk_by(|a, b| a.name.topic == b.name.topic)
+            .map(|of_topic| self.topic_census(now, of_topic, &hanging));
+        Census {
+            topics: topics.collect(),
+            traffic: replicas.traffic(),
+            transactions: self.transaction_census(now),
+            cleaner: self.cleaner.report(),
+            disk: replicas.log_dir.disk().space().ok().flatten(),
+            is_active_controller: self.controller.cell.coordinator_epoch().is_ok(),
+            active_brokers: cluster.image().brokers().values().filter(|broker| !broker.fenced).count(),
+            unclean_elections: cluster.unclean_elections.load(Ordering::Relaxed),
+            is_log_dir_offline: self.kernel.health.has_log_dir_failed(),
+            is_per_partition: cluster.config().metrics_per_partition,
+            transaction_timeout_ms_max: cluster.config().transaction_max_timeout_ms,
+        }
+    }
+
+    fn topic_census(
+        &self,
+        now: Now,
+        replicas: &[Arc<Replica>],
+        hanging: &BTreeSet<TopicPartition>,
+    ) -> TopicCensus {
+        let (cluster, name, traffic) =
+            (&self.node.cluster, replicas[0].name.topic.clone(), Traffic::default());
+        let (statics, image) = (cluster.statics(), cluster.image());
+        let in_sync_min = Scope::Topic.find("min.insync.replicas").and_then(|key| {
+            cluster.config_view(&statics, &image).topic_value(&name, key)?.to_text().parse().ok()
+        });
+        let timeout_ms_max = cluster.config().transaction_max_timeout_ms.into();
+        let partition = |replica: &Arc<Replica>| {
+            let (assigned, standing) =
+                (image.partition(&name, replica.name.partition)?, standing(replica).ok());
+            traffic.add_all(&replica.traffic);
+            let log = replica.with(|state| {
+                let is_late = state.log.producer_states().has_late_transaction(now.wall, timeout_ms_max);
+                (state.tenure().is_ok(), state.log.size_bytes(), state.log.segment_count(), is_late)
+            });
+            let (is_leader, size_bytes, segments, is_late) = log.unwrap_or_default();
+            let works = |id| id != cluster.node_id || standing.is_some();
+            Some(PartitionCensus {
+                index: replica.name.partition,
+                is_leader,
+                is_offline: !assigned.has_leader() || !works(assigned.leader),
+                size_bytes,
+                segments,
+                is_late,
+                is_hanging: hanging.contains(&replica.name),
+                replicas: assigned.replicas.len(),
+                in_sync: assigned.isr.iter().filter(|id| works(**id)).count(),
+                in_sync_min: assigned.replicas.len().min(in_sync_min.unwrap_or(1)),
+                standing,
+            })
+        };
+        TopicCensus { partitions: replicas.iter().filter_map(partition).collect(), name, traffic }
+    }
+
+    fn transaction_census(&self, now: Now) -> TransactionCensus {
+        let (coordinator, damaged) = (&self.node.transactions, self.node.replicas.damaged());
+        let mut census = TransactionCensus {
+            states: TransactionState::ALL.map(|state| (state.name(), !state.is_expirable(), 0)).to_vec(),
+            completions_retried: coordinator.host.completions_retried.load(Ordering::Relaxed),
+            ..TransactionCensus::default()
+        };
+        for cell in coordinator.all() {
+            let tally = cell.read(|shard| shard.tally());
+            census.states.iter_mut().zip(tally.by_state).for_each(|((_, _, total), count)| *total += count);
+            let [open_ms, decided_ms] =
+                [tally.oldest_start, tally.oldest_decision].map(|at| at.map_or(0, |at| now.wall.since(at)));
+            census.oldest_open_ms = census.oldest_open_ms.max(open_ms);
+            census.oldest_decided_ms = census.oldest_decided_ms.max(decided_ms);
+            census.markers_pending += tally.lacking_markers.len();
+            let is_unserved = |name: &&TopicPartition| {
+                damaged.contains(name) || self.node.cluster.leader_of(name).is_none()
+            };
+            census.markers_without_leader += tally.lacking_markers.iter().filter(is_unserved).count();
+        }
+        census
+    }
+}

@@ -1,0 +1,240 @@
+//! The metrics of partitions, groups, topics and replication.
+
+use std::ops::Add;
+
+use fencepost_broker::{Flow, PartitionCensus, PartitionLag, RecordsLeft, Standing};
+
+use super::scrape::{Metric, Scrape, metrics, seconds};
+use super::text::Series;
+
+pub(super) const PARTITIONS: &[Metric] = metrics! {
+    Gauge kafka_cluster_partition_laststableoffsetlag {topic, partition}
+        "The high watermark minus the last stable offset."
+        => |it, out| offsets(it, out, |at| at.high_watermark.0 - at.last_stable_offset.0);
+    Gauge fencepost_partition_undecided_records {topic, partition}
+        "Acknowledged records and markers that read_committed consumers cannot read yet."
+        => |it, out| offsets(it, out, |at| at.high_watermark.0 - at.last_stable_offset.0);
+    Gauge fencepost_partition_high_watermark {topic, partition}
+        "The offset below which records are acknowledged."
+        => |it, out| offsets(it, out, |at| at.high_watermark.0);
+    Gauge fencepost_partition_last_stable_offset {topic, partition}
+        "The offset below which all transactions are decided."
+        => |it, out| offsets(it, out, |at| at.last_stable_offset.0);
+    Gauge fencepost_partition_lso_pinned_seconds {topic, partition}
+        "Age of the transaction that holds the last stable offset; 0 without one. For a topic, the maximum."
+        => |it, out| each(it, out, f64::max, &|of| {
+            Some(of.standing.as_ref()?.pinned_since.map_or(0.0, |since| seconds(it.now.wall.since(since))))
+        });
+    Gauge fencepost_partition_open_transactions {topic, partition}
+        "Transactions with records and no marker yet."
+        => |it, out| offsets(it, out, |at| at.open_transactions as i64);
+    Gauge fencepost_partition_hanging {topic, partition}
+        "1 if a transaction is open here that its coordinator will never end."
+        => |it, out| counts(it, out, |of| of.is_hanging.into());
+    Gauge kafka_server_replicamanager_partitionswithlatetransactionscount {}
+        "Partitions whose oldest open transaction last wrote over transaction.max.timeout.ms plus 5 minutes ago."
+        => |it, out| total(it, out, |of| of.is_late);
+    Gauge kafka_log_log_logstartoffset {topic, partition}
+        "The first offset that may be read."
+        => |it, out| offsets(it, out, |at| at.log_start_offset.0);
+    Gauge kafka_log_log_logendoffset {topic, partition}
+        "The offset after the last record."
+        => |it, out| offsets(it, out, |at| at.log_end_offset.0);
+    Gauge kafka_log_log_size {topic, partition}
+        "Bytes of the segments."
+        => |it, out| each(it, out, f64::add, &|of| Some(of.size_bytes as f64));
+    Gauge kafka_log_log_numlogsegments {topic, partition}
+        "The number of segments."
+        => |it, out| counts(it, out, |of| of.segments);
+    Gauge fencepost_group_lag {group, topic, partition, to}
+        "Offsets from a group's committed offset to the high watermark (hw) or the last stable offset (lso)."
+        => |it, out| {
+            lags(it, out, Some("hw"), PartitionLag::lag);
+            lags(it, out, Some("lso"), PartitionLag::stable_lag);
+        };
+    Gauge fencepost_group_records_left {group, topic, partition}
+        "Records that a read_committed consumer can still read: no markers or aborted ones. Absent if far behind."
+        => |it, out| lags(it, out, None, |row| {
+            if let RecordsLeft::Counted(records) = row.records { Some(records as i64) } else { None }
+        });
+    Gauge fencepost_group_lag_truncated {}
+        "1 if the groups have more offsets than one scrape reads."
+        => |it, out| out.one(!it.lag.is_complete);
+};
+
+pub(super) const TOPICS: &[Metric] = metrics! {
+    Counter kafka_server_brokertopicmetrics_messagesin_total {topic}
+        "Records appended, including markers."
+        => |it, out| traffic(it, out, Flow::MessagesIn);
+    Counter kafka_server_brokertopicmetrics_bytesin_total {topic}
+        "Bytes of accepted batches."
+        => |it, out| traffic(it, out, Flow::BytesIn);
+    Counter kafka_server_brokertopicmetrics_bytesout_total {topic}
+        "Bytes of fetched batches."
+        => |it, out| traffic(it, out, Flow::BytesOut);
+    Counter kafka_server_brokertopicmetrics_bytesrejected_total {topic}
+        "Bytes of batches that were too large."
+        => |it, out| traffic(it, out, Flow::BytesRejected);
+    Counter kafka_server_brokertopicmetrics_totalproducerequests_total {topic}
+        "Attempts to append, one for each partition of a request."
+        => |it, out| traffic(it, out, Flow::Produces);
+    Counter kafka_server_brokertopicmetrics_failedproducerequests_total {topic}
+        "Attempts to append that failed."
+        => |it, out| traffic(it, out, Flow::FailedProduces);
+    Counter kafka_server_brokertopicmetrics_invalidoffsetorsequencerecords_total {topic}
+        "Batches refused because of their sequence."
+        => |it, out| traffic(it, out, Flow::InvalidSequences);
+    Counter kafka_server_brokertopicmetrics_totalfetchrequests_total {topic}
+        "Reads, one for each partition of a Fetch."
+        => |it, out| traffic(it, out, Flow::Fetches);
+    Counter kafka_server_brokertopicmetrics_failedfetchrequests_total {topic}
+        "Reads that failed, also those out of range."
+        => |it, out| traffic(it, out, Flow::FailedFetches);
+};
+
+pub(super) const REPLICATION: &[Metric] = metrics! {
+    Gauge kafka_server_replicamanager_partitioncount {}
+        "Replicas on this broker."
+        => |it, out| total(it, out, |_| true);
+    Gauge kafka_server_replicamanager_leadercount {}
+        "Partitions that this broker leads."
+        => |it, out| total(it, out, |of| of.is_leader);
+    Gauge kafka_server_replicamanager_underreplicatedpartitions {}
+        "Partitions with fewer in-sync replicas than assigned ones. A damaged replica is not in sync."
+        => |it, out| total(it, out, is_under_replicated);
+    Gauge kafka_server_replicamanager_underminisrpartitioncount {}
+        "Partitions with fewer in-sync replicas than min.insync.replicas."
+        => |it, out| total(it, out, is_under_min_isr);
+    Gauge kafka_server_replicamanager_atminisrpartitioncount {}
+        "Partitions with exactly min.insync.replicas in-sync replicas."
+        => |it, out| total(it, out, is_at_min_isr);
+    Gauge kafka_cluster_partition_replicascount {topic, partition}
+        "Assigned replicas."
+        => |it, out| counts(it, out, |of| of.replicas);
+    Gauge kafka_cluster_partition_insyncreplicascount {topic, partition}
+        "In-sync replicas."
+        => |it, out| counts(it, out, |of| of.in_sync);
+    Gauge kafka_cluster_partition_underreplicated {topic, partition}
+        "1 if an assigned replica is not in sync."
+        => |it, out| counts(it, out, |of| is_under_replicated(of).into());
+    Gauge kafka_cluster_partition_underminisr {topic, partition}
+        "1 if fewer than min.insync.replicas are in sync."
+        => |it, out| counts(it, out, |of| is_under_min_isr(of).into());
+    Gauge kafka_cluster_partition_atminisr {topic, partition}
+        "1 if exactly min.insync.replicas are in sync."
+        => |it, out| counts(it, out, |of| is_at_min_isr(of).into());
+    Gauge kafka_controller_kafkacontroller_activecontrollercount {}
+        "1 if this node leads the metadata log."
+        => |it, out| out.one(it.census.is_active_controller);
+    Gauge kafka_controller_kafkacontroller_activebrokercount {}
+        "Registered brokers that are not fenced."
+        => |it, out| out.one(it.census.active_brokers);
+    Gauge kafka_controller_kafkacontroller_offlinepartitionscount {}
+        "Partitions without a working leader."
+        => |it, out| total(it, out, |of| of.is_offline);
+    Counter kafka_controller_controllerstats_uncleanleaderelections_total {}
+        "Leaders elected after startup although they may lack acknowledged records."
+        => |it, out| out.one(it.census.unclean_elections);
+    Gauge kafka_log_logmanager_offlinelogdirectorycount {}
+        "1 if the log directory has failed. The process then exits."
+        => |it, out| out.one(it.census.is_log_dir_offline);
+    Quantiles(1_000) kafka_log_logflushstats_logflushrateandtimems {}
+        "Milliseconds of a partition's fsync."
+        => |it, out| out.histogram(&[], &it.meters.sync_times);
+    Histogram fencepost_fsync_seconds {}
+        "Duration of a partition's fsync."
+        => |it, out| out.histogram(&[], &it.meters.sync_times);
+    Gauge fencepost_disk_size_bytes {}
+        "Size of the log directory's file system. Absent in memory."
+        => |it, out| out.known(it.census.disk.map(|disk| disk.total_bytes));
+    Gauge fencepost_disk_available_bytes {}
+        "Free space on the log directory's file system."
+        => |it, out| out.known(it.census.disk.map(|disk| disk.usable_bytes));
+    Gauge kafka_log_logcleanermanager_uncleanable_partitions_count {}
+        "Logs that compaction skips because of an unreadable batch."
+        => |it, out| out.one(it.census.cleaner.uncleanable);
+    Gauge kafka_log_logcleanermanager_max_dirty_percent {}
+        "The highest share of cleanable bytes in a compacted log, from 0 to 100, when the cleaner last looked."
+        => |it, out| out.one((it.census.cleaner.dirty_ratio_max * 100.0).round());
+    Gauge kafka_log_logcleanermanager_time_since_last_run_ms {}
+        "Milliseconds since the cleaner last looked."
+        => |it, out| out.one(it.now.mono.0.saturating_sub(it.census.cleaner.searched_at.0) / 1_000_000);
+};
+
+/// A follower leaves these to its leader, so that a sum over the brokers counts a partition once.
+fn is_reported(of: &PartitionCensus) -> bool {
+    of.is_leader || of.is_offline
+}
+
+fn is_under_replicated(of: &PartitionCensus) -> bool {
+    is_reported(of) && of.in_sync < of.replicas
+}
+
+fn is_under_min_isr(of: &PartitionCensus) -> bool {
+    is_reported(of) && of.in_sync < of.in_sync_min
+}
+
+fn is_at_min_isr(of: &PartitionCensus) -> bool {
+    is_reported(of) && of.in_sync == of.in_sync_min
+}
+
+/// A series for each partition that has a value, or for each topic with the values combined.
+fn each(
+    scrape: &Scrape<'_>,
+    out: &mut Series<'_>,
+    combine: fn(f64, f64) -> f64,
+    value: &dyn Fn(&PartitionCensus) -> Option<f64>,
+) {
+    for topic in &scrape.census.topics {
+        let values =
+            topic.partitions.iter().filter_map(|partition| Some((partition.index.0, value(partition)?)));
+        if scrape.census.is_per_partition {
+            values.for_each(|(index, value)| out.put(&[&topic.name, &index.to_string()], value));
+        } else if let Some(value) = values.map(|(_, value)| value).reduce(combine) {
+            out.put(&[&topic.name], value);
+        }
+    }
+}
+
+fn offsets(scrape: &Scrape<'_>, out: &mut Series<'_>, value: fn(&Standing) -> i64) {
+    each(scrape, out, f64::add, &|of| Some(value(of.standing.as_ref()?) as f64));
+}
+
+fn counts(scrape: &Scrape<'_>, out: &mut Series<'_>, value: fn(&PartitionCensus) -> usize) {
+    each(scrape, out, f64::add, &|of| Some(value(of) as f64));
+}
+
+fn total(scrape: &Scrape<'_>, out: &mut Series<'_>, counts: fn(&PartitionCensus) -> bool) {
+    out.one(scrape.census.topics.iter().flat_map(|topic| &topic.partitions).filter(|of| counts(of)).count());
+}
+
+/// As in Kafka, the series without a topic is the broker's total.
+fn traffic(scrape: &Scrape<'_>, out: &mut Series<'_>, flow: Flow) {
+    out.one(scrape.census.traffic.get(flow));
+    scrape.census.topics.iter().for_each(|topic| out.put(&[&topic.name], topic.traffic.get(flow)));
+}
+
+/// A topic's sum is left out if one of its parts is unknown.
+fn lags(
+    scrape: &Scrape<'_>,
+    out: &mut Series<'_>,
+    to: Option<&str>,
+    value: fn(&PartitionLag) -> Option<i64>,
+) {
+    let is_per_partition = scrape.census.is_per_partition;
+    for group in &scrape.lag.groups {
+        let rows: Vec<_> = group
+            .partitions
+            .iter()
+            .filter(|row| row.committed_offset.is_some() && row.standing.is_ok())
+            .collect();
+        for rows in rows.chunk_by(|a, b| !is_per_partition && a.partition.topic == b.partition.topic) {
+            let Some(sum) = rows.iter().map(|row| Some(value(row)? as f64)).sum::<Option<f64>>() else {
+                continue;
+            };
+            let name = &rows[0].partition;
+            let index = if is_per_partition { name.partition.0.to_string() } else { String::new() };
+            out.put(&[&[&*group.group, &name.topic, &index], to.as_slice()].concat(), sum);
+        }
+    }
+}

@@ -1,0 +1,210 @@
+# Each alert must wait for its time, then fire for the instance "bad" and not for "good". Values are one minute apart.
+rule_files: [alerts.yml]
+tests:
+  - name: FencepostHangingTransaction ignores one that was healed at once
+    interval: 1m
+    input_series:
+      - series: fencepost_partition_hanging{instance="bad",topic="t",partition="0"}
+        values: 0 1 1
+      - series: fencepost_partition_hanging{instance="good",topic="t",partition="0"}
+        values: 0 1 0
+    alert_rule_test:
+      - {alertname: FencepostHangingTransaction, eval_time: 1m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostHangingTransaction",alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostLateTransactions ignores a short spell
+    interval: 1m
+    input_series:
+      - series: kafka_server_replicamanager_partitionswithlatetransactionscount{instance="bad"}
+        values: 1+0x5
+      - series: kafka_server_replicamanager_partitionswithlatetransactionscount{instance="good"}
+        values: 0 0 0 1 1 1
+    alert_rule_test:
+      - {alertname: FencepostLateTransactions, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostLateTransactions",alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostLsoFrozen ignores a partition that nobody writes to
+    interval: 1m
+    input_series:
+      - series: fencepost_partition_lso_pinned_seconds{instance="bad",topic="t",partition="0"}
+        values: 0+60x17
+      - series: fencepost_txn_max_timeout_seconds{instance="bad"}
+        values: 900+0x17
+      - series: fencepost_partition_high_watermark{instance="bad",topic="t",partition="0"}
+        values: 0+5x17
+      - series: fencepost_partition_lso_pinned_seconds{instance="good",topic="t",partition="0"}
+        values: 0+60x17
+      - series: fencepost_txn_max_timeout_seconds{instance="good"}
+        values: 900+0x17
+      - series: fencepost_partition_high_watermark{instance="good",topic="t",partition="0"}
+        values: 5+0x17
+    alert_rule_test:
+      - {alertname: FencepostLsoFrozen, eval_time: 16m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostLsoFrozen",alertstate="firing"})
+        eval_time: 17m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostLsoPinnedLong ignores a producer that commits every 90 s
+    interval: 1m
+    input_series:
+      - series: fencepost_partition_lso_pinned_seconds{instance="bad",topic="t",partition="0"}
+        values: 0+60x4
+      - series: fencepost_partition_lso_pinned_seconds{instance="good",topic="t",partition="0"}
+        values: 0 60 30 89 60
+    alert_rule_test:
+      - {alertname: FencepostLsoPinnedLong, eval_time: 3m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostLsoPinnedLong",alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostOffsetsTopicPinned ignores a steady lag from short transactions
+    interval: 1m
+    input_series:
+      - series: fencepost_partition_lso_pinned_seconds{instance="bad",topic="__consumer_offsets",partition="0"}
+        values: 0+60x4
+      - series: kafka_cluster_partition_laststableoffsetlag{instance="bad",topic="__consumer_offsets",partition="0"}
+        values: 3+0x4
+      - series: fencepost_partition_lso_pinned_seconds{instance="good",topic="__consumer_offsets",partition="0"}
+        values: 1+0x4
+      - series: kafka_cluster_partition_laststableoffsetlag{instance="good",topic="__consumer_offsets",partition="0"}
+        values: 3+0x4
+    alert_rule_test:
+      - {alertname: FencepostOffsetsTopicPinned, eval_time: 3m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostOffsetsTopicPinned",alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostTimeoutAborts ignores a single timeout
+    interval: 1m
+    input_series:
+      - series: fencepost_txn_ended_total{instance="bad",result="abort",cause="timeout"}
+        values: 0+1x10
+      - series: fencepost_txn_ended_total{instance="good",result="abort",cause="timeout"}
+        values: 0 1+0x9
+    alert_rule_test:
+      - {alertname: FencepostTimeoutAborts, eval_time: 7m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostTimeoutAborts",alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostFencingBurst ignores one replaced instance among many successes
+    interval: 1m
+    input_series:
+      - series: kafka_network_requestmetrics_errors_total{instance="bad",request="EndTxn",error="PRODUCER_FENCED"}
+        values: 0+2x6
+      - series: kafka_network_requestmetrics_errors_total{instance="bad",request="Produce",error="INVALID_PRODUCER_EPOCH"}
+        values: 0+2x6
+      - series: kafka_network_requestmetrics_errors_total{instance="bad",request="Produce",error="NONE"}
+        values: 0+900x6
+      - series: kafka_network_requestmetrics_errors_total{instance="good",request="EndTxn",error="PRODUCER_FENCED"}
+        values: 0 0 1+0x4
+      - series: kafka_network_requestmetrics_errors_total{instance="good",request="Produce",error="INVALID_PRODUCER_EPOCH"}
+        values: 0 0 5+0x4
+      - series: kafka_network_requestmetrics_errors_total{instance="good",request="Produce",error="NONE"}
+        values: 0+900x6
+    alert_rule_test:
+      - {alertname: FencepostFencingBurst, eval_time: 2m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostFencingBurst",alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostVerificationFailures ignores failures just after a restart
+    interval: 1m
+    input_series:
+      - series: kafka_server_addpartitionstotxnmanager_verificationfailurerate_count{instance="bad"}
+        values: 0+1x16
+      - series: process_start_time_seconds{instance="bad"}
+        values: 0+0x16
+      - series: kafka_server_addpartitionstotxnmanager_verificationfailurerate_count{instance="good"}
+        values: 0+1x8 8+0x8
+      - series: process_start_time_seconds{instance="good"}
+        values: 0+0x16
+    alert_rule_test:
+      - {alertname: FencepostVerificationFailures, eval_time: 15m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostVerificationFailures",alertstate="firing"})
+        eval_time: 16m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostTransactionLogUnderMinIsr ignores another topic
+    interval: 1m
+    input_series:
+      - series: kafka_cluster_partition_underminisr{instance="bad",topic="__transaction_state",partition="0"}
+        values: 1 1
+      - series: kafka_cluster_partition_underminisr{instance="bad",topic="t",partition="0"}
+        values: 0 0
+      - series: kafka_cluster_partition_underminisr{instance="good",topic="__transaction_state",partition="0"}
+        values: 0 0
+      - series: kafka_cluster_partition_underminisr{instance="good",topic="t",partition="0"}
+        values: 1 1
+    alert_rule_test:
+      - {alertname: FencepostTransactionLogUnderMinIsr, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostTransactionLogUnderMinIsr",alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostMarkerBacklog ignores a busy broker
+    interval: 1m
+    input_series:
+      - series: fencepost_txn_markers_pending{instance="bad"}
+        values: 2 2 0
+      - series: fencepost_txn_oldest_decided_seconds{instance="bad"}
+        values: 0 60 120
+      - series: kafka_coordinator_transaction_transactionmarkerchannelmanager_logappendretryqueuesize{instance="bad"}
+        values: 0 0 1
+      - series: fencepost_txn_markers_pending{instance="good"}
+        values: 9 7 8
+      - series: fencepost_txn_oldest_decided_seconds{instance="good"}
+        values: 0.002+0x2
+      - series: kafka_coordinator_transaction_transactionmarkerchannelmanager_logappendretryqueuesize{instance="good"}
+        values: 0 0 0
+    alert_rule_test:
+      - {alertname: FencepostMarkerBacklog, eval_time: 1m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostMarkerBacklog",alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostSlowCoordinatorLoad ignores a slow load of long ago
+    interval: 1m
+    input_series:
+      - series: kafka_server_transaction_coordinator_metrics_partition_load_time_max{instance="bad"}
+        values: 11000 11000
+      - series: process_start_time_seconds{instance="bad"}
+        values: 0 0
+      - series: kafka_server_transaction_coordinator_metrics_partition_load_time_max{instance="good"}
+        values: 11000 11000
+      - series: process_start_time_seconds{instance="good"}
+        values: -4000 -4000
+    alert_rule_test:
+      - {alertname: FencepostSlowCoordinatorLoad, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostSlowCoordinatorLoad",alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostOfflinePartitions ignores a healthy broker
+    interval: 1m
+    input_series:
+      - series: kafka_controller_kafkacontroller_offlinepartitionscount{instance="bad"}
+        values: 1 1
+      - series: kafka_controller_kafkacontroller_offlinepartitionscount{instance="good"}
+        values: 0 0
+    alert_rule_test:
+      - {alertname: FencepostOfflinePartitions, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostOfflinePartitions",alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]

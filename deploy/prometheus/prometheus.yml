@@ -1,0 +1,9 @@
+# Scrapes a broker with fencepost.metrics.listener=localhost:9404.
+global:
+  scrape_interval: 15s
+  evaluation_interval: 15s
+rule_files: [alerts.yml]
+scrape_configs:
+  - job_name: fencepost
+    static_configs:
+      - targets: ["localhost:9404"]

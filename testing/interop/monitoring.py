@@ -1,0 +1,147 @@
+"""Tests the files in deploy/ with promtool, and against a real Prometheus that scrapes a broker under load.
+
+usage: monitoring.py EXECUTABLE DIRECTORY [OTHER_DASHBOARD.json]      with prometheus and promtool on the PATH
+
+For another dashboard, it only lists which queries draw. Their matchers on Kubernetes' labels are removed.
+
+Covers: operator/checklist-5
+"""
+import json
+import math
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+import time
+import urllib.parse
+import urllib.request
+
+from process import Node, free_port, k
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+RULES = ROOT / 'deploy/prometheus'
+PATIENCE_S = 90
+SELECTOR = re.compile(r'\b(?:kafka|fencepost|process)_\w+(?:\{[^}]*\})?')
+LOCAL = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+class Prometheus:
+    """The shipped configuration, with a shorter interval and the broker's port."""
+
+    def __init__(self, directory, target):
+        self.address = f'127.0.0.1:{free_port()}'
+        shutil.copy(RULES / 'alerts.yml', directory)
+        config = (RULES / 'prometheus.yml').read_text().replace('15s', '1s').replace('localhost:9404', target)
+        (directory / 'prometheus.yml').write_text(config)
+        command = ['prometheus', '--config.file=prometheus.yml', '--storage.tsdb.path=series', '--log.level=error']
+        self.process = subprocess.Popen([*command, f'--web.listen-address={self.address}'], cwd=directory)
+
+    def ask(self, path, **parameters):
+        with LOCAL.open(f'http://{self.address}/api/v1/{path}?{urllib.parse.urlencode(parameters)}', timeout=PATIENCE_S) as answer:
+            return json.load(answer)['data']
+
+    def draws(self, query):
+        """Whether the query gives a number. It does not while Prometheus starts, or if it is malformed."""
+        try:
+            return any(math.isfinite(float(row['value'][1])) for row in self.ask('query', query=query)['result'])
+        except OSError:
+            return False
+
+    def rules(self):
+        return [rule for group in self.ask('rules')['groups'] for rule in group['rules']]
+
+
+def load(probe):
+    """A commit with offsets, a duplicate, a gap in the sequence, a fenced producer and a read."""
+    _, pid, epoch = probe.init_pid('load')
+    probe.add_partitions('load', pid, epoch, {'orders': [0]})
+    for sequence, expected in [(0, 'NONE'), (0, 'NONE'), (5, 'OUT_OF_ORDER_SEQUENCE_NUMBER')]:
+        assert probe.produce('orders', k.batch([b'v'], pid, epoch, sequence, True), txn_id='load')[0] == expected
+    group = 'a "group"\\\n\x1b'
+    probe.add_offsets('load', pid, epoch, group)
+    probe.txn_offset_commit('load', group, pid, epoch, {('orders', 0): 1})
+    assert probe.end_txn('load', pid, epoch, True)[0] == 'NONE'
+    probe.init_pid('load')
+    assert probe.end_txn('load', pid, epoch, True)[0] == 'PRODUCER_FENCED'
+    probe.fetch('orders')
+
+
+def queries(node):
+    """The queries of a dashboard's panels and variables, with each variable set to All."""
+    if isinstance(node, dict):
+        if query := node.get('query' if node.get('type') == 'query' else 'expr'):
+            query = re.sub(r'^label_values\((.*), (\w+)\)$', r'count by (\2) (\1)', query).removeprefix('query_result')
+            query = re.sub(r'\b(namespace|container|strimzi_io_\w+|kubernetes_\w+)=~?"[^"]*",?', '', query)
+            yield re.sub(r'\$\w+', '.+', query.replace('$__rate_interval', '1m'))
+        node = list(node.values())
+    if isinstance(node, list):
+        for child in node:
+            yield from queries(child)
+
+
+def require_data(prometheus, probe, wanted):
+    """Keeps the broker under load until every query has drawn."""
+    deadline = time.monotonic() + PATIENCE_S
+    while wanted := [query for query in wanted if not prometheus.draws(query)]:
+        assert time.monotonic() < deadline and prometheus.process.poll() is None, 'no data for:\n' + '\n'.join(wanted)
+        load(probe)
+        time.sleep(0.3)
+
+
+def check_rules(rules):
+    """Each rule evaluates, has a test, and links to a section of the runbook."""
+    tests, runbook = ''.join(path.read_text() for path in RULES.glob('*.test.yml')), (ROOT / 'docs/runbook.md').read_text()
+    anchors = [title.lower().replace(' ', '-') for title in re.findall(r'^#+ (.*)', runbook, re.MULTILINE)]
+    for rule in rules:
+        assert rule['health'] == 'ok' and f'alertname="{rule["name"]}"' in tests, rule
+        assert rule['annotations']['runbook_url'].split('docs/runbook.md#')[1] in anchors, rule
+    [alert] = next(rule for rule in rules if rule['name'] == 'FencepostHangingTransaction')['alerts']
+    assert alert['annotations']['summary'] == 'A transaction hangs in orders/1', alert
+
+
+def check_page(target):
+    """No series comes twice, and promtool objects only to names that Kafka dictates."""
+    with LOCAL.open(f'http://{target}/metrics') as answer:
+        page = answer.read().decode()
+    series = [line.rsplit(' ', 1)[0] for line in page.splitlines() if not line.startswith('#')]
+    assert len(series) == len(set(series))
+    lint = subprocess.run(['promtool', 'check', 'metrics'], input=page, text=True, capture_output=True, check=False)
+    objections = [line for line in (lint.stdout + lint.stderr).splitlines() if line and not line.startswith('kafka_')]
+    assert not objections, objections
+    print(f'OK promtool reads the {len(series)} series of the page')
+
+
+def check_all(prometheus, probe, target):
+    for command in ['check config prometheus.yml', 'test rules alerts.test.yml growth.test.yml']:
+        subprocess.run(['promtool', *command.split()], cwd=RULES, check=True)
+    probe.create_topic('orders', 2)
+    _, pid, epoch = probe.init_pid('hangs')
+    assert probe.produce('orders', k.batch([b'v'], pid, epoch, 0, True), partition=1, txn_id='hangs')[0] == 'NONE'
+    require_data(prometheus, probe, ['ALERTS{alertname="FencepostHangingTransaction"}'])
+    panels = list(queries(json.loads((ROOT / 'deploy/grafana/fencepost.json').read_text())))
+    selectors = {selector for rule in prometheus.rules() for selector in SELECTOR.findall(rule['query'])}
+    assert panels and selectors
+    require_data(prometheus, probe, [*panels, *selectors])
+    print(f'OK data for {len(panels)} queries of the dashboard and {len(selectors)} selectors of the alerts')
+    check_page(target)
+    check_rules(prometheus.rules())
+
+
+def main(executable, directory, other=None):
+    directory, target = pathlib.Path(directory), f'127.0.0.1:{free_port()}'
+    settings = [f'fencepost.metrics.listener={target}', 'transaction.partition.verification.enable=false']
+    with Node(executable, directory / 'data', *settings) as node:
+        probe = node.start()
+        prometheus = Prometheus(directory, target)
+        try:
+            check_all(prometheus, probe, target)
+            for query in queries(other and json.loads(pathlib.Path(other).read_text())):
+                print('draws' if prometheus.draws(query) else 'EMPTY', query)
+        finally:
+            prometheus.process.kill()
+            prometheus.process.wait()
+
+
+if __name__ == '__main__':
+    main(*sys.argv[1:])
