@@ -3,6 +3,7 @@
 mod authorizer;
 mod bounce;
 mod connections;
+mod console;
 mod crash;
 mod dev;
 mod dump;

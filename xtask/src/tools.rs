@@ -48,6 +48,16 @@ pub fn rust(name: &str, version: &str) -> Result<Command> {
     Ok(command(directory.join("bin").join(name)))
 }
 
+/// The `node_modules` directory with a package from npm.
+pub fn npm(name: &str, version: &str) -> Result<PathBuf> {
+    let directory = installed(name, version, |directory| {
+        let mut npm = command("npm");
+        npm.args(["install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix"]).arg(directory);
+        run(npm.arg(format!("{name}@{version}"))).map(drop)
+    })?;
+    Ok(directory.join("node_modules"))
+}
+
 /// A command that runs in the root of the repository.
 pub fn command(program: impl AsRef<Path>) -> Command {
     let mut command = Command::new(program.as_ref());

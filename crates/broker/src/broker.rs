@@ -9,6 +9,7 @@ use fencepost_engine::{Cleaner, EventCount, Kernel, Lane, SyncRound, Task};
 use fencepost_metadata::image::BrokerEpoch;
 use fencepost_security::Principal;
 use fencepost_security::quota::Windows;
+use fencepost_security::sasl::Mechanism;
 use fencepost_storage::StorageError;
 use fencepost_types::{Nanos, Now};
 
@@ -167,6 +168,12 @@ impl Broker {
         connection.login.as_ref().filter(|login| !login.lock().is_complete())?;
         let settings = self.node.cluster.logins.of(&connection.listener.name);
         Some(settings.map_or(0, |settings| settings.frame_bytes_max.min(self.request_bytes_max())))
+    }
+
+    /// The SASL mechanisms that a listener offers now.
+    pub fn sasl_mechanisms(&self, listener: &str) -> Vec<Mechanism> {
+        let settings = self.node.cluster.logins.of(listener);
+        settings.iter().flat_map(|settings| &settings.offers).map(|offer| offer.mechanism()).collect()
     }
 
     /// The listeners that need a JWKS, by name. The edge must fetch the keys.

@@ -3,7 +3,9 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::keys::{AssignorChoice, Durability, GroupMigration, GroupProtocol, HangingMode, Scope};
+use crate::keys::{
+    AssignorChoice, ConsoleAccess, Durability, GroupMigration, GroupProtocol, HangingMode, Scope,
+};
 use crate::overrides::Configs;
 use crate::resolve::ConfigView;
 use crate::statics::StaticConfig;
@@ -22,6 +24,9 @@ typed_config! {
         metrics_listener: Option<String> = "fencepost.metrics.listener",
         metrics_per_partition: bool = "fencepost.metrics.per.partition",
         admin_listener: Option<String> = "fencepost.admin.listener",
+        console_access: ConsoleAccess = "fencepost.console.access",
+        console_hosts: Vec<String> = "fencepost.console.hosts",
+        console_listener_name: Option<String> = "fencepost.console.listener.name",
         liveness_stall_ms: i64 = "fencepost.liveness.stall.ms",
         shutdown_timeout_ms: i64 = "fencepost.shutdown.timeout.ms",
         producer_entries_max: i64 = "fencepost.producer.entries.max",

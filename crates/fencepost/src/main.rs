@@ -12,6 +12,7 @@
 //! - M3: a closed, full or unread stdout or stderr never ends the process or delays a client.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+mod console;
 mod dev;
 mod dump_log;
 mod entrypoint;
@@ -20,13 +21,14 @@ mod lifecycle;
 mod memory;
 mod serve;
 
-use fencepost_cli::{Entry, program};
+use fencepost_cli::{Entry, entry, program};
 
 /// The commands that need the broker's code. The others are in `fencepost_cli`.
 const COMMANDS: &[Entry] = &[
     program::<serve::ServeArguments>(),
     program::<dev::Dev>(),
     program::<entrypoint::Entrypoint>(),
+    entry::<console::Console>(),
     program::<format::FormatArguments>(),
     program::<dump_log::DumpLogArguments>(),
 ];

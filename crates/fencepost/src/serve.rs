@@ -73,7 +73,9 @@ pub fn run(arguments: &ServeArguments) -> anyhow::Result<()> {
         Ok(())
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let result = runtime.block_on(lifecycle::run(read()?, StartOptions::default(), &read, say_ready));
+    let options =
+        StartOptions { admin_routes: Some(Box::new(fencepost_console::routes)), ..StartOptions::default() };
+    let result = runtime.block_on(lifecycle::run(read()?, options, &read, say_ready));
     // A blocked stdout must not delay the exit.
     runtime.shutdown_background();
     result

@@ -27,6 +27,11 @@ impl Inspector {
         Self { arguments: arguments.into(), ..self }
     }
 
+    /// The same inspector over other connections, such as another user's.
+    pub fn with_cluster(&self, cluster: Cluster) -> Self {
+        Self { cluster, ..self.clone() }
+    }
+
     /// The cluster.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster

@@ -26,3 +26,5 @@ pub const WAITING_GROUPS_MAX: usize = 10_000;
 pub const EVENTS_MAX: usize = 1_000;
 /// The distinct reasons for omissions in one view.
 pub const OMISSIONS_MAX: usize = 20;
+/// The longest transactional id for which a step of the runbook has commands. Each held partition has its own copy.
+pub const COMMAND_ID_BYTES_MAX: usize = 512;

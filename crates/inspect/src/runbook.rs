@@ -1,13 +1,15 @@
 //! The step of `docs/runbook.md` that fits an open transaction.
 
 use crate::inspector::Inspector;
+use crate::limits::COMMAND_ID_BYTES_MAX;
 use crate::view::{OpenTransaction, Step, Verdict};
 
 impl Inspector {
     /// What to do about a transaction, with the commands filled in.
     pub fn next_step(&self, it: &OpenTransaction) -> Step {
         let (partition, offset) = (format!("{}/{}", it.topic, it.partition), it.start_offset.to_string());
-        let on_id = |verb| it.transactional_id.as_ref().map(|id| self.command_on(&["txn", verb], id, &[]));
+        let id = it.transactional_id.as_deref().filter(|id| id.len() <= COMMAND_ID_BYTES_MAX);
+        let on_id = |verb| id.map(|id| self.command_on(&["txn", verb], id, &[]));
         let on_partition =
             |verb, options: &[&str]| Some(self.command_on(&["txn", verb], &partition, options));
         let records = on_partition("records", &["--from", &offset]);

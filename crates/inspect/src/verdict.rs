@@ -15,15 +15,15 @@ use crate::inspector::{Inspector, known};
 use crate::partitions::successes;
 use crate::producers::{Entry, Keep};
 use crate::text::{duration, now_ms};
-use crate::view::{Client, MarkerState, OpenTransaction, Scope, Transaction, Verdict};
+use crate::view::{Client, MarkerState, OpenTransaction, Scope, SharedId, Transaction, Verdict};
 use crate::visibility::Listing;
 
 /// Kafka's default `transaction.max.timeout.ms`. A follower that lacks a marker for longer is not merely behind.
 const FOLLOWER_LAG_MS_MAX: i64 = 900_000;
 
-/// What the coordinators said about each producer id: its state, or `None` if it certainly belongs to no id. There is
-/// no entry if that could not be established.
-type Opinions = BTreeMap<i64, Option<Transaction>>;
+/// What the coordinators said about each producer id: its id and state, or `None` if it certainly belongs to no id.
+/// There is no entry if that could not be established.
+type Opinions = BTreeMap<i64, Option<(SharedId, Transaction)>>;
 
 impl Inspector {
     /// Gives each transaction its verdict, and drops those that turn out to have ended.
@@ -32,7 +32,7 @@ impl Inspector {
         let now_ms = now_ms();
         for it in open.iter_mut() {
             match opinions.get(&it.producer_id) {
-                Some(Some(transaction)) => it.compare(transaction),
+                Some(Some((id, transaction))) => it.compare(id, transaction),
                 Some(None) => it.rule(Verdict::Hanging, "hanging: no coordinator knows the producer".into()),
                 None => {}
             }
@@ -80,7 +80,9 @@ impl Inspector {
         let described = self.describe(&ids).await;
         for (producer_id, id) in owners.ids {
             match described.get(&id) {
-                Some(Ok(transaction)) => drop(opinions.insert(producer_id, transaction.clone())),
+                Some(Ok(transaction)) => {
+                    drop(opinions.insert(producer_id, transaction.clone().map(|it| (id.into(), it))))
+                }
                 Some(Err(error)) => omissions.failed(format!("transactional id {id}"), error),
                 None => {}
             }
@@ -145,7 +147,7 @@ impl OpenTransaction {
             last_write_at_ms: known(state.last_timestamp),
             open_since_ms: known(details.open_since_ms),
             age_ms: None,
-            transactional_id: details.transactional_id,
+            transactional_id: details.transactional_id.map(SharedId::from),
             last_client: Client::of(details.client_id, details.peer),
             verdict: Verdict::Unknown,
             opinion: "unknown: its coordinator could not be asked".into(),
@@ -157,9 +159,9 @@ impl OpenTransaction {
         }
     }
 
-    fn compare(&mut self, transaction: &Transaction) {
+    fn compare(&mut self, id: &SharedId, transaction: &Transaction) {
         let Transaction { state, partitions, .. } = transaction;
-        self.transactional_id = Some(transaction.transactional_id.clone());
+        self.transactional_id = Some(id.clone());
         self.coordinator_state = Some(state.clone());
         let place =
             partitions.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&self.topic, self.partition)));
@@ -198,6 +200,11 @@ impl OpenTransaction {
     /// Every transaction is idle for 0 ms, even if its producer's clock is ahead.
     pub(crate) fn is_idle_for(&self, ms: i64) -> bool {
         ms <= 0 || self.last_write_at_ms.is_none_or(|at| now_ms() - at > ms)
+    }
+
+    /// Whether fencing its producer would end it, or is the step before an abort.
+    pub fn fencing_helps(&self) -> bool {
+        self.verdict == Verdict::Ongoing || self.needs_fencing()
     }
 
     /// Whether the broker has found that the producer could still add the partition and commit.

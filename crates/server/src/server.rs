@@ -1,7 +1,7 @@
 //! A running broker: engine, threads and listeners, from startup to shutdown.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Router;
@@ -24,7 +24,7 @@ use crate::handles::HandleLimits;
 use crate::harness::Harness;
 use crate::health::{Health, Phase, Step};
 use crate::jwks;
-use crate::listeners::{Acceptor, ListenerSet, bind_all, listen_all};
+use crate::listeners::{Acceptor, InProcess, ListenerSet, bind_all, listen_all};
 use crate::load::{HELD_BYTES_MAX, Held};
 use crate::logging::{log_lines_dropped, tell_dropped};
 use crate::meters::Meters;
@@ -52,6 +52,7 @@ pub struct Server {
     threads: Threads,
     clock: Clock,
     listeners: Arc<ListenerSet>,
+    in_process: Arc<InProcess>,
     held: Arc<Held>,
     stopping: watch::Sender<bool>,
     accepting: JoinHandle<()>,
@@ -82,6 +83,7 @@ impl Server {
         let bound = bind_all(&settings.broker.statics.listeners()?).await?;
         let listeners = ListenerSet::new(&bound, &settings.broker.statics, &clock)?;
         settings.broker.statics = listeners.with_bound_ports(settings.broker.statics)?;
+        let in_process = InProcess::new(&listeners, &config, &clock)?;
         if let Storage::Directory(path) = &settings.storage
             && listeners.is_secured()
         {
@@ -118,19 +120,20 @@ impl Server {
         let accepting = tokio::spawn(acceptor.run());
         listeners.warn_of_open_ports();
         limits.tell();
-        let telling = tell_dropped();
+        in_process.attach(Arc::downgrade(&broker));
         let server = Self {
             broker,
             edge,
             threads,
             clock,
             listeners,
+            in_process,
             held,
             stopping,
             accepting,
             http,
             shutdown_timeout: Duration::from_millis(config.shutdown_timeout_ms as u64),
-            telling,
+            telling: tell_dropped(),
             _jwks: jwks,
         };
         server.serve_http(server.admin_address().and(options.admin_routes).map(|routes| routes(&server)));
@@ -172,6 +175,11 @@ impl Server {
     /// Where the admin listener is bound, if there is one.
     pub fn admin_address(&self) -> Option<SocketAddr> {
         self.http.admin_address()
+    }
+
+    /// The console's way to this broker.
+    pub fn in_process(&self) -> Arc<InProcess> {
+        Arc::clone(&self.in_process)
     }
 
     /// What startup has found.
@@ -221,6 +229,7 @@ impl Server {
         self.edge.health.enter(Phase::Stopping);
         // The listener may have ended already.
         let _ = self.stopping.send(true);
+        self.in_process.attach(Weak::new());
         self.broker.end_waits(self.clock.now());
         let _ = self.accepting.await;
         self.telling.abort();

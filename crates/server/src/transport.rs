@@ -4,12 +4,14 @@
 //! their files (decision 39), and rustls by itself reads only 4 KiB per system call.
 
 use std::io::{self, BufRead, ErrorKind, IoSlice, Write};
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
 use rustls::ServerConnection;
+use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -25,6 +27,19 @@ const TLS_READ_BYTES_MIN: usize = 4 * 1024;
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// The client of an HTTP request. Every request has it as an extension.
+#[derive(Clone, Debug)]
+pub struct HttpPeer {
+    /// Its address.
+    pub peer: SocketAddr,
+    /// The address that it connected to.
+    pub local: SocketAddr,
+    /// Whether the connection has TLS.
+    pub is_tls: bool,
+    /// The chain whose key it has proved to hold; empty if it sent none.
+    pub(crate) certificates: Vec<CertificateDer<'static>>,
+}
 
 /// The TLS state that a connection's halves share.
 #[derive(Clone)]

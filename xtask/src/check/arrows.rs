@@ -50,8 +50,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("fencepost-client", &["types", "protocol", "records", "security", "keystore", "layout"]),
     ("fencepost-inspect", &["types", "records", "client", "events"]),
-    ("fencepost-console", &["client", "inspect"]),
-    ("fencepost-top", &["client", "inspect"]),
+    ("fencepost-console", &["client", "inspect", "server", "testkit"]),
+    ("fencepost-top", &["client", "inspect", "testkit"]),
     ("fencepost-cli", &["events", "config", "client", "inspect", "top"]),
     (
         "fencepost-testkit",

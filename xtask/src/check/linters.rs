@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use crate::tools::{command, installed, run};
+use crate::tools::{command, installed, npm, run};
 use crate::{python, workspace};
 
 const CHECKSTYLE: &str = "10.26.1";
@@ -40,12 +40,7 @@ pub fn java() -> Result<()> {
 
 /// Runs oxlint.
 pub fn javascript() -> Result<()> {
-    let directory = installed("oxlint", OXLINT, |directory| {
-        let mut npm = command("npm");
-        npm.args(["install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix"]).arg(directory);
-        run(npm.arg(format!("oxlint@{OXLINT}"))).map(drop)
-    })?;
-    let mut oxlint = command(directory.join("node_modules/.bin/oxlint"));
+    let mut oxlint = command(npm("oxlint", OXLINT)?.join(".bin/oxlint"));
     run(oxlint.args(["--deny-warnings", "--config", "testing/lint/oxlint.json"]).args(sources(".js")?))
         .map(drop)
 }

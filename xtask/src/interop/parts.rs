@@ -116,6 +116,11 @@ pub const PARTS: &[Part] = &[
         run: |setup, options| Ok(super::authorizer::run(setup, options.seed)),
     },
     Part {
+        name: "console",
+        about: "The console in Chromium and top in tmux, on Fencepost, on Kafka and at 10,000 partitions",
+        run: |setup, _| super::console::run(&setup),
+    },
+    Part {
         name: "two-phase",
         about: "Two-phase commit, enabled and disabled",
         run: |setup, _| versions::two_phase(&setup),

@@ -33,6 +33,7 @@ pub const PARTS: &[Part] = &[
     interop("streams", 60).scaled("--rounds", 10),
     interop("matrix", 45),
     interop("scrape", 10).alone(),
+    interop("console", 20).alone(),
     interop("hostile", 15).alone(),
     interop("txn-commands", 30).alone(),
     task("sim", "sim", 180, "The simulator on many seeds").scaled("--seeds", 20_000),

@@ -22,6 +22,8 @@ pub(super) const GUIDES: &[(&str, &str)] = guides![
     "hanging",
     "history",
     "monitoring",
+    "console",
+    "top",
     "security",
     "listeners",
     "sasl",

@@ -16,6 +16,7 @@ mod positions;
 mod raw;
 #[cfg(test)]
 mod tests;
+mod top;
 mod topic;
 mod traffic;
 mod txn;
@@ -69,6 +70,7 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<traffic::bench::Txn>(),
     entry::<traffic::bench::Consume>(),
     entry::<raw::Raw>(),
+    entry::<top::Top>(),
     entry::<health::Health>(),
     entry::<doctor::Doctor>(),
     entry::<wait::Ready>(),

@@ -41,6 +41,18 @@ macro_rules! choice {
 }
 
 choice! {
+    /// What the console offers.
+    ConsoleAccess {
+        /// Nothing.
+        Off = "off",
+        /// The views.
+        ReadOnly = "read-only",
+        /// The views, abort and fence.
+        ReadWrite = "read-write",
+    }
+}
+
+choice! {
     /// The broker's durability mode.
     Durability {
         /// A crash of the machine: it is on the disk.

@@ -3,7 +3,7 @@
 use super::Kind::{Boolean, List, Long, Password, Short, String};
 use super::Rule::{Any, AtLeast, Between, OneOf};
 use super::Update::{ClusterWide, ReadOnly};
-use super::{Durability, HangingMode, Key, key};
+use super::{ConsoleAccess, Durability, HangingMode, Key, key};
 
 /// The keys, in order of name.
 #[rustfmt::skip]
@@ -14,6 +14,12 @@ pub(super) const KEYS: &[Key] = &[
         "NAME:VERSION for each API that clients are shown, and served, up to a lower version than the broker knows; NAME:none takes the API away.").used(),
     key("fencepost.bootstrap.scram", Password, None, Any, ReadOnly,
         "First SCRAM users of a new data directory, as for `fencepost format --add-scram`, separated by semicolons.").used(),
+    key("fencepost.console.access", String, Some("read-only"), OneOf(ConsoleAccess::NAMES), ReadOnly,
+        "What the console on the admin listener offers; read-write adds abort and fence for users with those rights.").used(),
+    key("fencepost.console.hosts", List, Some(""), Any, ReadOnly,
+        "Host names of the console over plain HTTP, besides IP addresses, localhost and the broker's own names; * is any.").used(),
+    key("fencepost.console.listener.name", String, None, Any, ReadOnly,
+        "Kafka listener whose logins apply to the console; by default the first that authenticates its clients.").used(),
     key("fencepost.durability", String, Some("fsync"), OneOf(Durability::NAMES), ReadOnly,
         "What an acknowledged record survives: fsync a crash of the machine, page-cache one of the process.").used(),
     key("fencepost.hanging.transactions", String, Some("report"), OneOf(HangingMode::NAMES), ClusterWide,

@@ -25,8 +25,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use choices::{
-    AssignorChoice, CleanupChoice, CompressionChoice, Durability, GroupMigration, GroupProtocol, HangingMode,
-    TimestampChoice,
+    AssignorChoice, CleanupChoice, CompressionChoice, ConsoleAccess, Durability, GroupMigration,
+    GroupProtocol, HangingMode, TimestampChoice,
 };
 pub(crate) use from_value::FromValue;
 pub use prefixed::{broker_key, listener_key, split_listener_key};

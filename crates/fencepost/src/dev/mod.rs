@@ -113,7 +113,10 @@ impl Dev {
             self.options().map_err(|failure| failure.hint(HELP))?.tracer(traces.as_ref().map(Traces::tracer));
         let (builder, signals) = (self.listeners(options), Signals::listen()?);
         let mut end = std::pin::pin!(self.end(signals));
-        let starting = builder.clone().capture(None).admin_routes(|_, control| routes::router(control));
+        let starting = builder
+            .clone()
+            .capture(None)
+            .admin_routes(|server, control| routes::router(control).merge(fencepost_console::routes(server)));
         let broker = tokio::select! {
             started = spawn_blocking(|| starting.start()) => started.map_err(Failure::local)?.map_err(failure)?,
             () = &mut end => return Ok(()),

@@ -2,6 +2,7 @@
 
 mod admin;
 mod checks;
+mod console;
 mod contexts;
 mod conventions;
 mod dev;

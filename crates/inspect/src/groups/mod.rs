@@ -34,6 +34,23 @@ impl Inspector {
             }
         }
         listed.retain(|id, _| ids.is_empty() || ids.contains(id));
+        self.describe_groups(listed, limit, omissions).await
+    }
+
+    /// The first `limit` groups whose id contains `part`.
+    pub async fn groups_containing(&self, part: &str, limit: usize) -> Result<Groups> {
+        let mut omissions = Omissions::default();
+        let mut listed = self.listed_groups(&mut omissions).await?;
+        listed.retain(|id, _| id.contains(part));
+        self.describe_groups(listed, limit, omissions).await
+    }
+
+    async fn describe_groups(
+        &self,
+        listed: BTreeMap<String, Group>,
+        limit: usize,
+        mut omissions: Omissions,
+    ) -> Result<Groups> {
         let total = listed.len();
         let mut groups: Vec<Group> = listed.into_values().take(limit).collect();
         self.add_members(&mut groups, &mut omissions).await;

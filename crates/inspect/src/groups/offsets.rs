@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use crate::error::Omissions;
 use crate::inspector::{Inspector, known};
 use crate::producers::Keep;
-use crate::view::{Group, GroupOffset, StagedOffset};
+use crate::view::{Group, GroupOffset, SharedId, StagedOffset};
 
 pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The first OffsetFetch version with several groups. Source: KIP-709.
@@ -57,8 +57,9 @@ impl Inspector {
                 row.staged.push(offset);
             }
             for member in &group.members {
+                let id = SharedId::from(member.member_id.clone());
                 for partition in &member.assignment {
-                    row(&mut rows, partition.key()).member_id = Some(member.member_id.clone());
+                    row(&mut rows, partition.key()).member_id = Some(id.clone());
                 }
             }
             group.offsets = rows.into_values().collect();
@@ -131,9 +132,9 @@ impl Inspector {
             ids.iter().map(|id| TopicPartition::new(OFFSETS_TOPIC, partition_for(id, count).0)).collect();
         let entries = self.entries(&Vec::from_iter(partitions), None, Keep::InTransaction).await;
         for producer in entries.into_values().flatten().flatten().filter_map(|it| it.details) {
+            let id = producer.transactional_id.map(SharedId::from);
             for it in producer.staged_offsets {
-                let (producer_id, transactional_id) =
-                    (producer.producer_id, producer.transactional_id.clone());
+                let (producer_id, transactional_id) = (producer.producer_id, id.clone());
                 let offset = StagedOffset { offset: it.offset, producer_id, transactional_id };
                 staged
                     .entry(it.group_id)

@@ -11,7 +11,7 @@ use crate::inspector::Inspector;
 use crate::limits::WAITING_GROUPS_MAX;
 use crate::partitions::keys;
 use crate::producers::Entry;
-use crate::view::{HeldPartition, WaitingGroup};
+use crate::view::{HeldPartition, SharedId, WaitingGroup};
 
 /// A response has a row for each group and named partition. Beyond this many, all committed offsets are likely fewer.
 const NAMED_ROWS_MAX: usize = 20_000;
@@ -46,6 +46,7 @@ impl Inspector {
             Wanted::All
         };
         for (group_id, offsets) in self.group_offsets(&ids, wanted, omissions).await? {
+            let group_id = SharedId::from(group_id);
             for (partition, offset) in offsets {
                 if let Some(row) = rows.get_mut(&partition).filter(|it| offset <= it.last_stable_offset) {
                     row.waiting_groups
@@ -60,7 +61,8 @@ impl Inspector {
             unstable.retain(|_, partitions| !partitions.is_empty());
             for group_id in unstable.into_keys().chain(staged.iter().cloned()).collect::<BTreeSet<_>>() {
                 if let Some(row) = rows.get_mut(&home(&group_id)) {
-                    row.waiting_groups.push(WaitingGroup { group_id, committed_offset: None });
+                    row.waiting_groups
+                        .push(WaitingGroup { group_id: group_id.into(), committed_offset: None });
                 }
             }
         }

@@ -229,7 +229,7 @@ fn span(
 fn open_span(it: OpenTransaction) -> Span {
     let since_ms = it.open_since_ms.or(it.last_write_at_ms).unwrap_or(-1);
     let span = span(it.producer_id, it.producer_epoch as i16, Outcome::Undecided, it.start_offset, since_ms);
-    Span { transactional_id: it.transactional_id, ..span }
+    Span { transactional_id: it.transactional_id.as_deref().map(String::from), ..span }
 }
 
 fn excerpt(bytes: &[u8]) -> Excerpt {

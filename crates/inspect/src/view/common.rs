@@ -1,7 +1,42 @@
 //! What several views contain.
 
 use std::fmt;
+use std::ops::Deref;
 use std::str::FromStr;
+use std::sync::Arc;
+
+/// An id that a view repeats for each partition. Its copies share the text, because an id can have 32 kB and the console
+/// computes views inside the broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SharedId(Arc<str>);
+
+crate::documented!(Text: SharedId);
+
+impl From<String> for SharedId {
+    fn from(id: String) -> Self {
+        Self(id.into())
+    }
+}
+
+impl Deref for SharedId {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for SharedId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self)
+    }
+}
+
+impl serde::Serialize for SharedId {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self)
+    }
+}
 
 use fencepost_types::TopicPartition;
 

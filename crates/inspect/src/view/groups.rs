@@ -1,6 +1,6 @@
 //! Groups and how far behind they are.
 
-use super::common::{Omission, Partition};
+use super::common::{Omission, Partition, SharedId};
 
 crate::view! {
     /// The groups of a cluster.
@@ -72,7 +72,7 @@ crate::view! {
         /// The lag in words where the number misleads, such as `1 left: marker only`.
         pub note: Option<String>,
         /// The member that owns the partition.
-        pub member_id: Option<String>,
+        pub member_id: Option<SharedId>,
         /// Whether an open transaction has staged an offset. A consumer cannot start here until it ends.
         pub unstable: bool,
         /// The staged offsets. Fencepost only.
@@ -86,6 +86,6 @@ crate::view! {
         /// The producer that staged it.
         pub producer_id: i64,
         /// The id that the producer id belongs to.
-        pub transactional_id: Option<String>,
+        pub transactional_id: Option<SharedId>,
     }
 }

@@ -1,6 +1,6 @@
 //! Open transactions as the partitions see them: `lag`, `stuck`, `who_holds`, `hanging` and `plan_abort`.
 
-use super::common::{Client, Omission};
+use super::common::{Client, Omission, SharedId};
 
 crate::view! {
     /// The distance between last stable offset and high watermark. Source: operator §3.
@@ -89,7 +89,7 @@ crate::view! {
         /// The time since then.
         pub age_ms: Option<i64>,
         /// The id that the producer id belongs to.
-        pub transactional_id: Option<String>,
+        pub transactional_id: Option<SharedId>,
         /// Who wrote last.
         pub last_client: Option<Client>,
         /// `ongoing`, `completing` (decided, marker missing), `hanging` or `unknown`.
@@ -127,7 +127,7 @@ crate::view! {
     /// A group that waits for an open transaction, provided that it reads with read_committed.
     pub struct WaitingGroup {
         /// The group id.
-        pub group_id: String,
+        pub group_id: SharedId,
         /// Its offset in the partition. `None` in `__consumer_offsets`, where it waits for its own staged offsets.
         pub committed_offset: Option<i64>,
     }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use fencepost_security::Principal;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -20,23 +19,10 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::tls::TlsListener;
-use crate::transport::Stream;
+use crate::transport::{HttpPeer, Stream};
 
 /// The largest request header.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
-
-/// The client of an HTTP request. Every request has it as an extension.
-#[derive(Clone, Debug)]
-pub struct HttpPeer {
-    /// Its address.
-    pub peer: SocketAddr,
-    /// The address that it connected to.
-    pub local: SocketAddr,
-    /// Whether the connection has TLS.
-    pub is_tls: bool,
-    /// From its verified certificate, by `ssl.principal.mapping.rules`.
-    pub principal: Option<Principal>,
-}
 
 /// Limits on clients of the admin listener.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +45,11 @@ impl HttpLimits {
         connection_max: Duration::from_secs(300),
         accept_retry: Duration::from_millis(50),
     };
+}
+
+/// Serves `router` over plain HTTP, under the admin listener's limits and without a broker. Never returns.
+pub async fn serve_http(socket: TcpListener, router: Router) {
+    serve(socket, None, router, HttpLimits::DEFAULT).await;
 }
 
 /// Serves `router` until the runtime ends.
@@ -104,7 +95,7 @@ async fn converse(
     stream.set_nodelay(true).ok()?;
     let [peer, local] = [stream.peer_addr().ok()?, stream.local_addr().ok()?]
         .map(|address| SocketAddr::new(address.ip().to_canonical(), address.port()));
-    let mut client = HttpPeer { peer, local, is_tls: tls.is_some(), principal: None };
+    let mut client = HttpPeer { peer, local, is_tls: tls.is_some(), certificates: Vec::new() };
     let stream: Box<dyn Stream> = match tls.map(|tls| tls.context()) {
         None => Box::new(stream),
         Some(context) => {
@@ -115,7 +106,7 @@ async fn converse(
                 .ok()?
                 .inspect_err(|error| tracing::debug!(%peer, %error, "an HTTPS handshake failed"))
                 .ok()?;
-            client.principal = context.principal(stream.get_ref().1).ok()?;
+            client.certificates = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
             Box::new(stream)
         }
     };

@@ -28,7 +28,7 @@ use crate::error::ServerError;
 use crate::health::Health;
 use crate::tls::{TlsListener, TlsSettings};
 use connections::HttpLimits;
-pub use connections::HttpPeer;
+pub use connections::serve_http;
 pub(crate) use routes::Started;
 use routes::{Serves, Site};
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fencepost_broker::{Connection, ConnectionId, Outcome};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -167,7 +167,10 @@ impl Accepted {
 }
 
 /// Reads one frame and nothing behind it. The buffer grows with the bytes that arrive (E1).
-async fn read_exact_frame(reading: &mut Reading, bytes_max: usize) -> Option<Bytes> {
+pub(super) async fn read_exact_frame(
+    reading: &mut (impl AsyncRead + Unpin),
+    bytes_max: usize,
+) -> Option<Bytes> {
     let size = usize::try_from(reading.read_i32().await.ok()?).ok().filter(|size| *size <= bytes_max)?;
     let mut frame = Vec::new();
     reading.take(size as u64).read_to_end(&mut frame).await.ok()?;

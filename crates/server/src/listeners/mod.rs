@@ -3,14 +3,17 @@
 //! ```text
 //! bind.rs ─► accept.rs: limits.rs ─► login.rs: TLS, then SASL ─► connection.rs
 //!            set.rs: what they share, and how settings reach it
+//! in_process.rs: the same rules for the console's connections, which have no socket
 //! ```
 
 mod accept;
 mod bind;
+mod in_process;
 mod limits;
 mod login;
 mod set;
 
 pub(crate) use accept::Acceptor;
 pub(crate) use bind::{bind_all, listen_all};
+pub use in_process::{Admission, InProcess, NotAdmitted};
 pub(crate) use set::{Dropped, ListenerSet, OpenListener};

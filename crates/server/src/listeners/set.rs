@@ -25,7 +25,7 @@ pub(crate) struct ListenerSet {
 /// One listener.
 pub(crate) struct OpenListener {
     pub(crate) advertised: Listener,
-    address: SocketAddr,
+    pub(super) address: SocketAddr,
     /// Whether it has a wildcard address and no advertised host. Each client is then given the host that it connected to.
     pub(super) echoes_host: bool,
     /// Whether it is the inter-broker listener and clients have another. The broker's quota then does not hold it back.

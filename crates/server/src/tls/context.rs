@@ -7,10 +7,12 @@ use fencepost_keystore::{ClientVerifier, parse, parse_all, read_keystore, read_t
 use fencepost_security::Principal;
 use fencepost_security::certificate::{MappingRules, subject_text};
 use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
-use rustls::{ServerConfig, ServerConnection, SupportedCipherSuite, SupportedProtocolVersion};
+use rustls::{ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use x509_parser::certificate::X509Certificate;
 
 use super::settings::{ClientAuth, Contents, TlsSettings};
@@ -22,6 +24,8 @@ const OBSOLETE_PROTOCOLS: [&str; 4] = ["SSLv2Hello", "SSLv3", "TLSv1", "TLSv1.1"
 /// A listener's certificate, trust store and rules.
 pub(crate) struct TlsContext {
     pub(crate) config: Arc<ServerConfig>,
+    /// `None` if clients are not asked for a certificate.
+    verifier: Option<Arc<dyn ClientCertVerifier>>,
     rules: Option<MappingRules>,
     /// The subject and the alternative names of the listener's certificate.
     pub(super) subject: String,
@@ -60,8 +64,8 @@ impl TlsContext {
             "ssl.enabled.protocols and ssl.cipher.suites leave nothing to offer; this broker \
                                            has TLSv1.2 with ECDHE and TLSv1.3, each with AES-GCM or ChaCha20"
         })?;
-        let builder = match (settings.client_auth, trusted) {
-            (ClientAuth::None, _) => builder.with_no_client_auth(),
+        let verifier: Option<Arc<dyn ClientCertVerifier>> = match (settings.client_auth, trusted) {
+            (ClientAuth::None, _) => None,
             // Differs from Kafka, which would let in the customers of every public authority that Java knows.
             (_, None) => {
                 return Err(
@@ -70,10 +74,12 @@ impl TlsContext {
             }
             (auth, Some(trusted)) => {
                 let verifier = ClientVerifier::new(trusted, &provider, auth == ClientAuth::Required);
-                builder.with_client_cert_verifier(Arc::new(
-                    verifier.map_err(|error| format!("the trust store is unusable: {error}"))?,
-                ))
+                Some(Arc::new(verifier.map_err(|error| format!("the trust store is unusable: {error}"))?))
             }
+        };
+        let builder = match verifier.clone() {
+            None => builder.with_no_client_auth(),
+            Some(verifier) => builder.with_client_cert_verifier(verifier),
         };
         let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key.clone())));
         // A resumed session would skip the check of a client certificate that has since expired or lost its trust.
@@ -85,6 +91,7 @@ impl TlsContext {
         let names = chain[0].subject_alternative_name().ok().flatten();
         Ok(Self {
             config: Arc::new(config),
+            verifier,
             rules: rules.map_err(|why| format!("ssl.principal.mapping.rules is invalid: {why}"))?,
             subject: subject_text(chain[0].subject().as_raw()).unwrap_or_default(),
             alternative_names: names
@@ -98,10 +105,24 @@ impl TlsContext {
         })
     }
 
+    /// Judges a chain from another listener's handshake as this listener's own handshake would.
+    pub(crate) fn admit(&self, chain: &[CertificateDer<'_>]) -> Result<Option<Principal>, String> {
+        match (&self.verifier, chain) {
+            (Some(verifier), [leaf, issuers @ ..]) => {
+                verifier
+                    .verify_client_cert(leaf, issuers, UnixTime::now())
+                    .map_err(|error| error.to_string())?;
+                self.principal(chain)
+            }
+            (Some(verifier), []) if verifier.client_auth_mandatory() => Err("none was sent".to_owned()),
+            _ => Ok(None),
+        }
+    }
+
     /// The principal after a complete handshake; `None` if there is no certificate, or if SASL decides. The error says why the
     /// client must be refused.
-    pub(crate) fn principal(&self, tls: &ServerConnection) -> Result<Option<Principal>, String> {
-        let (Some(rules), Some([leaf, ..])) = (&self.rules, tls.peer_certificates()) else { return Ok(None) };
+    pub(super) fn principal(&self, chain: &[CertificateDer<'_>]) -> Result<Option<Principal>, String> {
+        let (Some(rules), [leaf, ..]) = (&self.rules, chain) else { return Ok(None) };
         let subject = parse(leaf)
             .and_then(|leaf| subject_text(leaf.subject().as_raw()))
             .ok_or("the subject is malformed")?;

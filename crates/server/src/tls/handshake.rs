@@ -94,7 +94,7 @@ fn step(
         processed?;
     }
     if !state.tls.is_handshaking() {
-        state.principal = state.context.principal(&state.tls)?;
+        state.principal = state.context.principal(state.tls.peer_certificates().unwrap_or_default())?;
     }
     Ok(state)
 }

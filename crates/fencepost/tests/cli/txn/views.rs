@@ -180,10 +180,8 @@ async fn a_groups_lag_is_explained() {
             staged
         );
         let held = it.stuck(&Scope::default(), 10).await.unwrap().partitions;
-        let waiting = held
-            .iter()
-            .flat_map(|it| &it.waiting_groups)
-            .map(|it| (it.group_id.as_str(), it.committed_offset));
+        let waiting =
+            held.iter().flat_map(|it| &it.waiting_groups).map(|it| (&*it.group_id, it.committed_offset));
         let mut waiting: Vec<_> = waiting.collect();
         waiting.sort();
         assert_eq!(waiting, [("g", None), ("g", Some(1))]);

@@ -1,0 +1,186 @@
+//! From an HTTP request's credentials to a connection with that user's rights (WC1).
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use axum::http::{HeaderValue, StatusCode};
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use fencepost_client::security::sasl::Mechanism;
+use fencepost_client::types::Secret;
+use fencepost_client::{Cluster, Config, Connecting, Connector, ErrorKind, Sasl, Stream, Target};
+use fencepost_inspect::Inspector;
+use fencepost_server::{Admission, HttpPeer, InProcess};
+use ring::rand::{SystemRandom, generate};
+use subtle::ConstantTimeEq;
+use tokio::task::JoinSet;
+
+use crate::limits::{CALL_TIME_MAX, LINKED_BYTES_MAX, USERS_MAX};
+use crate::problem::{Problem, Result};
+
+/// The client id in the broker's events, audit trail and quotas.
+const CLIENT_ID: &str = "fencepost-console";
+
+/// Who may use a standalone console.
+#[derive(Clone, Debug)]
+pub enum Visitors {
+    /// Anyone who reaches it, with the console's own rights.
+    Anyone,
+    /// Whoever gives this token as a password or bearer token, with the console's own rights.
+    WithToken(Secret<String>),
+    /// Users of the cluster, each with their own rights.
+    LoggingIn(Mechanism),
+}
+
+/// A token for [`Visitors::WithToken`], of 192 random bits.
+pub fn new_token() -> io::Result<String> {
+    let random = generate::<[u8; 24]>(&SystemRandom::new());
+    Ok(URL_SAFE_NO_PAD
+        .encode(random.map_err(|_| io::Error::other("the system has no random numbers"))?.expose()))
+}
+
+/// The way to the cluster.
+#[derive(Clone)]
+pub(crate) enum Gate {
+    Broker(Arc<InProcess>),
+    Cluster(Inspector, Visitors),
+}
+
+/// A visitor who has been let in.
+pub(crate) struct Entered {
+    pub inspector: Inspector,
+    /// The verified name, for display.
+    pub user: Option<String>,
+}
+
+/// The content of an `Authorization` header.
+pub(crate) struct Credentials {
+    /// Empty for a token.
+    user: String,
+    secret: Secret<String>,
+}
+
+/// The mechanism of each user's last login. HTTP does not name one, and each wrong guess is a refusal in the audit trail.
+#[derive(Default)]
+pub(crate) struct LastMechanisms(RefCell<BTreeMap<String, Mechanism>>);
+
+impl Credentials {
+    /// `None` if it is malformed. Control characters are, because they separate the fields of SASL messages.
+    pub fn parse(header: &HeaderValue) -> Option<Self> {
+        let (scheme, value) = header.to_str().ok()?.split_once(' ')?;
+        let pair = match scheme.to_ascii_lowercase().as_str() {
+            "basic" => String::from_utf8(STANDARD.decode(value.trim()).ok()?).ok()?,
+            "bearer" => format!(":{}", value.trim()),
+            _ => return None,
+        };
+        let (user, secret) = pair.split_once(':')?;
+        (!pair.contains(char::is_control) && !secret.is_empty() && user.len() <= LINKED_BYTES_MAX)
+            .then(|| Self { user: user.to_owned(), secret: Secret::new(secret.to_owned()) })
+    }
+}
+
+impl Gate {
+    pub async fn enter(
+        &self,
+        client: &HttpPeer,
+        given: Option<&Credentials>,
+        last: &LastMechanisms,
+    ) -> Result<Entered> {
+        match self {
+            Self::Broker(broker) => {
+                let mut admission = broker.admit(client)?;
+                let user = admission.principal.as_ref().map(|principal| principal.name().to_owned());
+                match (admission.mechanisms.take(), OwnBroker::inspector(admission)) {
+                    (None, inspector) => Ok(Entered { inspector, user }),
+                    (Some(mechanisms), inspector) => log_in(&inspector, mechanisms, given, last).await,
+                }
+            }
+            Self::Cluster(inspector, Visitors::LoggingIn(mechanism)) => {
+                log_in(inspector, vec![*mechanism], given, last).await
+            }
+            Self::Cluster(_, Visitors::WithToken(token))
+                if !given.is_some_and(|it| {
+                    it.secret.expose().as_bytes().ct_eq(token.expose().as_bytes()).into()
+                }) =>
+            {
+                Err(Problem::new(StatusCode::UNAUTHORIZED, "Give the token of this console as the password."))
+            }
+            Self::Cluster(inspector, Visitors::Anyone | Visitors::WithToken(_)) => {
+                let cluster = inspector.cluster().with_timeout(CALL_TIME_MAX);
+                Ok(Entered { inspector: inspector.with_cluster(cluster), user: None })
+            }
+        }
+    }
+}
+
+/// Connects to the cluster of `template` as the visitor.
+async fn log_in(
+    template: &Inspector,
+    mut mechanisms: Vec<Mechanism>,
+    given: Option<&Credentials>,
+    last: &LastMechanisms,
+) -> Result<Entered> {
+    let refused = || {
+        let message = "Log in with your Kafka user name and password. For a token, leave the name empty.";
+        Problem::new(StatusCode::UNAUTHORIZED, message)
+    };
+    let Credentials { user, secret } = given.ok_or_else(refused)?;
+    mechanisms.retain(|mechanism| (*mechanism == Mechanism::OAuthBearer) == user.is_empty());
+    let known = mechanisms.iter().position(|mechanism| last.0.borrow().get(user) == Some(mechanism));
+    mechanisms.rotate_left(known.unwrap_or(0));
+    for mechanism in mechanisms {
+        let sasl = Some(Sasl::with_password(mechanism.name(), user, secret.expose())?);
+        let config = Config { sasl, api_timeout: CALL_TIME_MAX, ..template.cluster().config().clone() };
+        let cluster = Cluster::with_connector(config, template.cluster().connector());
+        match cluster.link(&Target::Any).await {
+            Err(error) if error.kind() == ErrorKind::Login => continue,
+            linked => linked?,
+        };
+        let mut last = last.0.borrow_mut();
+        last.insert(user.clone(), mechanism);
+        if last.len() > USERS_MAX {
+            last.pop_first();
+        }
+        return Ok(Entered {
+            inspector: template.with_cluster(cluster),
+            user: Some(user.clone()).filter(|it| !it.is_empty()),
+        });
+    }
+    Err(refused())
+}
+
+/// The connector to the broker in this process. Its connections end with it, and so with the HTTP request.
+struct OwnBroker {
+    admission: Admission,
+    address: String,
+    connections: Mutex<JoinSet<()>>,
+}
+
+impl OwnBroker {
+    fn inspector(admission: Admission) -> Inspector {
+        let (host, port) = (&admission.listener.host, admission.listener.port);
+        let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        let config =
+            Config { client_id: CLIENT_ID.to_owned(), api_timeout: CALL_TIME_MAX, ..Config::new(&address) };
+        let arguments = vec!["-b".to_owned(), address.clone()];
+        let connector = Arc::new(Self { admission, address, connections: Mutex::default() });
+        Inspector::new(Cluster::with_connector(config, connector)).with_arguments(arguments)
+    }
+}
+
+impl Connector for OwnBroker {
+    fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a> {
+        Box::pin(async move {
+            if address != self.address {
+                return Err(io::Error::other(
+                    "a broker's console reaches only that broker; use `fencepost console`",
+                ));
+            }
+            let (stream, serving) = self.admission.connect();
+            self.connections.lock().unwrap_or_else(PoisonError::into_inner).spawn(serving);
+            Ok(Box::new(stream) as Box<dyn Stream>)
+        })
+    }
+}

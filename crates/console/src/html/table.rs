@@ -1,0 +1,77 @@
+//! A table that shows one page of its rows.
+
+use maud::{Markup, PreEscaped, html};
+
+use crate::limits::{ROWS_MAX, TABLE_BYTES_MAX};
+use crate::url::Url;
+
+/// The fixed parts of a table.
+pub(crate) struct Table<'a> {
+    label: &'a str,
+    columns: &'a str,
+    empty: &'a str,
+    parameter: &'a str,
+    total: usize,
+}
+
+impl<'a> Table<'a> {
+    /// `columns` are separated by `|`. One that starts with `#` holds numbers. `empty` is shown if there are no rows.
+    pub fn new(label: &'a str, columns: &'a str, empty: &'a str) -> Self {
+        Self { label, columns, empty, parameter: "skip", total: 0 }
+    }
+
+    /// How many rows a view must have to fill the page of `url`.
+    pub fn rows_needed(url: &Url) -> usize {
+        url.skipped("skip").saturating_add(ROWS_MAX)
+    }
+
+    /// Makes it the second table of a page, which is paged by itself.
+    pub fn second(self) -> Self {
+        Self { parameter: "skip2", ..self }
+    }
+
+    /// Sets the number of all rows, if only the first of them were read.
+    pub fn of(self, total: usize) -> Self {
+        Self { total, ..self }
+    }
+
+    /// `cells` gives one cell for each column.
+    pub fn show<T>(&self, url: &Url, rows: &[T], cells: impl Fn(&T) -> Vec<Markup>) -> Markup {
+        self.render(url, rows.len(), &|at| cells(&rows[at]))
+    }
+
+    fn render(&self, url: &Url, count: usize, cells: &dyn Fn(usize) -> Vec<Markup>) -> Markup {
+        if count == 0 {
+            return html! { p.empty { (self.empty) } };
+        }
+        let columns = || {
+            self.columns.split('|').map(|it| (it.trim_start_matches('#'), it.starts_with('#').then_some("n")))
+        };
+        // Rows may have gone since the link was made.
+        let first = Some(url.skipped(self.parameter))
+            .filter(|first| *first < count)
+            .unwrap_or(count.saturating_sub(ROWS_MAX));
+        let (mut body, mut end, total) = (String::new(), first, self.total.max(count));
+        while end < count.min(first + ROWS_MAX) && body.len() < TABLE_BYTES_MAX {
+            let row = html! { tr { @for ((_, class), cell) in columns().zip(cells(end)) { td class=[class] { (cell) } } } };
+            body += &row.into_string();
+            end += 1;
+        }
+        let from = |row: usize| url.with(self.parameter, &row);
+        html! {
+            div.scroll {
+                table aria-label=(self.label) {
+                    thead { tr { @for (title, class) in columns() { th scope="col" class=[class] { (title) } } } }
+                    tbody { (PreEscaped(body)) }
+                }
+            }
+            @if first > 0 || end < total {
+                nav.pager aria-label={ (self.label) ", pages" } {
+                    span { (first + 1) " to " (end) " of " (total) }
+                    @if first > 0 { a.button rel="prev" href=(from(first.saturating_sub(ROWS_MAX))) { "Previous" } }
+                    @if end < total { a.button rel="next" href=(from(end)) { "Next" } }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Abort and fence. A GET shows the effect, and only the POST of its form carries it out (WC2).
+
+use std::fmt::Display;
+
+use axum::http::StatusCode;
+use fencepost_inspect::text::now_ms;
+use fencepost_inspect::view::{AbortTarget, Verdict};
+use maud::{Markup, html};
+
+use crate::html::parts::*;
+use crate::problem::{Problem, Result};
+use crate::url::Url;
+use crate::visit::{Reply, Visit, Wants};
+
+/// Source: operator §1.4.
+pub(super) async fn abort(visit: &Visit) -> Result<Reply> {
+    let (partition, offset) = (visit.partition()?, visit.url.require_number("start_offset")?);
+    let plan = visit.inspector.plan_abort(&partition, AbortTarget::StartOffset(offset)).await?;
+    let back = Url::of_partition("partition", &plan.topic, plan.partition);
+    if visit.wants == Wants::Change {
+        check_producer(visit, plan.producer_id)?;
+        visit.inspector.abort(&plan, visit.url.is("force")).await?;
+        let result = format!(
+            "The transaction of producer {} from offset {offset} has its abort marker.",
+            plan.producer_id
+        );
+        return visit.dialog(&partition.to_string(), done("Aborted", &result, &back));
+    }
+    let to_fence = plan.transaction.as_ref().filter(|it| it.fencing_helps());
+    let body = html! {
+        p { (prose(&plan.effect)) " This cannot be undone." }
+        @if let Some(why) = &plan.needs_force { (notice(Tone::Bad, "This abort is not safe", sentence(why))) }
+        @for warning in &plan.warnings { (notice(Tone::Warn, "Warning", sentence(warning))) }
+        @if let Some(it) = &plan.transaction { (holder(it, now_ms())) }
+        @if to_fence.is_some_and(|it| it.verdict == Verdict::Ongoing) {
+            p { "Fencing the producer aborts the whole transaction safely." }
+        }
+        form method="post" action="abort" {
+            (hidden(&[("topic", &plan.topic), ("partition", &plan.partition), ("start_offset", &offset), ("producer_id", &plan.producer_id)]))
+            @if plan.needs_force.is_some() {
+                label { input type="checkbox" name="force" value="true" required; "Force it. I accept that a commit may lose these records." }
+            }
+            div.tools {
+                a.button href=(back) { "Cancel" }
+                (fence_button(visit, to_fence.and_then(|it| it.transactional_id.as_deref())))
+                button.danger { "Abort" }
+            }
+        }
+        (command(&visit.source("txn abort", Some(&partition.to_string()), &["--start-offset", &offset.to_string()]).command))
+    };
+    visit.dialog(&format!("Abort a transaction in {partition}?"), body)
+}
+
+/// Source: operator §1.5.
+pub(super) async fn fence(visit: &Visit) -> Result<Reply> {
+    let id = visit.url.require("id")?;
+    let (plan, back) = (visit.inspector.plan_fence(id).await?, Url::new("transaction").with("id", &id));
+    let it = &plan.transaction;
+    if visit.wants == Wants::Change {
+        check_producer(visit, it.producer_id)?;
+        let fenced = visit.inspector.fence(&plan).await?;
+        let result =
+            format!("It now has producer id {} and epoch {}.", fenced.producer_id, fenced.producer_epoch);
+        return visit.dialog(id, done("Fenced", &result, &back));
+    }
+    let body = html! {
+        (notice(Tone::Warn, "Effect", prose(&plan.effect)))
+        (facts(&[
+            ("State", state(&it.state)),
+            ("Started", when(it.started_at_ms, now_ms())),
+            ("Last client", client(it.last_client.as_ref())),
+        ]))
+        form method="post" action="fence" {
+            (hidden(&[("id", &id), ("producer_id", &it.producer_id)]))
+            div.tools { a.button href=(back) { "Cancel" } button.danger { "Fence" } }
+        }
+        (command(&visit.source("txn fence", Some(id), &[]).command))
+    };
+    visit.dialog(&format!("Fence {id}?"), body)
+}
+
+/// The topic may have been recreated since the confirmation. Browsers also rewrite line breaks in a form, which can turn
+/// one id into another.
+fn check_producer(visit: &Visit, producer_id: i64) -> Result<()> {
+    if visit.url.require_number::<i64>("producer_id")? == producer_id {
+        return Ok(());
+    }
+    Err(Problem::new(
+        StatusCode::CONFLICT,
+        "This is not the producer that you confirmed. Nothing was changed.",
+    ))
+}
+
+fn hidden(fields: &[(&str, &dyn Display)]) -> Markup {
+    html! { @for (name, value) in fields { input type="hidden" name=(name) value=(value.to_string()); } }
+}
+
+fn sentence(phrase: &str) -> Markup {
+    html! { (prose(phrase)) "." }
+}
+
+fn done(title: &str, result: &str, back: &Url) -> Markup {
+    html! { (notice(Tone::Good, title, prose(result))) a.button href=(back) { "Show its state" } }
+}

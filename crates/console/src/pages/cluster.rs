@@ -1,0 +1,225 @@
+//! Topics, configuration, brokers, and the protocol in use.
+
+use std::collections::BTreeMap;
+
+use fencepost_inspect::view::{ConfigResource, Overview, TopicSummary, TransactionFilter};
+use maud::{Markup, html};
+
+use crate::html::parts::*;
+use crate::html::table::Table;
+use crate::problem::Result;
+use crate::url::Url;
+use crate::visit::{Reply, Visit};
+
+/// The transactional ids that the protocol page describes.
+const IDS_MAX: usize = 10_000;
+
+pub(super) async fn topics(visit: &Visit) -> Result<Reply> {
+    let (url, source) = (&visit.url, visit.source("topic list", None, &[]).at(Url::new("topics")));
+    let mut view = visit.inspector.topics().await?;
+    if visit.wants_json() {
+        return source.json(&view);
+    }
+    view.topics.retain(|it| url.matches(&it.name));
+    let table = Table::new(
+        "Topics",
+        "Topic|#Partitions|#Replication factor|Replicas|Topic id",
+        "No topic was found.",
+    );
+    let table = table.show(url, &view.topics, |it| {
+        vec![
+            html! { (link("topic", "topic", &it.name)) @if it.internal { " " (badge(Tone::Quiet, "internal")) } },
+            plain(&it.partitions),
+            plain(&it.replication_factor),
+            replicas(it),
+            html! { code.dim { (name(&it.topic_id)) } },
+        ]
+    });
+    let body = html! { (omissions(&view.omissions)) div.tools { (search(url, "q", "Part of a name", &[])) } (table) };
+    visit.page("Topics", "The topics that you may describe.", &source, body)
+}
+
+fn replicas(it: &TopicSummary) -> Markup {
+    match (it.offline, it.under_replicated) {
+        (0, 0) => badge(Tone::Good, "in sync"),
+        (0, count) => badge(Tone::Warn, &format!("{count} under-replicated")),
+        (count, _) => badge(Tone::Bad, &format!("{count} offline")),
+    }
+}
+
+pub(super) async fn topic(visit: &Visit) -> Result<Reply> {
+    let (url, topic) = (&visit.url, visit.url.require("topic")?);
+    let (source, view) =
+        (visit.source("topic describe", Some(topic), &[]), visit.inspector.topic(topic).await?);
+    if visit.wants_json() {
+        return source.json(&view);
+    }
+    let brokers = |ids: &[i32]| name(format!("{ids:?}").trim_matches(['[', ']']));
+    let columns =
+        "Partition|#Leader|#Replicas|#In sync|#Log start|#Last stable offset|#High watermark|Undecided";
+    let table =
+        Table::new("Partitions", columns, "No partition was found.").show(url, &view.partitions, |it| {
+            let undecided = it
+                .high_watermark
+                .zip(it.last_stable_offset)
+                .map(|(high, stable)| high.saturating_sub(stable));
+            vec![
+                partition_link(topic, it.partition),
+                if it.leader < 0 { badge(Tone::Bad, "none") } else { plain(&it.leader) },
+                brokers(&it.replicas),
+                brokers(&it.isr),
+                number(it.log_start_offset),
+                number(it.last_stable_offset),
+                number(it.high_watermark),
+                or_dash(
+                    undecided
+                        .filter(|count| *count > 0)
+                        .map(|count| badge(Tone::Open, &format!("{count} held back"))),
+                ),
+            ]
+        });
+    let body = html! {
+        (omissions(&view.omissions))
+        (figures(&[
+            ("Partitions", &view.summary.partitions),
+            ("Replication factor", &view.summary.replication_factor),
+            ("Under-replicated", &view.summary.under_replicated),
+            ("Offline", &view.summary.offline),
+        ]))
+        div.tools {
+            (search(url, "skip", "From partition", &["topic"]))
+            a.button href=(Url::new("stuck").with("topic", &topic)) { "Who holds it back?" }
+            a.button href=(Url::new("configs").with("topic", &topic)) { "Its configs" }
+        }
+        (table)
+    };
+    visit.page(topic, "A topic's partitions.", &source, body)
+}
+
+pub(super) async fn configs(visit: &Visit) -> Result<Reply> {
+    let url = &visit.url;
+    // With `=`, a name cannot pass for an option.
+    let (resource, option) = match (url.get("topic"), url.number("broker")?) {
+        (Some(topic), _) => (ConfigResource::Topic(topic.to_owned()), Some(format!("--topic={topic}"))),
+        (None, broker) => (ConfigResource::Broker(broker), broker.map(|id| format!("--broker={id}"))),
+    };
+    let options =
+        Vec::from_iter(option.as_deref().into_iter().chain(url.is("changed").then_some("--changed")));
+    let (source, mut view) =
+        (visit.source("config get", None, &options), visit.inspector.configs(&resource).await?);
+    view.configs.retain(|it| it.source != "default" || !url.is("changed"));
+    if visit.wants_json() {
+        return source.json(&view);
+    }
+    view.configs.retain(|it| url.matches(&it.name));
+    let table = Table::new("Configs", "Key|Value|Source|Changes", "No key was found.").show(
+        url,
+        &view.configs,
+        |it| {
+            let value = it.value.as_ref().map(|value| html! { code { (prose(value)) } });
+            vec![
+                name(&it.name),
+                if it.sensitive { badge(Tone::Quiet, "hidden") } else { or_dash(value) },
+                badge(
+                    if it.source == "default" { Tone::Quiet } else { Tone::Open },
+                    &it.source.replace('_', " "),
+                ),
+                plain(if it.read_only { &"with a restart" } else { &"at run time" }),
+            ]
+        },
+    );
+    let body = html! {
+        div.tools {
+            (search(url, "q", "Part of a key", &["topic", "broker", "changed"]))
+            (switch(url, "changed", "All", "Set explicitly"))
+        }
+        (table)
+    };
+    let title = format!("Configs of {} {}", view.resource_type, view.resource_name);
+    visit.page(&title, "The values in effect, and where they come from.", &source, body)
+}
+
+pub(super) async fn overview(visit: &Visit) -> Result<Reply> {
+    let (source, view) = (visit.source("cluster describe", None, &[]), visit.inspector.overview().await?);
+    if visit.wants_json() {
+        return source.json(&view);
+    }
+    let brokers = Table::new("Brokers", "Broker|Address|Rack|State", "No broker was found.").show(&visit.url, &view.brokers, |it| {
+        vec![
+            html! { a href=(Url::new("configs").with("broker", &it.broker_id)) { "broker " (it.broker_id) } },
+            html! { (name(&it.host)) ":" (it.port) },
+            or_dash(it.rack.as_deref().map(name)),
+            if it.reachable { badge(Tone::Good, "responds") } else { badge(Tone::Bad, "unreachable") },
+        ]
+    });
+    let body = html! {
+        (omissions(&view.omissions))
+        (figures(&[
+            ("Cluster id", &view.cluster_id.as_deref().unwrap_or("–")),
+            ("Brokers", &view.brokers.len()),
+            ("Controller", &view.controller),
+        ]))
+        (brokers)
+        h2 { "Finalized features" } (features(&visit.url, &view))
+    };
+    visit.page("Cluster", "Its brokers and features.", &source, body)
+}
+
+pub(super) async fn protocol(visit: &Visit) -> Result<Reply> {
+    let list = visit.source("txn list", None, &["--limit", &IDS_MAX.to_string(), "-o", "wide"]);
+    let view = visit
+        .inspector
+        .transactions(&TransactionFilter { limit: Some(IDS_MAX), ..Default::default() })
+        .await?;
+    if visit.wants_json() {
+        return list.json(&view);
+    }
+    let overview = visit.inspector.overview().await?;
+    let mut clients: BTreeMap<(i16, &str), Vec<&str>> = BTreeMap::new();
+    for it in &view.transactions {
+        let Some(version) = it.transaction_version else { continue };
+        let client_id = it.last_client.as_ref().map_or("–", |client| &client.client_id);
+        clients.entry((version, client_id)).or_default().push(&it.transactional_id);
+    }
+    let count = |version| view.transactions.iter().filter(|it| it.transaction_version == version).count();
+    let empty =
+        "No client's version is known. Only Fencepost reports it, after a client's first transaction.";
+    let table = Table::new("Clients", "Client id|Protocol|Transactional ids", empty);
+    let table = table.show(&visit.url, &Vec::from_iter(clients), |((version, client_id), ids)| {
+        vec![
+            name(client_id),
+            badge(if *version < 2 { Tone::Warn } else { Tone::Good }, &format!("TV{version}")),
+            few(&mut ids.iter().map(|id| id_link(Some(id)))),
+        ]
+    });
+    let body = html! {
+        (omissions(&[&view.omissions[..], &overview.omissions].concat()))
+        (figures(&[
+            ("Ids on TV2", &count(Some(2))),
+            ("Ids on TV1", &count(Some(1))),
+            ("Not known", &count(None)),
+            ("Ids examined", &format_args!("{} of {}", view.transactions.len(), view.total)),
+        ]))
+        (table)
+        div.title { h2 { "Finalized features" } (source(&visit.source("cluster describe", None, &[]).at(Url::new("cluster")))) }
+        (features(&visit.url, &overview))
+    };
+    visit.page(
+        "Protocol",
+        "Which clients use which transaction version. TV2 gives each transaction its own epoch.",
+        &list,
+        body,
+    )
+}
+
+fn features(url: &Url, view: &Overview) -> Markup {
+    let table = Table::new(
+        "Features",
+        "Feature|#Level|#Lowest supported|#Highest supported",
+        "No feature was found.",
+    )
+    .second();
+    table.show(url, &view.features, |it| {
+        vec![name(&it.name), plain(&it.finalized_level), plain(&it.supported_min), plain(&it.supported_max)]
+    })
+}

@@ -1,0 +1,142 @@
+//! WC1: a visitor has the rights that the same person has on the Kafka listener.
+
+use std::path::Path;
+use std::process::Command;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
+use crate::support::{OWN_ORIGIN, Page, REMOTE, Site, basic, builder};
+
+#[test]
+fn logins_and_acls_are_the_brokers() {
+    let users =
+        builder().topic("secret", 1).user("alice", "a:ä").user("admin", "x").set("super.users", "User:admin");
+    let site = Site::of(users.acl("alice:read:topic:orders").set("fencepost.console.access", "read-write"));
+    let (alice, admin) = (basic("alice:a:ä"), basic("admin:x"));
+    site.0.hang_partition("secret", 0).unwrap();
+    site.get("", &[&alice])
+        .is(200)
+        .has(&["incomplete", "Logged in as alice"])
+        .lacks("secret")
+        .lacks("Nothing is held back");
+    site.get("v1/records?topic=secret&partition=0", &[&alice]).is(403).has(&["TOPIC_AUTHORIZATION_FAILED"]);
+    site.get("configs", &[&alice]).is(403);
+    for header in [
+        "Accept: */*",
+        "Authorization: Basic !",
+        "Authorization: Bearer x",
+        &basic("alice:wrong-secret"),
+        &basic("admin:"),
+        &basic("admin\0x:x"),
+    ] {
+        site.get("topics", &[header]).is(401).has(&["www-authenticate: Basic"]).lacks("orders");
+    }
+
+    let hung = site.0.hang_partition("orders", 0).unwrap();
+    site.get("", &[&alice]).has(&["orders/0"]).lacks(&hung.transactional_id);
+    let form = site.get("abort?topic=orders&partition=0&start_offset=0", &[&admin]).form() + "&force=true";
+    site.post("abort", &[OWN_ORIGIN], &form).is(401);
+    site.post("abort", &[OWN_ORIGIN, &alice], &form).is(403).has(&["CLUSTER_AUTHORIZATION_FAILED"]);
+    site.post("abort", &[OWN_ORIGIN, &admin], &form).is(200);
+    for (event, who) in
+        [("login_refused", "alice"), ("access_denied", "fencepost-console"), ("admin.abort", "User:admin")]
+    {
+        assert!(format!("{:?}", site.0.events(event)).contains(who), "{event}");
+    }
+    assert!(!format!("{:?}", site.0.log()).contains("wrong-secret"));
+}
+
+/// Keys: fencepost.console.listener.name
+#[test]
+fn an_open_listener_counts_only_if_it_is_named() {
+    let both = (builder().set("listeners", "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"))
+        .set("sasl.enabled.mechanisms", "SCRAM-SHA-256,SCRAM-SHA-512")
+        .set("fencepost.bootstrap.scram", "SCRAM-SHA-512=[name=alice,password=a]");
+    let site = Site::of(both.clone());
+    site.get("", &[]).is(401);
+    for _ in 0..2 {
+        site.get("", &[&basic("alice:a")]).is(200);
+    }
+    assert_eq!(site.0.events("login_refused").len(), 1, "the mechanism is remembered");
+    Site::of(both.clone().set("fencepost.console.listener.name", "plaintext")).page("");
+    let error = both.set("fencepost.console.listener.name", "TYPO").start().err().unwrap();
+    assert!(error.to_string().contains("not a listener for clients"), "{error}");
+}
+
+#[test]
+fn a_bearer_token_is_an_oauthbearer_login() {
+    let prefix = "listener.name.sasl_plaintext.oauthbearer.sasl";
+    let package = "org.apache.kafka.common.security.oauthbearer";
+    let site = Site::of(
+        (builder().set("listeners", "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"))
+            .set("sasl.enabled.mechanisms", "OAUTHBEARER")
+            .set(format!("{prefix}.jaas.config"), format!("{package}.OAuthBearerLoginModule required;"))
+            .set(
+                format!("{prefix}.server.callback.handler.class"),
+                format!("{package}.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler"),
+            ),
+    );
+    let token = |expiry: i64| {
+        [r#"{"alg":"none"}"#, &format!(r#"{{"sub":"alice","exp":{expiry}}}"#), ""]
+            .map(|it| URL_SAFE_NO_PAD.encode(it))
+            .join(".")
+    };
+    site.get("", &[&format!("Authorization: Bearer {}", token(9_000_000_000))]).is(200);
+    site.get("", &[&basic(&format!(":{}", token(9_000_000_000)))]).is(200);
+    site.get("", &[&format!("Authorization: Bearer {}", token(1))]).is(401);
+}
+
+#[test]
+fn an_address_that_cannot_reach_kafka_gets_no_console() {
+    Site::of(builder()).get("", &[REMOTE]).is(403).has(&["not bound to this address"]);
+    let site = Site::of(builder().listen("0.0.0.0:0").set("max.connections.per.ip.overrides", "192.0.2.7:0"));
+    site.get("", &[REMOTE]).is(403).has(&["max.connections.per.ip"]);
+    site.page("");
+}
+
+fn shell(directory: &Path, script: &str) -> Page {
+    Page::read(&Command::new("sh").args(["-c", script]).current_dir(directory).output().unwrap().stdout[..])
+}
+
+/// The admin listener trusts a second certificate with alice's name, and the Kafka listener does not.
+#[test]
+fn the_kafka_listener_judges_client_certificates() {
+    let directory = tempfile::tempdir().unwrap();
+    shell(
+        directory.path(),
+        "for name in alice bob alice-forged; do openssl req -x509 -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:P-256 \
+         -nodes -subj /CN=${name%-*} -addext subjectAltName=DNS:localhost -keyout key -out $name.crt; cat key $name.crt > $name; done; \
+         cat alice.crt bob.crt > kafka; cat *.crt > admin",
+    );
+    let file = |name| directory.path().join(name).display().to_string();
+    let tls = (builder()
+        .set("listeners", "PLAINTEXT://127.0.0.1:0,SSL://0.0.0.0:0")
+        .acl("alice:read:topic:orders"))
+    .set("ssl.keystore.location", file("bob"))
+    .set("ssl.truststore.location", file("kafka"))
+    .set("ssl.client.auth", "required")
+    .set("listener.name.ssl.ssl.principal.mapping.rules", "RULE:^CN=(.*)$/$1/");
+    let plain = Site::of(tls.clone());
+    plain.get("", &[]).is(403).has(&["needs a client certificate"]);
+    plain.get("", &[REMOTE]).is(403).has(&["has TLS"]);
+
+    let site = Site::of(
+        (tls.set("fencepost.admin.listener", "https://127.0.0.1:0"))
+            .set("listener.name.admin.ssl.client.auth", "requested")
+            .set("listener.name.admin.ssl.truststore.location", file("admin")),
+    );
+    let topics = |option: &str| {
+        let address = site.0.admin_address().unwrap();
+        shell(
+            directory.path(),
+            &format!(
+                r"printf 'GET /topics HTTP/1.0\r\n\r\n' | openssl s_client -quiet -connect {address} {option}"
+            ),
+        )
+    };
+    topics("-cert alice").is(200).has(&["orders", "Logged in as alice"]);
+    topics("-cert bob").is(200).lacks("orders");
+    topics("-cert alice-forged").is(403);
+    topics("").is(403);
+}

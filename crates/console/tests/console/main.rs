@@ -1,0 +1,6 @@
+//! The console of a real broker, over HTTP.
+
+mod logins;
+mod pages;
+mod support;
+mod web;

@@ -1,0 +1,227 @@
+//! What the pages say.
+
+use std::time::Duration;
+
+use fencepost_client::types::TransactionResult::{Abort, Commit};
+use fencepost_client::types::{Millis, Offset, TopicPartition};
+use fencepost_testkit::Fault;
+
+use crate::support::{OWN_ORIGIN, Site, builder, orders, write};
+
+/// Covers: operator/checklist-10
+#[test]
+fn one_click_leads_to_the_holder_and_its_runbook_step() {
+    let site = Site::of(builder());
+    site.page("").has(&["Nothing is held back"]);
+    let hung = site.0.hang_partition("orders", 0).unwrap();
+    let mut live = site.producer("live");
+    live.send_offsets("billing", &[(orders(0), Offset(0))]).unwrap();
+    live.end(Commit).unwrap();
+    write(&mut live, &orders(1), "v");
+
+    let first = site.page("").lacks("Nothing is held back");
+    let first = first.has(&[
+        "orders/0",
+        &hung.transactional_id,
+        "Hanging",
+        "billing",
+        "orders/1",
+        "live-client",
+        "127.0.0.1:",
+        "Ongoing",
+    ]);
+    let abort = format!("fencepost txn abort orders/0 --start-offset 0 -b {}", site.0.bootstrap());
+    site.page(&first.link("orders/0").unwrap()).has(&[
+        &hung.transactional_id,
+        "Runbook: Hanging transaction",
+        &abort,
+        "billing",
+    ]);
+    site.page(&first.link("orders/1").unwrap())
+        .has(&["Runbook: Live transaction", "txn fence live"])
+        .lacks("txn abort");
+    site.page("v1/hanging").has(&["application/json", &hung.transactional_id]).lacks("\"live\"");
+    site.page("v1/lag?topic=orders").has(&["txn lag", "\"lag\":1"]);
+}
+
+/// Covers: operator/checklist-2
+#[test]
+fn the_brokers_own_finding_reaches_the_console() {
+    let site = Site::of(builder().set("fencepost.hanging.transactions", "report"));
+    site.0.hang_partition("orders", 0).unwrap();
+    site.0.advance(Duration::from_secs(1)).unwrap();
+    site.0.wait_for_event("txn.hanging_detected", Duration::from_secs(60)).unwrap();
+    site.page("partition?topic=orders&partition=0").has(&["Hanging", "The broker's finding: <code>ended"]);
+}
+
+#[test]
+fn a_partition_shows_what_became_of_each_record() {
+    let site = Site::of(builder());
+    let mut producer = site.producer("p");
+    for (value, end) in [("kept", Commit), ("dropped", Abort)] {
+        write(&mut producer, &orders(0), value);
+        producer.end(end).unwrap();
+    }
+    write(&mut producer, &orders(0), "pending");
+
+    let records = site.page("records?topic=orders&partition=0");
+    let records = records.has(&[
+        ">committed",
+        "kept",
+        "commit marker",
+        ">aborted",
+        "dropped",
+        "abort marker",
+        ">undecided",
+        "pending",
+    ]);
+    site.page(&records.link("What read_committed").unwrap())
+        .has(&["kept"])
+        .lacks("dropped")
+        .lacks("pending")
+        .lacks("marker");
+    site.page(&records.link("Producers").unwrap()).has(&[
+        "open from 4",
+        "p-client",
+        "sequences 0–0 at offsets 4–4",
+    ]);
+    let drawn = [
+        "line stable",
+        "offset 4",
+        "line high",
+        "watermark 5",
+        "bar committed",
+        "bar aborted",
+        "bar undecided",
+        "pending</title>",
+    ];
+    let timeline = site.page(&records.link("Timeline").unwrap()).has(&drawn);
+    site.page(&timeline.link("By time").unwrap()).has(&["time (UTC)"]).has(&drawn);
+    site.page(&timeline.link("Zoom in").unwrap()).has(&["--count 4", "high watermark 5 →"]);
+}
+
+#[test]
+fn groups_markers_and_fencing_are_explained() {
+    let site = Site::of(builder());
+    let mut old = site.producer("worker");
+    write(&mut old, &orders(0), "v");
+    old.send_offsets("billing", &[(orders(0), Offset(1))]).unwrap();
+    old.end(Commit).unwrap();
+    old.send_offsets("billing", &[(orders(1), Offset(7))]).unwrap();
+    site.page("group?id=billing").has(&["1 left: marker only", "7 by", ">worker<"]);
+    site.page("groups?q=bill").has(&["billing", "marker only"]);
+    site.page("groups?q=other").lacks("billing");
+
+    let mut new = site.producer("worker");
+    old.end(Commit).unwrap_err();
+    site.page("fencing?id=worker").has(&["Why it was fenced", "producer.fenced", "worker-client"]);
+
+    site.0.inject(Fault::WithholdMarkers { partition: None }).unwrap();
+    write(&mut new, &orders(1), "v");
+    new.end(Commit).unwrap();
+    site.page("transaction?id=worker").has(&[
+        "PrepareCommit",
+        "orders/1",
+        ">missing",
+        "History",
+        "txn.prepared",
+    ]);
+    site.page("").has(&["Marker missing"]);
+    site.page("protocol").has(&["worker-client", "TV2", "transaction.version"]);
+}
+
+/// Covers: operator/checklist-14
+#[test]
+fn changes_are_confirmed_and_a_live_transaction_needs_force() {
+    let site = Site::of(builder().set("fencepost.console.access", "read-write"));
+    site.0.hang_partition("orders", 0).unwrap();
+    let mut live = site.producer("live");
+    write(&mut live, &orders(1), "v");
+    let ask = |index| {
+        site.page(&site.page(&format!("partition?topic=orders&partition={index}")).link("Abort").unwrap())
+    };
+
+    let form = ask(0).lacks("not safe").form();
+    site.page(&format!("abort?{form}&force=true"));
+    site.post("abort", &[OWN_ORIGIN], &format!("{form}9")).is(409);
+    site.post("abort", &[OWN_ORIGIN], &form).is(200).has(&["Aborted"]);
+    site.post("abort", &[OWN_ORIGIN], &form).is(404);
+
+    let warned = ask(1).has(&["not safe", "would not learn of the abort", "name=\"force\""]);
+    site.post("abort", &[OWN_ORIGIN], &warned.form()).is(409);
+    site.page("").has(&["orders/1"]).lacks("orders/0");
+    site.post("abort", &[OWN_ORIGIN], &(warned.form() + "&force=true")).is(200);
+    site.page("").has(&["Nothing is held back"]);
+
+    site.post("fence", &[OWN_ORIGIN], &site.page(&warned.link("Fence").unwrap()).form()).is(200);
+    live.end(Commit).unwrap_err();
+}
+
+/// WC3 and WC4. A quotation mark takes six bytes as HTML and three in a link.
+#[test]
+fn hostile_data_stays_small_and_inert() {
+    let topic = "t".repeat(249);
+    let site =
+        Site::of(builder().capture(None).topic(&topic, 30).set("fencepost.console.access", "read-write"));
+    let name = |index: i32| {
+        format!("<svg/onload=x>\u{202e}{index:02}{}", "\"".repeat(if index == 1 { 30_000 } else { 493 }))
+    };
+    let shared = TopicPartition::new(&*topic, 0);
+    for index in 0..30 {
+        let (mut producer, own) = (site.producer(&name(index)), TopicPartition::new(&*topic, index));
+        for group in [0, 2, 3, index] {
+            producer
+                .send_offsets(
+                    &name(group),
+                    &[(own.clone(), Offset(0)), (shared.clone(), Offset(0))][usize::from(index == 0)..],
+                )
+                .unwrap();
+        }
+        producer.send(&shared, Millis(0), &[(None, None)]).unwrap();
+        producer.end(Commit).unwrap();
+        write(&mut producer, &own, &name(index));
+        write(&mut producer, &shared, &name(index));
+        producer.send_offsets(&name(0), &[(own, Offset(1))]).unwrap();
+    }
+    let id: String = form_urlencoded::byte_serialize(name(0).as_bytes()).collect();
+    let paths = "stuck?q=% partition?@0&q=% partition?@1 timeline?@0&q=% timeline?@0&by_time=true records?@0&q=% producers?@0 \
+        abort?@1&start_offset=0 transactions transactions?q=% transaction?id=% fencing?id=% fence?id=% groups group?id=% protocol topics?q=%";
+    for path in paths.split(' ') {
+        let page = site.page(&path.replace('%', &id).replace('@', &format!("topic={topic}&partition=")));
+        // A form's field must keep its exact value.
+        let mut texts = page.0.split('<').filter(|it| !it.starts_with("input "));
+        assert!(!texts.any(|it| it.contains('\u{202e}')), "{path}");
+        assert!(page.lacks("<svg/").lacks("\"\"\"").0.len() < 180_000, "{path}");
+    }
+    site.get(&format!("group?id=no{id}"), &[]).is(404).lacks("<svg/");
+
+    let pages =
+        std::iter::successors(Some(site.page("transactions")), |page| Some(site.page(&page.link("Next")?)));
+    let rows = Vec::from_iter(pages.map(|page| page.0.matches(">Ongoing<").count()));
+    assert!(rows.len() > 1 && rows.iter().sum::<usize>() == 30, "{rows:?}");
+}
+
+#[test]
+fn bad_parameters_get_a_message() {
+    let site = Site::of(builder());
+    site.0.hang_partition("orders", 0).unwrap();
+    for (path, status) in [
+        ("nothing", 404),
+        ("v1/abort", 404),
+        ("topic?topic=none", 404),
+        ("transaction?id=none", 404),
+        ("records?topic=orders&partition=2", 404),
+        ("records?topic=orders", 400),
+        ("records?topic=orders&partition=0&from=-1", 400),
+        ("timeline?topic=orders&partition=0&from=9223372036854775807&count=18446744073709551615", 200),
+        ("timeline?topic=orders&partition=1&count=0&by_time=true", 200),
+        ("stuck?skip=4294967295&%ff=%ff", 200),
+        (&format!("topics?q={}", "!".repeat(1_000)), 414),
+    ] {
+        site.get(path, &[]).is(status);
+    }
+    site.get("v1/group?id=none", &[])
+        .is(404)
+        .has(&["application/json", r#""message":"there is no group none""#]);
+    site.page("topics").lacks(">none<");
+}
