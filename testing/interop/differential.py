@@ -15,6 +15,7 @@ the run and prints the sequence. Repeat it with `--seed` and `--rounds 1`.
 
 Fencepost heals hanging transactions. It may report one only in a sequence whose transaction is stuck in a Prepare state on Kafka. It
 must then complete that transaction with Kafka's decision, and a commit must have no aborted records that Kafka does not have.
+Random requests rarely get that far, so every tenth sequence ends with a commit whose marker is refused.
 """
 import argparse
 import collections
@@ -25,7 +26,7 @@ import sys
 import time
 
 from differential_known import KNOWN, explained
-from differential_sides import PATIENCE_S, Side, differences, errors
+from differential_sides import AGAIN_S, PATIENCE_S, Side, differences, errors
 from differential_steps import PARTITIONS, Sequence
 from exhaust_epochs import exhaust
 from process import Node
@@ -34,7 +35,7 @@ from process import Node
 # expire.
 SETTINGS = ('unstable.api.versions.enable=true', 'transaction.two.phase.commit.enable=true', 'group.initial.rebalance.delay.ms=0',
             'broker.session.timeout.ms=30000', 'initial.broker.registration.timeout.ms=180000')
-GROUP, VIEW_EVERY, RESTARTED = 50, 3, 'Both brokers start again'
+GROUP, VIEW_EVERY, HANG_EVERY, RESTARTED = 50, 3, 10, 'Both brokers start again'
 # The restart signal and transaction.version level, indexed by group number.
 RESTARTS, LEVELS = (None, signal.SIGTERM, signal.SIGKILL), (2, 2, 2, 1)
 
@@ -91,8 +92,17 @@ class Run(Sequence):
                 if time.monotonic() > deadline:
                     self.check_healed(step)
                     return
+                time.sleep(AGAIN_S)
         if not self.over:
             self.compare(step)
+
+    def hang(self):
+        """Commits against a partition that refuses the marker, in whatever state the sequence has reached."""
+        for step in self.refused_commit():
+            if not self.over:
+                self.past.append(step)
+                self.compare(step)
+                self.settle()
 
     def check_healed(self, step):
         """Ends the sequence, in which a partition has refused a marker. Fencepost must have carried out the decision."""
@@ -156,6 +166,8 @@ def group(nodes, tag, seeds, number):
             run.restart()
         run.steps(run.length - run.length // 2)
         run.view()
+        if run.seed % HANG_EVERY == 0:
+            run.hang()
         run.close()
         if run.failed:
             print('\n'.join(run.story()), flush=True)

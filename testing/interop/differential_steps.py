@@ -242,6 +242,16 @@ class Sequence:
             marker['transaction_version'] = self.random.choice((0, 1, 2, 2, 2, 3))
         return Step('WriteTxnMarkers', version, dict(markers=[marker]), name)
 
+    def refused_commit(self):
+        """A marker that fences the coordinator in one partition, then a write there and a commit."""
+        name, index = self.names[0], self.random.randrange(PARTITIONS)
+        for pid, epoch in self.pairs[name][-1:]:
+            producer = dict(producer_id=pid, producer_epoch=epoch)
+            marker = dict(transaction_result=False, coordinator_epoch=1_000, topics=[dict(name=self.topic, partition_indexes=[index])])
+            yield Step('WriteTxnMarkers', 1, dict(markers=[marker | producer]), name)
+            yield self.produced(name, name, 12, {index: self.batch((pid, epoch), index, transactional=True)})
+            yield Step('EndTxn', self.version(*ENDS), dict(transactional_id=name, committed=True, **producer), name)
+
     # Reads.
 
     def states_of_all(self):
