@@ -137,8 +137,11 @@ fn the_watchdog_is_fed_only_while_the_broker_lives() {
     let process = serve.with_stderr(std::fs::File::create(&log).unwrap().into()).start();
     let mut bytes = [0; 512];
     while manager.0.recv(&mut bytes).map(|count| bytes[..count] != *b"WATCHDOG=1\n").unwrap() {}
-    assert!((0..50).any(|topic| {
-        SocketClient::connect(process.address).create_topic(&format!("t{topic}"), 1_000);
+    let mut client = SocketClient::connect(process.address);
+    client.create_topic("t", 1);
+    assert!((0..500).any(|_| {
+        // A worker validates it in one step.
+        assert_eq!(client.write("t", 0, fencepost_kit::zstd_bomb(100 << 20)), 0);
         std::fs::read_to_string(&log).unwrap().contains("not pinging the watchdog")
     }));
     assert!(process.signal("TERM").status.success());

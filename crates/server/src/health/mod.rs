@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use fencepost_broker::{Broker, Recovering};
 use fencepost_config::OFFSETS_TOPIC;
-use tokio::runtime::Handle;
 
+use pulse::NetworkThreads;
 pub(crate) use pulse::{Pulse, Pulses};
 
 /// The health of one server. It exists before the server, so that it can be asked during startup.
@@ -26,14 +26,11 @@ struct Life {
     running: Option<Running>,
 }
 
-#[derive(Clone)]
 struct Running {
     since: Instant,
     broker: Weak<Broker>,
     stall: Duration,
-    runtime: Handle,
-    /// Busy from a question until the network threads have run the task that it gave them.
-    network: Arc<Pulse>,
+    network: NetworkThreads,
 }
 
 /// Where a server is in its life.
@@ -151,26 +148,26 @@ impl Checkup {
 impl Health {
     /// The health now.
     pub fn check(&self) -> Checkup {
-        let life = self.life();
+        let mut life = self.life();
         let (mut checkup, current) =
             (Checkup { phase: life.phase, ..Checkup::default() }, life.steps.last().map(|step| step.0));
-        let Some(running) = life.running.clone() else {
+        let Some(running) = &mut life.running else {
             let later =
                 Step::ALL.into_iter().filter(|step| current.is_none_or(|current| current.step < *step));
             checkup.missing.extend(current.into_iter().chain(later.map(not_begun)));
             return checkup;
         };
+        checkup.stalled.extend(self.pulses().all().iter().map(|pulse| (pulse.name.clone(), pulse.in_step())));
+        // A shutdown closes all logs in one step of a network thread, and has its own limit.
+        if checkup.phase != Phase::Stopping {
+            checkup.stalled.extend(running.network.in_step());
+        }
+        checkup.stalled.retain(|(_, in_step)| *in_step > running.stall);
+        let broker = running.broker.clone();
         drop(life);
-        for pulse in self.pulses().all().iter().chain([&running.network]) {
-            let in_step = pulse.in_step();
-            checkup.stalled.extend((in_step > running.stall).then(|| (pulse.name.clone(), in_step)));
-        }
-        if running.network.begin() {
-            running.runtime.spawn(async move { running.network.end() });
-        }
         if checkup.phase == Phase::Stopping {
             checkup.missing.push(not_begun(Step::Listeners));
-        } else if let Some(broker) = running.broker.upgrade() {
+        } else if let Some(broker) = broker.upgrade() {
             for (step, shards) in [
                 (Step::GroupCoordinator, broker.group_shards()),
                 (Step::TransactionCoordinator, broker.transaction_shards()),
@@ -210,8 +207,8 @@ impl Health {
 
     /// Ends startup. The current runtime is the one that serves the clients.
     pub(crate) fn run(&self, broker: &Arc<Broker>, stall: Duration) {
-        let (broker, runtime, network) = (Arc::downgrade(broker), Handle::current(), Pulse::new("network"));
-        self.life().running = Some(Running { since: Instant::now(), broker, stall, runtime, network });
+        let (broker, network) = (Arc::downgrade(broker), NetworkThreads::current());
+        self.life().running = Some(Running { since: Instant::now(), broker, stall, network });
         self.enter(Phase::Running);
     }
 

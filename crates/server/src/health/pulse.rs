@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use tokio::runtime::{Handle, RuntimeMetrics};
+
 /// The value of `busy_since_ns` between two steps.
 const IDLE: u64 = u64::MAX;
 
@@ -16,27 +18,19 @@ pub(crate) struct Pulse {
 }
 
 impl Pulse {
-    pub(super) fn new(name: &str) -> Arc<Self> {
+    fn new(name: &str) -> Arc<Self> {
         let (busy_since_ns, busy_ns) = (AtomicU64::new(IDLE), AtomicU64::new(0));
         Arc::new(Self { name: name.to_owned(), origin: Instant::now(), busy_since_ns, busy_ns })
     }
 
     /// Runs one step of the loop.
     pub(crate) fn step<T>(&self, step: impl FnOnce() -> T) -> T {
-        self.begin();
+        let since_ns = self.now_ns();
+        self.busy_since_ns.store(since_ns, Ordering::Relaxed);
         let result = step();
-        self.end();
+        self.busy_since_ns.store(IDLE, Ordering::Relaxed);
+        self.busy_ns.fetch_add(self.now_ns() - since_ns, Ordering::Relaxed);
         result
-    }
-
-    /// Begins a step. Returns false if the last one has not ended.
-    pub(super) fn begin(&self) -> bool {
-        self.busy_since_ns.compare_exchange(IDLE, self.now_ns(), Ordering::Relaxed, Ordering::Relaxed).is_ok()
-    }
-
-    pub(super) fn end(&self) {
-        let since_ns = self.busy_since_ns.swap(IDLE, Ordering::Relaxed);
-        self.busy_ns.fetch_add(self.now_ns().saturating_sub(since_ns), Ordering::Relaxed);
     }
 
     /// How long the current step has lasted; zero between two steps.
@@ -68,5 +62,31 @@ impl Pulses {
 
     pub(crate) fn all(&self) -> Vec<Arc<Pulse>> {
         self.0.lock().expect("no holder of this lock panics").clone()
+    }
+}
+
+/// The network threads. Their loops are tokio's, which updates a thread's counters when it parks or wakes, and every 61 tasks.
+pub(super) struct NetworkThreads {
+    runtime: RuntimeMetrics,
+    /// The counters of each thread, and when they were first seen with these values.
+    seen: Vec<Option<((u64, Duration), Instant)>>,
+}
+
+impl NetworkThreads {
+    /// The threads of the current runtime.
+    pub(super) fn current() -> Self {
+        let runtime = Handle::current().metrics();
+        Self { seen: vec![None; runtime.num_workers()], runtime }
+    }
+
+    /// Each thread's name, and how long earlier calls have seen it awake without progress.
+    pub(super) fn in_step(&mut self) -> impl Iterator<Item = (String, Duration)> {
+        self.seen.iter_mut().enumerate().map(|(at, seen)| {
+            let counters =
+                (self.runtime.worker_park_unpark_count(at), self.runtime.worker_total_busy_duration(at));
+            let (is_parked, now) = (counters.0 % 2 == 1, Instant::now());
+            seen.take_if(|(earlier, _)| is_parked || *earlier != counters);
+            (format!("network-{at}"), now - seen.get_or_insert((counters, now)).1)
+        })
     }
 }

@@ -95,8 +95,8 @@ fn free_ports(host: &str) -> [SocketAddr; 2] {
     [(); 2].map(|()| TcpListener::bind((host, 0)).unwrap()).map(|socket| socket.local_addr().unwrap())
 }
 
-fn one_thread() -> Runtime {
-    tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
+fn two_threads() -> Runtime {
+    tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap()
 }
 
 fn status(address: SocketAddr, path: &str) -> u16 {
@@ -108,7 +108,7 @@ impl Stage {
         let gate =
             Arc::new(Gate { disk: MemoryDisk::new(), closed_at: Mutex::new(None), moved: Condvar::new() });
         let [kafka, admin] = free_ports(host);
-        Self { runtime: one_thread(), gate, kafka, admin }
+        Self { runtime: two_threads(), gate, kafka, admin }
     }
 
     fn start(&self, setting: &str) -> JoinHandle<Server> {
@@ -183,7 +183,7 @@ fn the_broker_is_ready_exactly_while_it_serves() {
     stage.runtime.block_on(starting).unwrap();
 }
 
-/// A sync that hangs, or network threads that do, fail liveness until they move again.
+/// A sync that hangs, or one of the network threads, fails liveness until it moves again. Idle threads do not.
 ///
 /// Keys: fencepost.liveness.stall.ms
 #[test]
@@ -200,7 +200,11 @@ fn a_stuck_loop_fails_liveness() {
         });
         stage.gate.close(None);
         assert!(client.read_frame().is_some());
-        eventually(|| stage.probes() == [200; 3]);
+        eventually(|| {
+            stage.probes();
+            std::thread::sleep(std::time::Duration::from_millis(60));
+            stage.probes() == [200; 3]
+        });
     }
 }
 
@@ -231,7 +235,7 @@ fn a_secured_broker_hides_its_names() {
 /// HTTPS takes the broker's stores, but only its own `ssl.client.auth`. The binary's routes learn the client's principal.
 #[test]
 fn https_uses_the_brokers_stores() {
-    let (pki, runtime) = (Pki::new(), one_thread());
+    let (pki, runtime) = (Pki::new(), two_threads());
     pki.issue("ann", Some("ca"), &[HOST]);
     let file = pki.fill(&format!(
         "{KEYSTORE} ssl.truststore.location=@/ca.crt ssl.client.auth=required listener.name.admin.ssl.client.auth=required
