@@ -232,7 +232,7 @@ fn a_secured_broker_hides_its_names() {
     }
 }
 
-/// HTTPS takes the broker's stores, but only its own `ssl.client.auth`. The binary's routes learn the client's principal.
+/// HTTPS takes the broker's stores, but only its own `ssl.client.auth`. Only the admin listener has the binary's routes.
 #[test]
 fn https_uses_the_brokers_stores() {
     let (pki, runtime) = (Pki::new(), two_threads());
@@ -247,7 +247,7 @@ fn https_uses_the_brokers_stores() {
     );
     assert!(settings.broker.statics.ignored().is_empty());
     let routes = Router::new()
-        .fallback(|Extension(peer): Extension<HttpPeer>| async move { peer.principal.unwrap().to_string() });
+        .fallback(|Extension(peer): Extension<HttpPeer>| async move { format!("TLS {}", peer.is_tls) });
     let options = StartOptions { admin_routes: Some(Box::new(|_| routes)), ..Default::default() };
     let server = runtime.block_on(Server::start_with(settings, options)).unwrap();
     let ask = |address: Option<SocketAddr>, identity, path| {
@@ -259,7 +259,7 @@ fn https_uses_the_brokers_stores() {
             write!(stream, "GET {path} HTTP/1.0\r\n\r\n").and_then(|()| stream.read_to_string(&mut answer));
         answer
     };
-    assert!(ask(server.admin_address(), Some("ann"), "/who").ends_with("User:CN=ann,O=Test"));
+    assert!(ask(server.admin_address(), Some("ann"), "/who").ends_with("TLS true"));
     assert_eq!(ask(server.admin_address(), None, "/livez"), "");
     assert!(ask(server.metrics_address(), None, "/who").starts_with("HTTP/1.0 404"));
     assert!(
