@@ -75,6 +75,7 @@ fn ring(path: &str) -> Option<Ring> {
     match (parts.next()?, parts.next()?) {
         ("crates", "storage" | "engine" | "broker" | "dump" | "layout") => Some(Ring::Engine),
         ("crates", "server" | "keystore" | "client" | "fencepost") => Some(Ring::Edge),
+        ("crates", "inspect" | "cli" | "top" | "console" | "testkit") => Some(Ring::Edge),
         ("crates", _) => Some(Ring::Core),
         // The shell of the simulator: arguments, output, one thread for each core.
         ("testing", "sim") if path.ends_with("/src/main.rs") => Some(Ring::Edge),
