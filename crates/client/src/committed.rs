@@ -8,16 +8,13 @@ use bytes::Bytes;
 use fencepost_protocol::ApiKey;
 use fencepost_protocol::messages::FetchResponse;
 use fencepost_protocol::messages::fetch_response::Partitions;
-use fencepost_records::{
-    Batch, BatchError, BatchHeader, Batches, EndTxnMarker, Record, RecordError, RecordIter,
-};
-use fencepost_types::wire::Reader;
+use fencepost_records::{Batch, BatchError, BatchHeader, Batches, EndTxnMarker, Record, RecordError};
 use fencepost_types::{Millis, Offset};
 
 use crate::ClientError;
 use crate::requests::code;
 
-/// The most headers of one record. A header can take two bytes in a batch, but takes 64 in memory.
+/// The most headers of one record. A header can take two bytes in a batch, but hundreds as JSON.
 const HEADERS_MAX: usize = 100_000;
 
 /// A record that a read_committed reader sees.
@@ -115,8 +112,12 @@ pub fn classify(
         let batch = batch?;
         batch.verify_crc()?;
         let (header, status) = (*batch.header(), classifier.status(&batch));
-        for record in records(&batch)? {
+        for record in batch.records()? {
             let record = record?;
+            let header_count = record.headers.iter().len();
+            if header_count > HEADERS_MAX {
+                return Err(RecordError::HeaderCount(header_count as i32).into());
+            }
             let offset = header.record_offset(record.offset_delta);
             let timestamp = header.record_timestamp(record.timestamp_delta);
             if offset >= from
@@ -128,37 +129,6 @@ pub fn classify(
         next = next.max(header.next_offset());
     }
     Ok(next)
-}
-
-/// As [`Batch::records`], but a record with more than 100,000 headers is an error. A few compressed kilobytes of them
-/// would otherwise take gigabytes.
-pub fn records(batch: &Batch) -> Result<RecordIter, BatchError> {
-    let records = batch.records()?;
-    let mut rest = Reader::new(records.payload().clone());
-    // Malformed records are left for the iterator to report.
-    while rest.remaining() > HEADERS_MAX
-        && let Some(record) = sized(&mut rest).filter(|record| !record.is_empty())
-    {
-        if record.len() > HEADERS_MAX
-            && let Some(count) = header_count(Reader::new(record))
-            && count > HEADERS_MAX as i32
-        {
-            return Err(RecordError::HeaderCount(count).into());
-        }
-    }
-    Ok(records)
-}
-
-fn header_count(mut record: Reader) -> Option<i32> {
-    let _attributes_and_deltas = (record.i8().ok()?, record.varlong().ok()?, record.varint().ok()?);
-    let _key_and_value = (sized(&mut record)?, sized(&mut record)?);
-    record.varint().ok()
-}
-
-/// The bytes after a length. Null is empty.
-fn sized(reader: &mut Reader) -> Option<Bytes> {
-    let length = reader.varint().ok()?;
-    reader.take(length.max(0) as usize).ok()
 }
 
 /// Tracks the producers that are inside an aborted transaction at the current read position.

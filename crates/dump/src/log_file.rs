@@ -182,7 +182,7 @@ impl LogWalk<'_, '_> {
         let size = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(-1, |bytes| bytes.len() as i64);
         let shows_contents = self.options.shows_contents() && !header.is_control();
         let (key, value) = if shows_contents { contents(self.decoder, offset, record) } else { (None, None) };
-        let header_of = |header: &fencepost_records::RecordHeader| {
+        let header_of = |header: fencepost_records::RecordHeader| {
             (Content::Bytes(header.key.clone()), header.value.clone().map(Content::Bytes))
         };
         RecordRow {

@@ -131,7 +131,7 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: &[RecordHeader],
     ) {
-        self.append_at(self.next_offset_delta, timestamp, key, value, headers);
+        self.append_at(self.next_offset_delta, timestamp, key, value, headers.iter().cloned());
     }
 
     /// Appends a record at `offset_delta`, which must increase from record to record. Compaction uses this to leave
@@ -142,7 +142,7 @@ impl BatchBuilder {
         timestamp: Millis,
         key: Option<&[u8]>,
         value: Option<&[u8]>,
-        headers: &[RecordHeader],
+        headers: impl ExactSizeIterator<Item = RecordHeader> + Clone,
     ) {
         assert!(offset_delta >= self.next_offset_delta, "offsets rise within a batch");
         // The base is the first record's timestamp, not the smallest, so deltas may be negative.
@@ -164,10 +164,10 @@ impl BatchBuilder {
         timestamp_delta: i64,
         key: Option<&[u8]>,
         value: Option<&[u8]>,
-        headers: &[RecordHeader],
+        headers: impl ExactSizeIterator<Item = RecordHeader> + Clone,
     ) {
         let header_bytes: usize = headers
-            .iter()
+            .clone()
             .map(|header| field_bytes(Some(&header.key)) + field_bytes(header.value.as_deref()))
             .sum();
         let length = 1

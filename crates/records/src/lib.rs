@@ -54,7 +54,7 @@ pub use control::{ControlRecordType, EndTxnMarker};
 pub use header::{
     Attributes, BatchError, BatchHeader, HEADER_BYTES, LENGTH_MIN, LOG_OVERHEAD_BYTES, MAGIC, TimestampType,
 };
-pub use record::{Record, RecordHeader, RecordIter};
+pub use record::{Headers, Record, RecordHeader, RecordIter};
 pub use validate::{
     AppendOrigin, AppendRefusal, AppendRules, RecordFault, RecordRefusal, ValidatedBatch, validate,
 };

@@ -1,6 +1,5 @@
 //! One record of a batch, and the iterator that yields them.
 
-use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::varint::{VARINT_BYTES_MAX, VARLONG_BYTES_MAX, decode_zigzag32, decode_zigzag64};
@@ -29,7 +28,22 @@ pub struct Record {
     /// `None` is null: a tombstone where the topic is compacted.
     pub value: Option<Bytes>,
     /// An ordered multimap.
-    pub headers: Vec<RecordHeader>,
+    pub headers: Headers,
+}
+
+/// The headers of a record, validated but still encoded. Decoded, a header of two bytes would take 64.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Headers {
+    count: usize,
+    bytes: Bytes,
+}
+
+impl Headers {
+    /// Decodes the headers one at a time, in order.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = RecordHeader> + Clone {
+        let mut cursor = Cursor { bytes: &self.bytes, at: 0, end: self.bytes.len() };
+        (0..self.count).map(move |_| cursor.header().expect("the headers were validated"))
+    }
 }
 
 /// The records of one batch, in order. After an error it yields nothing more.
@@ -84,6 +98,7 @@ impl Iterator for RecordIter {
     }
 }
 
+#[derive(Clone)]
 struct Cursor<'a> {
     bytes: &'a Bytes,
     at: usize,
@@ -111,18 +126,20 @@ impl Cursor<'_> {
         Ok(Record { attributes, timestamp_delta, offset_delta, key, value, headers })
     }
 
-    fn headers(&mut self) -> Result<Vec<RecordHeader>, RecordError> {
+    fn headers(&mut self) -> Result<Headers, RecordError> {
         let count = self.varint()?;
-        // A header takes at least two bytes, so the count is bounded before anything is allocated for it.
+        // A header takes at least two bytes.
         if count < 0 || count as usize > (self.end - self.at) / 2 {
             return Err(RecordError::HeaderCount(count));
         }
-        (0..count)
-            .map(|_| {
-                let key = self.field()?.ok_or(RecordError::NullHeaderKey)?;
-                Ok(RecordHeader { key, value: self.field()? })
-            })
-            .collect()
+        let from = self.at;
+        (0..count).try_for_each(|_| self.header().map(drop))?;
+        Ok(Headers { count: count as usize, bytes: self.bytes.slice(from..self.at) })
+    }
+
+    fn header(&mut self) -> Result<RecordHeader, RecordError> {
+        let key = self.field()?.ok_or(RecordError::NullHeaderKey)?;
+        Ok(RecordHeader { key, value: self.field()? })
     }
 
     fn field(&mut self) -> Result<Option<Bytes>, RecordError> {

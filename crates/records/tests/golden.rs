@@ -199,7 +199,12 @@ fn recompressed_batches_hold_what_kafkas_hold() {
                 .compression(Compression::new(sent));
             for record in records(&batch) {
                 let timestamp = header.record_timestamp(record.timestamp_delta);
-                builder.append(timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
+                builder.append(
+                    timestamp,
+                    record.key.as_deref(),
+                    record.value.as_deref(),
+                    &Vec::from_iter(record.headers.iter()),
+                );
             }
             let written = append(builder.build().unwrap().into_bytes(), &batch, &rules);
             written.verify_crc().unwrap();
@@ -226,7 +231,7 @@ fn plain_batches_are_built_as_kafka_built_them() {
             for record in records(&batch) {
                 let timestamp = header.record_timestamp(record.timestamp_delta);
                 let (key, value) = (record.key.as_deref(), record.value.as_deref());
-                builder.append_at(record.offset_delta, timestamp, key, value, &record.headers);
+                builder.append_at(record.offset_delta, timestamp, key, value, record.headers.iter());
             }
             assert_eq!(builder.build().unwrap(), batch, "{name} at {}", batch.base_offset());
             built += 1;

@@ -3,14 +3,19 @@
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use fencepost_records::{AppendOrigin, AppendRefusal, AppendRules, Compression, CompressionType, validate};
+use fencepost_records::{
+    AppendOrigin, AppendRefusal, AppendRules, Batches, Compression, CompressionType, validate,
+};
 use fencepost_types::{ErrorCode, Millis};
 
 static HELD: AtomicUsize = AtomicUsize::new(0);
 static MOST: AtomicUsize = AtomicUsize::new(0);
+/// The counters serve one test at a time.
+static TURN: Mutex<()> = Mutex::new(());
 
 struct Counting;
 
@@ -93,6 +98,7 @@ fn batch_of(payload: &[u8]) -> Bytes {
 /// records decide whether it is accepted.
 #[test]
 fn a_gibibyte_is_validated_in_little_memory() {
+    let _turn = TURN.lock();
     let bytes = a_gibibyte_of_gzip();
     let origin = AppendOrigin::Client { produce_version: 12 };
     let rules = AppendRules { message_bytes_max: 16 << 20, ..AppendRules::default() };
@@ -116,5 +122,22 @@ fn a_gibibyte_is_validated_in_little_memory() {
     let (refused, held) = costs(&limited);
     assert!(matches!(&refused, Err(AppendRefusal::Malformed(_))), "{refused:?}");
     assert_eq!(refused.map_err(|refusal| refusal.code()), Err(ErrorCode::InvalidRecord));
+    assert!(held < BYTES_MAX, "{held} bytes were held");
+}
+
+/// The cleaner reads every record of a compacted topic, however many headers its writer gave it.
+#[test]
+fn headers_take_no_more_memory_than_their_bytes() {
+    const HEADERS: usize = 500_000;
+    let _turn = TURN.lock();
+    let body = [&[0, 0, 0, 1, 1], &varint(HEADERS)[..], &vec![0; 2 * HEADERS]].concat();
+    let plain = [varint(body.len()), body].concat();
+    let bytes = batch_of(&Compression::new(CompressionType::Gzip).compress(&plain).unwrap());
+    let batch = Batches::new(bytes).next().unwrap().unwrap();
+    let before = HELD.load(Ordering::Relaxed);
+    MOST.store(before, Ordering::Relaxed);
+    let record = batch.records().unwrap().next().unwrap().unwrap();
+    assert_eq!(record.headers.iter().count(), HEADERS);
+    let held = MOST.load(Ordering::Relaxed) - before;
     assert!(held < BYTES_MAX, "{held} bytes were held");
 }

@@ -65,7 +65,7 @@ fn read(batch: &Batch) -> Vec<Input> {
                 timestamp: batch.header().record_timestamp(record.timestamp_delta).0,
                 key: field(record.key),
                 value: field(record.value),
-                headers: record.headers.into_iter().map(|h| (h.key.to_vec(), field(h.value))).collect(),
+                headers: record.headers.iter().map(|h| (h.key.to_vec(), field(h.value))).collect(),
             }
         })
         .collect()

@@ -229,7 +229,7 @@ fn segments_roll_before_offsets_overflow() {
     kept.append(1, T);
     // A batch that claims many offsets, as compaction leaves them.
     let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
-    builder.append_at(i32::MAX - 1, Millis(T), None, None, &[]);
+    builder.append_at(i32::MAX - 1, Millis(T), None, None, std::iter::empty());
     let batch = builder.build().unwrap();
     kept.log.append_as_coordinator(at(T), &batch, EPOCH, None, false).unwrap();
     assert_eq!(kept.bases(), [0], "the last offset is i32::MAX above the base");

@@ -1,7 +1,7 @@
 //! Record batches in JSON, in the same form in both directions.
 
 use bytes::Bytes;
-use fencepost_records::{Batch, BatchBuilder, Batches, Compression, CompressionType, RecordHeader};
+use fencepost_records::{Batch, BatchBuilder, Batches, Compression, CompressionType, Headers, RecordHeader};
 use fencepost_types::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence};
 use serde_json::{Value, json};
 
@@ -59,12 +59,12 @@ fn show_batch(batch: &Batch, budget: &mut Budget) -> Option<Value> {
     budget.take(OBJECT_BYTES)?;
     batch.verify_crc().ok()?;
     // A failed decompression may have been expensive, so there is at most one.
-    let records = crate::committed::records(batch).inspect_err(|_| budget.0 = usize::MAX).ok()?;
+    let records = batch.records().inspect_err(|_| budget.0 = usize::MAX).ok()?;
     budget.take(records.payload().len())?;
     let (header, mut shown) = (batch.header(), Vec::new());
     for record in records {
         let record = record.ok()?;
-        budget.take(OBJECT_BYTES * (1 + record.headers.len()))?;
+        budget.take(OBJECT_BYTES * (1 + record.headers.iter().len()))?;
         shown.push(json!({
             "offset_delta": record.offset_delta,
             "timestamp": header.record_timestamp(record.timestamp_delta).0,
@@ -88,7 +88,7 @@ fn show_batch(batch: &Batch, budget: &mut Budget) -> Option<Value> {
 }
 
 /// A record's headers as an array of `{"key": …, "value": …}`.
-pub fn headers(headers: &[RecordHeader]) -> Value {
+pub fn headers(headers: &Headers) -> Value {
     headers
         .iter()
         .map(|it| json!({ "key": bytes(Some(&it.key)), "value": bytes(it.value.as_deref()) }))
@@ -153,7 +153,13 @@ fn append(builder: &mut BatchBuilder, next_delta: i32, value: &Value) -> Input<i
     })?;
     let (key, value) = (record.read("key", input::bytes)?, record.read("value", input::bytes)?);
     let timestamp = record.read("timestamp", integer)?.map_or_else(now, Millis);
-    builder.append_at(delta, timestamp, key.as_deref(), value.as_deref(), &headers.unwrap_or_default());
+    builder.append_at(
+        delta,
+        timestamp,
+        key.as_deref(),
+        value.as_deref(),
+        headers.unwrap_or_default().into_iter(),
+    );
     Ok(delta)
 }
 

@@ -160,7 +160,7 @@ impl Scan {
         if count == 0 {
             return Ok(records);
         }
-        let (header, all) = (batch.header(), fencepost_client::committed::records(batch)?);
+        let (header, all) = (batch.header(), batch.records()?);
         self.spent_bytes += all.payload().len().saturating_sub(batch.bytes().len());
         for record in all {
             let record = record?;

@@ -38,7 +38,7 @@ fn a_rewritten_batch_keeps_its_range() {
         let record = batch.records().unwrap().nth(kept).unwrap().unwrap();
         let timestamp = batch.header().record_timestamp(record.timestamp_delta);
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
-        builder.append_at(record.offset_delta, timestamp, key, value, &record.headers);
+        builder.append_at(record.offset_delta, timestamp, key, value, record.headers.iter());
         let rewritten = builder.build().unwrap();
         rewritten.verify_crc().unwrap();
         let header = rewritten.header();

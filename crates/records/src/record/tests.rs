@@ -18,7 +18,7 @@ fn vector_records() {
                 offset_delta: 0,
                 key: Some("k1".into()),
                 value: Some("v1".into()),
-                headers: vec![],
+                headers: Headers::default(),
             },
             Record {
                 attributes: 0,
@@ -26,10 +26,11 @@ fn vector_records() {
                 offset_delta: 1,
                 key: None,
                 value: Some("v2".into()),
-                headers: vec![header(Some(b"x")), header(None)],
+                headers: Headers { count: 2, bytes: Bytes::from_static(b"\x02h\x02x\x02h\x01") },
             },
         ]
     );
+    assert!(records[1].headers.iter().eq([header(Some(b"x")), header(None)]));
 }
 
 /// Keys and values are slices of the batch, not copies.

@@ -153,7 +153,7 @@ fn rewrite(
                 timestamp,
                 record.key.as_deref(),
                 record.value.as_deref(),
-                &record.headers,
+                record.headers.iter(),
             );
         }
     }
