@@ -8,6 +8,8 @@ use fencepost_inspect::{InspectError, Inspector};
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(3);
 /// Longer names are not compared, because a comparison takes quadratic time.
 const COMPARED_BYTES_MAX: usize = 255;
+/// Further candidates are not compared. A cluster can have millions of transactional ids.
+const CANDIDATES_MAX: usize = 100_000;
 /// From 0 for nothing in common to 1 for equal.
 const SIMILARITY_MIN: f64 = 0.6;
 
@@ -59,7 +61,10 @@ impl Name {
 
 /// The candidate that `name` most likely misspells.
 pub fn similar(name: &str, candidates: impl IntoIterator<Item = impl AsRef<str>>) -> Option<String> {
-    let scored = candidates.into_iter().map(|candidate| (similarity(name, candidate.as_ref()), candidate));
+    let scored = candidates
+        .into_iter()
+        .take(CANDIDATES_MAX)
+        .map(|candidate| (similarity(name, candidate.as_ref()), candidate));
     let (score, best) = scored.max_by(|a, b| a.0.total_cmp(&b.0))?;
     (score >= SIMILARITY_MIN).then(|| best.as_ref().to_owned())
 }

@@ -16,6 +16,8 @@ use crate::parse;
 use files::{Project, Properties, UserFile};
 
 pub(crate) const BROKERS: &str = "bootstrap.servers";
+/// An unknown key that is this close to a known one is taken for a typo.
+const TYPO_EDITS_MAX: usize = 2;
 const TIMEOUT: &str = "default.api.timeout.ms";
 pub(crate) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
@@ -72,7 +74,7 @@ impl Settings {
             settings.add(TIMEOUT, &timeout.as_millis().clamp(1, i32::MAX as u128).to_string(), "--timeout");
         }
         for (key, value) in parse::pairs(&flags.client_properties)?.iter().rev() {
-            settings.add_or_warn(key, value, "-X");
+            settings.add_checked(key, value, "-X")?;
         }
         if let Some(path) = &flags.command_config {
             // Such a file is shared with other clients, so keys that we do not read are no mistake.
@@ -98,13 +100,18 @@ impl Settings {
         }
     }
 
-    fn add_or_warn(&mut self, key: &str, value: &str, origin: &str) {
+    /// Ignores another client's property, but not a typo: without `security.protocol`, a password could travel in the clear.
+    fn add_checked(&mut self, key: &str, value: &str, origin: &str) -> Result<(), Failure> {
+        let is_typo = |known: &String| strsim::osa_distance(&key.to_lowercase(), known) <= TYPO_EDITS_MAX;
         self.add(key, value, origin);
         if is_known(key) {
-            return;
+            return Ok(());
         }
-        let suggestion = similar(key, config::keys()).map(|key| format!("; did you mean {key}?"));
-        self.warnings.push(format!("ignored property {key} from {origin}{}", suggestion.unwrap_or_default()));
+        if let Some(known) = similar(key, config::keys()).filter(is_typo) {
+            return Err(Failure::usage(format!("unknown property {key} from {origin}")).suggest(Some(known)));
+        }
+        self.warnings.push(format!("ignored property {key} from {origin}"));
+        Ok(())
     }
 
     fn add_environment(&mut self) {
@@ -120,7 +127,7 @@ impl Settings {
     fn add_context(&mut self, user: &UserFile, name: Option<&str>, named_by: &str) -> Result<(), Failure> {
         let Some(name) = name.filter(|_| self.context.is_none()) else { return Ok(()) };
         for (key, value) in user.context(name)? {
-            self.add_or_warn(key, value, &format!("context {name} ({named_by})"));
+            self.add_checked(key, value, &format!("context {name} ({named_by})"))?;
         }
         self.context = Some(name.to_owned());
         Ok(())
@@ -146,7 +153,7 @@ impl Settings {
         combined.extend(project.properties.clone());
         if self.accepts(&combined) {
             let origin = format!("project file {path}");
-            project.properties.iter().for_each(|(key, value)| self.add_or_warn(key, value, &origin));
+            project.properties.iter().try_for_each(|(key, value)| self.add_checked(key, value, &origin))?;
             self.add_context(user, project.context.as_deref(), &origin)?;
         }
         Ok(is_trusted || project.properties.is_empty())

@@ -60,9 +60,8 @@ fn the_nearer_source_wins() {
     assert!(timeout("--context prod --command-config c", variable).starts_with("4,"));
     assert!(timeout("-X default.api.timeout.ms=5 --command-config c", variable).starts_with("5,"));
     assert!(home.run("config show --origin", &[]).ok().contains("ORIGIN"));
-    assert!(
-        home.run("config show -X sasl.pasword=hunter2", &[]).stderr.contains("did you mean sasl.password?")
-    );
+    home.run("config show -X sasl.pasword=hunter2", &[]).fails(2, "did you mean `sasl.password`?");
+    assert!(home.run("config show -X linger.ms=5", &[]).stderr.starts_with("warning: ignored"));
 }
 
 /// CL5: the current context's password does not follow `-b` to other brokers.
