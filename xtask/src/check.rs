@@ -17,7 +17,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 
 use crate::summary::Summary;
-use crate::{codegen, register, tools, workspace};
+use crate::{book, codegen, register, tools, workspace};
 
 type Step = (&'static str, fn() -> Result<()>);
 
@@ -30,6 +30,7 @@ const STEPS: &[Step] = &[
     ("keys", keys),
     ("rights", rights::check),
     ("citations", citations),
+    ("summary", || none(&book::violations(&workspace::files()?))),
     ("covers", covers),
     ("deny", dependencies::deny),
     ("advisories", dependencies::advisories),

@@ -182,6 +182,12 @@ fn full_disk(setup: &Setup) -> Result<Checks> {
     Ok(vec![check("full disk", command.arg(&setup.executable))])
 }
 
+fn admin_commands(setup: &Setup) -> Result<Checks> {
+    Program::Kafka.prepare()?;
+    let mut command = python_program(&interpreter()?, "testing/interop/admin_commands.py");
+    Ok(vec![check("admin commands", command.args([&setup.executable, &setup.data]))])
+}
+
 fn groups_tool(setup: Setup) -> Result<Checks> {
     tool_script("groups tool", "testing/interop/groups_tool.py", &Broker::start(setup)?)
 }

@@ -7,6 +7,7 @@ use anyhow::Result;
 use clap::Parser;
 
 mod bench;
+mod book;
 mod broker;
 mod check;
 mod ci;
@@ -59,6 +60,8 @@ enum Task {
     Dist,
     /// The container image, the Debian package and `cargo install`, each built and run.
     Package(package::Package),
+    /// The documentation as a static site, in target/book.
+    Book,
     /// Writes docs/tests.md from the `Covers:` comments beside the tests.
     Register,
     /// Generates the codecs from the schema, and the reference pages from the code.
@@ -94,6 +97,7 @@ fn main() -> Result<ExitCode> {
         Task::Bench(options) => bench::run(&options)?,
         Task::Dist => dist::run()?,
         Task::Package(options) => package::run(&options)?,
+        Task::Book => book::run()?,
         Task::Register => register::run()?,
         Task::Codegen { check } => generate(check)?,
         Task::Ci => ci::run(),

@@ -92,6 +92,22 @@ pub struct SourceFile {
     pub text: Option<String>,
 }
 
+/// The path that a link in `document` refers to. `None` if it leaves the repository.
+pub fn join(document: &str, relative: &str) -> Option<String> {
+    let mut parts: Vec<&str> = document.split('/').collect();
+    if !relative.is_empty() {
+        parts.pop();
+    }
+    for part in relative.split('/').filter(|part| !matches!(*part, "" | ".")) {
+        if part == ".." {
+            parts.pop()?;
+        } else {
+            parts.push(part);
+        }
+    }
+    Some(parts.join("/"))
+}
+
 /// Every file below the root that is not made by a tool, in order of its path.
 pub fn files() -> Result<Vec<SourceFile>> {
     let mut found = Vec::new();

@@ -91,6 +91,11 @@ pub const PARTS: &[Part] = &[
         run: |setup, options| matrix::run(&setup, options.against, &options.clients, false),
     },
     Part {
+        name: "admin-commands",
+        about: "Our commands for topics, groups, ACLs, users and health, against Kafka and Fencepost",
+        run: |setup, _| super::admin_commands(&setup),
+    },
+    Part {
         name: "groups-tool",
         about: "Kafka's consumer groups tool prints the same as against Kafka",
         run: |setup, _| super::groups_tool(setup),

@@ -12,6 +12,8 @@ pub const PARTS: &[Part] = &[
     task("advisories", "check advisories", 20, "Dependencies against the RustSec database"),
     interop("two-phase", 10),
     interop("authorizer", 20),
+    interop("admin-commands", 15),
+    task("book", "book", 20, "The documentation site and its links"),
     interop("groups-tool", 10),
     interop("transactions-tool", 10),
     interop("delayed-requests", 15),

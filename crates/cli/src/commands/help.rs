@@ -16,24 +16,32 @@ macro_rules! guides {
 
 /// The pages of `docs` that an operator may need on a machine without a browser.
 pub(super) const GUIDES: &[(&str, &str)] = guides![
+    "install",
+    "cli",
+    "connecting",
+    "produce-consume",
     "runbook",
     "txn",
-    "operations",
-    "hanging",
     "history",
-    "monitoring",
-    "console",
     "top",
+    "console",
+    "monitoring",
+    "operations",
     "security",
+    "upgrade",
+    "testing-with-fencepost",
+    "raw",
+    "guarantees",
+    "transactions",
+    "hanging",
+    "groups",
+    "storage",
+    "glossary",
     "listeners",
     "sasl",
     "quotas",
     "audit",
-    "transactions",
-    "groups",
-    "storage",
-    "limits",
-    "glossary"
+    "limits"
 ];
 /// The pages that are made from the code, or that another crate holds.
 const GENERATED: [&str; 5] = ["commands", "configuration", "errors", "events", "metrics"];
@@ -52,7 +60,7 @@ fn guide(session: &Session, name: &str) -> Option<String> {
         "guides" => {
             let line = |name| {
                 Some(format!(
-                    "{name:<16}{}\n",
+                    "{name:<24}{}\n",
                     guide(session, name)?.lines().find_map(|line| line.strip_prefix("# "))?
                 ))
             };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::pattern;
-use crate::workspace::SourceFile;
+use crate::workspace::{SourceFile, join};
 
 /// One message for each broken link.
 pub fn violations(files: &[SourceFile]) -> Vec<String> {
@@ -30,22 +30,6 @@ fn resolves(from: &SourceFile, target: &str, files: &[SourceFile]) -> bool {
         Some(rest) => anchor.is_empty() && rest.starts_with('/'),
         None => false,
     })
-}
-
-/// The path that a link in `document` refers to. `None` if it leaves the repository.
-fn join(document: &str, relative: &str) -> Option<String> {
-    let mut parts: Vec<&str> = document.split('/').collect();
-    if !relative.is_empty() {
-        parts.pop();
-    }
-    for part in relative.split('/').filter(|part| !matches!(*part, "" | ".")) {
-        if part == ".." {
-            parts.pop()?;
-        } else {
-            parts.push(part);
-        }
-    }
-    Some(parts.join("/"))
 }
 
 /// The anchors that GitHub gives to the headings of a file. A repeated heading gets a numeric suffix.

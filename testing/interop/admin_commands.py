@@ -1,0 +1,128 @@
+"""Runs Fencepost's administrative commands against Apache Kafka and against Fencepost. Both must give the expected output.
+
+usage: admin_commands.py FENCEPOST DIRECTORY
+"""
+import os
+import pathlib
+import shlex
+import subprocess
+import sys
+import time
+
+from process import KAFKA, Node, free_port
+from secured import SCRAM_MODULE, make_certificates
+
+# Kafka responds to a change before its brokers have applied it, so a reading command is repeated for this long.
+PATIENCE_S = 20
+READING = {'list', 'describe', 'get', 'features', 'health', 'doctor'}
+# The command, its exit code, and a text in its CSV or its messages.
+STEPS = [
+    ('wait ready --timeout 3m', 0, 'true,running'),
+    ('cluster describe', 0, '1,127.0.0.1,'),
+    ('cluster api-versions --broker 1', 0, '26,EndTxn,0,5'),
+    ('topic create orders -p 2 -c retention.ms=86400000', 0, 'orders,created'),
+    ('topic create orders', 4, 'TOPIC_ALREADY_EXISTS (36)'),
+    ('topic create wide -r 3', 4, 'INVALID_REPLICATION_FACTOR'),
+    ('topic list', 0, ',false,2,1,0,0'),
+    ('topic describe ordres', 4, 'did you mean `orders`?'),
+    ('topic add-partitions orders --total 3 -y', 0, 'has 3 partitions'),
+    ('topic describe orders', 0, '2,1,0,[1],[1],0,0,0'),
+    ('produce orders/0 a b c', 0, ''),
+    ('wait lso orders', 0, 'orders,0,3,3'),
+    ('produce orders/0 d e --transactional-id open --end open --transaction-timeout 10m', 0, ''),
+    ('wait lso orders/0 --timeout 3s', 1, 'orders,0,3,5'),
+    ('topic delete-records orders/0 --before 1 -y', 0, 'starts at 1'),
+    ('topic delete-records orders/0 --before 9 -y', 4, 'OFFSET_OUT_OF_RANGE'),
+    ('group seek billing orders --to stable -y', 0, 'orders/0,moved from none to 3'),
+    ('group seek billing --to @1h -y', 0, 'orders/0,moved from 3 to 1'),
+    ('group seek billing orders/0 --shift-by 1 -y', 0, 'moved from 1 to 2'),
+    ('group describe billing', 0, 'orders,0,2,3,5,3,1,'),
+    ('group list', 0, 'billing,1,classic,Empty,'),
+    ('group describe biling', 4, 'did you mean `billing`?'),
+    ('group delete-offsets billing orders/1,2 -y', 0, 'orders/2,deleted'),
+    ('group delete billing -y', 0, 'billing,deleted'),
+    ('group delete billing -y', 4, 'GROUP_ID_NOT_FOUND'),
+    ('config get --topic orders', 0, 'retention.ms,86400000,dynamic_topic'),
+    ('config unset --topic orders retention.ms', 0, ''),
+    ('config get --topic orders', 0, 'retention.ms,604800000,default'),
+    ('config set --topic orders retention.ms=soon', 4, 'INVALID_CONFIG'),
+    ('config set --group billing consumer.session.timeout.ms=50000', 0, ''),
+    ('config get --group billing', 0, '50000,dynamic_group'),
+    ('config set --broker 1 log.retention.ms=77777777', 0, ''),
+    ('config get --broker 1', 0, '77777777,dynamic_broker'),
+    ('config set --cluster transaction.partition.verification.enable=false', 0, ''),
+    ('config get --cluster', 0, 'false,dynamic_default_broker'),
+    ('user set alice --password secret', 0, 'set SCRAM-SHA-512'),
+    ('user list', 0, 'alice,SCRAM-SHA-256,4096\nalice,SCRAM-SHA-512,4096'),
+    ('context set alice -b 127.0.0.1:{secure} --command-config alice.properties', 0, 'stored'),
+    ('topic describe orders --context alice', 4, 'TOPIC_AUTHORIZATION_FAILED'),
+    ('acl create --principal alice --operation read,write --topic ord --pattern prefixed', 0, 'created'),
+    ('acl list --topic orders --pattern match', 0, 'User:alice,*,allow,Write,Topic,prefixed,ord'),
+    ('topic describe orders --context alice', 0, ',1,3,5'),
+    ('topic delete orders -y --context alice', 4, 'TOPIC_AUTHORIZATION_FAILED'),
+    ('health --context alice', 0, 'true,running'),
+    ('doctor --context alice', 0, 'hanging,skipped'),
+    ('acl delete --principal alice -y', 0, 'deleted'),
+    ('topic describe orders --context alice', 4, 'TOPIC_AUTHORIZATION_FAILED'),
+    ('user delete alice -y', 0, 'deleted SCRAM-SHA-512'),
+    ('topic list --context alice', 4, 'credentials'),
+    ('doctor', 0, "clock,ok,the controller's clock agrees"),
+    ('doctor', 0, 'synced appends'),
+    ('doctor', 0, 'settings,warning,broker 1: transaction.partition.verification.enable=false'),
+    ('cluster set-feature transaction.version 1 -y', 0, 'at level 1'),
+    ('cluster set-feature transaction.version 9 -y', 4, 'INVALID_UPDATE_VERSION'),
+    ('cluster features', 0, 'transaction.version,1,0,2'),
+    ('topic delete orders --dry-run', 0, 'controller,DeleteTopics,6,'),
+    ('topic delete orders -y', 0, 'orders,deleted'),
+    ('topic describe orders', 4, 'there is no topic'),
+]
+FENCEPOST_STEPS = [
+    ('health --admin https://127.0.0.1:{admin} -X ssl.ca.location=ca.crt', 0, 'true,running'),
+    ('health --admin https://127.0.0.1:{admin}', 3, 'certificate'),
+]
+
+
+def settings(folder, ports):
+    listeners = 'PLAINTEXT://127.0.0.1:{plain},SASL_SSL://127.0.0.1:{secure}'.format(**ports)
+    return [
+        f'listeners={listeners},CONTROLLER://127.0.0.1:{free_port()}', f'advertised.listeners={listeners}', 'controller.listener.names=CONTROLLER',
+        'listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL',
+        'ssl.keystore.type=PEM', f'ssl.keystore.location={folder}/broker.pem',
+        'sasl.enabled.mechanisms=SCRAM-SHA-512', f'listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config={SCRAM_MODULE};',
+        'authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer', 'super.users=User:ANONYMOUS',
+        'offsets.topic.num.partitions=2', 'transaction.state.log.num.partitions=2', f'fencepost.admin.listener=https://127.0.0.1:{ports["admin"]}',
+    ]
+
+
+def passes(arguments, code, text, **options):
+    deadline = time.monotonic() + (PATIENCE_S if READING.intersection(arguments[1:3]) else 0)
+    while True:
+        done = subprocess.run(arguments, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, **options)
+        if done.returncode == code and text in done.stdout + done.stderr:
+            return True
+        if time.monotonic() > deadline:
+            print(f'{shlex.join(arguments[1:])}: expected {code} and {text!r}, got {done.returncode}\n{done.stdout}{done.stderr}')
+            return False
+        time.sleep(0.5)
+
+
+def main(fencepost, folder):
+    folder.mkdir(parents=True, exist_ok=True)
+    make_certificates(folder)
+    (folder / 'alice.properties').write_text(
+        'security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location=ca.crt\nsasl.mechanism=SCRAM-SHA-512\n'
+        f'sasl.jaas.config={SCRAM_MODULE} username="alice" password="secret";\n')
+    failed = 0
+    for name, executable, steps in (('fencepost', fencepost, STEPS + FENCEPOST_STEPS), ('kafka', KAFKA, STEPS)):
+        ports = {listener: free_port() for listener in ('plain', 'secure', 'admin')}
+        with Node(executable, folder / name, *settings(folder, ports), port=ports['plain']) as node:
+            node.spawn()
+            options = {'cwd': folder, 'env': {'HOME': str(folder), 'FENCEPOST_BROKERS': node.bootstrap, 'FENCEPOST_OUTPUT': 'csv'}}
+            results = [passes([fencepost, *line.format(**ports).split()], code, text, **options) for line, code, text in steps]
+        print(f'{name}: {sum(results)} of {len(results)} commands passed')
+        failed += results.count(False)
+    return 1 if failed else 0
+
+
+if __name__ == '__main__':
+    sys.exit(main(os.path.abspath(sys.argv[1]), pathlib.Path(sys.argv[2]).resolve()))

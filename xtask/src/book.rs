@@ -1,0 +1,167 @@
+//! `cargo xtask book`: the README and `docs` as a static site with search and a single-page version.
+//!
+//! The site keeps the repository's layout, so links between pages need no change. `docs/SUMMARY.md` gives the order.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use regex::{Captures, Regex};
+
+use crate::summary::Summary;
+use crate::tools;
+use crate::workspace::{self, SourceFile, join};
+
+const MDBOOK_VERSION: &str = "0.5.2";
+const SUMMARY: &str = "docs/SUMMARY.md";
+/// Each `## NAME` section of these becomes a page.
+const SPLIT: [&str; 2] = ["docs/errors.md", "docs/events.md"];
+
+/// Markdown by path.
+type Pages = BTreeMap<String, String>;
+
+/// Builds the site, and checks the links in its HTML.
+pub fn run() -> Result<Summary> {
+    let files = workspace::files()?;
+    let (summary, pages) = assemble(&files);
+    let (root, site) = (workspace::scratch("book")?, workspace::target_dir().join("book"));
+    let write = |path: &str, bytes: &[u8]| {
+        let path = root.join("src").join(path);
+        fs::create_dir_all(path.parent().unwrap_or(&root)).and_then(|()| fs::write(&path, bytes))
+    };
+    for file in files.iter().filter(|file| file.path.starts_with("docs/") && !file.path.ends_with(".md")) {
+        write(&file.path, &fs::read(workspace::root().join(&file.path))?)?;
+    }
+    for (path, text) in &pages {
+        write(path, relink(path, text, &pages).as_bytes())?;
+    }
+    write("SUMMARY.md", summary.as_bytes())?;
+    fs::rename(root.join("src/docs/book.toml"), root.join("book.toml"))?;
+    tools::run(tools::rust("mdbook", MDBOOK_VERSION)?.arg("build").arg(&root).arg("--dest-dir").arg(&site))?;
+    let problems = [violations(&files), broken_links(&site, &pages)?].concat();
+    problems.iter().for_each(|problem| println!("{problem}"));
+    let (passed, failed) = (pages.len(), problems.len());
+    let line = format!(
+        "book: {passed} pages, {failed} problems; open {}/index.html, or print.html for one page",
+        site.display()
+    );
+    Ok(Summary { line, passed, failed })
+}
+
+/// One message for each page that the site would lack.
+pub fn violations(files: &[SourceFile]) -> Vec<String> {
+    let (_, pages) = assemble(files);
+    let all =
+        files.iter().map(|file| &file.path).filter(|path| path.starts_with("docs/") && path.ends_with(".md"));
+    all.filter(|path| *path != SUMMARY && !pages.contains_key(*path))
+        .map(|path| format!("{path} is not in {SUMMARY}"))
+        .collect()
+}
+
+/// mdBook's summary and the pages in it. The `README.md` of a directory brings the directory's other pages.
+fn assemble(files: &[SourceFile]) -> (String, Pages) {
+    let markdown = files.iter().filter(|file| file.path.ends_with(".md"));
+    let sources: BTreeMap<&str, &str> =
+        markdown.filter_map(|file| Some((file.path.as_str(), file.text.as_deref()?))).collect();
+    let (mut summary, mut pages) = (String::new(), Pages::new());
+    for line in sources.get(SUMMARY).copied().unwrap_or_default().lines() {
+        let link = line.strip_suffix(')').and_then(|line| line.split_once("]("));
+        let Some((label, path)) = link.and_then(|(label, target)| Some((label, join(SUMMARY, target)?)))
+        else {
+            summary += &format!("{line}\n");
+            continue;
+        };
+        summary += &format!("{label}]({path})\n");
+        // The check of links reports a page that does not exist.
+        let Some(text) = sources.get(path.as_str()) else { continue };
+        let (text, children) = match path.strip_suffix("README.md").filter(|directory| !directory.is_empty())
+        {
+            Some(directory) => {
+                let others =
+                    sources.iter().filter(|(other, _)| other.starts_with(directory) && **other != path);
+                (text.to_string(), others.map(|(path, text)| (path.to_string(), text.to_string())).collect())
+            }
+            None if SPLIT.contains(&path.as_str()) => split(&path, text),
+            None => (text.to_string(), Vec::new()),
+        };
+        for (path, text) in &children {
+            let title = text.lines().find_map(|line| line.strip_prefix("# ")).unwrap_or(path);
+            summary += &format!("  - [{title}]({path})\n");
+        }
+        pages.extend(children.into_iter().chain([(path, text)]));
+    }
+    (summary, pages)
+}
+
+/// The introduction with a list of the sections, which keeps their anchors, and a page for each section.
+fn split(path: &str, text: &str) -> (String, Vec<(String, String)>) {
+    let directory = path.trim_start_matches("docs/").trim_end_matches(".md");
+    let mut sections = text.split("\n## ");
+    let mut index = format!("{}\n", sections.next().unwrap_or_default());
+    let mut pages = Vec::new();
+    for (name, body) in sections.filter_map(|section| section.split_once('\n')) {
+        let (anchor, meaning) =
+            (name.to_lowercase().replace('.', ""), body.trim().lines().next().unwrap_or_default());
+        index += &format!("- <a id=\"{anchor}\"></a>[{name}]({directory}/{name}.md): {meaning}\n");
+        pages.push((format!("docs/{directory}/{name}.md"), format!("# {name}\n{body}")));
+    }
+    (index, pages)
+}
+
+/// Points links to directories at their `README.md`, and links to code at the repository.
+fn relink(path: &str, text: &str, pages: &Pages) -> String {
+    let link = Regex::new(r"(?m)(\]\(|^\[[^\]]+\]: +)([^)\s#]+)").expect("a valid pattern");
+    let replace = |hit: &Captures| {
+        let (whole, [before, target]) = hit.extract();
+        match join(path, target).filter(|to| workspace::root().join(to).exists()) {
+            Some(to) if pages.contains_key(&format!("{to}/README.md")) => {
+                format!("{}/README.md", whole.trim_end_matches('/'))
+            }
+            Some(to) if to == SUMMARY || !(to.starts_with("docs/") || pages.contains_key(&to)) => {
+                format!("{before}{}/blob/main/{to}", env!("CARGO_PKG_REPOSITORY"))
+            }
+            _ => whole.to_owned(),
+        }
+    };
+    link.replace_all(text, replace).into_owned()
+}
+
+/// mdBook names anchors by rules of its own, so links that work in the repository are checked again.
+fn broken_links(site: &Path, pages: &Pages) -> Result<Vec<String>> {
+    let link = Regex::new(r##"<(?:a href|img src)="([^":#]*)(?:#([^"]*))?""##).expect("a valid pattern");
+    let mut broken = BTreeSet::new();
+    for page in pages.keys().map(|path| format!("{}.html", path.trim_end_matches(".md"))) {
+        let html = fs::read_to_string(site.join(&page)).context(page.clone())?;
+        for hit in link.captures_iter(&html) {
+            let resolves = join(&page, &hit[1]).map(|to| site.join(to)).is_some_and(|to| match hit.get(2) {
+                Some(anchor) => fs::read_to_string(to)
+                    .is_ok_and(|html| html.contains(&format!("id=\"{}\"", anchor.as_str()))),
+                None => to.is_file(),
+            });
+            broken.extend((!resolves).then(|| format!("{page}: {}> is broken", &hit[0])));
+        }
+    }
+    Ok(broken.into_iter().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // A page is on the site if the summary names it or its directory's README, and each error code gets its own.
+    #[test]
+    fn a_page_outside_the_summary_is_found() {
+        let files = [
+            (SUMMARY, "- [Errors](errors.md)\n- [Spec](spec/README.md)"),
+            ("docs/errors.md", "# Errors\n\n## NONE\n\nFine.\n"),
+            ("docs/spec/README.md", ""),
+            ("docs/spec/wire.md", "# Wire"),
+            ("docs/lost.md", ""),
+        ];
+        let files =
+            files.map(|(path, text)| SourceFile { path: path.into(), bytes: 0, text: Some(text.into()) });
+        assert_eq!(violations(&files), ["docs/lost.md is not in docs/SUMMARY.md"]);
+        assert_eq!(assemble(&files).1["docs/errors/NONE.md"], "# NONE\n\nFine.\n");
+    }
+}
