@@ -135,6 +135,15 @@ impl Lag {
 
 /// The partitions of `scope` that have a leader. The others are omissions at once, without a wait for an election.
 pub(crate) fn leaders_in(metadata: &MetadataResponse, scope: &Scope, omissions: &mut Omissions) -> Leaders {
+    unsorted_leaders(metadata, scope, omissions).into_iter().collect()
+}
+
+/// [`leaders_in`] in the order of the metadata, which keeps a topic's partitions together.
+pub(crate) fn unsorted_leaders(
+    metadata: &MetadataResponse,
+    scope: &Scope,
+    omissions: &mut Omissions,
+) -> Vec<(TopicPartition, i32)> {
     let mut leaders = Vec::new();
     for topic in &metadata.topics {
         let name = TopicName::from(topic.name.as_deref().unwrap_or_default());
@@ -152,7 +161,7 @@ pub(crate) fn leaders_in(metadata: &MetadataResponse, scope: &Scope, omissions: 
             }
         }
     }
-    leaders.into_iter().collect()
+    leaders
 }
 
 pub(crate) fn keys<T>(map: &BTreeMap<TopicPartition, T>) -> Vec<TopicPartition> {

@@ -1,6 +1,7 @@
 //! The producers that partitions remember.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use fencepost_client::protocol::ApiKey;
 use fencepost_client::protocol::messages::describe_producers_response::{self as wire, ActiveProducers};
@@ -18,8 +19,10 @@ use crate::partitions::{Each, keys, successes};
 use crate::text::now_ms;
 use crate::view::{Client, ConfigResource, Producer, Producers, RememberedBatch, Scope};
 
-/// The partitions in one request to a named replica.
+/// The partitions in one request to a given broker.
 const REQUEST_PARTITIONS_MAX: usize = 2_000;
+/// How long a first pass waits for one broker before its partitions are left to the pass that follows their leaders.
+const SIFT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
 /// A producer as DescribeProducers has it.
 pub(crate) struct Entry {
@@ -59,6 +62,43 @@ impl Inspector {
             it.expires_at_ms = it.expires_at_ms.or(computed).filter(|_| it.start_offset.is_none());
         }
         Ok(Producers { at_ms: now_ms(), producers, omissions: omissions.0 })
+    }
+
+    /// A cheap first pass over many partitions, without details, routing or a result for each. Drops those that certainly
+    /// have no open transaction, and returns the rest sorted.
+    pub(crate) async fn sift(
+        &self,
+        leaders: Vec<(TopicPartition, i32)>,
+        broker_id: Option<i32>,
+    ) -> Vec<TopicPartition> {
+        let mut by_broker = BTreeMap::<i32, Vec<TopicPartition>>::new();
+        for (partition, leader) in leaders {
+            by_broker.entry(broker_id.unwrap_or(leader)).or_default().push(partition);
+        }
+        let mut calls = Vec::new();
+        for (broker_id, partitions) in &by_broker {
+            calls.extend(
+                partitions.chunks(REQUEST_PARTITIONS_MAX).map(|chunk| self.sift_on(*broker_id, chunk)),
+            );
+        }
+        Vec::from_iter(BTreeSet::from_iter(join_all(calls).await.into_iter().flatten()))
+    }
+
+    async fn sift_on(&self, broker_id: i32, partitions: &[TopicPartition]) -> Vec<TopicPartition> {
+        let request = DescribeProducersRequest { include_details: false, ..request(partitions) };
+        let cluster = self.cluster.with_timeout(self.cluster.config().api_timeout.min(SIFT_TIMEOUT_MAX));
+        let response = cluster.call(&Target::Node(broker_id), &request).await.unwrap_or_default();
+        // Brokers respond in the order of the request. Whatever is missing or out of place stays in.
+        let mut answers =
+            response.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+        let remaining = partitions.iter().filter(|asked| {
+            answers.next().is_none_or(|(topic, it)| {
+                (topic.name.as_str(), it.partition_index, it.error_code)
+                    != (&*asked.topic, asked.partition.0, 0)
+                    || it.active_producers.iter().any(|it| it.current_txn_start_offset >= 0)
+            })
+        });
+        remaining.cloned().collect()
     }
 
     /// Asks the leaders, or the replicas on one broker. The partitions are sorted.

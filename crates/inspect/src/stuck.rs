@@ -1,6 +1,7 @@
 //! The two searches for open transactions: which hold readers back, and which hang.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use fencepost_types::TopicPartition;
 use futures_util::future::join;
@@ -8,12 +9,15 @@ use futures_util::future::join;
 use crate::error::{Omissions, Result};
 use crate::groups::staged_groups;
 use crate::inspector::Inspector;
-use crate::partitions::{Ends, Leaders, keys, leaders_in, successes};
+use crate::partitions::{Bound, Ends, Leaders, keys, successes, unsorted_leaders};
 use crate::producers::Keep;
 use crate::text::now_ms;
 use crate::verdict::unjudged;
 use crate::view::{Hanging, HeldPartition, OpenTransaction, Scope, Stuck, Verdict};
 use crate::visibility::Listing;
+
+/// The pauses before each new reading of a last stable offset that should be moving.
+const REPLICATION_WAITS_MS: [u64; 5] = [0, 10, 40, 150, 800];
 
 impl Inspector {
     /// The hanging transactions whose last write is more than `idle_for_ms` old. 0 finds all, and raises no false
@@ -21,9 +25,11 @@ impl Inspector {
     pub async fn hanging(&self, scope: &Scope, idle_for_ms: i64) -> Result<Hanging> {
         let mut omissions = Omissions::default();
         let leaders = self.searched(scope, &mut omissions).await?;
-        let entries = self.entries(&keys(&leaders), scope.broker_id, Keep::InTransaction).await;
-        let entries = successes(entries, &mut omissions);
-        let partitions_examined = entries.len();
+        let total = leaders.len();
+        let remaining = self.sift(leaders, scope.broker_id).await;
+        let entries =
+            successes(self.entries(&remaining, scope.broker_id, Keep::InTransaction).await, &mut omissions);
+        let partitions_examined = total - remaining.len() + entries.len();
         let mut open = unjudged(entries);
         open.retain(|it| it.is_idle_for(idle_for_ms));
         match scope.broker_id {
@@ -41,13 +47,15 @@ impl Inspector {
         let mut omissions = Omissions::default();
         let leaders = self.searched(scope, &mut omissions).await?;
         // Offsets come first because their size, unlike that of the producers, is fixed.
-        let mut ends = self.ends(&leaders, &mut omissions).await;
+        let mut ends = self.ends(&Leaders::from_iter(leaders), &mut omissions).await;
         let partitions_examined = ends.len();
         ends.retain(|_, it| it.last_stable_offset < it.high_watermark);
         let entries = successes(self.entries(&keys(&ends), None, Keep::InTransaction).await, &mut omissions);
+        ends.retain(|partition, _| entries.contains_key(partition));
         let staged = staged_groups(&entries);
         let mut open = unjudged(entries);
         self.judge(&mut open, &mut omissions).await;
+        self.check_unexplained(&open, ends.clone(), &mut omissions).await;
         let (partitions_held, mut partitions) = self.longest_held(&open, &ends, limit);
         if let Err(error) = self.add_waiting_groups(&mut partitions, &staged, &mut omissions).await {
             omissions.failed("waiting groups".into(), &error);
@@ -61,11 +69,41 @@ impl Inspector {
         })
     }
 
-    /// The partitions to search. A search of the whole cluster is partial if ACLs may hide a topic.
-    async fn searched(&self, scope: &Scope, omissions: &mut Omissions) -> Result<Leaders> {
+    /// The partitions to search, with their leaders. A search of the whole cluster is partial if ACLs may hide a topic.
+    async fn searched(&self, scope: &Scope, omissions: &mut Omissions) -> Result<Vec<(TopicPartition, i32)>> {
         let check = async { !scope.topics.is_empty() || self.sees_all(Listing::Topics, omissions).await };
         let (metadata, _) = join(self.metadata(scope), check).await;
-        Ok(leaders_in(&metadata?, scope, omissions))
+        Ok(unsorted_leaders(&metadata?, scope, omissions))
+    }
+
+    /// A marker closes its transaction at once, but releases the last stable offset only when it is replicated. A gap
+    /// without a holder is therefore about to move, or else must not pass for "all clear" (I2).
+    async fn check_unexplained(
+        &self,
+        open: &[OpenTransaction],
+        mut gaps: BTreeMap<TopicPartition, Ends>,
+        omissions: &mut Omissions,
+    ) {
+        for it in open {
+            let key = it.key();
+            if gaps.get(&key).is_some_and(|ends| it.start_offset <= ends.last_stable_offset) {
+                gaps.remove(&key);
+            }
+        }
+        for wait_ms in REPLICATION_WAITS_MS {
+            if gaps.is_empty() {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+            let stable = successes(self.offsets(&keys(&gaps), Bound::LastStable).await, omissions);
+            gaps.retain(|partition, then| {
+                stable.get(partition).is_some_and(|now| now.0 == then.last_stable_offset)
+            });
+        }
+        for it in gaps.keys() {
+            let why = "held back by no open transaction; a marker may be waiting for replicas";
+            omissions.add(format!("partition {}/{}", it.topic, it.partition), why.into(), None);
+        }
     }
 
     /// How many partitions are held, and the first `limit` of them.

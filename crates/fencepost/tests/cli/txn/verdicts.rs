@@ -65,7 +65,7 @@ async fn a_transaction_that_ends_during_the_search_is_no_alarm() {
     let broker = Arc::new(start());
     let (mut producer, inner, mut has_ended) = (begin(&broker, "quick", 0), broker.clone(), false);
     let kafka = as_kafka(&broker, move |response| match response {
-        ResponseBody::DescribeProducers(_) if !std::mem::replace(&mut has_ended, true) => {
+        ResponseBody::ListTransactions(_) if !std::mem::replace(&mut has_ended, true) => {
             end(&inner, &mut producer, Commit)
         }
         ResponseBody::DescribeTransactions(_) => drop(write(&mut producer, 0, b"next")),
@@ -126,6 +126,20 @@ async fn hidden_names_make_the_result_partial() {
         assert_eq!((found.0, found.1, found.2.is_empty()), (0, unverified, reason.is_empty()), "{acl}");
         assert!(found.2.contains(reason), "{acl}: {found:?}");
     }
+}
+
+// I2: this is how a partition looks while its marker waits for replicas.
+#[tokio::test]
+async fn a_gap_without_a_holder_is_reported() {
+    let broker = start();
+    begin(&broker, "app", 0);
+    let kafka = as_kafka(&broker, |response| {
+        if let ResponseBody::DescribeProducers(it) = response {
+            it.topics[0].partitions[0].active_producers[0].current_txn_start_offset = -1;
+        }
+    });
+    let view = kafka.stuck(&Scope::default(), 10).await.unwrap();
+    assert!(view.omissions[0].to_string().starts_with("partition orders/0: held back"), "{view:?}");
 }
 
 // I4: forty partitions and ids take as many requests as two.
