@@ -1,11 +1,17 @@
 //! Spellings, exit codes and safeguards. `docs/runbook.md` checks the tables.
 
 use fencepost_client::types::TransactionResult::Commit;
-use fencepost_testkit::Fault;
+use fencepost_testkit::{Fault, TestBroker};
 use serde_json::{Value, json};
 
 use super::stage::{PATIENCE, begin, end, start};
 use crate::support::{Broker, column};
+
+/// The broker's own finding arrives after a delay, and changes what `abort` says.
+fn without_detection() -> Broker {
+    let builder = TestBroker::builder().topic("orders", 4).set("fencepost.hanging.transactions", "off");
+    Broker(builder.start().unwrap())
+}
 
 fn lags(broker: &Broker) -> Value {
     column(&broker.json("txn lag orders")["partitions"], "lag")
@@ -14,7 +20,7 @@ fn lags(broker: &Broker) -> Value {
 // The four commands that circulate on the web work as written, and so do Kafka's real ones.
 #[test]
 fn kafkas_spellings_and_the_wrong_ones_work() {
-    let broker = Broker(start());
+    let broker = without_detection();
     begin(&broker, "tx-7", 1);
     broker.hang_partition("orders", 0).unwrap();
     let node = broker.json("txn describe tx-7")["coordinator"].clone();
@@ -53,7 +59,7 @@ fn kafkas_spellings_and_the_wrong_ones_work() {
 // Covers: operator/checklist-14, operator/checklist-4
 #[test]
 fn an_abort_has_safeguards() {
-    let broker = Broker(start());
+    let broker = without_detection();
     let hung = broker.hang_partition("orders", 0).unwrap();
     begin(&broker, "live", 1);
     let by_hand = format!(
