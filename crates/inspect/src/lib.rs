@@ -16,6 +16,7 @@
 //! - I4: the number of round trips does not grow with the number of partitions, ids or groups.
 //! - I5: only `abort` and `fence` change anything. Unless forced, `abort` ends only a hanging transaction.
 //! - I6: a view reads a bounded amount of record data; see [`limits`].
+#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod abort;
 mod cluster;
