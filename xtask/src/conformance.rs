@@ -29,10 +29,10 @@ pub use restart::ask as restart_broker;
 
 pub const REQUIREMENTS: &str = "testing/conformance/requirements.txt";
 const SUITE: &str = "testing/conformance";
-/// The slowest scenarios wait 20 s on purpose; a restart may take a while on a busy machine.
-const SCENARIO_MAX: Duration = Duration::from_secs(60);
+/// The slowest scenarios exhaust an epoch with 32,767 requests, which takes minutes for a debug build on a busy machine.
+const SCENARIO_MAX: Duration = Duration::from_secs(360);
 /// Time limit for the whole run. Scenarios not run by then count as failed.
-const RUN_MAX: Duration = Duration::from_secs(30 * 60);
+const RUN_MAX: Duration = Duration::from_secs(60 * 60);
 /// The number of parallel lanes against Fencepost.
 const LANES: usize = 4;
 /// The run fails if the broker's resident memory exceeds this.

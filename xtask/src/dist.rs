@@ -22,7 +22,7 @@ const BINARY_BYTES_MAX: u64 = 12_000_000;
 
 /// Builds the binary, checks that it is static and small, and starts it once.
 pub fn run() -> Result<Summary> {
-    let binary = strip(&build()?)?;
+    let binary = build()?;
     let scratch = workspace::scratch("dist")?;
     let setup = Setup {
         executable: binary.clone(),
@@ -34,6 +34,12 @@ pub fn run() -> Result<Summary> {
     let mut broker = Broker::start(setup)?;
     ensure!(broker.answers(), "{} does not answer", binary.display());
     broker.end(End::Stop)?;
+    let mut failing = Command::new(&binary);
+    failing.args(["serve", "--config"]).arg(scratch.join("missing")).env("RUST_BACKTRACE", "1");
+    ensure!(
+        failing.output()?.status.code() == Some(1),
+        "an error must not capture a backtrace (decision 59)"
+    );
     let bytes = fs::metadata(&binary)?.len();
     ensure!(
         bytes < BINARY_BYTES_MAX,
@@ -48,18 +54,26 @@ pub fn run() -> Result<Summary> {
     Ok(Summary { line, passed: 1, failed: 0 })
 }
 
-/// Writes `dist/fencepost` below the build directory, and its symbols and line tables to `fencepost.debug` beside it.
-/// Debuggers and backtraces find that file by name.
-pub fn strip(built: &Path) -> Result<PathBuf> {
+/// Writes `dist/fencepost` below the build directory, unless it is current. `fencepost.debug` beside it is the same
+/// executable with its symbols, line tables and unwind tables (decision 59).
+fn strip(built: &Path) -> Result<PathBuf> {
+    let _stripping = workspace::lock("strip")?;
     let directory = workspace::target_dir().join("dist");
-    fs::create_dir_all(&directory)?;
-    for (flags, output) in [
-        (["--only-keep-debug", "--compress-debug-sections=zlib"], "fencepost.debug"),
-        (["--strip-all", "--add-gnu-debuglink=fencepost.debug"], "fencepost"),
-    ] {
-        tools::run(Command::new("objcopy").current_dir(&directory).args(flags).arg(built).arg(output))?;
+    let stripped = directory.join("fencepost");
+    let modified = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
+    if modified(&stripped) > modified(built) {
+        return Ok(stripped);
     }
-    Ok(directory.join("fencepost"))
+    fs::create_dir_all(&directory)?;
+    let objcopy = |flags: &[&str], output: &str| {
+        tools::run(Command::new("objcopy").current_dir(&directory).args(flags).arg(built).arg(output))
+    };
+    objcopy(&["--compress-debug-sections=zlib"], "fencepost.debug")?;
+    objcopy(
+        &["--strip-all", "--remove-section=.eh_frame*", "--add-gnu-debuglink=fencepost.debug"],
+        "fencepost",
+    )?;
+    Ok(stripped)
 }
 
 /// Builds the binaries as the tests do, once, and returns the path of one of them.
@@ -76,9 +90,10 @@ pub fn as_for_tests(binary: &str) -> Result<PathBuf> {
     Ok(workspace::target_dir().join("debug").join(binary))
 }
 
-/// Builds the broker and returns its path, see [`release`].
+/// Builds the broker as it is shipped and returns its path, see [`release`].
 pub fn build() -> Result<PathBuf> {
-    release("fencepost")
+    let built = release("fencepost")?;
+    if cfg!(target_os = "linux") && !workspace::is_quick() { strip(&built) } else { Ok(built) }
 }
 
 /// Builds the broker or the simulator with optimization and returns its path. On Linux it is statically linked.
@@ -95,7 +110,7 @@ pub fn release(binary: &str) -> Result<PathBuf> {
     command.args(["--package", "fencepost", "--package", "fencepost-sim"]);
     let linux = host.contains("-linux-");
     if linux {
-        command.env("CARGO_ENCODED_RUSTFLAGS", STATIC);
+        command.env("CARGO_ENCODED_RUSTFLAGS", linux_flags(&host).join("\x1f"));
     }
     ensure!(
         command.status()?.success(),
@@ -107,6 +122,22 @@ pub fn release(binary: &str) -> Result<PathBuf> {
         is_whole(&content).with_context(|| built.display().to_string())?;
     }
     Ok(built)
+}
+
+/// The flags that make the binary static and small.
+fn linux_flags(host: &str) -> Vec<&'static str> {
+    let mut flags = vec![STATIC];
+    // Rust links with lld for this target, which can merge identical functions.
+    if host == "x86_64-unknown-linux-gnu" {
+        flags.push("-Clink-arg=-Wl,--icf=all");
+    }
+    let libc = tools::run(Command::new("getconf").arg("GNU_LIBC_VERSION")).unwrap_or_default();
+    let minor = libc.strip_prefix("glibc 2.").and_then(|minor| minor.parse::<u32>().ok());
+    // Older versions cannot apply packed relocations.
+    if minor >= Some(36) {
+        flags.push("-Clink-arg=-Wl,-z,pack-relative-relocs");
+    }
+    flags
 }
 
 /// The triple that this machine's compiler builds for.

@@ -12,9 +12,13 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
+use tracing::Level;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::debug_fn;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
 pub use format::LogFormat;
 
@@ -34,16 +38,18 @@ pub struct Logging {
 /// Starts logging to stderr at level `info`, or as set by `FENCEPOST_LOG`. Call it once per process.
 pub fn start_logging(format: LogFormat) -> Logging {
     let _ = FORMAT.set(format);
-    let filter = tracing_subscriber::EnvFilter::try_from_env("FENCEPOST_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info"));
+    let asked = std::env::var("FENCEPOST_LOG").ok().filter(|text| !text.is_empty());
+    let filter: Targets =
+        asked.and_then(|text| text.parse().ok()).unwrap_or_else(|| Targets::new().with_default(Level::INFO));
     let colours = std::io::stderr().is_terminal();
     let queue = NonBlockingBuilder::default().lossy(true).buffered_lines_limit(LINES_MAX);
     let (writer, writing) = queue.thread_name("log").finish(std::io::stderr());
     let _ = DROPPED.set(writer.error_counter());
     let fields = debug_fn(format::write_field).delimited(" ");
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
+    let lines = tracing_subscriber::fmt().with_max_level(Level::TRACE).with_writer(writer);
     // Do not report write errors, because the report would go to stderr too.
-    lines.fmt_fields(fields).with_ansi(colours).log_internal_errors(false).event_format(format).init();
+    let lines = lines.fmt_fields(fields).with_ansi(colours).log_internal_errors(false).event_format(format);
+    lines.finish().with(filter).init();
     Logging { _writing: writing }
 }
 
