@@ -1,4 +1,4 @@
-//! The documented fields of a view. [`view!`](crate::view) takes them from the struct's doc comments, so the reference
+//! The documented fields of a view. [`view!`](crate::view!) takes them from the struct's doc comments, so the reference
 //! page and `--help-json` cannot differ from the code.
 
 use serde::Serialize;
