@@ -4,12 +4,29 @@ use alloc::vec::Vec;
 
 use fencepost_types::Nanos;
 
+use crate::kind::Kind;
+
 /// The length of a window.
 const WINDOW_MS: i64 = 10_000;
 /// The most lines about one subject in a window.
 const LINES_PER_SUBJECT_MAX: usize = 10;
 /// The most lines in a window.
 const LINES_MAX: usize = 100;
+/// The same for the kinds of which one outage causes many, and whose lines are the only lasting record.
+const INCIDENT_LINES_MAX: usize = 1_000;
+
+/// The most lines of `kind` in a window: about one subject, and in all.
+fn limits(kind: Kind) -> (usize, usize) {
+    use Kind::*;
+    if matches!(kind, TxnHangingDetected | TxnHangingUnproven | TxnHealed | AdminAbort) {
+        // One transaction has an event for each of its partitions.
+        (INCIDENT_LINES_MAX, INCIDENT_LINES_MAX)
+    } else if matches!(kind, TxnTimeoutAbort | ProducerEpochBumped | ProducerFenced | AdminFence) {
+        (LINES_PER_SUBJECT_MAX, INCIDENT_LINES_MAX)
+    } else {
+        (LINES_PER_SUBJECT_MAX, LINES_MAX)
+    }
+}
 
 /// The rate limit of one kind of event, per subject and in all.
 #[derive(Debug, Default)]
@@ -24,13 +41,14 @@ pub struct LineLimit {
 impl LineLimit {
     /// Whether a line about the subject with this hash may be logged. If so, returns the number of lines that were
     /// suppressed since the last one.
-    pub fn allow(&mut self, now: Nanos, subject_hash: u64) -> Option<u64> {
+    pub fn allow(&mut self, now: Nanos, kind: Kind, subject_hash: u64) -> Option<u64> {
+        let (per_subject, in_all) = limits(kind);
         if now >= self.window_end {
             self.window_end = now.plus_ms(WINDOW_MS);
             self.lines.clear();
         }
-        if self.lines.len() >= LINES_MAX
-            || self.lines.iter().filter(|hash| **hash == subject_hash).count() >= LINES_PER_SUBJECT_MAX
+        if self.lines.len() >= in_all
+            || self.lines.iter().filter(|hash| **hash == subject_hash).count() >= per_subject
         {
             self.suppressed += 1;
             return None;

@@ -53,12 +53,23 @@ fn a_flood_of_causes_displaces_its_own() {
 /// One subject cannot use up the lines of its kind, and many subjects cannot exceed them.
 #[test]
 fn lines_are_limited_per_subject_and_in_all() {
-    let mut limit = LineLimit::default();
-    assert_eq!((0..500).filter_map(|_| limit.allow(Nanos(0), 0)).count(), 10);
-    assert_eq!(limit.allow(Nanos(0), 1), Some(490));
-    assert_eq!((2..202).filter_map(|subject| limit.allow(Nanos(0), subject)).count(), 89);
-    assert_eq!(limit.allow(Nanos(0).plus_ms(10_000), 0), Some(111));
+    let (mut limit, kind) = (LineLimit::default(), Kind::TxnPrepared);
+    assert_eq!((0..500).filter_map(|_| limit.allow(Nanos(0), kind, 0)).count(), 10);
+    assert_eq!(limit.allow(Nanos(0), kind, 1), Some(490));
+    assert_eq!((2..202).filter_map(|subject| limit.allow(Nanos(0), kind, subject)).count(), 89);
+    assert_eq!(limit.allow(Nanos(0).plus_ms(10_000), kind, 0), Some(111));
     assert_eq!(limit.suppressed(), 601);
+}
+
+/// Every partition of a wide transaction is logged when it is healed, and so is every producer that an outage times out.
+#[test]
+fn incidents_get_more_lines() {
+    for (kind, subjects, lines) in
+        [(Kind::TxnHealed, 1, 1_000), (Kind::TxnTimeoutAbort, 500, 1_000), (Kind::ProducerFenced, 1, 10)]
+    {
+        let mut limit = LineLimit::default();
+        assert_eq!((0..1_100).filter_map(|at| limit.allow(Nanos(0), kind, at % subjects)).count(), lines);
+    }
 }
 
 /// V6: there is a page for each code and each event, and for nothing else.

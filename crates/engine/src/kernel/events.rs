@@ -48,7 +48,11 @@ impl Events {
         let (emitted, limit) = &self.kinds[event.kind as usize];
         emitted.fetch_add(1, Ordering::Relaxed);
         let subject_hash = hash(&event.subject());
-        let allowed = if is_logged(event.level) { limit.lock().allow(now.mono, subject_hash) } else { None };
+        let allowed = if is_logged(event.level) {
+            limit.lock().allow(now.mono, event.kind, subject_hash)
+        } else {
+            None
+        };
         if let Some(suppressed) = allowed {
             log_event(&event, suppressed);
         }
