@@ -47,7 +47,8 @@ impl<'a> ProducerDetails<'a> {
         details
     }
 
-    /// Step 2, without that lock: adds what others know, and removes the ids that the client may not describe.
+    /// Step 2, without that lock: adds what others know, and removes the ids that the client may not describe,
+    /// with their clients.
     pub(super) fn complete(&mut self, name: &TopicPartition, details: &mut Details) {
         for row in &mut details.producers {
             if let Some(hanging) = self.node.hanging.of(name, ProducerId(row.producer_id)) {
@@ -58,7 +59,11 @@ impl<'a> ProducerDetails<'a> {
                     row.transactional_id = Some(id.to_string());
                 }
             }
-            row.transactional_id.take_if(|id| !self.rights.allows(Right::TransactionalId(Describe), id));
+            let hidden =
+                row.transactional_id.take_if(|id| !self.rights.allows(Right::TransactionalId(Describe), id));
+            if hidden.is_some() {
+                (row.client_id, row.peer, row.principal) = (None, None, None);
+            }
             if name.topic == self.node.groups.topic {
                 self.add_staged_offsets(name.partition, row);
             }

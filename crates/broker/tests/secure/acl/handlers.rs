@@ -220,3 +220,21 @@ fn a_timeout_aborts_without_any_right() {
     world.settle();
     assert_eq!(world.standing("t", 0).last_stable_offset.0, 2);
 }
+
+/// A reader of a topic learns the client of a transactional id only if it may describe the id.
+#[test]
+fn producer_details_hide_the_client_of_a_hidden_id() {
+    let world = secured(&[]);
+    world.create_topic("t", 1);
+    Producer::start(world.client(), "x").produce(12, "t", 0, &["v"]);
+    let topics =
+        vec![describe_producers_request::Topics { name: "t".to_owned(), partition_indexes: vec![0] }];
+    let request = DescribeProducersRequest { topics, include_details: true };
+    for id in ["x", "other"] {
+        grant(&world, &[(Topic(Read), "t"), (TransactionalId(Describe), id)]);
+        let response = user(&world, "alice").call(0, &request);
+        let row = &response.topics[0].partitions[0].details.as_ref().unwrap().producers[0];
+        let names = [&row.transactional_id, &row.client_id, &row.peer, &row.principal];
+        assert_eq!(names.map(Option::is_some), [id == "x"; 4]);
+    }
+}
