@@ -75,7 +75,8 @@ pub use errors::{
     txn_offset_commit_code,
 };
 pub use hanging::{
-    CoordinatorView, Finding, HangingReason, History, HistorySearch, OngoingAt, OpenRecords, Remedy, judge,
+    CoordinatorView, Finding, HangingReason, History, HistorySearch, MarkerSearch, OngoingAt, OpenRecords,
+    Remedy, judge,
 };
 pub use markers::{Listing, MarkerProgress, MarkersOwed};
 pub use record::{TransactionRecord, TransactionValue, value_version};

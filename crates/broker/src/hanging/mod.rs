@@ -7,6 +7,7 @@
 //!                         ▲────────── search, fence, marker, release ◄─────┘
 //! ```
 
+mod look_back;
 mod report;
 mod review;
 

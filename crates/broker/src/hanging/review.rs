@@ -8,6 +8,7 @@ use fencepost_storage::MarkerAppend;
 use fencepost_transaction::{CoordinatorView, Finding, HistorySearch, OpenRecords, Remedy, judge};
 use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset, ProducerId, TransactionResult};
 
+use super::look_back::look_back;
 use super::{Case, Detector, HangingTransaction};
 use crate::transactions::asks::Then;
 use crate::transactions::marker_origin::MarkerOrigin;
@@ -181,8 +182,10 @@ impl Review {
             detector.cases.lock().entry(suspect).and_modify(|case| case.history = Some((open, history)));
             done(cx, Ok(()));
         };
+        let replica = Arc::clone(&self.replica);
+        let searched = move |cx: &mut Cx, history| look_back(cx, replica, open, history, Box::new(found));
         let id = self.view.as_ref().map(|view| &*view.transactional_id);
-        self.detector.witness.search(cx, id, search, Box::new(found));
+        self.detector.witness.search(cx, id, search, Box::new(searched));
     }
 
     /// Ends exactly `open`. The marker keeps the partition's coordinator epoch, so it fences no coordinator.

@@ -14,7 +14,7 @@ use super::TransactionCell;
 use super::asks::Then;
 
 /// Log bytes read in one step.
-const STEP_BYTES: usize = 256 << 10;
+pub(crate) const STEP_BYTES: usize = 256 << 10;
 /// Where an unreadable log is intact from.
 pub(super) const NOTHING_INTACT: Offset = Offset(i64::MAX);
 

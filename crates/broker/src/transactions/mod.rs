@@ -11,7 +11,7 @@ pub(crate) mod asks;
 pub(crate) mod attempt;
 mod budget;
 mod completing;
-mod log_search;
+pub(crate) mod log_search;
 pub(crate) mod marker_origin;
 pub(crate) mod markers;
 mod order;

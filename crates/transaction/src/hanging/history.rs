@@ -16,6 +16,19 @@ pub struct History {
     pub(super) version_2_commit_at: Option<Millis>,
     /// Whether no such decision can have been removed from the log.
     pub(super) is_whole: bool,
+    /// Set by a [`super::MarkerSearch`].
+    pub(super) marker: CommitMarker,
+}
+
+/// What the partition's log before the open records shows of the marker that commits their epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CommitMarker {
+    /// It was never written.
+    Lost,
+    /// It, or that of a later commit, comes before them.
+    Written,
+    /// Neither is proven.
+    Unknown,
 }
 
 /// Builds a [`History`] from every log that may have the producer id, one log after the other.
@@ -39,7 +52,13 @@ impl HistorySearch {
         partition: TopicPartition,
         epochs: RangeInclusive<ProducerEpoch>,
     ) -> Self {
-        let found = History { commits: 0, aborts: 0, version_2_commit_at: None, is_whole: true };
+        let found = History {
+            commits: 0,
+            aborts: 0,
+            version_2_commit_at: None,
+            is_whole: true,
+            marker: CommitMarker::Unknown,
+        };
         Self { producer_id, partition, epochs, found, begins_at: None, is_done: false }
     }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! OpenRecords (leader) ─────────┐
 //! CoordinatorView (shard) ──────┼─► judge ─► Finding { reason, remedy }
-//! History (coordinator's log) ──┘
+//! History (both logs) ──────────┘
 //! ```
 //!
 //! The caller reads the partition first and the coordinator second. It acts only if the partition still has the same open
@@ -11,6 +11,7 @@
 //!
 //! Source: KIP-664, operator §1.3.
 
+mod commit_marker;
 mod finding;
 mod history;
 mod view;
@@ -23,7 +24,9 @@ use crate::markers::Listing;
 use crate::state::TransactionState::{
     CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit,
 };
+pub use commit_marker::MarkerSearch;
 pub use finding::{Finding, HangingReason, Remedy};
+use history::CommitMarker;
 pub use history::{History, HistorySearch};
 pub use view::{CoordinatorView, OngoingAt};
 
@@ -39,7 +42,7 @@ pub struct OpenRecords {
     /// Whether they may belong to a finished transaction whose marker was lost. By X4 they cannot, if the leader saw them
     /// arrive while this coordinator was running.
     pub may_lack_marker: bool,
-    /// What the coordinator's log has for these epochs, once it has been read.
+    /// What the logs have for these epochs, once they have been read.
     pub history: Option<History>,
     /// A transaction of their writer that was still ongoing after the last of them had been written.
     pub written_during: Option<OngoingAt>,
@@ -99,10 +102,14 @@ fn by_past(open: &OpenRecords, view: Option<&CoordinatorView>) -> Option<Remedy>
     if open.epochs.start() != open.epochs.end() {
         return Some(Remedy::MixedEpochs);
     }
-    // Under version 2 an epoch has one transaction (X3), and its marker would have fenced any later write.
+    // Under version 2 an epoch has one transaction (X3).
     let is_only = history.is_whole && history.commits == 1 && history.aborts == 0;
     let is_theirs = history.version_2_commit_at.is_some_and(|decided| open.last_timestamp <= decided);
-    Some(if is_only && is_theirs { Remedy::Commit } else { Remedy::MayBeCommitted })
+    match history.marker {
+        CommitMarker::Written => None,
+        CommitMarker::Lost if is_only && is_theirs => Some(Remedy::Commit),
+        CommitMarker::Lost | CommitMarker::Unknown => Some(Remedy::MayBeCommitted),
+    }
 }
 
 /// What stands against an abort because the writer can still add the partition and commit, expecting these records in it.

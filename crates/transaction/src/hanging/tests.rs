@@ -3,7 +3,7 @@ use alloc::vec::Vec;
 use alloc::{format, vec};
 
 use fencepost_coordinator::{LogPosition, Shard, Token};
-use fencepost_types::{Now, Offset, TopicPartition, TransactionVersion};
+use fencepost_types::{Now, Offset, TopicPartition, TransactionResult, TransactionVersion};
 
 use super::*;
 use crate::*;
@@ -16,7 +16,8 @@ const DECIDED: Millis = Millis(1_000);
 /// A record is a state and an epoch, with flags: `p` lists the partition, `v2` is of transaction version 2, `v0` has value
 /// version 0, `retry` has a last epoch. `gap` is a record that compaction has removed. The open records are their first and
 /// last epoch, with flags: `old` were not seen arriving, `late` are dated after the decision, `during`, `before` and
-/// `after` were seen during the newest transaction, an earlier one, or one that this view does not have yet.
+/// `after` were seen during the newest transaction, an earlier one, or one that this view does not have yet. After `<` come
+/// the batches before them in the partition: data, a commit marker or an abort marker with its epoch, or a `gap`.
 const TABLE: &str = "
     Ongoing 5 p                                        | 5 5          | healthy
     Ongoing 5 p                                        | 3 9 old      | healthy
@@ -66,6 +67,17 @@ const TABLE: &str = "
     PrepareCommit 6 p v2, Empty 8                      | 5 6 old      | stale_epoch mixed_epochs
     PrepareAbort 5 p, PrepareCommit 6 p v2, Empty 7    | 5 5 old      | stale_epoch may_be_committed
     PrepareCommit 5 p v2, PrepareAbort 6 p v2, Empty 7 | 5 5 old      | stale_epoch abort
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old < d5 c6 | ended abort
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old < gap c8 gap | ended abort
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old < d4 a5 | ended commit
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old < gap d4 c5 | ended commit
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old < gap | ended may_be_committed
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old < gap c5 | ended may_be_committed
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old < d4 gap c5 | ended may_be_committed
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old < d4 c5 gap | ended may_be_committed
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old < gap d4 a5 | ended may_be_committed
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old < d5 c5 | ended may_be_committed
+    PrepareCommit 6 p v2, CompleteCommit 6 v2          | 5 5 old < a6 | ended may_be_committed
     gap, CompleteAbort 5                               | 5 5 old      | ended log_compacted
     gap, CompleteCommit 6 v2                           | 5 5 old      | ended log_compacted
     gap, Empty 5, PrepareAbort 5 p, Empty 6            | 5 5 old      | stale_epoch abort
@@ -123,7 +135,21 @@ fn load(log: &str, epochs: RangeInclusive<ProducerEpoch>) -> (TransactionShard, 
     (shard, search)
 }
 
+fn look_back(history: History, epoch: ProducerEpoch, batches: &str) -> History {
+    let Some(mut search) = MarkerSearch::new(history, P, epoch) else { return history };
+    let mut at = Offset(0);
+    for (kind, epoch) in batches.split_whitespace().map(|batch| batch.split_at(1)) {
+        if let Ok(epoch) = epoch.parse() {
+            let result = if kind == "c" { TransactionResult::Commit } else { TransactionResult::Abort };
+            search.read(at..at.next(), (P, ProducerEpoch(epoch)), (kind != "d").then_some(result));
+        }
+        at = at.next();
+    }
+    search.history(at)
+}
+
 fn finding(log: &str, records: &str) -> String {
+    let (records, earlier) = records.split_once('<').unwrap_or((records, ""));
     let words: Vec<_> = records.split_whitespace().collect();
     let epoch = |at: usize| ProducerEpoch(words.get(at).map_or(0, |word| word.parse().unwrap()));
     let has = |flag| words.contains(&flag);
@@ -136,7 +162,7 @@ fn finding(log: &str, records: &str) -> String {
         epochs: epoch(0)..=epoch(1),
         last_timestamp: DECIDED.plus(has("late").into()),
         may_lack_marker: has("old"),
-        history: (!has("unread")).then(|| search.history()),
+        history: (!has("unread")).then(|| look_back(search.history(), epoch(1), earlier)),
         written_during: seen
             .map(|(_, offset, start)| OngoingAt { offset: Offset(offset), start: Millis(start) }),
     });

@@ -1,6 +1,8 @@
 //! Transactions that already hang at startup.
 
 use fencepost_kit::requests::committed_offset;
+use fencepost_protocol::messages::DeleteRecordsRequest;
+use fencepost_protocol::messages::delete_records_request::{Partitions, Topics};
 
 use super::*;
 
@@ -50,6 +52,37 @@ fn lost_markers_of_version_2_are_replaced() {
         assert_eq!(counts(&world), (2, 2));
         assert_eq!(visible(&world), values);
         assert_eq!(committed_offset(&world.client(), "g", "t", true), (offset, 0));
+    }
+}
+
+/// A committed batch that is sent again after its producer has expired is aborted, or only reported if the marker is deleted.
+#[test]
+fn a_committed_batch_is_not_committed_again() {
+    for is_deleted in [false, true] {
+        let (world, x) = start(&[
+            ("producer.id.expiration.ms", "1000"),
+            ("producer.id.expiration.check.interval.ms", "1000"),
+        ]);
+        let request = x.produce_request("t", 0, &["once"]);
+        x.client.call(12, &request);
+        x.end(5, true);
+        // Settling would compare the producers with a replay of the log, which does not expire them.
+        world.advance_ms(3_000);
+        let again = x.client.send(OLD_PRODUCE, &request);
+        world.sync_until(|| again.is_done());
+        assert_eq!(again.response().responses[0].partition_responses[0].base_offset, 2);
+        if is_deleted {
+            let partitions = vec![Partitions { partition_index: 0, offset: 2 }];
+            let topics = vec![Topics { name: "t".to_owned(), partitions }];
+            x.client.call(2, &DeleteRecordsRequest { topics, timeout_ms: 1_000 });
+        }
+        world.restart();
+        set(&world, HEAL);
+        if is_deleted {
+            assert_eq!(findings(&world), ["ended may_be_committed"]);
+        } else {
+            assert_eq!(visible(&world), ["once"]);
+        }
     }
 }
 
