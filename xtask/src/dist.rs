@@ -96,7 +96,7 @@ pub fn build() -> Result<PathBuf> {
     if cfg!(target_os = "linux") && !workspace::is_quick() { strip(&built) } else { Ok(built) }
 }
 
-/// Builds the broker or the simulator with optimization and returns its path. On Linux it is statically linked.
+/// Builds the broker, the simulator or `examples/NAME` of the testkit with optimization and returns its path. On Linux it is statically linked.
 /// `cargo xtask ci` has no time for this, and gets the build of the tests.
 ///
 /// Both packages are always selected, so that cargo resolves the same features for both and compiles the engine once.
@@ -106,7 +106,11 @@ pub fn release(binary: &str) -> Result<PathBuf> {
     }
     let host = host()?;
     let mut command = workspace::cargo();
-    command.args(["build", "--quiet", "--release", "--locked", "--target", &host, "--bin", binary]);
+    command.args(["build", "--quiet", "--release", "--locked", "--target", &host]);
+    match binary.strip_prefix("examples/") {
+        Some(example) => command.args(["--example", example, "--package", "fencepost-testkit"]),
+        None => command.args(["--bin", binary]),
+    };
     command.args(["--package", "fencepost", "--package", "fencepost-sim"]);
     let linux = host.contains("-linux-");
     if linux {

@@ -133,7 +133,7 @@ impl Disk for RealDisk {
         }
         // The `fcntl` lock excludes a Java process, such as Kafka.
         match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Box::new(RealLock { _file: file })),
+            Ok(()) => Ok(Box::new(RealLock(file))),
             Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => Err(held()),
             Err(error) => Err(failed(error.into())),
         }
@@ -146,10 +146,14 @@ impl Disk for RealDisk {
     }
 }
 
-/// Closing the file releases the lock.
 #[derive(Debug)]
-struct RealLock {
-    _file: File,
+struct RealLock(File);
+
+impl Drop for RealLock {
+    /// Closing the file is not enough while a test spawns a process, which has a copy of the handle until its `exec`.
+    fn drop(&mut self) {
+        drop(self.0.unlock());
+    }
 }
 
 impl DiskLock for RealLock {}

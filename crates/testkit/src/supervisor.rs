@@ -1,10 +1,11 @@
 //! The thread that starts, crashes and stops the server. A test's own thread cannot, because it may be inside a runtime.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fencepost_broker::{Broker, Listener, MarkerPeers, Respond, SyncRound};
 use fencepost_engine::Lock;
@@ -26,6 +27,8 @@ use crate::seed::Seed;
 
 /// Threads that serve connections. Two let requests overlap, as in production.
 const NETWORK_THREADS: usize = 2;
+/// The longest wait for the port of a broker that has ended to become free.
+const PORT_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// What to start.
 pub(crate) struct Plan {
@@ -65,7 +68,8 @@ pub(crate) struct Supervisor {
     commands: Sender<Command>,
     failed: watch::Sender<Option<String>>,
     run: Option<Run>,
-    ports: Vec<SocketAddr>,
+    has_lost_commit: Arc<AtomicBool>,
+    ports: BTreeSet<SocketAddr>,
     /// Sockets that refuse connections, and keep other tests from getting the ports while the broker is down.
     reserved: Vec<TcpSocket>,
 }
@@ -98,7 +102,17 @@ impl Supervisor {
         if let Some(format) = &plan.format {
             format_disk(&disk, &plan.settings, format)?;
         }
-        Ok(Self { plan, control, disk, commands, failed, run: None, ports: Vec::new(), reserved: Vec::new() })
+        Ok(Self {
+            plan,
+            control,
+            disk,
+            commands,
+            failed,
+            run: None,
+            has_lost_commit: Arc::default(),
+            ports: BTreeSet::new(),
+            reserved: Vec::new(),
+        })
     }
 
     pub(crate) fn run(mut self, report: &Sender<Result<Addresses, Error>>, queue: &Receiver<Command>) {
@@ -164,7 +178,8 @@ impl Supervisor {
     }
 
     fn start(&mut self) -> Result<Addresses, Error> {
-        let (control, faults) = (self.control.clone(), Arc::new(Faults::default()));
+        let (control, faults) =
+            (self.control.clone(), Arc::new(Faults::new(Arc::clone(&self.has_lost_commit))));
         let (log, clock) = (control.0.log.clone(), control.0.clock.clone());
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         runtime.worker_threads(NETWORK_THREADS).enable_all().on_thread_start(move || log.capture_thread());
@@ -220,7 +235,14 @@ impl Supervisor {
 fn reserve(address: SocketAddr) -> std::io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
-    socket.bind(address).map(|()| socket)
+    let begun = Instant::now();
+    loop {
+        match socket.bind(address) {
+            // A process that another test is spawning has a copy of the listener until its `exec`.
+            Err(_) if begun.elapsed() < PORT_WAIT_MAX => std::thread::sleep(Duration::from_millis(1)),
+            bound => return bound.map(|()| socket),
+        }
+    }
 }
 
 /// Connects one run of the server to its faults.

@@ -59,7 +59,8 @@ def program(*command):
     return commit
 
 
-# From the launch of `serve` on an empty directory, with the defaults of broker and client. The client's runtime is already running.
+# From the launch of `serve` on an empty directory, with the defaults of broker and client. The client's runtime is already running,
+# and Java's first round also loads the client's classes.
 # Covers: operator/checklist-7
 def first_commit(executable, directory, name, commit):
     times_ms = []

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::{Checks, Interop, at, check, interpreter, java, python_program};
 use crate::broker::Setup;
-use crate::{tools, workspace};
+use crate::{dist, tools};
 
 /// The default number of testkit brokers that are measured.
 const STARTS: u32 = 1_000;
@@ -33,10 +33,8 @@ pub fn run(setup: &Setup, options: &Interop) -> Result<Checks> {
         checks.push(check("dev targets", targets.arg(go_program)));
     }
     if wants("starts") {
-        // The build of the tests, because that is where the testkit runs.
-        tools::run(workspace::cargo().args(["build", "--quiet", "--locked", "--example", "brokers"]))?;
         let mut starts = java::command("testkit-starts")?;
-        starts.arg("--brokers").arg(workspace::target_dir().join("debug/examples/brokers"));
+        starts.arg("--brokers").arg(dist::release("examples/brokers")?);
         checks.push(check(
             "testkit starts",
             starts.args(["--starts", &options.rounds.unwrap_or(STARTS).to_string()]),

@@ -1,6 +1,7 @@
 //! The faults in effect in one run of a broker, and what they hold back.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -15,8 +16,9 @@ use crate::error::Error;
 const FAULTS_MAX: usize = 64;
 
 /// The faults of one run, from a start to the next crash or stop.
-#[derive(Default)]
 pub(crate) struct Faults {
+    /// Whether a commit marker has been lost, in this run or an earlier one.
+    pub(super) has_lost_commit: Arc<AtomicBool>,
     pub(super) state: Lock<State>,
     /// Set when a fault crashes the broker, to the time until its restart. No response or marker leaves it after that.
     pub(crate) crash: OnceLock<Duration>,
@@ -33,8 +35,6 @@ pub(super) struct State {
     syncs: Vec<SyncRound>,
     /// The producer whose markers are lost, whatever the faults are.
     pub(super) hanging_producer_id: Option<i64>,
-    /// Whether a commit marker has been lost since the broker started.
-    pub(super) has_lost_commit: bool,
 }
 
 impl State {
@@ -52,6 +52,10 @@ impl State {
 }
 
 impl Faults {
+    pub(crate) fn new(has_lost_commit: Arc<AtomicBool>) -> Self {
+        Self { has_lost_commit, state: Lock::default(), crash: OnceLock::new() }
+    }
+
     pub(crate) fn inject(&self, mut fault: Fault) -> Result<(), Error> {
         if fault.countdown() == Some(&mut 0) {
             return Err(Error::Invalid(format!("{fault} is invalid: counting begins at 1")));

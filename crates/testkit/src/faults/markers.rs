@@ -1,6 +1,7 @@
 //! The faults between the transaction coordinator and the partition leaders.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use fencepost_broker::{MarkerOrigin, MarkerPeers};
 use fencepost_client::protocol::messages::WriteTxnMarkersRequest;
@@ -23,7 +24,7 @@ impl MarkerPeers for FaultyMarkers {
     }
 
     fn has_lost_markers(&self) -> bool {
-        self.faults.state.lock().has_lost_commit
+        self.faults.has_lost_commit.load(Ordering::SeqCst)
     }
 
     fn write(
@@ -48,7 +49,7 @@ impl MarkerPeers for FaultyMarkers {
             match self.fate(cx, producer_id, &partition, write) {
                 Fate::Written(write) => write(cx),
                 Fate::Lost => {
-                    self.faults.state.lock().has_lost_commit |= is_commit;
+                    self.faults.has_lost_commit.fetch_or(is_commit, Ordering::SeqCst);
                     codes.put(cx, slot, ErrorCode::None);
                 }
                 Fate::Held => {}

@@ -66,7 +66,7 @@ fn a_marker_is_lost() {
 /// Healing aborts a hung partition, and never a commit whose marker was lost, even if nothing was verified.
 #[test]
 fn healing_knows_of_lost_markers() {
-    let builder = fencepost_testkit::TestBroker::builder().topic("t", 2).transaction_version(1);
+    let builder = TestBroker::builder().topic("t", 2).transaction_version(1);
     let builder = builder.set("transaction.partition.verification.enable", "false");
     let broker = builder.set("fencepost.hanging.transactions", "heal").start().unwrap();
     broker.hang_partition("t", 1).unwrap();
@@ -74,6 +74,8 @@ fn healing_knows_of_lost_markers() {
     broker.inject(Fault::LoseMarkers { partition: None, count: 1 }).unwrap();
     commit(&broker, "a");
     broker.wait_for_event("txn.hanging_unproven", PATIENCE).unwrap();
+    broker.restart().unwrap();
+    broker.advance(HOUR).unwrap();
     assert_eq!(broker.events("txn.healed").len(), 1);
 }
 
