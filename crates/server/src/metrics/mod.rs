@@ -40,18 +40,14 @@ impl Metrics {
     pub(crate) fn page(&self) -> Option<String> {
         let (scrape, mut text) = (Scrape::of(self)?, String::new());
         for &Metric { name, kind, labels, help, read } in SECTIONS.iter().flat_map(|(_, metrics)| *metrics) {
-            read(&scrape, &mut Series::begin(&mut text, name, kind, labels, help));
+            let mut write = |name: &str, kind, help| {
+                let mut series = Series::new(kind, labels);
+                read(&scrape, &mut series);
+                series.write(name, help, &mut text);
+            };
+            write(name, kind, help);
             if let Kind::Quantiles(_) = kind {
-                read(
-                    &scrape,
-                    &mut Series::begin(
-                        &mut text,
-                        &format!("{name}_count"),
-                        Kind::Counter,
-                        labels,
-                        "The number of measurements.",
-                    ),
-                );
+                write(&format!("{name}_count"), Kind::Counter, "The number of measurements.");
             }
         }
         Some(text)

@@ -1,8 +1,9 @@
-//! Prometheus' text format, version 0.0.4. Writing to a string cannot fail, so those results are ignored.
+//! Collects the series of a metric for the Prometheus library, which writes them as text.
 
-use std::fmt::Write as _;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Instant;
+
+use prometheus::{TextEncoder, proto};
 
 use crate::meters::{BOUNDS, Histogram, quantile};
 
@@ -58,25 +59,35 @@ impl From<bool> for Value {
     }
 }
 
-/// Writes the series of one metric.
+/// The series of one metric.
 pub(super) struct Series<'a> {
-    text: &'a mut String,
-    name: &'a str,
     kind: Kind,
     labels: &'a [&'a str],
+    found: Vec<proto::Metric>,
 }
 
 impl<'a> Series<'a> {
-    pub(super) fn begin(
-        text: &'a mut String,
-        name: &'a str,
-        kind: Kind,
-        labels: &'a [&'a str],
-        help: &str,
-    ) -> Self {
-        let shown = if let Kind::Quantiles(_) = kind { Kind::Gauge } else { kind };
-        let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {}", shown.name());
-        Self { text, name, kind, labels }
+    pub(super) fn new(kind: Kind, labels: &'a [&'a str]) -> Self {
+        Self { kind, labels, found: Vec::new() }
+    }
+
+    /// Appends the metric to a page.
+    pub(super) fn write(self, name: &str, help: &str, page: &mut String) {
+        if self.found.is_empty() {
+            // The library refuses an empty metric, but its name should be found before the first series exists.
+            let kind = if let Kind::Quantiles(_) = self.kind { Kind::Gauge } else { self.kind };
+            return page.push_str(&format!("# HELP {name} {help}\n# TYPE {name} {}\n", kind.name()));
+        }
+        let mut family = proto::MetricFamily::default();
+        family.set_name(name.to_owned());
+        family.set_help(help.to_owned());
+        family.set_field_type(match self.kind {
+            Kind::Counter => proto::MetricType::COUNTER,
+            Kind::Gauge | Kind::Quantiles(_) => proto::MetricType::GAUGE,
+            Kind::Histogram => proto::MetricType::HISTOGRAM,
+        });
+        family.set_metric(self.found);
+        TextEncoder::new().encode_utf8(&[family], page).expect("the metric has a name and a series");
     }
 
     /// The series without labels.
@@ -91,7 +102,8 @@ impl<'a> Series<'a> {
 
     /// One series. `labels` has the values of the metric's labels; empty and missing ones are left out.
     pub(super) fn put(&mut self, labels: &[&str], value: impl Into<Value>) {
-        self.line("", labels, ("", ""), value.into().0);
+        let Value(value) = value.into();
+        self.number(labels, "", value);
     }
 
     /// The series that this type of metric has for a histogram.
@@ -101,66 +113,67 @@ impl<'a> Series<'a> {
             Kind::Quantiles(divisor) => {
                 let recent = histogram.recent(Instant::now());
                 for (name, share) in QUANTILES {
-                    self.line("", labels, ("quantile", name), quantile(&recent, share) / f64::from(divisor));
+                    self.number(labels, name, quantile(&recent, share) / f64::from(divisor));
                 }
             }
-            Kind::Histogram => {
-                let mut total = 0.0;
-                for (count, bound_us) in histogram.counts().into_iter().zip(BOUNDS) {
-                    total += count as f64;
-                    if BUCKETS_US.contains(&bound_us)
-                        && matches!(bound_us / 10_u64.pow(bound_us.ilog10() - 1), 10 | 25 | 50)
-                    {
-                        self.line("_bucket", labels, ("le", &(bound_us as f64 / 1e6).to_string()), total);
-                    }
-                }
-                self.line("_bucket", labels, ("le", "+Inf"), total);
-                self.line("_sum", labels, ("", ""), histogram.sum() as f64 / 1e6);
-                self.line("_count", labels, ("", ""), total);
-            }
+            Kind::Histogram => self.add(labels, "").set_histogram(in_seconds(histogram)),
         }
     }
 
-    fn line(&mut self, suffix: &str, labels: &[&str], last: (&str, &str), value: f64) {
-        debug_assert!(labels.len() <= self.labels.len(), "{} has fewer labels than {labels:?}", self.name);
-        self.text.extend([self.name, suffix]);
-        let mut separator = "{";
-        let pairs = self.labels.iter().copied().zip(labels.iter().copied()).chain([last]);
-        for (label, value) in pairs.filter(|(_, value)| !value.is_empty()) {
-            self.text.extend([std::mem::replace(&mut separator, ","), label, "=\""]);
-            escape(self.text, value);
-            self.text.push('"');
-        }
-        self.text.push_str(if separator == "," { "} " } else { " " });
-        // Integers are several times faster to format.
-        let _ = if value as i64 as f64 == value {
-            writeln!(self.text, "{}", value as i64)
+    fn number(&mut self, labels: &[&str], quantile: &str, value: f64) {
+        if self.kind == Kind::Counter {
+            let mut counter = proto::Counter::default();
+            counter.set_value(value);
+            self.add(labels, quantile).set_counter(counter);
         } else {
-            writeln!(self.text, "{value}")
-        };
+            let mut gauge = proto::Gauge::default();
+            gauge.set_value(value);
+            self.add(labels, quantile).set_gauge(gauge);
+        }
+    }
+
+    fn add(&mut self, values: &[&str], quantile: &str) -> &mut proto::Metric {
+        debug_assert!(values.len() <= self.labels.len(), "{values:?} are too many for {:?}", self.labels);
+        let pairs = self.labels.iter().zip(values).chain([(&"quantile", &quantile)]);
+        let labels = pairs.filter(|(_, value)| !value.is_empty()).map(|(name, value)| {
+            let mut label = proto::LabelPair::default();
+            label.set_name((*name).to_owned());
+            label.set_value(printable(value));
+            label
+        });
+        self.found.push_mut(proto::Metric::from_label(labels.collect()))
     }
 }
 
-/// Writes a label's value. One that is cut, or has control characters replaced, ends with a hash to keep it distinct.
-fn escape(text: &mut String, value: &str) {
-    let kept = &value[..value.floor_char_boundary(LABEL_BYTES_MAX)];
-    let mut is_altered = kept.len() < value.len();
-    for character in kept.chars() {
-        match character {
-            '"' | '\\' => text.extend(['\\', character]),
-            '\n' => text.push_str("\\n"),
-            _ if character.is_control() || character == '…' => {
-                is_altered = true;
-                text.push('?');
-            }
-            _ => text.push(character),
+fn in_seconds(histogram: &Histogram) -> proto::Histogram {
+    let (mut total, mut buckets) = (0, Vec::new());
+    for (count, bound_us) in histogram.counts().into_iter().zip(BOUNDS) {
+        total += count;
+        if BUCKETS_US.contains(&bound_us)
+            && matches!(bound_us / 10_u64.pow(bound_us.ilog10() - 1), 10 | 25 | 50)
+        {
+            let bucket = buckets.push_mut(proto::Bucket::default());
+            bucket.set_upper_bound(bound_us as f64 / 1e6);
+            bucket.set_cumulative_count(total);
         }
     }
-    if is_altered {
-        let mut hasher = DefaultHasher::new();
-        value.hash(&mut hasher);
-        let _ = write!(text, "…{:016x}", hasher.finish());
+    let mut shown = proto::Histogram::default();
+    shown.set_bucket(buckets);
+    shown.set_sample_count(total);
+    shown.set_sample_sum(histogram.sum() as f64 / 1e6);
+    shown
+}
+
+/// A label's value. One that is cut, or has control characters replaced, ends with a hash to keep it distinct.
+fn printable(value: &str) -> String {
+    let kept = &value[..value.floor_char_boundary(LABEL_BYTES_MAX)];
+    let text = kept.replace(|it: char| (it.is_control() && it != '\n') || it == '…', "?");
+    if text == value {
+        return text;
     }
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    format!("{text}…{:016x}", hasher.finish())
 }
 
 #[cfg(test)]
@@ -168,9 +181,10 @@ mod tests {
     use super::*;
 
     fn escaped(value: &str) -> String {
-        let mut text = String::new();
-        escape(&mut text, value);
-        text
+        let (mut page, mut series) = (String::new(), Series::new(Kind::Gauge, &["l"]));
+        series.put(&[value], true);
+        series.write("g", "", &mut page);
+        page.strip_prefix("# TYPE g gauge\ng{l=\"").unwrap().strip_suffix("\"} 1\n").unwrap().to_owned()
     }
 
     /// A client's name cannot forge a series, reach a terminal, fill the page, or take the label of another name.
@@ -188,7 +202,9 @@ mod tests {
     fn histograms_are_in_seconds() {
         let (mut text, histogram) = (String::new(), Histogram::default());
         [2_500, 2_501].into_iter().for_each(|value| histogram.record(value));
-        Series::begin(&mut text, "h", Kind::Histogram, &[], "").histogram(&[], &histogram);
+        let mut series = Series::new(Kind::Histogram, &[]);
+        series.histogram(&[], &histogram);
+        series.write("h", "", &mut text);
         assert!(
             text.contains("\"0.001\"} 0\nh_bucket{le=\"0.0025\"} 1\nh_bucket{le=\"0.005\"} 2\n"),
             "{text}"
