@@ -3,6 +3,7 @@
 import argparse
 import json
 import pathlib
+import resource
 import statistics
 import subprocess
 import time
@@ -23,6 +24,12 @@ def timed(command, status=0):
     seconds = time.perf_counter() - began
     assert done.returncode == status, f'{command}: status {done.returncode}\n{done.stdout}{done.stderr}'
     return done.stdout, seconds
+
+
+def work_s():
+    """The processor time of all children that have ended."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
 
 
 def expect(rows, fields, wanted):
@@ -122,16 +129,18 @@ def race(s, partitions):
         if number % 10 == 0:
             s.write(f'live-{number}', topic, 1)
             wanted.append((topic, 2, int(s.write(f'lost-{number}', topic, 2, hangs=True)[1]), 1))
-    ours, kafkas = [], []
+    ours, kafkas, our_work = [], [], []
     for _ in range(5 if partitions >= PARTITIONS else 1):
         rows = s.kafkas('find-hanging --broker-id 1')
         kafkas.append(s.seconds)
         assert sorted((row[0], int(row[1]), int(row[2]), int(row[5])) for row in rows) == wanted, rows
         for _ in range(OUR_RUNS_PER_ROUND):
+            before = work_s()
             view = s.ours('txn hanging', 1)
+            our_work.append(work_s() - before)
             ours.append(s.seconds)
             expect(view['transactions'], 'topic partition producer_id start_offset', wanted)
-    for name, times in (('kafka-transactions.sh find-hanging', kafkas), ('fencepost txn hanging', ours)):
+    for name, times in (('kafka-transactions.sh find-hanging', kafkas), ('fencepost txn hanging', ours), ('  its processor time', our_work)):
         print(f'{name}: median {statistics.median(times) * 1000:.1f} ms of {len(times)} runs, {min(times) * 1000:.1f} to {max(times) * 1000:.1f} ms')
     ratio = statistics.median(kafkas) / statistics.median(ours)
     print(f'{ratio:.0f} times faster on {view["partitions_examined"]} partitions of Apache Kafka; both found the {len(wanted)} hanging')
