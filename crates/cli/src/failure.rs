@@ -164,7 +164,9 @@ impl From<clap::Error> for Failure {
         let text = error.render().to_string();
         let first_paragraph = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
         let failure = Self::usage(first_paragraph.lines().map(str::trim).collect::<Vec<_>>().join(" "));
-        let tip = text.lines().find_map(|line| line.trim().strip_prefix("tip: "));
+        // clap suggests passing any unknown option as a value, after which `produce --topic t` would create `--topic`.
+        let mut tips = text.lines().filter_map(|line| line.trim().strip_prefix("tip: "));
+        let tip = tips.find(|tip| !tip.starts_with("to pass "));
         Self { hint: tip.map(str::to_owned), ..failure }
     }
 }

@@ -130,7 +130,9 @@ impl Selection {
         let paths = || visible(catalog).map(|declaration| declaration.spec.path);
         let words = paths().filter_map(|path| path.strip_prefix(&prefix)?.split(' ').next());
         let misspelled = similar(word, words).map(|word| format!("{prefix}{word}"));
-        let misplaced = || paths().find(|path| path.ends_with(&format!(" {word}"))).map(str::to_owned);
+        let is_named = |spec: &&Spec| spec.verb() == word || spec.aliases.contains(&word.as_str());
+        let misplaced =
+            || visible(catalog).map(|it| &it.spec).find(is_named).map(|spec| spec.path.to_owned());
         Err(Failure::usage(format!("there is no command `{prefix}{word}`"))
             .hint(format!("`fencepost {prefix}--help` lists the commands"))
             .suggest(misspelled.or_else(misplaced).map(|path| format!("fencepost {path}"))))

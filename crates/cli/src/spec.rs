@@ -11,6 +11,7 @@ pub struct Spec {
     pub(crate) examples: &'static [(&'static str, &'static str)],
     pub(crate) shape: Option<&'static Shape>,
     pub(crate) tables: &'static [Table],
+    pub(crate) is_one_row: bool,
     pub(crate) connects: bool,
     pub(crate) has_formats: bool,
     pub(crate) changes: bool,
@@ -29,6 +30,7 @@ impl Spec {
             examples: &[],
             shape: None,
             tables: &[],
+            is_one_row: false,
             connects: true,
             has_formats: true,
             changes: false,
@@ -52,6 +54,11 @@ impl Spec {
     /// The type of its output, and the tables that show it.
     pub const fn prints<T: Documented>(self, tables: &'static [Table]) -> Self {
         Self { shape: Some(T::SHAPE), tables, ..self }
+    }
+
+    /// Makes the whole view the only row of NDJSON and CSV, although one of its tables is a list.
+    pub const fn one_row(self) -> Self {
+        Self { is_one_row: true, ..self }
     }
 
     /// Adds `--watch` and `--interval`.

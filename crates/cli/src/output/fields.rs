@@ -43,6 +43,9 @@ pub(crate) fn follow(shape: &'static Shape, path: &str) -> Option<(&'static Shap
 /// The path and shape of the rows of NDJSON and CSV: those of the first table that is a list, or else the view.
 pub(crate) fn row(spec: &Spec) -> (&'static str, &'static Shape) {
     let view = spec.shape.unwrap_or(&Shape::Any);
+    if spec.is_one_row {
+        return ("", view);
+    }
     let list = |path| follow(view, path).filter(|(_, is_list)| *is_list).map(|(row, _)| (path, row));
     spec.tables.iter().map(|table| table.path).chain([""]).find_map(list).unwrap_or(("", view))
 }

@@ -74,7 +74,7 @@ impl Settings {
             settings.add(TIMEOUT, &timeout.as_millis().clamp(1, i32::MAX as u128).to_string(), "--timeout");
         }
         for (key, value) in parse::pairs(&flags.client_properties)?.iter().rev() {
-            settings.add_checked(key, value, "-X")?;
+            settings.add_checked(key.strip_prefix("kafka.").unwrap_or(key), value, "-X")?;
         }
         if let Some(path) = &flags.command_config {
             // Such a file is shared with other clients, so keys that we do not read are no mistake.

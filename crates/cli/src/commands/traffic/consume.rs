@@ -29,6 +29,9 @@ pub(crate) struct Consume {
     /// as 2h, or milliseconds).
     #[arg(long, visible_alias = "from", default_value = "beginning", allow_negative_numbers = true, value_parser = Start::parse)]
     offset: Start,
+    /// The default of --offset, as Kafka's tool spells it.
+    #[arg(long = "from-beginning", conflicts_with = "offset")]
+    _from_beginning: bool,
     /// Stop at the current end. Otherwise new records are awaited, until --timeout if that is given.
     #[arg(long, short = 'e')]
     exit: bool,

@@ -95,6 +95,7 @@ impl Command for Describe {
             ),
             Table::new("partitions", "topic partition marker"),
         ])
+        .one_row()
         .watchable();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {

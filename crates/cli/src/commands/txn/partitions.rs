@@ -15,13 +15,13 @@ pub struct WhoHolds {
     /// Also exit with 1 if a live transaction has held a partition for this long.
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     fail_after: Option<Duration>,
-    /// Show at most this many partitions.
+    /// Show at most this many partitions. The exit code still covers all.
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
 }
 
 impl Command for WhoHolds {
-    const SPEC: Spec = Spec::new("txn who-holds", "Show who holds back read_committed consumers; exits with 1 if a holder hangs")
+    const SPEC: Spec = Spec::new("txn who-holds", "Show who holds back read_committed consumers; exits with 1 if a transaction hangs")
         .aliases(&["stuck"])
         .examples(&[
             ("Find out why a consumer stands still", "txn who-holds orders/0"),
@@ -43,18 +43,29 @@ impl Command for WhoHolds {
         .watchable();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let scope = self.place.scope()?;
+        let (scope, inspector) = (self.place.scope()?, session.inspector().await?);
         let progress = session.progress("Searching", None);
-        let view = session.inspector().await?.stuck(&scope, self.limit.unwrap_or(usize::MAX)).await?;
+        let mut view = inspector.stuck(&scope, usize::MAX).await?;
         drop(progress);
+        let hidden = view.partitions.split_off(self.limit.unwrap_or(usize::MAX).min(view.partitions.len()));
         session.print(&view)?;
+        if !hidden.is_empty() && is_table(session) {
+            session.note(format!(
+                "Showing {} of {}.",
+                view.partitions.len(),
+                count(view.partitions_held, "held partition")
+            ));
+        }
         let is_bad = |it: &OpenTransaction| {
             it.verdict == Verdict::Hanging
                 || self.fail_after.is_some_and(|limit| it.age_ms >= Some(millis(limit)))
         };
-        let bad: Vec<_> = view.partitions.iter().filter(|it| is_bad(&it.holder)).collect();
-        if let Some(first) = bad.first().copied().or(view.partitions.first()) {
-            advise(session, &first.holder, &first.next_step);
+        // A transaction that hangs behind a live holder takes over from it.
+        let bad: Vec<_> = (view.partitions.iter().chain(&hidden))
+            .filter_map(|held| std::iter::once(&held.holder).chain(&held.others).find(|it| is_bad(it)))
+            .collect();
+        if let Some(first) = bad.first().copied().or(view.partitions.first().map(|it| &it.holder)) {
+            advise(session, first, &inspector.next_step(first));
         } else if view.omissions.is_empty() && view.partitions_held == 0 && is_table(session) {
             session.note(format!(
                 "No transaction holds readers back in {}.",
@@ -73,6 +84,9 @@ pub struct Hanging {
     /// alarms.
     #[arg(long, value_name = "MINUTES", default_value_t = 0)]
     max_transaction_timeout: u32,
+    /// Exit with 1 on a finding, which is also the default.
+    #[arg(long = "exit-code")]
+    _exit_code: bool,
 }
 
 impl Command for Hanging {

@@ -93,6 +93,29 @@ fn an_abort_has_safeguards() {
     assert_eq!(lags(&broker), json!([0, 0, 0, 0]));
 }
 
+// Neither an older live transaction nor a limit on the rows turns a finding into success.
+#[test]
+fn who_holds_fails_for_any_hanging_transaction() {
+    let broker = without_detection();
+    begin(&broker, "oldest", 0);
+    begin(&broker, "live", 1);
+    broker.hang_partition("orders", 1).unwrap();
+    broker.run("txn who-holds orders/1").fails(1, "txn abort orders/1 --start-offset 1");
+    broker.run("txn who-holds --limit 1").fails(1, "Showing 1 of 2");
+    broker.run("txn hanging --exit-code").fails(1, "found 1");
+    broker.ok("txn who-holds orders/0 --limit 5");
+}
+
+// An id without partitions still has a state to show.
+#[test]
+fn describe_shows_the_state_in_every_format() {
+    let broker = without_detection();
+    let id = broker.hang_partition("orders", 0).unwrap().transactional_id.to_string();
+    for format in ["table", "wide", "json", "ndjson", "yaml", "csv"] {
+        assert!(broker.ok(&format!("txn describe {id} -o {format}")).contains("Abort"), "{format}");
+    }
+}
+
 // The broker knows that the lost marker was a commit.
 #[test]
 fn an_abort_that_would_lose_a_commit_needs_force() {
