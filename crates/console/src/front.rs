@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::{Bytes, to_bytes};
+use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::request::Parts;
@@ -12,9 +12,8 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{Html, IntoResponse, Response};
 use fencepost_inspect::shape::OUTPUT_VERSION;
-use fencepost_server::HttpPeer;
+use fencepost_server::{HttpPeer, UnsentBodies};
 use serde_json::json;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::gate::{Credentials, Gate};
@@ -54,28 +53,15 @@ struct Front {
     hosts: Vec<String>,
     may_change: bool,
     worker: Worker,
-    unsent_bytes: Arc<Semaphore>,
-}
-
-/// JSON that counts toward [`UNSENT_BYTES_MAX`] until it is dropped.
-struct Unsent {
-    text: Vec<u8>,
-    _room: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for Unsent {
-    fn as_ref(&self) -> &[u8] {
-        &self.text
-    }
+    unsent: UnsentBodies,
 }
 
 pub(crate) fn router(hosts: Vec<String>, may_change: bool, gate: Gate) -> Router {
-    let unsent_bytes = Arc::new(Semaphore::new(UNSENT_BYTES_MAX));
     Router::new().fallback(handle).with_state(Arc::new(Front {
         hosts,
         may_change,
         worker: Worker::new(gate),
-        unsent_bytes,
+        unsent: UnsentBodies::new(UNSENT_BYTES_MAX),
     }))
 }
 
@@ -115,11 +101,7 @@ impl Front {
         match self.worker.run(job).await? {
             Reply::Page(text) if text.len() <= PAGE_BYTES_MAX => Ok(Html(text).into_response()),
             Reply::Page(_) => Err(Problem::too_large()),
-            Reply::Json(text) => {
-                let room = Arc::clone(&self.unsent_bytes).try_acquire_many_owned(text.len() as u32);
-                let unsent = Unsent { text, _room: room.map_err(|_| Problem::busy())? };
-                Ok(([(CONTENT_TYPE, JSON)], Bytes::from_owner(unsent)).into_response())
-            }
+            Reply::Json(text) => Ok(([(CONTENT_TYPE, JSON)], self.unsent.hold(text)).into_response()),
         }
     }
 

@@ -14,7 +14,7 @@ pub(crate) const TURNS_PER_ADDRESS_MAX: usize = 2;
 pub(crate) const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
 /// The time for one call to the cluster. It is shorter, so that a silent broker becomes an omission on the page.
 pub(crate) const CALL_TIME_MAX: Duration = Duration::from_secs(5);
-/// JSON that waits for its clients to read it. No single response is larger.
+/// JSON that waits for its clients to read it, unless it is only two responses. No single response is larger.
 pub(crate) const UNSENT_BYTES_MAX: usize = 64 << 20;
 /// Users whose SASL mechanism is remembered.
 pub(crate) const USERS_MAX: usize = 1_024;

@@ -48,7 +48,7 @@ mod traces;
 mod transport;
 mod workers;
 
-pub use admin_http::serve_http;
+pub use admin_http::{UnsentBodies, serve_http};
 pub use clock::{Clock, HeldClock};
 pub use configuration::{ServerSettings, Storage, settings_from};
 pub use disk::RealDisk;

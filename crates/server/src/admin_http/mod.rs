@@ -5,13 +5,14 @@
 //!
 //! ```text
 //! connections.rs: limits, TLS ─► routes.rs ─► probes
-//!                                          ─► /metrics, lag.rs: one at a time, on a blocking thread
+//!                                          ─► /metrics, lag.rs: one at a time, on a blocking thread ─► unsent.rs
 //!                                          ─► the routes of the binary
 //! ```
 
 mod connections;
 mod lag;
 mod routes;
+mod unsent;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use connections::HttpLimits;
 pub use connections::serve_http;
 pub(crate) use routes::Started;
 use routes::{Serves, Site};
+pub use unsent::UnsentBodies;
 
 /// How long closing waits for a scrape, which keeps the directory locked but may be stuck on a failed disk.
 const LAST_SCRAPE_MAX: Duration = Duration::from_secs(5);

@@ -8,18 +8,18 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use bytes::Bytes;
 use fencepost_broker::LagLimits;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use serde_json::json;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 
 use super::lag;
+use super::unsent::UnsentBodies;
 use crate::health::{Checkup, Health};
 use crate::metrics::{self, Metrics};
 
-/// The most bytes of `/metrics` and `/lag` that wait for their clients to read them. One page may be larger.
+/// The most bytes of `/metrics` and `/lag` that wait for their clients to read them. Two pages may be larger.
 const UNSENT_BYTES_MAX: usize = 64 << 20;
 
 /// Why the admin listener of a secured broker has no metrics.
@@ -39,7 +39,7 @@ pub(super) struct Site {
     pub(super) started: OnceLock<Started>,
     /// One page is computed at a time, so that HTTP clients take at most one core from Kafka's.
     turn: Arc<Semaphore>,
-    unsent_bytes: Arc<Semaphore>,
+    unsent: UnsentBodies,
 }
 
 /// What exists only after recovery.
@@ -48,22 +48,10 @@ pub(crate) struct Started {
     pub(crate) admin_routes: Option<Router>,
 }
 
-/// A page that counts toward [`UNSENT_BYTES_MAX`] until it is dropped.
-struct Unsent {
-    text: String,
-    _room: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for Unsent {
-    fn as_ref(&self) -> &[u8] {
-        self.text.as_bytes()
-    }
-}
-
 impl Site {
     pub(super) fn new(health: Health) -> Arc<Self> {
-        let (turn, unsent_bytes) = (Arc::new(Semaphore::new(1)), Arc::new(Semaphore::new(UNSENT_BYTES_MAX)));
-        Arc::new(Self { health, started: OnceLock::new(), turn, unsent_bytes })
+        let (turn, unsent) = (Arc::new(Semaphore::new(1)), UnsentBodies::new(UNSENT_BYTES_MAX));
+        Arc::new(Self { health, started: OnceLock::new(), turn, unsent })
     }
 
     pub(super) fn router(self: &Arc<Self>, serves: Serves) -> Router {
@@ -108,11 +96,9 @@ impl Site {
         content_type: &'static str,
         page: Box<dyn FnOnce(&Self) -> Option<String> + Send>,
     ) -> Option<Response> {
-        let (turn, unsent_bytes) =
-            (Arc::clone(&self.turn).acquire_owned().await.ok()?, Arc::clone(&self.unsent_bytes));
-        let (text, _turn) = tokio::task::spawn_blocking(move || Some((page(&self)?, turn))).await.ok()??;
-        let _room = unsent_bytes.acquire_many_owned(text.len().min(UNSENT_BYTES_MAX) as u32).await.ok()?;
-        Some(([(CONTENT_TYPE, content_type)], Bytes::from_owner(Unsent { text, _room })).into_response())
+        let (turn, site) = (Arc::clone(&self.turn).acquire_owned().await.ok()?, Arc::clone(&self));
+        let (text, _turn) = tokio::task::spawn_blocking(move || Some((page(&site)?, turn))).await.ok()??;
+        Some(([(CONTENT_TYPE, content_type)], self.unsent.hold(text.into_bytes())).into_response())
     }
 }
 
