@@ -104,24 +104,38 @@ pub enum ApiKey {
     AlterUserScramCredentials = 51,
     /// DescribeQuorum, versions 0–2.
     DescribeQuorum = 55,
+    /// AlterPartition, versions 2–3.
+    AlterPartition = 56,
     /// UpdateFeatures, versions 0–2.
     UpdateFeatures = 57,
+    /// Envelope, versions 0–0.
+    Envelope = 58,
+    /// FetchSnapshot, versions 0–1.
+    FetchSnapshot = 59,
     /// DescribeCluster, versions 0–2.
     DescribeCluster = 60,
     /// DescribeProducers, versions 0–0.
     DescribeProducers = 61,
+    /// BrokerRegistration, versions 0–4.
+    BrokerRegistration = 62,
+    /// BrokerHeartbeat, versions 0–2.
+    BrokerHeartbeat = 63,
     /// UnregisterBroker, versions 0–0.
     UnregisterBroker = 64,
     /// DescribeTransactions, versions 0–0.
     DescribeTransactions = 65,
     /// ListTransactions, versions 0–2.
     ListTransactions = 66,
+    /// AllocateProducerIds, versions 0–0.
+    AllocateProducerIds = 67,
     /// ConsumerGroupHeartbeat, versions 0–1.
     ConsumerGroupHeartbeat = 68,
     /// ConsumerGroupDescribe, versions 0–1.
     ConsumerGroupDescribe = 69,
     /// GetTelemetrySubscriptions, versions 0–0.
     GetTelemetrySubscriptions = 71,
+    /// AssignReplicasToDirs, versions 0–0.
+    AssignReplicasToDirs = 73,
     /// ListConfigResources, versions 0–1.
     ListConfigResources = 74,
     /// DescribeTopicPartitions, versions 0–0.
@@ -166,7 +180,7 @@ pub enum ApiKey {
 
 impl ApiKey {
     /// Every one, by rising key.
-    pub const ALL: [Self; 78] = [
+    pub const ALL: [Self; 85] = [
         Self::Produce,
         Self::Fetch,
         Self::ListOffsets,
@@ -216,15 +230,22 @@ impl ApiKey {
         Self::DescribeUserScramCredentials,
         Self::AlterUserScramCredentials,
         Self::DescribeQuorum,
+        Self::AlterPartition,
         Self::UpdateFeatures,
+        Self::Envelope,
+        Self::FetchSnapshot,
         Self::DescribeCluster,
         Self::DescribeProducers,
+        Self::BrokerRegistration,
+        Self::BrokerHeartbeat,
         Self::UnregisterBroker,
         Self::DescribeTransactions,
         Self::ListTransactions,
+        Self::AllocateProducerIds,
         Self::ConsumerGroupHeartbeat,
         Self::ConsumerGroupDescribe,
         Self::GetTelemetrySubscriptions,
+        Self::AssignReplicasToDirs,
         Self::ListConfigResources,
         Self::DescribeTopicPartitions,
         Self::ShareGroupHeartbeat,
@@ -299,15 +320,22 @@ impl ApiKey {
             50 => Self::DescribeUserScramCredentials,
             51 => Self::AlterUserScramCredentials,
             55 => Self::DescribeQuorum,
+            56 => Self::AlterPartition,
             57 => Self::UpdateFeatures,
+            58 => Self::Envelope,
+            59 => Self::FetchSnapshot,
             60 => Self::DescribeCluster,
             61 => Self::DescribeProducers,
+            62 => Self::BrokerRegistration,
+            63 => Self::BrokerHeartbeat,
             64 => Self::UnregisterBroker,
             65 => Self::DescribeTransactions,
             66 => Self::ListTransactions,
+            67 => Self::AllocateProducerIds,
             68 => Self::ConsumerGroupHeartbeat,
             69 => Self::ConsumerGroupDescribe,
             71 => Self::GetTelemetrySubscriptions,
+            73 => Self::AssignReplicasToDirs,
             74 => Self::ListConfigResources,
             75 => Self::DescribeTopicPartitions,
             76 => Self::ShareGroupHeartbeat,
@@ -384,15 +412,22 @@ impl ApiKey {
             Self::DescribeUserScramCredentials => "DescribeUserScramCredentials",
             Self::AlterUserScramCredentials => "AlterUserScramCredentials",
             Self::DescribeQuorum => "DescribeQuorum",
+            Self::AlterPartition => "AlterPartition",
             Self::UpdateFeatures => "UpdateFeatures",
+            Self::Envelope => "Envelope",
+            Self::FetchSnapshot => "FetchSnapshot",
             Self::DescribeCluster => "DescribeCluster",
             Self::DescribeProducers => "DescribeProducers",
+            Self::BrokerRegistration => "BrokerRegistration",
+            Self::BrokerHeartbeat => "BrokerHeartbeat",
             Self::UnregisterBroker => "UnregisterBroker",
             Self::DescribeTransactions => "DescribeTransactions",
             Self::ListTransactions => "ListTransactions",
+            Self::AllocateProducerIds => "AllocateProducerIds",
             Self::ConsumerGroupHeartbeat => "ConsumerGroupHeartbeat",
             Self::ConsumerGroupDescribe => "ConsumerGroupDescribe",
             Self::GetTelemetrySubscriptions => "GetTelemetrySubscriptions",
+            Self::AssignReplicasToDirs => "AssignReplicasToDirs",
             Self::ListConfigResources => "ListConfigResources",
             Self::DescribeTopicPartitions => "DescribeTopicPartitions",
             Self::ShareGroupHeartbeat => "ShareGroupHeartbeat",
@@ -468,15 +503,22 @@ impl ApiKey {
             Self::DescribeUserScramCredentials => (0, 0),
             Self::AlterUserScramCredentials => (0, 0),
             Self::DescribeQuorum => (0, 2),
+            Self::AlterPartition => (2, 3),
             Self::UpdateFeatures => (0, 2),
+            Self::Envelope => (0, 0),
+            Self::FetchSnapshot => (0, 1),
             Self::DescribeCluster => (0, 2),
             Self::DescribeProducers => (0, 0),
+            Self::BrokerRegistration => (0, 4),
+            Self::BrokerHeartbeat => (0, 2),
             Self::UnregisterBroker => (0, 0),
             Self::DescribeTransactions => (0, 0),
             Self::ListTransactions => (0, 2),
+            Self::AllocateProducerIds => (0, 0),
             Self::ConsumerGroupHeartbeat => (0, 1),
             Self::ConsumerGroupDescribe => (0, 1),
             Self::GetTelemetrySubscriptions => (0, 0),
+            Self::AssignReplicasToDirs => (0, 0),
             Self::ListConfigResources => (0, 1),
             Self::DescribeTopicPartitions => (0, 0),
             Self::ShareGroupHeartbeat => (1, 1),
@@ -552,15 +594,22 @@ impl ApiKey {
             Self::DescribeUserScramCredentials => 0,
             Self::AlterUserScramCredentials => 0,
             Self::DescribeQuorum => 0,
+            Self::AlterPartition => 2,
             Self::UpdateFeatures => 0,
+            Self::Envelope => 0,
+            Self::FetchSnapshot => 0,
             Self::DescribeCluster => 0,
             Self::DescribeProducers => 0,
+            Self::BrokerRegistration => 0,
+            Self::BrokerHeartbeat => 0,
             Self::UnregisterBroker => 0,
             Self::DescribeTransactions => 0,
             Self::ListTransactions => 0,
+            Self::AllocateProducerIds => 0,
             Self::ConsumerGroupHeartbeat => 0,
             Self::ConsumerGroupDescribe => 0,
             Self::GetTelemetrySubscriptions => 0,
+            Self::AssignReplicasToDirs => 0,
             Self::ListConfigResources => 0,
             Self::DescribeTopicPartitions => 0,
             Self::ShareGroupHeartbeat => 1,
@@ -589,7 +638,21 @@ impl ApiKey {
         matches!(self, Self::InitProducerId)
     }
 
-    /// Whether Kafka serves the API on a controller's listener too.
+    /// Whether Kafka serves the API on a broker's listener.
+    pub const fn on_broker_listener(self) -> bool {
+        !matches!(
+            self,
+            Self::AlterPartition
+                | Self::Envelope
+                | Self::FetchSnapshot
+                | Self::BrokerRegistration
+                | Self::BrokerHeartbeat
+                | Self::AllocateProducerIds
+                | Self::AssignReplicasToDirs
+        )
+    }
+
+    /// Whether Kafka serves the API on a controller's listener.
     pub const fn on_controller_listener(self) -> bool {
         matches!(
             self,
@@ -617,9 +680,16 @@ impl ApiKey {
                 | Self::DescribeUserScramCredentials
                 | Self::AlterUserScramCredentials
                 | Self::DescribeQuorum
+                | Self::AlterPartition
                 | Self::UpdateFeatures
+                | Self::Envelope
+                | Self::FetchSnapshot
                 | Self::DescribeCluster
+                | Self::BrokerRegistration
+                | Self::BrokerHeartbeat
                 | Self::UnregisterBroker
+                | Self::AllocateProducerIds
+                | Self::AssignReplicasToDirs
                 | Self::AddRaftVoter
                 | Self::RemoveRaftVoter
                 | Self::UnregisterController

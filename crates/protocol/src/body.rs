@@ -110,24 +110,38 @@ pub enum RequestBody {
     AlterUserScramCredentials(AlterUserScramCredentialsRequest),
     /// DescribeQuorum.
     DescribeQuorum(DescribeQuorumRequest),
+    /// AlterPartition.
+    AlterPartition(AlterPartitionRequest),
     /// UpdateFeatures.
     UpdateFeatures(UpdateFeaturesRequest),
+    /// Envelope.
+    Envelope(EnvelopeRequest),
+    /// FetchSnapshot.
+    FetchSnapshot(FetchSnapshotRequest),
     /// DescribeCluster.
     DescribeCluster(DescribeClusterRequest),
     /// DescribeProducers.
     DescribeProducers(DescribeProducersRequest),
+    /// BrokerRegistration.
+    BrokerRegistration(BrokerRegistrationRequest),
+    /// BrokerHeartbeat.
+    BrokerHeartbeat(BrokerHeartbeatRequest),
     /// UnregisterBroker.
     UnregisterBroker(UnregisterBrokerRequest),
     /// DescribeTransactions.
     DescribeTransactions(DescribeTransactionsRequest),
     /// ListTransactions.
     ListTransactions(ListTransactionsRequest),
+    /// AllocateProducerIds.
+    AllocateProducerIds(AllocateProducerIdsRequest),
     /// ConsumerGroupHeartbeat.
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
     /// ConsumerGroupDescribe.
     ConsumerGroupDescribe(ConsumerGroupDescribeRequest),
     /// GetTelemetrySubscriptions.
     GetTelemetrySubscriptions(GetTelemetrySubscriptionsRequest),
+    /// AssignReplicasToDirs.
+    AssignReplicasToDirs(AssignReplicasToDirsRequest),
     /// ListConfigResources.
     ListConfigResources(ListConfigResourcesRequest),
     /// DescribeTopicPartitions.
@@ -223,15 +237,22 @@ impl RequestBody {
             Self::DescribeUserScramCredentials(_) => ApiKey::DescribeUserScramCredentials,
             Self::AlterUserScramCredentials(_) => ApiKey::AlterUserScramCredentials,
             Self::DescribeQuorum(_) => ApiKey::DescribeQuorum,
+            Self::AlterPartition(_) => ApiKey::AlterPartition,
             Self::UpdateFeatures(_) => ApiKey::UpdateFeatures,
+            Self::Envelope(_) => ApiKey::Envelope,
+            Self::FetchSnapshot(_) => ApiKey::FetchSnapshot,
             Self::DescribeCluster(_) => ApiKey::DescribeCluster,
             Self::DescribeProducers(_) => ApiKey::DescribeProducers,
+            Self::BrokerRegistration(_) => ApiKey::BrokerRegistration,
+            Self::BrokerHeartbeat(_) => ApiKey::BrokerHeartbeat,
             Self::UnregisterBroker(_) => ApiKey::UnregisterBroker,
             Self::DescribeTransactions(_) => ApiKey::DescribeTransactions,
             Self::ListTransactions(_) => ApiKey::ListTransactions,
+            Self::AllocateProducerIds(_) => ApiKey::AllocateProducerIds,
             Self::ConsumerGroupHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
             Self::ConsumerGroupDescribe(_) => ApiKey::ConsumerGroupDescribe,
             Self::GetTelemetrySubscriptions(_) => ApiKey::GetTelemetrySubscriptions,
+            Self::AssignReplicasToDirs(_) => ApiKey::AssignReplicasToDirs,
             Self::ListConfigResources(_) => ApiKey::ListConfigResources,
             Self::DescribeTopicPartitions(_) => ApiKey::DescribeTopicPartitions,
             Self::ShareGroupHeartbeat(_) => ApiKey::ShareGroupHeartbeat,
@@ -335,16 +356,26 @@ impl RequestBody {
                 Self::AlterUserScramCredentials(AlterUserScramCredentialsRequest::decode(r, version)?)
             }
             ApiKey::DescribeQuorum => Self::DescribeQuorum(DescribeQuorumRequest::decode(r, version)?),
+            ApiKey::AlterPartition => Self::AlterPartition(AlterPartitionRequest::decode(r, version)?),
             ApiKey::UpdateFeatures => Self::UpdateFeatures(UpdateFeaturesRequest::decode(r, version)?),
+            ApiKey::Envelope => Self::Envelope(EnvelopeRequest::decode(r, version)?),
+            ApiKey::FetchSnapshot => Self::FetchSnapshot(FetchSnapshotRequest::decode(r, version)?),
             ApiKey::DescribeCluster => Self::DescribeCluster(DescribeClusterRequest::decode(r, version)?),
             ApiKey::DescribeProducers => {
                 Self::DescribeProducers(DescribeProducersRequest::decode(r, version)?)
             }
+            ApiKey::BrokerRegistration => {
+                Self::BrokerRegistration(BrokerRegistrationRequest::decode(r, version)?)
+            }
+            ApiKey::BrokerHeartbeat => Self::BrokerHeartbeat(BrokerHeartbeatRequest::decode(r, version)?),
             ApiKey::UnregisterBroker => Self::UnregisterBroker(UnregisterBrokerRequest::decode(r, version)?),
             ApiKey::DescribeTransactions => {
                 Self::DescribeTransactions(DescribeTransactionsRequest::decode(r, version)?)
             }
             ApiKey::ListTransactions => Self::ListTransactions(ListTransactionsRequest::decode(r, version)?),
+            ApiKey::AllocateProducerIds => {
+                Self::AllocateProducerIds(AllocateProducerIdsRequest::decode(r, version)?)
+            }
             ApiKey::ConsumerGroupHeartbeat => {
                 Self::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest::decode(r, version)?)
             }
@@ -353,6 +384,9 @@ impl RequestBody {
             }
             ApiKey::GetTelemetrySubscriptions => {
                 Self::GetTelemetrySubscriptions(GetTelemetrySubscriptionsRequest::decode(r, version)?)
+            }
+            ApiKey::AssignReplicasToDirs => {
+                Self::AssignReplicasToDirs(AssignReplicasToDirsRequest::decode(r, version)?)
             }
             ApiKey::ListConfigResources => {
                 Self::ListConfigResources(ListConfigResourcesRequest::decode(r, version)?)
@@ -462,15 +496,22 @@ impl RequestBody {
             Self::DescribeUserScramCredentials(it) => it.encode(w, version),
             Self::AlterUserScramCredentials(it) => it.encode(w, version),
             Self::DescribeQuorum(it) => it.encode(w, version),
+            Self::AlterPartition(it) => it.encode(w, version),
             Self::UpdateFeatures(it) => it.encode(w, version),
+            Self::Envelope(it) => it.encode(w, version),
+            Self::FetchSnapshot(it) => it.encode(w, version),
             Self::DescribeCluster(it) => it.encode(w, version),
             Self::DescribeProducers(it) => it.encode(w, version),
+            Self::BrokerRegistration(it) => it.encode(w, version),
+            Self::BrokerHeartbeat(it) => it.encode(w, version),
             Self::UnregisterBroker(it) => it.encode(w, version),
             Self::DescribeTransactions(it) => it.encode(w, version),
             Self::ListTransactions(it) => it.encode(w, version),
+            Self::AllocateProducerIds(it) => it.encode(w, version),
             Self::ConsumerGroupHeartbeat(it) => it.encode(w, version),
             Self::ConsumerGroupDescribe(it) => it.encode(w, version),
             Self::GetTelemetrySubscriptions(it) => it.encode(w, version),
+            Self::AssignReplicasToDirs(it) => it.encode(w, version),
             Self::ListConfigResources(it) => it.encode(w, version),
             Self::DescribeTopicPartitions(it) => it.encode(w, version),
             Self::ShareGroupHeartbeat(it) => it.encode(w, version),
@@ -740,9 +781,24 @@ impl From<DescribeQuorumRequest> for RequestBody {
         Self::DescribeQuorum(it)
     }
 }
+impl From<AlterPartitionRequest> for RequestBody {
+    fn from(it: AlterPartitionRequest) -> Self {
+        Self::AlterPartition(it)
+    }
+}
 impl From<UpdateFeaturesRequest> for RequestBody {
     fn from(it: UpdateFeaturesRequest) -> Self {
         Self::UpdateFeatures(it)
+    }
+}
+impl From<EnvelopeRequest> for RequestBody {
+    fn from(it: EnvelopeRequest) -> Self {
+        Self::Envelope(it)
+    }
+}
+impl From<FetchSnapshotRequest> for RequestBody {
+    fn from(it: FetchSnapshotRequest) -> Self {
+        Self::FetchSnapshot(it)
     }
 }
 impl From<DescribeClusterRequest> for RequestBody {
@@ -753,6 +809,16 @@ impl From<DescribeClusterRequest> for RequestBody {
 impl From<DescribeProducersRequest> for RequestBody {
     fn from(it: DescribeProducersRequest) -> Self {
         Self::DescribeProducers(it)
+    }
+}
+impl From<BrokerRegistrationRequest> for RequestBody {
+    fn from(it: BrokerRegistrationRequest) -> Self {
+        Self::BrokerRegistration(it)
+    }
+}
+impl From<BrokerHeartbeatRequest> for RequestBody {
+    fn from(it: BrokerHeartbeatRequest) -> Self {
+        Self::BrokerHeartbeat(it)
     }
 }
 impl From<UnregisterBrokerRequest> for RequestBody {
@@ -770,6 +836,11 @@ impl From<ListTransactionsRequest> for RequestBody {
         Self::ListTransactions(it)
     }
 }
+impl From<AllocateProducerIdsRequest> for RequestBody {
+    fn from(it: AllocateProducerIdsRequest) -> Self {
+        Self::AllocateProducerIds(it)
+    }
+}
 impl From<ConsumerGroupHeartbeatRequest> for RequestBody {
     fn from(it: ConsumerGroupHeartbeatRequest) -> Self {
         Self::ConsumerGroupHeartbeat(it)
@@ -783,6 +854,11 @@ impl From<ConsumerGroupDescribeRequest> for RequestBody {
 impl From<GetTelemetrySubscriptionsRequest> for RequestBody {
     fn from(it: GetTelemetrySubscriptionsRequest) -> Self {
         Self::GetTelemetrySubscriptions(it)
+    }
+}
+impl From<AssignReplicasToDirsRequest> for RequestBody {
+    fn from(it: AssignReplicasToDirsRequest) -> Self {
+        Self::AssignReplicasToDirs(it)
     }
 }
 impl From<ListConfigResourcesRequest> for RequestBody {
@@ -989,24 +1065,38 @@ pub enum ResponseBody {
     AlterUserScramCredentials(AlterUserScramCredentialsResponse),
     /// DescribeQuorum.
     DescribeQuorum(DescribeQuorumResponse),
+    /// AlterPartition.
+    AlterPartition(AlterPartitionResponse),
     /// UpdateFeatures.
     UpdateFeatures(UpdateFeaturesResponse),
+    /// Envelope.
+    Envelope(EnvelopeResponse),
+    /// FetchSnapshot.
+    FetchSnapshot(FetchSnapshotResponse),
     /// DescribeCluster.
     DescribeCluster(DescribeClusterResponse),
     /// DescribeProducers.
     DescribeProducers(DescribeProducersResponse),
+    /// BrokerRegistration.
+    BrokerRegistration(BrokerRegistrationResponse),
+    /// BrokerHeartbeat.
+    BrokerHeartbeat(BrokerHeartbeatResponse),
     /// UnregisterBroker.
     UnregisterBroker(UnregisterBrokerResponse),
     /// DescribeTransactions.
     DescribeTransactions(DescribeTransactionsResponse),
     /// ListTransactions.
     ListTransactions(ListTransactionsResponse),
+    /// AllocateProducerIds.
+    AllocateProducerIds(AllocateProducerIdsResponse),
     /// ConsumerGroupHeartbeat.
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
     /// ConsumerGroupDescribe.
     ConsumerGroupDescribe(ConsumerGroupDescribeResponse),
     /// GetTelemetrySubscriptions.
     GetTelemetrySubscriptions(GetTelemetrySubscriptionsResponse),
+    /// AssignReplicasToDirs.
+    AssignReplicasToDirs(AssignReplicasToDirsResponse),
     /// ListConfigResources.
     ListConfigResources(ListConfigResourcesResponse),
     /// DescribeTopicPartitions.
@@ -1102,15 +1192,22 @@ impl ResponseBody {
             Self::DescribeUserScramCredentials(_) => ApiKey::DescribeUserScramCredentials,
             Self::AlterUserScramCredentials(_) => ApiKey::AlterUserScramCredentials,
             Self::DescribeQuorum(_) => ApiKey::DescribeQuorum,
+            Self::AlterPartition(_) => ApiKey::AlterPartition,
             Self::UpdateFeatures(_) => ApiKey::UpdateFeatures,
+            Self::Envelope(_) => ApiKey::Envelope,
+            Self::FetchSnapshot(_) => ApiKey::FetchSnapshot,
             Self::DescribeCluster(_) => ApiKey::DescribeCluster,
             Self::DescribeProducers(_) => ApiKey::DescribeProducers,
+            Self::BrokerRegistration(_) => ApiKey::BrokerRegistration,
+            Self::BrokerHeartbeat(_) => ApiKey::BrokerHeartbeat,
             Self::UnregisterBroker(_) => ApiKey::UnregisterBroker,
             Self::DescribeTransactions(_) => ApiKey::DescribeTransactions,
             Self::ListTransactions(_) => ApiKey::ListTransactions,
+            Self::AllocateProducerIds(_) => ApiKey::AllocateProducerIds,
             Self::ConsumerGroupHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
             Self::ConsumerGroupDescribe(_) => ApiKey::ConsumerGroupDescribe,
             Self::GetTelemetrySubscriptions(_) => ApiKey::GetTelemetrySubscriptions,
+            Self::AssignReplicasToDirs(_) => ApiKey::AssignReplicasToDirs,
             Self::ListConfigResources(_) => ApiKey::ListConfigResources,
             Self::DescribeTopicPartitions(_) => ApiKey::DescribeTopicPartitions,
             Self::ShareGroupHeartbeat(_) => ApiKey::ShareGroupHeartbeat,
@@ -1215,16 +1312,26 @@ impl ResponseBody {
                 Self::AlterUserScramCredentials(AlterUserScramCredentialsResponse::decode(r, version)?)
             }
             ApiKey::DescribeQuorum => Self::DescribeQuorum(DescribeQuorumResponse::decode(r, version)?),
+            ApiKey::AlterPartition => Self::AlterPartition(AlterPartitionResponse::decode(r, version)?),
             ApiKey::UpdateFeatures => Self::UpdateFeatures(UpdateFeaturesResponse::decode(r, version)?),
+            ApiKey::Envelope => Self::Envelope(EnvelopeResponse::decode(r, version)?),
+            ApiKey::FetchSnapshot => Self::FetchSnapshot(FetchSnapshotResponse::decode(r, version)?),
             ApiKey::DescribeCluster => Self::DescribeCluster(DescribeClusterResponse::decode(r, version)?),
             ApiKey::DescribeProducers => {
                 Self::DescribeProducers(DescribeProducersResponse::decode(r, version)?)
             }
+            ApiKey::BrokerRegistration => {
+                Self::BrokerRegistration(BrokerRegistrationResponse::decode(r, version)?)
+            }
+            ApiKey::BrokerHeartbeat => Self::BrokerHeartbeat(BrokerHeartbeatResponse::decode(r, version)?),
             ApiKey::UnregisterBroker => Self::UnregisterBroker(UnregisterBrokerResponse::decode(r, version)?),
             ApiKey::DescribeTransactions => {
                 Self::DescribeTransactions(DescribeTransactionsResponse::decode(r, version)?)
             }
             ApiKey::ListTransactions => Self::ListTransactions(ListTransactionsResponse::decode(r, version)?),
+            ApiKey::AllocateProducerIds => {
+                Self::AllocateProducerIds(AllocateProducerIdsResponse::decode(r, version)?)
+            }
             ApiKey::ConsumerGroupHeartbeat => {
                 Self::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse::decode(r, version)?)
             }
@@ -1233,6 +1340,9 @@ impl ResponseBody {
             }
             ApiKey::GetTelemetrySubscriptions => {
                 Self::GetTelemetrySubscriptions(GetTelemetrySubscriptionsResponse::decode(r, version)?)
+            }
+            ApiKey::AssignReplicasToDirs => {
+                Self::AssignReplicasToDirs(AssignReplicasToDirsResponse::decode(r, version)?)
             }
             ApiKey::ListConfigResources => {
                 Self::ListConfigResources(ListConfigResourcesResponse::decode(r, version)?)
@@ -1341,15 +1451,22 @@ impl ResponseBody {
             Self::DescribeUserScramCredentials(it) => it.encode(w, version),
             Self::AlterUserScramCredentials(it) => it.encode(w, version),
             Self::DescribeQuorum(it) => it.encode(w, version),
+            Self::AlterPartition(it) => it.encode(w, version),
             Self::UpdateFeatures(it) => it.encode(w, version),
+            Self::Envelope(it) => it.encode(w, version),
+            Self::FetchSnapshot(it) => it.encode(w, version),
             Self::DescribeCluster(it) => it.encode(w, version),
             Self::DescribeProducers(it) => it.encode(w, version),
+            Self::BrokerRegistration(it) => it.encode(w, version),
+            Self::BrokerHeartbeat(it) => it.encode(w, version),
             Self::UnregisterBroker(it) => it.encode(w, version),
             Self::DescribeTransactions(it) => it.encode(w, version),
             Self::ListTransactions(it) => it.encode(w, version),
+            Self::AllocateProducerIds(it) => it.encode(w, version),
             Self::ConsumerGroupHeartbeat(it) => it.encode(w, version),
             Self::ConsumerGroupDescribe(it) => it.encode(w, version),
             Self::GetTelemetrySubscriptions(it) => it.encode(w, version),
+            Self::AssignReplicasToDirs(it) => it.encode(w, version),
             Self::ListConfigResources(it) => it.encode(w, version),
             Self::DescribeTopicPartitions(it) => it.encode(w, version),
             Self::ShareGroupHeartbeat(it) => it.encode(w, version),
@@ -1619,9 +1736,24 @@ impl From<DescribeQuorumResponse> for ResponseBody {
         Self::DescribeQuorum(it)
     }
 }
+impl From<AlterPartitionResponse> for ResponseBody {
+    fn from(it: AlterPartitionResponse) -> Self {
+        Self::AlterPartition(it)
+    }
+}
 impl From<UpdateFeaturesResponse> for ResponseBody {
     fn from(it: UpdateFeaturesResponse) -> Self {
         Self::UpdateFeatures(it)
+    }
+}
+impl From<EnvelopeResponse> for ResponseBody {
+    fn from(it: EnvelopeResponse) -> Self {
+        Self::Envelope(it)
+    }
+}
+impl From<FetchSnapshotResponse> for ResponseBody {
+    fn from(it: FetchSnapshotResponse) -> Self {
+        Self::FetchSnapshot(it)
     }
 }
 impl From<DescribeClusterResponse> for ResponseBody {
@@ -1632,6 +1764,16 @@ impl From<DescribeClusterResponse> for ResponseBody {
 impl From<DescribeProducersResponse> for ResponseBody {
     fn from(it: DescribeProducersResponse) -> Self {
         Self::DescribeProducers(it)
+    }
+}
+impl From<BrokerRegistrationResponse> for ResponseBody {
+    fn from(it: BrokerRegistrationResponse) -> Self {
+        Self::BrokerRegistration(it)
+    }
+}
+impl From<BrokerHeartbeatResponse> for ResponseBody {
+    fn from(it: BrokerHeartbeatResponse) -> Self {
+        Self::BrokerHeartbeat(it)
     }
 }
 impl From<UnregisterBrokerResponse> for ResponseBody {
@@ -1649,6 +1791,11 @@ impl From<ListTransactionsResponse> for ResponseBody {
         Self::ListTransactions(it)
     }
 }
+impl From<AllocateProducerIdsResponse> for ResponseBody {
+    fn from(it: AllocateProducerIdsResponse) -> Self {
+        Self::AllocateProducerIds(it)
+    }
+}
 impl From<ConsumerGroupHeartbeatResponse> for ResponseBody {
     fn from(it: ConsumerGroupHeartbeatResponse) -> Self {
         Self::ConsumerGroupHeartbeat(it)
@@ -1662,6 +1809,11 @@ impl From<ConsumerGroupDescribeResponse> for ResponseBody {
 impl From<GetTelemetrySubscriptionsResponse> for ResponseBody {
     fn from(it: GetTelemetrySubscriptionsResponse) -> Self {
         Self::GetTelemetrySubscriptions(it)
+    }
+}
+impl From<AssignReplicasToDirsResponse> for ResponseBody {
+    fn from(it: AssignReplicasToDirsResponse) -> Self {
+        Self::AssignReplicasToDirs(it)
     }
 }
 impl From<ListConfigResourcesResponse> for ResponseBody {
@@ -1818,15 +1970,22 @@ impl ResponseBody {
             Self::DescribeUserScramCredentials(it) => it.throttle_time_ms = throttle_time_ms,
             Self::AlterUserScramCredentials(it) => it.throttle_time_ms = throttle_time_ms,
             Self::DescribeQuorum(_) => {}
+            Self::AlterPartition(it) => it.throttle_time_ms = throttle_time_ms,
             Self::UpdateFeatures(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::Envelope(_) => {}
+            Self::FetchSnapshot(it) => it.throttle_time_ms = throttle_time_ms,
             Self::DescribeCluster(it) => it.throttle_time_ms = throttle_time_ms,
             Self::DescribeProducers(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::BrokerRegistration(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::BrokerHeartbeat(it) => it.throttle_time_ms = throttle_time_ms,
             Self::UnregisterBroker(it) => it.throttle_time_ms = throttle_time_ms,
             Self::DescribeTransactions(it) => it.throttle_time_ms = throttle_time_ms,
             Self::ListTransactions(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::AllocateProducerIds(it) => it.throttle_time_ms = throttle_time_ms,
             Self::ConsumerGroupHeartbeat(it) => it.throttle_time_ms = throttle_time_ms,
             Self::ConsumerGroupDescribe(it) => it.throttle_time_ms = throttle_time_ms,
             Self::GetTelemetrySubscriptions(it) => it.throttle_time_ms = throttle_time_ms,
+            Self::AssignReplicasToDirs(it) => it.throttle_time_ms = throttle_time_ms,
             Self::ListConfigResources(it) => it.throttle_time_ms = throttle_time_ms,
             Self::DescribeTopicPartitions(it) => it.throttle_time_ms = throttle_time_ms,
             Self::ShareGroupHeartbeat(it) => it.throttle_time_ms = throttle_time_ms,
@@ -2157,10 +2316,29 @@ impl ResponseBody {
                     }
                 }
             }
+            Self::AlterPartition(it) => {
+                visit(it.error_code);
+                for it in &it.topics {
+                    for it in &it.partitions {
+                        visit(it.error_code);
+                    }
+                }
+            }
             Self::UpdateFeatures(it) => {
                 visit(it.error_code);
                 if version <= 1 {
                     for it in &it.results {
+                        visit(it.error_code);
+                    }
+                }
+            }
+            Self::Envelope(it) => {
+                visit(it.error_code);
+            }
+            Self::FetchSnapshot(it) => {
+                visit(it.error_code);
+                for it in &it.topics {
+                    for it in &it.partitions {
                         visit(it.error_code);
                     }
                 }
@@ -2175,6 +2353,12 @@ impl ResponseBody {
                     }
                 }
             }
+            Self::BrokerRegistration(it) => {
+                visit(it.error_code);
+            }
+            Self::BrokerHeartbeat(it) => {
+                visit(it.error_code);
+            }
             Self::UnregisterBroker(it) => {
                 visit(it.error_code);
             }
@@ -2184,6 +2368,9 @@ impl ResponseBody {
                 }
             }
             Self::ListTransactions(it) => {
+                visit(it.error_code);
+            }
+            Self::AllocateProducerIds(it) => {
                 visit(it.error_code);
             }
             Self::ConsumerGroupHeartbeat(it) => {
@@ -2196,6 +2383,16 @@ impl ResponseBody {
             }
             Self::GetTelemetrySubscriptions(it) => {
                 visit(it.error_code);
+            }
+            Self::AssignReplicasToDirs(it) => {
+                visit(it.error_code);
+                for it in &it.directories {
+                    for it in &it.topics {
+                        for it in &it.partitions {
+                            visit(it.error_code);
+                        }
+                    }
+                }
             }
             Self::ListConfigResources(it) => {
                 visit(it.error_code);

@@ -22,6 +22,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-keystore", &["types", "security"]),
     ("fencepost-dump", &["types", "layout", "records", "partition", "storage"]),
     ("fencepost-engine", &["types", "records", "coordinator", "partition", "storage", "events"]),
+    ("fencepost-peers", &["types", "protocol", "engine"]),
     (
         "fencepost-broker",
         &[
@@ -38,14 +39,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "security",
             "storage",
             "engine",
+            "peers",
             "events",
         ],
     ),
     (
         "fencepost-server",
         &[
-            "broker", "engine", "dump", "keystore", "storage", "protocol", "records", "config", "security",
-            "types",
+            "broker", "engine", "peers", "client", "dump", "keystore", "storage", "protocol", "records",
+            "config", "security", "types",
         ],
     ),
     ("fencepost-client", &["types", "protocol", "records", "security", "keystore", "layout"]),
@@ -96,7 +98,7 @@ const CORE: [&str; 12] = [
     "group",
     "metadata",
 ];
-const ENGINE: [&str; 5] = ["storage", "layout", "dump", "engine", "broker"];
+const ENGINE: [&str; 6] = ["storage", "layout", "dump", "engine", "peers", "broker"];
 
 /// One sentence for each arrow that the table does not have.
 pub fn violations(metadata: &Value) -> Result<Vec<String>> {

@@ -73,7 +73,7 @@ const fn ban(
 fn ring(path: &str) -> Option<Ring> {
     let mut parts = path.split('/');
     match (parts.next()?, parts.next()?) {
-        ("crates", "storage" | "engine" | "broker" | "dump" | "layout") => Some(Ring::Engine),
+        ("crates", "storage" | "engine" | "peers" | "broker" | "dump" | "layout") => Some(Ring::Engine),
         ("crates", "server" | "keystore" | "client" | "fencepost") => Some(Ring::Edge),
         ("crates", "inspect" | "cli" | "top" | "console" | "testkit") => Some(Ring::Edge),
         ("crates", _) => Some(Ring::Core),

@@ -54,6 +54,8 @@ fn render(table: &str, schema: &str) -> Result<String> {
         );
         missing.remove(api);
         match is_public {
+            // A broker does not serve the controller's APIs at all.
+            true if table.contains(&format!("{} not_served;", &hit[0])) => {}
             true => public.push(api.to_owned()),
             false => text += &format!("| {api} | {} | {} |\n", cell(needs), cell(asks)),
         }

@@ -80,7 +80,12 @@ pub fn api_keys(messages: &[Message]) -> Result<String> {
             format!("matches!(self, {})", names_where(&|m| m.latest_unstable).join(" | ")),
         ),
         (
-            "/// Whether Kafka serves the API on a controller's listener too.",
+            "/// Whether Kafka serves the API on a broker's listener.",
+            "on_broker_listener(self) -> bool",
+            format!("!matches!(self, {})", names_where(&|m| !m.broker_listener).join(" | ")),
+        ),
+        (
+            "/// Whether Kafka serves the API on a controller's listener.",
             "on_controller_listener(self) -> bool",
             format!("matches!(self, {})", names_where(&|m| m.controller_listener).join(" | ")),
         ),
@@ -289,7 +294,11 @@ pub fn page(messages: &[Message]) -> Result<String> {
             request.flexible_from.to_string()
         };
         let unstable = if request.latest_unstable { high.to_string() } else { String::new() };
-        let listeners = if request.controller_listener { "broker, controller" } else { "broker" };
+        let listeners = match (request.broker_listener, request.controller_listener) {
+            (true, true) => "broker, controller",
+            (true, false) => "broker",
+            (false, _) => "controller",
+        };
         debug_assert_eq!(response.flexible_from, request.flexible_from);
         writeln!(out, "| {} | {name} | {low}–{high} | {flexible} | {unstable} | {listeners} |", request.key)?;
     }

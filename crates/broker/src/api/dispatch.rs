@@ -138,6 +138,10 @@ fn decode(node: &Node, cx: &Cx, exchange: &Exchange, mut reader: Reader) -> Opti
     RequestBody::decode(exchange.api_key, version, &mut reader).map_err(log).ok()
 }
 
+fn not_served<R>(_: &Node, _: &mut Cx, exchange: Exchange, _: R) {
+    exchange.close();
+}
+
 /// Any client can cause this line, so it is rate-limited.
 fn log_close(node: &Node, cx: &Cx, connection: &Connection, why: fmt::Arguments<'_>) {
     if let Some(allowed) = node.bad_requests.allow(cx.now.mono) {
@@ -317,4 +321,13 @@ apis! {
     StreamsGroupHeartbeat: All, Light, public => switched_off::reject;
     StreamsGroupDescribe: All, Light, public => switched_off::reject;
     StreamsGroupTopologyDescriptionUpdate: All, Light, public => switched_off::reject;
+
+    // What a broker sends to a controller. No listener of this process serves it.
+    AlterPartition: Hidden, Light, public => not_served;
+    Envelope: Hidden, Light, public => not_served;
+    FetchSnapshot: Hidden, Light, public => not_served;
+    BrokerRegistration: Hidden, Light, public => not_served;
+    BrokerHeartbeat: Hidden, Light, public => not_served;
+    AllocateProducerIds: Hidden, Light, public => not_served;
+    AssignReplicasToDirs: Hidden, Light, public => not_served;
 }

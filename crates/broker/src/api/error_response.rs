@@ -57,7 +57,8 @@ macro_rules! error_responses {
 error_responses! {
     |version, error_code, error_message|
 
-    AddOffsetsToTxn | ApiVersions | ConsumerGroupHeartbeat | DescribeDelegationToken | DescribeLogDirs | EndTxn
+    AllocateProducerIds | AlterPartition | AssignReplicasToDirs | BrokerHeartbeat | BrokerRegistration | Envelope | FetchSnapshot
+    | AddOffsetsToTxn | ApiVersions | ConsumerGroupHeartbeat | DescribeDelegationToken | DescribeLogDirs | EndTxn
         | ExpireDelegationToken | GetTelemetrySubscriptions | Heartbeat | LeaveGroup | ListConfigResources
         | ListGroups | ListTransactions | OffsetDelete | RenewDelegationToken | SaslHandshake | ShareAcknowledge
         | ShareFetch | ShareGroupHeartbeat | StreamsGroupHeartbeat | StreamsGroupTopologyDescriptionUpdate

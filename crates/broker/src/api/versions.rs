@@ -47,7 +47,7 @@ impl ServedVersions {
 
     /// Whether a request of this version reaches its handler.
     pub(crate) fn is_served(&self, api_key: ApiKey, version: i16) -> bool {
-        self.served_range(api_key).contains(&version)
+        api_key.on_broker_listener() && self.served_range(api_key).contains(&version)
     }
 
     /// What ApiVersions lists, ordered by key.

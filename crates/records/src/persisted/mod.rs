@@ -26,6 +26,7 @@ pub mod consumer_group_target_assignment_metadata_key;
 pub mod consumer_group_target_assignment_metadata_value;
 pub mod consumer_protocol_assignment;
 pub mod consumer_protocol_subscription;
+pub mod default_principal_data;
 pub mod delegation_token_record;
 pub mod end_transaction_record;
 pub mod end_txn_marker;
@@ -96,6 +97,7 @@ pub use consumer_group_target_assignment_metadata_key::ConsumerGroupTargetAssign
 pub use consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue;
 pub use consumer_protocol_assignment::ConsumerProtocolAssignment;
 pub use consumer_protocol_subscription::ConsumerProtocolSubscription;
+pub use default_principal_data::DefaultPrincipalData;
 pub use delegation_token_record::DelegationTokenRecord;
 pub use end_transaction_record::EndTransactionRecord;
 pub use end_txn_marker::EndTxnMarker;

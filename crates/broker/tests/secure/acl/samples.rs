@@ -223,7 +223,8 @@ impl Scene {
             ApiVersions | GetTelemetrySubscriptions | SaslHandshake | SaslAuthenticate | RenewDelegationToken
             | ExpireDelegationToken | ShareGroupHeartbeat | ShareGroupDescribe | ShareFetch | ShareAcknowledge
             | DescribeShareGroupOffsets | AlterShareGroupOffsets | DeleteShareGroupOffsets | StreamsGroupHeartbeat
-            | StreamsGroupDescribe | StreamsGroupTopologyDescriptionUpdate => Vec::new(),
+            | StreamsGroupDescribe | StreamsGroupTopologyDescriptionUpdate | AlterPartition | Envelope | FetchSnapshot
+            | BrokerRegistration | BrokerHeartbeat | AllocateProducerIds | AssignReplicasToDirs => Vec::new(),
         }
     }
 }

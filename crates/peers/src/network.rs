@@ -1,0 +1,152 @@
+//! The one interface through which requests leave the engine.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use fencepost_engine::Cx;
+use fencepost_protocol::Request;
+use fencepost_types::{BrokerId, Now};
+
+use crate::call::{Answer, Outgoing, PeerError, Then, decoding};
+
+/// The address of a controller's listener, or of a broker's inter-broker listener.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Peer {
+    /// Its node id; [`BrokerId::NONE`] for a bootstrap address.
+    pub id: BrokerId,
+    /// A name or an IP address, without brackets.
+    pub host: Arc<str>,
+    /// The TCP port.
+    pub port: u16,
+}
+
+impl fmt::Display for Peer {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { host, port, .. } = self;
+        if host.contains(':') {
+            write!(formatter, "[{host}]:{port}")
+        } else {
+            write!(formatter, "{host}:{port}")
+        }
+    }
+}
+
+/// A kind of traffic. Each has its own connection to a peer, so that a slow CreateTopics does not delay a heartbeat.
+///
+/// Source: cluster §1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Channel {
+    /// Fetch and FetchSnapshot of the metadata log.
+    Quorum,
+    /// BrokerRegistration and BrokerHeartbeat.
+    Lifecycle,
+    /// AlterPartition.
+    AlterPartition,
+    /// AssignReplicasToDirs.
+    Directories,
+    /// The broker's other requests to the controller, such as AllocateProducerIds. Clients cannot fill it.
+    Internal,
+    /// Envelope.
+    Forwarding,
+    /// A follower's requests to its leader, by stripe.
+    Fetcher(u16),
+    /// WriteTxnMarkers.
+    Markers,
+    /// AddPartitionsToTxn.
+    Verification,
+    /// Questions about transactions that stay open.
+    Review,
+}
+
+impl Channel {
+    /// Whether its peers are controllers. That decides the security protocol.
+    pub fn is_to_controller(self) -> bool {
+        !matches!(self, Self::Fetcher(_) | Self::Markers | Self::Verification | Self::Review)
+    }
+
+    /// The client id of `node` on this channel: the one of a Java broker, where that has such a channel (cluster §20).
+    pub fn client_id(self, BrokerId(node): BrokerId) -> String {
+        match self {
+            Self::Quorum => format!("raft-client-{node}"),
+            Self::Lifecycle
+            | Self::AlterPartition
+            | Self::Directories
+            | Self::Internal
+            | Self::Forwarding => node.to_string(),
+            Self::Fetcher(stripe) => format!("broker-{node}-fetcher-{stripe}"),
+            Self::Markers => format!("broker-{node}-txn-marker-sender"),
+            Self::Verification => format!("AddPartitionsManager-client-{node}"),
+            Self::Review => format!("broker-{node}-txn-review"),
+        }
+    }
+}
+
+/// One connection. It carries one call at a time, in the order in which they were made.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Route {
+    /// The other end.
+    pub peer: Peer,
+    /// What it is for.
+    pub channel: Channel,
+}
+
+/// Ends a call, and enters the engine to do so. It may append to logs or recover them, so it can take long.
+pub type Done = Box<dyn FnOnce(Now, Result<Answer, PeerError>) + Send>;
+
+/// Carries requests to other nodes. The methods may be called under a lock, and must not call back into the engine.
+pub trait Network: Send + Sync {
+    /// Connects and logs in if necessary, and sends `request` once, in the highest common version. `timeout_ms` counts from
+    /// now, and its end closes the connection. There is no back-off: a caller that retries must wait.
+    ///
+    /// Errors: the call is refused at once, and `done` is dropped.
+    fn send(&self, route: &Route, request: Outgoing, timeout_ms: i64, done: Done) -> Result<(), PeerError>;
+
+    /// Closes the connection. Its calls end with [`PeerError::Disconnected`], unless they are ending already. A later call
+    /// opens a new one.
+    fn disconnect(&self, route: &Route);
+}
+
+impl dyn Network {
+    /// Sends `request` in one of `versions`, and continues with the decoded response.
+    pub fn call<R: Request + Send + Sync + 'static>(
+        &self,
+        cx: &mut Cx,
+        route: &Route,
+        request: R,
+        versions: RangeInclusive<i16>,
+        timeout_ms: i64,
+        then: impl FnOnce(&mut Cx, Result<R::Response, PeerError>) + Send + 'static,
+    ) {
+        self.exchange(cx, route, Outgoing::new(request, versions), timeout_ms, decoding(then));
+    }
+
+    /// [`Self::call`] without the types.
+    pub fn exchange(&self, cx: &mut Cx, route: &Route, request: Outgoing, timeout_ms: i64, then: Then) {
+        let (kernel, then) = (Arc::downgrade(cx.kernel), Arc::new(fencepost_engine::Lock::new(Some(then))));
+        let kept = Arc::clone(&then);
+        let done: Done = Box::new(move |now, answer| {
+            let then = then.lock().take();
+            if let Some((kernel, then)) = kernel.upgrade().zip(then) {
+                kernel.enter(now, |cx| then(cx, answer));
+            }
+        });
+        if let Err(error) = self.send(route, request, timeout_ms, done)
+            && let Some(then) = kept.lock().take()
+        {
+            cx.push(move |cx| then(cx, Err(error)));
+        }
+    }
+}
+
+/// The network of a standalone node.
+#[derive(Clone, Copy, Debug)]
+pub struct NoNetwork;
+
+impl Network for NoNetwork {
+    fn send(&self, route: &Route, _: Outgoing, _: i64, _: Done) -> Result<(), PeerError> {
+        Err(PeerError::Unreachable(format!("a standalone node does not connect to {}", route.peer)))
+    }
+
+    fn disconnect(&self, _: &Route) {}
+}
