@@ -17,6 +17,8 @@ impl MetadataVersion {
     pub const ELIGIBLE_LEADER_REPLICAS: Self = Self(23);
     /// 4.1-IV1: the level of a new Fencepost node, so that any Kafka controller from 4.1 on can read its log.
     pub const BOOTSTRAP: Self = Self(27);
+    /// 4.3-IV0: registrations name cordoned directories.
+    pub const CORDONED_DIRECTORIES: Self = Self(30);
     /// 4.4-IV2: the highest level whose records we read.
     pub const MAX: Self = Self(33);
 

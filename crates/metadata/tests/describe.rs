@@ -27,6 +27,8 @@ impl Node {
         let mut node = Self { controller: Controller::new(BrokerId(1), statics.clone()), statics };
         node.ask(&Request::Bootstrap);
         node.ask(&Request::RegisterBroker(RegisterBroker {
+            id: BrokerId(1),
+            features: fencepost_metadata::features::claimed(),
             incarnation_id: Uuid::from_random(1),
             endpoints: Vec::new(),
             rack: None,

@@ -290,8 +290,10 @@ fn ask(controller: &mut Controller, request: &Request) {
     controller.check();
 }
 
-fn registration(previous_epoch: i64) -> Request {
+fn registration(image: &Image, previous_epoch: i64) -> Request {
     Request::RegisterBroker(fencepost_metadata::controller::RegisterBroker {
+        id: BrokerId(1),
+        features: fencepost_metadata::features::claimed(),
         incarnation_id: Uuid::from_random(77),
         endpoints: vec![Endpoint {
             listener: "PLAINTEXT".into(),
@@ -300,7 +302,7 @@ fn registration(previous_epoch: i64) -> Request {
             security_protocol: 0,
         }],
         rack: None,
-        directories: vec![Uuid::from_random(78)],
+        directories: image.broker(BrokerId(1)).unwrap().directories.clone(),
         previous_epoch: BrokerEpoch(previous_epoch),
     })
 }
@@ -318,7 +320,7 @@ fn a_node_of_kafkas_is_taken_over() {
         log(set).iter().for_each(|batch| controller.replay_batch(batch).unwrap());
         let before: Image = controller.image().clone();
         let epoch = controller.next_offset().0;
-        ask(&mut controller, &registration(previous_epoch));
+        ask(&mut controller, &registration(&before, previous_epoch));
         assert_eq!(controller.image().broker(BrokerId(1)).unwrap().epoch, BrokerEpoch(epoch));
         ask(&mut controller, &Request::UnfenceBroker);
         let changes = Delta::between(&before, controller.image()).local_changes(BrokerId(1));

@@ -160,6 +160,8 @@ impl Broker {
         let endpoints = cluster.listeners.controller_endpoints();
         self.drive(RegisterController { incarnation_id, endpoints }, clock)?;
         let registration = RegisterBroker {
+            id: cluster.node_id,
+            features: fencepost_metadata::features::claimed(),
             incarnation_id,
             endpoints: cluster.listeners.endpoints(),
             rack: cluster.config().rack.clone(),

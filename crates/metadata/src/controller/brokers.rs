@@ -1,25 +1,23 @@
-//! This node's lifecycle in the metadata log: bootstrap, registration, unfencing and clean shutdown.
+//! Bootstrap, and the registration of nodes.
 //!
-//! Source: cluster §8, §9, §23, Kafka ClusterControlManager, ReplicationControlManager, BootstrapMetadata.
+//! Source: cluster §8, §23, Kafka ClusterControlManager, ReplicationControlManager, BootstrapMetadata.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use fencepost_config::ConfigResource;
 use fencepost_coordinator::{Decision, Token};
 use fencepost_records::persisted::abort_transaction_record::AbortTransactionRecord;
 use fencepost_records::persisted::begin_transaction_record::BeginTransactionRecord;
-use fencepost_records::persisted::broker_registration_change_record::BrokerRegistrationChangeRecord;
 use fencepost_records::persisted::end_transaction_record::EndTransactionRecord;
 use fencepost_records::persisted::feature_level_record::FeatureLevelRecord;
 use fencepost_records::persisted::unregister_broker_record::UnregisterBrokerRecord;
 use fencepost_types::{BrokerId, Uuid};
 
-use super::leadership::{self, Departure};
+use super::leadership::{self, Logs};
 use super::update_features::MIN_INSYNC_REPLICAS;
-use super::{Controller, ControllerRefusal, Decided, RegisterBroker, RegisterController, Reply};
+use super::{Controller, ControllerRefusal, Decided, RegisterBroker, RegisterController, Reply, Session};
 use crate::features;
 use crate::image::{Broker, BrokerEpoch, ControllerRegistration, Image, LevelRange};
 use crate::level::MetadataVersion;
@@ -27,10 +25,6 @@ use crate::record::{MetadataRecord, at_level};
 
 /// The first hundred ids are reserved.
 const RESERVED_DIRECTORIES: u128 = 100;
-/// Field values of `BrokerRegistrationChangeRecord`.
-const FENCE: i8 = 1;
-const UNFENCE: i8 = -1;
-const IN_CONTROLLED_SHUTDOWN: i8 = 1;
 
 impl Controller {
     /// Writes the initial feature levels in one metadata transaction.
@@ -95,89 +89,56 @@ impl Controller {
     }
 
     /// Removes the old incarnation's leaderships, then registers the new one as fenced. The broker epoch is
-    /// the first offset of this write, not the offset of the registration record (cluster §8.4).
+    /// the first offset of this write, not the offset of the registration record. The same incarnation
+    /// only amends its registration (cluster §8.4).
     pub(super) fn register_broker(
         &self,
         token: Token,
         registration: &RegisterBroker,
     ) -> Result<Decided, ControllerRefusal> {
-        check_directories(&registration.directories)?;
-        let claimed = features::claimed();
-        check_features(self.image(), &claimed)?;
-        let epoch = BrokerEpoch(self.next_offset().0);
-        let mut records: Vec<MetadataRecord> = self.abort_of_open_transaction().into_iter().collect();
-        if let Some(old) = self.image().broker(self.node_id) {
-            let is_clean = old.epoch == registration.previous_epoch;
-            let departure = if is_clean { Departure::Clean } else { Departure::Unclean };
-            records.extend(leadership::depart(self, self.node_id, departure));
+        let old = self.image().broker(registration.id);
+        // A standalone node registers once per process, and never retries.
+        let amended =
+            old.filter(|old| old.incarnation_id == registration.incarnation_id && old.id != self.node_id);
+        let replaced = old.filter(|_| amended.is_none());
+        if replaced.is_some_and(|old| self.session(old).expires_at.is_some()) {
+            return Err(ControllerRefusal::DuplicateRegistration(registration.id));
         }
+        check_directories(self.image(), registration.id, &registration.directories)?;
+        check_features(self.image(), &registration.features)?;
         let broker = Broker {
-            id: self.node_id,
-            epoch,
+            id: registration.id,
+            epoch: amended.map_or(BrokerEpoch(self.next_offset().0), |old| old.epoch),
             incarnation_id: registration.incarnation_id,
             endpoints: registration.endpoints.clone(),
             rack: registration.rack.clone(),
-            features: claimed,
-            fenced: true,
-            in_controlled_shutdown: false,
+            features: registration.features.clone(),
+            fenced: amended.is_none_or(|old| old.fenced),
+            in_controlled_shutdown: amended.is_some_and(|old| old.in_controlled_shutdown),
             directories: sorted(&registration.directories),
             cordoned_directories: Vec::new(),
         };
+        let mut records: Vec<MetadataRecord> = self.abort_of_open_transaction().into_iter().collect();
+        if let Some(old) = replaced {
+            let logs = if old.epoch == registration.previous_epoch { Logs::Intact } else { Logs::MaybeLost };
+            records.extend(leadership::follow_registration(self, &broker, logs));
+        }
+        let fresh = Session::new(broker.id, self.next_offset().plus(records.len() as i64));
+        let soft = [amended.map_or(fresh, |old| self.session(old))].into();
         records.push(broker.to_record().into());
-        Ok(self.write(records, token, Reply::Registered { epoch }))
-    }
-
-    /// Unfences this broker and elects it for every leaderless partition that it may lead.
-    pub(super) fn unfence_broker(&self, token: Token) -> Result<Decided, ControllerRefusal> {
-        let broker = self.own_broker()?;
-        let mut records: Vec<MetadataRecord> = Vec::new();
-        if broker.fenced {
-            records.push(change(broker, |change| change.fenced = UNFENCE));
-        }
-        let mut unfenced = (**broker).clone();
-        unfenced.fenced = false;
-        records.extend(leadership::arrive(self, &unfenced));
-        Ok(self.write(records, token, Reply::Done))
-    }
-
-    /// Enters controlled shutdown, gives up all leaderships and fences the broker. Kafka uses two writes for
-    /// this.
-    pub(super) fn shut_down_broker(&self, token: Token) -> Result<Decided, ControllerRefusal> {
-        let broker = self.own_broker()?;
-        let mut records: Vec<MetadataRecord> = Vec::new();
-        if !broker.in_controlled_shutdown {
-            records.push(change(broker, |change| change.in_controlled_shutdown = IN_CONTROLLED_SHUTDOWN));
-        }
-        records.extend(leadership::depart(self, self.node_id, Departure::Clean));
-        if !broker.fenced {
-            records.push(change(broker, |change| change.fenced = FENCE));
-        }
-        Ok(self.write(records, token, Reply::Done))
+        Ok(Decision { soft, ..self.write(records, token, Reply::Registered { epoch: broker.epoch }) })
     }
 
     pub(super) fn unregister_broker(&self, token: Token, id: BrokerId) -> Result<Decided, ControllerRefusal> {
         let broker = self.image().broker(id).ok_or(ControllerRefusal::UnknownBroker(id))?;
-        if broker.is_alive() {
+        if broker.is_alive() && id == self.node_id {
             return Err(ControllerRefusal::BrokerIsAlive(id));
         }
-        let mut records = leadership::depart(self, id, Departure::Unclean);
+        let gone = Broker { fenced: true, ..Broker::clone(broker) };
+        let mut records = leadership::follow_registration(self, &gone, Logs::MaybeLost);
         records.push(UnregisterBrokerRecord { broker_id: id.0, broker_epoch: broker.epoch.0 }.into());
         Ok(self.write(records, token, Reply::Done))
     }
-
-    fn own_broker(&self) -> Result<&Arc<Broker>, ControllerRefusal> {
-        self.image().broker(self.node_id).ok_or(ControllerRefusal::NotRegistered)
-    }
-}
-
-fn change(broker: &Broker, set: impl FnOnce(&mut BrokerRegistrationChangeRecord)) -> MetadataRecord {
-    let mut record = BrokerRegistrationChangeRecord {
-        broker_id: broker.id.0,
-        broker_epoch: broker.epoch.0,
-        ..BrokerRegistrationChangeRecord::default()
-    };
-    set(&mut record);
-    record.into()
 }
 
 fn sorted(directories: &[Uuid]) -> Vec<Uuid> {
@@ -186,10 +147,15 @@ fn sorted(directories: &[Uuid]) -> Vec<Uuid> {
     sorted
 }
 
-fn check_directories(directories: &[Uuid]) -> Result<(), ControllerRefusal> {
+fn check_directories(image: &Image, own: BrokerId, directories: &[Uuid]) -> Result<(), ControllerRefusal> {
     let distinct: BTreeSet<&Uuid> = directories.iter().collect();
+    let is_taken =
+        |id| image.brokers().values().any(|other| other.id != own && other.directories.contains(id));
     let is_reserved = |id: &Uuid| u128::from_be_bytes(id.0) < RESERVED_DIRECTORIES;
-    if directories.is_empty() || distinct.len() != directories.len() || directories.iter().any(is_reserved) {
+    if directories.is_empty()
+        || distinct.len() != directories.len()
+        || directories.iter().any(|id| is_reserved(id) || is_taken(id))
+    {
         return Err(ControllerRefusal::InvalidDirectories);
     }
     Ok(())
@@ -198,6 +164,9 @@ fn check_directories(directories: &[Uuid]) -> Result<(), ControllerRefusal> {
 /// Checks that every finalized level is in the range that the broker claims. An unclaimed feature has the
 /// range 0 to 0.
 fn check_features(image: &Image, claimed: &BTreeMap<String, LevelRange>) -> Result<(), ControllerRefusal> {
+    if !claimed.contains_key(features::METADATA_VERSION) {
+        return Err(ControllerRefusal::NoMetadataVersion);
+    }
     for (name, level) in image.finalized_features() {
         let range = claimed.get(&name).copied().unwrap_or(LevelRange { min: 0, max: 0 });
         if !(range.min..=range.max).contains(&level) {

@@ -9,9 +9,8 @@ use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::partition_change_record::PartitionChangeRecord;
 use fencepost_types::{ErrorCode, PartitionIndex, TopicName};
 
-use super::leadership::{self, is_eligible};
+use super::leadership::Draft;
 use super::{Controller, Planned};
-use crate::image::{Partition, Topic};
 
 /// Which kind of election; the numbers are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -114,57 +113,31 @@ impl Controller {
         index: PartitionIndex,
     ) -> Result<PartitionChangeRecord, ElectionRefusal> {
         let elect = match election {
-            ElectionType::PREFERRED => Self::elect_preferred,
-            ElectionType::UNCLEAN => Self::elect_any,
+            ElectionType::PREFERRED => elect_preferred,
+            ElectionType::UNCLEAN => elect_any,
             ElectionType(_) => return Err(ElectionRefusal::UnknownType(election)),
         };
         let topic = self.image().topics.by_name(name);
         let topic = topic.ok_or_else(|| ElectionRefusal::UnknownTopic(name.clone()))?;
-        let partition = topic.partitions.get(&index);
-        let partition = partition.ok_or_else(|| ElectionRefusal::UnknownPartition(name.clone(), index))?;
-        elect(self, topic, index, partition)
+        topic.partitions.get(&index).ok_or_else(|| ElectionRefusal::UnknownPartition(name.clone(), index))?;
+        elect(Draft::new(self, topic, index))
     }
+}
 
-    fn elect_preferred(
-        &self,
-        topic: &Topic,
-        index: PartitionIndex,
-        partition: &Partition,
-    ) -> Result<PartitionChangeRecord, ElectionRefusal> {
-        let preferred = partition.preferred_leader().ok_or(ElectionRefusal::PreferredNotAvailable)?;
-        if partition.leader == preferred {
-            return Err(ElectionRefusal::NotNeeded);
-        }
-        if !partition.isr.contains(&preferred) || !is_eligible(self.image(), preferred) {
-            return Err(ElectionRefusal::PreferredNotAvailable);
-        }
-        let mut change = leadership::unchanged(topic.id, index);
-        change.leader = preferred.0;
-        Ok(change)
+fn elect_preferred(mut draft: Draft<'_>) -> Result<PartitionChangeRecord, ElectionRefusal> {
+    let preferred = draft.old.preferred_leader().ok_or(ElectionRefusal::PreferredNotAvailable)?;
+    if draft.old.leader == preferred {
+        return Err(ElectionRefusal::NotNeeded);
     }
+    draft.new.leader = preferred;
+    let elected = if draft.is_electable(preferred) { draft.finish() } else { None };
+    elected.ok_or(ElectionRefusal::PreferredNotAvailable)
+}
 
-    fn elect_any(
-        &self,
-        topic: &Topic,
-        index: PartitionIndex,
-        partition: &Partition,
-    ) -> Result<PartitionChangeRecord, ElectionRefusal> {
-        if partition.has_leader() {
-            return Err(ElectionRefusal::NotNeeded);
-        }
-        let is_alive = |id| is_eligible(self.image(), id);
-        if let Some(change) = leadership::elect(self, topic, index, partition, is_alive) {
-            return Ok(change);
-        }
-        let leader = partition
-            .replicas
-            .iter()
-            .copied()
-            .find(|id| is_alive(*id))
-            .ok_or(ElectionRefusal::NobodyAvailable)?;
-        let mut change = leadership::unchanged(topic.id, index);
-        change.leader = leader.0;
-        change.isr = Some([leader.0].into());
-        Ok(change)
+fn elect_any(mut draft: Draft<'_>) -> Result<PartitionChangeRecord, ElectionRefusal> {
+    if draft.old.has_leader() {
+        return Err(ElectionRefusal::NotNeeded);
     }
+    draft.is_unclean_requested = true;
+    draft.finish().filter(|_| draft.new.has_leader()).ok_or(ElectionRefusal::NobodyAvailable)
 }

@@ -1,55 +1,45 @@
-//! Updates leaders, ISRs and eligible leader replicas when a broker joins or leaves.
+//! Elections. Every change of a partition goes through a [`Draft`], which derives the leader and the eligible leader
+//! replicas (ELR) from the wanted replicas and ISR.
 //!
-//! Source: KIP-966, Kafka PartitionChangeBuilder, ReplicationControlManager.generateLeaderAndIsrUpdates.
+//! Source: cluster §10.4, KIP-455, KIP-966, Kafka PartitionChangeBuilder.
 
 use alloc::vec::Vec;
 
 use fencepost_config::keys::{Scope, Value};
 use fencepost_records::persisted::partition_change_record::PartitionChangeRecord;
-use fencepost_types::{BrokerId, PartitionIndex, Uuid};
+use fencepost_types::{BrokerId, PartitionIndex};
 
 use super::Controller;
-use crate::image::{Broker, Image, Partition, Topic, numbers};
+use crate::image::{Broker, Image, LeaderRecoveryState, Partition, Topic, UNASSIGNED, numbers};
 use crate::record::MetadataRecord;
 
-/// How a broker shut down.
+/// Whether a broker still has everything that it acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Departure {
-    /// Everything it acknowledged is on its disk.
-    Clean,
-    /// It may have lost what it acknowledged.
-    Unclean,
+pub(super) enum Logs {
+    Intact,
+    /// It has crashed, or will not return.
+    MaybeLost,
 }
 
-/// Removes a broker from all its leaderships and ISRs, in topic name order. Idempotent.
-pub(super) fn depart(controller: &Controller, broker: BrokerId, departure: Departure) -> Vec<MetadataRecord> {
-    each_partition(controller.image(), broker)
-        .filter_map(|(topic, index, partition)| {
-            leave(controller, topic, index, partition, broker, departure).map(MetadataRecord::from)
-        })
-        .collect()
-}
-
-/// Elects a newly unfenced broker for every leaderless partition that it may lead.
-pub(super) fn arrive(controller: &Controller, broker: &Broker) -> Vec<MetadataRecord> {
-    each_partition(controller.image(), broker.id)
-        .filter(|(_, _, partition)| !partition.has_leader())
-        .filter_map(|(topic, index, partition)| {
-            let is_eligible = |id: BrokerId| id == broker.id || is_eligible(controller.image(), id);
-            elect(controller, topic, index, partition, is_eligible).map(MetadataRecord::from)
-        })
-        .collect()
-}
-
-fn each_partition(
-    image: &Image,
-    broker: BrokerId,
-) -> impl Iterator<Item = (&Topic, PartitionIndex, &Partition)> {
-    image
-        .topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|(index, partition)| (&**topic, *index, partition)))
-        .filter(move |(_, _, partition)| partition.replicas.contains(&broker))
+/// The partition changes that follow when a registration becomes `broker`, in topic name order. It leaves the ISRs in
+/// which it may no longer be, and is elected for the leaderless partitions that it may lead. Idempotent.
+pub(super) fn follow_registration(
+    controller: &Controller,
+    broker: &Broker,
+    logs: Logs,
+) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    for topic in controller.image().topics.iter() {
+        for (index, partition) in &topic.partitions {
+            if !partition.replicas.contains(&broker.id) {
+                continue;
+            }
+            let mut draft = Draft { changed: Some((broker, logs)), ..Draft::new(controller, topic, *index) };
+            draft.evict_if_unable(broker.id);
+            records.extend(draft.finish().map(MetadataRecord::from));
+        }
+    }
+    records
 }
 
 /// Whether that broker may lead and be in sync.
@@ -57,113 +47,168 @@ pub(super) fn is_eligible(image: &Image, id: BrokerId) -> bool {
     image.broker(id).is_some_and(|broker| broker.is_eligible())
 }
 
-/// An empty change record for a partition.
-pub(super) fn unchanged(topic_id: Uuid, index: PartitionIndex) -> PartitionChangeRecord {
-    PartitionChangeRecord { partition_id: index.0, topic_id, ..PartitionChangeRecord::default() }
+/// The members of `all` that are not in `others`, in order.
+pub(super) fn without(all: &[BrokerId], others: &[BrokerId]) -> Vec<BrokerId> {
+    all.iter().copied().filter(|id| !others.contains(id)).collect()
 }
 
-/// Removes a broker from one partition. Without eligible leader replicas (ELR), the last ISR member stays in
-/// the ISR, because it has the records. With ELR it moves to that list, and stays there unless its shutdown
-/// was unclean.
-fn leave(
-    controller: &Controller,
-    topic: &Topic,
+/// A partition that is being changed.
+pub(super) struct Draft<'a> {
+    controller: &'a Controller,
+    topic: &'a Topic,
     index: PartitionIndex,
-    partition: &Partition,
-    broker: BrokerId,
-    departure: Departure,
-) -> Option<PartitionChangeRecord> {
-    let image = controller.image();
-    let mut change = unchanged(topic.id, index);
-    let rest: Vec<BrokerId> = partition.isr.iter().copied().filter(|id| *id != broker).collect();
-    let has_elr = image.has_eligible_leader_replicas();
-    if rest.len() != partition.isr.len() && (has_elr || !rest.is_empty()) {
-        change.isr = Some(numbers(&rest));
-    }
-    if partition.leader == broker {
-        let next = partition.replicas.iter().copied().find(|id| rest.contains(id) && is_eligible(image, *id));
-        change.leader = next.unwrap_or(BrokerId::NONE).0;
-    }
-    if has_elr {
-        leave_eligible(controller, topic, partition, broker, departure, &rest, &mut change);
-    }
-    (change != unchanged(topic.id, index)).then_some(change)
+    /// A registration that changes in the same write.
+    changed: Option<(&'a Broker, Logs)>,
+    pub(super) old: &'a Partition,
+    /// The wanted state, and after [`Self::finish`] the resulting one. Its epochs are the old ones.
+    pub(super) new: Partition,
+    /// Allows an unclean election whatever the topic's settings are.
+    pub(super) is_unclean_requested: bool,
 }
 
-fn leave_eligible(
-    controller: &Controller,
-    topic: &Topic,
-    partition: &Partition,
-    broker: BrokerId,
-    departure: Departure,
-    isr: &[BrokerId],
-    change: &mut PartitionChangeRecord,
-) {
-    let needed = min_insync_replicas(controller, topic).min(partition.replicas.len());
-    let mut eligible: Vec<BrokerId> = Vec::new();
-    if isr.len() < needed {
-        let members = partition.eligible_leader_replicas.iter().chain(&partition.isr);
-        for id in members.filter(|id| !isr.contains(id)) {
-            let is_lost = *id == broker && departure == Departure::Unclean;
-            if !is_lost && !eligible.contains(id) {
-                eligible.push(*id);
-            }
+impl<'a> Draft<'a> {
+    /// Starts from the current state of a partition, which must exist.
+    pub(super) fn new(controller: &'a Controller, topic: &'a Topic, index: PartitionIndex) -> Self {
+        let old = &topic.partitions[&index];
+        Self { controller, topic, index, changed: None, old, new: old.clone(), is_unclean_requested: false }
+    }
+
+    /// Replaces the replicas. Those that stay keep their directories.
+    pub(super) fn set_replicas(&mut self, replicas: Vec<BrokerId>) {
+        let default = |id| self.broker(id).map_or(UNASSIGNED, Broker::default_directory);
+        let directories = replicas.iter().map(|id| self.new.directory(*id).unwrap_or_else(|| default(*id)));
+        self.new.directories = directories.collect();
+        self.new.isr.retain(|id| replicas.contains(id));
+        self.new.replicas = replicas;
+    }
+
+    /// Removes a replica from the ISR if it is fenced, shutting down or offline.
+    pub(super) fn evict_if_unable(&mut self, id: BrokerId) {
+        if !self.is_able(id) {
+            self.new.isr.retain(|member| *member != id);
         }
     }
-    if eligible != partition.eligible_leader_replicas {
-        change.eligible_leader_replicas = Some(numbers(&eligible));
-    }
-    if change.leader == BrokerId::NONE.0 && isr.is_empty() && partition.last_known_elr != [broker] {
-        change.last_known_elr = Some([broker.0].into());
-    }
-}
 
-/// Elects a leader for a leaderless partition. In order of preference: an ISR member, an eligible leader
-/// replica, the last known leader if both lists are empty, or any replica if the topic allows unclean
-/// elections.
-///
-/// Differs from Kafka: a last known leader is not marked as recovering. Its log was recovered before it was
-/// unfenced, and there is no other replica to compare it with.
-pub(super) fn elect(
-    controller: &Controller,
-    topic: &Topic,
-    index: PartitionIndex,
-    partition: &Partition,
-    is_eligible: impl Fn(BrokerId) -> bool,
-) -> Option<PartitionChangeRecord> {
-    let mut change = unchanged(topic.id, index);
-    let first_of =
-        |set: &[BrokerId]| partition.replicas.iter().copied().find(|id| set.contains(id) && is_eligible(*id));
-    if let Some(leader) = first_of(&partition.isr) {
-        change.leader = leader.0;
-        return Some(change);
+    /// Whether electing `id` loses no committed record.
+    pub(super) fn is_electable(&self, id: BrokerId) -> bool {
+        let complete =
+            if self.new.isr.is_empty() { &self.new.eligible_leader_replicas } else { &self.new.isr };
+        complete.contains(&id) && self.is_able(id)
     }
-    let has_elr = !partition.eligible_leader_replicas.is_empty();
-    let last_known = if has_elr { None } else { first_of(&partition.last_known_elr) };
-    let leader = first_of(&partition.eligible_leader_replicas).or(last_known).or_else(|| {
-        allows_unclean_election(controller, topic).then(|| first_of(&partition.replicas)).flatten()
-    })?;
-    change.leader = leader.0;
-    change.isr = Some([leader.0].into());
-    if has_elr {
-        let rest: Vec<BrokerId> =
-            partition.eligible_leader_replicas.iter().copied().filter(|id| *id != leader).collect();
-        let needed = min_insync_replicas(controller, topic).min(partition.replicas.len());
-        change.eligible_leader_replicas = Some(if needed <= 1 { Vec::new() } else { numbers(&rest) });
-    }
-    if !partition.last_known_elr.is_empty() {
-        change.last_known_elr = Some(Vec::new());
-    }
-    Some(change)
-}
 
-fn min_insync_replicas(controller: &Controller, topic: &Topic) -> usize {
-    let key = Scope::Topic.find("min.insync.replicas").expect("the table has it");
-    let value = controller.view().topic_value(&topic.name, key).and_then(|value| value.as_number());
-    value.and_then(|number| usize::try_from(number).ok()).unwrap_or(1)
-}
+    /// Completes a reassignment if possible, elects a leader if necessary, and returns the record, if anything changes.
+    pub(super) fn finish(&mut self) -> Option<PartitionChangeRecord> {
+        let has_elr = self.controller.image().has_eligible_leader_replicas();
+        self.complete_reassignment();
+        self.new.eligible_leader_replicas = if has_elr { self.eligible() } else { Vec::new() };
+        self.elect();
+        if self.new.has_leader() {
+            self.new.last_known_elr.clear();
+        } else if has_elr && self.old.has_leader() {
+            self.new.last_known_elr = [self.old.leader].into();
+        } else if !has_elr && self.new.isr.is_empty() {
+            // The last member stays, because nothing else remembers that it has the records.
+            self.new.isr.clone_from(&self.old.isr);
+        }
+        (self.new != *self.old).then(|| self.record())
+    }
 
-fn allows_unclean_election(controller: &Controller, topic: &Topic) -> bool {
-    let key = Scope::Topic.find("unclean.leader.election.enable").expect("the table has it");
-    controller.view().topic_value(&topic.name, key) == Some(Value::Boolean(true))
+    fn complete_reassignment(&mut self) {
+        let Partition { replicas, isr, adding_replicas, removing_replicas, .. } = &self.new;
+        let target = without(replicas, removing_replicas);
+        // Before the replication factor drops, all that stay must be in sync.
+        let is_shrinking = adding_replicas.len() < removing_replicas.len();
+        let awaited = if is_shrinking { &target } else { adding_replicas };
+        let is_ready = without(awaited, isr).is_empty() && target.iter().any(|id| isr.contains(id));
+        if self.new.is_reassigning() && is_ready {
+            self.set_replicas(target);
+            self.new.adding_replicas.clear();
+            self.new.removing_replicas.clear();
+        }
+    }
+
+    /// Below the minimum ISR the high watermark stands still, so whoever leaves the ISR keeps every committed record.
+    fn eligible(&self) -> Vec<BrokerId> {
+        let Partition { replicas, isr, .. } = &self.new;
+        let configured = self.setting("min.insync.replicas").and_then(|value| value.as_number()).unwrap_or(1);
+        if isr.len() as i64 >= configured.min(replicas.len() as i64) {
+            return Vec::new();
+        }
+        let lost = self.changed.filter(|(_, logs)| *logs == Logs::MaybeLost).map(|(broker, _)| broker.id);
+        let mut eligible = without(&self.old.eligible_leader_replicas, &self.old.isr);
+        eligible.extend(&self.old.isr);
+        eligible.retain(|id| replicas.contains(id) && !isr.contains(id) && Some(*id) != lost);
+        eligible
+    }
+
+    /// In order of preference: the current leader, an ISR member, an ELR member, an unclean choice.
+    fn elect(&mut self) {
+        let mut candidates = core::iter::once(&self.new.leader).chain(&self.new.replicas).copied();
+        if let Some(leader) = candidates.find(|id| self.is_electable(*id)) {
+            if self.new.isr.is_empty() {
+                self.new.isr.push(leader);
+                self.new.eligible_leader_replicas.retain(|id| *id != leader);
+            }
+            self.new.leader = leader;
+        } else if let Some(leader) = self.unclean_choice() {
+            (self.new.leader, self.new.isr) = (leader, [leader].into());
+            self.new.eligible_leader_replicas.clear();
+            // Differs from Kafka: a standalone node has no other replica to compare its log with.
+            if !self.controller.is_standalone() {
+                self.new.leader_recovery_state = LeaderRecoveryState::Recovering;
+            }
+        } else {
+            self.new.leader = BrokerId::NONE;
+        }
+    }
+
+    /// The last known leader if no replica is known to be complete; otherwise any replica, if that is allowed.
+    fn unclean_choice(&self) -> Option<BrokerId> {
+        let Partition { replicas, isr, eligible_leader_replicas, last_known_elr, .. } = &self.new;
+        let first_able = |ids: &[BrokerId]| ids.iter().copied().find(|id| self.is_able(*id));
+        let last_known =
+            first_able(last_known_elr).filter(|_| isr.is_empty() && eligible_leader_replicas.is_empty());
+        let is_enabled = || self.setting("unclean.leader.election.enable") == Some(Value::Boolean(true));
+        last_known.or_else(|| first_able(replicas).filter(|_| self.is_unclean_requested || is_enabled()))
+    }
+
+    fn record(&self) -> PartitionChangeRecord {
+        let (old, new) = (self.old, &self.new);
+        let changed = |old: &[BrokerId], new: &[BrokerId]| (old != new).then(|| numbers(new));
+        let is_moved = old.replicas != new.replicas || old.directories != new.directories;
+        let mut record = PartitionChangeRecord {
+            partition_id: self.index.0,
+            topic_id: self.topic.id,
+            isr: changed(&old.isr, &new.isr),
+            replicas: changed(&old.replicas, &new.replicas),
+            removing_replicas: changed(&old.removing_replicas, &new.removing_replicas),
+            adding_replicas: changed(&old.adding_replicas, &new.adding_replicas),
+            eligible_leader_replicas: changed(&old.eligible_leader_replicas, &new.eligible_leader_replicas),
+            last_known_elr: changed(&old.last_known_elr, &new.last_known_elr),
+            directories: is_moved.then(|| new.directories.clone()),
+            ..PartitionChangeRecord::default()
+        };
+        // Naming the same leader raises the leader epoch, which fences the replicas that were removed (M2).
+        if old.leader != new.leader || !without(&old.replicas, &new.replicas).is_empty() {
+            record.leader = new.leader.0;
+        }
+        if old.leader_recovery_state != new.leader_recovery_state {
+            record.leader_recovery_state = new.leader_recovery_state.code();
+        }
+        record
+    }
+
+    fn is_able(&self, id: BrokerId) -> bool {
+        let replica = self.broker(id).zip(self.new.directory(id));
+        replica.is_some_and(|(broker, directory)| broker.is_eligible() && broker.has_online(directory))
+    }
+
+    fn broker(&self, id: BrokerId) -> Option<&Broker> {
+        let changed = self.changed.map(|(broker, _)| broker).filter(|broker| broker.id == id);
+        changed.or_else(|| self.controller.image().broker(id).map(|broker| &**broker))
+    }
+
+    fn setting(&self, name: &str) -> Option<Value> {
+        self.controller.view().topic_value(&self.topic.name, Scope::Topic.find(name)?)
+    }
 }

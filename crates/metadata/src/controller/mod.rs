@@ -1,4 +1,5 @@
-//! The embedded controller of a standalone node. It decides metadata changes and replays its own log.
+//! The embedded controller. It decides metadata changes and replays its own log. In production its only broker is the
+//! standalone node's own; in the simulator it plays the quorum for several.
 //!
 //! The caller must append each batch at [`Controller::next_offset`]. It writes the quorum's control records
 //! itself and passes them to [`Controller::replay_batch`].
@@ -10,10 +11,12 @@ mod create_partitions;
 mod create_topics;
 mod delete_topics;
 mod elections;
+mod heartbeats;
 mod leadership;
 mod placement;
 mod quotas;
 mod reassignments;
+mod replicas;
 mod request;
 mod scram;
 mod tokens;
@@ -22,7 +25,6 @@ mod update_features;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::convert::Infallible;
 
 use fencepost_config::{ConfigView, StaticConfig};
 use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
@@ -38,15 +40,17 @@ pub use create_partitions::{CreatePartitionsRefusal, MorePartitions};
 pub use create_topics::{CreateTopicRefusal, CreatedTopic, NEW_PARTITIONS_PER_REQUEST_MAX, NewTopic};
 pub use delete_topics::{DeleteTopicRefusal, DeletedTopic, TopicRef};
 pub use elections::{ElectionOutcome, ElectionRefusal, ElectionType};
+pub use heartbeats::{Heartbeat, Session};
 pub use placement::AssignmentFault;
 pub use quotas::{QuotaChange, QuotaChanges, QuotaRefusal};
 pub use reassignments::{Reassignment, ReassignmentRefusal};
-pub use request::{ControllerRefusal, RegisterBroker, RegisterController, Reply, Request};
+pub use replicas::{DirectoryAssignment, IsrProposal};
+pub use request::{ControllerRefusal, Incarnation, RegisterBroker, RegisterController, Reply, Request};
 pub use scram::{ScramChanges, ScramDeletion, ScramRefusal, ScramUpsertion};
 pub use tokens::{TokenAction, TokenChange, TokenRefusal};
 pub use update_features::{FeatureFault, FeatureUpdate, UpdateFeaturesRefusal};
 
-use crate::image::{BrokerEpoch, Image, ImageFold, ReplayError};
+use crate::image::{Broker, Image, ImageFold, ReplayError};
 use crate::level::MetadataVersion;
 use crate::log::MetadataLogError;
 use crate::record::{MetadataRecord, VersionedRecord, at_level};
@@ -60,7 +64,7 @@ fn times<K: Ord>(keys: impl Iterator<Item = K>) -> BTreeMap<K, usize> {
     times
 }
 
-type Decided = Decision<VersionedRecord, Infallible, Reply>;
+type Decided = Decision<VersionedRecord, Session, Reply>;
 
 /// The records that an admin request writes, and its result.
 type Planned<T> = (Vec<MetadataRecord>, T);
@@ -75,12 +79,14 @@ pub struct Controller {
     statics: Arc<StaticConfig>,
     fold: ImageFold,
     failure: Option<ReplayError>,
+    /// At most one for each registered broker.
+    sessions: Vec<Session>,
 }
 
 impl Controller {
     /// A controller before its log is replayed.
     pub fn new(node_id: BrokerId, statics: Arc<StaticConfig>) -> Self {
-        Self { node_id, statics, fold: ImageFold::default(), failure: None }
+        Self { node_id, statics, fold: ImageFold::default(), failure: None, sessions: Vec::new() }
     }
 
     /// Replaces the static configuration after a reload.
@@ -136,20 +142,43 @@ impl Controller {
         Decision::write(at_level(records, self.level()), token, reply)
     }
 
-    /// The epoch of this node's broker registration.
-    fn own_epoch(&self) -> Result<BrokerEpoch, ControllerRefusal> {
-        self.image().broker(self.node_id).map(|broker| broker.epoch).ok_or(ControllerRefusal::NotRegistered)
+    /// Whether this node is a broker too. No other broker runs then.
+    fn is_standalone(&self) -> bool {
+        self.image().broker(self.node_id).is_some()
+    }
+
+    /// The registration of the broker that has sent a request.
+    fn sender(&self, from: Incarnation) -> Result<&Broker, ControllerRefusal> {
+        let broker = self.image().broker(from.id).filter(|broker| broker.epoch == from.epoch);
+        Ok(broker.ok_or(ControllerRefusal::StaleBrokerEpoch(from))?)
+    }
+
+    fn own_broker(&self) -> Result<&Broker, ControllerRefusal> {
+        Ok(self.image().broker(self.node_id).ok_or(ControllerRefusal::NotRegistered)?)
+    }
+
+    fn own_heartbeat(
+        &self,
+        now: Now,
+        token: Token,
+        wants_shutdown: bool,
+    ) -> Result<Decided, ControllerRefusal> {
+        Ok(self.heartbeat(
+            now,
+            token,
+            self.own_broker()?,
+            &Heartbeat { wants_shutdown, ..Heartbeat::default() },
+        ))
     }
 
     /// Source: Kafka ProducerIdControlManager.generateNextProducerId.
-    fn allocate_producer_ids(&self, token: Token) -> Result<Decided, ControllerRefusal> {
-        let broker_epoch = self.own_epoch()?;
+    fn allocate_producer_ids(&self, token: Token, broker: &Broker) -> Result<Decided, ControllerRefusal> {
         let first = self.image().next_producer_id;
         let next =
             first.0.checked_add(PRODUCER_ID_BLOCK_SIZE).ok_or(ControllerRefusal::ProducerIdsExhausted)?;
         let record = ProducerIdsRecord {
-            broker_id: self.node_id.0,
-            broker_epoch: broker_epoch.0,
+            broker_id: broker.id.0,
+            broker_epoch: broker.epoch.0,
             next_producer_id: next,
         };
         let count = i32::try_from(PRODUCER_ID_BLOCK_SIZE).expect("a block is small");
@@ -160,7 +189,7 @@ impl Controller {
 impl Shard for Controller {
     type Request = Request;
     type Record = VersionedRecord;
-    type Soft = Infallible;
+    type Soft = Session;
     type Reply = Reply;
     type Refusal = ControllerRefusal;
 
@@ -168,23 +197,29 @@ impl Shard for Controller {
         if let Some(failure) = &self.failure {
             return Err(ControllerRefusal::Broken(failure.clone()));
         }
-        if let Request::Bootstrap = request {
-            return self.bootstrap(token);
-        }
-        if let Request::BootstrapFrom(image) = request {
-            return self.bootstrap_from(token, image);
-        }
-        if !self.is_bootstrapped() {
-            return Err(ControllerRefusal::NotBootstrapped);
-        }
         match request {
-            Request::Bootstrap | Request::BootstrapFrom(_) => unreachable!("decided above"),
+            Request::Bootstrap => self.bootstrap(token),
+            Request::BootstrapFrom(image) => self.bootstrap_from(token, image),
+            _ if !self.is_bootstrapped() => Err(ControllerRefusal::NotBootstrapped),
             Request::RegisterController(registration) => Ok(self.register_controller(token, registration)),
             Request::RegisterBroker(registration) => self.register_broker(token, registration),
-            Request::UnfenceBroker => self.unfence_broker(token),
-            Request::ShutDownBroker => self.shut_down_broker(token),
+            Request::UnfenceBroker => self.own_heartbeat(now, token, false),
+            Request::ShutDownBroker => self.own_heartbeat(now, token, true),
+            Request::Heartbeat(from, heartbeat) => {
+                Ok(self.heartbeat(now, token, self.sender(*from)?, heartbeat))
+            }
+            Request::AlterPartition(from, all) => Ok(self.reply(
+                token,
+                Reply::AlterPartition,
+                self.alter_partitions(self.sender(*from)?.id, all),
+            )),
+            Request::AssignDirectories(from, all) => {
+                let assigned = self.assign_directories(self.sender(*from)?.id, all);
+                Ok(self.reply(token, Reply::AssignDirectories, assigned))
+            }
+            Request::AllocateBlock(from) => self.allocate_producer_ids(token, self.sender(*from)?),
             Request::UnregisterBroker(id) => self.unregister_broker(token, *id),
-            Request::AllocateProducerIds => self.allocate_producer_ids(token),
+            Request::AllocateProducerIds => self.allocate_producer_ids(token, self.own_broker()?),
             Request::CreateTopics { topics, validate_only } => {
                 Ok(self.reply(token, Reply::CreateTopics, self.create_topics(topics, *validate_only)))
             }
@@ -227,7 +262,7 @@ impl Shard for Controller {
                 Ok(self.reply(token, Reply::TokensRemoved, self.remove_expired_tokens(now.wall)))
             }
             Request::NoOp => Ok(self.write([NoOpRecord {}.into()].into(), token, Reply::Done)),
-            Request::Tick => Ok(Decision::nothing()),
+            Request::Tick => Ok(self.expire_session(now, token)),
         }
     }
 
@@ -239,13 +274,20 @@ impl Shard for Controller {
         }
     }
 
-    fn absorb(&mut self, _now: Now, soft: Infallible) {
-        match soft {}
+    fn absorb(&mut self, _now: Now, session: Session) {
+        let image = self.fold.image();
+        self.sessions.retain(|old| old.broker != session.broker && image.broker(old.broker).is_some());
+        self.sessions.push(session);
     }
 
-    /// The controller has no timers.
+    /// A new controller gives every unfenced broker a full session in which to find it.
+    fn loaded(&mut self, now: Now) {
+        let alive = self.image().brokers().values().filter(|broker| broker.is_alive());
+        self.sessions = alive.map(|broker| self.renewed(now, broker)).collect();
+    }
+
     fn next_deadline(&self) -> Option<Deadline> {
-        None
+        self.sessions.iter().filter_map(|session| session.expires_at).min().map(Deadline::Mono)
     }
 
     fn tick() -> Request {

@@ -1,6 +1,6 @@
 //! Where replicas of new partitions go.
 //!
-//! Source: Kafka StripedReplicaPlacer, simplified for a standalone node.
+//! Source: Kafka StripedReplicaPlacer, without racks and fenced brokers.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -9,17 +9,18 @@ use fencepost_records::persisted::partition_record::PartitionRecord;
 use fencepost_types::{BrokerId, LeaderEpoch, PartitionIndex, Uuid};
 
 use super::leadership::is_eligible;
-use crate::image::{Image, LeaderRecoveryState, Partition, PartitionEpoch, UNASSIGNED};
+use crate::image::{Broker, Image, LeaderRecoveryState, Partition, PartitionEpoch, UNASSIGNED};
 
 /// The brokers that can take new replicas, sorted by id: unfenced, not shutting down, and with an uncordoned
 /// directory.
 pub(super) fn usable_brokers(image: &Image) -> Vec<BrokerId> {
-    let takes_replicas = |broker: &crate::image::Broker| {
-        broker.is_eligible()
-            && (broker.cordoned_directories.is_empty()
-                || broker.directories.iter().any(|id| !broker.cordoned_directories.contains(id)))
-    };
-    image.brokers.values().filter(|broker| takes_replicas(broker)).map(|broker| broker.id).collect()
+    let usable = image.brokers.values().filter(|broker| broker.is_eligible() && !is_cordoned(broker));
+    usable.map(|broker| broker.id).collect()
+}
+
+fn is_cordoned(broker: &Broker) -> bool {
+    let cordoned = &broker.cordoned_directories;
+    !cordoned.is_empty() && broker.directories.iter().all(|id| cordoned.contains(id))
 }
 
 /// Places the replicas of partition `index` on consecutive brokers, round-robin, from a start derived from
@@ -46,6 +47,9 @@ pub enum AssignmentFault {
     /// It names a broker that is not registered.
     #[error("The manual partition assignment includes broker {0}, but no such broker is registered.")]
     Unknown(BrokerId),
+    /// It names a broker that takes no new replicas.
+    #[error("The manual partition assignment includes broker {0}, but all its log directories are cordoned.")]
+    Cordoned(BrokerId),
     /// Its length differs from that of the previous partitions.
     #[error(
         "The manual partition assignment includes a partition with {found} replica(s), but this is not consistent \
@@ -73,6 +77,17 @@ pub(super) fn check_assignment(
     replicas: &[BrokerId],
     index: PartitionIndex,
 ) -> Result<(), AssignmentFault> {
+    check_replicas(image, replicas, &[])?;
+    let is_any_alive = replicas.iter().any(|id| is_eligible(image, *id));
+    is_any_alive.then_some(()).ok_or(AssignmentFault::NoneAlive(index))
+}
+
+/// Validates a list of replicas, of which those in `existing` may be cordoned.
+pub(super) fn check_replicas(
+    image: &Image,
+    replicas: &[BrokerId],
+    existing: &[BrokerId],
+) -> Result<(), AssignmentFault> {
     if replicas.is_empty() {
         return Err(AssignmentFault::Empty);
     }
@@ -81,15 +96,12 @@ pub(super) fn check_assignment(
         if !seen.insert(*id) {
             return Err(AssignmentFault::Twice(*id));
         }
-        if image.broker(*id).is_none() {
-            return Err(AssignmentFault::Unknown(*id));
+        let broker = image.broker(*id).ok_or(AssignmentFault::Unknown(*id))?;
+        if is_cordoned(broker) && !existing.contains(id) {
+            return Err(AssignmentFault::Cordoned(*id));
         }
     }
-    if replicas.iter().any(|id| is_eligible(image, *id)) {
-        Ok(())
-    } else {
-        Err(AssignmentFault::NoneAlive(index))
-    }
+    Ok(())
 }
 
 /// The record of a new partition. Epochs start at 0, the ISR holds the active replicas, and the first of them

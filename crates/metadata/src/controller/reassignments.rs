@@ -1,5 +1,5 @@
-//! AlterPartitionReassignments for a standalone node. It can reorder replicas and remove those of departed
-//! brokers. It cannot add a replica, because that needs replication.
+//! AlterPartitionReassignments. A standalone node can reorder replicas and remove those of departed brokers. It cannot add
+//! a replica, because no other broker runs.
 //!
 //! Source: KIP-455, wire-apis §7, Kafka ReplicationControlManager.alterPartitionReassignments.
 
@@ -9,10 +9,9 @@ use fencepost_coordinator::Refusal;
 use fencepost_records::persisted::partition_change_record::PartitionChangeRecord;
 use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 
-use super::leadership::{self, is_eligible};
-use super::placement::{AssignmentFault, check_assignment};
+use super::leadership::{Draft, without};
+use super::placement::{AssignmentFault, check_replicas};
 use super::{Controller, ItemResult, Planned};
-use crate::image::numbers;
 
 /// The target assignment of one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -94,40 +93,32 @@ impl Controller {
             .partitions
             .get(&asked.partition)
             .ok_or_else(|| ReassignmentRefusal::UnknownPartition(asked.topic.clone(), asked.partition))?;
-        let mut change = leadership::unchanged(topic.id, asked.partition);
+        let original = without(&partition.replicas, &partition.adding_replicas);
         let target = match &asked.replicas {
-            Some(replicas) => replicas.clone(),
-            None if !partition.is_reassigning() => return Err(ReassignmentRefusal::NothingToCancel),
-            None => {
-                let is_added = |id: &BrokerId| partition.adding_replicas.contains(id);
-                partition.replicas.iter().copied().filter(|id| !is_added(id)).collect()
-            }
+            Some(replicas) => replicas,
+            None if partition.is_reassigning() => &original,
+            None => return Err(ReassignmentRefusal::NothingToCancel),
         };
-        check_assignment(self.image(), &target, asked.partition).map_err(ReassignmentRefusal::Replicas)?;
-        let from = partition.replicas.len() - partition.adding_replicas.len();
-        let to = target.len();
-        if asked.replicas.is_some() && !asked.may_change_replication_factor && to != from {
+        check_replicas(self.image(), target, &partition.replicas).map_err(ReassignmentRefusal::Replicas)?;
+        let (from, to) = (original.len(), target.len());
+        if !asked.may_change_replication_factor && to != from {
             return Err(ReassignmentRefusal::ReplicationFactorChanges { from, to });
         }
-        if let Some(new) = target.iter().find(|id| !partition.replicas.contains(id)) {
+        let adding = without(target, &original);
+        if let Some(new) = without(&adding, &partition.isr).first().filter(|_| self.is_standalone()) {
             return Err(ReassignmentRefusal::NewReplica(*new));
         }
-        if target == partition.replicas && !partition.is_reassigning() {
-            return Ok(None);
+        let mut draft = Draft::new(self, topic, asked.partition);
+        let mut removing = without(&partition.replicas, target);
+        if asked.replicas.is_none() || self.is_standalone() {
+            // The change takes effect at once.
+            if !removing.is_empty() && !target.iter().any(|id| draft.is_electable(*id)) {
+                return Err(ReassignmentRefusal::NobodyInSync);
+            }
+            removing.clear();
         }
-        let isr: Vec<BrokerId> = partition.isr.iter().copied().filter(|id| target.contains(id)).collect();
-        let leader = target.iter().copied().find(|id| isr.contains(id) && is_eligible(self.image(), *id));
-        if !isr.contains(&partition.leader) {
-            change.leader = leader.ok_or(ReassignmentRefusal::NobodyInSync)?.0;
-        }
-        if isr != partition.isr {
-            change.isr = Some(numbers(&isr));
-        }
-        let directories = target.iter().filter_map(|id| partition.directory(*id)).collect();
-        change.directories = Some(directories);
-        change.replicas = Some(numbers(&target));
-        change.removing_replicas = (!partition.removing_replicas.is_empty()).then(Vec::new);
-        change.adding_replicas = (!partition.adding_replicas.is_empty()).then(Vec::new);
-        Ok(Some(change))
+        draft.set_replicas([&target[..], &removing].concat());
+        (draft.new.adding_replicas, draft.new.removing_replicas) = (adding, removing);
+        Ok(draft.finish())
     }
 }

@@ -1,6 +1,7 @@
 //! The controller's requests and replies.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -12,11 +13,11 @@ use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, ProducerId, TopicName
 use super::acls::{CreatedAcl, DeletedAcls};
 use super::{
     AlterConfigs, AlterConfigsRefusal, CreatePartitionsRefusal, CreateTopicRefusal, CreatedTopic,
-    DeletedTopic, ElectionOutcome, ElectionType, FeatureUpdate, ItemResult, MorePartitions, NewTopic,
-    QuotaChanges, QuotaRefusal, Reassignment, ReassignmentRefusal, ScramChanges, ScramRefusal, TokenChange,
-    TokenRefusal, TopicRef, UpdateFeaturesRefusal,
+    DeletedTopic, DirectoryAssignment, ElectionOutcome, ElectionType, FeatureUpdate, Heartbeat, IsrProposal,
+    ItemResult, MorePartitions, NewTopic, QuotaChanges, QuotaRefusal, Reassignment, ReassignmentRefusal,
+    ScramChanges, ScramRefusal, TokenChange, TokenRefusal, TopicRef, UpdateFeaturesRefusal,
 };
-use crate::image::{BrokerEpoch, DelegationToken, Endpoint, Image, LevelRange, ReplayError};
+use crate::image::{BrokerEpoch, DelegationToken, Endpoint, Image, LevelRange, Partition, ReplayError};
 
 /// A request.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,12 +28,20 @@ pub enum Request {
     BootstrapFrom(Box<Image>),
     /// Registers this node's controller, in case another process takes the log over.
     RegisterController(RegisterController),
-    /// Registers this node's broker as fenced. Sent before any log is served.
+    /// Registers a broker as fenced. Sent before any log is served.
     RegisterBroker(RegisterBroker),
     /// Unfences this node's broker and elects it as leader. Sent after log recovery.
     UnfenceBroker,
     /// Removes this node's leaderships and fences it, for a clean shutdown.
     ShutDownBroker,
+    /// Renews a broker's session, and fences, unfences or shuts it down.
+    Heartbeat(Incarnation, Heartbeat),
+    /// Changes the ISRs of partitions that the broker leads. Each may be named once.
+    AlterPartition(Incarnation, Vec<IsrProposal>),
+    /// Records the directories of the broker's replicas. Each may be named once.
+    AssignDirectories(Incarnation, Vec<DirectoryAssignment>),
+    /// Allocates the next block of producer ids to the broker.
+    AllocateBlock(Incarnation),
     /// Removes the registration of a broker that will not return.
     UnregisterBroker(BrokerId),
     /// Allocates the next block of producer ids to this node.
@@ -90,7 +99,7 @@ pub enum Request {
     RemoveExpiredTokens,
     /// Writes an empty record.
     NoOp,
-    /// Does nothing.
+    /// Fences a broker whose session has expired.
     Tick,
 }
 
@@ -104,6 +113,19 @@ pub enum Reply {
         /// The broker epoch, used in the clean-shutdown file and in later requests.
         epoch: BrokerEpoch,
     },
+    /// The broker's state after a heartbeat.
+    Heartbeat {
+        /// It has applied its own registration.
+        is_caught_up: bool,
+        /// It may not lead or be in sync.
+        is_fenced: bool,
+        /// Its controlled shutdown is complete.
+        should_shut_down: bool,
+    },
+    /// The new state of each partition, in request order.
+    AlterPartition(Vec<Result<Partition, ErrorCode>>),
+    /// In request order.
+    AssignDirectories(Vec<Result<(), ErrorCode>>),
     /// A block of producer ids.
     ProducerIds {
         /// The first id.
@@ -154,14 +176,23 @@ pub enum ControllerRefusal {
     /// This node's broker is not registered.
     #[error("This broker is not registered.")]
     NotRegistered,
+    /// The sender is not registered with this epoch.
+    #[error("Broker {} is not registered with epoch {}.", .0.id, .0.epoch)]
+    StaleBrokerEpoch(Incarnation),
+    /// Another incarnation of the broker has a session.
+    #[error("Another broker is registered with id {0}.")]
+    DuplicateRegistration(BrokerId),
+    /// The registration does not claim `metadata.version`.
+    #[error("A broker must state the levels of metadata.version that it supports.")]
+    NoMetadataVersion,
     /// No such broker is registered.
     #[error("Broker ID {0} is not currently registered")]
     UnknownBroker(BrokerId),
-    /// A running broker cannot be unregistered.
+    /// A standalone node cannot unregister itself.
     #[error("Broker {0} is running; stop it first.")]
     BrokerIsAlive(BrokerId),
-    /// The registration names no log directory, or one twice, or a reserved one.
-    #[error("A broker registers with at least one log directory, each once, none of the reserved ids.")]
+    /// The registration names no log directory, or one twice, or a reserved one, or another broker's.
+    #[error("A broker registers with at least one log directory, each once, none reserved or in use.")]
     InvalidDirectories,
     /// A finalized level is outside the range that the broker claims.
     #[error(
@@ -190,15 +221,30 @@ impl Refusal for ControllerRefusal {
             Self::AlreadyBootstrapped => ErrorCode::InvalidRequest,
             Self::NotRegistered | Self::UnknownBroker(_) => ErrorCode::BrokerIdNotRegistered,
             Self::BrokerIsAlive(_) => ErrorCode::InvalidRequest,
-            Self::InvalidDirectories => ErrorCode::InvalidRegistration,
+            Self::StaleBrokerEpoch(_) => ErrorCode::StaleBrokerEpoch,
+            Self::DuplicateRegistration(_) => ErrorCode::DuplicateBrokerRegistration,
+            Self::InvalidDirectories | Self::NoMetadataVersion => ErrorCode::InvalidRegistration,
             Self::UnsupportedFeature { .. } => ErrorCode::UnsupportedVersion,
         }
     }
 }
 
-/// The registration of this node's broker.
+/// One registered process of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Incarnation {
+    /// The broker.
+    pub id: BrokerId,
+    /// The epoch of its registration.
+    pub epoch: BrokerEpoch,
+}
+
+/// The registration of a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RegisterBroker {
+    /// The broker.
+    pub id: BrokerId,
+    /// The features that it claims.
+    pub features: BTreeMap<String, LevelRange>,
     /// Fresh and random for each process.
     pub incarnation_id: Uuid,
     /// The listeners of the broker, never those of the controller.

@@ -1,6 +1,7 @@
 //! Tests of the controller, one request at a time.
 
 mod brokers;
+mod cluster;
 mod configs;
 mod others;
 mod property;
@@ -15,7 +16,7 @@ use fencepost_coordinator::{LogPosition, Record, Refusal, Shard, Token};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Millis, Now, Uuid};
 
 use super::*;
-use crate::image::Endpoint;
+use crate::image::{BrokerEpoch, Endpoint};
 use crate::log::{QuorumRecord, control_batch};
 use crate::quorum;
 
@@ -26,6 +27,7 @@ pub(crate) struct Node {
     /// Every record, as stored in the log.
     pub(crate) log: Vec<(Offset, Option<bytes::Bytes>)>,
     seed: u128,
+    now: Now,
 }
 
 pub(crate) const ME: BrokerId = BrokerId(1);
@@ -35,7 +37,12 @@ impl Node {
     pub(crate) fn new(pairs: &[(&str, &str)]) -> Self {
         let pairs = pairs.iter().map(|(key, value)| (key.to_string(), value.to_string()));
         let statics = StaticConfig::new(pairs).expect("the settings are good");
-        Self { controller: Controller::new(ME, Arc::new(statics)), log: Vec::new(), seed: 0 }
+        Self {
+            controller: Controller::new(ME, Arc::new(statics)),
+            log: Vec::new(),
+            seed: 0,
+            now: Now::default(),
+        }
     }
 
     /// A bootstrapped, registered and unfenced node.
@@ -67,6 +74,8 @@ impl Node {
 
     pub(crate) fn registration(&mut self, previous_epoch: BrokerEpoch) -> RegisterBroker {
         RegisterBroker {
+            id: ME,
+            features: crate::features::claimed(),
             incarnation_id: self.uuid(),
             endpoints: Vec::from([Endpoint {
                 listener: "PLAINTEXT".to_string(),
@@ -80,6 +89,10 @@ impl Node {
         }
     }
 
+    pub(crate) fn incarnation(&self, id: i32) -> Incarnation {
+        Incarnation { id: BrokerId(id), epoch: self.controller.image().broker(BrokerId(id)).unwrap().epoch }
+    }
+
     pub(crate) fn uuid(&mut self) -> Uuid {
         self.seed += 1;
         Uuid::from_random(self.seed << 64 | self.seed)
@@ -87,12 +100,13 @@ impl Node {
 
     /// Decides, appends and replays a request, and returns the reply.
     pub(crate) fn ask(&mut self, request: &Request) -> Result<Reply, ControllerRefusal> {
-        let mut decision = self.controller.decide(Now::default(), Token(7), request)?;
+        let mut decision = self.controller.decide(self.now, Token(7), request)?;
         for record in &decision.records {
             let at = self.controller.next_offset();
             self.log.push((at, record.encode().1));
             self.controller.replay(LogPosition::plain(at), record);
         }
+        decision.soft.iter().for_each(|session| self.controller.absorb(self.now, *session));
         assert_eq!(self.controller.failure(), None);
         self.controller.check();
         assert_eq!(decision.replies.len(), 1);

@@ -83,6 +83,14 @@ impl Broker {
         }
     }
 
+    /// Whether a replica in `directory` counts as online. If the broker registered none, any but [`LOST`] does.
+    ///
+    /// Source: Kafka DirectoryId.isOnline.
+    pub fn has_online(&self, directory: Uuid) -> bool {
+        [UNASSIGNED, MIGRATING].contains(&directory)
+            || directory != LOST && (self.directories.is_empty() || self.directories.contains(&directory))
+    }
+
     /// The endpoint of the listener of that name.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         self.endpoints.iter().find(|endpoint| endpoint.listener == listener)
@@ -161,6 +169,8 @@ impl Broker {
 pub const UNASSIGNED: Uuid = Uuid::from_u128(1);
 /// The directory id of a replica whose record predates directory ids.
 pub const MIGRATING: Uuid = Uuid::from_u128(0);
+/// The directory id of a replica that its broker cannot serve.
+pub const LOST: Uuid = Uuid::from_u128(2);
 
 /// A registered controller.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -21,7 +21,7 @@ use fencepost_types::{
 };
 
 pub use crate::features::LevelRange;
-pub use broker::{Broker, BrokerEpoch, ControllerRegistration, Endpoint, MIGRATING, UNASSIGNED};
+pub use broker::{Broker, BrokerEpoch, ControllerRegistration, Endpoint, LOST, MIGRATING, UNASSIGNED};
 pub use fold::ImageFold;
 #[cfg(test)]
 pub(crate) use recent::RECENT_RECORDS_MAX;

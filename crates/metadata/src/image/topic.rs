@@ -27,7 +27,7 @@ pub enum LeaderRecoveryState {
 }
 
 impl LeaderRecoveryState {
-    pub(super) fn from_code(code: i8) -> Option<Self> {
+    pub(crate) fn from_code(code: i8) -> Option<Self> {
         match code {
             0 => Some(Self::Recovered),
             1 => Some(Self::Recovering),
@@ -35,7 +35,8 @@ impl LeaderRecoveryState {
         }
     }
 
-    pub(super) fn code(self) -> i8 {
+    /// Its number in records and requests.
+    pub fn code(self) -> i8 {
         match self {
             Self::Recovered => 0,
             Self::Recovering => 1,

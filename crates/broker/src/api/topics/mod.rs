@@ -4,15 +4,14 @@ pub(crate) mod placement;
 pub(crate) mod records;
 
 use fencepost_engine::Cx;
-use fencepost_metadata::controller::{CreatedTopic, DeletedTopic, MorePartitions, NewTopic, TopicRef};
+use fencepost_metadata::controller::{CreatedTopic, DeletedTopic, MorePartitions, TopicRef};
 use fencepost_metadata::{ConfigEntry, Image};
 use fencepost_protocol::messages::create_topics_response::{Configs, Topics};
 use fencepost_protocol::messages::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
-    DeleteTopicsRequest, DeleteTopicsResponse, create_partitions_response, create_topics_request,
-    delete_topics_response,
+    DeleteTopicsRequest, DeleteTopicsResponse, create_partitions_response, delete_topics_response,
 };
-use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, Uuid};
+use fencepost_types::{ErrorCode, Uuid};
 
 use super::Node;
 use super::exchange::Exchange;
@@ -20,6 +19,7 @@ use super::fault::{ControllerTimeout, Fault, call_controller_within, code_and_me
 use super::mutations::Mutations;
 use super::rights::{CLUSTER, Operation, Right, Rights, take_refused};
 use crate::cluster::controller::asks::{CreatePartitions, CreateTopics, DeleteTopics};
+use crate::cluster::controller::link::{brokers, new_topic};
 use crate::cluster::metadata_log::METADATA_TOPIC;
 
 const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
@@ -75,24 +75,6 @@ pub(crate) fn create_topics(
 /// Errors: the name, if the right is denied.
 fn require(rights: &Rights, operation: Operation, name: &str) -> Result<(), String> {
     rights.require(Right::Topic(operation), name).map_err(|_| name.to_owned())
-}
-
-fn new_topic(cx: &Cx, topic: create_topics_request::Topics) -> NewTopic {
-    let assignments = topic.assignments.into_iter();
-    NewTopic {
-        name: topic.name,
-        id: Uuid::from_random(cx.random()),
-        num_partitions: topic.num_partitions,
-        replication_factor: topic.replication_factor,
-        assignments: assignments
-            .map(|given| (PartitionIndex(given.partition_index), brokers(given.broker_ids)))
-            .collect(),
-        configs: topic.configs.into_iter().map(|config| (config.name, config.value)).collect(),
-    }
-}
-
-fn brokers(ids: Vec<i32>) -> Vec<BrokerId> {
-    ids.into_iter().map(BrokerId).collect()
 }
 
 fn created(rights: &Rights, name: String, topic: CreatedTopic) -> Topics {

@@ -61,8 +61,8 @@ asks! {
     Bootstrap => () { |ask| ask.0.map_or(Request::Bootstrap, Request::BootstrapFrom), Reply::Done => () }
     RegisterController => () { |ask| Request::RegisterController(ask), Reply::Done => () }
     RegisterBroker => BrokerEpoch { |ask| Request::RegisterBroker(ask), Reply::Registered { epoch } => epoch }
-    UnfenceBroker => () { |_| Request::UnfenceBroker, Reply::Done => () }
-    ShutDownBroker => () { |_| Request::ShutDownBroker, Reply::Done => () }
+    UnfenceBroker => () { |_| Request::UnfenceBroker, Reply::Heartbeat { .. } => () }
+    ShutDownBroker => () { |_| Request::ShutDownBroker, Reply::Heartbeat { .. } => () }
     UnregisterBroker => () { |ask| Request::UnregisterBroker(ask.0), Reply::Done => () }
     AllocateProducerIds => Range<i64> {
         |_| Request::AllocateProducerIds,

@@ -12,6 +12,7 @@ use fencepost_types::{BrokerId, ErrorCode};
 
 use super::host::ControllerHost;
 use super::{ControllerClient, Quorum};
+use crate::cluster::view::ClusterView;
 
 /// The most requests that wait for their turn. The next one gets `COORDINATOR_LOAD_IN_PROGRESS`.
 const WAITING_MAX: usize = 100_000;
@@ -19,6 +20,7 @@ const WAITING_MAX: usize = 100_000;
 /// The controller's shard, and the requests that wait for it.
 pub(crate) struct EmbeddedController {
     pub(crate) cell: Arc<ShardCell<ControllerHost>>,
+    pub(super) cluster_id: String,
     node_id: BrokerId,
     replicas: Arc<Replicas>,
     queue: Lock<Queue>,
@@ -56,11 +58,12 @@ impl ControllerClient for EmbeddedController {
 
 impl EmbeddedController {
     pub(crate) fn new(
-        node_id: BrokerId,
+        cluster: &ClusterView,
         replicas: Arc<Replicas>,
         cell: Arc<ShardCell<ControllerHost>>,
     ) -> Arc<Self> {
-        Arc::new(Self { cell, node_id, replicas, queue: Lock::default() })
+        let (node_id, cluster_id) = (cluster.node_id, cluster.cluster_id.clone());
+        Arc::new(Self { cell, cluster_id, node_id, replicas, queue: Lock::default() })
     }
 
     /// The image at the end of the log, which may be ahead of the published one.

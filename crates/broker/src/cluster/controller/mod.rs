@@ -3,6 +3,7 @@
 pub(crate) mod asks;
 pub(crate) mod embedded;
 pub(crate) mod host;
+pub(crate) mod link;
 
 use std::sync::Arc;
 

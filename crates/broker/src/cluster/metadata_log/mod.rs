@@ -79,7 +79,7 @@ impl MetadataLog {
             MetadataSnapshots::new(cluster, replicas, &replica, checked.snapshot_end, bytes_below, now.mono);
         let host = Arc::new(ControllerHost { publisher: Arc::clone(publisher) });
         let controller = EmbeddedController::new(
-            cluster.node_id,
+            cluster,
             Arc::clone(replicas),
             ShardCell::new(host, replica, tenure, controller),
         );
