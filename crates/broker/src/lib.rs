@@ -10,6 +10,7 @@
 //! hanging/           detection and healing of hanging transactions
 //! transactions/      the transaction coordinator's host, markers, producer ids
 //! groups/            the group coordinator's host
+//! directories/       the log directories at startup, and in the metadata
 //! quotas.rs          the quotas in effect, and their accounts
 //! cluster/           the metadata image and its appliers, the controller, the metadata log
 //! probe.rs           how the edge times requests and markers
@@ -31,6 +32,7 @@
 mod api;
 mod broker;
 mod cluster;
+mod directories;
 mod groups;
 mod hanging;
 mod life;
@@ -52,6 +54,7 @@ pub use broker::Broker;
 pub use cluster::listeners::{Listener, Listeners, Reconfigurable};
 pub use cluster::logins::jwks::{JwksSettings, JwksSource};
 pub use cluster::metadata_log::format::Format;
+pub use directories::startup::{Disks, LogDisk};
 pub use fencepost_config::{Durability, SecurityProtocol};
 pub use fencepost_engine::{
     Allowed, ConnectionId, Edge, EventCount, Flow, Lane, LogLimit, Recovering, ShardCounts, Span, SyncRound,
@@ -60,7 +63,7 @@ pub use fencepost_engine::{
 pub use fencepost_transaction::{HangingReason, Remedy};
 pub use hanging::{HangingCounts, HangingTransaction};
 pub use life::reload::Reloaded;
-pub use observe::census::{Census, PartitionCensus, TopicCensus, TransactionCensus};
+pub use observe::census::{Census, DirectoryCensus, PartitionCensus, TopicCensus, TransactionCensus};
 pub use observe::lag::{GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft};
 pub use observe::readings::Standing;
 pub use observe::recovery::Recovered;

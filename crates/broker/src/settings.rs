@@ -18,7 +18,7 @@ pub struct BrokerSettings {
     pub statics: StaticConfig,
     /// Which failures an acknowledged record survives.
     pub durability: Durability,
-    /// The path of the log directory, as DescribeLogDirs shows it.
+    /// The path of the directory that holds the metadata log, as DescribeLogDirs shows it.
     pub log_dir_path: String,
 }
 

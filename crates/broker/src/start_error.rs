@@ -9,6 +9,14 @@ pub enum StartError {
     /// The log directory, or a log in it, cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// One of several log directories cannot be used.
+    #[error("cannot use the log directory {path}: {problem}")]
+    Directory {
+        /// Its path.
+        path: String,
+        /// The reason.
+        problem: String,
+    },
     /// A setting is invalid.
     #[error("{0}")]
     Setting(String),

@@ -2,6 +2,7 @@
 //! key table.
 
 mod alone;
+pub(crate) mod directories;
 pub(crate) mod listeners;
 
 use alloc::collections::BTreeMap;
@@ -75,6 +76,7 @@ impl StaticConfig {
         config.check_internal_topics()?;
         config.check_group_protocols()?;
         config.check_idle_time()?;
+        directories::check(&config)?;
         config.check_queued_bytes()?;
         listeners::check(&config)?;
         alone::check(&config)?;

@@ -164,9 +164,9 @@ fn unsupported_settings_are_rejected() {
         &[("controller.quorum.bootstrap.servers", "a:9093,b:9093")],
         &[("controller.quorum.bootstrap.servers", "a:9093")],
         &[("controller.quorum.bootstrap.servers", "localhost")],
-        &[("log.dirs", "/a,/b")],
-        &[("log.dirs", "/a"), ("metadata.log.dir", "/b")],
-        &[("metadata.log.dir", "/b")],
+        &[("log.dirs", "/a,/a/")],
+        &[("log.dirs", "/a"), ("cordoned.log.dirs", "/b")],
+        &[("log.dirs", "/a"), ("cordoned.log.dirs", "*,/a")],
         &[("zookeeper.connect", "localhost:2181")],
     ];
     for pairs in faults {

@@ -4,7 +4,7 @@
 //! ```text
 //! hosting   ShardCell: decide ─► append ─► replay ─► wait ─► reply      Shards: elect, resign
 //!    │
-//! replica   Replica: append ─► sync ─► high watermark ─► wake           Replicas: one log directory
+//! replica   Replica: append ─► sync ─► high watermark ─► wake           Replicas: the log directories
 //!    │
 //! kernel    Cx, tasks, deadlines, health, events, the Edge
 //! ```
@@ -43,10 +43,12 @@ pub use kernel::log_limit::{Allowed, LogLimit};
 pub use kernel::{Cx, Kernel, Payer, Task};
 pub use replica::cleaning::{Cleaner, CleanerPace, CleanerReport};
 pub use replica::config::{HighWatermarkRule, ReplicaConfig};
+pub use replica::directory::{Directory, DirectoryWatcher};
 pub use replica::fetch_wait::{Available, FetchPoint, FetchWait, FetchWatch};
 pub use replica::log_starts::LogStarts;
 pub use replica::open_txns::{OpenTxn, TxnWatcher};
 pub use replica::opening::NewReplica;
+pub use replica::placement::Placement;
 pub use replica::producer_budget::ProducerBudget;
 pub use replica::role::Tenure;
 pub use replica::set::Replicas;

@@ -7,7 +7,7 @@ use anyhow::bail;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use fencepost_cli::{Failure, Program, Session, Spec};
-use fencepost_server::{Format, Secret, format_directory};
+use fencepost_server::{Format, Secret, format_directories};
 
 use crate::serve::{SettingsArguments, read_settings};
 
@@ -22,7 +22,7 @@ pub struct FormatArguments {
     /// A first user: 'SCRAM-SHA-512=[name=admin,password=secret]', or with salt and saltedpassword in base64.
     #[arg(long, short = 'S', value_name = "CREDENTIAL")]
     add_scram: Vec<String>,
-    /// Succeed without a change if the directory is already formatted.
+    /// Skip the directories that are already formatted.
     #[arg(long, short = 'g')]
     ignore_formatted: bool,
     /// Begin with the feature levels of this Kafka release, such as 4.0 or 4.0-IV3.
@@ -60,10 +60,13 @@ fn run(arguments: FormatArguments) -> anyhow::Result<()> {
         is_standalone: arguments.standalone,
     };
     let path = &settings.broker.log_dir_path;
-    let line = match format_directory(&settings, &format)? {
+    let (cluster_id, others) = format_directories(&settings, &format, arguments.ignore_formatted)?;
+    let line = match cluster_id {
         Some(cluster_id) => format!("formatted {path} with cluster id {cluster_id}"),
+        None if !others.is_empty() => format!("{path} is already formatted"),
         None if arguments.ignore_formatted => format!("{path} is already formatted; nothing was changed"),
         None => bail!("{path} is already formatted; use --ignore-formatted to accept that"),
     };
-    Ok(writeln!(std::io::stdout(), "{line}")?)
+    writeln!(std::io::stdout(), "{line}")?;
+    Ok(others.iter().try_for_each(|path| writeln!(std::io::stdout(), "formatted {path}"))?)
 }

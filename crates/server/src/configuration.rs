@@ -1,6 +1,6 @@
 //! Builds the settings from the file, the environment and the command line.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fencepost_broker::events::{Event, Kind};
@@ -30,8 +30,10 @@ pub enum Storage {
 /// What a server is started with.
 #[derive(Clone, Debug)]
 pub struct ServerSettings {
-    /// Where the data is kept.
+    /// Where the metadata log is kept.
     pub storage: Storage,
+    /// The directories for replicas, which may include that of `storage`. Empty in memory.
+    pub log_dirs: Vec<PathBuf>,
     /// The engine's settings.
     pub broker: BrokerSettings,
 }
@@ -59,14 +61,7 @@ pub fn settings_from(
     let statics = StaticConfig::new(pairs.clone()).inspect_err(|error| log_unmet(error, &pairs));
     let statics = statics.map_err(|error| invalid(error.to_string()))?;
     log_ignored(&statics);
-    let storage = storage.unwrap_or_else(|| {
-        let config = BrokerConfig::from_static(&statics);
-        let is_set = statics.get("log.dirs").or(statics.get("log.dir")).is_some();
-        match config.log_directories().first() {
-            Some(directory) if is_set => Storage::Directory(PathBuf::from(directory)),
-            Some(_) | None => default_storage,
-        }
-    });
+    let (storage, log_dirs) = directories(&statics, storage, default_storage)?;
     let mut listeners = statics.listeners()?;
     if let (Some(listen), Some(first)) =
         (listen, listeners.iter_mut().find(|listener| !listener.is_controller))
@@ -75,15 +70,47 @@ pub fn settings_from(
             .at(&listen)
             .ok_or_else(|| invalid(format!("cannot listen on {listen}: it is not HOST:PORT")))?;
     }
-    let statics = with_directory(statics.with_listeners(&listeners), &storage);
+    let statics = with_directory(statics.with_listeners(&listeners), &log_dirs);
     let path = match &storage {
-        Storage::Directory(path) => std::path::absolute(path).unwrap_or(path.clone()).display().to_string(),
+        Storage::Directory(path) => absolute(path),
         Storage::Ephemeral => "memory".to_owned(),
     };
     Ok(ServerSettings {
         storage,
+        log_dirs,
         broker: BrokerSettings { cluster_id, ..BrokerSettings::new(statics, path) },
     })
+}
+
+/// The storage of the metadata log, and the directories for replicas. `given` is from the command line.
+fn directories(
+    statics: &StaticConfig,
+    given: Option<Storage>,
+    default: Storage,
+) -> Result<(Storage, Vec<PathBuf>), ServerError> {
+    let config = BrokerConfig::from_static(statics);
+    let is_set = statics.get("log.dirs").or(statics.get("log.dir")).is_some();
+    let mut log_dirs: Vec<PathBuf> =
+        config.log_directories().iter().filter(|_| is_set).map(PathBuf::from).collect();
+    let metadata = config.metadata_log_dir.as_deref().filter(|path| !path.is_empty()).map(PathBuf::from);
+    let metadata = metadata.filter(|path| Some(path) != log_dirs.first());
+    match given.or(log_dirs.is_empty().then_some(default)) {
+        Some(Storage::Ephemeral) => return Ok((Storage::Ephemeral, Vec::new())),
+        Some(Storage::Directory(_)) if log_dirs.len() > 1 => {
+            let text =
+                "--data would ignore the data in the directories of log.dirs; remove the option or the key.";
+            return Err(ServerError::Configuration(text.to_owned()));
+        }
+        Some(Storage::Directory(only)) => log_dirs = vec![only],
+        None => {}
+    }
+    Ok((Storage::Directory(metadata.unwrap_or_else(|| log_dirs[0].clone())), log_dirs))
+}
+
+/// A directory's path as Kafka shows it: absolute, without a trailing slash, and with its links unresolved.
+pub(crate) fn absolute(path: &Path) -> String {
+    let absolute = std::path::absolute(path).unwrap_or(path.to_owned());
+    absolute.components().as_path().display().to_string()
 }
 
 /// A person gets the error message once, from the caller. A program that reads the log needs it as an event.
@@ -111,13 +138,13 @@ fn log_ignored(statics: &StaticConfig) {
 }
 
 /// Records the effective directory in the settings, so that DescribeConfigs shows it.
-fn with_directory(statics: StaticConfig, storage: &Storage) -> StaticConfig {
-    match storage {
-        Storage::Directory(path) => {
+fn with_directory(statics: StaticConfig, log_dirs: &[PathBuf]) -> StaticConfig {
+    match log_dirs {
+        [path] => {
             let path = path.display().to_string();
             let is_shown = BrokerConfig::from_static(&statics).log_directories() == [path.as_str()];
             if is_shown { statics } else { statics.with_value_in_force("log.dirs", path) }
         }
-        Storage::Ephemeral => statics,
+        _ => statics,
     }
 }

@@ -7,14 +7,25 @@ use fencepost_storage::Disk;
 
 use crate::clock::Clock;
 use crate::configuration::ServerSettings;
+use crate::directories::open_disks;
 use crate::edge::RealEdge;
 use crate::error::ServerError;
 use crate::health::Health;
-use crate::server::open_disk;
 
-/// Runs [`Format::run`] on the configured directory.
-pub fn format_directory(settings: &ServerSettings, format: &Format) -> Result<Option<String>, ServerError> {
-    format_disk(&open_disk(&settings.storage)?, settings, format)
+/// Runs [`Format::run`] on the metadata directory and returns its result, with the paths of the other directories that were
+/// formatted. If the metadata directory was formatted before, the others are touched only with `ignores_formatted`.
+pub fn format_directories(
+    settings: &ServerSettings,
+    format: &Format,
+    ignores_formatted: bool,
+) -> Result<(Option<String>, Vec<String>), ServerError> {
+    let disks = open_disks(settings, ignores_formatted)?;
+    let cluster_id = format_disk(&disks.metadata, settings, format)?;
+    if cluster_id.is_none() && !ignores_formatted {
+        return Ok((None, Vec::new()));
+    }
+    let edge = RealEdge::new(Health::default(), None, None)?;
+    Ok((cluster_id, disks.format_others(settings.broker.node_id, &|| edge.random())?))
 }
 
 /// Runs [`Format::run`] on `disk`.

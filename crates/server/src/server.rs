@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use fencepost_broker::{Broker, Listeners, Recovered, Reloaded};
 use fencepost_config::{BrokerConfig, ConfigError};
-use fencepost_storage::{Disk, MemoryDisk};
+use fencepost_storage::Disk;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -15,7 +15,7 @@ use crate::admin_http::{AdminHttp, Started};
 use crate::clock::Clock;
 use crate::configuration::{ServerSettings, Storage};
 use crate::connection::Service;
-use crate::disk::RealDisk;
+use crate::directories::open_disks;
 use crate::edge::{RealEdge, Threads};
 use crate::error::ServerError;
 use crate::farewell::Stop;
@@ -88,6 +88,11 @@ impl Server {
             && listeners.is_secured()
         {
             check_mode(path, "records and credentials");
+            settings
+                .log_dirs
+                .iter()
+                .filter(|other| *other != path)
+                .for_each(|other| check_mode(other, "records"));
         }
         let http =
             AdminHttp::open(&settings.broker.statics, &config, listeners.is_secured(), &health, &clock)
@@ -248,7 +253,7 @@ async fn load(
 ) -> Result<Arc<Broker>, ServerError> {
     let loading = tokio::task::spawn_blocking(move || {
         edge.health.begin(Step::Metadata);
-        let disk = disk.map_or_else(|| open_disk(&settings.storage), Ok)?;
+        let disk = disk.map_or_else(|| open_disks(&settings, false), |disk| Ok(disk.into()))?;
         let markers = |leaders| match &edge.hooks {
             None => leaders,
             Some(hooks) => hooks.markers(leaders),
@@ -262,19 +267,4 @@ async fn load(
         Ok(broker)
     });
     loading.await.map_err(std::io::Error::from)?
-}
-
-/// The disk for `storage`. Errors: the directory cannot be created or opened.
-pub fn open_disk(storage: &Storage) -> Result<Arc<dyn Disk>, ServerError> {
-    match storage {
-        Storage::Ephemeral => Ok(Arc::new(MemoryDisk::new())),
-        Storage::Directory(path) => {
-            let disk = RealDisk::open(path);
-            let failed = |error: fencepost_storage::DiskError| ServerError::Data {
-                path: path.display().to_string(),
-                text: error.text,
-            };
-            Ok(Arc::new(disk.map_err(failed)?))
-        }
-    }
 }

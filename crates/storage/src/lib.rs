@@ -24,7 +24,7 @@
 //! - L2: an append that fails changes nothing: not the log, not the producer state, not an index.
 //! - L3: an offset is durable only once its file, the directory entries leading to that file, and everything below it
 //!   that recovery would trust are synced. The order is segment, snapshot, recovery point.
-//! - L4: a partition's directory is created with its first batch, starting with `partition.metadata`. A missing
+//! - L4: a partition's directory is created with its first batch at the latest, starting with `partition.metadata`. A missing
 //!   directory is an empty log at offset 0.
 //! - L5: a read returns whole batches below its bound, in order, and skips none. An index entry is trusted only after
 //!   checking the batch it points to.

@@ -128,6 +128,7 @@ pub struct LogDir {
     /// The checkpoints whose files existed at startup.
     found: BTreeSet<Checkpoint>,
     checkpoints: BTreeMap<Checkpoint, BTreeMap<TopicPartition, Offset>>,
+    forgotten: Mutex<BTreeSet<TopicPartition>>,
     unreadable: Vec<&'static str>,
     /// Checkpoint files that differ from their checksummed copies, with what they should contain.
     restored: Vec<(&'static str, String)>,
@@ -174,6 +175,7 @@ impl LogDir {
             clean_broker_epoch: mark.as_deref().map(parse_clean_shutdown),
             found: BTreeSet::new(),
             checkpoints: BTreeMap::new(),
+            forgotten: Mutex::default(),
             unreadable: Vec::new(),
             restored: Vec::new(),
             turn: Mutex::new(()),
@@ -215,6 +217,25 @@ impl LogDir {
     /// Whether there was no `meta.properties`.
     pub fn is_new(&self) -> bool {
         self.owed == Owed::Everything
+    }
+
+    /// Whether its id was made up at this startup.
+    pub fn has_new_id(&self) -> bool {
+        self.owed != Owed::Nothing
+    }
+
+    /// Drops a partition from the checkpoints read at startup, because they describe an earlier topic of that name.
+    pub fn forget(&self, partition: &TopicPartition) {
+        self.forgotten().insert(partition.clone());
+    }
+
+    /// Whether [`Self::forget`] was called for it.
+    pub fn is_forgotten(&self, partition: &TopicPartition) -> bool {
+        self.forgotten().contains(partition)
+    }
+
+    fn forgotten(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
+        self.forgotten.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the checkpoint's file existed at startup, even if it was unreadable.
@@ -319,7 +340,7 @@ impl LogDir {
 
     /// A partition's checkpointed offset as read at startup.
     pub fn offset(&self, checkpoint: Checkpoint, partition: &TopicPartition) -> Option<Offset> {
-        self.checkpoints.get(&checkpoint)?.get(partition).copied()
+        self.checkpoints.get(&checkpoint)?.get(partition).copied().filter(|_| !self.is_forgotten(partition))
     }
 
     /// Copies a partition's startup checkpoints into `offsets`. A log that cannot be opened needs them again at the

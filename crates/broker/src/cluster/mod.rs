@@ -9,5 +9,6 @@ pub(crate) mod controller;
 pub(crate) mod listeners;
 pub(crate) mod logins;
 pub(crate) mod metadata_log;
+pub(crate) mod placement;
 pub(crate) mod replicas;
 pub(crate) mod view;

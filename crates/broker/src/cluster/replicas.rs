@@ -11,6 +11,7 @@ use fencepost_storage::{LogConfig, StorageError};
 use fencepost_types::TopicPartition;
 
 use super::appliers::{Applier, Change, ChangedConfigs, name_of};
+use super::placement::placement;
 use super::view::ClusterView;
 use crate::settings::{log_config, replica_config};
 
@@ -84,13 +85,22 @@ impl ReplicaApplier {
                 log_config: log_config.clone(),
                 config,
                 predates_start: change.is_first,
+                placement: placement(
+                    &self.cluster,
+                    &self.replicas,
+                    &change.image,
+                    &topic.name,
+                    &local.partition.new,
+                ),
             };
             self.replicas.open(cx, &new)
         })
     }
 
     fn find(&self, change: &LocalChange) -> Option<Arc<Replica>> {
-        self.replicas.get(&name_of(change)).filter(|replica| replica.topic_id == change.partition.topic.id)
+        self.replicas
+            .get(&name_of(change))
+            .filter(|replica| replica.topic_id == change.partition.topic.id && replica.directory().is_some())
     }
 
     fn configs_of(&self, topic: &str) -> (LogConfig, ReplicaConfig) {

@@ -14,7 +14,7 @@ use fencepost_metadata::image::BrokerEpoch;
 use fencepost_metadata::{Controller, Image};
 use fencepost_protocol::ApiKey;
 use fencepost_security::acl::Authorizer;
-use fencepost_storage::{Checkpoint, Disk, LogDir, StorageError};
+use fencepost_storage::{Checkpoint, Disk};
 use fencepost_types::{Now, Uuid};
 
 use super::{chores, unmet};
@@ -30,9 +30,10 @@ use crate::cluster::controller::ControllerClient;
 use crate::cluster::controller::asks::{Bootstrap, CreateTopics, UnfenceBroker};
 use crate::cluster::listeners::Listeners;
 use crate::cluster::logins::Logins;
-use crate::cluster::metadata_log::{CheckedLog, METADATA_TOPIC, MetadataLog, format};
+use crate::cluster::metadata_log::{CheckedLog, MetadataLog, format};
 use crate::cluster::replicas::ReplicaApplier;
 use crate::cluster::view::ClusterView;
+use crate::directories::startup::{self, Disks};
 use crate::groups::GroupHost;
 use crate::hanging::Detector;
 use crate::quotas::Quotas;
@@ -53,12 +54,12 @@ impl Broker {
         listeners: impl Into<Listeners>,
         clock: &dyn Fn() -> Now,
     ) -> Result<Arc<Self>, StartError> {
-        Self::start_with(disk, edge, settings, listeners.into(), clock, &|leaders| leaders)
+        Self::start_with(disk.into(), edge, settings, listeners.into(), clock, &|leaders| leaders)
     }
 
     /// [`Self::start`] with a decorator around the way from the transaction coordinator to the partition leaders.
     pub fn start_with(
-        disk: Arc<dyn Disk>,
+        disks: Disks,
         edge: Arc<dyn Edge>,
         settings: BrokerSettings,
         listeners: Listeners,
@@ -68,8 +69,12 @@ impl Broker {
         let config = BrokerConfig::from_static(&settings.statics);
         let versions = ServedVersions::new(dispatch::row, &config).map_err(StartError::Setting)?;
         let authorizer = configured_authorizer(&config).map_err(StartError::Setting)?;
-        let log_dir =
-            format::look(disk, settings.cluster_id.as_deref(), settings.node_id, &|| edge.random())?;
+        let log_dir = format::look(
+            Arc::clone(&disks.metadata),
+            settings.cluster_id.as_deref(),
+            settings.node_id,
+            &|| edge.random(),
+        )?;
         let checked = CheckedLog::of(&log_dir, &settings)?;
         check_dynamic_broker_configs(checked.image().configs(), settings.node_id)
             .map_err(|error| StartError::Setting(error.to_string()))?;
@@ -80,25 +85,17 @@ impl Broker {
         if let Some(edge) = &listeners.edge {
             edge.reconfigure(view).map_err(StartError::Setting)?;
         }
-        for file in log_dir.unreadable_files() {
-            tracing::warn!(file, "a checkpoint cannot be read and counts as missing: {}", lost_with(file));
-        }
-        log_dir.take_over()?;
-        for file in log_dir.restored_files() {
-            tracing::warn!(
-                file,
-                "a damaged checkpoint was restored from its .tmp copy; delete the copy when editing by hand"
-            );
-        }
-
         let (is_suspect, budget) = (checked.is_suspect(), producer_budget(&config));
         let cluster = ClusterView::new(&settings, config, &log_dir, listeners, logins);
-        let replicas = Replicas::new(log_dir, budget);
+        let is_first = checked.image().metadata_version().is_none();
+        let replicas = disks.open((&settings.log_dir_path, log_dir), is_first, budget, &|| edge.random())?;
+        let kernel = Kernel::new(edge);
+        kernel.enter(clock(), |cx| startup::take_over(cx, &replicas))?;
         let publisher = Publisher::new(Arc::clone(&cluster), Arc::clone(&replicas));
         let metadata_log = MetadataLog::open(&cluster, &replicas, &publisher, checked, clock())?;
         let controller = Arc::clone(&metadata_log.controller);
         let broker = Self {
-            kernel: Kernel::new(edge),
+            kernel,
             cleaner: cleaner(Arc::clone(&cluster), Arc::clone(&replicas)),
             node: node(cluster, replicas, controller, versions, authorizer, settings.log_dir_path, decorate),
             publisher,
@@ -110,8 +107,11 @@ impl Broker {
         broker.lead_metadata(metadata_log, first_image, clock)?;
         broker.register(clock)?;
         broker.create_internal_topics(clock)?;
-        broker.set_aside_strays(is_suspect)?;
         let (appliers, image) = (broker.appliers(settings.durability), Arc::new(broker.controller.image()));
+        let Node { cluster, replicas, .. } = &*broker.node;
+        broker
+            .kernel
+            .enter(clock(), |cx| startup::set_aside_strays(cx, cluster, replicas, &image, is_suspect))?;
         broker.publisher.open(&broker.kernel, clock, appliers, image)?;
         broker.kernel.enter(clock(), |cx| chores::start(&broker, cx));
         broker.kernel.enter(clock(), |cx| unmet::events(statics).for_each(|event| cx.emit(event)));
@@ -165,8 +165,8 @@ impl Broker {
             incarnation_id,
             endpoints: cluster.listeners.endpoints(),
             rack: cluster.config().rack.clone(),
-            directories: vec![cluster.directory_id],
-            previous_epoch: replicas.log_dir.clean_broker_epoch().map_or(BrokerEpoch::NONE, BrokerEpoch),
+            directories: replicas.online_directories(),
+            previous_epoch: replicas.previous_broker_epoch().map_or(BrokerEpoch::NONE, BrokerEpoch),
         };
         let epoch = self.drive(registration, clock)?;
         self.epoch.get_or_init(|| epoch);
@@ -193,37 +193,6 @@ impl Broker {
         for (name, created) in self.drive(CreateTopics { topics, validate_only: false }, clock)? {
             created
                 .map_err(|refusal| StartError::Metadata(format!("{name} cannot be created: {refusal:?}")))?;
-        }
-        Ok(())
-    }
-
-    /// Renames the partition directories whose topic or topic id the metadata does not know, so that nothing is served from
-    /// them. A directory without a topic id (storage-formats §7.7) is kept only if it holds no records. If the metadata may
-    /// have lost records (`is_suspect`), nothing is renamed.
-    fn set_aside_strays(&self, is_suspect: bool) -> Result<(), StartError> {
-        let (image, log_dir) = (self.controller.image(), &self.node.replicas.log_dir);
-        for directory in log_dir.partitions()? {
-            let name = &directory.partition;
-            if &*name.topic == METADATA_TOPIC {
-                continue;
-            }
-            let topic = image.topic_by_name(&name.topic);
-            let topic = topic.filter(|topic| topic.partitions.contains_key(&name.partition));
-            let is_ours = match (topic, directory.topic_id) {
-                (Some(topic), Some(topic_id)) => topic.id == topic_id,
-                (Some(_), None) => !has_data(log_dir, &name.to_string())?,
-                (None, _) => false,
-            };
-            if topic.is_some() && !is_ours && log_dir.remembers_data(name) {
-                // The directory's topic id is damaged. Opening the log reports that.
-                continue;
-            }
-            if !is_ours && is_suspect {
-                tracing::warn!(partition = %name, "kept a directory of an unknown partition, because the metadata may have lost records");
-            } else if !is_ours {
-                let aside = log_dir.set_aside(name, self.kernel.edge.random())?;
-                tracing::warn!(partition = %name, directory = aside, "a stray directory was renamed");
-            }
         }
         Ok(())
     }
@@ -286,17 +255,4 @@ fn cleaner(cluster: Arc<ClusterView>, replicas: Arc<Replicas>) -> Arc<Cleaner> {
 fn producer_budget(config: &BrokerConfig) -> ProducerBudget {
     let limit = |value: i64| usize::try_from(value).unwrap_or(usize::MAX);
     ProducerBudget::new(limit(config.producer_entries_max), limit(config.producer_entries_partition_max))
-}
-
-fn has_data(log_dir: &LogDir, directory: &str) -> Result<bool, StorageError> {
-    let entries = log_dir.disk().list(directory)?;
-    Ok(entries.iter().any(|entry| entry.name.ends_with(".log") && entry.bytes > 0))
-}
-
-/// The consequence of an unreadable checkpoint file.
-fn lost_with(file: &str) -> &'static str {
-    match file {
-        "log-start-offset-checkpoint" => "deleted records may reappear",
-        _ => "recovery takes longer",
-    }
 }

@@ -28,15 +28,6 @@ impl Broker {
         self.kernel.enter(clock(), |cx| self.cleaner.stop(cx));
         self.drive(ShutDownBroker, clock)?;
         self.kernel.enter(clock(), |cx| replicas.close(cx))?;
-        let damaged = replicas.damaged();
-        if !damaged.is_empty() {
-            // The next startup must check these logs again.
-            tracing::warn!(
-                partitions = damaged.len(),
-                "the clean-shutdown file is not written, because logs are damaged"
-            );
-            return Ok(());
-        }
-        Ok(replicas.log_dir.mark_clean(self.epoch().0)?)
+        Ok(replicas.mark_clean(self.epoch().0)?)
     }
 }

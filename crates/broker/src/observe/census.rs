@@ -25,20 +25,31 @@ pub struct Census {
     pub transactions: TransactionCensus,
     /// The log cleaner.
     pub cleaner: CleanerReport,
-    /// The disk of the log directory; `None` in memory.
-    pub disk: Option<DiskSpace>,
+    /// The log directories, and that of the metadata log.
+    pub directories: Vec<DirectoryCensus>,
     /// Whether this node leads the metadata log.
     pub is_active_controller: bool,
     /// The registered brokers that are not fenced.
     pub active_brokers: usize,
     /// Leaders elected from outside the in-sync and eligible replicas, since startup.
     pub unclean_elections: u64,
-    /// Whether the log directory has failed.
-    pub is_log_dir_offline: bool,
     /// `fencepost.metrics.per.partition`.
     pub is_per_partition: bool,
     /// `transaction.max.timeout.ms`.
     pub transaction_timeout_ms_max: i32,
+}
+
+/// One directory.
+#[derive(Debug)]
+pub struct DirectoryCensus {
+    /// Its absolute path.
+    pub path: String,
+    /// Whether it has failed, or was unusable at startup.
+    pub is_offline: bool,
+    /// Whether it gets no new replicas.
+    pub is_cordoned: bool,
+    /// Its disk; `None` if it is offline or in memory.
+    pub disk: Option<DiskSpace>,
 }
 
 /// One topic.
@@ -114,14 +125,30 @@ impl Broker {
             traffic: replicas.traffic(),
             transactions: self.transaction_census(now),
             cleaner: self.cleaner.report(),
-            disk: replicas.log_dir.disk().space().ok().flatten(),
+            directories: self.directory_census(),
             is_active_controller: self.controller.cell.coordinator_epoch().is_ok(),
             active_brokers: cluster.image().brokers().values().filter(|broker| !broker.fenced).count(),
             unclean_elections: cluster.unclean_elections.load(Ordering::Relaxed),
-            is_log_dir_offline: self.kernel.health.has_log_dir_failed(),
             is_per_partition: cluster.config().metrics_per_partition,
             transaction_timeout_ms_max: cluster.config().transaction_max_timeout_ms,
         }
+    }
+
+    fn directory_census(&self) -> Vec<DirectoryCensus> {
+        let offline = |path: &String| DirectoryCensus {
+            path: path.clone(),
+            is_offline: true,
+            is_cordoned: false,
+            disk: None,
+        };
+        let usable = self.node.replicas.directories.iter().map(|it| {
+            if !it.is_online() {
+                return offline(&it.path);
+            }
+            let disk = it.log_dir.disk().space().ok().flatten();
+            DirectoryCensus { path: it.path.clone(), is_offline: false, is_cordoned: it.is_cordoned(), disk }
+        });
+        usable.chain(self.node.replicas.unusable_paths.iter().map(offline)).collect()
     }
 
     fn topic_census(

@@ -22,7 +22,10 @@ impl Broker {
         let cuts = replicas.iter().filter_map(|replica| {
             replica.with(|state| Some(state.log.recovery_report().cut.as_ref()?.bytes)).ok()?
         });
-        let last_shutdown = match (log_dir.is_new(), log_dir.was_clean()) {
+        let last_shutdown = match (
+            log_dir.is_new(),
+            self.node.replicas.data_directories().all(|it| it.log_dir.was_clean()),
+        ) {
             (true, _) => "none",
             (false, true) => "clean",
             (false, false) => "unclean",

@@ -30,7 +30,7 @@ impl Broker {
             self.node.cluster.node_id,
             self.epoch().0,
             self.node.cluster.image().offset(),
-            if self.kernel.health.has_log_dir_failed() { "offline" } else { "online" },
+            if self.node.replicas.offline_directory_count() > 0 { "offline" } else { "online" },
             self.kernel.deadline_count(Lane::Prompt),
             self.kernel.deadline_count(Lane::Chores),
             self.node.replicas.dirty_count(),

@@ -124,6 +124,7 @@ fn a_marker_waits_until_its_partition_is_served() {
         config,
         is_leader: true,
         predates_start: false,
+        placement: Default::default(),
     };
     broker.kernel.enter(later(HOUR_MS), |cx| replicas.open(cx, &again)).unwrap();
     broker.tick(later(HOUR_MS + RETRY_MS_MAX));

@@ -65,7 +65,7 @@ pub(super) const KEYS: &[Key] = &[
     key("leader.imbalance.check.interval.seconds", Long, Some("300"), AtLeast(1), ReadOnly,
         "How often the controller looks for leaderships to move back."),
     key("metadata.log.dir", String, None, Any, ReadOnly,
-        "Directory of the metadata log; the first log directory when not set."),
+        "Directory of the metadata log; the first log directory when not set.").used(),
     key("metadata.log.max.record.bytes.between.snapshots", Long, Some("20971520"), AtLeast(1), ReadOnly,
         "Bytes of metadata records after which a snapshot is made.").used(),
     key("metadata.log.max.snapshot.interval.ms", Long, Some("3600000"), AtLeast(0), ReadOnly,

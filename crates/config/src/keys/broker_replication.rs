@@ -16,7 +16,7 @@ pub(super) const KEYS: &[Key] = &[
         "Java class that computes client quotas.")
         .only(&[""], "is a Java class, which this broker cannot run: clients that it throttles would not be; leave the key out"),
     key("cordoned.log.dirs", List, Some(""), Any, PerBroker,
-        "Log directories that take no new partitions."),
+        "Log directories that take no new replicas, or * for all.").used(),
     key("delete.records.purgatory.purge.interval.requests", Int, Some("1"), Any, ReadOnly,
         "Finished DeleteRecords requests collected before they are purged."),
     key("kafka.metrics.polling.interval.secs", Int, Some("10"), AtLeast(1), ReadOnly,
@@ -50,7 +50,7 @@ pub(super) const KEYS: &[Key] = &[
     key("replica.fetch.wait.max.ms", Int, Some("500"), Any, ReadOnly,
         "Longest a follower's fetch waits for data."),
     key("replica.high.watermark.checkpoint.interval.ms", Long, Some("5000"), Any, ReadOnly,
-        "How often high watermarks are written; here with the recovery points."),
+        "How often high watermarks are written, in a cluster or with several log directories.").used(),
     key("replica.lag.time.max.ms", Long, Some("30000"), Any, ReadOnly,
         "How long a follower may lag before it leaves the in-sync set."),
     key("replica.selector.class", String, None, Any, ReadOnly,

@@ -12,7 +12,6 @@ pub(crate) fn check(config: &StaticConfig) -> Result<(), ConfigError> {
     check_roles(config)?;
     check_voters(config)?;
     check_bootstrap_servers(config)?;
-    check_directories(config)?;
     match config.get("zookeeper.connect") {
         Some(value) => {
             Err(refused("zookeeper.connect", value, "only KRaft is supported; migrate the cluster first"))
@@ -78,23 +77,4 @@ fn is_own(server: &str, own: &[ListenerAddress]) -> bool {
         listener.port.to_string() == port.trim()
             && (is_any || is_local || listener.host.eq_ignore_ascii_case(host))
     })
-}
-
-/// All data, including the metadata log, must be in one directory.
-fn check_directories(config: &StaticConfig) -> Result<(), ConfigError> {
-    let directories = config.list("log.dirs");
-    if directories.len() > 1 {
-        let because = "this broker uses one directory and would ignore the data in the others; list only one";
-        return Err(refused("log.dirs", config.get("log.dirs").unwrap_or_default(), because));
-    }
-    let data: Option<String> =
-        directories.into_iter().next().or_else(|| config.get("log.dir").map(|text| text.trim().to_string()));
-    match config.get("metadata.log.dir").map(str::trim) {
-        Some(metadata) if data.as_deref() != Some(metadata) => {
-            let because = "this broker stores metadata with its data and would ignore that directory; use the \
-             directory in log.dirs, or remove the key";
-            Err(refused("metadata.log.dir", metadata, because))
-        }
-        Some(_) | None => Ok(()),
-    }
 }

@@ -1,18 +1,28 @@
-//! The checkpoint files of the log directory, and closing all logs at a clean shutdown.
+//! The checkpoint files of the log directories, and closing all logs at a clean shutdown.
 
 use fencepost_storage::{Checkpoint, LogOffsets, StorageError};
 use fencepost_types::ErrorCode;
 
+use super::Replica;
 use super::config::HighWatermarkRule;
+use super::directory::Directory;
 use super::set::Replicas;
 use crate::kernel::Cx;
 
 impl Replicas {
-    /// Writes the checkpoint files named in `which`.
+    /// Writes the checkpoint files named in `which`, in every online directory.
     ///
-    /// Errors: the disk fails or is full, or the log directory has failed before.
-    pub fn write_checkpoints(&self, cx: &Cx, which: &[Checkpoint]) -> Result<(), StorageError> {
-        self.log_dir.write_checkpoints(which, || self.log_offsets(cx))
+    /// Errors: as for [`Self::in_each_directory`].
+    pub fn write_checkpoints(&self, cx: &mut Cx, which: &[Checkpoint]) -> Result<(), StorageError> {
+        self.in_each_directory(cx, &mut |_, directory| self.write_checkpoints_of(directory, which))
+    }
+
+    pub(super) fn write_checkpoints_of(
+        &self,
+        directory: &Directory,
+        which: &[Checkpoint],
+    ) -> Result<(), StorageError> {
+        directory.log_dir.write_checkpoints(which, || self.log_offsets(directory))
     }
 
     /// [`Self::write_checkpoints`] as a chore: on a full disk it is left to the next checkpoint.
@@ -31,12 +41,19 @@ impl Replicas {
         }
     }
 
-    /// At startup, removes the checkpoint entries of partitions that have no replica here.
+    /// Once all replicas are open, removes the checkpoint entries of partitions that have no replica here.
     ///
     /// Errors: the disk fails. A lack of space or file handles only postpones the write.
     pub fn prune_checkpoints(&self, cx: &mut Cx) -> Result<(), StorageError> {
-        let offsets = self.log_offsets(cx)?;
-        if self.log_dir.remembered().all(|partition| offsets.has(partition)) {
+        let mut is_stale = *self.has_stale_checkpoints.lock();
+        self.in_each_directory(cx, &mut |_, directory| {
+            *directory.listing.lock() = None;
+            let offsets = self.log_offsets(directory)?;
+            let log_dir = &directory.log_dir;
+            is_stale |= log_dir.remembered().any(|name| !offsets.has(name) || log_dir.is_forgotten(name));
+            Ok(())
+        })?;
+        if !is_stale {
             return Ok(());
         }
         match self.rewrite_checkpoints(cx) {
@@ -63,7 +80,7 @@ impl Replicas {
         !is_stale()
     }
 
-    fn rewrite_checkpoints(&self, cx: &Cx) -> Result<(), StorageError> {
+    fn rewrite_checkpoints(&self, cx: &mut Cx) -> Result<(), StorageError> {
         *self.has_stale_checkpoints.lock() = true;
         self.write_checkpoints(cx, &Checkpoint::ALL)?;
         *self.has_stale_checkpoints.lock() = false;
@@ -72,10 +89,14 @@ impl Replicas {
 
     /// Closes every log and writes the checkpoints. Later appends are refused, so the producer snapshots are final.
     ///
-    /// Errors: the disk fails or is full, or the log directory has failed before.
+    /// Errors: as for [`Self::in_each_directory`].
     pub fn close(&self, cx: &mut Cx) -> Result<(), StorageError> {
+        self.in_each_directory(cx, &mut |cx, directory| self.close_directory(cx, directory))
+    }
+
+    fn close_directory(&self, cx: &mut Cx, directory: &Directory) -> Result<(), StorageError> {
         let mut offsets = LogOffsets::default();
-        for replica in self.all_with_unlisted() {
+        for replica in self.all_with_unlisted().iter().filter(|it| it.directory() == Some(directory)) {
             let closed = replica.with(|state| -> Result<(), StorageError> {
                 state.log.close()?;
                 offsets.add(&state.log);
@@ -84,34 +105,43 @@ impl Replicas {
             });
             closed.unwrap_or(Ok(()))?;
         }
-        let offsets = self.complete(cx, offsets)?;
-        self.log_dir.write_checkpoints(&Checkpoint::ALL, || Ok(offsets))
+        let offsets = self.complete(directory, offsets)?;
+        directory.log_dir.write_checkpoints(&Checkpoint::ALL, || Ok(offsets))
     }
 
-    fn log_offsets(&self, cx: &Cx) -> Result<LogOffsets, StorageError> {
+    fn log_offsets(&self, directory: &Directory) -> Result<LogOffsets, StorageError> {
         let mut offsets = LogOffsets::default();
         for replica in self.all_with_unlisted() {
-            replica.visit(|state| offsets.add(&state.log));
+            replica.visit(|state| {
+                if replica.directory() == Some(directory) {
+                    offsets.add(&state.log);
+                }
+            });
         }
-        self.complete(cx, offsets)
+        self.complete(directory, offsets)
     }
 
     /// Adds the damaged replicas to the `offsets` of the online ones. The next startup checks their logs against these
     /// entries.
-    fn complete(&self, cx: &Cx, mut offsets: LogOffsets) -> Result<LogOffsets, StorageError> {
-        for name in self.damaged() {
-            if let Some(replica) = self.get(&name) {
+    fn complete(&self, directory: &Directory, mut offsets: LogOffsets) -> Result<LogOffsets, StorageError> {
+        for replica in self.damaged().iter().filter_map(|name| self.get(name)) {
+            if replica.directory().is_none_or(|own| own == directory) {
                 offsets.add(&replica.state.lock().log);
-            }
-            if !offsets.has(&name) {
-                self.log_dir.keep_remembered(&name, &mut offsets);
+                if !offsets.has(&replica.name) {
+                    directory.log_dir.keep_remembered(&replica.name, &mut offsets);
+                }
             }
         }
         // Checked last: a failure takes replicas offline, and the files must not lose their entries.
-        if cx.kernel.health.has_log_dir_failed() {
-            let reason = "it has failed before".to_owned();
-            return Err(StorageError::Offline { directory: String::new(), reason });
-        }
-        Ok(offsets)
+        directory.check_online().map(|()| offsets)
+    }
+}
+
+impl Replica {
+    /// Writes the checkpoint files named in `which` in this replica's directory. The caller must hold no replica's lock.
+    ///
+    /// Errors: the disk fails or is full, or the directory has failed before.
+    pub fn write_checkpoints(&self, which: &[Checkpoint]) -> Result<(), StorageError> {
+        self.directory().map_or(Ok(()), |directory| self.set.write_checkpoints_of(directory, which))
     }
 }

@@ -164,7 +164,7 @@ impl Cleaner {
         } else if error.shortage().is_some() && is_harmless {
             tracing::warn!(partition = %replica.name, %error, "a log cannot be compacted for now");
         } else {
-            self.replicas.fail(cx, error);
+            replica.fail(cx, error);
         }
     }
 
@@ -202,7 +202,7 @@ impl Cleaner {
         if matches!(error, StorageError::Corrupt { .. }) {
             self.mark_uncleanable(replica, error);
         } else {
-            self.replicas.chore_failed(cx, error);
+            replica.chore_failed(cx, error);
         }
     }
 

@@ -50,17 +50,26 @@ impl LogStarts {
     fn write(&self, cx: &mut Cx) {
         // Taken before the offsets are read, so this write covers all of them.
         let waiting = std::mem::take(&mut *self.waiting.lock());
-        let mut moved = waiting.iter().flat_map(|request| &request.moved);
-        let synced = moved.try_for_each(|(replica, _)| replica.sync_to_log_start(cx));
-        let written = synced.and_then(|()| self.replicas.write_checkpoints(cx, &[Checkpoint::LogStart]));
-        let written = written.map_err(|error| {
+        let mut failed = Vec::new();
+        for directory in self.replicas.data_directories() {
+            let moved = waiting.iter().flat_map(|request| &request.moved).map(|(replica, _)| replica);
+            let mut moved = moved.filter(|replica| replica.directory() == Some(directory)).peekable();
+            if moved.peek().is_none() {
+                continue;
+            }
+            let synced = moved.try_for_each(|replica| replica.sync_to_log_start(cx));
+            let written =
+                synced.and_then(|()| self.replicas.write_checkpoints_of(directory, &[Checkpoint::LogStart]));
+            let Err(error) = written else { continue };
             match error.shortage() {
                 Some(shortage) => tracing::error!(%error, "DeleteRecords fails: {shortage}"),
-                None => self.replicas.fail(cx, &error),
+                None => self.replicas.fail_directory(cx, directory, &error),
             }
-            ErrorCode::KafkaStorageError
-        });
+            failed.push(Some(directory));
+        }
         for Waiting { moved, then } in waiting {
+            let has_failed = moved.iter().any(|(replica, _)| failed.contains(&replica.directory()));
+            let written = if has_failed { Err(ErrorCode::KafkaStorageError) } else { Ok(()) };
             if written.is_ok() {
                 for (replica, offset) in moved {
                     replica.visit(|state| {
@@ -99,7 +108,7 @@ impl Replica {
         ticket.run().map_err(StorageError::from).inspect_err(|error| {
             // Unlike a failed write, a sync that fails on a full disk may have lost data.
             if error.shortage() != Some(Shortage::Handles) {
-                self.set.fail(cx, error);
+                self.fail(cx, error);
             }
         })?;
         self.visit(|state| {

@@ -11,11 +11,13 @@
 mod checkpoints;
 pub(crate) mod cleaning;
 pub(crate) mod config;
+pub(crate) mod directory;
 pub(crate) mod fetch_wait;
 pub(crate) mod log_starts;
 mod markers;
 pub(crate) mod open_txns;
 pub(crate) mod opening;
+pub(crate) mod placement;
 pub(crate) mod producer_budget;
 mod retention;
 pub(crate) mod role;
@@ -63,6 +65,7 @@ pub struct Replica {
     /// What has gone in and out since it was opened.
     pub traffic: Traffic,
     set: Arc<Replicas>,
+    home: directory::Home,
     state: Lock<ReplicaState>,
 }
 
@@ -156,6 +159,7 @@ impl Replica {
             topic_id,
             traffic: Traffic::default(),
             set: Arc::clone(set),
+            home: directory::Home::nowhere(),
             state: Lock::new(state),
         })
     }
@@ -298,7 +302,7 @@ impl Replica {
     fn append_failed(&self, cx: &mut Cx, error: &AppendError) {
         let AppendError::Storage(error) = error else { return };
         // A shortage leaves the log unchanged, and appends succeed again once it has passed.
-        let Some(shortage) = error.shortage() else { return self.set.fail(cx, error) };
+        let Some(shortage) = error.shortage() else { return self.fail(cx, error) };
         if !std::mem::replace(&mut self.state.lock().is_short, true) {
             tracing::error!(partition = %self.name, %error, "appends fail: {shortage}");
         }
@@ -428,7 +432,7 @@ impl SyncRound {
         let Self { replica, ticket } = self;
         if let Err(error) = synced {
             if error.shortage() != Some(Shortage::Handles) {
-                return replica.set.fail(cx, &error);
+                return replica.fail(cx, &error);
             }
             let sync = &mut replica.state.lock().sync;
             // The failed round may have been a flush that a request waits for.

@@ -4,13 +4,16 @@
 //! whole log directory offline for a log that it cannot open (decision 14).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_events::{Event, Kind};
-use fencepost_storage::{Log, LogConfig, StorageError};
+use fencepost_storage::{FlushScope, Log, LogConfig, StorageError};
 use fencepost_types::{ErrorCode, LeaderEpoch, TopicPartition, Uuid};
 
 use super::Replica;
 use super::config::ReplicaConfig;
+use super::directory::Directory;
+use super::placement::Placement;
 use super::set::Replicas;
 use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
@@ -19,6 +22,10 @@ use crate::kernel::deadlines::Lane;
 const REMEDY: &str = "the partition is offline and its files are unchanged; restore the damaged file from a backup, or delete \
     the topic; to keep the records before the damage, stop the broker, truncate the file at that byte, delete later segments, and remove \
     the partition from recovery-point-offset-checkpoint and replication-offset-checkpoint, deleting their .tmp copies";
+
+/// What an operator can do about a log that was not found.
+const MISSING_REMEDY: &str =
+    "the replica is offline; restore its files and restart, or see docs/log-directories.md";
 
 /// A replica to open.
 #[derive(Clone, Debug)]
@@ -38,15 +45,37 @@ pub struct NewReplica {
     /// Whether the partition existed before this process started. If not, a checkpoint entry under its name belongs to an
     /// earlier topic.
     pub predates_start: bool,
+    /// What the metadata says about its files.
+    pub placement: Placement,
 }
 
 impl Replicas {
-    /// Opens a replica and adds it to the set. If its log is damaged, it is added offline.
+    /// Opens a replica and adds it to the set. If its log is damaged or missing, it is added offline. A replica
+    /// without a [directory](Replica::directory) may be opened again when its placement has changed.
     ///
-    /// Errors: the disk fails, or there is no file handle.
+    /// Errors: as for [`Self::in_each_directory`].
     pub fn open(self: &Arc<Self>, cx: &mut Cx, new: &NewReplica) -> Result<(), StorageError> {
-        let (log, ms) = cx.timed(|| self.open_log(cx, new));
-        let log = log?;
+        let is_again = self.get(&new.name).is_some();
+        let located = if new.predates_start || is_again {
+            self.locate(cx, &new.name, new.placement)?
+        } else {
+            Ok(self.choose(&new.name, new.placement))
+        };
+        let (log, ms) = match &located {
+            Ok(directory) => match cx.timed(|| self.open_log(cx, directory, new)) {
+                (Ok(log), ms) => (log, ms),
+                (Err(error), _) => {
+                    self.contain(cx, directory, error.clone())?;
+                    (self.unopened(directory, new, error.to_string()), 0)
+                }
+            },
+            Err(_) if is_again => return Ok(()),
+            Err(problem) => {
+                tracing::error!(partition = %new.name, error = %problem, "a log is damaged or missing: {MISSING_REMEDY}");
+                (self.unopened(&self.directories[0], new, problem.clone()), 0)
+            }
+        };
+        let is_unsynced = log.dirty(FlushScope::All).is_some();
         if new.predates_start && log.has_directory() && !log.is_unopened() {
             cx.emit(recovered(&log).with("ms", ms));
         }
@@ -55,10 +84,19 @@ impl Replicas {
         }
         let replica = Replica::new(self, new.topic_id, new.leader_epoch, new.is_leader, log, new.config);
         replica.visit(|state| self.producer_budget.recount(state));
+        if let Ok(directory) = located {
+            replica.set_directory(directory);
+            directory.replica_count.fetch_add(1, SeqCst);
+        }
         self.members_mut().by_name.insert(new.name.clone(), Arc::clone(&replica));
         replica.review_open_txns(cx);
-        if cx.kernel.health.has_log_dir_failed() {
-            replica.take_offline(cx, ErrorCode::KafkaStorageError);
+        if is_again && !replica.is_offline() {
+            self.members_mut().damaged.remove(&new.name);
+            self.prune_checkpoints(cx)?;
+        }
+        replica.follow_directory(cx);
+        if is_unsynced && self.has_several_directories() {
+            replica.queue_sync(cx);
         }
         Ok(())
     }
@@ -73,6 +111,7 @@ impl Replicas {
         config: ReplicaConfig,
     ) -> Arc<Replica> {
         let replica = Replica::new(self, topic_id, leader_epoch, true, log, config);
+        replica.set_directory(&self.directories[0]);
         self.members_mut().unlisted.push(Arc::clone(&replica));
         replica
     }
@@ -95,49 +134,68 @@ impl Replicas {
         }
         replica.take_offline(cx, ErrorCode::UnknownTopicOrPartition);
         self.producer_budget.set_count(&mut replica.state.lock().producers, 0);
+        // Files that cannot be reached now are strays at the next startup.
+        let Some(directory) = replica.directory().filter(|directory| directory.is_online()) else { return };
+        directory.replica_count.fetch_sub(1, SeqCst);
         let renamed = replica.state.lock().log.delete(cx.random());
+        self.unlink_retired(cx, directory, renamed, unlink_delay_ms);
+    }
+
+    /// Takes the result of [`Log::delete`], and removes the files after `delay_ms`.
+    pub(super) fn unlink_retired(
+        &self,
+        cx: &mut Cx,
+        directory: &Directory,
+        renamed: Result<Option<String>, StorageError>,
+        delay_ms: i64,
+    ) {
+        let log_dir = Arc::clone(&directory.log_dir);
         match renamed {
             Ok(None) => {}
             Ok(Some(directory)) => {
-                let set = Arc::clone(self);
-                cx.after(Lane::Chores, unlink_delay_ms, move |_| {
-                    if let Err(error) = set.log_dir.remove_retired(&directory) {
+                cx.after(Lane::Chores, delay_ms, move |_| {
+                    if let Err(error) = log_dir.remove_retired(&directory) {
                         tracing::warn!(directory, %error, "a deleted partition could not be unlinked");
                     }
                 });
             }
-            Err(error) => self.fail(cx, &error),
+            Err(error) => self.fail_directory(cx, directory, &error),
         }
     }
 
-    fn open_log(&self, cx: &Cx, new: &NewReplica) -> Result<Log, StorageError> {
-        let NewReplica { name, topic_id, log_config, .. } = new;
+    fn open_log(&self, cx: &Cx, directory: &Directory, new: &NewReplica) -> Result<Log, StorageError> {
+        let (NewReplica { name, topic_id, log_config, .. }, log_dir) = (new, &directory.log_dir);
         let open = || {
-            let mut log = self.log_dir.open_log(name.clone(), *topic_id, log_config.clone(), cx.now)?;
+            let mut log = log_dir.open_log(name.clone(), *topic_id, log_config.clone(), cx.now)?;
+            // While another directory is offline, only its files show that an empty replica is here.
+            if self.has_several_directories() {
+                log.ensure_directory(cx.now).or_else(|error| error.shortage().map(drop).ok_or(error))?;
+            }
             log.check_leader_epoch(new.leader_epoch).map(|()| log)
         };
-        let had_data = new.predates_start && self.log_dir.remembers_data(name);
+        let had_data = new.predates_start && log_dir.remembers_data(name);
         let damage = match open() {
-            Ok(log) if had_data && !log.has_directory() => {
-                let problem = "the directory is missing, although it had records".to_owned();
-                StorageError::Corrupt { path: name.to_string(), problem }
-            }
             Ok(log) => {
                 report(&log);
                 return Ok(log);
             }
             // The directory belongs to an earlier topic of the same name.
             Err(StorageError::TopicId { .. }) if !had_data => {
-                let aside = self.log_dir.set_aside(name, cx.random())?;
+                let aside = log_dir.set_aside(name, cx.random())?;
                 tracing::warn!(partition = %name, directory = aside, "a stray directory was renamed");
                 return open();
             }
             Err(error @ (StorageError::Corrupt { .. } | StorageError::TopicId { .. })) => error,
             Err(error) => return Err(error),
         };
-        let (disk, problem) = (Arc::clone(self.log_dir.disk()), damage.to_string());
-        self.note_damage(name, &problem);
-        Ok(Log::unopened(disk, name.clone(), *topic_id, log_config.clone(), problem))
+        self.note_damage(name, &damage.to_string());
+        Ok(self.unopened(directory, new, damage.to_string()))
+    }
+
+    fn unopened(&self, directory: &Directory, new: &NewReplica, problem: String) -> Log {
+        self.members_mut().damaged.insert(new.name.clone());
+        let disk = Arc::clone(directory.log_dir.disk());
+        Log::unopened(disk, new.name.clone(), new.topic_id, new.log_config.clone(), problem)
     }
 
     fn note_damage(&self, name: &TopicPartition, problem: &str) {
@@ -151,6 +209,7 @@ impl Replica {
     pub(crate) fn mark_damaged(&self, cx: &mut Cx, problem: &str) {
         self.set.note_damage(&self.name, problem);
         self.take_offline(cx, ErrorCode::KafkaStorageError);
+        self.tell_directory_watcher(cx);
     }
 }
 

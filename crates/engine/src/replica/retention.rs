@@ -17,7 +17,7 @@ impl Replicas {
             match replica.apply_retention(cx) {
                 Ok(()) => {}
                 Err(error @ StorageError::Corrupt { .. }) => replica.mark_damaged(cx, &error.to_string()),
-                Err(error) => self.chore_failed(cx, &error),
+                Err(error) => replica.chore_failed(cx, &error),
             }
         }
     }
@@ -66,7 +66,9 @@ impl Replica {
     /// Unlinks the files of removed segments after `file.delete.delay.ms`.
     pub(super) fn unlink_later(&self, cx: &Cx, files: Vec<String>) {
         let delay_ms = self.state.lock().config.file_delete_delay_ms;
-        let disk = Arc::clone(self.set.log_dir.disk());
+        let Some(disk) = self.directory().map(|directory| Arc::clone(directory.log_dir.disk())) else {
+            return;
+        };
         cx.after(Lane::Chores, delay_ms, move |_| {
             for file in &files {
                 match disk.remove(file) {

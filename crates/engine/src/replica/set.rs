@@ -1,11 +1,12 @@
-//! The replicas of a log directory, and what they share: the sync queue, the producer budget, and failure.
+//! The replicas of a broker, and what they share: the log directories, the sync queue and the producer budget.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 
-use fencepost_storage::{LogDir, StorageError};
-use fencepost_types::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition};
+use fencepost_storage::LogDir;
+use fencepost_types::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition, Uuid};
 
+use super::directory::{Directory, DirectoryWatcher};
 use super::open_txns::TxnWatcher;
 use super::producer_budget::ProducerBudget;
 use super::traffic::Traffic;
@@ -16,8 +17,15 @@ use crate::kernel::lock::Lock;
 
 /// All replicas of this broker. Each replica refers back to the set, so the owner must call [`Self::clear`] to free them.
 pub struct Replicas {
-    /// The directory that holds their logs.
-    pub log_dir: LogDir,
+    /// The directory that holds the metadata log.
+    pub log_dir: Arc<LogDir>,
+    /// The directories that were usable at startup, beginning with that of the metadata log.
+    pub directories: Vec<Directory>,
+    /// The paths of the others.
+    pub unusable_paths: Vec<String>,
+    /// The directories requested for replicas that have yet to come.
+    pub(super) preferences: Lock<VecDeque<(TopicPartition, Uuid)>>,
+    pub(super) directory_watcher: OnceLock<Weak<dyn DirectoryWatcher>>,
     /// The limit on the producer state of all of them.
     pub producer_budget: ProducerBudget,
     pub(super) sync_queue: Lock<VecDeque<Arc<Replica>>>,
@@ -30,7 +38,7 @@ pub struct Replicas {
 #[derive(Default)]
 pub(super) struct Members {
     pub(super) by_name: BTreeMap<TopicPartition, Arc<Replica>>,
-    /// The names in `by_name` whose logs are damaged.
+    /// The names in `by_name` whose logs are damaged, missing or in a failed directory.
     pub(super) damaged: BTreeSet<TopicPartition>,
     /// Replicas that clients, retention and the cleaner do not see.
     pub(super) unlisted: Vec<Arc<Replica>>,
@@ -39,10 +47,18 @@ pub(super) struct Members {
 }
 
 impl Replicas {
-    /// An empty set over `log_dir`.
-    pub fn new(log_dir: LogDir, producer_budget: ProducerBudget) -> Arc<Self> {
+    /// An empty set. The first of `directories` holds the metadata log, and at least one must be in `log.dirs`.
+    pub fn over(
+        directories: Vec<Directory>,
+        unusable_paths: Vec<String>,
+        producer_budget: ProducerBudget,
+    ) -> Arc<Self> {
         Arc::new(Self {
-            log_dir,
+            log_dir: Arc::clone(&directories[0].log_dir),
+            directories,
+            unusable_paths,
+            preferences: Lock::default(),
+            directory_watcher: OnceLock::new(),
             producer_budget,
             sync_queue: Lock::default(),
             has_stale_checkpoints: Lock::default(),
@@ -54,6 +70,11 @@ impl Replicas {
     /// Sets the watcher, once, before any replica is opened.
     pub fn watch_transactions(&self, watcher: Weak<dyn TxnWatcher>) {
         self.txn_watcher.get_or_init(|| watcher);
+    }
+
+    /// Sets the watcher of the directories, once.
+    pub fn watch_directories(&self, watcher: Weak<dyn DirectoryWatcher>) {
+        self.directory_watcher.get_or_init(|| watcher);
     }
 
     pub(super) fn watcher(&self) -> Option<Arc<dyn TxnWatcher>> {
@@ -96,30 +117,9 @@ impl Replicas {
         self.sync_queue.lock().len()
     }
 
-    /// The partitions that are offline because their logs are damaged.
+    /// The partitions that are offline because their logs are damaged, missing or in a failed directory.
     pub fn damaged(&self) -> BTreeSet<TopicPartition> {
         self.members().damaged.clone()
-    }
-
-    /// Takes the log directory offline and stops the process. Nothing that depended on it is ever acknowledged.
-    pub fn fail(&self, cx: &mut Cx, error: &StorageError) {
-        tracing::error!(%error, "the log directory has failed and is taken offline");
-        let is_first = cx.kernel.health.fail_log_dir();
-        for replica in self.all_with_unlisted() {
-            replica.take_offline(cx, ErrorCode::KafkaStorageError);
-        }
-        if is_first {
-            cx.kernel.edge.stop(&format!("the log directory failed: {error}"));
-        }
-    }
-
-    /// Handles the error of a chore. A lack of disk space or file handles postpones the chore to its next run; anything else
-    /// takes the log directory offline.
-    pub fn chore_failed(&self, cx: &mut Cx, error: &StorageError) {
-        match error.shortage() {
-            Some(shortage) => tracing::warn!(%error, "a background task is postponed: {shortage}"),
-            None => self.fail(cx, error),
-        }
     }
 
     /// Ends every wait and forgets every replica, without touching the disk.

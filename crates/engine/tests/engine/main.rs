@@ -7,8 +7,8 @@ mod replica;
 use std::sync::Arc;
 
 use fencepost_engine::{
-    Cx, HighWatermarkRule, Kernel, Lock, NewReplica, ProducerBudget, Replica, ReplicaConfig, Replicas,
-    SyncRound,
+    Cx, Directory, HighWatermarkRule, Kernel, Lock, NewReplica, ProducerBudget, Replica, ReplicaConfig,
+    Replicas, SyncRound,
 };
 use fencepost_kit::{TestDisk, TestEdge};
 use fencepost_storage::{LogConfig, LogDir, MetaProperties};
@@ -36,7 +36,11 @@ impl Engine {
         Self {
             kernel: Kernel::new(edge.clone()),
             edge,
-            replicas: Replicas::new(log_dir, ProducerBudget::new(100, 100)),
+            replicas: Replicas::over(
+                vec![Directory::new("d".to_owned(), Some(0), log_dir)],
+                Vec::new(),
+                ProducerBudget::new(100, 100),
+            ),
         }
     }
 
@@ -60,6 +64,7 @@ impl Engine {
             },
             is_leader: true,
             predates_start: false,
+            placement: Default::default(),
         };
         self.enter(|cx| self.replicas.open(cx, &new)).unwrap();
         self.replicas.get(&new.name).unwrap()

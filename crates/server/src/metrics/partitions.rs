@@ -136,8 +136,14 @@ pub(super) const REPLICATION: &[Metric] = metrics! {
         "Leaders elected after startup although they may lack acknowledged records."
         => |it, out| out.one(it.census.unclean_elections);
     Gauge kafka_log_logmanager_offlinelogdirectorycount {}
-        "1 if the log directory has failed. The process then exits."
-        => |it, out| out.one(it.census.is_log_dir_offline);
+        "Log directories that have failed. Without the metadata directory, or without any, the process exits."
+        => |it, out| out.one(it.census.directories.iter().filter(|it| it.is_offline).count());
+    Gauge kafka_log_logmanager_logdirectoryoffline {logdirectory}
+        "1 if this log directory has failed."
+        => |it, out| it.census.directories.iter().for_each(|it| out.put(&[&it.path], it.is_offline));
+    Gauge kafka_log_logmanager_cordonedlogdirectorycount {}
+        "Log directories that get no new replicas."
+        => |it, out| out.one(it.census.directories.iter().filter(|it| it.is_cordoned).count());
     Quantiles(1_000) kafka_log_logflushstats_logflushrateandtimems {}
         "Milliseconds of a partition's fsync."
         => |it, out| out.histogram(&[], &it.meters.sync_times);
@@ -145,11 +151,11 @@ pub(super) const REPLICATION: &[Metric] = metrics! {
         "Duration of a partition's fsync."
         => |it, out| out.histogram(&[], &it.meters.sync_times);
     Gauge fencepost_disk_size_bytes {}
-        "Size of the log directory's file system. Absent in memory."
-        => |it, out| out.known(it.census.disk.map(|disk| disk.total_bytes));
+        "Size of the fullest log directory's file system. Absent in memory."
+        => |it, out| out.known(fullest_disk(&it.census).map(|disk| disk.total_bytes));
     Gauge fencepost_disk_available_bytes {}
-        "Free space on the log directory's file system."
-        => |it, out| out.known(it.census.disk.map(|disk| disk.usable_bytes));
+        "Free space on the fullest log directory's file system."
+        => |it, out| out.known(fullest_disk(&it.census).map(|disk| disk.usable_bytes));
     Gauge kafka_log_logcleanermanager_uncleanable_partitions_count {}
         "Logs that compaction skips because of an unreadable batch."
         => |it, out| out.one(it.census.cleaner.uncleanable);
@@ -160,6 +166,12 @@ pub(super) const REPLICATION: &[Metric] = metrics! {
         "Milliseconds since the cleaner last looked."
         => |it, out| out.one(it.now.mono.0.saturating_sub(it.census.cleaner.searched_at.0) / 1_000_000);
 };
+
+/// The disk with the smallest share of free space.
+fn fullest_disk(census: &fencepost_broker::Census) -> Option<fencepost_storage::DiskSpace> {
+    let disks = census.directories.iter().filter_map(|directory| directory.disk);
+    disks.min_by_key(|disk| disk.usable_bytes / (disk.total_bytes / 10_000).max(1))
+}
 
 /// A follower leaves these to its leader, so that a sum over the brokers counts a partition once.
 fn is_reported(of: &PartitionCensus) -> bool {

@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_partition::{ProducerStates, WindowError};
-use fencepost_types::{LeaderEpoch, Millis, Offset, TopicPartition, Uuid};
+use fencepost_types::{LeaderEpoch, Millis, Now, Offset, TopicPartition, Uuid};
 
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskResult, join};
@@ -274,6 +274,11 @@ impl Log {
     /// Whether the partition has a directory yet.
     pub fn has_directory(&self) -> bool {
         !self.segments.is_empty()
+    }
+
+    /// Creates the directory now instead of with the first batch. Errors: the disk fails or is full.
+    pub fn ensure_directory(&mut self, now: Now) -> Result<(), StorageError> {
+        if self.has_directory() { Ok(()) } else { Ok(self.create_directory(now.wall)?) }
     }
 
     /// Closes the log at clean shutdown, once it is no longer in use. Finishes the indexes, writes a snapshot at the

@@ -86,8 +86,12 @@ impl Command for Doctor {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let progress = session.progress("Checking", None);
         let (mut findings, mut data, mut connected) = (Vec::new(), self.data.clone(), Ok(()));
+        let mut others = Vec::new();
         if let Some(path) = &self.config {
-            data = data.or(settings::check_file(path, &mut findings)?);
+            let mut named = settings::check_file(path, &mut findings)?.into_iter();
+            if data.is_none() {
+                (data, others) = (named.next(), named.collect());
+            }
         }
         if !self.local {
             match cluster::check(session, &mut findings).await {
@@ -107,6 +111,8 @@ impl Command for Doctor {
                 }))
             }
         }
+        let of_others = others.iter().flat_map(|directory| machine::check(directory));
+        findings.extend(of_others.filter(|finding| finding.check != "files"));
         drop(progress);
         session.print(&findings)?;
         for Finding { check, advice, .. } in &findings {

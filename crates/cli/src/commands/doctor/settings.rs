@@ -88,8 +88,8 @@ pub(super) fn check(whose: &str, brokers: usize, value: &dyn Fn(&str) -> Option<
     findings
 }
 
-/// Checks a file for `serve`, and returns the data directory that it names.
-pub(super) fn check_file(path: &Path, findings: &mut Vec<Finding>) -> Result<Option<PathBuf>, Failure> {
+/// Checks a file for `serve`, and returns the data directories that it names.
+pub(super) fn check_file(path: &Path, findings: &mut Vec<Finding>) -> Result<Vec<PathBuf>, Failure> {
     let whose = path.display().to_string();
     let file = files::properties(path)?.into_iter().filter(|(key, value)| !is_stray_line(key, value));
     let environment = std::env::vars_os()
@@ -101,7 +101,7 @@ pub(super) fn check_file(path: &Path, findings: &mut Vec<Finding>) -> Result<Opt
                 Finding::ok("settings", format!("{whose}: {error}"))
                     .fail_if(true, "Fencepost does not start with this"),
             );
-            return Ok(None);
+            return Ok(Vec::new());
         }
     };
     for ignored in config.ignored() {
@@ -111,5 +111,11 @@ pub(super) fn check_file(path: &Path, findings: &mut Vec<Finding>) -> Result<Opt
     findings.extend(check(&whose, 1, &|key| {
         config.get(key).or_else(|| Scope::Broker.find(key)?.default).map(str::to_owned)
     }));
-    Ok(config.get("log.dirs").or(config.get("log.dir")).map(|path| path.trim().into()))
+    let log_dirs =
+        config.get("log.dirs").or(config.get("log.dir")).into_iter().flat_map(|list| list.split(','));
+    let mut paths: Vec<PathBuf> = log_dirs.map(|path| path.trim().into()).collect();
+    paths.extend(
+        config.get("metadata.log.dir").map(|path| path.trim().into()).filter(|path| !paths.contains(path)),
+    );
+    Ok(paths)
 }

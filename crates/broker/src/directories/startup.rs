@@ -1,0 +1,210 @@
+//! The log directories at startup: whose they are, which are usable, and what does not belong in them.
+
+use std::sync::Arc;
+
+use fencepost_engine::{Cx, Directory, ProducerBudget, Replicas};
+use fencepost_metadata::Image;
+use fencepost_storage::{Disk, DiskErrorKind, DiskResult, LogDir, MetaProperties, StorageError};
+use fencepost_types::{BrokerId, Uuid};
+
+use crate::cluster::metadata_log::METADATA_TOPIC;
+use crate::cluster::placement::placement;
+use crate::cluster::view::ClusterView;
+use crate::start_error::StartError;
+
+/// The disks of a broker.
+#[derive(Clone, Debug)]
+pub struct Disks {
+    /// That of `metadata.log.dir`, or else of the first log directory.
+    pub metadata: Arc<dyn Disk>,
+    /// Those of `log.dirs`, in that order.
+    pub log_dirs: Vec<LogDisk>,
+}
+
+/// One entry of `log.dirs`.
+#[derive(Clone, Debug)]
+pub enum LogDisk {
+    /// The directory that also holds the metadata log.
+    Metadata,
+    /// Another directory: its absolute path, and its disk or why it cannot be opened.
+    Own(String, DiskResult<Arc<dyn Disk>>),
+}
+
+impl From<Arc<dyn Disk>> for Disks {
+    fn from(metadata: Arc<dyn Disk>) -> Self {
+        Self { metadata, log_dirs: vec![LogDisk::Metadata] }
+    }
+}
+
+impl Disks {
+    /// Formats the log directories that lack `meta.properties` for the cluster of the metadata directory, which must be
+    /// formatted. Returns their paths.
+    ///
+    /// Errors: a directory is locked, belongs to another node or cluster, or has partitions; a disk fails.
+    pub fn format_others(
+        &self,
+        node_id: BrokerId,
+        random: &dyn Fn() -> u128,
+    ) -> Result<Vec<String>, StartError> {
+        let any = MetaProperties::new("", node_id, Uuid::ZERO);
+        let (metadata, mut formatted) = (LogDir::look(Arc::clone(&self.metadata), any)?, Vec::new());
+        for entry in &self.log_dirs {
+            let LogDisk::Own(path, disk) = entry else { continue };
+            let log_dir = look(disk, &metadata, random).map_err(|error| refusal(path, &error))?;
+            if log_dir.is_new() {
+                check_unused(path, &log_dir, "it has no meta.properties")?;
+                log_dir.take_over().map_err(|error| refusal(path, &error))?;
+                formatted.push(path.clone());
+            }
+        }
+        Ok(formatted)
+    }
+
+    /// Locks and checks the other directories without changing them, and returns an empty set of replicas over all. Only
+    /// a standalone node's first startup (`is_first`) accepts an unformatted directory: later it may be the mount point of a
+    /// missing disk, and is offline.
+    ///
+    /// Errors: a directory is locked, belongs to another node or cluster, or is a copy of another; none is usable.
+    pub(crate) fn open(
+        &self,
+        (metadata_path, metadata): (&str, LogDir),
+        is_first: bool,
+        budget: ProducerBudget,
+        random: &dyn Fn() -> u128,
+    ) -> Result<Arc<Replicas>, StartError> {
+        let position = self.log_dirs.iter().position(|entry| matches!(entry, LogDisk::Metadata));
+        let mut usable = vec![Directory::new(metadata_path.to_owned(), position, metadata)];
+        let mut unusable = Vec::new();
+        for (position, entry) in self.log_dirs.iter().enumerate() {
+            let LogDisk::Own(path, disk) = entry else { continue };
+            let error = match look(disk, &usable[0].log_dir, random) {
+                Ok(log_dir) if is_first || !log_dir.is_new() => {
+                    if is_first {
+                        check_unused(path, &log_dir, "the metadata log is empty")?;
+                    }
+                    if let Some(twin) = usable.iter().find(|other| other.id() == log_dir.directory_id()) {
+                        return Err(refusal(path, &format!("it has the same directory.id as {}", twin.path)));
+                    }
+                    usable.push(Directory::new(path.clone(), Some(position), log_dir));
+                    continue;
+                }
+                Ok(_) => "it has no meta.properties".to_owned(),
+                Err(error) if is_first || !is_broken(&error) => return Err(refusal(path, &error)),
+                Err(error) => error.to_string(),
+            };
+            tracing::error!(
+                directory = path,
+                error,
+                "a log directory is offline until the next restart; a new one needs `fencepost format --ignore-formatted`"
+            );
+            unusable.push(path.clone());
+        }
+        if usable.iter().all(|directory| directory.position.is_none()) {
+            return Err(refusal(&unusable.join(", "), &"it is offline, and no other is left"));
+        }
+        Ok(Replicas::over(usable, unusable, budget))
+    }
+}
+
+/// [`LogDir::look`] at a directory that must have the same owner as `metadata`.
+fn look(
+    disk: &DiskResult<Arc<dyn Disk>>,
+    metadata: &LogDir,
+    random: &dyn Fn() -> u128,
+) -> Result<LogDir, StorageError> {
+    let owner = metadata.meta();
+    crate::cluster::metadata_log::format::look(disk.clone()?, Some(&owner.cluster_id), owner.node_id, random)
+}
+
+/// Whether `error` is the disk's fault rather than the configuration's.
+fn is_broken(error: &StorageError) -> bool {
+    matches!(error, StorageError::Corrupt { .. })
+        || matches!(error, StorageError::Disk(error) if error.kind != DiskErrorKind::Locked)
+}
+
+fn check_unused(path: &str, log_dir: &LogDir, although: &str) -> Result<(), StartError> {
+    match log_dir.partitions().map_err(|error| refusal(path, &error))?.first() {
+        Some(found) => Err(refusal(path, &format!("it holds {}, but {although}", found.partition))),
+        None => Ok(()),
+    }
+}
+
+fn refusal(path: &str, problem: &dyn std::fmt::Display) -> StartError {
+    StartError::Directory { path: path.to_owned(), problem: problem.to_string() }
+}
+
+/// Claims every directory before a log is opened; see [`LogDir::take_over`].
+pub(crate) fn take_over(cx: &mut Cx, replicas: &Replicas) -> Result<(), StorageError> {
+    replicas.in_each_directory(cx, &mut |_, Directory { path: directory, log_dir, .. }| {
+        for file in log_dir.unreadable_files() {
+            let lost = match *file {
+                "log-start-offset-checkpoint" => "deleted records may reappear",
+                _ => "recovery takes longer",
+            };
+            tracing::warn!(file, directory, "a checkpoint cannot be read and counts as missing: {lost}");
+        }
+        log_dir.take_over()?;
+        for file in log_dir.restored_files() {
+            tracing::warn!(
+                file,
+                directory,
+                "a damaged checkpoint was restored from its .tmp copy; delete the copy when editing by hand"
+            );
+        }
+        Ok(())
+    })
+}
+
+/// Renames the partition directories that `image` does not assign to this broker under their topic id, so that nothing is
+/// served from them. A directory without a topic id (storage-formats §7.7) is kept only if it holds no records. If the metadata
+/// may have lost records (`is_suspect`), nothing is renamed.
+pub(crate) fn set_aside_strays(
+    cx: &mut Cx,
+    cluster: &ClusterView,
+    replicas: &Replicas,
+    image: &Image,
+    is_suspect: bool,
+) -> Result<(), StorageError> {
+    replicas.in_each_directory(cx, &mut |cx, Directory { log_dir, position, .. }| {
+        if position.is_none() {
+            return Ok(());
+        }
+        for directory in log_dir.partitions()? {
+            let name = &directory.partition;
+            if &*name.topic == METADATA_TOPIC {
+                continue;
+            }
+            let partition = image.partition(&name.topic, name.partition);
+            let partition = partition.filter(|partition| partition.replicas.contains(&cluster.node_id));
+            let topic = partition.and(image.topic_by_name(&name.topic));
+            let is_ours = match (topic, directory.topic_id) {
+                (Some(topic), Some(topic_id)) => topic.id == topic_id,
+                (Some(_), None) => !has_data(log_dir, &name.to_string())?,
+                (None, _) => false,
+            };
+            // The topic may have been deleted and created again while this broker, or this directory, was away.
+            let is_needed = |partition| {
+                let placed = placement(cluster, replicas, image, &name.topic, partition);
+                let may_be_new = placed.is_dispensable || placed.accepts_loss || placed.directory != Some(log_dir.directory_id());
+                directory.topic_id.is_none() || !may_be_new
+            };
+            if !is_ours && log_dir.remembers_data(name) && partition.is_some_and(is_needed) {
+                // The directory's topic id is damaged. Opening the log reports that.
+                continue;
+            }
+            if !is_ours && is_suspect {
+                tracing::warn!(partition = %name, "kept a directory of an unknown partition, because the metadata may have lost records");
+            } else if !is_ours {
+                let aside = log_dir.set_aside(name, cx.random())?;
+                log_dir.forget(name);
+                tracing::warn!(partition = %name, directory = aside, "a stray directory was renamed");
+            }
+        }
+        Ok(())
+    })
+}
+
+fn has_data(log_dir: &LogDir, directory: &str) -> Result<bool, StorageError> {
+    let entries = log_dir.disk().list(directory)?;
+    Ok(entries.iter().any(|entry| entry.name.ends_with(".log") && entry.bytes > 0))
+}

@@ -1,0 +1,133 @@
+//! Which directory holds a replica. A replica that cannot be found stays offline unless it is safe to start it empty: an
+//! empty log that gets elected makes the other replicas truncate theirs (decision 65).
+//!
+//! Source: cluster §14.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+
+use fencepost_storage::{DirEntry, StorageError};
+use fencepost_types::{TopicPartition, Uuid};
+
+use super::directory::Directory;
+use super::set::Replicas;
+use crate::kernel::Cx;
+
+/// The most directories remembered for replicas that have yet to come. The oldest is forgotten first.
+const PREFERENCES_MAX: usize = 4_096;
+
+/// What the metadata says about the files of a replica.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Placement {
+    /// The directory that it names, unless that is a reserved id.
+    pub directory: Option<Uuid>,
+    /// Whether it says that the files are lost.
+    pub is_lost: bool,
+    /// Whether this replica cannot be elected before it has copied another.
+    pub is_dispensable: bool,
+    /// Whether the replica starts empty once its directory has been removed or replaced, even if that loses records.
+    pub accepts_loss: bool,
+}
+
+/// The directory of a replica, or why it has none.
+pub(super) type Located<'a> = Result<&'a Directory, String>;
+
+impl Replicas {
+    /// Places `name` in `directory` if this broker gets a replica of it before the next restart.
+    pub fn prefer(&self, name: TopicPartition, directory: &Directory) {
+        let mut preferences = self.preferences.lock();
+        preferences.retain(|(other, _)| *other != name);
+        if preferences.len() == PREFERENCES_MAX {
+            preferences.pop_front();
+        }
+        preferences.push_back((name, directory.id()));
+    }
+
+    /// The directory for a new replica: the preferred one, or the assigned one, or the one with the fewest replicas. The
+    /// controller has already placed the replica on this broker, so a cordoned directory is better than none.
+    pub(super) fn choose(&self, name: &TopicPartition, placement: Placement) -> &Directory {
+        let mut preferences = self.preferences.lock();
+        let at = preferences.iter().position(|(other, _)| other == name);
+        let wanted = at.and_then(|at| preferences.remove(at)).map(|(_, id)| id).or(placement.directory);
+        let best = self.data_directories().min_by_key(|it| {
+            (!it.is_online(), it.is_cordoned(), Some(it.id()) != wanted, it.replica_count.load(SeqCst))
+        });
+        best.expect("a set has a directory for replicas")
+    }
+
+    /// Finds a replica that an earlier process may have written.
+    pub(super) fn locate(
+        &self,
+        cx: &mut Cx,
+        name: &TopicPartition,
+        placement: Placement,
+    ) -> Result<Located<'_>, StorageError> {
+        let (mut found, file_name) = (Vec::new(), name.to_string());
+        for directory in self.data_directories().filter(|directory| directory.is_online()) {
+            match directory.entries().map(|all| all.binary_search_by(|entry| entry.name.cmp(&file_name))) {
+                Ok(at) => found.extend(at.ok().map(|_| directory)),
+                Err(error) => self.contain(cx, directory, error)?,
+            }
+        }
+        let assigned =
+            self.data_directories().find(|it| it.is_online() && Some(it.id()) == placement.directory);
+        let absent = placement.directory.filter(|_| assigned.is_none());
+        if let Some(id) = absent.filter(|_| self.offline_directory_count() > 0) {
+            // A copy in another directory may be the outdated source of a move.
+            return Ok(Err(format!("its log directory {id} is offline")));
+        }
+        Ok(match (&found[..], assigned.filter(|assigned| found.contains(assigned))) {
+            ([], _) => self.place_missing(name, placement, absent.is_some()),
+            ([only], _) => Ok(only),
+            ([first, second, ..], None) => {
+                Err(format!("both {} and {} have it; remove the outdated copy", first.path, second.path))
+            }
+            (_, Some(assigned)) => {
+                for other in found.iter().filter(|other| **other != assigned) {
+                    match other.log_dir.set_aside(name, cx.random()) {
+                        Ok(aside) => {
+                            let directory = format!("{}/{aside}", other.path);
+                            tracing::warn!(partition = %name, directory, "a second copy of a replica was renamed");
+                        }
+                        Err(error) => self.contain(cx, other, error)?,
+                    }
+                }
+                Ok(assigned)
+            }
+        })
+    }
+
+    /// Decides on a replica that no online directory has. It may never have been written.
+    fn place_missing(&self, name: &TopicPartition, placement: Placement, is_removed: bool) -> Located<'_> {
+        let is_remembered = self.data_directories().any(|directory| directory.log_dir.remembers_data(name));
+        let is_lost = is_remembered || is_removed || placement.is_lost;
+        if self.offline_directory_count() > 0 && (is_lost || !placement.is_dispensable) {
+            return Err("it may be in a log directory that is offline".to_owned());
+        }
+        if is_remembered && !placement.is_dispensable {
+            return Err(format!("{name}: the directory is missing, although it had records"));
+        }
+        if is_lost && !placement.is_dispensable && !placement.accepts_loss {
+            return Err(
+                "its log directory was removed or replaced, and no other replica has taken over".to_owned()
+            );
+        }
+        if is_lost {
+            let records = if placement.is_dispensable { "copied from the leader" } else { "lost" };
+            tracing::warn!(partition = %name, "a replica's files are gone and it starts empty: its records are {records}");
+            *self.has_stale_checkpoints.lock() |= is_remembered;
+        }
+        Ok(self.choose(name, placement))
+    }
+}
+
+impl Directory {
+    /// Its entries, sorted by name.
+    fn entries(&self) -> Result<Arc<[DirEntry]>, StorageError> {
+        let mut listing = self.listing.lock();
+        match &*listing {
+            Some(entries) => Ok(Arc::clone(entries)),
+            None => Ok(Arc::clone(listing.insert(self.log_dir.disk().list("")?.into()))),
+        }
+    }
+}
