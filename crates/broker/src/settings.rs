@@ -107,6 +107,7 @@ pub(crate) fn log_config(config: &TopicConfig, producer_id_expiration_ms: i64) -
         max_compaction_lag_ms: config.max_compaction_lag_ms,
         timestamp_type: timestamp_type(config),
         producer_id_expiration_ms,
+        is_replicated: false,
     }
 }
 

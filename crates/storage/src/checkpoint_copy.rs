@@ -5,7 +5,7 @@
 //! overwriting that file and renaming it, so a copy cannot outlive the checkpoint it describes. If an intact copy differs from
 //! the checkpoint file, the checkpoint file is damaged.
 
-use crate::disk::{Disk, DiskResult, read_whole};
+use crate::disk::{Disk, DiskResult, read_whole, unless_shortage};
 use crate::text_file::TEXT_FILE_BYTES_MAX;
 
 /// Writes the copy of checkpoint `file`, which must durably contain `text` already. The copy is not synced, and is skipped on a
@@ -36,8 +36,4 @@ fn path(file: &str) -> String {
 
 fn header(text: &str) -> String {
     format!("# Fencepost's copy of this checkpoint, crc32c {:08x}", crc32c::crc32c(text.as_bytes()))
-}
-
-fn unless_shortage(written: DiskResult<()>) -> DiskResult<()> {
-    written.or_else(|error| if error.shortage().is_some() { Ok(()) } else { Err(error) })
 }

@@ -36,6 +36,9 @@ pub struct LogConfig {
     pub timestamp_type: TimestampType,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
+    /// Whether the log may hold batches from a leader, and can fetch again what a crash loses. Recovery then accepts offset
+    /// gaps inside any segment, and keeps nothing after data that a power loss dropped.
+    pub is_replicated: bool,
 }
 
 impl Default for LogConfig {
@@ -52,6 +55,7 @@ impl Default for LogConfig {
             max_compaction_lag_ms: i64::MAX,
             timestamp_type: TimestampType::CreateTime,
             producer_id_expiration_ms: 86_400_000,
+            is_replicated: false,
         }
     }
 }

@@ -10,6 +10,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use fencepost_types::Millis;
@@ -140,18 +141,34 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     fn modified(&self) -> DiskResult<Millis>;
 }
 
+/// The assurance that a log was not truncated, so that a position in its files still has the same batch.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lease(Arc<AtomicBool>);
+
+impl Lease {
+    /// Call this before the files change.
+    pub(crate) fn revoke(self) {
+        self.0.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.0.load(Ordering::SeqCst)
+    }
+}
+
 /// A byte range of a file that is read on demand. It stays readable when the file is renamed or removed.
 #[derive(Clone, Debug)]
 pub struct FilePart {
     file: Arc<dyn DiskFile>,
     position: u64,
     bytes: usize,
+    lease: Lease,
 }
 
 impl FilePart {
     /// The range of length `bytes` that starts at `position`.
-    pub fn new(file: Arc<dyn DiskFile>, position: u64, bytes: usize) -> Self {
-        Self { file, position, bytes }
+    pub(crate) fn new(file: Arc<dyn DiskFile>, position: u64, bytes: usize, lease: Lease) -> Self {
+        Self { file, position, bytes, lease }
     }
 
     /// Its length in bytes.
@@ -161,10 +178,18 @@ impl FilePart {
 
     /// Fills `buffer` starting at byte `from` of the range. The read must not extend past the range.
     ///
-    /// Errors: any read error, or the file has been truncated below the bytes requested.
+    /// Errors: any read error, the file is too short, or its log was truncated and may have other batches here.
     pub fn read_exact(&self, from: usize, buffer: &mut [u8]) -> DiskResult<()> {
         let position = self.position + from as u64;
         let read = self.file.read_at(position, buffer)?;
+        if self.lease.is_revoked() {
+            return Err(DiskError::new(
+                DiskErrorKind::Io,
+                "read",
+                "a part of a file",
+                "its log was truncated",
+            ));
+        }
         if read == buffer.len() {
             return Ok(());
         }
@@ -221,6 +246,11 @@ pub(crate) fn remove_if_there(disk: &dyn Disk, path: &str) -> DiskResult<()> {
         Err(error) if error.kind == DiskErrorKind::NotFound => Ok(()),
         removed => removed,
     }
+}
+
+/// Ignores a lack of space or file handles, for a write that can be skipped or repeated later.
+pub(crate) fn unless_shortage(written: DiskResult<()>) -> DiskResult<()> {
+    written.or_else(|error| if error.shortage().is_some() { Ok(()) } else { Err(error) })
 }
 
 /// The directory that holds `path`.

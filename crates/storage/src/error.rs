@@ -4,6 +4,7 @@ use fencepost_partition::{MarkerRefusal, ProduceRefusal};
 use fencepost_types::{ErrorCode, Offset, Uuid};
 
 use crate::disk::{DiskError, DiskErrorKind};
+use crate::fetched::BatchFault;
 
 /// An operation on a log or log directory failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -136,6 +137,21 @@ impl AppendError {
             Self::Storage(error) => error.code(),
         }
     }
+}
+
+/// A leader's batches were not all appended.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FollowError {
+    /// The first batch cannot follow the log's last one.
+    #[error(transparent)]
+    Batch(#[from] BatchFault),
+    /// The log is empty and starts inside the first batch, which DeleteRecords on the leader can cause. It must restart at
+    /// this offset, the batch's first.
+    #[error("the log starts inside the batch at offset {0}")]
+    StartsInside(Offset),
+    /// The disk or the log failed.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
 }
 
 /// Why a read failed.

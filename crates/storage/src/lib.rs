@@ -32,8 +32,9 @@
 //! - L7: a crash leaves a prefix of the appended data that includes everything acknowledged. There are two exceptions.
 //!   In a compacted log, a gap between segments caused by a crash looks like one left by the cleaner, so the
 //!   unacknowledged data after it is kept. If a segment was removed externally, data after the gap is kept if it is
-//!   known to have been acknowledged.
+//!   known to have been acknowledged. Neither applies to a replicated log.
 //! - L8: producer state outlives the data it came from; only expiry, eviction and truncation remove it.
+//! - L9: a follower stores its leader's batches unchanged, and no checkpoint is ever above what a truncation keeps.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod checkpoint_copy;
@@ -42,6 +43,7 @@ mod config;
 mod disk;
 mod entry_file;
 mod error;
+mod fetched;
 mod file_name;
 mod index;
 mod leader_epochs;
@@ -58,7 +60,8 @@ pub use disk::{
     DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace, FilePart,
     write_atomically,
 };
-pub use error::{AppendError, ReadError, Shortage, StorageError};
+pub use error::{AppendError, FollowError, ReadError, Shortage, StorageError};
+pub use fetched::{BatchFault, FetchedBatches};
 pub use file_name::{PartitionDirKind, is_topic_name};
 pub use log::{
     AppendOutcome, Appended, Counted, Cut, FlushScope, FlushTicket, FoundTimestamp, Inspection, Log,

@@ -77,18 +77,18 @@ impl LogOffsets {
         if !log.has_directory() {
             return;
         }
-        let partition = log.partition();
-        self.recovery_points.insert(partition.clone(), log.recovery_point());
-        self.high_watermarks.insert(partition.clone(), log.high_watermark());
+        let (partition, limit) = (log.partition(), log.checkpoint_limit());
+        self.recovery_points.insert(partition.clone(), log.recovery_point().min(limit));
+        self.high_watermarks.insert(partition.clone(), log.high_watermark().min(limit));
         if log.config().cleanup_policy.compact || log.cleaner_checkpoint().is_some() {
             // Include logs that were never cleaned, so that recovery does not attribute a gap in them to the cleaner.
             let clean_end = log.cleaner_checkpoint().unwrap_or(log.log_start_offset());
-            self.cleaner_checkpoints.insert(partition.clone(), clean_end);
+            self.cleaner_checkpoints.insert(partition.clone(), clean_end.min(limit));
         }
         // The first segment implies the log start only once a power loss cannot bring back removed segments.
         let begins_there = log.log_start_offset() == log.first_segment_base() && log.is_retirement_durable();
         // After a power loss, a start beyond the end of the log would look like damage.
-        let start = log.log_start_offset().min(log.durable_end());
+        let start = log.log_start_offset().min(log.durable_end()).min(limit);
         if !begins_there && start > Offset(0) {
             self.log_starts.insert(partition.clone(), start);
         }

@@ -150,19 +150,8 @@ impl<'a> Scan<'a> {
 
     /// The batch's facts for producer state. For a marker this reads its record.
     pub(crate) fn facts(&self, batch: &PlacedBatch) -> DiskResult<BatchFacts> {
-        let header = &batch.header;
-        let is_marker = header.is_control() && header.has_producer_id();
-        if !is_marker || header.record_count == 0 || header.total_bytes() > MARKER_BATCH_BYTES_MAX {
-            return Ok(batch_facts(header, None));
-        }
-        let read = self.batch(batch)?;
-        // A control batch that does not parse as a marker ends no transaction.
-        let marker = read.and_then(|batch| EndTxnMarker::from_batch(&batch).ok().flatten());
-        let EndTxnMarker { result, coordinator_epoch } = match marker {
-            Some(marker) => marker,
-            None => return Ok(batch_facts(header, None)),
-        };
-        Ok(batch_facts(header, Some(Marker { result, coordinator_epoch })))
+        let read = if may_be_marker(&batch.header) { self.batch(batch)? } else { None };
+        Ok(read.map_or_else(|| batch_facts(&batch.header, None), |read| facts_of(&read)))
     }
 
     /// The unvalidated header bytes at `at`, if they end at or before `end`.
@@ -205,6 +194,20 @@ impl<'a> Scan<'a> {
         self.buffer_at = at;
         Ok(())
     }
+}
+
+fn may_be_marker(header: &BatchHeader) -> bool {
+    let is_small = header.total_bytes() <= MARKER_BATCH_BYTES_MAX;
+    header.is_control() && header.has_producer_id() && header.record_count != 0 && is_small
+}
+
+/// The facts of a batch in memory. A control batch that does not parse as a marker ends no transaction.
+pub(crate) fn facts_of(batch: &Batch) -> BatchFacts {
+    let marker =
+        if may_be_marker(batch.header()) { EndTxnMarker::from_batch(batch).ok().flatten() } else { None };
+    let marker =
+        marker.map(|EndTxnMarker { result, coordinator_epoch }| Marker { result, coordinator_epoch });
+    batch_facts(batch.header(), marker)
 }
 
 /// Builds a batch's facts from its header and, if it ends a transaction, its `marker`.

@@ -372,14 +372,15 @@ impl Segment {
         };
         is_full
             || (self.bytes > 0 && waited_ms > roll_ms)
-            || self.is_index_full(config)
+            || self.free_index_slots(config) == 0
             || header.last_offset().0 - self.base_offset.0 > i64::from(i32::MAX)
     }
 
-    fn is_index_full(&self, config: &LogConfig) -> bool {
+    /// How many more entries both position indexes can take. A batch adds at most one.
+    pub(crate) fn free_index_slots(&self, config: &LogConfig) -> usize {
         let slots = |entry_bytes: u64| (config.segment_index_bytes / entry_bytes) as usize;
-        self.offset_index.entries().len() >= slots(8)
-            || self.time_index.entries().len() >= slots(12).saturating_sub(1)
+        let offsets = slots(8).saturating_sub(self.offset_index.entries().len());
+        offsets.min(slots(12).saturating_sub(1 + self.time_index.entries().len()))
     }
 
     /// The timestamp for time-based retention: the largest record timestamp, else the first emptied batch's timestamp,

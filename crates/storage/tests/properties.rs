@@ -142,15 +142,14 @@ impl Life {
         self.history.push(batch);
     }
 
-    /// Truncates at a batch boundary, as followers do at the end of a leader epoch. Truncating inside a batch would
-    /// leave a gap.
-    fn truncate(&mut self, end: Offset) {
-        let cut = self.history.iter().find(|batch| batch.last_offset() >= end);
-        let end = cut.map_or(end, |batch| batch.base_offset());
+    /// Truncates at any offset. The log ends before the batch that holds it.
+    fn truncate(&mut self, offset: Offset) {
+        let cut = self.history.iter().find(|batch| batch.last_offset() >= offset);
+        let end = cut.map_or(offset, |batch| batch.base_offset());
         if end == self.log.log_end_offset() {
             return;
         }
-        self.log.truncate_to(end, at(T)).unwrap();
+        self.log.truncate_to(offset, at(T)).unwrap();
         self.history.retain(|batch| batch.last_offset() < end);
         assert_eq!(self.log.log_end_offset(), end);
         self.only_appended = false;

@@ -125,6 +125,9 @@ impl Cleaning {
     /// Errors: [`StorageError::Corrupt`] if a batch is unreadable. The log then cannot be cleaned but is unharmed. Call
     /// [`Cleaning::abandon`] after any error.
     pub fn step(&mut self, bytes_max: u64) -> Result<CleaningStep, StorageError> {
+        if self.plan.lease.is_revoked() {
+            return Ok(CleaningStep::WantsLog);
+        }
         match self.stage {
             Stage::Mapping => self.map(bytes_max)?,
             Stage::Syncing => self.sync_sources()?,
@@ -151,6 +154,9 @@ impl Cleaning {
     ///
     /// Errors: a disk failure takes the log offline, and recovery resolves the partial replacement at the next startup.
     pub fn with_log(&mut self, log: &mut Log) -> Result<CleaningTurn, StorageError> {
+        if self.plan.lease.is_revoked() {
+            return self.stale();
+        }
         let group = self.groups.front().cloned().unwrap_or(0..0);
         let sources = &self.plan.sources[group.clone()];
         match self.stage {

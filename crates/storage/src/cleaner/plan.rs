@@ -7,7 +7,7 @@ use std::sync::Arc;
 use fencepost_partition::{AbortedTxn, LastRecord};
 use fencepost_types::{Millis, Offset, ProducerId};
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, Lease};
 
 /// The cleaner's settings for one log, with Kafka's names. Times are in milliseconds, sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -103,6 +103,8 @@ pub(crate) struct Plan {
     /// Files to sync before replacing any segment. Otherwise a crash could lose a record after the older record that it
     /// supersedes was removed.
     pub(crate) unsynced: Vec<Arc<dyn DiskFile>>,
+    /// A truncation ends the cleaning, because it may remove the records that supersede others.
+    pub(crate) lease: Lease,
 }
 
 /// How large a replacement may become.

@@ -160,8 +160,9 @@ impl Log {
         self.make_room(now.wall, &header)?;
         self.epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset);
         self.write_epochs()?;
-        let position = self.write_batch(&header, payload)?;
+        let position = self.write_at_end(&[&header.encode(), payload])?;
         let completed = self.take_in(&PlacedBatch { position, header, magic: MAGIC as u8 }, now.wall, facts);
+        self.try_to_write_indexes();
         Ok(Appended {
             base_offset: header.base_offset,
             last_offset: header.last_offset(),
@@ -171,7 +172,7 @@ impl Log {
     }
 
     /// Makes sure that the active segment can take the batch.
-    fn make_room(&mut self, now: Millis, header: &BatchHeader) -> DiskResult<()> {
+    pub(super) fn make_room(&mut self, now: Millis, header: &BatchHeader) -> DiskResult<()> {
         let Some(active) = self.segments.last() else { return self.create_directory(now) };
         let jitter_ms = self.jitter_ms(active.base_offset);
         if active.should_roll(header, &self.config, jitter_ms, now) { self.roll(now) } else { Ok(()) }
@@ -179,7 +180,7 @@ impl Log {
 
     /// The jitter subtracted from the roll time of the segment at `base`. It is deterministic but varies between
     /// segments, so that partitions do not all roll at once.
-    fn jitter_ms(&self, base: Offset) -> i64 {
+    pub(super) fn jitter_ms(&self, base: Offset) -> i64 {
         let span_ms = self.config.segment_jitter_ms.min(self.config.segment_ms);
         if span_ms <= 0 {
             return 0;
@@ -232,12 +233,12 @@ impl Log {
         created
     }
 
-    /// Writes the batch at the end of the active segment and returns its position. A failed write is truncated away. If
+    /// Writes batches at the end of the active segment and returns their position. A failed write is truncated away. If
     /// that fails too, the log goes offline.
-    fn write_batch(&mut self, header: &BatchHeader, payload: &[u8]) -> Result<u64, StorageError> {
+    pub(super) fn write_at_end(&mut self, slices: &[&[u8]]) -> Result<u64, StorageError> {
         let active = self.segments.last().expect("room was made");
         let position = active.bytes;
-        if let Err(error) = active.log.write_at(position, &[&header.encode(), payload]) {
+        if let Err(error) = active.log.write_at(position, slices) {
             // Without a file handle nothing was written, and truncation would fail too.
             let is_untouched = error.kind == DiskErrorKind::NoHandles;
             if !is_untouched && let Err(second) = take_back(&*active.log, position) {
@@ -249,17 +250,26 @@ impl Log {
     }
 
     /// Updates the indexes, producer state and log end offset for a written batch. Cannot fail.
-    fn take_in(&mut self, batch: &PlacedBatch, now: Millis, facts: &BatchFacts) -> Option<CompletedTxn> {
+    pub(super) fn take_in(
+        &mut self,
+        batch: &PlacedBatch,
+        now: Millis,
+        facts: &BatchFacts,
+    ) -> Option<CompletedTxn> {
         let active = self.segments.last_mut().expect("a batch lies in a segment");
         active.index_batch(batch, self.config.index_interval_bytes);
         let completed = self.producers.replay(Some(now), facts);
         if let Some(aborted) = completed.and_then(|completed| self.producers.aborted_txn(&completed)) {
             active.txn_index.push(aborted);
         }
-        // A failed index write is retried with the next append. It must succeed only at a roll or clean shutdown.
-        let _ = active.write_indexes(&*self.disk);
         self.log_end_offset = self.log_end_offset.max(batch.header.next_offset());
         completed
+    }
+
+    /// A failed index write is retried with the next append. It must succeed only at a roll or clean shutdown.
+    pub(super) fn try_to_write_indexes(&mut self) {
+        let active = self.segments.last_mut().expect("a batch was appended");
+        let _ = active.write_indexes(&*self.disk);
     }
 }
 

@@ -101,6 +101,7 @@ impl Log {
             snapshots: self.snapshots.clone(),
             last_records: self.producers.last_records(),
             unsynced: unsynced.collect(),
+            lease: self.lease.clone(),
         })))
     }
 
@@ -171,13 +172,18 @@ impl Log {
     pub(super) fn end_replacement(&mut self) -> Result<(), StorageError> {
         match self.replacing.clone() {
             None => Ok(()),
-            Some(Replacing::Serving(_)) => self.name_replacement().map(|_| ()),
+            Some(Replacing::Serving(_)) => {
+                self.disk.sync_dir(&self.directory)?;
+                self.name_replacement()?;
+                Ok(self.disk.sync_dir(&self.directory)?)
+            }
             Some(Replacing::Claimed(base)) => {
                 self.replacing = None;
                 // Remove the `.log.swap` last. Without it, recovery would attach the swap indexes to the old segment.
                 for kind in [FileKind::TxnIndex, FileKind::TimeIndex, FileKind::OffsetIndex, FileKind::Log] {
                     let staged = self.path(&format!("{}{SWAP}", offset_file(base, kind)));
                     remove_if_there(&*self.disk, &staged)?;
+                    self.disk.sync_dir(&self.directory)?;
                 }
                 Ok(())
             }

@@ -5,6 +5,7 @@ mod append;
 mod clean;
 mod count;
 mod epoch_check;
+mod follow;
 mod inspect;
 mod leftovers;
 mod old_format;
@@ -19,6 +20,7 @@ mod snapshots;
 mod sync;
 mod timestamps;
 mod torn;
+mod truncate;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +29,7 @@ use fencepost_partition::{ProducerStates, WindowError};
 use fencepost_types::{LeaderEpoch, Millis, Now, Offset, TopicPartition, Uuid};
 
 use crate::config::LogConfig;
-use crate::disk::{Disk, DiskResult, join};
+use crate::disk::{Disk, DiskResult, Lease, join};
 use crate::error::StorageError;
 use crate::leader_epochs::LeaderEpochs;
 use crate::segment::Segment;
@@ -81,6 +83,10 @@ pub struct Log {
     sync: SyncState,
     /// The first dirty offset; `None` if the log was never cleaned.
     cleaner_checkpoint: Option<Offset>,
+    /// Set while the checkpoints are lowered for a truncation.
+    checkpoint_limit: Option<Offset>,
+    /// Shared with all that read the files without the lock, and revoked by the next truncation.
+    lease: Lease,
     /// What recovery found when the log was opened.
     report: RecoveryReport,
     /// The segment replacement in progress.
@@ -118,6 +124,8 @@ impl Log {
             unusable_windows: None,
             sync: SyncState::new(offset),
             cleaner_checkpoint: None,
+            checkpoint_limit: None,
+            lease: Lease::default(),
             report: RecoveryReport::default(),
             replacing: None,
             offline: None,

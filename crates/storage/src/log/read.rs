@@ -9,7 +9,7 @@ use fencepost_records::{BatchHeader, HEADER_BYTES};
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::Log;
-use crate::disk::{DiskResult, FilePart};
+use crate::disk::{DiskResult, FilePart, Lease};
 use crate::error::{ReadError, StorageError};
 use crate::scan::{PlacedBatch, Scan};
 use crate::segment::Segment;
@@ -106,7 +106,11 @@ impl Log {
                 let epoch_max = self.epochs.latest().unwrap_or(LeaderEpoch(i32::MAX));
                 let wanted = Wanted { offset, end_bound, epoch_max, position: first.position, available };
                 let may_be_held = available <= held_bytes_max;
-                return if may_be_held { hold(segment, &wanted) } else { leave(segment, &wanted) };
+                return if may_be_held {
+                    hold(segment, &wanted)
+                } else {
+                    leave(segment, &wanted, &self.lease)
+                };
             }
         }
         Ok(nothing())
@@ -282,11 +286,12 @@ fn hold(segment: &Segment, wanted: &Wanted) -> Result<ReadSlice<LogRecords>, Rea
     Ok(slice.with(|whole| LogRecords::Held(read.slice(..whole))))
 }
 
-fn leave(segment: &Segment, wanted: &Wanted) -> Result<ReadSlice<LogRecords>, ReadError> {
+fn leave(segment: &Segment, wanted: &Wanted, lease: &Lease) -> Result<ReadSlice<LogRecords>, ReadError> {
     let mut scan = segment.search_from(wanted.position);
     let end = wanted.position + wanted.available as u64;
     let slice = whole_batches(segment, wanted, |at| scan.header_at(wanted.position + at as u64, end))?;
-    Ok(slice.with(|whole| LogRecords::File(FilePart::new(Arc::clone(&segment.log), wanted.position, whole))))
+    let part = |whole| FilePart::new(Arc::clone(&segment.log), wanted.position, whole, lease.clone());
+    Ok(slice.with(|whole| LogRecords::File(part(whole))))
 }
 
 /// The number of bytes in the range that form whole batches below the bound. `header_at` returns the header at a

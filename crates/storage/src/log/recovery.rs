@@ -172,7 +172,7 @@ impl Log {
             {
                 continue;
             }
-            if let Some(end) = segment.end_by_headers()?.filter(|end| *end < base) {
+            if let Some(end) = segment.end_by_headers()?.filter(|end| self.is_gap(*end, base)) {
                 return Err(missing(segment, end, base));
             }
         }
@@ -302,16 +302,20 @@ impl Log {
     /// - Kafka's cleaner also leaves gaps. A gap is attributed to it if it is below the cleaner checkpoint, under any
     ///   current policy, or in a compacted log without a checkpoint. Our cleaner leaves no gaps between segments and
     ///   always has a checkpoint.
+    /// - A replicated log keeps nothing after a gap that a crash may have caused, or it would differ from its leader forever.
     /// - If the segment starts earlier, truncation had removed it and the crash brought it back, so it is dropped.
     ///
     /// Differs from Kafka, which always keeps the segment.
     fn settle_gap(&mut self, at: usize, recovery: Recovery) -> Result<(), StorageError> {
         let (end, base) = (self.segments[at - 1].end_offset, self.segments[at].base_offset);
-        let is_gap = base > end && !self.may_be_cleaned(base) && base > recovery.log_start_offset;
+        let can_refetch = self.config.is_replicated && end >= recovery.durable_end();
+        let is_cleaned =
+            if can_refetch { Some(base) <= self.cleaner_checkpoint } else { self.may_be_cleaned(base) };
+        let is_gap = self.is_gap(end, base) && !is_cleaned && base > recovery.log_start_offset;
         if is_gap && end < recovery.durable_end() {
             return Err(missing(&self.segments[at - 1], end, base.min(recovery.durable_end())));
         }
-        if is_gap && base <= recovery.high_watermark {
+        if is_gap && base <= recovery.high_watermark && !can_refetch {
             self.report.gaps.push((end, base));
             // Record the gap so that the next startup does not treat it as new damage.
             self.cleaner_checkpoint = self.cleaner_checkpoint.max(Some(base));
@@ -355,6 +359,10 @@ impl Log {
         let segment = &mut self.segments[at];
         refuse_old_format(segment)?;
         segment.clear_indexes(&*disk)?;
+        if self.config.is_replicated {
+            // The file may still list an epoch that a leader's batches have replaced.
+            self.epochs_changed |= self.epochs.truncate_from_end(segment.base_offset);
+        }
         let log = segment.log.clone();
         let mut walk = Scan::walk(&*log, 0, segment.bytes);
         let (mut end, mut order) = (0, BatchOrder::new(segment.base_offset, gaps));
@@ -466,7 +474,8 @@ impl Log {
             self.replay_segment(at, from)?;
         }
         self.producers.advance_map_end_offset(self.log_end_offset);
-        Ok(self.write_snapshot()?)
+        self.producers.on_high_watermark(self.high_watermark);
+        Ok(())
     }
 }
 

@@ -1,4 +1,4 @@
-//! Operations that remove data: retention, DeleteRecords, truncation, deletion.
+//! Operations that remove data: retention, DeleteRecords, deletion.
 //!
 //! A removed segment is first renamed, so that recovery ignores it. The caller unlinks the files later, outside the
 //! partition's lock, because unlinking a large file is slow. Readers can keep using files that they have open.
@@ -6,7 +6,6 @@
 use fencepost_types::{Millis, Now, Offset};
 
 use super::Log;
-use super::position::KnownPositions;
 use crate::disk::{DiskErrorKind, DiskResult};
 use crate::error::{ReadError, StorageError};
 use crate::file_name::retired_dir;
@@ -124,7 +123,7 @@ impl Log {
     }
 
     /// Advances the log start to `offset`.
-    fn start_at(&mut self, offset: Offset) {
+    pub(super) fn start_at(&mut self, offset: Offset) {
         self.log_start_offset = self.log_start_offset.max(offset);
         self.high_watermark = self.high_watermark.max(self.log_start_offset);
         self.epochs_changed |= self.epochs.truncate_from_start(self.log_start_offset);
@@ -151,85 +150,6 @@ impl Log {
             self.write_epochs().map_err(StorageError::from)?;
         }
         Ok(self.log_start_offset)
-    }
-
-    /// Truncates the log to `end`, as a follower does when it is ahead of its leader, and rebuilds producer state. The
-    /// whole batch that holds `end` is removed, but the log end is still `end`, which leaves a gap for the leader's
-    /// next batch to fill (storage-formats trap 23). Does nothing if the log ends at or below `end`.
-    ///
-    /// Source: Kafka UnifiedLog.truncateTo.
-    pub fn truncate_to(&mut self, end: Offset, now: Now) -> Result<Retired, StorageError> {
-        self.check_online()?;
-        if end >= self.log_end_offset {
-            return Ok(Retired::default());
-        }
-        if self.segments.first().is_none_or(|first| end <= first.base_offset) {
-            return self.truncate_fully_and_start_at(end, now);
-        }
-        self.end_replacement()?;
-        self.cleaner_checkpoint = self.cleaner_checkpoint.map(|clean_end| clean_end.min(end));
-        let mut retired = Retired::default();
-        while let Some(last) = self.segments.pop_if(|last| last.base_offset >= end) {
-            self.retire_files(&last, &mut retired)?;
-        }
-        let disk = self.disk.clone();
-        let gaps = self.gaps_of(self.segments.len() - 1, Offset(0));
-        let active = self.segments.last_mut().expect("the first segment starts below the end");
-        let mut position = 0;
-        let log = active.log.clone();
-        let mut walk = crate::scan::Scan::walk(&*log, 0, active.bytes);
-        while let Some(batch) = walk.next()?.filter(|batch| batch.header.last_offset() < end) {
-            position = batch.end();
-        }
-        active.cut(&*disk, position, end)?;
-        active.read_tail(gaps)?;
-        self.log_end_offset = end;
-        self.log_start_offset = self.log_start_offset.min(end);
-        self.high_watermark = self.high_watermark.min(end);
-        self.known_positions = KnownPositions::default();
-        self.sync.truncate(end);
-        self.epochs_changed |= self.epochs.truncate_from_end(end);
-        self.write_epochs()?;
-        self.remove_snapshots_above(end)?;
-        self.rebuild_producers(now.wall)?;
-        self.sync_truncation()?;
-        Ok(retired)
-    }
-
-    /// Drops all data and producer state and restarts the log at `offset`. A follower does this when it is behind the
-    /// leader's log start or installs a snapshot.
-    ///
-    /// Source: Kafka UnifiedLog.truncateFullyAndStartAt.
-    pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now: Now) -> Result<Retired, StorageError> {
-        self.check_online()?;
-        self.end_replacement()?;
-        self.cleaner_checkpoint = None;
-        let mut retired = Retired::default();
-        for segment in std::mem::take(&mut self.segments) {
-            self.retire_files(&segment, &mut retired)?;
-        }
-        while let Some(snapshot) = self.snapshots.pop_first() {
-            self.retire_snapshot(snapshot, &mut retired)?;
-        }
-        self.log_start_offset = offset;
-        self.log_end_offset = offset;
-        self.high_watermark = offset;
-        self.known_positions = KnownPositions::default();
-        self.producers.clear(offset);
-        self.epochs_changed |= self.epochs.truncate_from_end(Offset(0));
-        self.sync.truncate(offset);
-        self.sync.settle(offset);
-        self.create_directory(now.wall)?;
-        self.write_epochs()?;
-        self.sync_truncation()?;
-        Ok(retired)
-    }
-
-    /// Makes a truncation durable before its offsets are used again. Otherwise a power loss could keep the new batches
-    /// together with the segments, snapshots and leader epochs of the old ones.
-    fn sync_truncation(&mut self) -> DiskResult<()> {
-        self.sync.owe_retirement(self.directory.clone());
-        self.sync_now()
     }
 
     /// Deletes the partition by renaming its directory, so that startup does not load it. Returns the new name;

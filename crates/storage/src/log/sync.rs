@@ -181,6 +181,11 @@ impl Log {
         Ok(())
     }
 
+    /// How often the log has lost batches to a truncation since it was opened.
+    pub fn truncations(&self) -> u64 {
+        self.sync.truncations
+    }
+
     /// Whether all segment removals would survive a power loss.
     pub fn is_retirement_durable(&self) -> bool {
         self.sync.retired_at <= self.sync.done

@@ -620,12 +620,9 @@ fn truncation_in_the_middle_of_a_replacement() {
                 turn = cleaning.with_log(&mut writer.log).unwrap();
             }
         }
-        // Truncation never goes below the last stable offset, so it never reaches the range being cleaned.
         writer.log.truncate_to(Offset(4), at(T)).unwrap();
         while turn == CleaningTurn::GoOn {
-            // The files to rename are gone. That is an ordinary disk error, and harmless here.
-            let Ok(step) = cleaning.step(1 << 20) else { break };
-            if step == CleaningStep::WantsLog {
+            if cleaning.step(1 << 20).unwrap() == CleaningStep::WantsLog {
                 turn = cleaning.with_log(&mut writer.log).unwrap();
             }
         }

@@ -1,0 +1,131 @@
+//! Appending as a follower. The leader has decided, so no producer check or size limit applies, and no byte changes.
+//!
+//! Source: cluster §11.2, Kafka UnifiedLog.appendAsFollower.
+
+use bytes::Bytes;
+use fencepost_records::{Batch, BatchHeader, Batches, MAGIC};
+use fencepost_types::{LeaderEpoch, Millis, Now, Offset};
+
+use super::Log;
+use super::order::SEGMENT_OFFSETS_MAX;
+use crate::error::{FollowError, StorageError};
+use crate::fetched::{FetchedBatches, check_order};
+use crate::scan::{PlacedBatch, facts_of};
+
+impl Log {
+    /// Appends a leader's batches, with one write for all of an epoch that fit the active segment.
+    ///
+    /// Errors: see [`FollowError`]. After a disk error, the log may have grown by some of the batches.
+    pub fn append_as_follower(&mut self, now: Now, fetched: &FetchedBatches) -> Result<(), FollowError> {
+        self.check_online()?;
+        let mut rest = fetched.bytes().clone();
+        while let Some(first) = batches(rest.clone()).next() {
+            self.check_next(&first)?;
+            self.prepare_for(now.wall, first.header())?;
+            let run = rest.split_to(self.run_bytes(now.wall, first.header(), &rest));
+            let mut position = self.write_at_end(&[&run])?;
+            for batch in batches(run) {
+                let placed = PlacedBatch { position, header: *batch.header(), magic: MAGIC as u8 };
+                self.take_in(&placed, now.wall, &facts_of(&batch));
+                position = placed.end();
+            }
+            self.try_to_write_indexes();
+        }
+        Ok(())
+    }
+
+    /// Raises the high watermark and the log start offset to the leader's, as far as this log reaches. The last stable offset
+    /// follows from the producer state. The next [`Log::apply_retention`] removes the segments below the start.
+    pub fn follow_offsets(&mut self, high_watermark: Offset, log_start_offset: Offset) {
+        self.update_high_watermark(high_watermark);
+        if log_start_offset > self.log_start_offset {
+            self.start_at(log_start_offset.min(self.high_watermark));
+        }
+    }
+
+    /// The epoch that a Fetch from the log end names: that of the last batch, or the newest known if the log is empty.
+    pub fn last_fetched_epoch(&self) -> Option<LeaderEpoch> {
+        self.last_batch_epoch().or(self.epochs.latest())
+    }
+
+    /// Where to truncate if the leader's newest epoch up to [`Log::last_fetched_epoch`] is `epoch`, and ends at `end_offset`.
+    /// If this log lacks that epoch, the next Fetch may find an earlier divergence.
+    ///
+    /// Source: cluster §11.3, KIP-279.
+    pub fn divergence_point(&self, epoch: LeaderEpoch, end_offset: Offset) -> Offset {
+        if end_offset < Offset(0) {
+            return self.high_watermark;
+        }
+        let point = match self.end_offset_for_epoch(epoch) {
+            None => end_offset,
+            Some((own, own_end)) if own < epoch => own_end,
+            Some((_, own_end)) => own_end.min(end_offset),
+        };
+        point.min(self.log_end_offset)
+    }
+
+    fn last_batch_epoch(&self) -> Option<LeaderEpoch> {
+        self.epochs.epoch_for(self.log_end_offset.plus(-1))
+    }
+
+    fn check_next(&self, batch: &Batch) -> Result<(), FollowError> {
+        let end = self.log_end_offset;
+        if self.log_start_offset == end && batch.base_offset() < end && end <= batch.last_offset() {
+            return Err(FollowError::StartsInside(batch.base_offset()));
+        }
+        Ok(check_order(batch, end, self.last_batch_epoch().unwrap_or(LeaderEpoch::NONE))?)
+    }
+
+    /// Gives the batch a segment, and its epoch an entry.
+    fn prepare_for(&mut self, now: Millis, header: &BatchHeader) -> Result<(), StorageError> {
+        let end = self.log_end_offset;
+        self.make_room(now, header)?;
+        if self.epochs.epoch_for(header.base_offset) != Some(header.leader_epoch) {
+            if self.log_start_offset == end {
+                // Batches below the log start may be of a later epoch, which recovery must not find before this one.
+                self.roll(now)?;
+            }
+            // An epoch in which this replica led without writing may be above the batch's.
+            self.epochs_changed |= self.epochs.truncate_from_end(end);
+            self.epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset);
+        }
+        self.write_epochs()?;
+        if header.last_offset().0 - end.0 >= SEGMENT_OFFSETS_MAX {
+            self.leap_to(now, header.base_offset)?;
+        }
+        Ok(())
+    }
+
+    /// Rolls a segment after a gap that no segment can span. Recovery accepts such a gap, so all before it must be durable.
+    fn leap_to(&mut self, now: Millis, base: Offset) -> Result<(), StorageError> {
+        self.or_fail("skipping a gap", |log| {
+            log.sync_now()?;
+            log.log_end_offset = base;
+            Ok(log.roll(now)?)
+        })
+    }
+
+    /// The bytes of `first`, with which `rest` begins, and of the following batches that need no [`Self::prepare_for`].
+    fn run_bytes(&self, now: Millis, first: &BatchHeader, rest: &Bytes) -> usize {
+        let active = self.segments.last().expect("room was made");
+        let jitter_ms = self.jitter_ms(active.base_offset);
+        // The first batch of a segment decides when it rolls.
+        let batches_max = if active.bytes == 0 { 1 } else { active.free_index_slots(&self.config) };
+        let mut bytes = first.total_bytes();
+        for batch in batches(rest.clone()).take(batches_max).skip(1) {
+            let header = batch.header();
+            if active.bytes + (bytes + header.total_bytes()) as u64 > self.config.segment_bytes_max()
+                || header.leader_epoch != first.leader_epoch
+                || active.should_roll(header, &self.config, jitter_ms, now)
+            {
+                break;
+            }
+            bytes += header.total_bytes();
+        }
+        bytes
+    }
+}
+
+fn batches(checked: Bytes) -> impl Iterator<Item = Batch> {
+    Batches::new(checked).map_while(Result::ok)
+}
