@@ -4,22 +4,28 @@
 #   kafka.sh install                                          fetch the jars (once)
 #   kafka.sh format --data DIR [--listen HOST:PORT] [-X K=V]… write the settings and format DIR, if it is new
 #   kafka.sh serve --data DIR [--listen HOST:PORT] [-X K=V]…  format, then run one combined node; port 0 picks a free one
+#   kafka.sh node FILE                                        run a controller or a broker from its properties file
 #   kafka.sh tool NAME [ARGUMENT]…                            run one of Kafka's tools: topics, configs, …
 #   kafka.sh steps NAME [ARGUMENT]…                           run a tool once per input line of arguments, in one process
 #   kafka.sh grid SEED SETS                                   print decisions of Kafka's authorizer on random ACLs
 #   kafka.sh lso-gap HOST:PORT TOPIC                          print high watermark minus last stable offset, by the Java consumer
+#   kafka.sh class NAME                                       print the class of a tool
 #   kafka.sh classpath                                        print the class path
 #
 # `serve` keeps its process id, prints `fencepost ready HOST:PORT` once the port is open, and logs to stderr. KAFKA_HEAP sets the heap
 # (default 1g, as in Kafka's start script). CARGO_TARGET_DIR moves the cache. `--config FILE` adds the settings of a file.
+# KAFKA_VERSION selects another release.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
+version=${KAFKA_VERSION:-4.4.0}
 cache=${CARGO_TARGET_DIR:-$here/../../target}/xtask/kafka
+[ "$version" = 4.4.0 ] || cache+=-$version
 logging=-Dlog4j2.configurationFile=$here/kafka/log4j2.properties
 
 install() {
   [ ! -e "$cache/installed" ] || return 0
-  mvn -q -B -Dstyle.color=never -f "$here/kafka/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$cache/jars" >&2
+  mvn -q -B -Dstyle.color=never -f "$here/kafka/pom.xml" -Dkafka.version="$version" \
+    dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$cache/jars" >&2
   touch "$cache/installed"
 }
 
@@ -97,12 +103,21 @@ serve() {
       sleep 0.05
     done
   ) &
+  node "$properties"
+}
+
+node() {
   local heap=${KAFKA_HEAP:-1g}
-  exec java "-Xms$heap" "-Xmx$heap" -XX:+UseG1GC -XX:MaxGCPauseMillis=20 "$logging" -cp "$cache/jars/*" kafka.Kafka "$properties" >&2 < /dev/null
+  exec java "-Xms$heap" "-Xmx$heap" -XX:+UseG1GC -XX:MaxGCPauseMillis=20 "$logging" -cp "$cache/jars/*" kafka.Kafka "$1" >&2 < /dev/null
 }
 
 # Sets `class`.
 class_of() {
+  case $1/$version in
+    storage/*) class=kafka.tools.StorageTool; return ;;
+    dump-log/4.1.*) class=kafka.tools.DumpLogSegments; return ;;
+    configs/4.1.*) class=kafka.admin.ConfigCommand; return ;;
+  esac
   case $1 in
     topics) class=TopicCommand ;;
     transactions) class=TransactionsCommand ;;
@@ -115,8 +130,17 @@ class_of() {
     features) class=FeatureCommand ;;
     jmx) class=JmxTool ;;
     dump-log) class=DumpLogSegments ;;
+    broker-api-versions) class=BrokerApiVersionsCommand ;;
+    cluster) class=ClusterTool ;;
+    delete-records) class=DeleteRecordsCommand ;;
+    leader-election) class=LeaderElectionCommand ;;
+    log-dirs) class=LogDirsCommand ;;
+    metadata-quorum) class=MetadataQuorumCommand ;;
+    producer-perf-test) class=ProducerPerformance ;;
+    reassign-partitions) class=reassign.ReassignPartitionsCommand ;;
     *) echo "no tool named $1" >&2; exit 2 ;;
   esac
+  class=org.apache.kafka.tools.$class
 }
 
 run() {
@@ -125,12 +149,12 @@ run() {
 
 tool() {
   class_of "$1"
-  run "org.apache.kafka.tools.$class" "${@:2}"
+  run "$class" "${@:2}"
 }
 
 steps() {
   class_of "$1"
-  run "$here/kafka/Steps.java" "org.apache.kafka.tools.$class" "${@:2}"
+  run "$here/kafka/Steps.java" "$class" "${@:2}"
 }
 
 command=${1:-}
@@ -139,10 +163,12 @@ case $command in
   install) install ;;
   format) install; format "$@" ;;
   serve) install; serve "$@" ;;
+  node) install; node "$@" ;;
+  class) class_of "$1"; echo "$class" ;;
   tool) install; tool "$@" ;;
   steps) install; steps "$@" ;;
   grid) install; run "$here/kafka/AuthorizerGrid.java" "$@" ;;
   lso-gap) install; run "$here/kafka/LsoGap.java" "$@" ;;
   classpath) install; echo "$cache/jars/*" ;;
-  *) sed -n '2,14p' "$0"; exit 2 ;;
+  *) sed -n '2,16p' "$0"; exit 2 ;;
 esac

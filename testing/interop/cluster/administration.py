@@ -1,0 +1,107 @@
+"""Kafka's admin tools against Fencepost brokers, a secured cluster, and the start script."""
+import json
+import os
+import subprocess
+
+from harness import WAIT_S, equal, matches, new_port, until
+from load import Load
+from process import KAFKA, START_S
+from secured import CLASSES, MECHANISM, PASSWORD, SCRAM_MODULE, USER, make_certificates
+from transactions import pipeline
+
+
+def admin_tools(run):
+    """Kafka's admin tools work in a cluster that has only Fencepost brokers."""
+    cluster, _, ours, other = run.shared(java=False)
+    cluster.shows('metadata-quorum', 'describe --status', rf'LeaderId:\s+{cluster.controllers[0].id}')
+    cluster.shows('cluster', 'cluster-id', cluster.id)
+    cluster.shows('features', 'describe', r'metadata.version.*FinalizedVersionLevel: ' + run.kafka.version[:3])
+    for node in (ours, other):
+        cluster.shows('metadata-quorum', 'describe --replication', rf'^{node.id}\s+\S+\s+\d+\s+0\s.*Observer')
+        cluster.shows('cluster', 'list-endpoints --include-fenced-brokers', rf'^{node.id}\s.*\s{node.port}\s.*\sunfenced')
+        cluster.shows('broker-api-versions', '', rf'{node.bootstrap} \(id: {node.id} ')
+
+    cluster.tool('topics', '--create --topic placed --partitions 2 --replication-factor 2')
+    matches(cluster.tool('topics', '--create --topic placed', ok=False), 'already exists')
+    cluster.await_in_sync('placed')
+    cluster.tool('topics', '--alter --topic placed --partitions 3')
+    cluster.shows('topics', '--describe --topic placed', r'Partition: 2\s+Leader: \d+\s+Replicas: \d+,\d+\s+Isr: \d+,\d+')
+    until('an automatic topic', lambda: ours.metadata(['automatic'], create=True).topics[0].partitions)
+
+    cluster.create('tools', [[ours]])
+    equal(ours.write('tools', bytes(2000)), 'NONE')
+    equal(other.write('tools', b'elsewhere'), 'NOT_LEADER_OR_FOLLOWER')
+    cluster.reassign('tools', [[other, ours]])
+    cluster.elect('tools', other)
+    cluster.shows('reassign-partitions', '--list', 'No partition reassignments')
+    described = json.loads(matches(cluster.tool('log-dirs', '--describe --topic-list tools'), r'^\{.*')[0])
+    sizes = {broker['broker']: broker['logDirs'][0]['partitions'][0]['size'] for broker in described['brokers']}
+    equal(sizes, dict.fromkeys((ours.id, other.id), cluster.compare('tools')))
+
+    for entity, key in (('--topic tools', 'max.message.bytes'), (f'--broker {other.id}', 'message.max.bytes'), ('--broker-defaults', 'message.max.bytes')):
+        cluster.tool('configs', f'--alter {entity} --add-config {key}=1000')
+        cluster.shows('configs', f'--describe {entity}', f'{key}=1000')
+        until(f'{key} of {entity}', lambda: equal(other.write('tools', bytes(2000)), 'MESSAGE_TOO_LARGE'))
+        cluster.tool('configs', f'--alter {entity} --delete-config {key}')
+        until(f'the default of {key}', lambda: equal(other.write('tools', bytes(2000)), 'NONE'))
+    for config, shown in (('producer_byte_rate=4096', 'producer_byte_rate=4096'), (f'{MECHANISM}=[password={PASSWORD}]', f'{MECHANISM}=iterations')):
+        cluster.tool('configs', f'--alter --user {USER} --add-config {config}')
+        cluster.shows('configs', f'--describe --user {USER}', shown)
+
+
+def secured(run):
+    """Brokers and controllers use SASL_SSL among themselves, and a client's ACLs apply to forwarded requests and to data."""
+    make_certificates(run.folder)
+    trust = {'ssl.truststore.type': 'PEM', 'ssl.truststore.location': f'{run.folder}/ca.crt'}
+    login = f'username="node" password="{PASSWORD}"'
+    # The harness itself is the anonymous user on PLAINTEXT. The client under test uses INTERNAL.
+    cluster = run.cluster(
+        'listener.security.protocol.map=CONTROLLER:SASL_SSL,INTERNAL:SASL_SSL,PLAINTEXT:PLAINTEXT', *map('='.join, trust.items()),
+        'ssl.keystore.type=PEM', f'ssl.keystore.location={run.folder}/broker.pem', f'sasl.enabled.mechanisms={MECHANISM}',
+        f'sasl.mechanism.inter.broker.protocol={MECHANISM}', f'listener.name.internal.scram-sha-512.sasl.jaas.config={SCRAM_MODULE} {login};',
+        'sasl.mechanism.controller.protocol=PLAIN', 'listener.name.controller.sasl.enabled.mechanisms=PLAIN', 'connections.max.reauth.ms=5000',
+        f'listener.name.controller.plain.sasl.jaas.config={CLASSES}.plain.PlainLoginModule required {login} user_node="{PASSWORD}";',
+        'authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer', 'super.users=User:node;User:ANONYMOUS',
+        format_options=[f'--add-scram={MECHANISM}=[name={name},password={PASSWORD}]' for name in ('node', USER)])
+    ours, other = cluster.start(cluster.broker(11), cluster.broker(12))
+    client = trust | {'bootstrap.servers': ours.internal, 'security.protocol': 'SASL_SSL', 'sasl.mechanism': MECHANISM,
+                      'sasl.jaas.config': f'{SCRAM_MODULE} username="{USER}" password="{PASSWORD}";'}
+    properties = run.folder / 'client.properties'
+    properties.write_text('\n'.join(map('='.join, client.items())))
+
+    def create(topic, ok):
+        return run.kafka.tool('topics', '--bootstrap-server', ours.internal, '--command-config', properties, '--create', '--topic', topic, ok=ok)
+    matches(create('own-new', ok=False), 'Authorization failed')
+    cluster.tool('acls', f'--add --allow-principal User:{USER} --operation All --topic own- --resource-pattern-type prefixed')
+    cluster.shows('acls', '--list', f'User:{USER}')
+    create('own-new', ok=True)
+    matches(create('foreign', ok=False), 'Authorization failed')
+    cluster.create('foreign', [[ours]])
+    matches(run.kafka.tool('producer-perf-test', '--producer.config', properties, *'--topic foreign --num-records 1 --record-size 1 --throughput 1'.split(),
+                           ok=None), 'TopicAuthorizationException')
+    equal(ours.offset('foreign'), 0)
+
+    java, = cluster.start(cluster.broker(1, java=True))
+    cluster.create('own-data', [[ours, java, other], [java, other, ours]], 'min.insync.replicas=2')
+    with Load(cluster, 'own-data', settings=client) as load:
+        other.stop()
+        other.start()
+        cluster.await_in_sync('own-data')
+    return str(load)
+
+
+def script(run):
+    """testing/cluster.sh starts a cluster that runs an exactly-once pipeline, and stops it."""
+    run.close_shared()
+    port = new_port()
+
+    def call(verb):
+        environment = os.environ | {'FENCEPOST': str(run.executable), 'PORT': str(port), 'KAFKA_VERSION': run.kafka.version}
+        return subprocess.check_output([KAFKA.parents[1] / 'cluster.sh', verb, run.folder], env=environment, text=True, timeout=START_S + WAIT_S)
+    try:
+        bootstrap = matches(call('start'), r'127\S+$')[0]
+        equal(run.kafka.tool('metadata-quorum', '--bootstrap-server', bootstrap, 'describe', '--replication').count('Observer'), 3)
+        pipeline(bootstrap)
+    finally:
+        call('stop')
+    equal(len(list(run.folder.glob('broker-*/data/.kafka_cleanshutdown'))), 3)

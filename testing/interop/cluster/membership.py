@@ -1,0 +1,124 @@
+"""Following the metadata log, registration, and the refusals at startup."""
+import json
+import re
+import shutil
+
+import replicas
+from harness import equal, matches, new_uuid, until
+from load import Load
+
+METADATA = '__cluster_metadata'
+
+
+def await_observer(cluster, broker):
+    cluster.shows('metadata-quorum', 'describe --replication', rf'^{broker.id}\s+\S+\s+\d+\s+0\s.*Observer')
+
+
+def quorum_status(cluster, field):
+    return int(cluster.shows('metadata-quorum', 'describe --status', rf'^{field}:\s+(\d+)')[1])
+
+
+def snapshot_end(node):
+    """The end offset and path of the newest snapshot."""
+    return max(((int(path.name[:20]), path) for path in node.replica(METADATA).glob('*.checkpoint')), default=(0, None))
+
+
+def image(node, offset):
+    """The records of a snapshot past `offset`, as Kafka's decoder prints them."""
+    until(f'a snapshot of node {node.id}', lambda: snapshot_end(node)[0] > offset)
+    output = node.cluster.kafka.tool('dump-log', '--cluster-metadata-decoder', '--files', shutil.copy(snapshot_end(node)[1], node.folder))
+
+    def ordered(fields):
+        return {key: sorted(value, key=str) if key in ('features', 'endPoints') else value for key, value in fields.items()}
+    return {json.dumps(json.loads(payload, object_hook=ordered)) for payload in re.findall(r'payload: (.*)', output)}
+
+
+def observer(run):
+    """A broker starts behind a snapshot, follows three controllers through a kill, and ends with the controller's image."""
+    cluster = run.cluster('metadata.log.max.snapshot.interval.ms=3000', controllers=3)
+    first, = cluster.start(cluster.broker(11))
+    cluster.create('early', [[first]], 'retention.ms=123456789')
+    cluster.tool('configs', '--alter --user someone --add-config producer_byte_rate=4096')
+    created = quorum_status(cluster, 'HighWatermark')
+    until('snapshots of the controllers', lambda: all(snapshot_end(node)[0] > created for node in cluster.controllers))
+    late, = cluster.start(cluster.broker(12))
+    start = next(replicas.batches(late.replica(METADATA)))[0]
+    assert start > created, f'the log of the late broker starts at {start}, so it fetched no snapshot'
+    cluster.reassign('early', [[first, late]])
+    await_observer(cluster, late)
+
+    with Load(cluster, 'early') as load:
+        old = cluster.node(quorum_status(cluster, 'LeaderId'))
+        old.kill()
+        active = cluster.node(quorum_status(cluster, 'LeaderId'))
+        cluster.create('later', [[late, first]])
+        for node in (first, late):
+            await_observer(cluster, node)
+    end = quorum_status(cluster, 'HighWatermark')
+    until('equal metadata logs', lambda: replicas.compare([node.replica(METADATA) for node in (active, first, late)], start, end))
+    expected = image(active, end)
+    matches('\n'.join(expected), 'TOPIC_RECORD.*later')
+    for node in (first, late):
+        equal(image(node, end) ^ expected, set())
+    return f'images equal in {len(expected)} records; {load}'
+
+
+def refused(broker, pattern):
+    """The broker must exit with an error that gives this reason. Returns the line."""
+    broker.spawn()
+    status = broker.exit_status()
+    assert status > 0, f'exit status {status}'
+    return f'exit {status}' if broker.is_java else f'exit {status}, "{matches(broker.output().strip().splitlines()[-1], pattern).string}"'
+
+
+def refusals(run):
+    """A broker with a wrong cluster id or a duplicate node id exits and says why. The cluster tool unregisters a broker."""
+    cluster, _, ours, _ = run.shared()
+    impatient = 'initial.broker.registration.timeout.ms=5000'
+    stranger = cluster.broker(13, impatient, formatted=False)
+    stranger.format(cluster_id=new_uuid())
+    notes = [refused(stranger, r'another cluster|cluster.id'), refused(cluster.broker(ours.id, impatient, name='twin'), rf'node.id.{ours.id}')]
+    cluster.shows('cluster', 'list-endpoints --include-fenced-brokers', rf'^{ours.id}\s.*\s{ours.port}\s.*\sunfenced')
+
+    guest, = cluster.start(cluster.broker(14))
+    guest.stop()
+    cluster.shows('cluster', 'list-endpoints --include-fenced-brokers', rf'^{guest.id}\s.*\sfenced')
+    cluster.tool('cluster', f'unregister --id {guest.id}')
+    until('the registration to go', lambda: str(guest.port) not in cluster.tool('cluster', 'list-endpoints --include-fenced-brokers'))
+    return '; '.join(notes)
+
+
+def upgrade(cluster, level, ok=True):
+    return cluster.kafka.tool('features', '--bootstrap-controller', cluster.controllers[0].bootstrap, 'upgrade', f'--feature=metadata.version={level}', ok=ok)
+
+
+def static_voters(run):
+    """With controller.quorum.voters: metadata.version 20 is refused, 21 replicates both ways, and the level rises under load."""
+    cluster = run.cluster(static=True, format_options=['--release-version', '3.8-IV0'])
+    ours = cluster.broker(11)
+    note = 'Java accepts level 20' if ours.is_java else refused(ours, 'metadata.version')
+    upgrade(cluster, 21)
+    java, _ = cluster.start(cluster.broker(1, java=True), ours)
+    await_observer(cluster, ours)
+    cluster.create('static', [[java, ours], [ours, java]], 'min.insync.replicas=2')
+    with Load(cluster, 'static') as load:
+        for level in (23, 25, 27):
+            upgrade(cluster, level)
+            until(f'level {level}', lambda: all(equal(node.ask('features')['metadata.version'], level) for node in (java, ours)))
+            load.flows()
+    return f'{note}; {load}'
+
+
+def future_version(run):
+    """A registered broker blocks a metadata.version beyond its claim, and cannot join a cluster that has one."""
+    # The controller's first unreleased level stands in for a future release.
+    cluster = run.cluster('unstable.feature.versions.enable=true', format_options=['--release-version', run.kafka.version[:3]])
+    ours, = cluster.start(cluster.broker(11, 'unstable.feature.versions.enable=false', 'initial.broker.registration.timeout.ms=20000'))
+    level = ours.ask('features')['metadata.version'] + 1
+    matches(cluster.tool('features', f'upgrade --feature metadata.version={level}', ok=False), f'Broker {ours.id} only supports')
+    ours.stop()
+    matches(upgrade(cluster, level, ok=False), f'Broker {ours.id} only supports')
+    java, = cluster.start(cluster.broker(1, java=True))
+    cluster.tool('cluster', f'unregister --id {ours.id}', via=java)
+    upgrade(cluster, level)
+    return refused(ours, 'metadata.version')

@@ -1,0 +1,38 @@
+"""The scenarios, in the order in which they run. Each takes a `Run` and may return a line of figures.
+
+The tiers are `quick` (in CI, on both releases), `full` (on both), `newest` (on the newest release) and `measured` (on the newest release
+and an idle machine). Only `measured` has time bounds.
+"""
+import administration
+import measurements
+import membership
+import moves
+import replication
+import transactions
+
+SCENARIOS = {
+    # These share one cluster.
+    'admin-tools': ('quick', administration.admin_tools),
+    'follower': ('quick', replication.follower),
+    'leader': ('quick', replication.leader),
+    'java-coordinator': ('quick', transactions.java_coordinator),
+    'refusals': ('full', membership.refusals),
+    'divergence': ('full', replication.divergence),
+    'compacted': ('full', replication.compacted),
+    'delete-records': ('full', replication.delete_records),
+    'throttles': ('full', replication.throttles),
+    'eligible-leaders': ('full', replication.eligible_leaders),
+    # These start their own.
+    'observer': ('full', membership.observer),
+    'static-voters': ('full', membership.static_voters),
+    'coordinators': ('full', transactions.coordinators),
+    'secured': ('full', administration.secured),
+    'moves': ('full', moves.moves),
+    'migration': ('full', moves.migration),
+    'future-version': ('newest', membership.future_version),
+    'script': ('newest', administration.script),
+    'timeouts': ('measured', measurements.timeouts),
+    'failover': ('measured', measurements.failover),
+    'failover-kafka': ('measured', measurements.failover_kafka),
+    'throughput': ('measured', measurements.throughput),
+}

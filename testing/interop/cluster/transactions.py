@@ -1,0 +1,87 @@
+"""Transactions whose coordinator and partition leaders are on different brokers."""
+import subprocess
+import sys
+
+from harness import WAIT_S, equal, matches, until
+from load import Load
+from process import KAFKA, k
+
+STATE, OFFSETS = '__transaction_state', '__consumer_offsets'
+# As many as the settings of the cluster give.
+PARTITIONS = 3
+
+
+def pipeline(bootstrap):
+    """A consume-transform-produce loop with librdkafka, which uses the first version of the transaction protocol."""
+    program = KAFKA.parents[1] / 'conformance/clients/python_eos.py'
+    done = subprocess.run([sys.executable, '-B', program, '--bootstrap', bootstrap, '--records', '60'], capture_output=True, text=True, timeout=3 * WAIT_S)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def same_producers(cluster, topic):
+    """Every replica has the same producer state, and no transaction is open."""
+    for index, state in enumerate(cluster.entry().partitions(topic)):
+        def same():
+            first, *others = (cluster.node(one).ask('describe_producers', topic, index) for one in state.replicas)
+            return equal(others, [first] * len(others)) and equal({producer[-1] for producer in first[1]}, {-1})
+        until(f'equal producers of {topic}-{index}', same)
+
+
+def java_coordinator(run):
+    """A Java coordinator commits and aborts on partitions that Fencepost leads and follows, while the leaders change."""
+    cluster, java, ours, other = run.shared()
+    cluster.create(STATE, [[java]] * PARTITIONS, 'cleanup.policy=compact')
+    until('FindCoordinator', lambda: equal(ours.ask('find_coordinator', 'mixed'), ('NONE', java.id)))
+    assignment = [[ours, other, java], [java, ours, other]]
+    cluster.create('transacted', assignment, 'min.insync.replicas=2')
+    with Load(cluster, 'transacted', rate=100, settings={'transactional.id': 'mixed'}) as load:
+        until('an aborted transaction', lambda: ours.ask('fetch', 'transacted', isolation=k.READ_COMMITTED)['aborted'])
+        cluster.reassign('transacted', assignment[::-1])
+        cluster.elect('transacted', java, 0)
+        cluster.elect('transacted', ours, 1)
+    same_producers(cluster, 'transacted')
+    cluster.shows('transactions', 'list', rf'^mixed\s+{java.id}\s.*Complete')
+    return str(load)
+
+
+def coordinators(run):
+    """Fencepost refuses to coordinate by default. With fencepost.cluster.coordinators it takes turns with a Java broker."""
+    cluster = run.cluster()
+    java, ours, other = cluster.start(cluster.broker(1, java=True), cluster.broker(11), cluster.broker(12))
+    for topic in (STATE, OFFSETS):
+        cluster.create(topic, [[ours, java, other]] * PARTITIONS, 'cleanup.policy=compact', 'min.insync.replicas=2')
+    if not ours.is_java:
+        until('a refusal', lambda: equal(ours.ask('init_pid_once', 'refused')[0], 'COORDINATOR_NOT_AVAILABLE'))
+        equal(k.error_name(ours.ask(k.HeartbeatRequest[2](group_id='refused', generation_id=1, member_id='one')).error_code), 'COORDINATOR_NOT_AVAILABLE')
+        until('a warning', lambda: matches(ours.output(), 'fencepost.cluster.coordinators'))
+    ours.stop()
+    pipeline(other.bootstrap)
+    other.stop()
+    for node in (ours, other):
+        node.set('fencepost.cluster.coordinators=true')
+    cluster.start(ours, other)
+
+    def coordinate():
+        for topic in (STATE, OFFSETS):
+            cluster.await_in_sync(topic)
+            for index in range(PARTITIONS):
+                cluster.elect(topic, ours, index)
+
+    def offsets():
+        rows = [line.split() for line in cluster.tool('consumer-groups', '--describe --all-groups').splitlines()]
+        return sorted(row[:4] for row in rows if len(row) > 3 and row[3].isdigit())
+    committed = until('the offsets that Java wrote', offsets)
+    coordinate()
+    until('Fencepost to load them', lambda: equal(offsets(), committed))
+    pipeline(ours.bootstrap)
+    committed = offsets()
+    cluster.create('transacted', [[java, ours, other], [ours, other, java], [other, java, ours]], 'min.insync.replicas=2')
+    with Load(cluster, 'transacted', settings={'transactional.id': 'turns'}) as load:
+        ours.kill()
+        cluster.await_state(STATE, leader=java)
+        load.flows()
+        ours.start()
+        until('Java to load the offsets that Fencepost wrote', lambda: equal(offsets(), committed))
+        coordinate()
+    same_producers(cluster, 'transacted')
+    return str(load)
