@@ -17,6 +17,11 @@ typed_config! {
     BrokerConfig in Scope::Broker => {
         node_id: i32 = "node.id",
         rack: Option<String> = "broker.rack",
+        heartbeat_interval_ms: i32 = "broker.heartbeat.interval.ms",
+        session_timeout_ms: i32 = "broker.session.timeout.ms",
+        registration_timeout_ms: i32 = "initial.broker.registration.timeout.ms",
+        controlled_shutdown_enable: bool = "controlled.shutdown.enable",
+        log_dir_failure_timeout_ms: i64 = "log.dir.failure.timeout.ms",
         log_dir: Vec<String> = "log.dir",
         log_dirs: Option<Vec<String>> = "log.dirs",
         metadata_log_dir: Option<String> = "metadata.log.dir",

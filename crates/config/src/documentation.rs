@@ -46,9 +46,8 @@ variables (`KAFKA_LOG_RETENTION_MS` is `log.retention.ms`: a dot becomes `_`, an
 
 The `ssl.` and `sasl.` keys and some limits on connections can be set for one listener, as `listener.name.<name>.<key>` with the name in lower case.
 
-Fencepost runs as a single node. It refuses to start with
-a second log directory, a `metadata.log.dir` other than the log directory, `process.roles` that lacks
-`broker` or `controller`, quorum voters or bootstrap servers other than this node, or `zookeeper.connect`.
+With `process.roles=broker`, Fencepost joins a quorum of Apache Kafka controllers. Otherwise it is a standalone node, and refuses to start with
+quorum voters or bootstrap servers other than itself. It never starts with `process.roles=controller` or `zookeeper.connect`.
 
 At run time the order of precedence is: the topic or group override, the per-broker dynamic value (IncrementalAlterConfigs), the
 cluster-wide dynamic value, the startup value, the default. The Change column shows which keys can be set at run time.
@@ -79,10 +78,12 @@ fn row(key: &Key) -> String {
         Some("") => "empty".to_string(),
         Some(text) => format!("`{text}`"),
     };
-    let kafka = match key.kafka_default {
-        None => String::new(),
-        Some(None) => " (Kafka: none)".to_string(),
-        Some(Some(text)) => format!(" (Kafka: `{text}`)"),
+    let kafka = match (key.cluster_default, key.kafka_default) {
+        (None, None) => String::new(),
+        (None, Some(None)) => " (Kafka: none)".to_string(),
+        (None, Some(Some(text))) => format!(" (Kafka: `{text}`)"),
+        (Some(text), None) => format!(" (in a cluster: `{text}`)"),
+        (Some(text), Some(_)) => format!(" (Kafka, and in a cluster: `{text}`)"),
     };
     let unit = match key.unit() {
         "" => String::new(),

@@ -45,6 +45,7 @@ pub use properties::{PropertiesError, parse_properties};
 pub use redact::{is_stray_line, redact};
 pub use resolve::{ConfigSource, ConfigView, SourcedValue, in_force};
 pub use statics::directories::check_cordoned;
+pub use statics::cluster::ControllerAddress;
 pub use statics::listeners::{ListenerAddress, SecurityProtocol};
 pub use statics::{ConfigError, IgnoredKey, StaticConfig};
 pub use topic::TopicConfig;

@@ -109,7 +109,7 @@ impl ConfigView<'_> {
             ConfigSource::DynamicBroker => dynamic(&self.node_id.to_string()),
             ConfigSource::DynamicDefaultBroker => dynamic(""),
             ConfigSource::StaticBroker => self.statics.get(key.name),
-            ConfigSource::Default => key.default,
+            ConfigSource::Default => self.statics.default_of(key),
             ConfigSource::Topic | ConfigSource::ClientMetrics | ConfigSource::Group => None,
         }?;
         key.parse(text).ok().map(|value| value.to_text())

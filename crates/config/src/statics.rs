@@ -3,6 +3,7 @@
 
 mod alone;
 pub(crate) mod directories;
+pub(crate) mod cluster;
 pub(crate) mod listeners;
 
 use alloc::collections::BTreeMap;
@@ -73,12 +74,16 @@ impl StaticConfig {
         listeners.extend(["admin", "metrics"].into_iter().filter(is_https).map(String::from));
         config.ignored = config.values.keys().filter_map(|name| ignored_key(name, &listeners)).collect();
         config.ignored.iter().try_for_each(|ignored| check_prefix(&ignored.name, &listeners))?;
-        config.check_internal_topics()?;
         config.check_group_protocols()?;
         config.check_idle_time()?;
         directories::check(&config)?;
         config.check_queued_bytes()?;
         listeners::check(&config)?;
+        if config.is_standalone() {
+            config.check_internal_topics()?;
+        } else {
+            cluster::check(&config)?;
+        }
         alone::check(&config)?;
         Ok(config)
     }
@@ -107,7 +112,7 @@ impl StaticConfig {
 
     /// The static value or the default.
     pub(crate) fn value(&self, key: &Key) -> Option<Value> {
-        let text = self.get(key.name).or(key.default)?;
+        let text = self.get(key.name).or(self.default_of(key))?;
         key.parse(text).ok()
     }
 

@@ -59,6 +59,16 @@ pub fn claimed() -> BTreeMap<String, LevelRange> {
     SUPPORTED.iter().chain(&CLAIMED_UNSERVED).map(|(name, range)| (String::from(*name), *range)).collect()
 }
 
+/// The lowest `metadata.version` of a cluster that a broker joins: 3.9-IV0. Below it, replicas use older protocols (cluster §2.2).
+pub const CLUSTER_METADATA_VERSION_MIN: MetadataVersion = MetadataVersion(21);
+
+/// What a broker claims before a quorum of other processes.
+pub fn claimed_in_cluster() -> BTreeMap<String, LevelRange> {
+    let mut claimed = claimed();
+    claimed.insert(METADATA_VERSION.into(), range(CLUSTER_METADATA_VERSION_MIN.0, MetadataVersion::MAX.0));
+    claimed
+}
+
 /// Lowest and highest level of a feature, both included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LevelRange {

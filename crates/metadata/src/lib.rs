@@ -32,6 +32,7 @@ pub mod controller;
 pub mod describe;
 pub mod features;
 pub mod image;
+pub mod lifecycle;
 pub mod quorum;
 
 mod delta;

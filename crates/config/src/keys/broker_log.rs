@@ -55,7 +55,7 @@ pub(super) const KEYS: &[Key] = &[
     key("log.dir", List, Some("./fencepost-data"), Any, ReadOnly,
         "One log directory, for when log.dirs is not set.").used().differs(Some("kafka-logs among the temporary files")),
     key("log.dir.failure.timeout.ms", Long, Some("30000"), AtLeast(1), ReadOnly,
-        "How long a failed log directory may stay unreported before the broker stops."),
+        "How long a failed log directory may stay unreported before the broker stops.").used(),
     key("log.dirs", List, None, Any, ReadOnly,
         "Directories that hold the logs.").used(),
     key("log.flush.interval.messages", Long, Some("9223372036854775807"), AtLeast(1), ClusterWide,

@@ -25,7 +25,7 @@ pub(super) const KEYS: &[Key] = &[
     key("listener.security.protocol.map", String, Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"), Any, PerBroker,
         "Which security protocol each listener name speaks.").used(),
     key("listeners", List, Some("PLAINTEXT://127.0.0.1:9092"), Any, PerBroker,
-        "Addresses to listen on, as NAME://host:port.").used().differs(Some("PLAINTEXT://:9092")),
+        "Addresses to listen on, as NAME://host:port.").used().differs_alone("PLAINTEXT://:9092"),
     key("max.connection.creation.rate", Int, Some("2147483647"), AtLeast(0), ClusterWide,
         "Most new connections a second, averaged over the quota windows; further ones wait. A listener can have its own in addition.").used(),
     key("max.connections", Int, Some("2147483647"), AtLeast(0), ClusterWide,

@@ -46,6 +46,8 @@ pub struct Key {
     pub default: Option<&'static str>,
     /// Kafka's default where ours differs: a node started without settings must work at once.
     pub kafka_default: Option<Option<&'static str>>,
+    /// The default with `process.roles=broker`, where that is another.
+    pub cluster_default: Option<&'static str>,
     /// Which values are valid.
     pub rule: Rule,
     /// How it can be changed while the broker runs.
@@ -221,6 +223,7 @@ const fn key(
         kind,
         default,
         kafka_default: None,
+        cluster_default: None,
         rule,
         update,
         used: false,
@@ -249,6 +252,16 @@ impl Key {
     const fn differs(mut self, kafka_default: Option<&'static str>) -> Self {
         self.kafka_default = Some(kafka_default);
         self
+    }
+
+    const fn in_cluster(mut self, default: &'static str) -> Self {
+        self.cluster_default = Some(default);
+        self
+    }
+
+    /// Our default is only for a standalone node. A broker in a cluster has Kafka's.
+    const fn differs_alone(self, kafka_default: &'static str) -> Self {
+        self.differs(Some(kafka_default)).in_cluster(kafka_default)
     }
 
     /// Parses a value and checks its type and range. Surrounding whitespace is ignored.

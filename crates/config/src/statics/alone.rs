@@ -7,11 +7,13 @@ use alloc::string::{String, ToString};
 use crate::statics::listeners::ListenerAddress;
 use crate::statics::{ConfigError, StaticConfig};
 
-/// Rejects a configuration that is not for a standalone node.
+/// Rejects a configuration that would need a quorum of our own, or ZooKeeper.
 pub(crate) fn check(config: &StaticConfig) -> Result<(), ConfigError> {
-    check_roles(config)?;
-    check_voters(config)?;
-    check_bootstrap_servers(config)?;
+    if config.is_standalone() {
+        check_roles(config)?;
+        check_voters(config)?;
+        check_bootstrap_servers(config)?;
+    }
     match config.get("zookeeper.connect") {
         Some(value) => {
             Err(refused("zookeeper.connect", value, "only KRaft is supported; migrate the cluster first"))
@@ -32,7 +34,7 @@ fn check_roles(config: &StaticConfig) -> Result<(), ConfigError> {
     if has("broker") && has("controller") {
         return Ok(());
     }
-    let because = "this node is standalone and cannot join a cluster yet; use broker,controller";
+    let because = "use broker with Apache Kafka's controllers, or broker,controller for a standalone node";
     Err(refused("process.roles", value, because))
 }
 
@@ -47,7 +49,7 @@ fn check_voters(config: &StaticConfig) -> Result<(), ConfigError> {
         return Ok(());
     }
     let because = format!(
-        "this is a standalone node with id {node_id}; list only {node_id}@HOST:PORT, or remove the key"
+        "this is a standalone node with id {node_id}; list only {node_id}@HOST:PORT, or set process.roles=broker"
     );
     Err(refused(KEY, config.get(KEY).unwrap_or_default(), &because))
 }
@@ -60,7 +62,7 @@ fn check_bootstrap_servers(config: &StaticConfig) -> Result<(), ConfigError> {
     if servers.is_empty() || (servers.len() == 1 && servers.iter().all(|server| is_own(server, &own))) {
         return Ok(());
     }
-    let because = "this node is standalone; list only its own controller listener, or remove the key";
+    let because = "this node is standalone; list only its own controller listener, or set process.roles=broker";
     Err(refused(KEY, config.get(KEY).unwrap_or_default(), because))
 }
 

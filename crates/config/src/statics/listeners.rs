@@ -153,7 +153,7 @@ impl StaticConfig {
         Ok(listeners)
     }
 
-    fn protocols(&self) -> Result<BTreeMap<String, SecurityProtocol>, ConfigError> {
+    pub(super) fn protocols(&self) -> Result<BTreeMap<String, SecurityProtocol>, ConfigError> {
         const KEY: &str = "listener.security.protocol.map";
         let key = Scope::Broker.find(KEY).expect("the table has it");
         let text = self.get(KEY).or(key.default).unwrap_or_default();
@@ -222,7 +222,7 @@ pub(crate) fn check(config: &StaticConfig) -> Result<(), ConfigError> {
     check_inter_broker(config, &listeners)
 }
 
-/// Differs from Kafka: if neither key is set, no listener need be called PLAINTEXT, because there is no other broker.
+/// Differs from Kafka: if neither key is set, a standalone node needs no listener called PLAINTEXT.
 fn check_inter_broker(config: &StaticConfig, listeners: &[ListenerAddress]) -> Result<(), ConfigError> {
     let key = match (config.get(INTER_BROKER_NAME), config.get(INTER_BROKER_PROTOCOL)) {
         (None, None) => return Ok(()),
@@ -246,7 +246,7 @@ fn check_inter_broker(config: &StaticConfig, listeners: &[ListenerAddress]) -> R
     }
 }
 
-fn invalid(config: &StaticConfig, key: &str, why: &str) -> ConfigError {
+pub(super) fn invalid(config: &StaticConfig, key: &str, why: &str) -> ConfigError {
     ConfigError::new(key, format!("{key}={} is invalid: {why}.", config.get(key).unwrap_or_default()))
 }
 
@@ -258,7 +258,7 @@ fn split_address(text: &str) -> Option<(String, String, u16)> {
 }
 
 /// An IPv6 host is in brackets.
-fn split_host_and_port(address: &str) -> Option<(String, u16)> {
+pub(super) fn split_host_and_port(address: &str) -> Option<(String, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     (!host.contains(['[', ']', '/', ','])).then_some((host.to_string(), port.parse().ok()?))

@@ -29,6 +29,9 @@ pub trait Edge: Send + Sync {
     /// Startup has recovered `done` of `total` partitions.
     fn recovering(&self, _what: Recovering<'_>, _done: usize, _total: usize) {}
 
+    /// The broker's state in its cluster has changed, so it may be time to accept clients, or to stop.
+    fn state_changed(&self) {}
+
     /// An event was emitted. This sees all of them, whatever their level and rate, so it must be quick.
     fn event(&self, _event: &Event) {}
 
@@ -49,6 +52,8 @@ pub enum Recovering<'a> {
     Logs,
     /// The shards over this topic.
     Shards(&'a str),
+    /// Nothing more: a broker in a cluster now waits to be unfenced.
+    Finished,
 }
 
 /// Identifies a connection within this process. A later connection has a higher id.
