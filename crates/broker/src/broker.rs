@@ -2,11 +2,13 @@
 
 use core::net::{IpAddr, SocketAddr};
 use std::fmt::Display;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use fencepost_config::Durability;
 use fencepost_engine::{Cleaner, EventCount, Kernel, Lane, SyncRound, Task};
-use fencepost_metadata::image::BrokerEpoch;
+use fencepost_metadata::lifecycle::{BrokerState, Rejection};
+use fencepost_peers::RemoteController;
 use fencepost_security::Principal;
 use fencepost_security::quota::Windows;
 use fencepost_security::sasl::Mechanism;
@@ -20,6 +22,7 @@ use crate::api::exchange::{Connection, Respond};
 use crate::cluster::appliers::Publisher;
 use crate::cluster::controller::embedded::EmbeddedController;
 use crate::cluster::logins::jwks::JwksSource;
+use crate::cluster::membership::Membership;
 use crate::cluster::metadata_log::MetadataSnapshots;
 use crate::probe::{RequestProbe, TxnProbe};
 use crate::quotas::QuotaKind;
@@ -31,11 +34,27 @@ pub struct Broker {
     pub(crate) kernel: Arc<Kernel>,
     pub(crate) node: Arc<Node>,
     pub(crate) publisher: Arc<Publisher>,
-    pub(crate) controller: Arc<EmbeddedController>,
+    pub(crate) controller: ControllerSite,
     pub(crate) snapshots: Arc<MetadataSnapshots>,
     pub(crate) cleaner: Arc<Cleaner>,
-    /// The epoch of this process's registration. Set during startup.
-    pub(crate) epoch: OnceLock<BrokerEpoch>,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) durability: Durability,
+}
+
+/// Where the active controller runs.
+pub(crate) enum ControllerSite {
+    Embedded(Arc<EmbeddedController>),
+    Remote(Arc<RemoteController>),
+}
+
+impl ControllerSite {
+    /// The controller of a standalone node.
+    pub(crate) fn embedded(&self) -> Option<&Arc<EmbeddedController>> {
+        match self {
+            Self::Embedded(controller) => Some(controller),
+            Self::Remote(_) => None,
+        }
+    }
 }
 
 impl Broker {
@@ -202,9 +221,20 @@ impl Broker {
         }
     }
 
-    /// The epoch of this process's registration.
-    pub(crate) fn epoch(&self) -> BrokerEpoch {
-        self.epoch.get().copied().unwrap_or(BrokerEpoch::NONE)
+    /// Where this broker is in its life. [`Edge::state_changed`](crate::Edge::state_changed) reports each change.
+    pub fn state(&self) -> BrokerState {
+        self.membership.state()
+    }
+
+    /// Why this broker could not join its cluster or stay in it, if that is what has stopped it.
+    pub fn rejection(&self) -> Option<Rejection> {
+        self.membership.rejection()
+    }
+
+    /// Whether this broker is unfenced, and has heard from the controller recently enough to take writes.
+    pub fn has_session(&self, now: Now) -> bool {
+        let cluster = &self.node.cluster;
+        cluster.session.accepts_writes(now.mono, 1) && cluster.borrow_image().is_alive(cluster.node_id)
     }
 }
 
@@ -213,7 +243,10 @@ impl Drop for Broker {
     fn drop(&mut self) {
         self.kernel.dismantle(|cx| {
             self.publisher.close();
-            self.controller.clear();
+            match &self.controller {
+                ControllerSite::Embedded(controller) => controller.clear(),
+                ControllerSite::Remote(controller) => controller.clear(),
+            }
             self.node.transactions.host.producer_ids.clear();
             self.node.transactions.resign_all(cx);
             self.node.groups.resign_all(cx);

@@ -60,6 +60,7 @@ pub use fencepost_engine::{
     Allowed, ConnectionId, Edge, EventCount, Flow, Lane, LogLimit, Recovering, ShardCounts, Span, SyncRound,
     Work, events, log_event,
 };
+pub use fencepost_metadata::lifecycle::{BrokerState, FENCE_WAIT_MS, Rejection};
 pub use fencepost_transaction::{HangingReason, Remedy};
 pub use hanging::{HangingCounts, HangingTransaction};
 pub use life::reload::Reloaded;

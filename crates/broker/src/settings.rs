@@ -14,6 +14,8 @@ pub struct BrokerSettings {
     pub node_id: BrokerId,
     /// The id for a new data directory, which an existing one must have. `None` for any.
     pub cluster_id: Option<String>,
+    /// Whether to stop if the cluster has finalized a feature that is claimed but not served (cluster §2.2).
+    pub refuses_unserved_features: bool,
     /// The validated static configuration.
     pub statics: StaticConfig,
     /// Which failures an acknowledged record survives.
@@ -29,6 +31,7 @@ impl BrokerSettings {
         Self {
             node_id: BrokerId(config.node_id),
             cluster_id: None,
+            refuses_unserved_features: false,
             statics,
             durability: config.durability,
             log_dir_path,

@@ -23,6 +23,11 @@ pub enum StartError {
     /// The metadata log is damaged, belongs to another quorum, or cannot be written.
     #[error("the metadata log: {0}")]
     Metadata(String),
+    /// A broker in a cluster has this directory without a cluster id.
+    #[error(
+        "{0} is not formatted: it has no meta.properties; run `fencepost format` or `kafka-storage format` with the --cluster-id of the controllers"
+    )]
+    Unformatted(String),
     /// A coordinator's log cannot be loaded.
     #[error("loading {partition}: {code}")]
     Load {

@@ -31,8 +31,8 @@ impl Exit {
         (Self::Ok, "Success, or the reader of the output closed the pipe."),
         (Self::Problem, "A check found a problem, a wait timed out, or something failed on this machine."),
         (Self::Usage, "The command line or the client settings are wrong, or a confirmation is missing."),
-        (Self::Unreachable, "A broker could not be reached or did not respond."),
-        (Self::Refused, "A broker refused the login or at least one item, or does not know the name."),
+        (Self::Unreachable, "A broker could not be reached or did not respond. For `serve`: no controller did."),
+        (Self::Refused, "A broker refused the login or at least one item, or does not know the name. For `serve`: the cluster refuses this broker."),
     ];
 }
 
@@ -47,7 +47,8 @@ pub struct Failure {
 }
 
 impl Failure {
-    pub(crate) fn new(exit: Exit, message: &dyn Display) -> Self {
+    /// A failure without a hint.
+    pub fn new(exit: Exit, message: &dyn Display) -> Self {
         Self { exit, message: message.to_string(), hint: None, unknown: None }
     }
 

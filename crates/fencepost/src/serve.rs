@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::Args;
-use fencepost_cli::{Failure, Program, Session, Spec};
+use fencepost_cli::{Exit, Failure, Program, Session, Spec};
 use fencepost_server::{
-    LogFormat, Server, ServerSettings, StartOptions, Storage, check_mode_of_properties, settings_from,
+    LogFormat, Server, ServerError, ServerSettings, StartOptions, Storage, check_mode_of_properties, settings_from,
     start_logging,
 };
 
@@ -27,6 +27,9 @@ pub struct ServeArguments {
     /// The address of the first listener [default: listeners of the configuration, or 127.0.0.1:9092]; port 0 picks a free one.
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
+    /// Stop if the cluster has enabled share groups or streams groups, which this broker does not serve.
+    #[arg(long)]
+    refuse_unserved_features: bool,
     /// The format of log lines: text, logfmt or json.
     #[arg(long, env = "FENCEPOST_LOG_FORMAT", default_value = "text", value_name = "FORMAT")]
     log_format: LogFormat,
@@ -45,7 +48,10 @@ impl Program for ServeArguments {
         .own_output();
 
     fn run(self, _: &Session) -> Result<(), Failure> {
-        run(&self).map_err(Failure::local)
+        run(&self).map_err(|error| match error.downcast_ref() {
+            Some(ServerError::Rejected(why, message)) => Failure::new(if why.is_silence() { Exit::Unreachable } else { Exit::Refused }, message),
+            Some(_) | None => Failure::local(error),
+        })
     }
 }
 
@@ -82,11 +88,13 @@ pub fn run(arguments: &ServeArguments) -> anyhow::Result<()> {
 }
 
 fn settings(arguments: &ServeArguments) -> anyhow::Result<ServerSettings> {
-    read_settings(
+    let mut settings = read_settings(
         &arguments.settings,
         arguments.ephemeral.then_some(Storage::Ephemeral),
         arguments.listen.clone(),
-    )
+    )?;
+    settings.broker.refuses_unserved_features = arguments.refuse_unserved_features;
+    Ok(settings)
 }
 
 /// Merges the file, the environment and the command line.

@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use fencepost_broker::events::Event;
-use fencepost_broker::{Broker, Edge, Lane, Recovering, Work};
+use fencepost_broker::{Broker, BrokerState, Edge, Lane, Recovering, Work};
 use fencepost_types::Nanos;
 use tokio::sync::Notify;
 
@@ -37,6 +37,7 @@ pub(crate) struct RealEdge {
     random: Mutex<RandomPool>,
     failure: Mutex<Option<String>>,
     failed: Notify,
+    state_changed: Notify,
 }
 
 #[derive(Default)]
@@ -72,6 +73,7 @@ impl RealEdge {
             random: Mutex::new(pool),
             failure: Mutex::new(None),
             failed: Notify::new(),
+            state_changed: Notify::new(),
         })
     }
 
@@ -83,6 +85,17 @@ impl RealEdge {
                 return sentence;
             }
             failed.await;
+        }
+    }
+
+    /// Resolves when `broker` is in `state`.
+    pub(crate) async fn state(&self, broker: &Broker, state: BrokerState) {
+        loop {
+            let changed = self.state_changed.notified();
+            if broker.state() == state {
+                return;
+            }
+            changed.await;
         }
     }
 
@@ -145,6 +158,10 @@ impl Edge for RealEdge {
         self.health.recovering(what, done, total);
     }
 
+    fn state_changed(&self) {
+        self.state_changed.notify_waiters();
+    }
+
     fn event(&self, event: &Event) {
         self.meters.iter().for_each(|meters| meters.event(event));
     }
@@ -173,7 +190,7 @@ impl Edge for RealEdge {
             self.hooks.iter().for_each(|hooks| hooks.failed(sentence));
             sentence.to_owned()
         });
-        self.failed.notify_one();
+        self.failed.notify_waiters();
     }
 }
 

@@ -1,6 +1,6 @@
 //! The errors that keep a server from starting, or stop it.
 
-use fencepost_broker::StartError;
+use fencepost_broker::{Rejection, StartError};
 use fencepost_config::ConfigError;
 
 /// Why a server did not start, or stopped by itself.
@@ -31,6 +31,9 @@ pub enum ServerError {
     /// The engine did not start.
     #[error(transparent)]
     Start(#[from] StartError),
+    /// The broker could not join its cluster, or stay in it.
+    #[error("{1}")]
+    Rejected(Rejection, String),
     /// The engine stopped after a fatal error.
     #[error("stopped: {0}")]
     Failed(String),

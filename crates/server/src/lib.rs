@@ -34,6 +34,7 @@ mod handles;
 mod harness;
 mod health;
 mod http_client;
+mod joining;
 mod jwks;
 mod listeners;
 mod load;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Router;
-use fencepost_broker::{Broker, Listeners, Recovered, Reloaded};
+use fencepost_broker::{Broker, BrokerState, Listeners, Recovered, Reloaded};
 use fencepost_config::{BrokerConfig, ConfigError};
 use fencepost_storage::Disk;
 use tokio::sync::watch;
@@ -23,8 +23,9 @@ use crate::file_modes::check_mode;
 use crate::handles::HandleLimits;
 use crate::harness::Harness;
 use crate::health::{Health, Phase, Step};
+use crate::joining::Member;
 use crate::jwks;
-use crate::listeners::{Acceptor, InProcess, ListenerSet, bind_all, listen_all};
+use crate::listeners::{Acceptor, InProcess, ListenerSet, bind_all};
 use crate::load::{HELD_BYTES_MAX, Held};
 use crate::logging::{log_lines_dropped, tell_dropped};
 use crate::meters::Meters;
@@ -64,7 +65,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Binds, recovers the data, and serves. When this returns, the first request of every kind succeeds.
+    /// Binds, recovers the data, joins its cluster, and serves. When this returns, the first request of every kind succeeds.
     pub async fn start(settings: ServerSettings) -> Result<Self, ServerError> {
         Self::start_with(settings, StartOptions::default()).await
     }
@@ -104,9 +105,10 @@ impl Server {
         health.begin(Step::LoginKeys);
         // A clean stop spares the next start a recovery.
         let jwks = jwks::start(&broker).await.inspect_err(|_| drop(broker.stop(&|| clock.now())))?;
-        health.begin(Step::Listeners);
+        health.begin(if broker.state() == BrokerState::Running { Step::Listeners } else { Step::Registration });
         let threads = Threads::start(&broker, &edge, &clock)?;
         hooks.iter().for_each(|hooks| hooks.loaded(&broker));
+        let sockets = Member { broker: &broker, edge: &edge, clock: &clock }.listen(bound).await?;
         let (stopping, stop) = watch::channel(false);
         let held = Held::new(HELD_BYTES_MAX, broker.queued_request_bytes_max(), clock.clone());
         let service = Service {
@@ -119,8 +121,6 @@ impl Server {
             held: Arc::clone(&held),
             stop: Stop::new(stop),
         };
-        // Clients can connect only from here on (E2).
-        let sockets = listen_all(bound, broker.socket_options())?;
         let acceptor = Acceptor::new(service, Arc::clone(&listeners), sockets, limits.connections_max);
         let accepting = tokio::spawn(acceptor.run());
         listeners.warn_of_open_ports();
@@ -142,8 +142,12 @@ impl Server {
             _jwks: jwks,
         };
         server.serve_http(server.admin_address().and(options.admin_routes).map(|routes| routes(&server)));
-        health.run(&server.broker, Duration::from_millis(config.liveness_stall_ms as u64));
+        health.run(&server.broker, server.clock.clone(), Duration::from_millis(config.liveness_stall_ms as u64));
         Ok(server)
+    }
+
+    fn member(&self) -> Member<'_> {
+        Member { broker: &self.broker, edge: &self.edge, clock: &self.clock }
     }
 
     fn serve_http(&self, admin_routes: Option<Router>) {
@@ -199,7 +203,7 @@ impl Server {
 
     /// Resolves when the engine reports a fatal error.
     pub async fn failure(&self) -> ServerError {
-        ServerError::Failed(self.edge.failure().await)
+        self.member().failure().await
     }
 
     /// Applies those reloaded settings that can change at run time.
@@ -228,10 +232,11 @@ impl Server {
         [vec![process], self.broker.report(self.clock.now())].concat()
     }
 
-    /// Shuts down cleanly: stops accepting requests, answers the accepted ones, syncs everything, and writes
+    /// Shuts down cleanly: hands over its leaderships, stops accepting requests, answers the accepted ones, syncs everything, and writes
     /// the checkpoints and the clean-shutdown file. Clients can delay this by at most `FAREWELL_MAX`.
     pub async fn stop(self) -> Result<(), ServerError> {
         self.edge.health.enter(Phase::Stopping);
+        self.member().leave().await;
         // The listener may have ended already.
         let _ = self.stopping.send(true);
         self.in_process.attach(Weak::new());
@@ -259,7 +264,7 @@ async fn load(
             Some(hooks) => hooks.markers(leaders),
         };
         let broker =
-            Broker::start_with(disk, edge.clone(), settings.broker, listeners, &|| clock.now(), &markers)?;
+            Broker::start_with(disk, edge.clone(), settings.broker, listeners, Arc::new(fencepost_peers::NoNetwork), &|| clock.now(), &markers)?;
         edge.meters.iter().for_each(|meters| broker.probe_transactions(meters.clone()));
         // The markers of decided transactions wait for these syncs.
         edge.health.begin(Step::Transactions);

@@ -28,6 +28,7 @@ mod weight;
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, LogLimit, LogStarts, Replica, Replicas};
+use fencepost_peers::{ControllerLink, Network};
 use fencepost_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition, Uuid};
 
 use crate::cluster::controller::ControllerClient;
@@ -47,6 +48,9 @@ use versions::ServedVersions;
 pub(crate) struct Node {
     pub(crate) cluster: Arc<ClusterView>,
     pub(crate) controller: Arc<dyn ControllerClient>,
+    /// For this broker's own requests to the controller, and to other brokers.
+    pub(crate) link: Arc<dyn ControllerLink>,
+    pub(crate) network: Arc<dyn Network>,
     /// `None` without an authorizer.
     pub(crate) authorization: Option<Arc<Authorization>>,
     pub(crate) replicas: Arc<Replicas>,

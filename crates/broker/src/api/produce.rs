@@ -60,6 +60,10 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
         job.results.all(code);
         return job.wait(cx);
     }
+    if !node.cluster.session.accepts_writes(cx.now.mono, request.acks) {
+        job.results.all(ErrorCode::NotLeaderOrFollower);
+        return job.wait(cx);
+    }
     let parts = job.resolve(node, &rights, request.topic_data);
     job.verify(cx, &node.txn_peers, parts);
 }

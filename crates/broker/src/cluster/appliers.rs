@@ -10,10 +10,10 @@
 use std::sync::Arc;
 
 use fencepost_config::{ResourceType, StaticConfig};
-use fencepost_engine::{Cx, Kernel, Lane, Lock, Recovering, Replicas, ShardHost, Shards};
+use fencepost_engine::{Cx, Lane, Lock, Recovering, Replicas, ShardHost, Shards};
 use fencepost_metadata::{Delta, Image, LocalChange, LocalChanges};
 use fencepost_storage::{Shortage, StorageError};
-use fencepost_types::{Now, TopicPartition};
+use fencepost_types::TopicPartition;
 
 use super::view::ClusterView;
 
@@ -67,30 +67,33 @@ impl Publisher {
         Arc::new(Self { view, replicas, appliers: Lock::default() })
     }
 
-    /// Publishes the first image to `appliers`, which also get all later ones. Recovery can take long, so the clock is read
-    /// again before timers start.
+    /// Applies the first image, which opens the logs and loads the shards. That can take long, so [`Self::open`] should follow in
+    /// a new entry.
     ///
     /// Errors: a log cannot be opened.
-    pub(crate) fn open(
-        &self,
-        kernel: &Arc<Kernel>,
-        clock: &dyn Fn() -> Now,
-        appliers: Vec<Arc<dyn Applier>>,
-        image: Arc<Image>,
-    ) -> Result<(), StorageError> {
+    pub(crate) fn recover(&self, cx: &mut Cx, appliers: &[Arc<dyn Applier>], image: Arc<Image>) -> Result<(), StorageError> {
         let change = Change { is_first: true, ..self.show(image) };
-        kernel.enter(clock(), |cx| appliers.iter().try_for_each(|applier| applier.apply(cx, &change)))?;
-        self.appliers.lock().clone_from(&appliers);
-        kernel.enter(clock(), |cx| appliers.into_iter().for_each(|applier| applier.activate(cx)));
-        Ok(())
+        appliers.iter().try_for_each(|applier| applier.apply(cx, &change))
+    }
+
+    /// Activates `appliers` after [`Self::recover`]. They get all later images.
+    pub(crate) fn open(&self, cx: &mut Cx, appliers: &[Arc<dyn Applier>]) {
+        let mut own = self.appliers.lock();
+        *own = appliers.to_vec();
+        appliers.iter().for_each(|applier| Arc::clone(applier).activate(cx));
+        self.report_applied(cx);
     }
 
     /// Publishes `image`, up to which the metadata log is durable. Threads may bring images in any order: an image that is
     /// not newer than the published one is ignored, so on return the caller's changes are in effect.
     pub(crate) fn publish(self: &Arc<Self>, cx: &mut Cx, image: Arc<Image>) {
+        if self.view.session.keeper().is_some_and(|keeper| !keeper.admits(cx, &image)) {
+            return;
+        }
         let appliers = self.appliers.lock();
         if !appliers.is_empty() && image.offset() > self.view.image().offset() {
             self.run(cx, &appliers, self.show(image));
+            self.report_applied(cx);
         }
     }
 
@@ -111,6 +114,13 @@ impl Publisher {
     /// Drops the appliers. No later image is published.
     pub(crate) fn close(&self) {
         self.appliers.lock().clear();
+    }
+
+    /// Heartbeats report an offset only when all appliers have run for it (cluster §5.7).
+    fn report_applied(&self, cx: &mut Cx) {
+        if let Some(keeper) = self.view.session.keeper() {
+            keeper.applied(cx, &self.view.image());
+        }
     }
 
     /// Makes `image` visible, and returns what it changes.
@@ -135,8 +145,8 @@ impl Publisher {
                 // Until the retry, clients get a retriable error for these partitions.
                 Err(error) if error.shortage() == Some(Shortage::Handles) => {
                     tracing::warn!(%error, "partitions wait to be opened: no file handle is left");
-                    let (publisher, leaders) = (Arc::clone(self), change.local.leaders.clone());
-                    cx.after(Lane::Prompt, OPEN_RETRY_MS, move |cx| publisher.retry(cx, leaders));
+                    let (publisher, local) = (Arc::clone(self), change.local.clone());
+                    cx.after(Lane::Prompt, OPEN_RETRY_MS, move |cx| publisher.retry(cx, &local));
                 }
                 Err(error) => self.replicas.fail(cx, &error),
             }
@@ -147,15 +157,17 @@ impl Publisher {
         appliers.iter().for_each(|applier| Arc::clone(applier).activate(cx));
     }
 
-    /// Applies `leaders` again, except those deleted or moved away meanwhile.
-    fn retry(self: &Arc<Self>, cx: &mut Cx, mut leaders: Vec<LocalChange>) {
+    /// Applies the roles of `earlier` again, except where a later image has changed the partition.
+    fn retry(self: &Arc<Self>, cx: &mut Cx, earlier: &LocalChanges) {
         let appliers = self.appliers.lock();
         let image = self.view.image();
-        leaders.retain(|led| {
-            image.topic(led.partition.topic.id).is_some()
-                && self.view.leader_of(&name_of(led)) == Some(self.view.node_id)
-        });
-        let local = LocalChanges { leaders, ..LocalChanges::default() };
+        let is_current = |change: &&LocalChange| {
+            let was = &change.partition;
+            let now = image.topic(was.topic.id).and_then(|topic| topic.partitions.get(&was.index));
+            now.is_some_and(|now| now.partition_epoch == was.new.partition_epoch)
+        };
+        let current = |changes: &[LocalChange]| changes.iter().filter(is_current).cloned().collect();
+        let local = LocalChanges { leaders: current(&earlier.leaders), followers: current(&earlier.followers), ..LocalChanges::default() };
         self.run(cx, &appliers, Change { image, delta: Delta::default(), local, is_first: false });
     }
 }

@@ -5,14 +5,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use fencepost_config::{BrokerConfig, ConfigView, StaticConfig, TopicConfig};
+use fencepost_engine::Cx;
 use fencepost_group::{TopicFacts, Topics};
-use fencepost_metadata::image::LeaderRecoveryState;
+use fencepost_metadata::image::{BrokerEpoch, LeaderRecoveryState};
 use fencepost_metadata::{Delta, Image};
+use fencepost_peers::Peer;
 use fencepost_storage::LogDir;
 use fencepost_types::{BrokerId, TopicPartition, Uuid};
 
 use super::listeners::{Listener, Listeners};
 use super::logins::Logins;
+use super::session::Session;
 use crate::settings::BrokerSettings;
 
 /// This broker's view of the cluster. Only the publisher changes it.
@@ -20,6 +23,9 @@ pub(crate) struct ClusterView {
     pub(crate) node_id: BrokerId,
     pub(crate) cluster_id: String,
     pub(crate) directory_id: Uuid,
+    is_standalone: bool,
+    inter_broker_listener: String,
+    pub(crate) session: Session,
     pub(crate) listeners: Listeners,
     pub(crate) logins: Logins,
     pub(crate) unclean_elections: AtomicU64,
@@ -51,6 +57,9 @@ impl ClusterView {
             node_id: settings.node_id,
             cluster_id: log_dir.meta().cluster_id.clone(),
             directory_id: log_dir.directory_id(),
+            is_standalone: settings.statics.is_standalone(),
+            inter_broker_listener: settings.statics.inter_broker_listener(),
+            session: Session::new(),
             listeners,
             logins,
             unclean_elections: AtomicU64::new(0),
@@ -59,6 +68,30 @@ impl ClusterView {
             statics: ArcSwap::from_pointee(settings.statics.clone()),
             config: ArcSwap::from_pointee(config),
         })
+    }
+
+    /// Whether this node is its own controller, and the only broker.
+    pub(crate) fn is_standalone(&self) -> bool {
+        self.is_standalone
+    }
+
+    /// The epoch of this process's registration; [`BrokerEpoch::NONE`] while it has none. It can change during startup.
+    pub(crate) fn broker_epoch(&self) -> BrokerEpoch {
+        self.session.epoch()
+    }
+
+    /// The inter-broker listener of a registered broker, fenced or not (cluster §3.2).
+    pub(crate) fn peer(&self, id: BrokerId) -> Option<Peer> {
+        let image = self.image.load();
+        let endpoint = image.broker(id)?.endpoint(&self.inter_broker_listener)?;
+        Some(Peer { id, host: endpoint.host.as_str().into(), port: endpoint.port })
+    }
+
+    /// Tells the controller that a log directory has failed, or that the cordoned ones have changed.
+    pub(crate) fn heartbeat_now(&self, cx: &mut Cx) {
+        if let Some(keeper) = self.session.keeper() {
+            cx.push(move |cx| keeper.heartbeat_now(cx));
+        }
     }
 
     /// The metadata, as far as its log is durable.

@@ -28,7 +28,8 @@ pub(super) fn start(broker: &Broker, cx: &Cx) {
         replicas.checkpoint(cx, &Checkpoint::ALL);
     });
 
-    if broker.node.cluster.logins.token_key.is_some() {
+    // A remote controller does this by itself.
+    if broker.controller.embedded().is_some() && broker.node.cluster.logins.token_key.is_some() {
         let controller = Arc::clone(&broker.node.controller);
         cx.every(config.delegation_token_expiry_check_interval_ms, move |cx| {
             remove_expired_tokens(cx, &controller)

@@ -33,7 +33,9 @@ impl Broker {
             cluster
                 .validate(cluster.config_view(&statics, &cluster.image()), &[])
                 .map_err(|message| ConfigError { key: "listeners".to_owned(), message })?;
-            self.controller.cell.configure(|controller| controller.set_statics(Arc::clone(&statics)));
+            if let Some(embedded) = self.controller.embedded() {
+embedded.cell.configure(|controller| controller.set_statics(Arc::clone(&statics)));
+}
             Ok(Some(statics))
         })?;
         Ok(reloaded)

@@ -1,13 +1,25 @@
-//! A clean shutdown. The edge stops reading, calls [`Broker::end_waits`], sends the remaining responses, and calls
-//! [`Broker::stop`].
+//! A clean shutdown. The edge calls [`Broker::begin_shutdown`], and serves on until the state is `ShuttingDown`. Then it stops
+//! reading, calls [`Broker::end_waits`], sends the remaining responses, and calls [`Broker::stop`].
 
+use fencepost_metadata::lifecycle::Lifecycle;
 use fencepost_types::Now;
 
 use crate::broker::Broker;
-use crate::cluster::controller::asks::ShutDownBroker;
 use crate::start_error::StartError;
 
 impl Broker {
+    /// Asks the controller to move this broker's leaderships (cluster §9.6). The state becomes `ShuttingDown` within half of
+    /// `fencepost.shutdown.timeout.ms`; on a standalone node at once.
+    pub fn begin_shutdown(&self, now: Now) {
+        self.kernel.enter(now, |cx| self.membership.leave(cx, Lifecycle::shut_down));
+    }
+
+    /// After a fatal error, lets other brokers take over before the session ends (cluster §6.3). The state becomes `ShuttingDown`
+    /// within [`FENCE_WAIT_MS`](crate::FENCE_WAIT_MS).
+    pub fn ask_to_be_fenced(&self, now: Now) {
+        self.kernel.enter(now, |cx| self.membership.leave(cx, Lifecycle::fail));
+    }
+
     /// Ends every wait for something that may never happen, now and from now on. A Fetch gets what there is. A group member
     /// that waits for others gets `NOT_COORDINATOR`, as in Kafka. Requests that wait for a sync or for markers finish normally.
     pub fn end_waits(&self, now: Now) {
@@ -23,11 +35,19 @@ impl Broker {
     ///
     /// Errors: the disk fails or is full. The next startup then recovers as after a crash.
     pub fn stop(&self, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
+        self.begin_shutdown(clock());
+        if !self.membership.is_open() {
+            // Logs that were not recovered must keep their checkpoints, and must not be declared clean.
+            return Ok(());
+        }
         let replicas = &self.node.replicas;
         while self.sync_next(clock) {}
         self.kernel.enter(clock(), |cx| self.cleaner.stop(cx));
-        self.drive(ShutDownBroker, clock)?;
+        if self.controller.embedded().is_some() {
+            self.resign(clock)?;
+        }
+        self.publisher.close();
         self.kernel.enter(clock(), |cx| replicas.close(cx))?;
-        Ok(replicas.mark_clean(self.epoch().0)?)
+        Ok(replicas.mark_clean(self.node.cluster.broker_epoch().0)?)
     }
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 
 use fencepost_config::keys::Scope;
 use fencepost_engine::{CleanerReport, Replica, Traffic};
+use fencepost_metadata::lifecycle::BrokerState;
 use fencepost_storage::DiskSpace;
 use fencepost_transaction::TransactionState;
 use fencepost_types::{Now, PartitionIndex, TopicName, TopicPartition};
@@ -29,6 +30,8 @@ pub struct Census {
     pub directories: Vec<DirectoryCensus>,
     /// Whether this node leads the metadata log.
     pub is_active_controller: bool,
+    /// Where this broker is in its life.
+    pub state: BrokerState,
     /// The registered brokers that are not fenced.
     pub active_brokers: usize,
     /// Leaders elected from outside the in-sync and eligible replicas, since startup.
@@ -126,7 +129,8 @@ impl Broker {
             transactions: self.transaction_census(now),
             cleaner: self.cleaner.report(),
             directories: self.directory_census(),
-            is_active_controller: self.controller.cell.coordinator_epoch().is_ok(),
+            is_active_controller: self.controller.embedded().is_some_and(|own| own.cell.coordinator_epoch().is_ok()),
+            state: self.state(),
             active_brokers: cluster.image().brokers().values().filter(|broker| !broker.fenced).count(),
             unclean_elections: cluster.unclean_elections.load(Ordering::Relaxed),
             is_per_partition: cluster.config().metrics_per_partition,

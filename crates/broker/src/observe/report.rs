@@ -28,7 +28,7 @@ impl Broker {
         format!(
             "broker {}: epoch {}, metadata offset {}, log directory {}, {} deadlines, {} chores, {} partitions to sync, {} producers",
             self.node.cluster.node_id,
-            self.epoch().0,
+            self.node.cluster.broker_epoch(),
             self.node.cluster.image().offset(),
             if self.node.replicas.offline_directory_count() > 0 { "offline" } else { "online" },
             self.kernel.deadline_count(Lane::Prompt),

@@ -45,10 +45,11 @@ impl Broker {
         for cell in self.node.groups.all() {
             verify_shard(&cell, GroupShard::new(config.clone()), written);
         }
-        let log = &self.controller.cell.replica;
+        let Some(controller) = self.controller.embedded() else { return };
+        let log = &controller.cell.replica;
         match replay_from_disk(&self.node.cluster, &**self.node.replicas.log_dir.disk(), log) {
             Ok(replayed) => {
-                assert_eq!(self.controller.image(), replayed, "the live and the replayed metadata")
+                assert_eq!(controller.image(), replayed, "the live and the replayed metadata")
             }
             Err(error) => assert!(log.is_offline(), "{error}"),
         }

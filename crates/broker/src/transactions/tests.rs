@@ -4,7 +4,6 @@ use fencepost_types::{LeaderEpoch, Offset, TopicPartition, TransactionResult, Tr
 
 use super::markers::RETRY_MS_MAX;
 use super::*;
-use crate::cluster::controller::asks::ShutDownBroker;
 use crate::testing::{NOW, broker, broker_with, create_topic, later};
 use crate::{Broker, Durability};
 
@@ -140,7 +139,7 @@ fn owed_markers_pass_to_the_next_tenure() {
     let parked = call(&broker, add(&replica, 1));
     assert_eq!(*parked.lock(), None);
 
-    broker.drive(ShutDownBroker, &|| NOW).unwrap();
+    broker.resign(&|| NOW).unwrap();
     assert_eq!((*parked.lock(), broker.transactional_ids()), (Some(ErrorCode::NotCoordinator), 0));
 
     broker.register(&|| NOW).unwrap();

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use fencepost_broker::{Broker, Recovering};
 use fencepost_config::OFFSETS_TOPIC;
 
+use crate::clock::Clock;
 use pulse::NetworkThreads;
 pub(crate) use pulse::{Pulse, Pulses};
 
@@ -29,6 +30,7 @@ struct Life {
 struct Running {
     since: Instant,
     broker: Weak<Broker>,
+    clock: Clock,
     stall: Duration,
     network: NetworkThreads,
 }
@@ -64,6 +66,8 @@ impl Phase {
 pub enum Step {
     /// Loading the metadata log.
     Metadata,
+    /// In a cluster: catching up with the controllers, and registering.
+    Registration,
     /// Opening and recovering the partitions.
     Logs,
     /// Loading `__consumer_offsets`.
@@ -74,19 +78,23 @@ pub enum Step {
     Transactions,
     /// Fetching the keys of OAUTHBEARER.
     LoginKeys,
+    /// In a cluster: waiting for the controller to unfence this broker, at startup or after it has lost its session.
+    Unfencing,
     /// Opening the listeners.
     Listeners,
 }
 
 impl Step {
     /// All steps, in order.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::Metadata,
+        Self::Registration,
         Self::Logs,
         Self::GroupCoordinator,
         Self::TransactionCoordinator,
         Self::Transactions,
         Self::LoginKeys,
+        Self::Unfencing,
         Self::Listeners,
     ];
 
@@ -94,11 +102,13 @@ impl Step {
     pub fn name(self) -> &'static str {
         match self {
             Self::Metadata => "metadata",
+            Self::Registration => "registration",
             Self::Logs => "logs",
             Self::GroupCoordinator => "group_coordinator",
             Self::TransactionCoordinator => "transaction_coordinator",
             Self::Transactions => "transactions",
             Self::LoginKeys => "login_keys",
+            Self::Unfencing => "unfencing",
             Self::Listeners => "listeners",
         }
     }
@@ -154,6 +164,8 @@ impl Health {
         let Some(running) = &mut life.running else {
             let later =
                 Step::ALL.into_iter().filter(|step| current.is_none_or(|current| current.step < *step));
+            // A standalone node never gets to these, so they are listed only while they last.
+            let later = later.filter(|step| !matches!(step, Step::Registration | Step::Unfencing));
             checkup.missing.extend(current.into_iter().chain(later.map(not_begun)));
             return checkup;
         };
@@ -163,7 +175,7 @@ impl Health {
             checkup.stalled.extend(running.network.in_step());
         }
         checkup.stalled.retain(|(_, in_step)| *in_step > running.stall);
-        let broker = running.broker.clone();
+        let (broker, now) = (running.broker.clone(), running.clock.now());
         drop(life);
         if checkup.phase == Phase::Stopping {
             checkup.missing.push(not_begun(Step::Listeners));
@@ -175,6 +187,7 @@ impl Health {
                 let (done, total) = (shards.serving, shards.serving + shards.loading + shards.failed);
                 checkup.missing.extend((done < total).then_some(Missing { step, done, total }));
             }
+            checkup.missing.extend((!broker.has_session(now)).then(|| not_begun(Step::Unfencing)));
             checkup.offline_partitions = broker.damaged_partitions();
         }
         checkup
@@ -201,14 +214,15 @@ impl Health {
             Recovering::Logs => Step::Logs,
             Recovering::Shards(OFFSETS_TOPIC) => Step::GroupCoordinator,
             Recovering::Shards(_) => Step::TransactionCoordinator,
+            Recovering::Finished => Step::Unfencing,
         };
         self.advance(Missing { step, done, total });
     }
 
     /// Ends startup. The current runtime is the one that serves the clients.
-    pub(crate) fn run(&self, broker: &Arc<Broker>, stall: Duration) {
+    pub(crate) fn run(&self, broker: &Arc<Broker>, clock: Clock, stall: Duration) {
         let (broker, network) = (Arc::downgrade(broker), NetworkThreads::current());
-        self.life().running = Some(Running { since: Instant::now(), broker, stall, network });
+        self.life().running = Some(Running { since: Instant::now(), broker, clock, stall, network });
         self.enter(Phase::Running);
     }
 

@@ -26,7 +26,7 @@ pub(crate) struct ListenerSet {
 pub(crate) struct OpenListener {
     pub(crate) advertised: Listener,
     pub(super) address: SocketAddr,
-    /// Whether it has a wildcard address and no advertised host. Each client is then given the host that it connected to.
+    /// Whether it has a wildcard address and no advertised host. Each client of a standalone node is then given the host that it connected to.
     pub(super) echoes_host: bool,
     /// Whether it is the inter-broker listener and clients have another. The broker's quota then does not hold it back.
     pub(super) is_protected: bool,
@@ -87,27 +87,27 @@ impl ListenerSet {
             let own = advertised.iter().find(|listener| listener.name == *name);
             let bound_host = (!address.ip().is_unspecified()).then_some(configured.host.as_str());
             let host = own.map(|own| own.host.as_str()).filter(|host| !host.is_empty()).or(bound_host);
-            Arc::new(OpenListener {
+            Ok(Arc::new(OpenListener {
                 advertised: Listener {
                     name: name.clone(),
                     protocol,
                     is_controller: configured.is_controller,
-                    // The registration needs some host.
-                    host: host.unwrap_or("localhost").to_owned(),
+                    host: host.map_or_else(|| unnamed_host(name, statics), |host| Ok(host.to_owned()))?,
                     port: own.map(|own| own.port).filter(|port| *port != 0).unwrap_or(address.port()),
                 },
                 address: *address,
-                echoes_host: host.is_none(),
+                echoes_host: host.is_none() && statics.is_standalone(),
                 is_protected: has_several && !configured.is_controller && *name == inter_broker,
                 tls: protocol.has_tls().then(|| TlsListener::new(name, clock.clone())),
                 connections: AtomicUsize::new(0),
                 accepted: AtomicU64::new(0),
                 dropped: Default::default(),
                 clock: clock.clone(),
-            })
+            }))
         };
+        let all = bound.iter().map(open).collect::<Result<_, ConfigError>>()?;
         let limits = watch::Sender::default();
-        Ok(Arc::new(Self { all: bound.iter().map(open).collect(), limits, pending: PendingLogins::new() }))
+        Ok(Arc::new(Self { all, limits, pending: PendingLogins::new() }))
     }
 
     /// Whether any listener has TLS or SASL.
@@ -180,6 +180,20 @@ impl ListenerSet {
         }
         result
     }
+}
+
+/// The host in the registration of a listener that has a wildcard address and no advertised host. In a cluster, other machines
+/// connect to it.
+fn unnamed_host(listener: &str, statics: &StaticConfig) -> Result<String, ConfigError> {
+    if statics.is_standalone() {
+        return Ok("localhost".to_owned());
+    }
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").map_err(|_| ConfigError {
+        key: "advertised.listeners".to_owned(),
+        message: format!("advertised.listeners must give a host for {listener}: this machine's name is unknown."),
+    })?;
+    tracing::info!(listener, host = name.trim(), "advertising this machine's name; advertised.listeners can give another");
+    Ok(name.trim().to_owned())
 }
 
 impl Reconfigurable for ListenerSet {

@@ -126,6 +126,9 @@ pub(super) const REPLICATION: &[Metric] = metrics! {
     Gauge kafka_controller_kafkacontroller_activecontrollercount {}
         "1 if this node leads the metadata log."
         => |it, out| out.one(it.census.is_active_controller);
+    Gauge kafka_server_kafkaserver_brokerstate {}
+        "3 while the broker runs, 6 during a controlled shutdown, 7 after it."
+        => |it, out| out.one(it.census.state as usize);
     Gauge kafka_controller_kafkacontroller_activebrokercount {}
         "Registered brokers that are not fenced."
         => |it, out| out.one(it.census.active_brokers);

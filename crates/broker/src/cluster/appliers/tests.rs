@@ -1,6 +1,5 @@
 use fencepost_types::ErrorCode;
 
-use crate::cluster::controller::asks::ShutDownBroker;
 use crate::testing::{NOW, broker, create_topic};
 
 /// An image that arrives late changes nothing.
@@ -27,7 +26,7 @@ fn roles_follow_the_metadata() {
     };
     let first = tenures().map(Result::unwrap);
 
-    broker.drive(ShutDownBroker, &|| NOW).unwrap();
+    broker.resign(&|| NOW).unwrap();
     assert_eq!(node.cluster.leader_of(&replica.name), None);
     let refusals = [ErrorCode::NotLeaderOrFollower, ErrorCode::NotCoordinator, ErrorCode::NotCoordinator];
     assert_eq!(tenures(), refusals.map(Err));
@@ -43,7 +42,7 @@ fn a_follower_is_opened() {
     let broker = broker();
     let (replicas, unopened) = (&broker.node.replicas, create_topic(&broker, "t"));
     broker.kernel.enter(NOW, |cx| replicas.delete(cx, &unopened.name, unopened.topic_id, 0));
-    broker.drive(ShutDownBroker, &|| NOW).unwrap();
+    broker.resign(&|| NOW).unwrap();
     let follower = replicas.get(&unopened.name).unwrap();
     assert_eq!(follower.tenure(), Err(ErrorCode::NotLeaderOrFollower));
     assert_eq!(

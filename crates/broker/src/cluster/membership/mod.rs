@@ -1,0 +1,271 @@
+//! Hosts the [`Lifecycle`]: sends its requests, runs its timer, and holds images back until the logs are recovered.
+//!
+//! Its lock is never held over disk I/O, and it takes no lock that is, so heartbeats go on during a long recovery.
+
+mod requests;
+pub(crate) mod sentences;
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use fencepost_config::BrokerConfig;
+use fencepost_engine::{ConnectionId, Cx, DeadlineKey, Lane, Lock, Replicas, Span};
+use fencepost_metadata::Image;
+use fencepost_metadata::image::BrokerEpoch;
+use fencepost_metadata::lifecycle::{Action, BrokerState, Lifecycle, Outcome, Rejection, Sighting, Timing};
+use fencepost_peers::ControllerLink;
+use fencepost_types::{ErrorCode, Nanos, Offset, Uuid};
+
+use super::session::SessionKeeper;
+use super::source::Trouble;
+use super::view::ClusterView;
+pub(crate) use requests::{OnOutcome, Requests};
+
+/// Takes the turns of recovery among the workers. No client is connected yet.
+const RECOVERY: ConnectionId = ConnectionId(0);
+
+/// The broker around a [`Membership`].
+pub(crate) trait Member: Send + Sync {
+    /// Applies the first image, on a worker thread, and ends with [`Membership::recovered`].
+    fn recover(self: Arc<Self>, cx: &mut Cx, image: Arc<Image>);
+
+    /// Why the metadata log is not being followed.
+    fn trouble(&self) -> Option<Trouble>;
+}
+
+/// This broker's place in the cluster.
+pub(crate) struct Membership {
+    pub(crate) requests: Requests,
+    refuses_unserved_features: bool,
+    /// Set when the broker begins to join a cluster, so never on a standalone node.
+    member: OnceLock<Weak<dyn Member>>,
+    state: Lock<State>,
+}
+
+struct State {
+    lifecycle: Lifecycle,
+    timer: Option<(Nanos, DeadlineKey)>,
+    /// The newest committed image, and whether images are applied yet.
+    newest: Arc<Image>,
+    is_open: bool,
+    /// The last offset that has passed through all appliers.
+    applied_offset: Offset,
+    rejection: Option<Rejection>,
+}
+
+impl Membership {
+    /// A membership that has sent nothing yet.
+    pub(crate) fn new(
+        cx: &Cx,
+        cluster: Arc<ClusterView>,
+        replicas: Arc<Replicas>,
+        link: Arc<dyn ControllerLink>,
+        refuses_unserved_features: bool,
+    ) -> Arc<Self> {
+        let timing = timing(&cluster.config(), cluster.is_standalone());
+        let requests = Requests { cluster, replicas, link };
+        let lifecycle = Lifecycle::new(cx.now.mono, timing, Uuid::from_random(cx.random()), requests.previous_epoch());
+        let state = State { lifecycle, timer: None, newest: Arc::default(), is_open: false, applied_offset: Offset(-1), rejection: None };
+        Arc::new(Self { requests, refuses_unserved_features, member: OnceLock::new(), state: Lock::new(state) })
+    }
+
+    /// Begins to join the cluster.
+    pub(crate) fn join(self: &Arc<Self>, cx: &mut Cx, member: Weak<dyn Member>) {
+        self.member.get_or_init(|| member);
+        self.requests.cluster.session.set_keeper(Arc::<Self>::downgrade(self));
+        self.update(cx, |_| {});
+    }
+
+    /// Continues from the registration of a standalone node.
+    pub(crate) fn adopt(self: &Arc<Self>, cx: &mut Cx, epoch: BrokerEpoch) {
+        self.requests.cluster.session.set_keeper(Arc::<Self>::downgrade(self));
+        self.update(cx, |state| {
+            state.is_open = true;
+            state.lifecycle.adopt(epoch);
+        });
+    }
+
+    /// The current state.
+    pub(crate) fn state(&self) -> BrokerState {
+        self.state.lock().lifecycle.state()
+    }
+
+    /// Why the membership has ended the process, if it has.
+    pub(crate) fn rejection(&self) -> Option<Rejection> {
+        self.state.lock().rejection
+    }
+
+    /// Whether the first image has been applied in full, so that every log is open.
+    pub(crate) fn is_open(&self) -> bool {
+        self.state.lock().is_open
+    }
+
+    /// Lets images through from now on, and returns the newest of those held back.
+    pub(crate) fn open(&self) -> Arc<Image> {
+        let mut state = self.state.lock();
+        state.is_open = true;
+        Arc::clone(&state.newest)
+    }
+
+    /// See [`Lifecycle::lost_records`].
+    pub(crate) fn lost_records(self: &Arc<Self>, cx: &mut Cx) -> bool {
+        let (now, incarnation_id) = (cx.now.mono, Uuid::from_random(cx.random()));
+        self.update(cx, |state| state.lifecycle.lost_records(now, incarnation_id))
+    }
+
+    /// Asks to be unfenced.
+    pub(crate) fn recovered(self: &Arc<Self>, cx: &mut Cx) {
+        self.update(cx, |state| state.lifecycle.recovered());
+    }
+
+    /// Leaves the cluster by [`Lifecycle::shut_down`] or [`Lifecycle::fail`].
+    pub(crate) fn leave(self: &Arc<Self>, cx: &mut Cx, how: fn(&mut Lifecycle, Nanos)) {
+        let now = cx.now.mono;
+        self.update(cx, |state| how(&mut state.lifecycle, now));
+    }
+
+    /// Applies `event`, and does what is due after it.
+    fn update<T>(self: &Arc<Self>, cx: &mut Cx, event: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock();
+        let before = state.lifecycle.state();
+        let result = event(&mut state);
+        self.proceed(cx, &mut state, before);
+        result
+    }
+
+    fn proceed(self: &Arc<Self>, cx: &mut Cx, state: &mut State, before: BrokerState) {
+        while let Some(action) = state.lifecycle.next_action(cx.now.mono) {
+            let (this, epoch, offset) = (Arc::clone(self), state.lifecycle.epoch(), state.applied_offset);
+            cx.push(move |cx| this.act(cx, &action, epoch, offset));
+        }
+        self.requests.cluster.session.show(&state.lifecycle);
+        let deadline = state.lifecycle.next_deadline();
+        if state.timer.map(|(at, _)| at) != deadline {
+            state.timer.iter().for_each(|(_, key)| cx.kernel.cancel(*key));
+            let this = Arc::clone(self);
+            let wake = move |cx: &mut Cx| this.update(cx, |_| {});
+            state.timer = deadline.map(|at| (at, cx.kernel.at(Lane::Prompt, at, wake)));
+        }
+        if state.lifecycle.state() != before {
+            cx.push(|cx| cx.kernel.edge.state_changed());
+        }
+    }
+
+    fn act(self: &Arc<Self>, cx: &mut Cx, action: &Action, epoch: BrokerEpoch, applied_offset: Offset) {
+        let this = Arc::clone(self);
+        match *action {
+            Action::Register { incarnation_id, previous_epoch } => {
+                let then: OnOutcome = Box::new(move |cx, outcome| this.answered(cx, outcome));
+                self.requests.register(cx, incarnation_id, previous_epoch, then);
+            }
+            Action::Heartbeat(wish) => {
+                let then: OnOutcome = Box::new(move |cx, outcome| this.answered(cx, outcome));
+                self.requests.heartbeat(cx, epoch, applied_offset, wish, then);
+            }
+            Action::Recover => cx.work(RECOVERY, Span::Long, move |cx| {
+                let image = Arc::clone(&this.state.lock().newest);
+                if let Some(member) = this.member().filter(|_| this.state() == BrokerState::Recovery) {
+                    member.recover(cx, image);
+                }
+            }),
+            Action::GiveUpShutdown => tracing::warn!(
+                "stopping without the controller's consent; partitions that this broker leads get a new leader when its session ends"
+            ),
+            Action::Exit(rejection) => self.exit(cx, rejection),
+        }
+    }
+
+    fn answered(self: &Arc<Self>, cx: &mut Cx, outcome: Outcome) {
+        let now = cx.now.mono;
+        self.update(cx, |state| {
+            match outcome {
+                Outcome::Registered(epoch) => tracing::info!(broker_epoch = epoch.0, "registered with the controller"),
+                Outcome::Refused(code) if state.lifecycle.refusal() == Some(code) => {}
+                Outcome::Refused(ErrorCode::DuplicateBrokerRegistration) => tracing::info!(
+                    "waiting for the last session of this node.id to end, which takes up to broker.session.timeout.ms after a restart"
+                ),
+                Outcome::Refused(code) => tracing::warn!(%code, "the controller refuses this broker"),
+                Outcome::Heard { .. } | Outcome::Unanswered => {}
+            }
+            state.lifecycle.answered(now, outcome);
+        });
+    }
+
+    fn exit(&self, cx: &Cx, mut rejection: Rejection) {
+        let trouble = self.member().and_then(|member| member.trouble());
+        if rejection == Rejection::NoController && matches!(trouble, Some(Trouble::WrongClusterId)) {
+            rejection = Rejection::WrongClusterId;
+        }
+        let mut state = self.state.lock();
+        if state.rejection.is_none() {
+            state.rejection = Some(rejection);
+            cx.kernel.edge.stop(&sentences::of(rejection, &self.requests.cluster, &state.newest, trouble));
+        }
+    }
+
+    fn member(&self) -> Option<Arc<dyn Member>> {
+        self.member.get()?.upgrade()
+    }
+
+    fn sighting(&self, image: &Image) -> Sighting {
+        let own = image.broker(self.requests.cluster.node_id);
+        Sighting { offset: image.offset(), epoch: own.map(|own| own.epoch), is_fenced: own.is_none_or(|own| own.fenced) }
+    }
+}
+
+impl SessionKeeper for Membership {
+    fn admits(self: Arc<Self>, cx: &mut Cx, image: &Arc<Image>) -> bool {
+        if self.member.get().is_none() {
+            return true;
+        }
+        let unserved = sentences::unserved_features(image);
+        let is_refused = unserved.is_some() && self.refuses_unserved_features;
+        let is_admitted = self.update(cx, |state| {
+            if image.offset() > state.newest.offset() {
+                let before = sentences::unserved_features(&std::mem::replace(&mut state.newest, Arc::clone(image)));
+                if let Some(features) = unserved.filter(|now| !is_refused && before.as_ref() != Some(now)) {
+                    tracing::warn!("the cluster has finalized {features}; groups of these types fail on partitions that this broker leads");
+                }
+            }
+            !is_refused && state.lifecycle.loaded(self.sighting(image)) && state.is_open
+        });
+        if is_refused {
+            cx.push(move |cx| self.exit(cx, Rejection::UnservedFeatures));
+        }
+        is_admitted
+    }
+
+    fn applied(self: Arc<Self>, cx: &mut Cx, image: &Image) {
+        // Another broker's controlled shutdown waits until every active broker has reported this offset (cluster §9.3).
+        let is_awaited = image.brokers().values().any(|broker| broker.in_controlled_shutdown && !broker.fenced);
+        self.update(cx, |state| {
+            state.applied_offset = image.offset();
+            if self.member.get().is_some() {
+                state.lifecycle.applied(self.sighting(image));
+                if is_awaited {
+                    state.lifecycle.hurry();
+                }
+            }
+        });
+    }
+
+    fn heartbeat_now(self: Arc<Self>, cx: &mut Cx) {
+        let (now, failed) = (cx.now.mono, 0);
+        self.update(cx, |state| {
+            state.lifecycle.directories_failed(now, failed);
+            state.lifecycle.hurry();
+        });
+    }
+}
+
+fn timing(config: &BrokerConfig, is_standalone: bool) -> Timing {
+    let heartbeat_ms = i64::from(config.heartbeat_interval_ms).max(1);
+    Timing {
+        heartbeat_ms,
+        // Only the controllers' timeout counts, so a broker's file may have a longer interval without the longer timeout.
+        session_ms: (!is_standalone).then(|| i64::from(config.session_timeout_ms).max(2 * heartbeat_ms)),
+        registration_ms: config.registration_timeout_ms.into(),
+        // The other half is for closing the logs.
+        shutdown_ms: config.controlled_shutdown_enable.then_some(config.shutdown_timeout_ms / 2),
+        directory_failure_ms: config.log_dir_failure_timeout_ms,
+    }
+}

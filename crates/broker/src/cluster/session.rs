@@ -1,0 +1,65 @@
+//! This broker's session with the controller, as the other parts see it. Reading takes no lock.
+
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+
+use fencepost_engine::Cx;
+use fencepost_metadata::Image;
+use fencepost_metadata::image::BrokerEpoch;
+use fencepost_metadata::lifecycle::Lifecycle;
+use fencepost_types::Nanos;
+
+/// Registers and sends the heartbeats.
+pub(crate) trait SessionKeeper: Send + Sync {
+    /// Sees each committed image first. Returns whether it may be applied now.
+    fn admits(self: Arc<Self>, cx: &mut Cx, image: &Arc<Image>) -> bool;
+
+    /// All appliers have run for `image`.
+    fn applied(self: Arc<Self>, cx: &mut Cx, image: &Image);
+
+    /// Sends a heartbeat now, or right after the one in flight.
+    fn heartbeat_now(self: Arc<Self>, cx: &mut Cx);
+}
+
+/// A copy of what the keeper knows.
+pub(crate) struct Session {
+    epoch: AtomicI64,
+    writes_until: AtomicU64,
+    is_image_outdated: AtomicBool,
+    keeper: OnceLock<Weak<dyn SessionKeeper>>,
+}
+
+impl Session {
+    pub(super) fn new() -> Self {
+        Self {
+            epoch: AtomicI64::new(BrokerEpoch::NONE.0),
+            writes_until: AtomicU64::new(u64::MAX),
+            is_image_outdated: AtomicBool::new(false),
+            keeper: OnceLock::new(),
+        }
+    }
+
+    /// Whether a Produce with `acks` may be appended. Other brokers may lead this broker's partitions by now if it has lost the
+    /// controller, or is fenced. Differs from Kafka, which goes on acknowledging (cluster §9.4).
+    pub(crate) fn accepts_writes(&self, now: Nanos, acks: i16) -> bool {
+        now.0 < self.writes_until.load(Ordering::Relaxed) && (acks == -1 || !self.is_image_outdated.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn epoch(&self) -> BrokerEpoch {
+        BrokerEpoch(self.epoch.load(Ordering::Acquire))
+    }
+
+    pub(super) fn keeper(&self) -> Option<Arc<dyn SessionKeeper>> {
+        self.keeper.get()?.upgrade()
+    }
+
+    pub(super) fn set_keeper(&self, keeper: Weak<dyn SessionKeeper>) {
+        self.keeper.get_or_init(|| keeper);
+    }
+
+    pub(super) fn show(&self, lifecycle: &Lifecycle) {
+        self.epoch.store(lifecycle.epoch().0, Ordering::Release);
+        self.writes_until.store(lifecycle.writes_until().0, Ordering::Relaxed);
+        self.is_image_outdated.store(lifecycle.is_image_outdated(), Ordering::Relaxed);
+    }
+}

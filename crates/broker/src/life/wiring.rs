@@ -1,0 +1,126 @@
+//! The one place where the parts are wired together, for a standalone node and for a broker in a cluster.
+
+use std::sync::Arc;
+
+use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use fencepost_engine::{Cleaner, CleanerPace, Cx, LogLimit, LogStarts, Replicas, Shards};
+use fencepost_peers::{ControllerLink, Network};
+use fencepost_protocol::ApiKey;
+use fencepost_security::acl::Authorizer;
+
+use crate::api::Node;
+use crate::api::audit::Audit;
+use crate::api::dispatch;
+use crate::api::fetch::FetchSessions;
+use crate::api::rights::Authorization;
+use crate::api::versions::ServedVersions;
+use crate::broker::{Broker, ControllerSite};
+use crate::cluster::appliers::{Applier, Publisher};
+use crate::cluster::controller::ControllerClient;
+use crate::cluster::membership::Membership;
+use crate::cluster::metadata_log::MetadataSnapshots;
+use crate::cluster::replicas::ReplicaApplier;
+use crate::cluster::view::ClusterView;
+use crate::groups::GroupHost;
+use crate::hanging::Detector;
+use crate::quotas::Quotas;
+use crate::settings::BrokerSettings;
+use crate::transactions::TransactionHost;
+use crate::transactions::markers::{LocalMarkers, MarkerPeers};
+
+/// What exists before the metadata log is opened.
+pub(super) struct Parts<'a> {
+    pub(super) settings: BrokerSettings,
+    pub(super) cluster: Arc<ClusterView>,
+    pub(super) replicas: Arc<Replicas>,
+    pub(super) publisher: Arc<Publisher>,
+    pub(super) network: Arc<dyn Network>,
+    pub(super) versions: ServedVersions,
+    pub(super) authorizer: Option<Authorizer>,
+    pub(super) decorate: &'a dyn Fn(Arc<dyn MarkerPeers>) -> Arc<dyn MarkerPeers>,
+}
+
+impl Broker {
+    /// A broker that has neither registered nor opened a partition.
+    pub(super) fn wire(cx: &Cx, parts: Parts, controller: ControllerSite, snapshots: Arc<MetadataSnapshots>) -> Arc<Self> {
+        let link: Arc<dyn ControllerLink> = match &controller {
+            ControllerSite::Embedded(controller) => controller.clone(),
+            ControllerSite::Remote(controller) => controller.clone(),
+        };
+        let Parts { settings, cluster, replicas, publisher, .. } = &parts;
+        Arc::new(Self {
+            kernel: Arc::clone(cx.kernel),
+            cleaner: cleaner(cluster.clone(), replicas.clone()),
+            membership: Membership::new(cx, cluster.clone(), replicas.clone(), link.clone(), settings.refuses_unserved_features),
+            publisher: publisher.clone(),
+            durability: settings.durability,
+            node: node(parts, &controller, link),
+            controller,
+            snapshots,
+        })
+    }
+
+    /// The appliers in their order. Shards need their replicas, and markers need the group shards.
+    pub(super) fn appliers(&self) -> Vec<Arc<dyn Applier>> {
+        let Node { cluster, replicas, groups, transactions, .. } = &*self.node;
+        let replicas =
+            ReplicaApplier { cluster: Arc::clone(cluster), replicas: Arc::clone(replicas), durability: self.durability };
+        vec![
+            Arc::new(replicas),
+            groups.clone(),
+            transactions.clone(),
+            self.node.hanging.applier(&self.kernel),
+            self.snapshots.clone(),
+            self.node.quotas.clone(),
+        ]
+    }
+}
+
+fn node(parts: Parts, site: &ControllerSite, link: Arc<dyn ControllerLink>) -> Arc<Node> {
+    let Parts { settings, cluster, replicas, network, versions, authorizer, decorate, .. } = parts;
+    let controller: Arc<dyn ControllerClient> = site.embedded().expect("only a standalone node starts").clone();
+    let groups =
+        Shards::new(OFFSETS_TOPIC, GroupHost { cluster: cluster.clone(), replicas: replicas.clone() });
+    let marker_versions = versions.advertised_range(ApiKey::WriteTxnMarkers);
+    let markers = LocalMarkers::new(cluster.node_id, marker_versions, replicas.clone(), groups.clone());
+    let host = TransactionHost::new(
+        cluster.clone(),
+        replicas.clone(),
+        controller.clone(),
+        decorate(markers.clone()),
+    );
+    let transactions = Shards::new(TRANSACTION_STATE_TOPIC, host);
+    let audit: Arc<Audit> = Arc::default();
+    Arc::new(Node {
+        hanging: Detector::new(cluster.clone(), replicas.clone(), markers.clone(), transactions.clone()),
+        txn_peers: transactions.clone(),
+        quotas: Quotas::new(&cluster.config()),
+        authorization: authorizer
+            .map(|it| Authorization::new(it, dispatch::rights_of, cluster.clone(), audit.clone())),
+        audit,
+        log_starts: LogStarts::new(replicas.clone()),
+        fetch_waits: Default::default(),
+        fetch_sessions: Arc::new(FetchSessions::new(&cluster.config())),
+        bad_requests: LogLimit::default(),
+        cluster,
+        replicas,
+        controller,
+        link,
+        network,
+        groups,
+        transactions,
+        markers,
+        versions,
+        log_dir_path: settings.log_dir_path,
+    })
+}
+
+fn cleaner(cluster: Arc<ClusterView>, replicas: Arc<Replicas>) -> Arc<Cleaner> {
+    Cleaner::new(replicas, move || {
+        let config = cluster.config();
+        CleanerPace {
+            backoff_ms: config.log_cleaner_backoff_ms,
+            bytes_per_second_max: config.log_cleaner_io_max_bytes_per_second,
+        }
+    })
+}
