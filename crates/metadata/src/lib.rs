@@ -33,6 +33,7 @@ pub mod describe;
 pub mod features;
 pub mod image;
 pub mod lifecycle;
+pub mod observer;
 pub mod quorum;
 
 mod delta;

@@ -24,10 +24,16 @@ pub enum MetadataLogError {
     #[error("a batch of the metadata log is damaged: {0}")]
     Batch(BatchError),
     /// A record cannot be read.
-    #[error("the metadata record at offset {offset} cannot be read: {error}")]
+    #[error(
+        "the metadata record at offset {offset} (type {code}, version {version}) cannot be read: {error}"
+    )]
     Record {
         /// Its offset.
         offset: Offset,
+        /// The type in its frame; −1 if that is cut short.
+        code: i64,
+        /// The version in its frame; −1 if that is cut short.
+        version: i64,
         /// The cause.
         error: RecordError,
     },
@@ -145,8 +151,8 @@ impl ImageFold {
             let offset = header.base_offset.plus(i64::from(record.offset_delta));
             if !header.attributes.is_control() {
                 let value = record.value.unwrap_or_default();
-                let versioned = VersionedRecord::from_value(&value)
-                    .map_err(|error| MetadataLogError::Record { offset, error })?;
+                let versioned =
+                    VersionedRecord::from_value(&value).map_err(|error| unreadable(offset, value, error))?;
                 self.replay(offset, &versioned.record)?;
                 continue;
             }
@@ -168,6 +174,22 @@ impl ImageFold {
         }
         Ok(())
     }
+}
+
+fn unreadable(offset: Offset, value: Bytes, error: RecordError) -> MetadataLogError {
+    let mut frame = Reader::new(value);
+    let [_, code, version] = [(); 3].map(|()| frame.uvarint().map_or(-1, i64::from));
+    MetadataLogError::Record { offset, code, version, error }
+}
+
+/// The voters that a batch names, if it is a control batch that does.
+pub(crate) fn voters_in(batch: &Batch) -> Option<Vec<quorum::Voter>> {
+    let records = batch.header().attributes.is_control().then(|| batch.records())?.ok()?;
+    let named = records.filter_map(|record| {
+        let QuorumRecord::Voters(voters) = QuorumRecord::read(&record.ok()?).ok()?? else { return None };
+        Some(quorum::Voter::all_from_record(&voters))
+    });
+    named.last()
 }
 
 /// Builds a control batch, such as the one that starts a leader epoch. In a log's first epoch that batch also

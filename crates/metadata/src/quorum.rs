@@ -1,4 +1,4 @@
-//! The files and control records of a quorum whose only voter is this node.
+//! The files and control records of the metadata quorum.
 //!
 //! Source: KIP-595, KIP-630, KIP-853, Kafka QuorumStateData, VotersRecord.
 
@@ -20,6 +20,12 @@ use crate::features;
 pub const QUORUM_STATE_FILE: &str = "quorum-state";
 /// The ending of a snapshot's file name.
 pub const CHECKPOINT_SUFFIX: &str = ".checkpoint";
+
+/// The size limit of a snapshot. A million partitions take a tenth of it.
+pub const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
+
+/// Identifies a snapshot: the offset after its last record, and that record's epoch.
+pub type SnapshotId = (Offset, LeaderEpoch);
 
 /// A voter of the metadata quorum.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,7 +1,8 @@
 //! The cluster metadata: where it comes from, and how this broker follows it.
 //!
 //! ```text
-//! ControllerClient ─► controller ─► metadata log ─► image ─► Publisher ─► ClusterView, then the appliers in order
+//! MetadataSource: the embedded controller's log ─┬─► image ─► Publisher ─► ClusterView, then the appliers in order
+//!                 or an observer of the quorum ──┘
 //! ```
 
 pub(crate) mod appliers;
@@ -13,5 +14,8 @@ pub(crate) mod metadata_log;
 pub(crate) mod placement;
 pub(crate) mod replicas;
 mod session;
+mod metadata_files;
+pub(crate) mod observer;
+pub(crate) mod snapshots;
 pub(crate) mod source;
 pub(crate) mod view;

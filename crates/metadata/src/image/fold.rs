@@ -96,10 +96,12 @@ impl ImageFold {
     fn each(&mut self, offset: Offset, change: impl Fn(&mut Image)) {
         self.next_offset = offset.next();
         if let Some(open) = &mut self.transaction {
+            open.recent.changed_at = offset;
             change(open);
         } else {
             self.image.offset = offset;
         }
+        self.image.recent.changed_at = offset;
         change(&mut self.image);
     }
 }

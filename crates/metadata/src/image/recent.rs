@@ -40,6 +40,8 @@ pub(super) struct Recent {
     /// All changes after this offset are tracked.
     after: Offset,
     touched: SharedMap<Offset, Touched>,
+    /// The offset of the last record that was not a no-op.
+    pub(super) changed_at: Offset,
 }
 
 impl Default for Recent {
@@ -64,7 +66,7 @@ impl Hash for Recent {
 impl Recent {
     /// An empty history that starts after `offset`.
     pub(super) fn after(offset: Offset) -> Self {
-        Self { origin: Arc::default(), after: offset, touched: SharedMap::default() }
+        Self { origin: Arc::default(), after: offset, touched: SharedMap::default(), changed_at: offset }
     }
 
     fn note(&mut self, offset: Offset, touched: Touched) {
@@ -92,8 +94,17 @@ impl Image {
         is_known.then(|| self.recent.touched.range(range).map(|(_, touched)| touched))
     }
 
+    /// Whether only no-ops lie between `old` and this image. An idle controller writes two of them a second.
+    pub fn is_idle_since(&self, old: &Self) -> bool {
+        Arc::ptr_eq(&self.recent.origin, &old.recent.origin)
+            && self.recent.changed_at == old.recent.changed_at
+    }
+
     /// Notes what `record` is about to change.
     pub(super) fn note(&mut self, offset: Offset, record: &MetadataRecord) {
+        if !matches!(record, MetadataRecord::NoOp(_)) {
+            self.recent.changed_at = offset;
+        }
         let touched = match record {
             MetadataRecord::Topic(r) => Touched::Topic(r.topic_id),
             MetadataRecord::Partition(r) => Touched::Topic(r.topic_id),

@@ -15,14 +15,16 @@
 use std::sync::Arc;
 
 use fencepost_config::StaticConfig;
-use fencepost_metadata::quorum::{QUORUM_STATE_FILE, QuorumState, Voter};
+use fencepost_metadata::quorum::{QUORUM_STATE_FILE, QuorumState, SnapshotId, Voter};
 use fencepost_metadata::{Controller, Image};
 use fencepost_records::Batch;
 use fencepost_storage::{Checkpoint, Inspection, LogDir, LogFault, inspect_log};
 use fencepost_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, Uuid};
 
-use super::files::{Formatted, Newest, SnapshotId, newest_snapshot, read_bootstrap, read_state, snapshots};
 use super::{METADATA_TOPIC, has_records};
+use crate::cluster::metadata_files::{
+    Formatted, Newest, is_copy, newest_snapshot, read_bootstrap, read_state, snapshots,
+};
 use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
 
@@ -61,6 +63,13 @@ impl CheckedLog {
     pub(crate) fn of(log_dir: &LogDir, settings: &BrokerSettings) -> Result<Self, StartError> {
         let name = TopicPartition::new(METADATA_TOPIC, 0);
         let (disk, directory) = (&**log_dir.disk(), name.to_string());
+        if is_copy(disk)? {
+            return Err(StartError::Setting(format!(
+                "this directory belongs to a broker of the cluster {}, and a standalone node would diverge from it; \
+                 set process.roles=broker and name the controllers",
+                log_dir.meta().cluster_id
+            )));
+        }
         let state = read_state(disk, &directory)?;
         let ids = snapshots(disk, &directory)?;
         let newest = newest_snapshot(disk, &directory, &ids)?;

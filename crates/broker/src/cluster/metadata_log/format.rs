@@ -7,14 +7,14 @@ use std::sync::Arc;
 use fencepost_config::StaticConfig;
 use fencepost_metadata::bootstrap;
 use fencepost_metadata::quorum::{Voter, VoterEndpoint};
-use fencepost_metadata::{Image, SnapshotWriter, features};
+use fencepost_metadata::{Image, features};
 use fencepost_security::sasl::NewUser;
 use fencepost_storage::{Disk, LogDir, MetaProperties, StorageError, write_atomically};
 use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, Secret, TopicPartition, Uuid};
 
-use super::files::{BOOTSTRAP_FILE, snapshot_path};
 use super::{CheckedLog, METADATA_TOPIC};
 use crate::cluster::listeners::{Listener, Listeners};
+use crate::cluster::metadata_files::{BOOTSTRAP_FILE, mark_as_copy, snapshot_bytes, snapshot_path};
 use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
 
@@ -48,6 +48,9 @@ impl Format {
         now: Millis,
         random: &dyn Fn() -> u128,
     ) -> Result<Option<String>, StartError> {
+        if !settings.statics.is_standalone() {
+            return self.run_for_broker(disk, settings, random);
+        }
         let has_voters =
             settings.statics.get("controller.quorum.voters").is_some_and(|list| !list.trim().is_empty());
         let levels =
@@ -76,6 +79,35 @@ impl Format {
         }
         log_dir.take_over()?;
         Ok(Some(log_dir.meta().cluster_id.clone()))
+    }
+
+    /// A broker's directory needs only its identity. Everything else comes from the controllers.
+    fn run_for_broker(
+        &self,
+        disk: &Arc<dyn Disk>,
+        settings: &BrokerSettings,
+        random: &dyn Fn() -> u128,
+    ) -> Result<Option<String>, StartError> {
+        let refuse = |why: &str| Err(StartError::Setting(format!("with process.roles=broker, {why}")));
+        let Some(cluster_id) = self.cluster_id.as_deref().or(settings.cluster_id.as_deref()) else {
+            return refuse("--cluster-id must give the id of the controllers' cluster");
+        };
+        if self.is_standalone {
+            return refuse("--standalone is not possible");
+        }
+        let log_dir = look(Arc::clone(disk), Some(cluster_id), settings.node_id, random)?;
+        if !log_dir.is_new() {
+            return Ok(None);
+        }
+        if let Some(found) = log_dir.partitions()?.first() {
+            let name = &found.partition;
+            return Err(StartError::Setting(format!(
+                "meta.properties is missing, but the directory holds {name}"
+            )));
+        }
+        log_dir.take_over()?;
+        mark_as_copy(&**disk)?;
+        Ok(Some(cluster_id.to_owned()))
     }
 }
 
@@ -131,9 +163,7 @@ fn with_users<'a>(
 }
 
 fn write_snapshot(disk: &dyn Disk, path: &str, image: Image, now: Millis) -> Result<(), StorageError> {
-    let mut bytes = Vec::new();
-    SnapshotWriter::new(image, now).for_each(|batch| bytes.extend_from_slice(batch.bytes()));
-    Ok(write_atomically(disk, path, &bytes)?)
+    Ok(write_atomically(disk, path, &snapshot_bytes(image, now))?)
 }
 
 fn voter_endpoints(statics: &StaticConfig) -> Result<Vec<VoterEndpoint>, StartError> {

@@ -3,9 +3,8 @@
 //! The directory may come from Apache Kafka: from a stopped standalone node, or straight from the format tool.
 
 mod checks;
-mod files;
 pub(crate) mod format;
-mod snapshots;
+mod source;
 
 use std::sync::Arc;
 
@@ -21,21 +20,24 @@ use fencepost_types::{LeaderEpoch, Now, Offset, TopicPartition, Uuid};
 use super::appliers::Publisher;
 use super::controller::embedded::EmbeddedController;
 use super::controller::host::ControllerHost;
+use super::metadata_files as files;
 use super::view::ClusterView;
 use crate::settings::replica_config;
 use crate::start_error::StartError;
 
+pub(crate) use super::snapshots::MetadataSnapshots;
 pub(crate) use checks::CheckedLog;
-pub(crate) use snapshots::MetadataSnapshots;
+use source::OwnLog;
 
 /// Name of the topic that holds the metadata log.
 pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// The opened metadata log, before this node has begun to lead it.
+/// The metadata log of a standalone node.
 pub(crate) struct MetadataLog {
     /// The controller, with the whole log replayed.
     pub(crate) controller: Arc<EmbeddedController>,
     pub(crate) snapshots: Arc<MetadataSnapshots>,
+    own: Arc<OwnLog>,
     /// The format tool's initial metadata, if the log is empty.
     bootstrap: Option<Image>,
     /// The epoch in which this node leads.
@@ -57,7 +59,6 @@ impl MetadataLog {
         files::remove_unfinished(&**log_dir.disk(), &name.to_string())?;
         let log = open_log(log_dir, &checked, &cluster.config(), now)?;
         let CheckedLog { controller, epoch, bootstrap, end_offset, torn, .. } = checked;
-        let bytes_below = log.size_bytes().saturating_sub(checked.bytes_since_snapshot);
         if let Some(torn) = torn {
             tracing::warn!(
                 file = torn.path, position = torn.position, bytes = torn.bytes, batches = 1, offset = %torn.offset,
@@ -75,15 +76,17 @@ impl MetadataLog {
             replica_config(&cluster.config(), &cluster.topic_config(METADATA_TOPIC), Durability::Fsync);
         let replica = replicas.add_unlisted(Uuid::METADATA_TOPIC, epoch, log, config);
         let tenure = replica.tenure().map_err(|code| StartError::Load { partition: name, code })?;
-        let snapshots =
-            MetadataSnapshots::new(cluster, replicas, &replica, checked.snapshot_end, bytes_below, now.mono);
+        let own =
+            Arc::new(OwnLog { cluster: cluster.clone(), replicas: replicas.clone(), log: replica.clone() });
+        let snapshots = MetadataSnapshots::new(cluster, log_dir.disk(), own.clone());
+        snapshots.continue_from(checked.snapshot_end, checked.bytes_since_snapshot, now.mono);
         let host = Arc::new(ControllerHost { publisher: Arc::clone(publisher) });
         let controller = EmbeddedController::new(
             cluster,
             Arc::clone(replicas),
             ShardCell::new(host, replica, tenure, controller),
         );
-        Ok(Self { controller, snapshots, bootstrap, epoch })
+        Ok(Self { controller, snapshots, own, bootstrap, epoch })
     }
 
     /// Writes `quorum-state`, so that no epoch is led twice, and then the control batch that begins the epoch. In an empty log
@@ -133,6 +136,17 @@ fn has_records(image: &Image) -> bool {
     image.offset() >= Offset(0)
 }
 
+/// The settings of the metadata log.
+pub(super) fn log_config(config: &BrokerConfig) -> LogConfig {
+    LogConfig {
+        segment_bytes: config.metadata_log_segment_bytes.max(0) as u64,
+        segment_ms: config.metadata_log_segment_ms,
+        // Segments are deleted only together with snapshots.
+        retention_ms: -1,
+        ..LogConfig::default()
+    }
+}
+
 /// Opens the log. Checkpointed offsets are clamped, so that a damaged checkpoint cannot discard records that passed the
 /// checks.
 ///
@@ -144,13 +158,6 @@ fn open_log(
     now: Now,
 ) -> Result<Log, StartError> {
     let name = TopicPartition::new(METADATA_TOPIC, 0);
-    let log_config = LogConfig {
-        segment_bytes: config.metadata_log_segment_bytes.max(0) as u64,
-        segment_ms: config.metadata_log_segment_ms,
-        // Segments are deleted only together with snapshots.
-        retention_ms: -1,
-        ..LogConfig::default()
-    };
     let checkpointed = |checkpoint| log_dir.offset(checkpoint, &name).unwrap_or(Offset(0));
     let recovery = Recovery {
         // The metadata log is always recovered from its recovery point (storage-formats §10).
@@ -165,7 +172,7 @@ fn open_log(
     };
     let open = || {
         let disk = Arc::clone(log_dir.disk());
-        Log::open(disk, name.clone(), Uuid::METADATA_TOPIC, log_config.clone(), recovery, now)
+        Log::open(disk, name.clone(), Uuid::METADATA_TOPIC, log_config(config), recovery, now)
     };
     let of_another = |id: Uuid| id != Uuid::METADATA_TOPIC;
     let found = log_dir.partitions()?.into_iter().find(|found| found.partition == name);

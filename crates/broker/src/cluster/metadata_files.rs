@@ -1,10 +1,11 @@
-//! Reading the files next to the metadata log: snapshots, the format tool's bootstrap records, and `quorum-state`.
+//! The files next to the metadata log: snapshots, the format tool's bootstrap records, and `quorum-state`.
 
 use bytes::Bytes;
 use fencepost_metadata::quorum::{
-    QUORUM_STATE_FILE, QuorumState, checkpoint_file_name, parse_checkpoint_file_name,
+    QUORUM_STATE_FILE, QuorumState, SNAPSHOT_BYTES_MAX, SnapshotId, checkpoint_file_name,
+    parse_checkpoint_file_name,
 };
-use fencepost_metadata::{Image, ImageFold, read_snapshot, snapshot_time};
+use fencepost_metadata::{Image, ImageFold, SnapshotWriter, read_snapshot, snapshot_time};
 use fencepost_records::Batches;
 use fencepost_storage::{Disk, DiskErrorKind, StorageError};
 use fencepost_types::{LeaderEpoch, Millis, Offset};
@@ -14,13 +15,39 @@ use crate::start_error::StartError;
 /// Written by `fencepost format`, and by Kafka's tool up to version 4.3. The snapshot with end offset 0 then holds only the
 /// voters. Later versions of Kafka put everything into that snapshot.
 pub(super) const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
-/// The size limit of a snapshot. A million partitions take a tenth of it.
-const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 /// `quorum-state` is one short line.
 const QUORUM_STATE_BYTES_MAX: u64 = 1 << 20;
 
-/// Identifies a snapshot: the offset after its last record, and that record's epoch.
-pub(super) type SnapshotId = (Offset, LeaderEpoch);
+/// The metadata log's directory.
+pub(super) const DIRECTORY: &str = "__cluster_metadata-0";
+/// An empty file in it, which says that the log is a copy of a quorum's. Kafka ignores the file.
+pub(super) const COPY_FILE: &str = "fencepost-cluster-member";
+
+/// Whether the directory has [`COPY_FILE`].
+pub(super) fn is_copy(disk: &dyn Disk) -> Result<bool, StorageError> {
+    match disk.open(&format!("{DIRECTORY}/{COPY_FILE}")) {
+        Ok(_) => Ok(true),
+        Err(error) if error.kind == DiskErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Creates the directory and [`COPY_FILE`] durably, before any of the quorum's records.
+pub(super) fn mark_as_copy(disk: &dyn Disk) -> Result<(), StorageError> {
+    if !is_copy(disk)? {
+        disk.create_dir(DIRECTORY)?;
+        disk.create(&format!("{DIRECTORY}/{COPY_FILE}"))?;
+    }
+    disk.sync_dir(DIRECTORY)?;
+    Ok(disk.sync_dir("")?)
+}
+
+/// A whole snapshot of `image`, whose last record has the timestamp `at`.
+pub(super) fn snapshot_bytes(image: Image, at: Millis) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    SnapshotWriter::new(image, at).for_each(|batch| bytes.extend_from_slice(batch.bytes()));
+    bytes
+}
 
 /// The snapshots in the directory, oldest first, without the format tool's.
 pub(super) fn snapshots(disk: &dyn Disk, directory: &str) -> Result<Vec<SnapshotId>, StorageError> {
@@ -45,7 +72,8 @@ pub(super) fn remove_unfinished(disk: &dyn Disk, directory: &str) -> Result<(), 
         listed => listed?,
     };
     let is_leftover = |name: &str| {
-        let snapshot = name.strip_suffix(PART_SUFFIX).or(name.strip_suffix(DELETED_SUFFIX));
+        let snapshot =
+            [PART_SUFFIX, DELETED_SUFFIX, ".tmp"].iter().find_map(|suffix| name.strip_suffix(suffix));
         snapshot.and_then(parse_checkpoint_file_name).is_some()
     };
     for entry in entries.iter().filter(|entry| is_leftover(&entry.name)) {

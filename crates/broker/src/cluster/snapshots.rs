@@ -10,29 +10,44 @@
 
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, Lane, Lock, Replica, Replicas};
+use fencepost_engine::{Cx, Lane, Lock};
+use fencepost_metadata::quorum::SnapshotId;
 use fencepost_metadata::{Image, SnapshotWriter};
-use fencepost_records::Batches;
 use fencepost_storage::{Disk, DiskFile, StorageError};
 use fencepost_types::{Millis, Nanos, Offset};
 
-use super::METADATA_TOPIC;
-use super::files::{PART_SUFFIX, SnapshotId, snapshot_path, snapshots, time_and_bytes};
-use crate::cluster::appliers::Applier;
-use crate::cluster::view::ClusterView;
+use super::appliers::Applier;
+use super::metadata_files::{DIRECTORY, PART_SUFFIX, snapshot_path, snapshots, time_and_bytes};
+use super::view::ClusterView;
 
 /// Snapshot bytes written in one step, before other chores may run.
 const PIECE_BYTES: usize = 1 << 20;
 /// Delay before a snapshot that lacked disk space or a file handle is retried.
 const RETRY_MS: i64 = 60_000;
 
-/// Writes snapshots of the published image, and removes what they make unnecessary.
+/// The metadata log on this node's disk, as its snapshots need it.
+pub(super) trait SnapshotLog: Send + Sync {
+    /// The size of its segments; 0 while it is offline.
+    fn bytes(&self) -> u64;
+
+    /// The newest committed image that ends with a batch; `None` while no snapshot can be taken.
+    fn image(&self) -> Option<Arc<Image>>;
+
+    /// Begins a new segment. Returns [`Self::image`] and the timestamp of its last record.
+    fn roll(&self, cx: &mut Cx) -> Result<Option<(Arc<Image>, Millis)>, StorageError>;
+
+    /// Moves the log start offset up to `offset`, and deletes the segments below it.
+    fn delete_below(&self, cx: &mut Cx, offset: Offset) -> Result<(), StorageError>;
+
+    /// Stops the broker because the disk has failed.
+    fn fail(&self, cx: &mut Cx, error: &StorageError);
+}
+
+/// Writes snapshots of the committed image, and removes what they make unnecessary.
 pub(crate) struct MetadataSnapshots {
     cluster: Arc<ClusterView>,
-    replicas: Arc<Replicas>,
     disk: Arc<dyn Disk>,
-    /// The metadata log.
-    log: Arc<Replica>,
+    log: Arc<dyn SnapshotLog>,
     due: Lock<Due>,
 }
 
@@ -70,36 +85,28 @@ impl Applier for MetadataSnapshots {
 }
 
 impl MetadataSnapshots {
-    /// The newest snapshot ends at `end_offset`, and the log has `bytes_below` bytes of records below that.
     pub(super) fn new(
         cluster: &Arc<ClusterView>,
-        replicas: &Arc<Replicas>,
-        log: &Arc<Replica>,
-        end_offset: Offset,
-        bytes_below: u64,
-        now: Nanos,
+        disk: &Arc<dyn Disk>,
+        log: Arc<dyn SnapshotLog>,
     ) -> Arc<Self> {
-        Arc::new(Self {
-            cluster: Arc::clone(cluster),
-            replicas: Arc::clone(replicas),
-            disk: Arc::clone(replicas.log_dir.disk()),
-            log: Arc::clone(log),
-            due: Lock::new(Due { end_offset, bytes_below, at: now, ..Due::default() }),
-        })
+        Arc::new(Self { cluster: Arc::clone(cluster), disk: Arc::clone(disk), log, due: Lock::default() })
     }
 
-    fn log_bytes(&self) -> u64 {
-        // An offline log counts as empty.
-        self.log.with(|state| state.log.size_bytes()).unwrap_or(0)
+    /// Notes that the newest snapshot ends at `end_offset`, and that the log has `bytes_since` bytes above that.
+    pub(super) fn continue_from(&self, end_offset: Offset, bytes_since: u64, now: Nanos) {
+        let bytes_below = self.log.bytes().saturating_sub(bytes_since);
+        let mut due = self.due.lock();
+        (due.end_offset, due.bytes_below, due.at) = (end_offset, bytes_below, now);
     }
 
     /// Begins a snapshot if one is due, or schedules a check for when it will be. Called after each published image.
-    fn schedule(self: &Arc<Self>, cx: &mut Cx) {
+    pub(super) fn schedule(self: &Arc<Self>, cx: &mut Cx) {
         let config = self.cluster.config();
         let bytes_max = config.metadata_log_max_record_bytes_between_snapshots.max(1) as u64;
         let interval_ms = config.metadata_log_max_snapshot_interval_ms;
-        let bytes = self.log_bytes();
-        let end_offset = self.cluster.image().offset().next();
+        let bytes = self.log.bytes();
+        let Some(end_offset) = self.log.image().map(|image| image.offset().next()) else { return };
         let next = {
             let mut due = self.due.lock();
             if due.is_running || end_offset <= due.end_offset {
@@ -130,39 +137,23 @@ impl MetadataSnapshots {
 
     fn begin(self: &Arc<Self>, cx: &mut Cx) {
         match self.create_file(cx) {
-            Ok(writing) => self.write(cx, writing),
+            Ok(Some(writing)) => self.write(cx, writing),
+            Ok(None) => self.due.lock().is_running = false,
             Err(error) => self.failed(cx, &error, None),
         }
     }
 
-    /// Begins a snapshot of the published image, which is durable. The log rolls first, so that retention can later
+    /// Begins a snapshot of the committed image. The log rolls first, so that retention can later
     /// delete the segment that the snapshot covers.
     ///
     /// Differs from Kafka, which rolls only by size and time. With its default segment size of 1 GiB, a smaller log
     /// stays in one segment until it rolls by time.
-    fn create_file(self: &Arc<Self>, cx: &mut Cx) -> Result<Writing, StorageError> {
-        let image: Image = (*self.cluster.image()).clone();
-        let at = self.time_of(image.offset())?.unwrap_or(cx.now.wall);
-        let rolled = self.log.with(|state| {
-            state.log.begin_segment(cx.now)?;
-            Ok(state.log.size_bytes())
-        });
-        let bytes_below = rolled.unwrap_or_else(|code| Err(offline(code)))?;
-        self.log.queue_sync(cx);
-        let path = snapshot_path(&self.log.name.to_string(), (image.offset().next(), image.epoch()));
+    fn create_file(&self, cx: &mut Cx) -> Result<Option<Writing>, StorageError> {
+        let Some((image, at)) = self.log.roll(cx)? else { return Ok(None) };
+        let path = snapshot_path(DIRECTORY, (image.offset().next(), image.epoch()));
         let file = self.disk.create(&format!("{path}{PART_SUFFIX}"))?;
-        Ok(Writing { writer: SnapshotWriter::new(image, at), file, position: 0, path, bytes_below })
-    }
-
-    /// The timestamp of the batch at `offset`; `None` if the log no longer has it.
-    fn time_of(&self, offset: Offset) -> Result<Option<Millis>, StorageError> {
-        let read = self.log.with(|state| {
-            let end = state.log.log_end_offset();
-            state.log.read(offset, 1, end, true).ok()
-        });
-        let slice = read.map_err(offline)?;
-        let batch = slice.and_then(|slice| Batches::new(slice.records).next());
-        Ok(batch.and_then(Result::ok).map(|batch| batch.header().max_timestamp))
+        let writer = SnapshotWriter::new((*image).clone(), at);
+        Ok(Some(Writing { writer, file, position: 0, path, bytes_below: self.log.bytes() }))
     }
 
     /// Writes and syncs one piece, then schedules the next or finishes the snapshot.
@@ -200,12 +191,15 @@ impl MetadataSnapshots {
     /// The rename comes last, so a snapshot with its final name is complete.
     fn finish(self: &Arc<Self>, cx: &mut Cx, part: &str, writing: &Writing) -> Result<(), StorageError> {
         self.disk.rename(part, &writing.path)?;
-        self.disk.sync_dir(&self.log.name.to_string())?;
+        self.disk.sync_dir(DIRECTORY)?;
         let end_offset = writing.writer.image().offset().next();
         tracing::info!(file = writing.path, bytes = writing.position, offset = %end_offset, "wrote a metadata snapshot");
         {
             let mut due = self.due.lock();
-            (due.end_offset, due.bytes_below) = (end_offset, writing.bytes_below);
+            // A newer snapshot may have come from the quorum meanwhile.
+            if end_offset > due.end_offset {
+                (due.end_offset, due.bytes_below) = (end_offset, writing.bytes_below);
+            }
             (due.at, due.is_running) = (cx.now.mono, false);
         }
         self.apply_retention(cx);
@@ -222,7 +216,7 @@ impl MetadataSnapshots {
             return;
         }
         let Some(shortage) = error.shortage() else {
-            self.replicas.fail(cx, error);
+            self.log.fail(cx, error);
             return;
         };
         tracing::warn!(%error, "the metadata snapshot is postponed: {shortage}");
@@ -237,31 +231,33 @@ impl MetadataSnapshots {
     /// always kept.
     pub(crate) fn apply_retention(&self, cx: &mut Cx) {
         if let Err(error) = self.remove_old(cx) {
-            self.replicas.chore_failed(cx, &error);
+            match error.shortage() {
+                Some(shortage) => tracing::warn!(%error, "a background task is postponed: {shortage}"),
+                None => self.log.fail(cx, &error),
+            }
         }
     }
 
     fn remove_old(&self, cx: &mut Cx) -> Result<(), StorageError> {
-        if cx.kernel.health.has_log_dir_failed() {
+        if cx.kernel.health.has_log_dir_failed() || self.log.image().is_none() {
             return Ok(());
         }
         let config = self.cluster.config();
         let (bytes_max, ms_max) = (config.metadata_max_retention_bytes, config.metadata_max_retention_ms);
-        let directory = self.log.name.to_string();
         let mut kept = Vec::new();
-        for id in snapshots(&*self.disk, &directory)? {
-            let (time, bytes) = time_and_bytes(&*self.disk, &snapshot_path(&directory, id))?;
+        for id in snapshots(&*self.disk, DIRECTORY)? {
+            let (time, bytes) = time_and_bytes(&*self.disk, &snapshot_path(DIRECTORY, id))?;
             kept.push((id, time, bytes));
         }
         while let [(oldest, time, _), (next, _, _), ..] = kept[..] {
             let snapshot_bytes: u64 = kept.iter().map(|(_, _, bytes)| bytes).sum();
-            let bytes = i64::try_from(self.log_bytes() + snapshot_bytes).unwrap_or(i64::MAX);
+            let bytes = i64::try_from(self.log.bytes() + snapshot_bytes).unwrap_or(i64::MAX);
             let is_old = ms_max >= 0 && time.is_some_and(|time| cx.now.wall.since(time) > ms_max);
             if !is_old && (bytes_max < 0 || bytes <= bytes_max) {
                 break;
             }
             self.move_log_start(cx, next)?;
-            self.disk.remove(&snapshot_path(&directory, oldest))?;
+            self.disk.remove(&snapshot_path(DIRECTORY, oldest))?;
             kept.remove(0);
         }
         Ok(())
@@ -269,21 +265,11 @@ impl MetadataSnapshots {
 
     /// Moves the log start offset to the end of this snapshot, and deletes the segments below it.
     fn move_log_start(&self, cx: &mut Cx, (end_offset, _): SnapshotId) -> Result<(), StorageError> {
-        let before = self.log_bytes();
-        self.log.delete_records(cx, end_offset).map_err(offline)?;
-        let delay_ms = self.cluster.topic_config(METADATA_TOPIC).file_delete_delay_ms;
-        self.log.with(|state| state.config.file_delete_delay_ms = delay_ms).map_err(offline)?;
-        self.log.apply_retention(cx)?;
-        let removed = before.saturating_sub(self.log_bytes());
+        let before = self.log.bytes();
+        self.log.delete_below(cx, end_offset)?;
+        let removed = before.saturating_sub(self.log.bytes());
         let mut due = self.due.lock();
         due.bytes_below = due.bytes_below.saturating_sub(removed);
         Ok(())
-    }
-}
-
-fn offline(code: fencepost_types::ErrorCode) -> StorageError {
-    StorageError::Offline {
-        directory: METADATA_TOPIC.to_owned(),
-        reason: format!("its replica returned {code}"),
     }
 }
