@@ -23,7 +23,7 @@ use crate::cluster::appliers::Publisher;
 use crate::cluster::controller::embedded::EmbeddedController;
 use crate::cluster::logins::jwks::JwksSource;
 use crate::cluster::membership::Membership;
-use crate::cluster::metadata_log::MetadataSnapshots;
+use crate::cluster::source::MetadataSource;
 use crate::probe::{RequestProbe, TxnProbe};
 use crate::quotas::QuotaKind;
 use crate::settings::SocketOptions;
@@ -35,7 +35,7 @@ pub struct Broker {
     pub(crate) node: Arc<Node>,
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) controller: ControllerSite,
-    pub(crate) snapshots: Arc<MetadataSnapshots>,
+    pub(crate) source: Arc<dyn MetadataSource>,
     pub(crate) cleaner: Arc<Cleaner>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) durability: Durability,
@@ -243,9 +243,9 @@ impl Drop for Broker {
     fn drop(&mut self) {
         self.kernel.dismantle(|cx| {
             self.publisher.close();
-            match &self.controller {
-                ControllerSite::Embedded(controller) => controller.clear(),
-                ControllerSite::Remote(controller) => controller.clear(),
+            self.source.close();
+            if let ControllerSite::Remote(controller) = &self.controller {
+                controller.clear();
             }
             self.node.transactions.host.producer_ids.clear();
             self.node.transactions.resign_all(cx);

@@ -31,8 +31,14 @@ impl Exit {
         (Self::Ok, "Success, or the reader of the output closed the pipe."),
         (Self::Problem, "A check found a problem, a wait timed out, or something failed on this machine."),
         (Self::Usage, "The command line or the client settings are wrong, or a confirmation is missing."),
-        (Self::Unreachable, "A broker could not be reached or did not respond. For `serve`: no controller did."),
-        (Self::Refused, "A broker refused the login or at least one item, or does not know the name. For `serve`: the cluster refuses this broker."),
+        (
+            Self::Unreachable,
+            "A broker could not be reached or did not respond. For `serve`: no controller did.",
+        ),
+        (
+            Self::Refused,
+            "A broker refused the login or at least one item, or does not know the name. For `serve`: the cluster refuses this broker.",
+        ),
     ];
 }
 

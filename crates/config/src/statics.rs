@@ -2,8 +2,8 @@
 //! key table.
 
 mod alone;
-pub(crate) mod directories;
 pub(crate) mod cluster;
+pub(crate) mod directories;
 pub(crate) mod listeners;
 
 use alloc::collections::BTreeMap;

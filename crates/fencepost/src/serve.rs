@@ -5,10 +5,11 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::Args;
-use fencepost_cli::{Exit, Failure, Program, Session, Spec};
+use fencepost_cli::prelude::Exit;
+use fencepost_cli::{Failure, Program, Session, Spec};
 use fencepost_server::{
-    LogFormat, Server, ServerError, ServerSettings, StartOptions, Storage, check_mode_of_properties, settings_from,
-    start_logging,
+    LogFormat, Server, ServerError, ServerSettings, StartOptions, Storage, check_mode_of_properties,
+    settings_from, start_logging,
 };
 
 use crate::lifecycle;
@@ -49,7 +50,9 @@ impl Program for ServeArguments {
 
     fn run(self, _: &Session) -> Result<(), Failure> {
         run(&self).map_err(|error| match error.downcast_ref() {
-            Some(ServerError::Rejected(why, message)) => Failure::new(if why.is_silence() { Exit::Unreachable } else { Exit::Refused }, message),
+            Some(ServerError::Rejected(why, message)) => {
+                Failure::new(if why.is_silence() { Exit::Unreachable } else { Exit::Refused }, message)
+            }
             Some(_) | None => Failure::local(error),
         })
     }

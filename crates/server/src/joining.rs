@@ -53,7 +53,8 @@ impl Member<'_> {
         self.broker.ask_to_be_fenced(self.clock.now());
         // The engine's timer may be stuck on the failed disk.
         let limit = Duration::from_millis(FENCE_WAIT_MS as u64);
-        let _overdue = tokio::time::timeout(limit, self.edge.state(self.broker, BrokerState::ShuttingDown)).await;
+        let _overdue =
+            tokio::time::timeout(limit, self.edge.state(self.broker, BrokerState::ShuttingDown)).await;
     }
 
     fn error(&self, message: String) -> ServerError {

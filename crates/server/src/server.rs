@@ -105,7 +105,11 @@ impl Server {
         health.begin(Step::LoginKeys);
         // A clean stop spares the next start a recovery.
         let jwks = jwks::start(&broker).await.inspect_err(|_| drop(broker.stop(&|| clock.now())))?;
-        health.begin(if broker.state() == BrokerState::Running { Step::Listeners } else { Step::Registration });
+        health.begin(if broker.state() == BrokerState::Running {
+            Step::Listeners
+        } else {
+            Step::Registration
+        });
         let threads = Threads::start(&broker, &edge, &clock)?;
         hooks.iter().for_each(|hooks| hooks.loaded(&broker));
         let sockets = Member { broker: &broker, edge: &edge, clock: &clock }.listen(bound).await?;
@@ -142,7 +146,11 @@ impl Server {
             _jwks: jwks,
         };
         server.serve_http(server.admin_address().and(options.admin_routes).map(|routes| routes(&server)));
-        health.run(&server.broker, server.clock.clone(), Duration::from_millis(config.liveness_stall_ms as u64));
+        health.run(
+            &server.broker,
+            server.clock.clone(),
+            Duration::from_millis(config.liveness_stall_ms as u64),
+        );
         Ok(server)
     }
 
@@ -263,8 +271,15 @@ async fn load(
             None => leaders,
             Some(hooks) => hooks.markers(leaders),
         };
-        let broker =
-            Broker::start_with(disk, edge.clone(), settings.broker, listeners, Arc::new(fencepost_peers::NoNetwork), &|| clock.now(), &markers)?;
+        let broker = Broker::start_with(
+            disk,
+            edge.clone(),
+            settings.broker,
+            listeners,
+            Arc::new(fencepost_peers::NoNetwork),
+            &|| clock.now(),
+            &markers,
+        )?;
         edge.meters.iter().for_each(|meters| broker.probe_transactions(meters.clone()));
         // The markers of decided transactions wait for these syncs.
         edge.health.begin(Step::Transactions);

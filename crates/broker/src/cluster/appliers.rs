@@ -71,7 +71,12 @@ impl Publisher {
     /// a new entry.
     ///
     /// Errors: a log cannot be opened.
-    pub(crate) fn recover(&self, cx: &mut Cx, appliers: &[Arc<dyn Applier>], image: Arc<Image>) -> Result<(), StorageError> {
+    pub(crate) fn recover(
+        &self,
+        cx: &mut Cx,
+        appliers: &[Arc<dyn Applier>],
+        image: Arc<Image>,
+    ) -> Result<(), StorageError> {
         let change = Change { is_first: true, ..self.show(image) };
         appliers.iter().try_for_each(|applier| applier.apply(cx, &change))
     }
@@ -167,7 +172,11 @@ impl Publisher {
             now.is_some_and(|now| now.partition_epoch == was.new.partition_epoch)
         };
         let current = |changes: &[LocalChange]| changes.iter().filter(is_current).cloned().collect();
-        let local = LocalChanges { leaders: current(&earlier.leaders), followers: current(&earlier.followers), ..LocalChanges::default() };
+        let local = LocalChanges {
+            leaders: current(&earlier.leaders),
+            followers: current(&earlier.followers),
+            ..LocalChanges::default()
+        };
         self.run(cx, &appliers, Change { image, delta: Delta::default(), local, is_first: false });
     }
 }

@@ -42,7 +42,8 @@ impl Session {
     /// Whether a Produce with `acks` may be appended. Other brokers may lead this broker's partitions by now if it has lost the
     /// controller, or is fenced. Differs from Kafka, which goes on acknowledging (cluster §9.4).
     pub(crate) fn accepts_writes(&self, now: Nanos, acks: i16) -> bool {
-        now.0 < self.writes_until.load(Ordering::Relaxed) && (acks == -1 || !self.is_image_outdated.load(Ordering::Relaxed))
+        now.0 < self.writes_until.load(Ordering::Relaxed)
+            && (acks == -1 || !self.is_image_outdated.load(Ordering::Relaxed))
     }
 
     pub(super) fn epoch(&self) -> BrokerEpoch {

@@ -16,7 +16,7 @@ pub(super) fn start(broker: &Broker, cx: &Cx) {
     let replicas = Arc::clone(&broker.node.replicas);
     cx.every(config.producer_id_expiration_check_interval_ms.into(), move |cx| replicas.expire_producers(cx));
 
-    let (replicas, snapshots) = (Arc::clone(&broker.node.replicas), Arc::clone(&broker.snapshots));
+    let (replicas, snapshots) = (Arc::clone(&broker.node.replicas), broker.source.snapshots());
     cx.every(config.log_retention_check_interval_ms, move |cx| {
         replicas.apply_retention(cx);
         snapshots.apply_retention(cx);

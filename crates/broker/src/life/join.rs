@@ -17,6 +17,7 @@ use crate::broker::Broker;
 use crate::cluster::appliers::Applier;
 use crate::cluster::membership::Member;
 use crate::cluster::source::Trouble;
+use crate::directories::startup;
 use crate::start_error::StartError;
 
 impl Member for Broker {
@@ -35,7 +36,7 @@ impl Member for Broker {
     }
 
     fn trouble(&self) -> Option<Trouble> {
-        None
+        self.source.reading().trouble
     }
 }
 
@@ -43,11 +44,18 @@ impl Broker {
     /// Begins at the first tick, when the edge's threads run.
     pub(super) fn join(self: &Arc<Self>, cx: &mut Cx) {
         self.membership.join(cx, Arc::<Self>::downgrade(self));
+        let source = Arc::clone(&self.source);
+        cx.after(Lane::Prompt, 0, move |cx| source.start(cx));
     }
 
-    fn open_logs(&self, cx: &mut Cx, appliers: &[Arc<dyn Applier>], image: Arc<Image>) -> Result<(), StartError> {
-        super::start::take_over(&self.node.replicas.log_dir)?;
-        self.set_aside_strays(&image, false)?;
+    fn open_logs(
+        &self,
+        cx: &mut Cx,
+        appliers: &[Arc<dyn Applier>],
+        image: Arc<Image>,
+    ) -> Result<(), StartError> {
+        startup::take_over(cx, &self.node.replicas)?;
+        startup::set_aside_strays(cx, &self.node.cluster, &self.node.replicas, &image, false)?;
         Ok(self.publisher.recover(cx, appliers, image)?)
     }
 
@@ -69,7 +77,9 @@ impl Broker {
 fn has_lost_records(replica: &Replica) -> bool {
     let found = replica.with(|state| {
         let (report, is_compacted) = (state.log.recovery_report(), state.log.config().cleanup_policy.compact);
-        report.cut.is_some() || report.checkpoint_beyond_end.is_some() || !(is_compacted || report.gaps.is_empty())
+        report.cut.is_some()
+            || report.checkpoint_beyond_end.is_some()
+            || !(is_compacted || report.gaps.is_empty())
     });
     found.unwrap_or(true)
 }

@@ -34,8 +34,8 @@ impl Broker {
                 .validate(cluster.config_view(&statics, &cluster.image()), &[])
                 .map_err(|message| ConfigError { key: "listeners".to_owned(), message })?;
             if let Some(embedded) = self.controller.embedded() {
-embedded.cell.configure(|controller| controller.set_statics(Arc::clone(&statics)));
-}
+                embedded.cell.configure(|controller| controller.set_statics(Arc::clone(&statics)));
+            }
             Ok(Some(statics))
         })?;
         Ok(reloaded)

@@ -15,10 +15,10 @@ use super::{chores, unmet};
 use crate::api::Node;
 use crate::broker::Broker;
 use crate::cluster::controller::asks::{Bootstrap, CreateTopics};
-use crate::cluster::controller::embedded::EmbeddedController;
 use crate::cluster::controller::host::ControllerHost;
 use crate::cluster::membership::sentences;
 use crate::cluster::metadata_log::MetadataLog;
+use crate::directories::startup;
 use crate::start_error::StartError;
 
 impl Broker {
@@ -43,14 +43,17 @@ impl Broker {
     }
 
     /// The rest of startup, once the node leads its metadata log. `is_suspect` if that may have lost records.
-    pub(super) fn serve_alone(&self, controller: &EmbeddedController, is_suspect: bool, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
+    pub(super) fn serve_alone(&self, is_suspect: bool, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
         self.register(clock)?;
-        self.create_internal_topics(&controller.image(), clock)?;
-        let (appliers, image) = (self.appliers(), Arc::new(controller.image()));
-        self.set_aside_strays(&image, is_suspect)?;
+        self.create_internal_topics(&self.source.image(), clock)?;
+        let (appliers, image) = (self.appliers(), self.source.image());
+        let Node { cluster, replicas, .. } = &*self.node;
+        self.kernel
+            .enter(clock(), |cx| startup::set_aside_strays(cx, cluster, replicas, &image, is_suspect))?;
         self.kernel.enter(clock(), |cx| self.publisher.recover(cx, &appliers, image))?;
         self.kernel.enter(clock(), |cx| self.publisher.open(cx, &appliers));
         self.kernel.enter(clock(), |cx| {
+            Arc::clone(&self.source).start(cx);
             chores::start(self, cx);
             unmet::events(&self.node.cluster.statics()).for_each(|event| cx.emit(event));
         });
@@ -59,10 +62,13 @@ impl Broker {
 
     /// Registers this node as controller and as broker. Unfencing gives it its leaderships.
     pub(crate) fn register(&self, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
-        let (requests, incarnation_id) = (&self.membership.requests, Uuid::from_random(self.kernel.edge.random()));
+        let (requests, incarnation_id) =
+            (&self.membership.requests, Uuid::from_random(self.kernel.edge.random()));
         let endpoints = self.node.cluster.listeners.controller_endpoints();
         self.drive(RegisterController { incarnation_id, endpoints }, clock)?;
-        let outcome = self.wait_for(clock, |cx, then| requests.register(cx, incarnation_id, requests.previous_epoch(), then))?;
+        let outcome = self.wait_for(clock, |cx, then| {
+            requests.register(cx, incarnation_id, requests.previous_epoch(), then)
+        })?;
         let Outcome::Registered(epoch) = outcome else { return Err(self.refused(outcome)) };
         self.kernel.enter(clock(), |cx| self.membership.adopt(cx, epoch));
         self.heartbeat(Wish::Serve, clock)
@@ -84,14 +90,17 @@ impl Broker {
 
     fn heartbeat(&self, wish: Wish, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
         let (epoch, offset) = (self.node.cluster.broker_epoch(), self.node.cluster.image().offset());
-        let outcome = self.wait_for(clock, |cx, then| self.membership.requests.heartbeat(cx, epoch, offset, wish, then))?;
+        let outcome = self
+            .wait_for(clock, |cx, then| self.membership.requests.heartbeat(cx, epoch, offset, wish, then))?;
         if matches!(outcome, Outcome::Heard { .. }) { Ok(()) } else { Err(self.refused(outcome)) }
     }
 
     fn refused(&self, outcome: Outcome) -> StartError {
-        StartError::Metadata(match (outcome, self.controller.embedded()) {
-            (Outcome::Refused(ErrorCode::UnsupportedVersion), Some(own)) => sentences::incompatible(&own.image()),
-            _ => format!("{outcome:?}"),
+        let is_incompatible = outcome == Outcome::Refused(ErrorCode::UnsupportedVersion);
+        StartError::Metadata(if is_incompatible {
+            sentences::incompatible(&self.source.image())
+        } else {
+            format!("{outcome:?}")
         })
     }
 

@@ -37,6 +37,7 @@ impl Broker {
     pub fn stop(&self, clock: &dyn Fn() -> Now) -> Result<(), StartError> {
         self.begin_shutdown(clock());
         if !self.membership.is_open() {
+            self.source.close();
             // Logs that were not recovered must keep their checkpoints, and must not be declared clean.
             return Ok(());
         }
@@ -46,6 +47,7 @@ impl Broker {
         if self.controller.embedded().is_some() {
             self.resign(clock)?;
         }
+        self.source.close();
         self.publisher.close();
         self.kernel.enter(clock(), |cx| replicas.close(cx))?;
         Ok(replicas.mark_clean(self.node.cluster.broker_epoch().0)?)

@@ -18,8 +18,8 @@ use crate::broker::{Broker, ControllerSite};
 use crate::cluster::appliers::{Applier, Publisher};
 use crate::cluster::controller::ControllerClient;
 use crate::cluster::membership::Membership;
-use crate::cluster::metadata_log::MetadataSnapshots;
 use crate::cluster::replicas::ReplicaApplier;
+use crate::cluster::source::MetadataSource;
 use crate::cluster::view::ClusterView;
 use crate::groups::GroupHost;
 use crate::hanging::Detector;
@@ -42,7 +42,12 @@ pub(super) struct Parts<'a> {
 
 impl Broker {
     /// A broker that has neither registered nor opened a partition.
-    pub(super) fn wire(cx: &Cx, parts: Parts, controller: ControllerSite, snapshots: Arc<MetadataSnapshots>) -> Arc<Self> {
+    pub(super) fn wire(
+        cx: &Cx,
+        parts: Parts,
+        controller: ControllerSite,
+        source: Arc<dyn MetadataSource>,
+    ) -> Arc<Self> {
         let link: Arc<dyn ControllerLink> = match &controller {
             ControllerSite::Embedded(controller) => controller.clone(),
             ControllerSite::Remote(controller) => controller.clone(),
@@ -51,26 +56,35 @@ impl Broker {
         Arc::new(Self {
             kernel: Arc::clone(cx.kernel),
             cleaner: cleaner(cluster.clone(), replicas.clone()),
-            membership: Membership::new(cx, cluster.clone(), replicas.clone(), link.clone(), settings.refuses_unserved_features),
+            membership: Membership::new(
+                cx,
+                cluster.clone(),
+                replicas.clone(),
+                link.clone(),
+                settings.refuses_unserved_features,
+            ),
             publisher: publisher.clone(),
             durability: settings.durability,
             node: node(parts, &controller, link),
             controller,
-            snapshots,
+            source,
         })
     }
 
     /// The appliers in their order. Shards need their replicas, and markers need the group shards.
     pub(super) fn appliers(&self) -> Vec<Arc<dyn Applier>> {
         let Node { cluster, replicas, groups, transactions, .. } = &*self.node;
-        let replicas =
-            ReplicaApplier { cluster: Arc::clone(cluster), replicas: Arc::clone(replicas), durability: self.durability };
+        let replicas = ReplicaApplier {
+            cluster: Arc::clone(cluster),
+            replicas: Arc::clone(replicas),
+            durability: self.durability,
+        };
         vec![
             Arc::new(replicas),
             groups.clone(),
             transactions.clone(),
             self.node.hanging.applier(&self.kernel),
-            self.snapshots.clone(),
+            self.source.snapshots(),
             self.node.quotas.clone(),
         ]
     }
@@ -78,7 +92,10 @@ impl Broker {
 
 fn node(parts: Parts, site: &ControllerSite, link: Arc<dyn ControllerLink>) -> Arc<Node> {
     let Parts { settings, cluster, replicas, network, versions, authorizer, decorate, .. } = parts;
-    let controller: Arc<dyn ControllerClient> = site.embedded().expect("only a standalone node starts").clone();
+    let controller: Arc<dyn ControllerClient> = match site {
+        ControllerSite::Embedded(own) => own.clone(),
+        ControllerSite::Remote(_) => Arc::new(crate::cluster::controller::NotForwarded),
+    };
     let groups =
         Shards::new(OFFSETS_TOPIC, GroupHost { cluster: cluster.clone(), replicas: replicas.clone() });
     let marker_versions = versions.advertised_range(ApiKey::WriteTxnMarkers);

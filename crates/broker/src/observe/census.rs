@@ -129,7 +129,10 @@ impl Broker {
             transactions: self.transaction_census(now),
             cleaner: self.cleaner.report(),
             directories: self.directory_census(),
-            is_active_controller: self.controller.embedded().is_some_and(|own| own.cell.coordinator_epoch().is_ok()),
+            is_active_controller: self
+                .controller
+                .embedded()
+                .is_some_and(|own| own.cell.coordinator_epoch().is_ok()),
             state: self.state(),
             active_brokers: cluster.image().brokers().values().filter(|broker| !broker.fenced).count(),
             unclean_elections: cluster.unclean_elections.load(Ordering::Relaxed),

@@ -10,7 +10,6 @@ use fencepost_transaction::TransactionShard;
 use fencepost_types::{CoordinatorEpoch, ErrorCode, Millis, Offset};
 
 use crate::broker::Broker;
-use crate::cluster::metadata_log::replay_from_disk;
 use crate::groups::config::group_config;
 
 /// How much of each producer's window was restored at startup.
@@ -45,14 +44,7 @@ impl Broker {
         for cell in self.node.groups.all() {
             verify_shard(&cell, GroupShard::new(config.clone()), written);
         }
-        let Some(controller) = self.controller.embedded() else { return };
-        let log = &controller.cell.replica;
-        match replay_from_disk(&self.node.cluster, &**self.node.replicas.log_dir.disk(), log) {
-            Ok(replayed) => {
-                assert_eq!(controller.image(), replayed, "the live and the replayed metadata")
-            }
-            Err(error) => assert!(log.is_offline(), "{error}"),
-        }
+        self.source.verify();
     }
 }
 

@@ -62,7 +62,8 @@ fn check_bootstrap_servers(config: &StaticConfig) -> Result<(), ConfigError> {
     if servers.is_empty() || (servers.len() == 1 && servers.iter().all(|server| is_own(server, &own))) {
         return Ok(());
     }
-    let because = "this node is standalone; list only its own controller listener, or set process.roles=broker";
+    let because =
+        "this node is standalone; list only its own controller listener, or set process.roles=broker";
     Err(refused(KEY, config.get(KEY).unwrap_or_default(), because))
 }
 

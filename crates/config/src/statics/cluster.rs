@@ -40,7 +40,8 @@ impl StaticConfig {
 
     /// The name, in capitals, and the protocol of the controllers' listener that this broker connects to.
     pub fn controller_listener(&self) -> (String, SecurityProtocol) {
-        let name = self.list(LISTENER_NAMES).first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
+        let name =
+            self.list(LISTENER_NAMES).first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
         let protocol = self.protocols().ok().and_then(|protocols| protocols.get(&name).copied());
         (name, protocol.unwrap_or(SecurityProtocol::Plaintext))
     }
@@ -61,7 +62,11 @@ impl StaticConfig {
             };
             // Kafka allows a scheme, and ignores it.
             let (host, port) = split_host_and_port(address.rsplit("://").next()?.trim())?;
-            (!host.is_empty() && !host.contains('@') && port != 0).then_some(ControllerAddress { id, host, port })
+            (!host.is_empty() && !host.contains('@') && port != 0).then_some(ControllerAddress {
+                id,
+                host,
+                port,
+            })
         };
         self.list(key).iter().map(parse).collect()
     }
@@ -69,14 +74,18 @@ impl StaticConfig {
 
 /// Rejects a configuration with which this broker could not reach the controllers, or the other brokers could not reach it.
 pub(super) fn check(config: &StaticConfig) -> Result<(), ConfigError> {
-    for (key, why) in [(VOTERS, "each entry must be ID@HOST:PORT"), (BOOTSTRAP_SERVERS, "each entry must be HOST:PORT")] {
+    for (key, why) in
+        [(VOTERS, "each entry must be ID@HOST:PORT"), (BOOTSTRAP_SERVERS, "each entry must be HOST:PORT")]
+    {
         if config.addresses_in(key).contains(&None) {
             return Err(invalid(config, key, why));
         }
     }
     let controllers = config.controller_addresses();
     if controllers.is_empty() {
-        return Err(needs(&format!("{BOOTSTRAP_SERVERS} or {VOTERS}; a standalone node has broker,controller")));
+        return Err(needs(&format!(
+            "{BOOTSTRAP_SERVERS} or {VOTERS}; a standalone node has broker,controller"
+        )));
     }
     if config.get("node.id").is_none() {
         return Err(needs("a node.id that no other node of the cluster has"));
@@ -97,15 +106,22 @@ fn check_listeners(config: &StaticConfig) -> Result<(), ConfigError> {
         return Err(needs(LISTENER_NAMES));
     }
     if listeners.iter().any(|listener| listener.is_controller) {
-        return Err(invalid(config, "listeners", "with process.roles=broker it must not have a controller's listener"));
+        return Err(invalid(
+            config,
+            "listeners",
+            "with process.roles=broker it must not have a controller's listener",
+        ));
     }
-    let is_secured = listeners.iter().any(|listener| listener.security_protocol != SecurityProtocol::Plaintext);
+    let is_secured =
+        listeners.iter().any(|listener| listener.security_protocol != SecurityProtocol::Plaintext);
     if is_secured && !config.protocols()?.contains_key(&controller) {
         return Err(needs(&format!("the protocol of {controller} in listener.security.protocol.map")));
     }
     let inter_broker = config.inter_broker_listener();
     if listeners.iter().all(|listener| listener.name != inter_broker) {
-        return Err(needs(&format!("inter.broker.listener.name, because no listener is called {inter_broker}")));
+        return Err(needs(&format!(
+            "inter.broker.listener.name, because no listener is called {inter_broker}"
+        )));
     }
     Ok(())
 }
@@ -129,7 +145,10 @@ mod tests {
     fn a_broker_has_kafkas_defaults() {
         let statics = broker(&[]).unwrap();
         let config = BrokerConfig::from_static(&statics);
-        assert_eq!((config.offsets_topic_replication_factor, config.transaction_state_log_replication_factor), (3, 3));
+        assert_eq!(
+            (config.offsets_topic_replication_factor, config.transaction_state_log_replication_factor),
+            (3, 3)
+        );
         assert_eq!((config.transaction_state_log_min_isr, config.durability), (2, Durability::PageCache));
         assert_eq!(statics.listeners().unwrap()[0].host, "");
         assert_eq!(BrokerConfig::default().durability, Durability::Fsync);
@@ -139,8 +158,15 @@ mod tests {
     #[test]
     fn controllers_come_from_both_lists() {
         let statics = broker(&[(VOTERS, "7@[::1]:1, 8@SSL://b:2"), (LISTENER_NAMES, "ssl,other")]).unwrap();
-        let address = |(id, host, port): (Option<i32>, &str, u16)| ControllerAddress { id: id.map(BrokerId), host: host.into(), port };
-        assert_eq!(statics.controller_addresses(), [(Some(7), "::1", 1), (Some(8), "b", 2), (None, "a", 9093)].map(address));
+        let address = |(id, host, port): (Option<i32>, &str, u16)| ControllerAddress {
+            id: id.map(BrokerId),
+            host: host.into(),
+            port,
+        };
+        assert_eq!(
+            statics.controller_addresses(),
+            [(Some(7), "::1", 1), (Some(8), "b", 2), (None, "a", 9093)].map(address)
+        );
         assert_eq!(statics.controller_listener(), ("SSL".into(), SecurityProtocol::Ssl));
     }
 

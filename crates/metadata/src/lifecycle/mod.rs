@@ -299,7 +299,9 @@ impl Lifecycle {
 
     /// The request in flight has ended.
     pub fn answered(&mut self, now: Nanos, outcome: Outcome) {
-        let Some(request) = self.in_flight.take().filter(|request| request.epoch == self.epoch) else { return };
+        let Some(request) = self.in_flight.take().filter(|request| request.epoch == self.epoch) else {
+            return;
+        };
         let mut next = Some(request.sent.plus_ms(self.timing.heartbeat_ms));
         let mut sooner = |delay_ms| next = next.min(Some(now.plus_ms(delay_ms)));
         match outcome {
@@ -351,9 +353,14 @@ impl Lifecycle {
         }
         if self.in_flight.is_none() && is_due(self.next_request) {
             let Self { epoch, wish, failed_directories, incarnation_id, previous_epoch, .. } = *self;
-            (self.in_flight, self.next_request) = (Some(InFlight { sent: now, epoch, wish, failed_directories }), None);
+            (self.in_flight, self.next_request) =
+                (Some(InFlight { sent: now, epoch, wish, failed_directories }), None);
             let is_registered = epoch != BrokerEpoch::NONE;
-            return Some(if is_registered { Action::Heartbeat(wish) } else { Action::Register { incarnation_id, previous_epoch } });
+            return Some(if is_registered {
+                Action::Heartbeat(wish)
+            } else {
+                Action::Register { incarnation_id, previous_epoch }
+            });
         }
         if self.state == BrokerState::Starting && self.has_seen_own {
             self.state = BrokerState::Recovery;

@@ -10,7 +10,8 @@ const TIMING: Timing = Timing {
 const EPOCH: BrokerEpoch = BrokerEpoch(10);
 const FENCED: Outcome = Outcome::Heard { is_fenced: true, should_shut_down: false };
 const UNFENCED: Outcome = Outcome::Heard { is_fenced: false, should_shut_down: false };
-const REGISTER: Action = Action::Register { incarnation_id: Uuid::from_u128(1), previous_epoch: BrokerEpoch(5) };
+const REGISTER: Action =
+    Action::Register { incarnation_id: Uuid::from_u128(1), previous_epoch: BrokerEpoch(5) };
 
 fn at(ms: i64) -> Nanos {
     Nanos(0).plus_ms(ms)

@@ -190,9 +190,15 @@ fn unnamed_host(listener: &str, statics: &StaticConfig) -> Result<String, Config
     }
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").map_err(|_| ConfigError {
         key: "advertised.listeners".to_owned(),
-        message: format!("advertised.listeners must give a host for {listener}: this machine's name is unknown."),
+        message: format!(
+            "advertised.listeners must give a host for {listener}: this machine's name is unknown."
+        ),
     })?;
-    tracing::info!(listener, host = name.trim(), "advertising this machine's name; advertised.listeners can give another");
+    tracing::info!(
+        listener,
+        host = name.trim(),
+        "advertising this machine's name; advertised.listeners can give another"
+    );
     Ok(name.trim().to_owned())
 }
 

@@ -40,3 +40,16 @@ impl dyn ControllerClient {
         Arc::clone(self).submit(cx, Submission::new::<ControllerHost, A>(ask, then));
     }
 }
+
+/// A remote controller, which takes no typed requests.
+pub(crate) struct NotForwarded;
+
+impl ControllerClient for NotForwarded {
+    fn submit(self: Arc<Self>, cx: &mut Cx, submission: Submission<Controller>) {
+        submission.fail(cx, fencepost_types::ErrorCode::NotController);
+    }
+
+    fn quorum(&self) -> Quorum {
+        Quorum { leader: BrokerId::NONE, high_watermark: Offset(-1), log_end_offset: Offset(-1) }
+    }
+}

@@ -63,9 +63,22 @@ impl Membership {
     ) -> Arc<Self> {
         let timing = timing(&cluster.config(), cluster.is_standalone());
         let requests = Requests { cluster, replicas, link };
-        let lifecycle = Lifecycle::new(cx.now.mono, timing, Uuid::from_random(cx.random()), requests.previous_epoch());
-        let state = State { lifecycle, timer: None, newest: Arc::default(), is_open: false, applied_offset: Offset(-1), rejection: None };
-        Arc::new(Self { requests, refuses_unserved_features, member: OnceLock::new(), state: Lock::new(state) })
+        let lifecycle =
+            Lifecycle::new(cx.now.mono, timing, Uuid::from_random(cx.random()), requests.previous_epoch());
+        let state = State {
+            lifecycle,
+            timer: None,
+            newest: Arc::default(),
+            is_open: false,
+            applied_offset: Offset(-1),
+            rejection: None,
+        };
+        Arc::new(Self {
+            requests,
+            refuses_unserved_features,
+            member: OnceLock::new(),
+            state: Lock::new(state),
+        })
     }
 
     /// Begins to join the cluster.
@@ -208,7 +221,11 @@ impl Membership {
 
     fn sighting(&self, image: &Image) -> Sighting {
         let own = image.broker(self.requests.cluster.node_id);
-        Sighting { offset: image.offset(), epoch: own.map(|own| own.epoch), is_fenced: own.is_none_or(|own| own.fenced) }
+        Sighting {
+            offset: image.offset(),
+            epoch: own.map(|own| own.epoch),
+            is_fenced: own.is_none_or(|own| own.fenced),
+        }
     }
 }
 
@@ -221,7 +238,8 @@ impl SessionKeeper for Membership {
         let is_refused = unserved.is_some() && self.refuses_unserved_features;
         let is_admitted = self.update(cx, |state| {
             if image.offset() > state.newest.offset() {
-                let before = sentences::unserved_features(&std::mem::replace(&mut state.newest, Arc::clone(image)));
+                let before = sentences::unserved_features(&state.newest);
+state.newest = Arc::clone(image);
                 if let Some(features) = unserved.filter(|now| !is_refused && before.as_ref() != Some(now)) {
                     tracing::warn!("the cluster has finalized {features}; groups of these types fail on partitions that this broker leads");
                 }
@@ -236,7 +254,8 @@ impl SessionKeeper for Membership {
 
     fn applied(self: Arc<Self>, cx: &mut Cx, image: &Image) {
         // Another broker's controlled shutdown waits until every active broker has reported this offset (cluster §9.3).
-        let is_awaited = image.brokers().values().any(|broker| broker.in_controlled_shutdown && !broker.fenced);
+        let is_awaited =
+            image.brokers().values().any(|broker| broker.in_controlled_shutdown && !broker.fenced);
         self.update(cx, |state| {
             state.applied_offset = image.offset();
             if self.member.get().is_some() {
@@ -249,7 +268,7 @@ impl SessionKeeper for Membership {
     }
 
     fn heartbeat_now(self: Arc<Self>, cx: &mut Cx) {
-        let (now, failed) = (cx.now.mono, 0);
+        let (now, failed) = (cx.now.mono, self.requests.replicas.failed_directories().len());
         self.update(cx, |state| {
             state.lifecycle.directories_failed(now, failed);
             state.lifecycle.hurry();

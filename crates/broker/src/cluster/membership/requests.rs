@@ -32,11 +32,17 @@ impl Requests {
     /// The epoch in the clean-shutdown files. Anything but [`BrokerEpoch::NONE`] tells the controller that no record was lost
     /// (cluster §9.5).
     pub(crate) fn previous_epoch(&self) -> BrokerEpoch {
-        self.replicas.log_dir.clean_broker_epoch().map_or(BrokerEpoch::NONE, BrokerEpoch)
+        self.replicas.previous_broker_epoch().map_or(BrokerEpoch::NONE, BrokerEpoch)
     }
 
     /// Sends a registration. Version 4 is the first that can claim level 0 of a feature.
-    pub(crate) fn register(&self, cx: &mut Cx, incarnation_id: Uuid, previous_epoch: BrokerEpoch, then: OnOutcome) {
+    pub(crate) fn register(
+        &self,
+        cx: &mut Cx,
+        incarnation_id: Uuid,
+        previous_epoch: BrokerEpoch,
+        then: OnOutcome,
+    ) {
         let cluster = &self.cluster;
         let listeners = cluster.listeners.endpoints().into_iter().map(|own| Listeners {
             name: own.listener,
@@ -44,7 +50,8 @@ impl Requests {
             port: own.port,
             security_protocol: own.security_protocol,
         });
-        let claimed = if cluster.is_standalone() { features::claimed() } else { features::claimed_in_cluster() };
+        let claimed =
+            if cluster.is_standalone() { features::claimed() } else { features::claimed_in_cluster() };
         let features = claimed.into_iter().map(|(name, range)| Features {
             name,
             min_supported_version: range.min,
@@ -58,29 +65,47 @@ impl Requests {
             features: features.collect(),
             rack: cluster.config().rack.clone(),
             is_migrating_zk_broker: false,
-            log_dirs: vec![cluster.directory_id],
+            log_dirs: self.replicas.online_directories(),
             previous_broker_epoch: previous_epoch.0,
         };
         self.link.call(cx, Channel::Lifecycle, request, 4..=4, Some(self.timeout_ms()), |cx, response| {
-            then(cx, outcome(&response.map(|it| (it.error_code, Outcome::Registered(BrokerEpoch(it.broker_epoch))))))
+            then(
+                cx,
+                outcome(
+                    &response.map(|it| (it.error_code, Outcome::Registered(BrokerEpoch(it.broker_epoch)))),
+                ),
+            )
         });
     }
 
     /// Sends a heartbeat. Version 1 is the first with offline directories.
-    pub(crate) fn heartbeat(&self, cx: &mut Cx, epoch: BrokerEpoch, applied_offset: Offset, wish: Wish, then: OnOutcome) {
+    pub(crate) fn heartbeat(
+        &self,
+        cx: &mut Cx,
+        epoch: BrokerEpoch,
+        applied_offset: Offset,
+        wish: Wish,
+        then: OnOutcome,
+    ) {
         // The cordoned directories are a dynamic setting, so they are unknown before the first image is applied.
-        let knows_cordons = applied_offset >= Offset(0) && self.cluster.image().metadata_version() >= Some(MetadataVersion::CORDONED_DIRECTORIES);
+        let knows_cordons = applied_offset >= Offset(0)
+            && self.cluster.image().metadata_version() >= Some(MetadataVersion::CORDONED_DIRECTORIES);
         let request = BrokerHeartbeatRequest {
             broker_id: self.cluster.node_id.0,
             broker_epoch: epoch.0,
             current_metadata_offset: applied_offset.0,
             want_fence: wish == Wish::Fence,
             want_shut_down: wish == Wish::ShutDown,
-            offline_log_dirs: Vec::new(),
-            cordoned_log_dirs: knows_cordons.then(Vec::new),
+            offline_log_dirs: self.replicas.failed_directories(),
+            cordoned_log_dirs: knows_cordons.then(|| self.replicas.cordoned_directories()),
         };
         self.link.call(cx, Channel::Lifecycle, request, 1..=2, Some(self.timeout_ms()), |cx, response| {
-            let heard = response.map(|it| (it.error_code, Outcome::Heard { is_fenced: it.is_fenced, should_shut_down: it.should_shut_down }));
+            let heard = response.map(|it| {
+                (
+                    it.error_code,
+                    Outcome::Heard { is_fenced: it.is_fenced, should_shut_down: it.should_shut_down },
+                )
+            });
             then(cx, outcome(&heard))
         });
     }
@@ -95,7 +120,9 @@ fn outcome(response: &Result<(i16, Outcome), PeerError>) -> Outcome {
     match *response {
         Ok((0, Outcome::Registered(BrokerEpoch(..0)))) => Outcome::Refused(ErrorCode::UnknownServerError),
         Ok((0, outcome)) => outcome,
-        Ok((code, _)) => Outcome::Refused(ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)),
+        Ok((code, _)) => {
+            Outcome::Refused(ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError))
+        }
         Err(PeerError::UnsupportedVersion) => Outcome::Refused(ErrorCode::UnsupportedVersion),
         Err(_) => Outcome::Unanswered,
     }

@@ -9,7 +9,12 @@ use crate::cluster::source::Trouble;
 use crate::cluster::view::ClusterView;
 
 /// The cause and the remedy. `image` is the newest committed one.
-pub(crate) fn of(rejection: Rejection, cluster: &ClusterView, image: &Image, trouble: Option<Trouble>) -> String {
+pub(crate) fn of(
+    rejection: Rejection,
+    cluster: &ClusterView,
+    image: &Image,
+    trouble: Option<Trouble>,
+) -> String {
     let (id, cluster_id) = (cluster.node_id, &cluster.cluster_id);
     let other = image.broker(id).and_then(|other| other.endpoints.first());
     let at = other.map(|endpoint| format!(" at {}:{}", endpoint.host, endpoint.port)).unwrap_or_default();
@@ -24,24 +29,39 @@ pub(crate) fn of(rejection: Rejection, cluster: &ClusterView, image: &Image, tro
         ),
         Rejection::IncompatibleVersions => incompatible(image),
         Rejection::UnservedFeatures => unserved(&unserved_features(image).unwrap_or_default()),
-        Rejection::InvalidDirectories => "the controller refuses a directory.id in meta.properties (INVALID_REGISTRATION); if the \
+        Rejection::InvalidDirectories => {
+            "the controller refuses a directory.id in meta.properties (INVALID_REGISTRATION); if the \
              directory was copied from another broker, format an empty one"
-            .to_owned(),
-        Rejection::Refused(code @ ErrorCode::ClusterAuthorizationFailed) => {
-            format!("the controller refuses to register broker {id} ({code}); give its principal ClusterAction on the cluster")
+                .to_owned()
         }
-        Rejection::Refused(code) => format!("the controller refuses to register broker {id} ({code}); its log has the reason"),
-        Rejection::NoController => format!("no controller has registered broker {id} within initial.broker.registration.timeout.ms{why}"),
-        Rejection::Superseded => format!("another broker has registered with node.id={id}{at}; give each broker its own id"),
-        Rejection::Unregistered => format!("broker {id} has been unregistered from the cluster; a restart registers it again"),
-        Rejection::DirectoryUnreported => format!("no controller could be told of a failed log directory within log.dir.failure.timeout.ms{why}"),
+        Rejection::Refused(code @ ErrorCode::ClusterAuthorizationFailed) => {
+            format!(
+                "the controller refuses to register broker {id} ({code}); give its principal ClusterAction on the cluster"
+            )
+        }
+        Rejection::Refused(code) => {
+            format!("the controller refuses to register broker {id} ({code}); its log has the reason")
+        }
+        Rejection::NoController => format!(
+            "no controller has registered broker {id} within initial.broker.registration.timeout.ms{why}"
+        ),
+        Rejection::Superseded => {
+            format!("another broker has registered with node.id={id}{at}; give each broker its own id")
+        }
+        Rejection::Unregistered => {
+            format!("broker {id} has been unregistered from the cluster; a restart registers it again")
+        }
+        Rejection::DirectoryUnreported => format!(
+            "no controller could be told of a failed log directory within log.dir.failure.timeout.ms{why}"
+        ),
     }
 }
 
 /// The finalized levels of the features that are claimed but not served, if there are any (cluster §2.2).
 pub(crate) fn unserved_features(image: &Image) -> Option<String> {
     let levels = features::CLAIMED_UNSERVED.iter().map(|(name, _)| (name, image.feature_level(name)));
-    let finalized: Vec<String> = levels.filter(|(_, level)| *level > 0).map(|(name, level)| format!("{name}={level}")).collect();
+    let finalized: Vec<String> =
+        levels.filter(|(_, level)| *level > 0).map(|(name, level)| format!("{name}={level}")).collect();
     (!finalized.is_empty()).then(|| finalized.join(" and "))
 }
 

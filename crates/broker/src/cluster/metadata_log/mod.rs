@@ -21,11 +21,11 @@ use super::appliers::Publisher;
 use super::controller::embedded::EmbeddedController;
 use super::controller::host::ControllerHost;
 use super::metadata_files as files;
+use super::snapshots::MetadataSnapshots;
 use super::view::ClusterView;
 use crate::settings::replica_config;
 use crate::start_error::StartError;
 
-pub(crate) use super::snapshots::MetadataSnapshots;
 pub(crate) use checks::CheckedLog;
 use source::OwnLog;
 
