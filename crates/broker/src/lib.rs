@@ -11,6 +11,7 @@
 //! transactions/      the transaction coordinator's host, markers, producer ids
 //! groups/            the group coordinator's host
 //! directories/       the log directories at startup, and in the metadata
+//! replication/       the followers' fetchers, and the leaders' ISR changes
 //! quotas.rs          the quotas in effect, and their accounts
 //! cluster/           the metadata image and its appliers, the controller, the metadata log
 //! probe.rs           how the edge times requests and markers
@@ -39,6 +40,7 @@ mod life;
 mod observe;
 mod probe;
 mod quotas;
+mod replication;
 mod settings;
 mod start_error;
 #[cfg(test)]
@@ -71,6 +73,7 @@ pub use observe::recovery::Recovered;
 pub use observe::verify::KnownWindows;
 pub use probe::{RequestProbe, TxnProbe};
 pub use quotas::{QuotaKind, QuotaReport, QuotaUsage};
+pub use replication::alter_partition::IsrChanges;
 pub use settings::{BrokerSettings, SocketOptions};
 pub use start_error::StartError;
 pub use transactions::marker_origin::MarkerOrigin;

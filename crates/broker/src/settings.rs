@@ -2,7 +2,7 @@
 
 use fencepost_config::keys::CompressionChoice;
 use fencepost_config::{BrokerConfig, Durability, StaticConfig, TopicConfig};
-use fencepost_engine::{HighWatermarkRule, ReplicaConfig};
+use fencepost_engine::{HighWatermarkRule, ReplicaConfig, ReplicationConfig};
 use fencepost_records::{AppendRules, Compression, CompressionType, TimestampType};
 use fencepost_storage::{CleanerConfig, CleanupPolicy, LogConfig};
 use fencepost_types::BrokerId;
@@ -68,6 +68,11 @@ pub(crate) fn replica_config(
         verifies_transactions: broker.transaction_partition_verification_enable,
         cleaner: cleaner_config(broker, topic),
         file_delete_delay_ms: topic.file_delete_delay_ms,
+        replication: ReplicationConfig {
+            min_isr: topic.min_insync_replicas.max(1) as usize,
+            lag_time_max_ms: broker.replica_lag_time_max_ms,
+            ..ReplicationConfig::default()
+        },
     }
 }
 

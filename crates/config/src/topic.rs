@@ -1,5 +1,6 @@
 //! A topic's settings, typed.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::keys::{CleanupChoice, CompressionChoice, Key, Scope, TimestampChoice, Value};
@@ -20,8 +21,10 @@ typed_config! {
         file_delete_delay_ms: i64 = "file.delete.delay.ms",
         flush_messages: i64 = "flush.messages",
         flush_ms: i64 = "flush.ms",
+        follower_throttled_replicas: Vec<String> = "follower.replication.throttled.replicas",
         index_interval_bytes: i32 = "index.interval.bytes",
         internal_segment_bytes: Option<i32> = "internal.segment.bytes",
+        leader_throttled_replicas: Vec<String> = "leader.replication.throttled.replicas",
         max_compaction_lag_ms: i64 = "max.compaction.lag.ms",
         max_decompressed_message_bytes: i32 = "max.decompressed.message.bytes",
         max_message_bytes: i32 = "max.message.bytes",
@@ -30,6 +33,7 @@ typed_config! {
         message_timestamp_type: TimestampChoice = "message.timestamp.type",
         min_cleanable_dirty_ratio: f64 = "min.cleanable.dirty.ratio",
         min_compaction_lag_ms: i64 = "min.compaction.lag.ms",
+        min_insync_replicas: i32 = "min.insync.replicas",
         retention_bytes: i64 = "retention.bytes",
         retention_ms: i64 = "retention.ms",
         segment_bytes: i32 = "segment.bytes",

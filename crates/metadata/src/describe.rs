@@ -281,10 +281,7 @@ fn other_entry(name: &str, mut synonyms: Vec<SynonymEntry>) -> ConfigEntry {
     let is_rate = DYNAMIC_RATES.contains(&name);
     let (kind, documentation) = match split_listener_key(name) {
         Some((_, key)) => (Some(key.kind), key.documentation),
-        None if is_rate => (
-            Some(Kind::Long),
-            "Most bytes a second for throttled replicas; one node has none, so it has no effect.",
-        ),
+        None if is_rate => (Some(Kind::Long), "Most bytes a second for throttled replicas."),
         None => (None, "Not a key of this broker."),
     };
     let is_sensitive = kind.is_none_or(|kind| kind == Kind::Password);

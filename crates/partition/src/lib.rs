@@ -1,5 +1,5 @@
 //! The producer state of one partition replica: epochs and sequences, open and aborted transactions, and the last
-//! stable offset.
+//! stable offset. [`Isr`] is a separate state machine: what a leader knows of its followers.
 //!
 //! ```text
 //!   Produce ──► start_verification ──► (coordinator says yes) ──► stage ──► append ──► replay ─┐
@@ -46,6 +46,7 @@ mod describe;
 mod entry;
 mod eviction;
 mod expiry;
+mod isr;
 mod markers;
 mod producer_states;
 mod sequence;
@@ -66,6 +67,10 @@ pub use describe::DescribedProducer;
 pub use entry::{CachedBatch, ProducerEntry};
 pub use eviction::{Evicted, PRODUCER_EVICTION_IDLE_MIN_MS};
 pub use expiry::Expired;
+pub use isr::{
+    AliveBroker, Brokers, Follower, FollowerPosition, Isr, IsrAccepted, IsrProposal, LeaderFacts,
+    PartitionState,
+};
 pub use markers::MarkerRefusal;
 pub use producer_states::ProducerStates;
 pub use sequence::is_before;

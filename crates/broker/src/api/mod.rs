@@ -12,6 +12,7 @@ mod fault;
 pub(crate) mod fetch;
 pub(crate) mod frame;
 mod groups;
+mod leader_hints;
 mod login;
 mod mutations;
 mod produce;
@@ -28,14 +29,16 @@ mod weight;
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, LogLimit, LogStarts, Replica, Replicas};
+use fencepost_metadata::image::Topic;
 use fencepost_peers::{ControllerLink, Network};
-use fencepost_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition, Uuid};
+use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
 
 use crate::cluster::controller::ControllerClient;
 use crate::cluster::view::ClusterView;
 use crate::groups::GroupCoordinator;
 use crate::hanging::Detector;
 use crate::quotas::Quotas;
+use crate::replication::alter_partition::AlterPartitions;
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::markers::LocalMarkers;
 use crate::transactions::peers::TxnPeers;
@@ -55,6 +58,7 @@ pub(crate) struct Node {
     pub(crate) authorization: Option<Arc<Authorization>>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) log_starts: Arc<LogStarts>,
+    pub(crate) alter_partitions: Arc<AlterPartitions>,
     pub(crate) groups: Arc<GroupCoordinator>,
     /// For requests that a client sends to its transaction coordinator.
     pub(crate) transactions: Arc<TransactionCoordinator>,
@@ -81,17 +85,30 @@ impl Node {
 
     /// The replica of a partition that a request names by topic name.
     fn replica_by_name(&self, topic: &str, index: PartitionIndex) -> Result<Arc<Replica>, ErrorCode> {
-        // The image's name is shared, so the lookup allocates nothing.
-        let known = self.cluster.image().topic_by_name(topic).map(|topic| topic.name.clone());
-        self.replica(known.ok_or(ErrorCode::UnknownTopicOrPartition)?, index)
+        let image = self.cluster.borrow_image();
+        let topic = image.topic_by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        self.replica(topic, index, ErrorCode::NotLeaderOrFollower)
     }
 
     /// The replica of a partition that a request names by topic id.
     fn replica_by_id(&self, id: Uuid, index: PartitionIndex) -> Result<Arc<Replica>, ErrorCode> {
-        self.replica(self.cluster.image().topic_name(id).ok_or(ErrorCode::UnknownTopicId)?, index)
+        let image = self.cluster.borrow_image();
+        self.replica(image.topic(id).ok_or(ErrorCode::UnknownTopicId)?, index, ErrorCode::InconsistentTopicId)
     }
 
-    fn replica(&self, topic: TopicName, partition: PartitionIndex) -> Result<Arc<Replica>, ErrorCode> {
-        self.replicas.get(&TopicPartition { topic, partition }).ok_or(ErrorCode::UnknownTopicOrPartition)
+    /// The image is visible before it is applied, so the replica may belong to an earlier topic. That gives `if_recreated`.
+    fn replica(
+        &self,
+        topic: &Topic,
+        partition: PartitionIndex,
+        if_recreated: ErrorCode,
+    ) -> Result<Arc<Replica>, ErrorCode> {
+        // The image's name is shared, so the lookup allocates nothing.
+        match self.replicas.get(&TopicPartition { topic: topic.name.clone(), partition }) {
+            Some(replica) if replica.topic_id == topic.id => Ok(replica),
+            Some(_) => Err(if_recreated),
+            None if topic.partitions.contains_key(&partition) => Err(ErrorCode::NotLeaderOrFollower),
+            None => Err(ErrorCode::UnknownTopicOrPartition),
+        }
     }
 }

@@ -4,34 +4,32 @@
 //! resolve ─► verify ─► (coordinator ─► verified) ─► append ─► pass the turn ─► wait ─► response
 //! ```
 //!
-//! Source: wire-apis §5, producer-state §2, KIP-890.
+//! Source: wire-apis §5, producer-state §2, cluster §12.3, KIP-890.
+
+mod results;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_config::is_internal;
-use fencepost_engine::{Cx, Gather, Replica, Tenure};
+use fencepost_engine::{Cx, Gather, Mark, Replica, Tenure};
 use fencepost_events::Asker;
 use fencepost_partition::VerificationGuard;
+use fencepost_protocol::messages::ProduceRequest;
 use fencepost_protocol::messages::produce_request::TopicData;
-use fencepost_protocol::messages::produce_response::{PartitionResponses, RecordErrors, Responses};
-use fencepost_protocol::messages::{ProduceRequest, ProduceResponse};
 use fencepost_records::compression::inflated_bytes_max;
-use fencepost_records::{
-    AppendOrigin, AppendRefusal, Batch, BatchHeader, CompressionType, HEADER_BYTES, validate,
-};
+use fencepost_records::{AppendOrigin, Batch, BatchHeader, CompressionType, HEADER_BYTES, validate};
 use fencepost_storage::AppendOutcome;
 use fencepost_transaction::{ProducerName, Step, produce_code};
-use fencepost_types::{
-    ErrorCode, Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid,
-};
+use fencepost_types::{ErrorCode, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
 
 use super::Node;
 use super::exchange::Exchange;
 use super::rights::{Operation::Write, Right, Rights};
 use super::weight::{COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records};
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
+use results::{PartitionResult, Results};
 
 /// From this version on the leader adds partitions to the transaction (KIP-890).
 const IMPLICIT_ADD_FROM: i16 = 12;
@@ -39,7 +37,9 @@ const IMPLICIT_ADD_FROM: i16 = 12;
 const ZSTD_FROM: i16 = 7;
 /// The only client that may write to internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
-/// The least time that a request waits for the high watermark. Its own timeout is meant for replication, and cutting a local
+/// The value of `acks` that waits for all in-sync replicas.
+const ACKS_ALL: i16 = -1;
+/// The least time that a request waits if it needs no follower. Its own timeout is meant for replication, and cutting a local
 /// sync short would tell the producer nothing.
 const WAIT_MS_MIN: i64 = 30_000;
 
@@ -52,7 +52,7 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
         exchange,
         acks: request.acks,
         timeout_ms: i64::from(request.timeout_ms),
-        results: Results::of(&request),
+        results: Results::of(Arc::clone(&node.cluster), &request),
         ready: VecDeque::new(),
         appended: Vec::new(),
     };
@@ -91,12 +91,14 @@ struct Part {
     guard: Option<VerificationGuard>,
 }
 
-/// A part that is in the log. Its result holds once the high watermark reaches `end_offset` within `tenure`.
+/// A part that is in the log. Its result holds once `end_offset` is acknowledged within `tenure`.
 struct Appended {
     slot: usize,
     replica: Arc<Replica>,
     tenure: Tenure,
     end_offset: Offset,
+    /// Whether followers must acknowledge it.
+    is_replicated: bool,
     result: PartitionResult,
 }
 
@@ -214,7 +216,7 @@ impl ProduceJob {
         } else if is_internal(&part.replica.name.topic) && self.exchange.client_id() != ADMIN_CLIENT_ID {
             Err(PartitionResult::refused(ErrorCode::InvalidTopicException))
         } else {
-            part.append(cx, &self.asker)
+            part.append(cx, &self.asker, self.acks)
         };
         replica.traffic.count_produce(bytes, appended.as_ref().err().map(|result| result.code));
         match appended {
@@ -232,7 +234,7 @@ impl ProduceJob {
             // There is no response, but as in Kafka the connection's next request must see these records.
             for Appended { replica, tenure, end_offset, .. } in appended {
                 let release = Arc::clone(&exchange.connection).hold();
-                replica.wait(cx, end_offset, tenure, |cx, _| release(cx));
+                replica.wait_for(cx, Mark::OwnEnd, end_offset, tenure, |cx, _| release(cx));
             }
             return results.respond(exchange, acks);
         }
@@ -241,16 +243,33 @@ impl ProduceJob {
             slots.into_iter().zip(waited).for_each(|(slot, result)| results.put(slot, result));
             results.respond(exchange, acks);
         });
-        for (at, Appended { replica, tenure, end_offset, result, .. }) in appended.into_iter().enumerate() {
-            let gather = Arc::clone(&gather);
-            replica.wait(cx, end_offset, tenure, move |cx, acknowledged| {
+        let mark = if acks == ACKS_ALL { Mark::HighWatermark } else { Mark::OwnEnd };
+        let mut for_followers = Vec::new();
+        for (at, part) in appended.into_iter().enumerate() {
+            let Appended { replica, tenure, end_offset, is_replicated, result, .. } = part;
+            let (gather, leader) = (Arc::clone(&gather), is_replicated.then(|| Arc::clone(&replica)));
+            let key = replica.wait_for(cx, mark, end_offset, tenure, move |cx, acknowledged| {
+                let acknowledged =
+                    acknowledged.and_then(|()| leader.as_deref().map_or(Ok(()), check_after_append));
                 gather.put(cx, at, acknowledged.map_or_else(PartitionResult::refused, |()| result));
             });
+            for_followers.extend(key.map(|key| (at, replica, key)));
         }
-        gather.fill_after(cx, timeout_ms.max(WAIT_MS_MIN), |_| {
+        let timeout_ms = if for_followers.is_empty() { timeout_ms.max(WAIT_MS_MIN) } else { timeout_ms };
+        gather.fill_after(cx, timeout_ms, move |late| {
+            if let Ok(found) = for_followers.binary_search_by_key(&late, |(at, ..)| *at) {
+                let (_, replica, key) = &for_followers[found];
+                replica.cancel_wait(*key);
+            }
             PartitionResult::refused(ErrorCode::RequestTimedOut)
         });
     }
+}
+
+/// Fails if the ISR has fallen below its minimum between the acknowledgement of a batch and the response.
+fn check_after_append(leader: &Replica) -> Result<(), ErrorCode> {
+    let is_short = leader.with(|state| state.isr().is_maximal_under_min(state.config.replication.min_isr));
+    if is_short == Ok(true) { Err(ErrorCode::NotEnoughReplicasAfterAppend) } else { Ok(()) }
 }
 
 impl Part {
@@ -266,13 +285,17 @@ impl Part {
     }
 
     /// Validates the records without a lock, then appends them.
-    fn append(self, cx: &mut Cx, asker: &Asker) -> Result<Appended, PartitionResult> {
+    fn append(self, cx: &mut Cx, asker: &Asker, acks: i16) -> Result<Appended, PartitionResult> {
         let produce_version = asker.request.api_version;
         let Self { slot, replica, records, guard, .. } = self;
-        let current =
-            replica.with(|state| Ok((state.tenure()?, state.config.rules, state.log.log_start_offset())));
-        let (tenure, rules, log_start_offset) = current.flatten().map_err(PartitionResult::refused)?;
+        let current = replica.with(|state| {
+            let replicas = (acks == ACKS_ALL && state.has_followers()).then(|| state.check_enough_replicas());
+            Ok((state.tenure()?, state.config.rules, state.log.log_start_offset(), replicas))
+        });
+        let (tenure, rules, log_start_offset, replicas) =
+            current.flatten().map_err(PartitionResult::refused)?;
         let result = |code| PartitionResult { log_start_offset, ..PartitionResult::refused(code) };
+        let is_replicated = replicas.transpose().map_err(result)?.is_some();
         let batch = validate(records, &rules, AppendOrigin::Client { produce_version }, cx.now.wall)
             .map_err(|refusal| PartitionResult::content(&refusal, &replica.name, log_start_offset))?;
         let outcome = replica.append_as_leader(cx, tenure, &batch, guard, Some(asker)).map_err(result)?;
@@ -283,7 +306,7 @@ impl Part {
             }
         };
         let result = PartitionResult { base_offset, log_append_time, ..result(ErrorCode::None) };
-        Ok(Appended { slot, replica, tenure, end_offset: last_offset.next(), result })
+        Ok(Appended { slot, replica, tenure, end_offset: last_offset.next(), is_replicated, result })
     }
 
     fn is_single_batch(&self, version: i16) -> bool {
@@ -351,130 +374,5 @@ fn unverified(version: i16, code: ErrorCode) -> PartitionResult {
     } else {
         let message = format!("the transaction coordinator answered {code}");
         PartitionResult::explained(mapped, message)
-    }
-}
-
-/// The result for one partition.
-#[derive(Clone, Debug)]
-struct PartitionResult {
-    code: ErrorCode,
-    base_offset: Offset,
-    log_append_time: Millis,
-    log_start_offset: Offset,
-    record_errors: Vec<(i32, String)>,
-    message: Option<String>,
-}
-
-impl PartitionResult {
-    /// An error without any offsets.
-    fn refused(code: ErrorCode) -> Self {
-        Self {
-            code,
-            base_offset: Offset::NONE,
-            log_append_time: Millis::NONE,
-            log_start_offset: Offset::NONE,
-            record_errors: Vec::new(),
-            message: None,
-        }
-    }
-
-    /// An error with a message.
-    fn explained(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { message: Some(message.into()), ..Self::refused(code) }
-    }
-
-    /// The error for a batch that failed validation for `partition`.
-    fn content(refusal: &AppendRefusal, partition: &TopicPartition, log_start_offset: Offset) -> Self {
-        let records = refusal.record_refusals().iter();
-        Self {
-            log_start_offset: if refusal.carries_log_start_offset() {
-                log_start_offset
-            } else {
-                Offset::NONE
-            },
-            record_errors: records.map(|record| (record.index, record.message(partition))).collect(),
-            message: refusal.message(partition),
-            ..Self::refused(refusal.code())
-        }
-    }
-}
-
-/// One slot for each partition's result, in request order.
-struct Results {
-    topics: Vec<(String, Uuid, Vec<i32>)>,
-    filled: Vec<Option<PartitionResult>>,
-}
-
-impl Results {
-    /// Empty slots for the partitions of `request`.
-    fn of(request: &ProduceRequest) -> Self {
-        let topics: Vec<_> = request
-            .topic_data
-            .iter()
-            .map(|topic| {
-                let indexes = topic.partition_data.iter().map(|data| data.index).collect();
-                (topic.name.clone(), topic.topic_id, indexes)
-            })
-            .collect();
-        let places = topics.iter().map(|(_, _, indexes): &(_, _, Vec<i32>)| indexes.len()).sum();
-        Self { topics, filled: vec![None; places] }
-    }
-
-    fn put(&mut self, at: usize, result: PartitionResult) {
-        self.filled[at] = Some(result);
-    }
-
-    /// Sets the same error for every partition.
-    fn all(&mut self, code: ErrorCode) {
-        self.filled.fill(Some(PartitionResult::refused(code)));
-    }
-
-    /// Sends the response. With acks 0 nothing is sent, and an error closes the connection.
-    fn respond(self, exchange: Exchange, acks: i16) {
-        let failed = self.filled.iter().flatten().any(|result| !result.code.is_none());
-        if acks == 0 {
-            return if failed { exchange.close() } else { exchange.respond_nothing() };
-        }
-        exchange.respond(self.into_response());
-    }
-
-    fn into_response(self) -> ProduceResponse {
-        let mut filled = self.filled.into_iter();
-        let topics = self.topics.into_iter();
-        let responses = topics
-            .map(|(name, topic_id, indexes)| Responses {
-                name,
-                topic_id,
-                partition_responses: indexes
-                    .into_iter()
-                    .map(|index| {
-                        let result = filled.next().flatten();
-                        let result =
-                            result.unwrap_or_else(|| PartitionResult::refused(ErrorCode::UnknownServerError));
-                        partition_response(index, result)
-                    })
-                    .collect(),
-            })
-            .collect();
-        ProduceResponse { responses, ..Default::default() }
-    }
-}
-
-fn partition_response(index: i32, result: PartitionResult) -> PartitionResponses {
-    let record_errors = result.record_errors.into_iter();
-    PartitionResponses {
-        index,
-        error_code: result.code.code(),
-        base_offset: result.base_offset.0,
-        log_append_time_ms: result.log_append_time.0,
-        log_start_offset: result.log_start_offset.0,
-        record_errors: record_errors
-            .map(|(batch_index, message)| RecordErrors {
-                batch_index,
-                batch_index_error_message: Some(message),
-            })
-            .collect(),
-        error_message: result.message,
-        ..Default::default()
     }
 }

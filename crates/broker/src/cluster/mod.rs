@@ -18,4 +18,5 @@ pub(crate) mod replicas;
 mod session;
 pub(crate) mod snapshots;
 pub(crate) mod source;
+pub(crate) mod throttles;
 pub(crate) mod view;

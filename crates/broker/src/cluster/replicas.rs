@@ -5,10 +5,11 @@
 use std::sync::Arc;
 
 use fencepost_config::{Durability, ResourceType};
-use fencepost_engine::{Cx, NewReplica, Recovering, Replica, ReplicaConfig, Replicas};
+use fencepost_engine::{Cx, NewReplica, PartitionState, Recovering, Replica, ReplicaConfig, Replicas};
 use fencepost_metadata::LocalChange;
+use fencepost_metadata::image::Partition;
 use fencepost_storage::{LogConfig, StorageError};
-use fencepost_types::TopicPartition;
+use fencepost_types::{BrokerId, PartitionIndex, TopicPartition};
 
 use super::appliers::{Applier, Change, ChangedConfigs, name_of};
 use super::placement::placement;
@@ -36,33 +37,31 @@ impl Applier for ReplicaApplier {
         if !change.local.deleted.is_empty() {
             self.replicas.forget_deleted(cx);
         }
+        // A smaller ISR must not be judged by a minimum that the same delta has raised.
+        let reconfigured = self.reconfigured_by(change);
+        self.configure_each(&reconfigured);
         // Open replicas change their roles first, because opening the others can fail.
         let mut unopened = Vec::new();
         for local in change.local.followers.iter().chain(&change.local.leaders) {
-            let new = &local.partition.new;
-            match self.find(local) {
-                Some(replica) if new.leader == self.cluster.node_id => replica.lead(cx, new.leader_epoch),
-                Some(replica) => replica.follow(cx, new.leader_epoch),
-                None => unopened.push(local),
+            let new = current(change, local);
+            match (self.find(local), self.led(new)) {
+                (Some(replica), Some(partition)) => replica.lead(cx, &partition),
+                (Some(replica), None) => replica.follow(cx, new.leader_epoch),
+                (None, _) => unopened.push(local),
             }
         }
+        let reviewed = if change.delta.brokers.is_empty() { reconfigured } else { self.replicas.all() };
+        reviewed.iter().for_each(|replica| replica.review_isr(cx));
         for of_topic in unopened.chunk_by(|a, b| a.partition.topic.id == b.partition.topic.id) {
             self.open(cx, of_topic, change)?;
         }
         if change.is_first { self.replicas.prune_checkpoints(cx) } else { Ok(()) }
     }
 
+    /// For a reload. Changes in the metadata have taken effect in [`Self::apply`].
     fn configure(&self, changed: ChangedConfigs) {
-        let replicas = match changed {
-            ChangedConfigs::All => self.replicas.all(),
-            ChangedConfigs::Of(delta) => {
-                let topics = delta.configs.iter().filter(|resource| resource.kind == ResourceType::TOPIC);
-                topics.flat_map(|topic| self.replicas.of_topic(&topic.name.as_str().into())).collect()
-            }
-        };
-        for of_topic in replicas.chunk_by(|a, b| a.topic_id == b.topic_id) {
-            let (log_config, config) = self.configs_of(&of_topic[0].name.topic);
-            of_topic.iter().for_each(|replica| replica.configure(log_config.clone(), config));
+        if matches!(changed, ChangedConfigs::All) {
+            self.configure_each(&self.replicas.all());
         }
     }
 }
@@ -71,7 +70,7 @@ impl ReplicaApplier {
     /// Opens replicas of one topic.
     fn open(&self, cx: &mut Cx, of_topic: &[&LocalChange], change: &Change) -> Result<(), StorageError> {
         let topic = &of_topic[0].partition.topic;
-        let (log_config, config) = self.configs_of(&topic.name);
+        let configs = self.configs_of(&topic.name);
         of_topic.iter().try_for_each(|local| {
             if change.is_first {
                 let total = change.local.followers.len() + change.local.leaders.len();
@@ -80,10 +79,10 @@ impl ReplicaApplier {
             let new = NewReplica {
                 name: name_of(local),
                 topic_id: topic.id,
-                leader_epoch: local.partition.new.leader_epoch,
-                is_leader: local.partition.new.leader == self.cluster.node_id,
-                log_config: log_config.clone(),
-                config,
+                leader_epoch: current(change, local).leader_epoch,
+                leads: self.led(current(change, local)),
+                log_config: configs.log.clone(),
+                config: configs.of(local.partition.index),
                 predates_start: change.is_first,
                 placement: placement(
                     &self.cluster,
@@ -103,9 +102,71 @@ impl ReplicaApplier {
             .filter(|replica| replica.topic_id == change.partition.topic.id && replica.directory().is_some())
     }
 
-    fn configs_of(&self, topic: &str) -> (LogConfig, ReplicaConfig) {
-        let (broker, topic) = (self.cluster.config(), self.cluster.topic_config(topic));
-        let expiration_ms = i64::from(broker.producer_id_expiration_ms);
-        (log_config(&topic, expiration_ms), replica_config(&broker, &topic, self.durability))
+    /// `None` unless this broker leads `partition`.
+    fn led(&self, partition: &Partition) -> Option<PartitionState> {
+        (partition.leader == self.cluster.node_id).then(|| PartitionState {
+            leader: partition.leader,
+            leader_epoch: partition.leader_epoch,
+            partition_epoch: partition.partition_epoch.0,
+            replicas: partition.replicas.clone(),
+            isr: partition.isr.clone(),
+        })
     }
+
+    fn reconfigured_by(&self, change: &Change) -> Vec<Arc<Replica>> {
+        if ChangedConfigs::Of(&change.delta).touches(ResourceType::BROKER) {
+            return self.replicas.all();
+        }
+        let topics = change.delta.configs.iter().filter(|resource| resource.kind == ResourceType::TOPIC);
+        topics.flat_map(|topic| self.replicas.of_topic(&topic.name.as_str().into())).collect()
+    }
+
+    fn configure_each(&self, replicas: &[Arc<Replica>]) {
+        for of_topic in replicas.chunk_by(|a, b| a.topic_id == b.topic_id) {
+            let configs = self.configs_of(&of_topic[0].name.topic);
+            for replica in of_topic {
+                replica.configure(configs.log.clone(), configs.of(replica.name.partition));
+            }
+        }
+    }
+
+    fn configs_of(&self, topic: &str) -> TopicConfigs {
+        let (broker, topic) = (self.cluster.config(), self.cluster.topic_config(topic));
+        TopicConfigs {
+            log: log_config(&topic, broker.producer_id_expiration_ms.into()),
+            replica: replica_config(&broker, &topic, self.durability),
+            throttled: [&topic.leader_throttled_replicas, &topic.follower_throttled_replicas]
+                .map(|list| throttled_partitions(list, self.cluster.node_id)),
+        }
+    }
+}
+
+/// The settings of one topic's replicas on this broker.
+struct TopicConfigs {
+    log: LogConfig,
+    replica: ReplicaConfig,
+    /// The partitions that are throttled as leaders, and as followers; `None` for all.
+    throttled: [Option<Vec<i32>>; 2],
+}
+
+impl TopicConfigs {
+    fn of(&self, index: PartitionIndex) -> ReplicaConfig {
+        let mut config = self.replica;
+        [config.replication.is_leader_throttled, config.replication.is_follower_throttled] =
+            self.throttled.each_ref().map(|listed| listed.as_ref().is_none_or(|it| it.contains(&index.0)));
+        config
+    }
+}
+
+/// The partitions that a list of `partition:broker` pairs names for `broker`; `None` if the list is `*`.
+fn throttled_partitions(list: &[String], broker: BrokerId) -> Option<Vec<i32>> {
+    let pairs = list.iter().filter_map(|pair| pair.split_once(':'));
+    let own = pairs.filter(|(_, id)| id.parse() == Ok(broker.0));
+    (list != ["*"]).then(|| own.filter_map(|(partition, _)| partition.parse().ok()).collect())
+}
+
+/// The partition as the image has it. A change that is retried may be older than that.
+fn current<'a>(change: &'a Change, local: &'a LocalChange) -> &'a Partition {
+    let topic = change.image.topic(local.partition.topic.id);
+    topic.and_then(|topic| topic.partitions.get(&local.partition.index)).unwrap_or(&local.partition.new)
 }

@@ -16,6 +16,7 @@ use fencepost_types::{BrokerId, TopicPartition, Uuid};
 use super::listeners::{Listener, Listeners};
 use super::logins::Logins;
 use super::session::Session;
+use super::throttles::Throttles;
 use crate::settings::BrokerSettings;
 
 /// This broker's view of the cluster. Only the publisher changes it.
@@ -29,6 +30,7 @@ pub(crate) struct ClusterView {
     pub(crate) listeners: Listeners,
     pub(crate) logins: Logins,
     pub(crate) unclean_elections: AtomicU64,
+    pub(crate) throttles: Throttles,
     image: ArcSwap<Image>,
     topic_facts: ArcSwap<Topics>,
     statics: ArcSwap<StaticConfig>,
@@ -63,6 +65,7 @@ impl ClusterView {
             listeners,
             logins,
             unclean_elections: AtomicU64::new(0),
+            throttles: Throttles::default(),
             image: ArcSwap::default(),
             topic_facts: ArcSwap::default(),
             statics: ArcSwap::from_pointee(settings.statics.clone()),
@@ -188,6 +191,7 @@ impl ClusterView {
         let (statics, image) = (self.statics(), self.image());
         let view = self.config_view(&statics, &image);
         self.config.store(Arc::new(BrokerConfig::resolve(view)));
+        self.throttles.configure(view, &self.config());
         self.logins.reconfigure(view);
         if let Some(Err(why)) = self.listeners.edge.as_ref().map(|edge| edge.reconfigure(view)) {
             tracing::error!("a listener keeps its previous settings: {why}");

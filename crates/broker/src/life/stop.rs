@@ -26,7 +26,7 @@ impl Broker {
         self.kernel.health.begin_stop();
         self.kernel.enter(now, |cx| {
             self.node.groups.all().iter().for_each(|cell| cell.release_parked(cx));
-            self.node.replicas.all().iter().for_each(|replica| replica.wake_fetches(cx));
+            self.node.replicas.all().iter().for_each(|replica| replica.end_waits_for_others(cx));
         });
     }
 

@@ -24,6 +24,7 @@ use crate::cluster::view::ClusterView;
 use crate::groups::GroupHost;
 use crate::hanging::Detector;
 use crate::quotas::Quotas;
+use crate::replication::alter_partition::AlterPartitions;
 use crate::settings::BrokerSettings;
 use crate::transactions::TransactionHost;
 use crate::transactions::markers::{LocalMarkers, MarkerPeers};
@@ -116,6 +117,7 @@ fn node(parts: Parts, site: &ControllerSite, link: Arc<dyn ControllerLink>) -> A
             .map(|it| Authorization::new(it, dispatch::rights_of, cluster.clone(), audit.clone())),
         audit,
         log_starts: LogStarts::new(replicas.clone()),
+        alter_partitions: AlterPartitions::new(cluster.clone(), link.clone(), &replicas),
         fetch_waits: Default::default(),
         fetch_sessions: Arc::new(FetchSessions::new(&cluster.config())),
         bad_requests: LogLimit::default(),

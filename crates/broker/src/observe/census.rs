@@ -14,6 +14,7 @@ use fencepost_types::{Now, PartitionIndex, TopicName, TopicPartition};
 
 use super::readings::{Standing, standing};
 use crate::broker::Broker;
+use crate::replication::alter_partition::IsrChanges;
 
 /// The state of a broker in numbers.
 #[derive(Debug)]
@@ -36,6 +37,8 @@ pub struct Census {
     pub active_brokers: usize,
     /// Leaders elected from outside the in-sync and eligible replicas, since startup.
     pub unclean_elections: u64,
+    /// The ISR changes that this broker has proposed.
+    pub isr_changes: IsrChanges,
     /// `fencepost.metrics.per.partition`.
     pub is_per_partition: bool,
     /// `transaction.max.timeout.ms`.
@@ -135,6 +138,7 @@ impl Broker {
                 .is_some_and(|own| own.cell.coordinator_epoch().is_ok()),
             state: self.state(),
             active_brokers: cluster.image().brokers().values().filter(|broker| !broker.fenced).count(),
+            isr_changes: self.node.alter_partitions.counts(),
             unclean_elections: cluster.unclean_elections.load(Ordering::Relaxed),
             is_per_partition: cluster.config().metrics_per_partition,
             transaction_timeout_ms_max: cluster.config().transaction_max_timeout_ms,

@@ -121,7 +121,7 @@ fn a_marker_waits_until_its_partition_is_served() {
         leader_epoch,
         log_config,
         config,
-        is_leader: true,
+        leads: Some(fencepost_engine::PartitionState::alone(leader_epoch)),
         predates_start: false,
         placement: Default::default(),
     };

@@ -109,7 +109,7 @@ pub(super) const KEYS: &[Key] = &[
     key("message.max.bytes", Int, Some("1048588"), AtLeast(0), ClusterWide,
         "Largest batch that is taken in.").used(),
     key("min.insync.replicas", Int, Some("1"), AtLeast(1), ClusterWide,
-        "Replicas that must have a record before acks=all is acknowledged; no effect with one replica."),
+        "In-sync replicas below which acks=all is refused and the high watermark stops; at most the replication factor.").used(),
     key("num.partitions", Int, Some("1"), AtLeast(1), ReadOnly,
         "Partitions of a new topic that names no count.").used(),
     key("num.recovery.threads.per.data.dir", Int, Some("2"), AtLeast(1), ClusterWide,

@@ -9,9 +9,9 @@ use super::{Key, key};
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
     key("alter.log.dirs.replication.quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly,
-        "Samples kept for the quota on moves between log directories."),
+        "Samples kept for the quota on moves between log directories.").used(),
     key("alter.log.dirs.replication.quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly,
-        "Length of one sample of the quota on moves between log directories."),
+        "Length of one sample of the quota on moves between log directories.").used(),
     key("client.quota.callback.class", Class, None, Any, ReadOnly,
         "Java class that computes client quotas.")
         .only(&[""], "is a Java class, which this broker cannot run: clients that it throttles would not be; leave the key out"),
@@ -52,17 +52,17 @@ pub(super) const KEYS: &[Key] = &[
     key("replica.high.watermark.checkpoint.interval.ms", Long, Some("5000"), Any, ReadOnly,
         "How often high watermarks are written, in a cluster or with several log directories.").used(),
     key("replica.lag.time.max.ms", Long, Some("30000"), Any, ReadOnly,
-        "How long a follower may lag before it leaves the in-sync set."),
+        "How long a follower may lag before it leaves the in-sync set.").used(),
     key("replica.selector.class", String, None, Any, ReadOnly,
-        "Java class that chooses the replica a consumer reads from."),
+        "With Kafka's RackAwareReplicaSelector, consumers read from a replica in their rack. Other classes are ignored.").used(),
     key("replica.socket.receive.buffer.bytes", Int, Some("65536"), Any, ReadOnly,
         "Receive buffer of a follower's connection."),
     key("replica.socket.timeout.ms", Int, Some("30000"), Any, ReadOnly,
         "Socket timeout of a follower's connection."),
     key("replication.quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly,
-        "Samples kept for replication quotas."),
+        "Samples kept for replication quotas.").used(),
     key("replication.quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly,
-        "Length of one sample of replication quotas."),
+        "Length of one sample of replication quotas.").used(),
     key("telemetry.max.bytes", Int, Some("1048576"), AtLeast(1), ReadOnly,
         "Largest push of client metrics."),
 ];

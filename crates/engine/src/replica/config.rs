@@ -3,7 +3,7 @@
 use fencepost_records::AppendRules;
 use fencepost_storage::CleanerConfig;
 
-/// What the high watermark of a leader follows, and so what an acknowledgement promises.
+/// When a replica counts as having a record. The high watermark waits for that on every in-sync replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum HighWatermarkRule {
     /// The end of what this replica has synced. An acknowledged record survives a power failure.
@@ -30,4 +30,19 @@ pub struct ReplicaConfig {
     pub cleaner: CleanerConfig,
     /// `file.delete.delay.ms`: how long the files of a removed segment stay on the disk.
     pub file_delete_delay_ms: i64,
+    /// How it is replicated.
+    pub replication: ReplicationConfig,
+}
+
+/// The settings that matter only if the partition has other replicas.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReplicationConfig {
+    /// `min.insync.replicas`.
+    pub min_isr: usize,
+    /// `replica.lag.time.max.ms`: how long a follower may lag and stay in sync.
+    pub lag_time_max_ms: i64,
+    /// Whether `leader.replication.throttled.replicas` names this replica.
+    pub is_leader_throttled: bool,
+    /// Whether `follower.replication.throttled.replicas` names this replica.
+    pub is_follower_throttled: bool,
 }

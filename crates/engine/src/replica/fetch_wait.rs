@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use fencepost_storage::{Log, LogPosition, ReadError};
-use fencepost_types::Offset;
+use fencepost_types::{BrokerId, LeaderEpoch, Offset};
 
-use super::Replica;
+use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
 
 /// The list of watches is swept when it reaches this length, or twice what the last sweep left.
@@ -20,6 +20,9 @@ pub trait FetchWait: Send + Sync {
     /// Reads the records and responds. Called when there is enough, or no reason to wait any longer.
     fn wake(self: Arc<Self>, cx: &mut Cx);
 
+    /// Shortens a follower's wait, because it has no records to get but new offsets to learn. Called under the replica's lock.
+    fn hurry(self: Arc<Self>, _cx: &Cx) {}
+
     /// Whether the fetch has completed, so that its watches can be dropped.
     fn is_done(&self) -> bool;
 }
@@ -33,13 +36,37 @@ pub enum Available {
     RespondNow,
 }
 
+/// How far a request may read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FetchIsolation {
+    /// To the log end: a follower.
+    LogEnd,
+    /// To the high watermark: read_uncommitted.
+    HighWatermark,
+    /// To the last stable offset: read_committed.
+    TxnCommitted,
+}
+
+impl FetchIsolation {
+    /// The end of the readable range of `log`.
+    pub fn end_offset(self, log: &Log) -> Offset {
+        match self {
+            Self::LogEnd => log.log_end_offset(),
+            Self::HighWatermark => log.high_watermark(),
+            Self::TxnCommitted => log.last_stable_offset(),
+        }
+    }
+}
+
 /// The position and limits of a fetch in one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchPoint {
     /// The first offset wanted.
     pub offset: Offset,
-    /// Whether it ends at the last stable offset.
-    pub read_committed: bool,
+    /// Where it ends.
+    pub isolation: FetchIsolation,
+    /// The leader epoch in which the request was checked.
+    pub leader_epoch: LeaderEpoch,
     /// The most bytes to return from this partition.
     pub bytes_max: u64,
     /// Whether one record is enough. If so, `position` is never looked up.
@@ -57,7 +84,7 @@ impl FetchPoint {
     ///
     /// Source: Kafka DelayedFetch.tryComplete.
     pub fn available(&mut self, log: &mut Log) -> Available {
-        let end = if self.read_committed { log.last_stable_offset() } else { log.high_watermark() };
+        let end = self.isolation.end_offset(log);
         if self.offset < log.log_start_offset() || self.offset > log.log_end_offset() {
             return Available::RespondNow;
         }
@@ -76,8 +103,11 @@ impl FetchPoint {
         if self.offset >= end {
             return Ok(Available::Bytes(0));
         }
-        let end =
-            if self.read_committed { log.last_stable_position()? } else { log.high_watermark_position()? };
+        let end = match self.isolation {
+            FetchIsolation::LogEnd => log.offset_position(end)?,
+            FetchIsolation::HighWatermark => log.high_watermark_position()?,
+            FetchIsolation::TxnCommitted => log.last_stable_position()?,
+        };
         if start.segment_base != end.segment_base {
             return Ok(Available::RespondNow);
         }
@@ -122,6 +152,21 @@ impl FetchWatch {
 pub(super) struct FetchWatches {
     watches: Vec<FetchWatch>,
     left_by_sweep: usize,
+    followers: Vec<FollowerWatch>,
+}
+
+/// The place of one follower, which has one fetch at a time.
+struct FollowerWatch {
+    id: BrokerId,
+    watch: Option<FetchWatch>,
+    /// The high watermark and log start offset of its last response.
+    sent: Option<(Offset, Offset)>,
+}
+
+impl FollowerWatch {
+    fn hurry(&self, cx: &Cx) {
+        self.watch.iter().for_each(|watch| Arc::clone(&watch.wait).hurry(cx));
+    }
 }
 
 impl FetchWatches {
@@ -133,8 +178,26 @@ impl FetchWatches {
         self.watches.push(watch);
     }
 
-    /// Wakes the fetches that have enough after a change of `log`.
+    fn follower(&mut self, id: BrokerId) -> &mut FollowerWatch {
+        let at = self.followers.iter().position(|follower| follower.id == id).unwrap_or_else(|| {
+            self.followers.push(FollowerWatch { id, watch: None, sent: None });
+            self.followers.len() - 1
+        });
+        &mut self.followers[at]
+    }
+
+    /// Wakes the followers that have enough after an append to `log`.
+    pub(super) fn wake_followers(&mut self, cx: &mut Cx, log: &mut Log) {
+        for follower in &mut self.followers {
+            if let Some(watch) = follower.watch.take_if(|watch| watch.is_enough(log)) {
+                watch.wake(cx);
+            }
+        }
+    }
+
+    /// Wakes the consumers that have enough after a change of the offsets of `log`.
     pub(super) fn wake_satisfied(&mut self, cx: &mut Cx, log: &mut Log) {
+        self.followers.iter().for_each(|follower| follower.hurry(cx));
         self.watches.retain_mut(|watch| {
             if watch.wait.is_done() {
                 return false;
@@ -150,23 +213,50 @@ impl FetchWatches {
     /// Wakes and forgets every fetch. A fetch owns its replicas, so a remaining watch would keep both alive.
     pub(super) fn wake_all(&mut self, cx: &mut Cx) {
         std::mem::take(&mut self.watches).iter().for_each(|watch| watch.wake(cx));
+        self.followers.drain(..).filter_map(|follower| follower.watch).for_each(|watch| watch.wake(cx));
     }
 }
 
 impl Replica {
-    /// Parks a fetch here. Returns true instead if it must complete now: it has enough, or this replica is not the
-    /// leader.
+    /// Parks a consumer's fetch here. Returns true instead if it must complete now: it has enough, the leader epoch has
+    /// changed, or this replica is offline.
     pub fn add_fetch(&self, mut watch: FetchWatch) -> bool {
-        let mut state = self.state.lock();
-        let respond_now = state.role.tenure().is_err() || watch.is_enough(&mut state.log);
-        if !respond_now {
-            state.fetches.add(watch);
-        }
-        respond_now
+        let added = self.with(|state| {
+            let respond_now = state.ends_wait(&mut watch);
+            if !respond_now {
+                state.fetches.add(watch);
+            }
+            respond_now
+        });
+        added.unwrap_or(true)
     }
 
-    /// Wakes every parked fetch, whether or not it has enough.
-    pub fn wake_fetches(&self, cx: &mut Cx) {
-        self.state.lock().fetches.wake_all(cx);
+    /// [`Self::add_fetch`] for the follower `id`. It displaces that follower's earlier fetch.
+    pub fn add_follower_fetch(&self, cx: &Cx, id: BrokerId, mut watch: FetchWatch) -> bool {
+        let added = self.as_leader(|state| {
+            // Another partition may have completed it meanwhile, and then it must not displace its successor.
+            if watch.wait.is_done() || state.ends_wait(&mut watch) {
+                return true;
+            }
+            let follower = state.fetches.follower(id);
+            follower.hurry(cx);
+            follower.watch = Some(watch);
+            if follower.sent != Some((state.log.high_watermark(), state.log.log_start_offset())) {
+                follower.hurry(cx);
+            }
+            false
+        });
+        added.unwrap_or(true)
+    }
+}
+
+impl ReplicaState {
+    /// Notes that the follower `id` gets a response with the current offsets.
+    pub fn note_sent_to(&mut self, id: BrokerId) {
+        self.fetches.follower(id).sent = Some((self.log.high_watermark(), self.log.log_start_offset()));
+    }
+
+    fn ends_wait(&mut self, watch: &mut FetchWatch) -> bool {
+        self.leader_epoch != watch.point.leader_epoch || watch.is_enough(&mut self.log)
     }
 }

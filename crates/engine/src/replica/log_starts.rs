@@ -100,7 +100,7 @@ impl Replica {
 
     /// Syncs a log that starts above its durable end, which only the page cache rule allows. A power loss could otherwise leave
     /// it ending below its checkpointed start, and recovery would take that for damage.
-    fn sync_to_log_start(&self, cx: &mut Cx) -> Result<(), StorageError> {
+    fn sync_to_log_start(self: &Arc<Self>, cx: &mut Cx) -> Result<(), StorageError> {
         let ticket = self.with(|ReplicaState { log, .. }| {
             if log.log_start_offset() > log.durable_end() { log.dirty(FlushScope::All) } else { None }
         });
@@ -113,7 +113,7 @@ impl Replica {
         })?;
         self.visit(|state| {
             let durable_end = state.log.mark_synced(&ticket);
-            state.advance_high_watermark(cx, durable_end);
+            self.advance_own_end(cx, state, durable_end);
         });
         Ok(())
     }

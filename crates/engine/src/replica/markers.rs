@@ -5,17 +5,17 @@ use std::sync::Arc;
 use fencepost_storage::MarkerAppend;
 use fencepost_types::{ErrorCode, Offset};
 
-use super::Replica;
 use super::open_txns::OpenTxn;
 use super::role::Tenure;
+use super::{Replica, Writer};
 use crate::kernel::Cx;
 
 impl Replica {
     /// Appends a transaction marker and returns its offset. A marker that `heals` a hanging transaction ends exactly that one.
     /// It ends no transaction of the coordinator, so a verification under way stays valid.
     ///
-    /// Errors: `tenure` is over, the marker is fenced, or the disk fails; `INVALID_TXN_STATE` if the transaction to heal has
-    /// ended or grown.
+    /// Errors: `tenure` is over, the ISR is too small, the marker is fenced, or the disk fails; `INVALID_TXN_STATE` if the
+    /// transaction to heal has ended or grown.
     pub fn append_marker(
         self: &Arc<Self>,
         cx: &mut Cx,
@@ -24,7 +24,7 @@ impl Replica {
         heals: Option<OpenTxn>,
     ) -> Result<Offset, ErrorCode> {
         let producer_id = marker.producer_id;
-        let appended = self.append(cx, tenure, None, false, |cx, state| {
+        let appended = self.append(cx, tenure, None, Writer::Broker, |cx, state| {
             if heals.is_some() && state.open_txn(producer_id) != heals {
                 return Ok(None);
             }

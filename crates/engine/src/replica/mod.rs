@@ -1,8 +1,9 @@
 //! A replica: this broker's copy of one partition. This file holds the write path.
 //!
 //! ```text
-//! append ─► sync queue ─► SyncRound (no lock) ─► high watermark ─► waits end, fetches wake
-//!    └──────────────── page cache ──────────────────────┘
+//!    ┌──────────────── page cache ────────────────────┐
+//! append ─► sync queue ─► SyncRound (no lock) ─► own end ─► high watermark ─► waits end, fetches wake
+//!    └────► followers fetch ─► their next fetch acknowledges ─────┘
 //! ```
 //!
 //! One lock covers stage, append and replay. A replica is in the sync queue at most once, and all appends that arrive
@@ -13,6 +14,7 @@ pub(crate) mod cleaning;
 pub(crate) mod config;
 pub(crate) mod directory;
 pub(crate) mod fetch_wait;
+pub(crate) mod leading;
 pub(crate) mod log_starts;
 mod markers;
 pub(crate) mod open_txns;
@@ -24,6 +26,7 @@ pub(crate) mod role;
 mod scan;
 pub(crate) mod set;
 pub(crate) mod traffic;
+pub(crate) mod waits;
 pub(crate) mod writers;
 
 use std::collections::BTreeMap;
@@ -44,11 +47,13 @@ use crate::kernel::deadlines::Lane;
 use crate::kernel::lock::Lock;
 use config::{HighWatermarkRule, ReplicaConfig};
 use fetch_wait::FetchWatches;
+use leading::Leading;
 use open_txns::OpenTxns;
 use producer_budget::ProducerCount;
 use role::{Role, Tenure};
 use set::Replicas;
 use traffic::{Flow, Traffic};
+use waits::Waits;
 use writers::LastWrite;
 
 /// Longest an append that no request waits for may stay unsynced.
@@ -78,9 +83,8 @@ pub struct ReplicaState {
     /// The current settings.
     pub config: ReplicaConfig,
     role: Role,
-    /// Waits for the high watermark, by offset and then by arrival.
-    waits: BTreeMap<(Offset, u64), Box<dyn FnOnce(&mut Cx, Result<(), ErrorCode>) + Send>>,
-    waits_added: u64,
+    leading: Leading,
+    waits: Waits,
     fetches: FetchWatches,
     sync: SyncState,
     producers: ProducerCount,
@@ -113,6 +117,17 @@ enum SyncPhase {
     RunningAndDirty,
 }
 
+/// Who appends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Writer {
+    /// A producer, which chooses its acks.
+    Producer,
+    /// A coordinator, always with acks=all.
+    Broker,
+    /// The same, but no client waits for the append.
+    UnhurriedBroker,
+}
+
 /// Options for appending a coordinator's batch.
 #[derive(Clone, Debug, Default)]
 pub struct CoordinatorAppend {
@@ -125,7 +140,8 @@ pub struct CoordinatorAppend {
 }
 
 impl Replica {
-    /// A replica over an opened log. Opening has synced the log, so a leader acknowledges all of it.
+    /// A replica over an opened log. With `is_leader` it has no followers and acknowledges the whole log, which opening
+    /// has synced. Otherwise it keeps the checkpointed high watermark.
     fn new(
         set: &Arc<Replicas>,
         topic_id: Uuid,
@@ -145,8 +161,8 @@ impl Replica {
             log,
             leader_epoch,
             config,
-            waits: BTreeMap::new(),
-            waits_added: 0,
+            leading: Leading::default(),
+            waits: Waits::default(),
             fetches: FetchWatches::default(),
             sync: SyncState::default(),
             producers: ProducerCount::default(),
@@ -223,19 +239,23 @@ impl Replica {
         guard: Option<VerificationGuard>,
         asker: Option<&Asker>,
     ) -> Result<AppendOutcome, ErrorCode> {
-        let outcome = self.append(cx, tenure, Some((batch.header(), asker)), false, |cx, state| {
-            let verifies = state.config.verifies_transactions;
-            let outcome = state.log.append_as_leader(cx.now, batch, state.leader_epoch, guard, verifies)?;
-            self.track_batch(cx, state, batch.header(), guard.is_some());
-            Ok(outcome)
-        })?;
+        let outcome =
+            self.append(cx, tenure, Some((batch.header(), asker)), Writer::Producer, |cx, state| {
+                let verifies = state.config.verifies_transactions;
+                let outcome =
+                    state.log.append_as_leader(cx.now, batch, state.leader_epoch, guard, verifies)?;
+                self.track_batch(cx, state, batch.header(), guard.is_some());
+                Ok(outcome)
+            })?;
         if let (AppendOutcome::Duplicate { base_offset, .. }, Some(asker)) = (outcome, asker) {
             self.report_duplicate(cx, asker, batch.header(), base_offset);
         }
         Ok(outcome)
     }
 
-    /// Appends a coordinator's batch and returns its base offset. Errors: as for [`Self::append_as_leader`].
+    /// Appends a coordinator's batch and returns its base offset.
+    ///
+    /// Errors: those of [`Self::append_as_leader`] and [`ReplicaState::check_enough_replicas`].
     pub(crate) fn append_as_coordinator(
         self: &Arc<Self>,
         cx: &mut Cx,
@@ -244,7 +264,8 @@ impl Replica {
         options: &CoordinatorAppend,
     ) -> Result<Offset, ErrorCode> {
         let data = Some((batch.header(), options.asker.as_ref()));
-        self.append(cx, tenure, data, options.is_unhurried, |cx, state| {
+        let writer = if options.is_unhurried { Writer::UnhurriedBroker } else { Writer::Broker };
+        self.append(cx, tenure, data, writer, |cx, state| {
             let (epoch, verifies) = (state.leader_epoch, state.config.verifies_transactions);
             let appended = state.log.append_as_coordinator(cx.now, batch, epoch, options.guard, verifies)?;
             self.track_batch(cx, state, batch.header(), options.guard.is_some());
@@ -258,11 +279,14 @@ impl Replica {
         cx: &mut Cx,
         tenure: Tenure,
         data: Option<(&BatchHeader, Option<&Asker>)>,
-        is_unhurried: bool,
+        writer: Writer,
         write: impl FnOnce(&mut Cx, &mut ReplicaState) -> Result<T, AppendError>,
     ) -> Result<T, ErrorCode> {
         let mut state = self.state.lock();
         state.role.check(tenure)?;
+        if writer != Writer::Producer {
+            state.check_enough_replicas()?;
+        }
         let sender =
             data.and_then(|(header, asker)| Some((asker?, (header.producer_id, header.producer_epoch))));
         if let Some((header, _)) = data
@@ -294,7 +318,9 @@ impl Replica {
             }
             self.traffic.add(Flow::MessagesIn, (state.log.log_end_offset().0 - end_before.0) as usize);
             self.set.producer_budget.recount(&mut state);
-            self.acknowledge_or_queue(cx, &mut state, is_unhurried);
+            let state = &mut *state;
+            state.fetches.wake_followers(cx, &mut state.log);
+            self.acknowledge_or_queue(cx, state, writer == Writer::UnhurriedBroker);
         }
         Ok(appended)
     }
@@ -319,34 +345,13 @@ impl Replica {
                     state.sync.is_flush_due = true;
                     return self.queue(cx, state);
                 }
-                state.advance_high_watermark(cx, end);
+                self.advance_own_end(cx, state, end);
                 if flush_ms < i64::MAX {
                     state.sync.is_flush_due = true;
                     self.queue_after(cx, state, flush_ms);
                 }
             }
         }
-    }
-
-    /// Calls `then` once the high watermark is at or above `offset`, or with an error once `tenure` is over. A later leader
-    /// may have other records at that offset, so the high watermark of a later tenure proves nothing.
-    ///
-    /// Source: Kafka PartitionWriter, DelayedProduce.
-    pub fn wait(
-        &self,
-        cx: &mut Cx,
-        offset: Offset,
-        tenure: Tenure,
-        then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
-    ) {
-        let mut state = self.state.lock();
-        let leads = state.role.check(tenure);
-        if leads.is_err() || state.log.high_watermark() >= offset {
-            return cx.push(move |cx| then(cx, leads));
-        }
-        state.waits_added += 1;
-        let key = (offset, state.waits_added);
-        state.waits.insert(key, Box::new(then));
     }
 
     /// Queues a sync, whether or not a request waits for it.
@@ -444,7 +449,7 @@ impl SyncRound {
         let mut state = replica.state.lock();
         if let Some(ticket) = &ticket {
             let durable_end = state.log.mark_synced(ticket);
-            state.advance_high_watermark(cx, durable_end);
+            replica.advance_own_end(cx, &mut state, durable_end);
         }
         if std::mem::take(&mut state.sync.phase) == SyncPhase::RunningAndDirty {
             state.sync.phase = SyncPhase::Queued;
@@ -454,20 +459,7 @@ impl SyncRound {
 }
 
 impl ReplicaState {
-    /// Raises a leader's high watermark to `end`, ends the waits up to it in order, and wakes fetches.
-    fn advance_high_watermark(&mut self, cx: &mut Cx, end: Offset) {
-        if end <= self.log.high_watermark() || self.role.tenure().is_err() {
-            return;
-        }
-        self.log.update_high_watermark(end);
-        let high_watermark = self.log.high_watermark();
-        while let Some(wait) = self.waits.first_entry().filter(|wait| wait.key().0 <= high_watermark) {
-            let then = wait.remove();
-            cx.push(move |cx| then(cx, Ok(())));
-        }
-        self.wake_satisfied_fetches(cx);
-    }
-
+    /// Call this after the high watermark or the log start offset has moved.
     fn wake_satisfied_fetches(&mut self, cx: &mut Cx) {
         self.fetches.wake_satisfied(cx, &mut self.log);
     }

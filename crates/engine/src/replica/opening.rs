@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_events::{Event, Kind};
+use fencepost_partition::PartitionState;
 use fencepost_storage::{FlushScope, Log, LogConfig, StorageError};
 use fencepost_types::{ErrorCode, LeaderEpoch, TopicPartition, Uuid};
 
@@ -36,8 +37,8 @@ pub struct NewReplica {
     pub topic_id: Uuid,
     /// The partition's leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Whether this broker leads in that epoch.
-    pub is_leader: bool,
+    /// The partition, if this broker leads it in that epoch.
+    pub leads: Option<PartitionState>,
     /// The settings of its log.
     pub log_config: LogConfig,
     /// Its other settings.
@@ -82,12 +83,13 @@ impl Replicas {
         if let Some((file, error)) = log.unusable_windows() {
             tracing::warn!(partition = %new.name, file, %error, "retries of all but each producer's newest batch will be refused");
         }
-        let replica = Replica::new(self, new.topic_id, new.leader_epoch, new.is_leader, log, new.config);
+        let replica = Replica::new(self, new.topic_id, new.leader_epoch, false, log, new.config);
         replica.visit(|state| self.producer_budget.recount(state));
         if let Ok(directory) = located {
             replica.set_directory(directory);
             directory.replica_count.fetch_add(1, SeqCst);
         }
+        new.leads.iter().for_each(|partition| replica.lead(cx, partition));
         self.members_mut().by_name.insert(new.name.clone(), Arc::clone(&replica));
         replica.review_open_txns(cx);
         if is_again && !replica.is_offline() {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use fencepost_partition::{Isr, PartitionState};
 use fencepost_storage::Log;
 use fencepost_types::{ErrorCode, LeaderEpoch};
 
@@ -51,25 +52,34 @@ impl Role {
 }
 
 impl Replica {
-    /// Leads in `leader_epoch`. A follower begins a new tenure; a leader keeps its own. An epoch that is not newer than the
-    /// current one is ignored.
-    pub fn lead(self: &Arc<Self>, cx: &mut Cx, leader_epoch: LeaderEpoch) {
-        let mut state = self.state.lock();
-        if leader_epoch <= state.leader_epoch {
-            return;
-        }
-        state.leader_epoch = leader_epoch;
-        state.log.assign_leader_epoch(leader_epoch);
-        // Parked fetches may name the old epoch.
-        state.fetches.wake_all(cx);
-        if let Role::Follower { last } = state.role {
+    /// Leads `partition`. A follower begins a new tenure; a leader keeps its own. An older leader epoch is ignored. The high
+    /// watermark stays where it was until the in-sync followers have fetched.
+    ///
+    /// Source: cluster §10.2.
+    pub fn lead(self: &Arc<Self>, cx: &mut Cx, partition: &PartitionState) {
+        self.visit(|state| {
+            if partition.leader_epoch < state.leader_epoch {
+                return;
+            }
+            if partition.leader_epoch == state.leader_epoch && state.tenure().is_ok() {
+                state.leading.isr.update(cx.now.mono, partition);
+                return self.review(cx, state);
+            }
+            state.leader_epoch = partition.leader_epoch;
+            state.log.assign_leader_epoch(partition.leader_epoch);
+            state.leading.isr = Isr::new(cx.now.mono, partition, state.log.log_end_offset());
+            // Parked fetches may name the old epoch.
+            state.fetches.wake_all(cx);
+            let Role::Follower { last } = state.role else { return self.review(cx, state) };
             state.role = Role::Leader(Tenure(last.0 + 1));
-            // The last tenure may have left records above the high watermark, synced or not.
+            // There may be records above the high watermark, synced or not.
             let durable_end = state.log.durable_end();
-            state.advance_high_watermark(cx, durable_end);
-            self.acknowledge_or_queue(cx, &mut state, false);
-            self.track_all(cx, &mut state);
-        }
+            self.advance_own_end(cx, state, durable_end);
+            if durable_end < state.log.log_end_offset() {
+                self.acknowledge_or_queue(cx, state, false);
+            }
+            self.track_all(cx, state);
+        });
     }
 
     /// Stops leading as of `leader_epoch`. Every wait ends with `NOT_LEADER_OR_FOLLOWER`. An older epoch is ignored.
@@ -78,7 +88,9 @@ impl Replica {
         if leader_epoch < state.leader_epoch {
             return;
         }
-        state.leader_epoch = leader_epoch;
+        if std::mem::replace(&mut state.leader_epoch, leader_epoch) != leader_epoch {
+            state.fetches.wake_all(cx);
+        }
         if let Role::Leader(last) = state.role {
             state.role = Role::Follower { last };
             state.end_waits(cx, ErrorCode::NotLeaderOrFollower);
@@ -139,9 +151,8 @@ impl ReplicaState {
     }
 
     fn end_waits(&mut self, cx: &mut Cx, code: ErrorCode) {
-        for then in std::mem::take(&mut self.waits).into_values() {
-            cx.push(move |cx| then(cx, Err(code)));
-        }
+        self.waits.fail(cx, code);
+        self.leading.end(cx);
         self.fetches.wake_all(cx);
         self.open_txns = Default::default();
     }

@@ -7,6 +7,7 @@ use fencepost_storage::LogDir;
 use fencepost_types::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition, Uuid};
 
 use super::directory::{Directory, DirectoryWatcher};
+use super::leading::IsrHost;
 use super::open_txns::TxnWatcher;
 use super::producer_budget::ProducerBudget;
 use super::traffic::Traffic;
@@ -32,6 +33,7 @@ pub struct Replicas {
     /// Whether the checkpoint files still have entries of deleted partitions.
     pub(super) has_stale_checkpoints: Lock<bool>,
     txn_watcher: OnceLock<Weak<dyn TxnWatcher>>,
+    isr_host: OnceLock<Weak<dyn IsrHost>>,
     members: RwLock<Members>,
 }
 
@@ -63,6 +65,7 @@ impl Replicas {
             sync_queue: Lock::default(),
             has_stale_checkpoints: Lock::default(),
             txn_watcher: OnceLock::new(),
+            isr_host: OnceLock::new(),
             members: RwLock::default(),
         })
     }
@@ -79,6 +82,15 @@ impl Replicas {
 
     pub(super) fn watcher(&self) -> Option<Arc<dyn TxnWatcher>> {
         self.txn_watcher.get()?.upgrade()
+    }
+
+    /// Sets the way to the controller, once, before any replica is opened.
+    pub fn set_isr_host(&self, host: Weak<dyn IsrHost>) {
+        self.isr_host.get_or_init(|| host);
+    }
+
+    pub(super) fn isr_host(&self) -> Option<Arc<dyn IsrHost>> {
+        self.isr_host.get()?.upgrade()
     }
 
     /// The replica of a partition.

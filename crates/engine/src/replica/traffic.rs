@@ -14,8 +14,12 @@ pub enum Flow {
     MessagesIn,
     /// Bytes of the batches that producers and coordinators have appended.
     BytesIn,
-    /// Bytes of fetched batches.
+    /// Bytes of the batches that consumers have fetched.
     BytesOut,
+    /// Bytes of the batches that were fetched from the leader.
+    ReplicationBytesIn,
+    /// Bytes of the batches that followers have fetched.
+    ReplicationBytesOut,
     /// Bytes of batches that were too large.
     BytesRejected,
     /// Attempts to append a batch.

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fencepost_coordinator::{Decision, LogPosition, Record, Refusal, Shard, Token};
-use fencepost_engine::{Ask, HighWatermarkRule, Lane, Replica, ShardHost, ShardLog, Shards, asks};
+use fencepost_engine::{
+    Ask, HighWatermarkRule, Lane, PartitionState, Replica, ShardHost, ShardLog, Shards, asks,
+};
 use fencepost_types::ErrorCode::{self, CoordinatorLoadInProgress, NotCoordinator};
 use fencepost_types::wire::DecodeError;
 use fencepost_types::{Deadline, LeaderEpoch, Now, PartitionIndex, Sequence};
@@ -125,7 +127,7 @@ impl Hosted {
 
     fn elect(&self, epoch: i32) {
         self.engine.enter(|cx| {
-            self.replica.lead(cx, LeaderEpoch(epoch));
+            self.replica.lead(cx, &PartitionState::alone(LeaderEpoch(epoch)));
             self.shards.elect(cx, &self.replica, Counter(0));
         });
     }
@@ -177,7 +179,7 @@ fn a_stale_shard_cannot_append() {
     let hosted = Hosted::new();
     hosted.engine.enter(|cx| {
         hosted.replica.follow(cx, LeaderEpoch(1));
-        hosted.replica.lead(cx, LeaderEpoch(2));
+        hosted.replica.lead(cx, &PartitionState::alone(LeaderEpoch(2)));
     });
     hosted.call(Request::Increment);
     hosted.call(Request::Read);

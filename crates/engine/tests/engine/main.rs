@@ -7,8 +7,8 @@ mod replica;
 use std::sync::Arc;
 
 use fencepost_engine::{
-    Cx, Directory, HighWatermarkRule, Kernel, Lock, NewReplica, ProducerBudget, Replica, ReplicaConfig,
-    Replicas, SyncRound,
+    Cx, Directory, HighWatermarkRule, Kernel, Lock, NewReplica, PartitionState, ProducerBudget, Replica,
+    ReplicaConfig, Replicas, SyncRound,
 };
 use fencepost_kit::{TestDisk, TestEdge};
 use fencepost_storage::{LogConfig, LogDir, MetaProperties};
@@ -61,8 +61,9 @@ impl Engine {
                 verifies_transactions: true,
                 cleaner: Default::default(),
                 file_delete_delay_ms: 0,
+                replication: Default::default(),
             },
-            is_leader: true,
+            leads: Some(PartitionState::alone(LeaderEpoch(0))),
             predates_start: false,
             placement: Default::default(),
         };

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fencepost_engine::HighWatermarkRule::{OwnDisk, PageCache};
-use fencepost_engine::{Cx, FetchPoint, FetchWait, FetchWatch, Lane, Replica, SyncRound, Tenure};
+use fencepost_engine::{
+    Cx, FetchIsolation, FetchPoint, FetchWait, FetchWatch, Lane, PartitionState, Replica, SyncRound, Tenure,
+};
 use fencepost_kit::{TestDisk, plain_batch};
 use fencepost_records::{AppendOrigin, validate};
 use fencepost_storage::{Disk, StorageError};
@@ -66,7 +68,7 @@ fn a_wait_ends_with_its_tenure() {
     engine.sync();
     assert_eq!(replica.high_watermark(), Offset(0), "a follower's own sync acknowledges nothing");
 
-    engine.enter(|cx| replica.lead(cx, LeaderEpoch(2)));
+    engine.enter(|cx| replica.lead(cx, &PartitionState::alone(LeaderEpoch(2))));
     assert_eq!(engine.wait(&replica, 1, replica.tenure().unwrap()).take(), [Ok(())]);
     assert_eq!(engine.wait(&replica, 1, first).take(), [Err(NotLeaderOrFollower)]);
     assert_eq!(engine.append(&replica, first), Err(NotLeaderOrFollower));
@@ -79,7 +81,7 @@ fn a_tenure_spans_leader_epochs() {
     let replica = engine.open("t", OwnDisk);
     let tenure = replica.tenure().unwrap();
     let waiting = engine.wait(&replica, 1, tenure);
-    engine.enter(|cx| replica.lead(cx, LeaderEpoch(2)));
+    engine.enter(|cx| replica.lead(cx, &PartitionState::alone(LeaderEpoch(2))));
     engine.enter(|cx| replica.follow(cx, LeaderEpoch(1)));
     engine.append(&replica, tenure).unwrap();
     engine.sync();
@@ -122,7 +124,8 @@ impl Fetch {
     fn watch(self: &Arc<Self>) -> FetchWatch {
         let point = FetchPoint {
             offset: Offset(0),
-            read_committed: false,
+            isolation: FetchIsolation::HighWatermark,
+            leader_epoch: LeaderEpoch(0),
             bytes_max: 100,
             is_any_enough: true,
             position: None,

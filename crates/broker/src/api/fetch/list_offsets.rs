@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fencepost_engine::{Cx, ReplicaState};
+use fencepost_engine::{Cx, FetchIsolation, ReplicaState};
 use fencepost_protocol::RequestBody;
 use fencepost_protocol::messages::list_offsets_response::{Partitions, Topics};
 use fencepost_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, list_offsets_request};
@@ -31,16 +31,12 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 const EARLIEST_PENDING_UPLOAD_FROM: i16 = 11;
 /// Replica id of a client.
 const CLIENT: i32 = -1;
+/// Replica id of a tool that may also ask followers.
+const DEBUGGING: i32 = -2;
+/// From this version on clients know `OFFSET_NOT_AVAILABLE` (KIP-207).
+const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
 /// The one negative leader epoch that means "none" here.
 const NO_EPOCH: i32 = -1;
-
-/// The end of the range that the requester may see.
-#[derive(Clone, Copy, Debug)]
-enum Bound {
-    LogEnd,
-    HighWatermark,
-    LastStable,
-}
 
 /// Looks up each partition. One that is named twice gets a single row with `INVALID_REQUEST`.
 ///
@@ -48,12 +44,13 @@ enum Bound {
 pub(crate) fn list_offsets(node: &Node, cx: &mut Cx, exchange: Exchange, request: ListOffsetsRequest) {
     let version = exchange.version();
     let bound = match (request.replica_id, request.isolation_level) {
-        (CLIENT, 0) => Ok(Bound::HighWatermark),
-        (CLIENT, 1) => Ok(Bound::LastStable),
+        (CLIENT, 0) => Ok(FetchIsolation::HighWatermark),
+        (CLIENT, 1) => Ok(FetchIsolation::TxnCommitted),
         // Differs from Kafka, which returns UNKNOWN_SERVER_ERROR for an unknown isolation level.
         (CLIENT, _) => Err(ErrorCode::InvalidRequest),
-        _ => Ok(Bound::LogEnd),
+        _ => Ok(FetchIsolation::LogEnd),
     };
+    let needs_leader = request.replica_id != DEBUGGING;
     let mut counts: BTreeMap<(&str, i32), usize> = BTreeMap::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
@@ -78,7 +75,8 @@ pub(crate) fn list_offsets(node: &Node, cx: &mut Cx, exchange: Exchange, request
                 }
                 continue;
             }
-            let found = bound.and_then(|bound| look_up(node, version, bound, &topic.name, requested));
+            let found =
+                bound.and_then(|bound| look_up(node, version, bound, needs_leader, &topic.name, requested));
             rows.push(match found {
                 Ok(found) => row(version, requested.partition_index, found),
                 Err(code) => refused(requested.partition_index, code),
@@ -117,30 +115,47 @@ const NOTHING: FoundTimestamp =
 fn look_up(
     node: &Node,
     version: i16,
-    bound: Bound,
+    bound: FetchIsolation,
+    needs_leader: bool,
     topic: &str,
     requested: &list_offsets_request::Partitions,
 ) -> Result<FoundTimestamp, ErrorCode> {
     let replica = node.replica_by_name(topic, PartitionIndex(requested.partition_index))?;
-    let lookup = replica.as_leader(|state| {
+    let (lookup, settled) = replica.with(|state| {
         // Only −1 means "none" here. Any other negative epoch counts as stale.
         match requested.current_leader_epoch {
             NO_EPOCH => {}
             ..0 => return Err(ErrorCode::FencedLeaderEpoch),
             epoch => check_epoch(state, epoch)?,
         }
-        find(state, version, bound, requested.timestamp)
+        if needs_leader {
+            state.tenure()?;
+        }
+        Ok((find(state, version, bound, requested.timestamp)?, check_settled(state, version, bound)))
     })??;
     let (mut search, end) = match lookup {
+        Lookup::Known(found) if requested.timestamp == LATEST => return settled.map(|()| found),
         Lookup::Known(found) => return Ok(found),
         Lookup::Search(search, end) => (search, end),
     };
     while let Some(batch) =
-        replica.as_leader(|state| search.next_batch(&state.log))?.map_err(|error| error.code())?
+        replica.with(|state| search.next_batch(&state.log))?.map_err(|error| error.code())?
     {
         search.visit(&batch).map_err(|error| error.code())?;
     }
-    Ok(search.found().filter(|found| found.offset < end).unwrap_or(NOTHING))
+    search.found().filter(|found| found.offset < end).map_or(settled.map(|()| NOTHING), Ok)
+}
+
+/// Fails while a new leader's high watermark may be below the one that clients got from its predecessor (cluster §10.2).
+fn check_settled(state: &ReplicaState, version: i16, bound: FetchIsolation) -> Result<(), ErrorCode> {
+    if bound == FetchIsolation::LogEnd || state.log.high_watermark() >= state.isr().epoch_start_offset() {
+        return Ok(());
+    }
+    Err(if version >= OFFSET_NOT_AVAILABLE_FROM {
+        ErrorCode::OffsetNotAvailable
+    } else {
+        ErrorCode::LeaderNotAvailable
+    })
 }
 
 enum Lookup {
@@ -149,15 +164,16 @@ enum Lookup {
     Search(TimestampSearch, Offset),
 }
 
-fn find(state: &ReplicaState, version: i16, bound: Bound, timestamp: i64) -> Result<Lookup, ErrorCode> {
+fn find(
+    state: &ReplicaState,
+    version: i16,
+    bound: FetchIsolation,
+    timestamp: i64,
+) -> Result<Lookup, ErrorCode> {
     let log = &state.log;
-    let end = match bound {
-        Bound::LogEnd => log.log_end_offset(),
-        Bound::HighWatermark => log.high_watermark(),
-        Bound::LastStable => log.last_stable_offset(),
-    };
+    let end = bound.end_offset(log);
     let at = |offset: Offset| {
-        let epoch = if offset == log.log_end_offset() || offset >= end {
+        let epoch = if offset == log.log_end_offset() || timestamp == LATEST {
             log.latest_leader_epoch().or(Some(state.leader_epoch))
         } else {
             log.leader_epoch_for(offset)

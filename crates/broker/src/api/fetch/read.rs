@@ -1,12 +1,13 @@
 //! Reading the partitions of a Fetch.
 
-use fencepost_engine::{Flow, ReplicaState};
+use fencepost_engine::{FetchIsolation, Flow, ReplicaState};
 use fencepost_partition::AbortedTxn;
 use fencepost_storage::LogRecords;
-use fencepost_types::{ErrorCode, LeaderEpoch, Offset};
+use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Nanos, Offset};
 
 use super::session::{FetchKey, FetchParams};
 use super::{Reading, Wanted};
+use crate::cluster::throttles::Throttle;
 
 /// The most record bytes that a response holds in memory. The rest stays in files until it is sent, so a client that
 /// never reads costs little memory. Below this size a copy is cheaper than a second disk call.
@@ -22,7 +23,7 @@ pub(crate) struct Part {
 pub(crate) enum Outcome {
     Read(Read),
     Diverging { epoch: LeaderEpoch, end_offset: Offset, at: Watermarks },
-    Refused { code: ErrorCode, leader_epoch: LeaderEpoch, by_log: bool },
+    Refused { code: ErrorCode, by_log: bool },
 }
 
 /// A log's offsets at the time of the read.
@@ -38,6 +39,8 @@ pub(crate) struct Read {
     pub(crate) records: LogRecords,
     /// `None` for read_uncommitted, which differs from an empty list (producer-state trap 30).
     pub(crate) aborted: Option<Vec<AbortedTxn>>,
+    /// The follower from which the consumer should read instead.
+    pub(crate) read_replica: Option<BrokerId>,
 }
 
 impl Part {
@@ -51,26 +54,34 @@ impl Part {
 
 /// Reads all partitions in order, within the limits. The first one that has records gives at least one batch, whatever
 /// its size (wire-apis trap 30).
-pub(crate) fn read_all(reading: &Reading, wanted: &[Wanted]) -> Vec<Part> {
+pub(crate) fn read_all(now: Nanos, throttle: &Throttle, reading: &Reading, wanted: &[Wanted]) -> Vec<Part> {
     let mut limits = Limits { bytes_max: reading.bytes_max, held_bytes_max: HELD_BYTES_MAX };
     let mut found_records = false;
     let mut parts = Vec::with_capacity(wanted.len());
     for one in wanted {
-        // In Kafka the log detects a recreated topic, because it stores the topic id.
-        let by_log = one.found.as_ref().err() == Some(&ErrorCode::InconsistentTopicId);
-        let refused = |code| Outcome::Refused { code, leader_epoch: LeaderEpoch::NONE, by_log };
-        let outcome = match &one.found {
-            Err(code) => refused(*code),
-            Ok(replica) => {
-                let at_least_one = !found_records && one.params.bytes_max >= 0;
-                let read =
-                    replica.as_leader(|state| read_one(reading, state, &one.params, limits, at_least_one));
-                read.unwrap_or_else(|code| Outcome::Refused {
-                    code,
-                    leader_epoch: LeaderEpoch::NONE,
-                    by_log: true,
-                })
+        let read = |state: &mut ReplicaState| {
+            let at = check_params(reading, state, &one.params)?;
+            let (mut end, mut is_counted) = (reading.isolation.end_offset(&state.log), false);
+            if let Some(follower) = reading.follower {
+                state.note_sent_to(follower.id);
+                is_counted = state.config.replication.is_leader_throttled;
+                if obeys_throttle(state, follower.id) && throttle.delay_ms(now) > 0 {
+                    end = one.params.offset;
+                }
+            } else if one.read_replica.is_some() {
+                end = one.params.offset;
             }
+            let (records, aborted) = read_one(reading, state, &one.params, end, limits, !found_records)?;
+            if is_counted {
+                throttle.record(now, records.bytes());
+            }
+            Ok(Read { at, records, aborted, read_replica: one.read_replica })
+        };
+        let outcome = match one.found.as_ref().map(|replica| replica.with(read)) {
+            Ok(Ok(Ok(read))) => Outcome::Read(read),
+            Ok(Ok(Err(outcome))) => outcome,
+            Ok(Err(code)) => refused(code),
+            Err(&code) => Outcome::Refused { code, by_log: is_by_log(code) },
         };
         let part = Part { key: one.key.clone(), outcome };
         found_records |= part.bytes() > 0;
@@ -80,15 +91,26 @@ pub(crate) fn read_all(reading: &Reading, wanted: &[Wanted]) -> Vec<Part> {
     parts
 }
 
+/// Whether Kafka finds this error of a lookup only when it reads the log. Such an error ends a consumer's wait.
+pub(super) fn is_by_log(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::InconsistentTopicId | ErrorCode::NotLeaderOrFollower)
+}
+
+/// Whether the leader's throttle may hold records back from a follower. What in-sync followers get only counts toward it.
+pub(super) fn obeys_throttle(state: &ReplicaState, id: BrokerId) -> bool {
+    state.config.replication.is_leader_throttled && state.isr().follower(id).is_some_and(|it| !it.is_in_sync)
+}
+
 /// Counts the parts that a response is about to carry.
-pub(crate) fn count(wanted: &[Wanted], parts: &[Part]) {
+pub(crate) fn count(reading: &Reading, wanted: &[Wanted], parts: &[Part]) {
+    let bytes_out = if reading.follower.is_some() { Flow::ReplicationBytesOut } else { Flow::BytesOut };
     for (wanted, part) in wanted.iter().zip(parts) {
         let Ok(replica) = &wanted.found else { continue };
         replica.traffic.add(Flow::Fetches, 1);
         if matches!(part.outcome, Outcome::Refused { .. }) {
             replica.traffic.add(Flow::FailedFetches, 1);
         } else if part.bytes() > 0 {
-            replica.traffic.add(Flow::BytesOut, part.bytes());
+            replica.traffic.add(bytes_out, part.bytes());
         }
     }
 }
@@ -111,16 +133,38 @@ impl Limits {
     }
 }
 
-/// Checks the request's epochs before any read. Returns the log's offsets, or the outcome if a check fails.
-pub(crate) fn check_params(state: &ReplicaState, params: &FetchParams) -> Result<Watermarks, Outcome> {
-    let refused = |code| Outcome::Refused { code, leader_epoch: state.leader_epoch, by_log: true };
+fn refused(code: ErrorCode) -> Outcome {
+    Outcome::Refused { code, by_log: true }
+}
+
+/// The checks before any read, in the order of cluster §12.1. Returns the log's offsets, or the outcome if a check fails.
+pub(crate) fn check_params(
+    reading: &Reading,
+    state: &ReplicaState,
+    params: &FetchParams,
+) -> Result<Watermarks, Outcome> {
     check_epoch(state, params.current_leader_epoch).map_err(refused)?;
+    if reading.needs_leader {
+        state.tenure().map_err(refused)?;
+    }
+    if reading.follower.is_some_and(|follower| state.isr().follower(follower.id).is_none()) {
+        // A reassignment adds replicas within a leader epoch, so this broker may be the one that is behind.
+        let has_epoch = params.current_leader_epoch >= 0;
+        return Err(refused(if has_epoch {
+            ErrorCode::UnknownLeaderEpoch
+        } else {
+            ErrorCode::NotLeaderOrFollower
+        }));
+    }
     let log = &state.log;
     let at = Watermarks {
         high_watermark: log.high_watermark(),
         last_stable_offset: log.last_stable_offset(),
         log_start_offset: log.log_start_offset(),
     };
+    if params.offset < at.log_start_offset {
+        return Err(refused(ErrorCode::OffsetOutOfRange));
+    }
     if params.last_fetched_epoch >= 0 {
         let fetched = LeaderEpoch(params.last_fetched_epoch);
         match log.end_offset_for_epoch(fetched) {
@@ -131,34 +175,32 @@ pub(crate) fn check_params(state: &ReplicaState, params: &FetchParams) -> Result
             Some(_) => {}
         }
     }
+    if params.offset > log.log_end_offset() {
+        return Err(refused(ErrorCode::OffsetOutOfRange));
+    }
+    if reading.follower.is_some_and(|follower| follower.is_replaced()) {
+        return Err(refused(ErrorCode::NotLeaderOrFollower));
+    }
     Ok(at)
 }
 
+/// The records below `end`, and for read_committed the aborted transactions among them.
 fn read_one(
     reading: &Reading,
-    state: &ReplicaState,
+    ReplicaState { log, .. }: &ReplicaState,
     params: &FetchParams,
+    end: Offset,
     limits: Limits,
-    at_least_one: bool,
-) -> Outcome {
-    let at = match check_params(state, params) {
-        Ok(at) => at,
-        Err(outcome) => return outcome,
-    };
-    let log = &state.log;
-    let bound = if reading.read_committed { at.last_stable_offset } else { at.high_watermark };
+    is_first: bool,
+) -> Result<(LogRecords, Option<Vec<AbortedTxn>>), Outcome> {
     let bytes_max = (params.bytes_max.max(0) as usize).min(limits.bytes_max);
-    let slice = match log.find(params.offset, bytes_max, bound, at_least_one, limits.held_bytes_max) {
-        Ok(slice) => slice,
-        Err(error) => {
-            let (code, leader_epoch) = (error.code(), state.leader_epoch);
-            return Outcome::Refused { code, leader_epoch, by_log: true };
-        }
-    };
-    let aborted = reading.read_committed.then(|| {
+    let at_least_one = is_first && params.bytes_max >= 0;
+    let slice = log.find(params.offset, bytes_max, end, at_least_one, limits.held_bytes_max);
+    let slice = slice.map_err(|error| refused(error.code()))?;
+    let aborted = (reading.isolation == FetchIsolation::TxnCommitted).then(|| {
         if slice.records.bytes() == 0 { Vec::new() } else { log.aborted_transactions(params.offset, &slice) }
     });
-    Outcome::Read(Read { at, records: slice.records, aborted })
+    Ok((slice.records, aborted))
 }
 
 /// Fails unless the client's leader epoch is the current one. A negative epoch skips the check.

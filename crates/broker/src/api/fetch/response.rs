@@ -1,28 +1,27 @@
 //! The Fetch response.
 
-use std::collections::BTreeSet;
-
 use fencepost_protocol::messages::FetchResponse;
 use fencepost_protocol::messages::fetch_response::{
     AbortedTransactions, CurrentLeader, DivergingEpoch, NodeEndpoints, Partitions, Responses,
 };
 use fencepost_storage::{FilePart, LogRecords};
 use fencepost_types::wire::Pieces;
-use fencepost_types::{BrokerId, ErrorCode, TopicPartition};
+use fencepost_types::{BrokerId, ErrorCode};
 
 use super::CURRENT_LEADER_FROM;
 use super::read::{Outcome, Part, Watermarks};
 use super::session::{FetchKey, PartitionStatus, Plan};
 use crate::api::exchange::Exchange;
+use crate::api::leader_hints::LeaderHints;
 use crate::cluster::view::{BrokerAddress, ClusterView};
 
 /// Responds with every part or, in an incremental fetch, with those that have changed.
 pub(crate) fn respond(cluster: &ClusterView, exchange: Exchange, plan: Plan, parts: Vec<Part>) {
     let version = exchange.version();
     let mut response = FetchResponse::default();
-    let (mut leaders, mut files) = (BTreeSet::new(), Vec::new());
+    let (mut hints, mut files) = (LeaderHints::new(cluster, exchange.listener()), Vec::new());
     for part in parts {
-        let (key, row, file, status) = row(cluster, version, part);
+        let (key, row, file, status) = row(&mut hints, version, part);
         if let Plan::Session { session, is_full, id } = &plan {
             response.session_id = *id;
             let mut session = session.lock();
@@ -31,15 +30,13 @@ pub(crate) fn respond(cluster: &ClusterView, exchange: Exchange, plan: Plan, par
                 continue;
             }
         }
-        leaders.extend(Some(BrokerId(row.current_leader.leader_id)).filter(|id| *id != BrokerId::NONE));
         files.extend(file);
         push(&mut response.responses, key, row);
     }
     if let Plan::Session { id, .. } = &plan {
         response.session_id = *id;
     }
-    for leader in leaders.into_iter().filter_map(|id| cluster.address_of(id, exchange.listener())) {
-        let BrokerAddress { id, host, port, rack, .. } = leader;
+    for BrokerAddress { id, host, port, rack, .. } in hints.endpoints {
         response.node_endpoints.push(NodeEndpoints { node_id: id, host, port, rack });
     }
     exchange.respond_with_files(response, files);
@@ -58,7 +55,7 @@ fn push(responses: &mut Vec<Responses>, key: FetchKey, row: Partitions) {
 }
 
 fn row(
-    cluster: &ClusterView,
+    hints: &mut LeaderHints<'_>,
     version: i16,
     part: Part,
 ) -> (FetchKey, Partitions, Option<FilePart>, PartitionStatus) {
@@ -80,9 +77,10 @@ fn row(
             let row = Partitions {
                 aborted_transactions: aborted,
                 records: Some(records),
+                preferred_read_replica: read.read_replica.unwrap_or(BrokerId::NONE).0,
                 ..at(partition_index, read.at)
             };
-            (row, PartitionStatus { has_records, has_error: false, must_show: false, ..status(read.at) })
+            (row, PartitionStatus { has_records, must_show: read.read_replica.is_some(), ..status(read.at) })
         }
         Outcome::Diverging { epoch, end_offset, at: watermarks } => {
             let row = Partitions {
@@ -93,7 +91,7 @@ fn row(
             };
             (row, PartitionStatus { must_show: true, ..status(watermarks) })
         }
-        Outcome::Refused { code, leader_epoch, by_log } => {
+        Outcome::Refused { code, by_log } => {
             let none = Watermarks {
                 high_watermark: fencepost_types::Offset::NONE,
                 last_stable_offset: fencepost_types::Offset::NONE,
@@ -101,8 +99,9 @@ fn row(
             };
             let names_leader = version >= CURRENT_LEADER_FROM
                 && matches!(code, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
-            let leader = names_leader.then(|| leader_of(cluster, &part.key)).flatten();
-            let hint = |leader: BrokerId| CurrentLeader { leader_id: leader.0, leader_epoch: leader_epoch.0 };
+            let leader =
+                names_leader.then(|| hints.leader(part.key.topic_id, &part.key.topic, part.key.partition));
+            let hint = |(leader_id, leader_epoch)| CurrentLeader { leader_id, leader_epoch };
             let current_leader = leader.map(hint).unwrap_or_default();
             let row = Partitions {
                 error_code: code.code(),
@@ -146,12 +145,4 @@ fn status(at: Watermarks) -> PartitionStatus {
         has_error: false,
         must_show: false,
     }
-}
-
-/// The leader of a partition that is named by topic id, as all are in the versions that have leader hints.
-fn leader_of(cluster: &ClusterView, key: &FetchKey) -> Option<BrokerId> {
-    cluster.leader_of(&TopicPartition {
-        topic: cluster.image().topic_name(key.topic_id)?,
-        partition: key.partition,
-    })
 }

@@ -18,6 +18,8 @@ pub(crate) struct FetchParams {
     pub(crate) current_leader_epoch: i32,
     /// The epoch of the client's last record; negative if none.
     pub(crate) last_fetched_epoch: i32,
+    /// A follower's log start offset.
+    pub(crate) log_start_offset: Offset,
     /// The most bytes to return from this partition.
     pub(crate) bytes_max: i32,
 }
@@ -40,6 +42,8 @@ pub(crate) struct SessionClaim<'a> {
     pub(crate) owner: &'a Principal,
     pub(crate) id: i32,
     pub(crate) epoch: i32,
+    /// Whether it comes from another broker of the cluster. Consumers cannot keep such a request from getting a session.
+    pub(crate) is_privileged: bool,
 }
 
 const EPOCH_NONE: i32 = -1;
@@ -56,6 +60,7 @@ pub(crate) enum Plan {
 /// One client's partitions, in the order in which they are read.
 pub(crate) struct Session {
     owner: Principal,
+    is_privileged: bool,
     next_epoch: i32,
     uses_topic_ids: bool,
     last_used: Nanos,
@@ -81,6 +86,7 @@ pub(crate) struct FetchSessions {
     slots: usize,
     state: Lock<Sessions>,
     budget: Arc<PartitionBudget>,
+    privileged_budget: Arc<PartitionBudget>,
 }
 
 /// How many partitions all sessions hold.
@@ -111,7 +117,7 @@ struct Sessions {
 /// A session that has been unused for this long may be evicted.
 const EVICTABLE_AFTER_MS: i64 = 120_000;
 /// The most partitions cached in all sessions, at about 200 bytes each. Over this limit a new client is served without
-/// a session, and a session that grows is dropped.
+/// a session, and a session that grows is dropped. Followers have as many again.
 const PARTITIONS_MAX: usize = 500_000;
 
 impl FetchSessions {
@@ -122,8 +128,8 @@ impl FetchSessions {
     }
 
     fn with_limits(slots: usize, max: usize) -> Self {
-        let budget = Arc::new(PartitionBudget { count: AtomicUsize::new(0), max });
-        Self { slots, state: Lock::new(Sessions::default()), budget }
+        let budget = || Arc::new(PartitionBudget { count: AtomicUsize::new(0), max });
+        Self { slots, state: Lock::new(Sessions::default()), budget: budget(), privileged_budget: budget() }
     }
 
     /// Finds or creates the session of a request, and applies the request's changes to it.
@@ -145,7 +151,7 @@ impl FetchSessions {
             if claim.epoch == EPOCH_NONE {
                 return Ok(Plan::Sessionless);
             }
-            return Ok(self.create(now, random, claim.owner, uses_topic_ids, wanted));
+            return Ok(self.create(now, random, claim, uses_topic_ids, wanted));
         }
         let session = self.get(claim).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let updated = {
@@ -179,12 +185,12 @@ impl FetchSessions {
         &self,
         now: Now,
         random: u128,
-        owner: &Principal,
+        SessionClaim { owner, is_privileged, .. }: SessionClaim<'_>,
         uses_topic_ids: bool,
         wanted: &[(FetchKey, FetchParams)],
     ) -> Plan {
         let mut sessions = self.state.lock();
-        if !sessions.make_room(self.slots, now) {
+        if !sessions.make_room(self.slots, now, is_privileged) {
             return Plan::Sessionless;
         }
         let mut id = (random & 0x7fff_ffff) as i32;
@@ -193,6 +199,7 @@ impl FetchSessions {
         }
         let mut session = Session {
             owner: owner.clone(),
+            is_privileged,
             next_epoch: 1,
             uses_topic_ids,
             last_used: now.mono,
@@ -200,7 +207,7 @@ impl FetchSessions {
             turns: BTreeMap::new(),
             partitions: BTreeMap::new(),
             names: BTreeMap::new(),
-            budget: Arc::clone(&self.budget),
+            budget: Arc::clone(if is_privileged { &self.privileged_budget } else { &self.budget }),
         };
         if session.update(wanted, &[]).is_err() {
             return Plan::Sessionless;
@@ -226,17 +233,17 @@ fn lock(session: &Arc<Lock<Session>>) -> std::sync::MutexGuard<'_, Session> {
 
 impl Sessions {
     /// Returns whether another session fits, after evicting the least recently used one if necessary and allowed.
-    fn make_room(&mut self, slots: usize, now: Now) -> bool {
+    /// A follower may evict a consumer's session that is still in use.
+    fn make_room(&mut self, slots: usize, now: Now, is_privileged: bool) -> bool {
         if self.by_id.len() < slots {
             return true;
         }
-        let oldest = self.by_id.iter().map(|(id, session)| (lock(session).last_used, *id)).min();
-        let Some((last_used, id)) = oldest else { return false };
-        let evictable = last_used.plus_ms(EVICTABLE_AFTER_MS) <= now.mono;
-        if evictable {
-            self.by_id.remove(&id);
-        }
-        evictable
+        let evictable = self.by_id.iter().filter_map(|(id, session)| {
+            let session = lock(session);
+            let is_idle = session.last_used.plus_ms(EVICTABLE_AFTER_MS) <= now.mono;
+            (is_idle || (is_privileged && !session.is_privileged)).then_some((session.last_used, *id))
+        });
+        evictable.min().is_some_and(|(_, id)| self.by_id.remove(&id).is_some())
     }
 }
 
@@ -322,7 +329,7 @@ pub(crate) struct PartitionStatus {
     pub(crate) log_start_offset: Offset,
     pub(crate) has_records: bool,
     pub(crate) has_error: bool,
-    /// Set for a diverging epoch.
+    /// Set for a diverging epoch or a preferred read replica.
     pub(crate) must_show: bool,
 }
 
@@ -334,8 +341,13 @@ mod tests {
     use crate::testing::{NOW, later};
 
     fn wanted(topic: &str, partitions: std::ops::Range<i32>) -> Vec<(FetchKey, FetchParams)> {
-        let params =
-            FetchParams { offset: Offset(0), current_leader_epoch: -1, last_fetched_epoch: -1, bytes_max: 1 };
+        let params = FetchParams {
+            offset: Offset(0),
+            current_leader_epoch: -1,
+            last_fetched_epoch: -1,
+            log_start_offset: Offset::NONE,
+            bytes_max: 1,
+        };
         let key = |partition| FetchKey {
             topic: topic.into(),
             topic_id: Uuid::ZERO,
@@ -345,7 +357,12 @@ mod tests {
     }
 
     fn create(sessions: &FetchSessions, now: Now, wanted: &[(FetchKey, FetchParams)]) -> Option<i32> {
-        let claim = SessionClaim { owner: &Principal::anonymous(), id: 0, epoch: EPOCH_INITIAL };
+        let claim = SessionClaim {
+            is_privileged: false,
+            owner: &Principal::anonymous(),
+            id: 0,
+            epoch: EPOCH_INITIAL,
+        };
         match sessions.plan(now, 7, claim, false, wanted, &[]) {
             Ok(Plan::Session { id, .. }) => Some(id),
             Ok(Plan::Sessionless) => None,
@@ -365,13 +382,15 @@ mod tests {
         assert_eq!(create(&sessions, NOW, &wanted("u", 0..11)), None);
         let second = create(&sessions, NOW, &wanted("u", 0..10)).unwrap();
         // One more partition drops the session, and its client must start over.
-        let claim = SessionClaim { owner: &Principal::anonymous(), id: second, epoch: 1 };
+        let claim =
+            SessionClaim { is_privileged: false, owner: &Principal::anonymous(), id: second, epoch: 1 };
         let lost = sessions.plan(NOW, 7, claim, false, &wanted("u", 10..11), &[]);
         assert!(matches!(lost, Err(ErrorCode::FetchSessionIdNotFound)));
         assert_eq!(sessions.budget.count.load(Ordering::Relaxed), most.len());
         // Forgotten partitions make room.
         let forgotten: Vec<_> = most.iter().map(|(key, _)| key.clone()).collect();
-        let claim = SessionClaim { owner: &Principal::anonymous(), id: first, epoch: 1 };
+        let claim =
+            SessionClaim { is_privileged: false, owner: &Principal::anonymous(), id: first, epoch: 1 };
         let kept = sessions.plan(NOW, 7, claim, false, rest, &forgotten);
         assert!(matches!(kept, Ok(Plan::Session { .. })));
         drop(kept);
@@ -398,6 +417,16 @@ mod tests {
         assert_eq!(create(&sessions, later(EVICTABLE_AFTER_MS - 1), &one), None);
         assert!(create(&sessions, later(EVICTABLE_AFTER_MS), &one).is_some());
         assert_eq!(create(&sessions, later(EVICTABLE_AFTER_MS), &one), None);
+    }
+
+    /// Consumers that hold every slot and the whole budget do not keep a follower from its session.
+    #[test]
+    fn a_follower_evicts_a_consumer() {
+        let (sessions, all) = (FetchSessions::with_limits(2, 10), wanted("t", 0..10));
+        assert!(create(&sessions, NOW, &[]).and(create(&sessions, later(1), &all)).is_some());
+        let claim = SessionClaim { is_privileged: true, owner: &Principal::anonymous(), id: 0, epoch: 0 };
+        let got = [(); 3].map(|()| sessions.plan(later(2), 7, claim, false, &all[..1], &[]));
+        assert!(matches!(got, [Ok(Plan::Session { .. }), Ok(Plan::Session { .. }), Ok(Plan::Sessionless)]));
     }
 
     /// With zero slots, every client is served without a session.

@@ -88,14 +88,17 @@ fn producers_of(
     mut detailed: Option<&mut ProducerDetails<'_>>,
 ) -> Partitions {
     let refused = |code: ErrorCode| producers_refused(name, code);
-    let Some(replica) = node.replicas.get(name) else {
-        let code = ErrorCode::UnknownTopicOrPartition;
-        // As in Kafka, an unknown topic gets an error message and an unknown partition of a known topic gets none.
-        let is_topic = node.cluster.image().topic_by_name(&name.topic).is_some();
-        let error_message = (!is_topic).then(|| code.sentence().to_owned());
-        return Partitions { error_message, ..refused(code) };
+    let replica = match node.replica_by_name(&name.topic, name.partition) {
+        Ok(replica) => replica,
+        Err(code) => {
+            // As in Kafka, an unknown topic gets an error message and an unknown partition of a known topic gets none.
+            let is_topic = node.cluster.image().topic_by_name(&name.topic).is_some();
+            let error_message = (!is_topic).then(|| code.sentence().to_owned());
+            return Partitions { error_message, ..refused(code) };
+        }
     };
-    let described = replica.as_leader(|state| {
+    // As in Kafka, a follower describes its own copy.
+    let described = replica.with(|state| {
         let producers = state.log.producer_states().describe_producers();
         let rows = producers.map(|producer| ActiveProducers {
             producer_id: producer.producer_id.0,

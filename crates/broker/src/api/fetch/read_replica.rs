@@ -1,0 +1,38 @@
+//! Sends a consumer to a follower in its own rack.
+//!
+//! Source: KIP-392, Kafka RackAwareReplicaSelector.
+
+use fencepost_partition::Follower;
+
+use super::Wanted;
+use crate::cluster::listeners::Listener;
+use crate::cluster::view::ClusterView;
+
+/// The one value of `replica.selector.class` that has an effect.
+const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+
+/// For each partition led here, picks the most advanced in-sync follower in `rack` that has the wanted offset. A leader in
+/// that rack keeps its consumers.
+pub(super) fn choose(cluster: &ClusterView, listener: &Listener, rack: &str, wanted: &mut [Wanted]) {
+    if rack.is_empty() {
+        return;
+    }
+    let (config, image) = (cluster.config(), cluster.borrow_image());
+    if config.replica_selector_class.as_deref() != Some(RACK_AWARE) || config.rack.as_deref() == Some(rack) {
+        return;
+    }
+    for Wanted { params, found, read_replica, .. } in wanted {
+        let Ok(replica) = found else { continue };
+        let is_suitable = |Follower { id, is_in_sync, position, .. }: &&Follower| {
+            let broker = image.broker(*id).filter(|it| it.is_alive() && it.rack.as_deref() == Some(rack));
+            *is_in_sync
+                && (position.log_start_offset..=position.log_end_offset).contains(&params.offset)
+                && broker.is_some_and(|broker| broker.endpoint(&listener.name).is_some())
+        };
+        let chosen = replica.as_leader(|state| {
+            let suitable = state.isr().followers().iter().filter(is_suitable);
+            suitable.max_by_key(|follower| follower.position.log_end_offset).map(|follower| follower.id)
+        });
+        *read_replica = chosen.ok().flatten();
+    }
+}

@@ -1,0 +1,3 @@
+//! What this broker sends to others to keep its partitions replicated.
+
+pub(crate) mod alter_partition;

@@ -1,0 +1,183 @@
+//! A leader and its followers: feeds the [`Isr`] with events, and carries out what it decides.
+//!
+//! ```text
+//! append or sync, follower's Fetch, metadata, ─► review ─► high watermark ─► waits end, fetches wake
+//! controller's response, deadline                   └────► the next deadline
+//! ```
+//!
+//! A partition without followers is an ISR of one. Neither it nor an idle partition has a deadline.
+
+use std::sync::Arc;
+
+use fencepost_partition::{
+    AliveBroker, Brokers, FollowerPosition, Isr, IsrAccepted, IsrProposal, LeaderFacts,
+};
+use fencepost_types::{BrokerId, ErrorCode, Nanos, Offset};
+
+use super::set::Replicas;
+use super::waits::Mark;
+use super::{Replica, ReplicaState};
+use crate::kernel::Cx;
+use crate::kernel::deadlines::{DeadlineKey, Lane};
+
+/// Connects leaders to the controller. [`Brokers::alive`] is called under a replica's lock, and must take none.
+pub trait IsrHost: Brokers + Send + Sync {
+    /// Sends the pending proposal of `replica` until [`Replica::isr_responded`] is content. Called without a lock.
+    fn propose(self: Arc<Self>, cx: &mut Cx, replica: Arc<Replica>);
+}
+
+/// What a replica keeps only while it leads.
+#[derive(Default)]
+pub(super) struct Leading {
+    pub(super) isr: Isr,
+    /// The end of what is durable on this broker.
+    pub(super) own_end: Offset,
+    deadline: Option<(Nanos, DeadlineKey)>,
+}
+
+impl Leading {
+    pub(super) fn end(&mut self, cx: &Cx) {
+        self.disarm(cx);
+        *self = Self::default();
+    }
+
+    fn disarm(&mut self, cx: &Cx) {
+        if let Some((_, key)) = self.deadline.take() {
+            cx.kernel.cancel(key);
+        }
+    }
+}
+
+impl Replica {
+    /// Records a follower's Fetch, which acknowledges everything below its offset. The caller has checked, under the same
+    /// lock, that this replica leads and that the follower's log does not diverge.
+    pub fn follower_fetched(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        state: &mut ReplicaState,
+        id: BrokerId,
+        position: FollowerPosition,
+    ) {
+        let facts = self.facts(cx, state);
+        state.leading.isr.fetched(facts, id, position);
+        if state.leading.isr.expand(facts, id, state.log.high_watermark()) {
+            self.propose(cx);
+        }
+        self.review(cx, state);
+    }
+
+    /// Applies the controller's response to `proposal`. Returns whether the proposal must be sent again.
+    pub fn isr_responded(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        proposal: &IsrProposal,
+        response: &Result<IsrAccepted, ErrorCode>,
+    ) -> bool {
+        let mut state = self.state.lock();
+        let must_resend = state.leading.isr.responded(cx.now.mono, proposal, response);
+        self.review(cx, &mut state);
+        must_resend
+    }
+
+    /// Decides again after a change of the settings or of a broker's registration.
+    pub fn review_isr(self: &Arc<Self>, cx: &mut Cx) {
+        self.visit(|state| self.review(cx, state));
+    }
+
+    /// See [`Mark::LowWatermark`].
+    pub fn low_watermark(&self, state: &ReplicaState) -> Offset {
+        state.leading.isr.low_watermark(&*self.set, state.log.log_start_offset())
+    }
+
+    /// Notes that a leader's log is durable below `end`.
+    pub(super) fn advance_own_end(self: &Arc<Self>, cx: &mut Cx, state: &mut ReplicaState, end: Offset) {
+        if state.tenure().is_ok() {
+            state.leading.own_end = state.leading.own_end.max(end);
+            state.waits.end_up_to(cx, Mark::OwnEnd, end);
+            self.review(cx, state);
+        }
+    }
+
+    /// Raises a leader's high watermark as far as it may go, ends the waits that are over, and sets the deadline.
+    pub(super) fn review(self: &Arc<Self>, cx: &mut Cx, state: &mut ReplicaState) {
+        if state.tenure().is_err() {
+            return;
+        }
+        let facts = self.facts(cx, state);
+        let allowed = state.leading.isr.high_watermark(facts, state.leading.own_end);
+        if let Some(end) = allowed.filter(|end| *end > state.log.high_watermark()) {
+            state.log.update_high_watermark(end);
+            state.waits.end_up_to(cx, Mark::HighWatermark, state.log.high_watermark());
+            state.wake_satisfied_fetches(cx);
+        }
+        if state.waits.has(Mark::LowWatermark) {
+            let low_watermark = self.low_watermark(state);
+            state.waits.end_up_to(cx, Mark::LowWatermark, low_watermark);
+        }
+        // An earlier deadline is enough, so a busy partition sets one only once in the lag time.
+        if let Some(at) = state.leading.isr.next_deadline(facts)
+            && state.leading.deadline.is_none_or(|(armed, _)| at < armed)
+        {
+            let replica = Arc::downgrade(self);
+            let due = move |cx: &mut Cx| replica.upgrade().iter().for_each(|replica| replica.check_lag(cx));
+            state.leading.disarm(cx);
+            state.leading.deadline = Some((at, cx.kernel.at(Lane::Prompt, at, due)));
+        }
+    }
+
+    fn check_lag(self: &Arc<Self>, cx: &mut Cx) {
+        let state = &mut *self.state.lock();
+        state.leading.disarm(cx);
+        let facts = self.facts(cx, state);
+        if state.leading.isr.shrink(facts) {
+            self.propose(cx);
+        }
+        self.review(cx, state);
+    }
+
+    fn propose(self: &Arc<Self>, cx: &mut Cx) {
+        if let Some(host) = self.set.isr_host() {
+            let replica = Arc::clone(self);
+            cx.push(move |cx| host.propose(cx, replica));
+        }
+    }
+
+    fn facts(&self, cx: &Cx, state: &ReplicaState) -> LeaderFacts<'_> {
+        LeaderFacts {
+            now: cx.now.mono,
+            log_end_offset: state.log.log_end_offset(),
+            min_isr: state.config.replication.min_isr,
+            lag_time_max_ms: state.config.replication.lag_time_max_ms,
+            brokers: &*self.set,
+        }
+    }
+}
+
+impl ReplicaState {
+    /// What a leader knows of its followers. Any other replica has none.
+    pub fn isr(&self) -> &Isr {
+        &self.leading.isr
+    }
+
+    /// Whether this replica leads a partition that has other replicas.
+    pub fn has_followers(&self) -> bool {
+        !self.isr().followers().is_empty()
+    }
+
+    /// The check before an append with acks=all.
+    ///
+    /// Errors: `NOT_ENOUGH_REPLICAS` if the ISR is below its minimum, or too many appends already wait for it.
+    pub fn check_enough_replicas(&self) -> Result<(), ErrorCode> {
+        let is_stalled = self.has_followers() && self.waits.is_full(Mark::HighWatermark);
+        if is_stalled || self.isr().is_under_min(self.config.replication.min_isr) {
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
+        Ok(())
+    }
+}
+
+impl Brokers for Replicas {
+    fn alive(&self, id: BrokerId) -> Option<AliveBroker> {
+        self.isr_host()?.alive(id)
+    }
+}
