@@ -59,8 +59,8 @@ pub use cluster::metadata_log::format::Format;
 pub use directories::startup::{Disks, LogDisk};
 pub use fencepost_config::{Durability, SecurityProtocol};
 pub use fencepost_engine::{
-    Allowed, ConnectionId, Edge, EventCount, Flow, Lane, LogLimit, Recovering, ShardCounts, Span, SyncRound,
-    Work, events, log_event,
+    Allowed, ConnectionId, Edge, EventCount, Flow, Lane, Lock, LogLimit, Recovering, ShardCounts, Span,
+    SyncRound, Work, events, log_event,
 };
 pub use fencepost_metadata::lifecycle::{BrokerState, FENCE_WAIT_MS, Rejection};
 pub use fencepost_transaction::{HangingReason, Remedy};

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::config::split_address;
-use crate::{ClientError, TlsConfig};
+use crate::{ClientError, Config, TlsConfig};
 
 /// A byte stream to a broker.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -36,6 +36,13 @@ impl Tcp {
     /// Reads the stores.
     pub(crate) fn new(tls: Option<&TlsConfig>) -> Result<Self, ClientError> {
         tls.map(tls_connector).transpose().map(Self).map_err(ClientError::Config)
+    }
+}
+
+impl Config {
+    /// Reads the stores for TLS. Errors: [`ClientError::Config`] if they are unusable.
+    pub fn check_stores(&self) -> Result<(), ClientError> {
+        Tcp::new(self.tls.as_ref()).map(drop)
     }
 }
 

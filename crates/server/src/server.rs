@@ -5,8 +5,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Router;
-use fencepost_broker::{Broker, BrokerState, Listeners, Recovered, Reloaded};
+use fencepost_broker::{Broker, BrokerState, Recovered, Reloaded};
 use fencepost_config::{BrokerConfig, ConfigError};
+use fencepost_peers::{Network, NoNetwork};
 use fencepost_storage::Disk;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
@@ -82,7 +83,7 @@ impl Server {
         };
         let limits = HandleLimits::raise();
         let bound = bind_all(&settings.broker.statics.listeners()?).await?;
-        let listeners = ListenerSet::new(&bound, &settings.broker.statics, &clock)?;
+        let listeners = ListenerSet::new(&bound, &settings.broker, &clock)?;
         settings.broker.statics = listeners.with_bound_ports(settings.broker.statics)?;
         let in_process = InProcess::new(&listeners, &config, &clock)?;
         if let Storage::Directory(path) = &settings.storage
@@ -101,7 +102,7 @@ impl Server {
         let is_metered = http.metrics_address().is_some() || options.tracer.is_some();
         let meters = is_metered.then(|| Meters::new(options.tracer));
         let edge = Arc::new(RealEdge::new(health.clone(), hooks.clone(), meters.clone())?);
-        let broker = load(settings, disk, listeners.for_broker(), Arc::clone(&edge), clock.clone()).await?;
+        let broker = load(settings, disk, Arc::clone(&listeners), Arc::clone(&edge), clock.clone()).await?;
         health.begin(Step::LoginKeys);
         // A clean stop spares the next start a recovery.
         let jwks = jwks::start(&broker).await.inspect_err(|_| drop(broker.stop(&|| clock.now())))?;
@@ -252,6 +253,7 @@ impl Server {
         let _ = self.accepting.await;
         self.telling.abort();
         self.threads.stop();
+        self.listeners.outgoing.iter().for_each(|network| network.close());
         self.broker.stop(&|| self.clock.now()).map_err(|error| ServerError::Failed(error.to_string()))
     }
 }
@@ -260,7 +262,7 @@ impl Server {
 async fn load(
     settings: ServerSettings,
     disk: Option<Arc<dyn Disk>>,
-    listeners: Listeners,
+    listeners: Arc<ListenerSet>,
     edge: Arc<RealEdge>,
     clock: Clock,
 ) -> Result<Arc<Broker>, ServerError> {
@@ -275,8 +277,8 @@ async fn load(
             disk,
             edge.clone(),
             settings.broker,
-            listeners,
-            Arc::new(fencepost_peers::NoNetwork),
+            listeners.for_broker(),
+            listeners.outgoing.clone().map_or(Arc::new(NoNetwork) as Arc<dyn Network>, |network| network),
             &|| clock.now(),
             &markers,
         )?;

@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
+use crate::connector::Tcp;
 use crate::requests::code;
 use crate::{Apis, ClientError, Config, Connector};
 
@@ -84,6 +85,11 @@ pub struct Link {
 }
 
 impl Link {
+    /// Opens a connection over TCP, with the key stores as they are on disk now.
+    pub async fn connect(address: &str, config: &Config) -> Result<Self, ClientError> {
+        Self::open(&Tcp::new(config.tls.as_ref())?, address, config).await
+    }
+
     /// Connects, asks for the versions and logs in.
     pub(crate) async fn open(
         connector: &dyn Connector,
@@ -148,7 +154,7 @@ impl Link {
     }
 
     /// Whether it is open, and its session is not about to expire. Source: KIP-368.
-    pub(crate) fn is_usable(&self) -> bool {
+    pub fn is_usable(&self) -> bool {
         self.failure.get().is_none() && !self.queue.is_closed() && self.opened.elapsed() < self.lifetime
     }
 

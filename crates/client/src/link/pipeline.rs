@@ -3,9 +3,9 @@
 
 use std::io;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use fencepost_protocol::{ApiKey, RequestHeader, ResponseHeader};
 use fencepost_types::wire::{Reader, Writer};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
@@ -21,6 +21,10 @@ pub const FRAME_BYTES_MAX: i32 = 100 << 20;
 pub(super) const IN_FLIGHT_MAX: usize = 64;
 /// The most memory that is reserved for a response before any of it has arrived (K2).
 const RESERVED_BYTES_MAX: usize = 1 << 20;
+/// A response of this size uses the memory of the previous one again, because fresh pages cost more than reading into them.
+const REUSED_BYTES_MIN: usize = 64 << 10;
+/// That memory is freed when a response has taken this long to begin.
+const REUSED_WAIT_MAX: Duration = Duration::from_millis(200);
 
 type Respond = oneshot::Sender<Result<Reply, ClientError>>;
 type Input = BufReader<ReadHalf<Box<dyn Stream>>>;
@@ -102,6 +106,7 @@ impl Pipeline {
     }
 
     async fn read_all(&self, mut input: Input, in_flight: &mut mpsc::Receiver<InFlight>) {
+        let mut reused = BytesMut::new();
         loop {
             // Watching an idle connection shows that the broker has closed it before a request is lost on it.
             let next = tokio::select! {
@@ -117,7 +122,7 @@ impl Pipeline {
                 Ok(request) => request,
                 Err(cause) => return self.fail(ClientError::io(&self.address, cause)),
             };
-            match timeout(self.request_timeout, self.read(&mut input, &request)).await {
+            match timeout(self.request_timeout, self.read(&mut input, &mut reused, &request)).await {
                 Ok(Ok(reply)) => drop(request.respond.send(Ok(reply))),
                 Ok(Err(error)) => return self.fail(error),
                 Err(late) => return self.fail(ClientError::io(&self.address, late)),
@@ -125,20 +130,33 @@ impl Pipeline {
         }
     }
 
-    async fn read(&self, input: &mut Input, request: &InFlight) -> Result<Reply, ClientError> {
+    async fn read(
+        &self,
+        input: &mut Input,
+        reused: &mut BytesMut,
+        request: &InFlight,
+    ) -> Result<Reply, ClientError> {
         let broken = |cause: io::Error| ClientError::io(&self.address, cause);
+        let began = Instant::now();
         let length = match input.read_i32().await.map_err(broken)? {
             length @ 1..=FRAME_BYTES_MAX => length as usize,
             length => return Err(ClientError::FrameSize(length)),
         };
-        let mut frame = Vec::with_capacity(length.min(RESERVED_BYTES_MAX)).limit(length);
+        if began.elapsed() > REUSED_WAIT_MAX {
+            *reused = BytesMut::new();
+        }
+        let buffer = if length >= REUSED_BYTES_MIN { reused } else { &mut BytesMut::new() };
+        if !buffer.try_reclaim(length) {
+            *buffer = BytesMut::with_capacity(length.min(RESERVED_BYTES_MAX));
+        }
+        let mut frame = buffer.limit(length);
         while frame.has_remaining_mut() {
             if input.read_buf(&mut frame).await.map_err(broken)? == 0 {
                 return Err(broken(io::ErrorKind::UnexpectedEof.into()));
             }
         }
         let InFlight { api_key, version, correlation_id: expected, .. } = *request;
-        let mut reader = Reader::new(frame.into_inner().into());
+        let mut reader = Reader::new(frame.into_inner().split().freeze());
         let header = ResponseHeader::decode(&mut reader, api_key, version)
             .map_err(|source| ClientError::Malformed { api_key, version, source })?;
         if header.correlation_id != expected {

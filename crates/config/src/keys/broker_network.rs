@@ -51,7 +51,7 @@ pub(super) const KEYS: &[Key] = &[
     key("socket.connection.setup.timeout.max.ms", Long, Some("30000"), Any, ReadOnly,
         "Longest an outgoing connection may take to open."),
     key("socket.connection.setup.timeout.ms", Long, Some("10000"), Any, ReadOnly,
-        "How long the first attempt at an outgoing connection may take."),
+        "Longest that connecting and logging in to another node may take.").used(),
     key("socket.listen.backlog.size", Int, Some("50"), AtLeast(1), ReadOnly,
         "Connections that may wait to be accepted.").used(),
     key("socket.receive.buffer.bytes", Int, Some("102400"), Any, ReadOnly,

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use fencepost_broker::{Listener, Listeners, LogLimit, Reconfigurable, SecurityProtocol};
+use fencepost_broker::{BrokerSettings, Listener, Listeners, LogLimit, Reconfigurable, SecurityProtocol};
 use fencepost_config::keys::listener_key;
 use fencepost_config::{ConfigError, ConfigView, StaticConfig};
 use tokio::sync::watch;
@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use super::bind::Bound;
 use super::limits::Limits;
 use crate::clock::Clock;
+use crate::network::PeerNetwork;
 use crate::pending_logins::PendingLogins;
 use crate::tls::{TlsListener, TlsSettings};
 
@@ -20,6 +21,8 @@ pub(crate) struct ListenerSet {
     pub(crate) all: Vec<Arc<OpenListener>>,
     pub(super) limits: watch::Sender<Arc<Limits>>,
     pub(crate) pending: Arc<PendingLogins>,
+    /// Connections to other nodes, which use the listeners' settings too. A standalone node has none.
+    pub(crate) outgoing: Option<Arc<PeerNetwork>>,
 }
 
 /// One listener.
@@ -77,7 +80,7 @@ impl ListenerSet {
     /// The listeners have neither limits nor certificates until the broker's startup configures them.
     pub(crate) fn new(
         bound: &[Bound],
-        statics: &StaticConfig,
+        BrokerSettings { statics, node_id, .. }: &BrokerSettings,
         clock: &Clock,
     ) -> Result<Arc<Self>, ConfigError> {
         let (advertised, inter_broker) = (statics.advertised_listeners()?, statics.inter_broker_listener());
@@ -106,8 +109,12 @@ impl ListenerSet {
             }))
         };
         let all = bound.iter().map(open).collect::<Result<_, ConfigError>>()?;
+        let view = ConfigView { statics, configs: &Default::default(), node_id: *node_id };
+        let outgoing = (!statics.is_standalone()).then(|| PeerNetwork::new(view, clock.clone())).transpose();
+        let outgoing = outgoing
+            .map_err(|why| ConfigError { key: "listener.security.protocol.map".to_owned(), message: why })?;
         let limits = watch::Sender::default();
-        Ok(Arc::new(Self { all, limits, pending: PendingLogins::new() }))
+        Ok(Arc::new(Self { all, limits, pending: PendingLogins::new(), outgoing }))
     }
 
     /// Whether any listener has TLS or SASL.
@@ -217,7 +224,8 @@ impl Reconfigurable for ListenerSet {
 
     fn reconfigure(&self, current: ConfigView<'_>) -> Result<(), String> {
         let limited = self.limits(current).map(|limits| self.limits.send_replace(Arc::new(limits)));
-        limited.and(self.each_tls(current, |_, tls, settings| tls.configure(settings)))
+        let outgoing = self.outgoing.as_ref().map_or(Ok(()), |network| network.reconfigure(current));
+        limited.and(outgoing).and(self.each_tls(current, |_, tls, settings| tls.configure(settings)))
     }
 }
 

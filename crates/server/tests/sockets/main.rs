@@ -9,6 +9,7 @@ mod key_effects;
 mod limits;
 mod listeners;
 mod metrics;
+mod peers;
 mod pki;
 mod quotas;
 mod sasl;

@@ -1,0 +1,139 @@
+//! The thread of one outgoing connection.
+
+use std::io;
+use std::sync::Weak;
+use std::time::Duration;
+
+use fencepost_client::{ClientError, Encoded, ErrorKind, Link};
+use fencepost_peers::{Answer, Done, Outgoing, PeerError, Route};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::PeerNetwork;
+use crate::clock::Clock;
+
+/// A connection without calls is closed after this time, and its thread ends. Kafka closes its side after ten minutes.
+const IDLE_MAX: Duration = Duration::from_secs(120);
+
+pub(super) struct Call {
+    pub(super) request: Outgoing,
+    pub(super) deadline: Instant,
+    /// How often the route had been disconnected when the call was made.
+    pub(super) disconnects: u64,
+    pub(super) done: Done,
+}
+
+pub(super) struct Caller {
+    network: Weak<PeerNetwork>,
+    clock: Clock,
+    route: Route,
+    disconnects: watch::Receiver<u64>,
+    link: Option<Link>,
+}
+
+/// A runtime whose end does not wait for a name lookup, and which may be dropped on any thread.
+pub(super) struct Runtime(Option<tokio::runtime::Runtime>);
+
+impl Runtime {
+    pub(super) fn new() -> io::Result<Self> {
+        tokio::runtime::Builder::new_current_thread()
+            .max_blocking_threads(1)
+            .enable_all()
+            .build()
+            .map(Some)
+            .map(Self)
+    }
+
+    pub(super) fn run(self, caller: Caller, waiting: mpsc::Receiver<Call>) {
+        if let Some(runtime) = &self.0 {
+            runtime.block_on(caller.run(waiting));
+        }
+    }
+}
+
+impl Drop for Runtime {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl Caller {
+    pub(super) fn new(
+        network: Weak<PeerNetwork>,
+        clock: Clock,
+        route: Route,
+        disconnects: watch::Receiver<u64>,
+    ) -> Self {
+        Self { network, clock, route, disconnects, link: None }
+    }
+
+    async fn run(mut self, mut waiting: mpsc::Receiver<Call>) {
+        let mut cut = self.disconnects.clone();
+        while let Some(Call { request, deadline, disconnects, done }) = self.next(&mut waiting).await {
+            let answer = tokio::select! {
+                biased;
+                open = cut.wait_for(|count| *count > disconnects) => match open {
+                    Ok(_) => Err(PeerError::Disconnected),
+                    Err(_) => return,
+                },
+                answer = timeout_at(deadline, self.exchange(&request)) => answer.unwrap_or(Err(PeerError::TimedOut)),
+            };
+            if answer.is_err() {
+                self.link = None;
+            }
+            let _steady = self.clock.steady();
+            done(self.clock.now(), answer);
+        }
+    }
+
+    /// The next call; `None` once the route is gone.
+    async fn next(&mut self, waiting: &mut mpsc::Receiver<Call>) -> Option<Call> {
+        loop {
+            tokio::select! {
+                biased;
+                changed = self.disconnects.changed() => {
+                    changed.ok()?;
+                    self.link = None;
+                }
+                call = timeout(IDLE_MAX, waiting.recv()) => match call {
+                    Ok(call) => return call,
+                    Err(_) => self.network.upgrade()?.retire(&self.route, waiting),
+                },
+            }
+        }
+    }
+
+    async fn exchange(&mut self, request: &Outgoing) -> Result<Answer, PeerError> {
+        // A connection whose SASL session is about to end is replaced, in place of logging in again (KIP-368).
+        let link = match self.link.take().filter(Link::is_usable) {
+            Some(link) => link,
+            None => {
+                let network = self.network.upgrade().ok_or(PeerError::Disconnected)?;
+                let config = network.security.lock().config_of(self.route.channel);
+                Link::connect(&self.route.peer.to_string(), &config).await.map_err(peer_error)?
+            }
+        };
+        let (link, api_key) = (self.link.insert(link), request.api_key);
+        let (low, high) = link.apis().range(api_key).ok_or(PeerError::UnsupportedVersion)?;
+        let (version, body) = request.encode(low..=high)?;
+        let reply = link
+            .exchange(Encoded { api_key, version, body, has_response: true })
+            .await
+            .map_err(peer_error)?;
+        Ok(Answer { version: reply.version, body: reply.body })
+    }
+}
+
+fn peer_error(error: ClientError) -> PeerError {
+    match (&error, error.kind()) {
+        (ClientError::Io { .. }, _) => PeerError::Disconnected,
+        (ClientError::Connect { cause, .. }, _) if cause.kind() == io::ErrorKind::InvalidData => {
+            PeerError::Authentication(error.to_string())
+        }
+        (_, ErrorKind::Login) => PeerError::Authentication(error.to_string()),
+        (_, ErrorKind::Protocol) => PeerError::Malformed(error.to_string()),
+        _ => PeerError::Unreachable(error.to_string()),
+    }
+}

@@ -1,0 +1,104 @@
+//! The broker's connections to controllers and other brokers.
+//!
+//! Each connection has a thread, which also runs the continuations of its calls. A follower's append or a large metadata
+//! change therefore delays neither a heartbeat nor a client.
+
+mod caller;
+mod security;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use fencepost_broker::Lock;
+use fencepost_config::ConfigView;
+use fencepost_peers::{Done, Network, Outgoing, PeerError, Route};
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+use crate::clock::Clock;
+use caller::{Call, Caller};
+use security::Security;
+
+/// The most outgoing connections, and so the most threads.
+const ROUTES_MAX: usize = 1024;
+/// The most calls that wait for one connection.
+const WAITING_MAX: usize = 1024;
+
+/// The [`Network`] of real sockets.
+pub struct PeerNetwork {
+    this: Weak<Self>,
+    clock: Clock,
+    security: Lock<Security>,
+    /// `None` once it is closed.
+    routes: Lock<Option<HashMap<Route, OpenRoute>>>,
+}
+
+struct OpenRoute {
+    calls: mpsc::Sender<Call>,
+    /// How often it has been disconnected. Dropping this ends the thread.
+    disconnects: watch::Sender<u64>,
+    thread: JoinHandle<()>,
+}
+
+impl PeerNetwork {
+    /// Connects to nothing yet. Errors: a message for the operator about the settings of TLS or SASL.
+    pub fn new(view: ConfigView<'_>, clock: Clock) -> Result<Arc<Self>, String> {
+        let (security, routes) = (Lock::new(Security::read(view)?), Lock::new(Some(HashMap::new())));
+        Ok(Arc::new_cyclic(|this| Self { this: this.clone(), clock, security, routes }))
+    }
+
+    /// Uses these settings for later connections. After an error the previous ones stay.
+    pub fn reconfigure(&self, view: ConfigView<'_>) -> Result<(), String> {
+        *self.security.lock() = Security::read(view)?;
+        Ok(())
+    }
+
+    /// Drops all calls, and waits for the continuations that are running.
+    pub fn close(&self) {
+        let routes = self.routes.lock().take().unwrap_or_default();
+        let threads: Vec<_> = routes.into_values().map(|open| open.thread).collect();
+        threads.into_iter().for_each(|thread| drop(thread.join()));
+    }
+
+    fn open(&self, route: &Route) -> std::io::Result<OpenRoute> {
+        let ((calls, waiting), (disconnects, seen)) = (mpsc::channel(WAITING_MAX), watch::channel(0));
+        let caller = Caller::new(self.this.clone(), self.clock.clone(), route.clone(), seen);
+        let runtime = caller::Runtime::new()?;
+        let thread = thread::Builder::new().name(format!("peer-{}", route.peer.id));
+        Ok(OpenRoute { calls, disconnects, thread: thread.spawn(move || runtime.run(caller, waiting))? })
+    }
+
+    /// Forgets a route, unless a call has just arrived for it.
+    fn retire(&self, route: &Route, waiting: &mpsc::Receiver<Call>) {
+        if let Some(routes) = self.routes.lock().as_mut().filter(|_| waiting.is_empty()) {
+            routes.remove(route);
+        }
+    }
+}
+
+impl Network for PeerNetwork {
+    fn send(&self, route: &Route, request: Outgoing, timeout_ms: i64, done: Done) -> Result<(), PeerError> {
+        let mut routes = self.routes.lock();
+        let routes = routes.as_mut().ok_or(PeerError::Disconnected)?;
+        if !routes.contains_key(route) {
+            if routes.len() >= ROUTES_MAX {
+                return Err(PeerError::Overloaded);
+            }
+            let unreachable =
+                |error| PeerError::Unreachable(format!("cannot connect to {}: {error}", route.peer));
+            routes.insert(route.clone(), self.open(route).map_err(unreachable)?);
+        }
+        let open = &routes[route];
+        let deadline = Instant::now() + Duration::from_millis(timeout_ms.clamp(0, i32::MAX.into()) as u64);
+        let call = Call { request, deadline, disconnects: *open.disconnects.borrow(), done };
+        open.calls.try_send(call).map_err(|_| PeerError::Overloaded)
+    }
+
+    fn disconnect(&self, route: &Route) {
+        if let Some(open) = self.routes.lock().as_ref().and_then(|routes| routes.get(route)) {
+            open.disconnects.send_modify(|count| *count += 1);
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! How this broker logs in to other nodes: with the settings of the listener whose name it connects to.
+//!
+//! Source: cluster §21.
+
+use std::time::Duration;
+
+use fencepost_broker::SecurityProtocol;
+use fencepost_client::Config;
+use fencepost_config::ConfigView;
+use fencepost_config::keys::listener_key;
+use fencepost_peers::Channel;
+use fencepost_security::sasl::Mechanism;
+use fencepost_types::BrokerId;
+
+/// The settings that mean the same to a broker and to a client.
+const SHARED_KEYS: [&str; 12] = [
+    "socket.connection.setup.timeout.ms",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.key.password",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.keystore.location",
+    "ssl.keystore.password",
+    "ssl.keystore.type",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+    "ssl.truststore.type",
+];
+const JAAS: &str = "sasl.jaas.config";
+
+pub(super) struct Security {
+    node_id: BrokerId,
+    controllers: Config,
+    brokers: Config,
+}
+
+impl Security {
+    /// The error is a message for the operator.
+    pub(super) fn read(view: ConfigView<'_>) -> Result<Self, String> {
+        let (name, protocol) = view.statics.controller_listener();
+        let controllers = config(view, &name, protocol, "sasl.mechanism.controller.protocol")
+            .map_err(|why| format!("connections to the controllers: {why}."))?;
+        let name = view.statics.inter_broker_listener();
+        let own =
+            view.statics.listeners().unwrap_or_default().into_iter().find(|listener| listener.name == name);
+        let protocol = own.map_or(SecurityProtocol::Plaintext, |listener| listener.security_protocol);
+        let brokers = config(view, &name, protocol, "sasl.mechanism.inter.broker.protocol")
+            .map_err(|why| format!("connections to other brokers: {why}."))?;
+        Ok(Self { node_id: view.node_id, controllers, brokers })
+    }
+
+    /// The settings of a new connection. It has no timeout for requests, because each call brings its own.
+    pub(super) fn config_of(&self, channel: Channel) -> Config {
+        let config = if channel.is_to_controller() { &self.controllers } else { &self.brokers };
+        Config {
+            client_id: channel.client_id(self.node_id),
+            request_timeout: Duration::MAX,
+            ..config.clone()
+        }
+    }
+}
+
+fn config(
+    view: ConfigView<'_>,
+    listener: &str,
+    protocol: SecurityProtocol,
+    mechanism_key: &str,
+) -> Result<Config, String> {
+    let property = |key: &str| Some((key.to_owned(), view.listener_value(listener, None, key)?.to_text()));
+    let mut properties: Vec<_> = SHARED_KEYS.into_iter().filter_map(property).collect();
+    properties.push(("security.protocol".to_owned(), protocol.name().to_owned()));
+    if protocol.has_sasl() {
+        let name = view.unprefixed_value(mechanism_key).map(|value| value.to_text()).unwrap_or_default();
+        if !matches!(Mechanism::from_name(&name), Some(Mechanism::Plain | Mechanism::Scram(_))) {
+            return Err(format!("{mechanism_key}={name} is not one of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512"));
+        }
+        let missing =
+            || format!("{} needs a username and a password", listener_key(listener, Some(&name), JAAS));
+        let jaas = view.prefixed_value(listener, Some(&name), JAAS).ok_or_else(missing)?;
+        properties.extend([(JAAS.to_owned(), jaas.to_text()), ("sasl.mechanism".to_owned(), name)]);
+    }
+    let config = Config::from_properties(&properties).map_err(|error| error.to_string())?;
+    config.check_stores().map_err(|error| error.to_string())?;
+    Ok(config)
+}

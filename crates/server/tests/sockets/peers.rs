@@ -1,0 +1,123 @@
+//! The broker's outgoing connections, against real listeners.
+
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+
+use fencepost_config::{ConfigView, StaticConfig};
+use fencepost_kit::PATIENCE;
+use fencepost_peers::{Answer, Channel, Network, Outgoing, Peer, PeerError, Route};
+use fencepost_protocol::messages::{BrokerHeartbeatRequest, MetadataRequest};
+use fencepost_server::{Clock, PeerNetwork};
+use fencepost_types::BrokerId;
+
+use crate::pki::{KEYSTORE, Pki};
+use crate::support::TestServer;
+
+const NEVER_MS: i64 = i64::MAX;
+const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+
+/// `properties` are separated by `|`.
+fn network(properties: &str) -> Result<Arc<PeerNetwork>, String> {
+    let text = format!(
+        "process.roles=broker|node.id=1|controller.listener.names=CONTROLLER|listeners=PLAINTEXT://localhost:1|\
+         controller.quorum.bootstrap.servers=localhost:2|{properties}"
+    );
+    let pairs = text.split('|').filter_map(|line| line.split_once('='));
+    let statics = StaticConfig::new(pairs.map(|(key, value)| (key.to_owned(), value.to_owned()))).unwrap();
+    PeerNetwork::new(
+        ConfigView { statics: &statics, configs: &Default::default(), node_id: BrokerId(1) },
+        Clock::start(),
+    )
+}
+
+fn route(port: u16, channel: Channel) -> Route {
+    Route { peer: Peer { id: BrokerId(2), host: "127.0.0.1".into(), port }, channel }
+}
+
+fn metadata() -> Outgoing {
+    Outgoing::new(MetadataRequest::default(), 4..=9)
+}
+
+/// Starts a call. Its result is the version that was used.
+fn send(
+    network: &PeerNetwork,
+    route: &Route,
+    request: Outgoing,
+    timeout_ms: i64,
+) -> Receiver<Result<i16, PeerError>> {
+    let (end, ended) = channel();
+    let done = move |_, answer: Result<Answer, _>| drop(end.send(answer.map(|answer| answer.version)));
+    network.send(route, request, timeout_ms, Box::new(done)).unwrap();
+    ended
+}
+
+fn call(network: &PeerNetwork, route: &Route, request: Outgoing, timeout_ms: i64) -> Result<i16, PeerError> {
+    send(network, route, request, timeout_ms).recv_timeout(PATIENCE).unwrap()
+}
+
+/// Keys: socket.connection.setup.timeout.ms
+#[test]
+fn a_silent_peer_delays_only_its_own_route() {
+    let server = TestServer::from_lines(&["listeners=PLAINTEXT://127.0.0.1:0"]).unwrap();
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let [live, dead] = [server.address_of("PLAINTEXT"), silent.local_addr().unwrap()]
+        .map(|it| route(it.port(), Channel::Markers));
+    let impatient = network("socket.connection.setup.timeout.ms=10").unwrap();
+    assert!(matches!(call(&impatient, &dead, metadata(), 5_000), Err(PeerError::Unreachable(_))));
+
+    let network = network("socket.connection.setup.timeout.ms=600000").unwrap();
+    let stuck = [(); 2].map(|()| send(&network, &dead, metadata(), NEVER_MS));
+    assert_eq!(call(&network, &live, metadata(), NEVER_MS), Ok(9));
+    let heartbeat = Outgoing::new(BrokerHeartbeatRequest::default(), 0..=2);
+    assert_eq!(call(&network, &live, heartbeat, NEVER_MS), Err(PeerError::UnsupportedVersion));
+    network.disconnect(&dead);
+    for call in stuck {
+        assert_eq!(call.recv_timeout(PATIENCE), Ok(Err(PeerError::Disconnected)));
+    }
+    assert_eq!(call(&network, &dead, metadata(), 10), Err(PeerError::TimedOut));
+
+    let dropped = send(&network, &dead, metadata(), NEVER_MS);
+    network.close();
+    assert_eq!(dropped.recv_timeout(PATIENCE), Err(RecvTimeoutError::Disconnected));
+}
+
+/// Keys: sasl.mechanism.controller.protocol, sasl.mechanism.inter.broker.protocol, ssl.endpoint.identification.algorithm
+#[test]
+fn controllers_and_brokers_get_the_login_of_their_listener() {
+    let pki = Pki::new();
+    let lines = [
+        KEYSTORE,
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SASL_SSL",
+        "sasl.enabled.mechanisms=PLAIN",
+        &format!("listener.name.ssl.plain.sasl.jaas.config={PLAIN} user_ann=pw;"),
+    ];
+    let server = pki.server(&lines).unwrap();
+    let with = |more: &str| {
+        network(&pki.fill(&format!(
+            "listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL|inter.broker.listener.name=PLAINTEXT|\
+             ssl.truststore.location=@/ca.crt|sasl.mechanism.controller.protocol=PLAIN|sasl.mechanism.inter.broker.protocol=PLAIN|\
+             listener.name.controller.plain.sasl.jaas.config={PLAIN} username=ann password=pw;|\
+             listener.name.plaintext.plain.sasl.jaas.config={PLAIN} username=ann password=wrong;|{more}"
+        )))
+    };
+    let ask = |more, channel| {
+        call(&with(more).unwrap(), &route(server.address_of("SSL").port(), channel), metadata(), NEVER_MS)
+    };
+    // The certificate is for `localhost`.
+    let any_name = "ssl.endpoint.identification.algorithm=";
+    assert!(matches!(ask("", Channel::Lifecycle), Err(PeerError::Authentication(_))));
+    assert_eq!(ask(any_name, Channel::Lifecycle), Ok(9));
+    assert!(matches!(ask(any_name, Channel::Fetcher(0)), Err(PeerError::Authentication(_))));
+    for (wrong, named) in [
+        ("sasl.mechanism.controller.protocol=GSSAPI", "GSSAPI is not one of"),
+        (
+            "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256",
+            "listener.name.plaintext.scram-sha-256.sasl.jaas.config",
+        ),
+        ("listener.name.controller.ssl.truststore.location=@/missing", "missing"),
+    ] {
+        let error = with(wrong).err().unwrap();
+        assert!(error.contains(named), "{error}");
+    }
+}
