@@ -15,9 +15,9 @@ pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 /// Holds the state of share groups; never created here.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
-/// Whether a topic holds the log of one of our coordinators. Clients may not write to it, grow it or delete it.
+/// Whether a topic holds the log of a coordinator. Clients may not write to it or grow it.
 pub fn is_internal(topic: &str) -> bool {
-    topic == OFFSETS_TOPIC || topic == TRANSACTION_STATE_TOPIC
+    matches!(topic, OFFSETS_TOPIC | TRANSACTION_STATE_TOPIC | SHARE_STATE_TOPIC)
 }
 
 /// What an internal topic is created with.

@@ -51,7 +51,7 @@ pub use statics::{ConfigError, IgnoredKey, StaticConfig};
 pub use topic::TopicConfig;
 pub use validate::{
     ConfigFault, LISTENERS, check_broker_changes, check_client_metrics, check_dynamic_broker_configs,
-    check_group_config, check_topic_config,
+    check_group_config, check_topic_config, unusable_keys,
 };
 
 #[cfg(test)]

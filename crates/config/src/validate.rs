@@ -57,7 +57,7 @@ pub fn check_topic_config(values: &BTreeMap<String, String>) -> Result<(), Confi
     let unknown = |name: &str| ConfigFault::unknown(code, "topic config name", name);
     for (key, text) in keys_of(Scope::Topic, values, unknown)? {
         let value = key.parse(text).map_err(|invalid| ConfigFault::invalid(code, key, &invalid))?;
-        if key.name == "remote.storage.enable" && value == Value::Boolean(true) {
+        if asks_for_tiers(key, &value) {
             let message = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.";
             return Err(ConfigFault::new(code, message.to_string()));
         }
@@ -132,6 +132,28 @@ pub fn check_dynamic_broker_configs(configs: &Configs, node_id: BrokerId) -> Res
         }
     }
     Ok(())
+}
+
+/// The keys of `resource` whose values another node has accepted, but which are invalid or unsupported here (cluster §17).
+pub fn unusable_keys<'a>(configs: &'a Configs, resource: &ConfigResource) -> Vec<&'a str> {
+    let find = |name: &str| match resource.kind {
+        ResourceType::BROKER => broker_key(name),
+        ResourceType::TOPIC => Scope::Topic.find(name),
+        ResourceType::GROUP => Scope::Group.find(name),
+        ResourceType(_) => None,
+    };
+    let is_unusable = |key: &Key, text: &str| {
+        LISTENERS.contains(&key.name) || !key.parse_new(text).is_ok_and(|value| !asks_for_tiers(key, &value))
+    };
+    let values = configs.get(resource).into_iter().flat_map(|values| values.iter());
+    values
+        .filter(|(name, text)| find(name).is_some_and(|key| is_unusable(key, text)))
+        .map(|(name, _)| name.as_str())
+        .collect()
+}
+
+fn asks_for_tiers(key: &Key, value: &Value) -> bool {
+    key.name == "remote.storage.enable" && *value == Value::Boolean(true)
 }
 
 /// Checks the keys set for a group against the broker's limits.

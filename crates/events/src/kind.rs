@@ -166,6 +166,8 @@ kinds! {
         "a coordinator loaded[ {topic}-{partition}] in {ms} ms"
     CoordinatorResigned "coordinator.resigned" Info Incident [topic partition]
         "a coordinator stopped serving[ {topic}-{partition}]"
+    CoordinatorRefused "coordinator.refused" Warn Incident [topic partition reason fix]
+        "this broker leads[ {topic}-{partition}] but does not serve its groups or transactions ({reason})"
     RecoveryPartition "recovery.partition" Info Incident [topic partition source truncated_bytes open_transactions ms]
         "a partition's producer state was restored from its {source} in {ms} ms"
     ConfigUnmet "config.unmet" Warn Incident [setting value fix]

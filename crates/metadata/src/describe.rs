@@ -117,7 +117,13 @@ pub fn describe(
         ResourceType::TOPIC => {
             topic_name::check(&resource.name).map_err(DescribeRefusal::TopicName)?;
             image.topics.by_name(&resource.name).ok_or(DescribeRefusal::UnknownTopic)?;
-            Ok(visible(Scope::Topic, is_wanted).map(|key| topic_entry(view, &resource.name, key)).collect())
+            let known = visible(Scope::Topic, is_wanted).map(|key| topic_entry(view, &resource.name, key));
+            // A controller of a newer release may have accepted further keys (cluster §17).
+            let set = view.configs.get(resource).into_iter().flat_map(|values| values.iter());
+            let unknown = set.filter(|(name, _)| is_wanted(name) && Scope::Topic.find(name).is_none());
+            let unknown = unknown
+                .map(|(name, text)| other_entry(name, [synonym(name, text, ConfigSource::Topic)].into()));
+            Ok(known.chain(unknown).collect())
         }
         ResourceType::BROKER if resource.name.is_empty() => Ok(default_entries(view, is_wanted)),
         ResourceType::BROKER | ResourceType::BROKER_LOGGER => {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fencepost_engine::Cx;
 use fencepost_protocol::{ApiKey, Message, Request};
+use fencepost_types::ErrorCode;
 use fencepost_types::wire::{Reader, Writer};
 
 /// The continuation of a call.
@@ -93,6 +94,11 @@ pub enum PeerError {
     /// The response cannot be decoded.
     #[error("the response cannot be read: {0}")]
     Malformed(String),
+}
+
+/// The code in a peer's response. One of a newer release counts as `UNKNOWN_SERVER_ERROR`.
+pub fn error_code(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
 /// `then`, for a response that is still encoded.

@@ -17,6 +17,6 @@ mod call;
 mod controller;
 mod network;
 
-pub use call::{Answer, Outgoing, PeerError, Then};
+pub use call::{Answer, Outgoing, PeerError, Then, error_code};
 pub use controller::{ControllerLink, RemoteController};
 pub use network::{Channel, Done, Network, NoNetwork, Peer, Route};

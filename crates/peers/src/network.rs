@@ -55,14 +55,12 @@ pub enum Channel {
     Markers,
     /// AddPartitionsToTxn.
     Verification,
-    /// Questions about transactions that stay open.
-    Review,
 }
 
 impl Channel {
     /// Whether its peers are controllers. That decides the security protocol.
     pub fn is_to_controller(self) -> bool {
-        !matches!(self, Self::Fetcher(_) | Self::Markers | Self::Verification | Self::Review)
+        !matches!(self, Self::Fetcher(_) | Self::Markers | Self::Verification)
     }
 
     /// The client id of `node` on this channel: the one of a Java broker, where that has such a channel (cluster §20).
@@ -77,7 +75,6 @@ impl Channel {
             Self::Fetcher(stripe) => format!("broker-{node}-fetcher-{stripe}"),
             Self::Markers => format!("broker-{node}-txn-marker-sender"),
             Self::Verification => format!("AddPartitionsManager-client-{node}"),
-            Self::Review => format!("broker-{node}-txn-review"),
         }
     }
 }

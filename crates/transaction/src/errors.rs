@@ -161,6 +161,25 @@ pub fn append_code(code: ErrorCode) -> ErrorCode {
     }
 }
 
+/// The code that a leader in a cluster returns for a marker that ended with `code`. A Java coordinator handles only a few codes.
+/// After any other it never sends the request's markers again, so those become one that it retries.
+///
+/// Source: cluster §19.2.
+#[expect(clippy::wildcard_enum_match_arm, reason = "there are too many error codes to list")]
+pub fn marker_code(code: ErrorCode) -> ErrorCode {
+    match code {
+        ErrorCode::None
+        | ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::NotLeaderOrFollower
+        | ErrorCode::RequestTimedOut
+        | ErrorCode::NotEnoughReplicas
+        | ErrorCode::NotEnoughReplicasAfterAppend
+        | ErrorCode::InvalidProducerEpoch
+        | ErrorCode::TransactionCoordinatorFenced => code,
+        _ => ErrorCode::KafkaStorageError,
+    }
+}
+
 /// The next step for a partition after its leader responds to a marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MarkerAction {

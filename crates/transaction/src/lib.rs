@@ -71,8 +71,8 @@ mod transition;
 
 pub use arrivals::{Arrival, Arrivals, ConnectionNumber, ProducerName, Step};
 pub use errors::{
-    CoordinatorApi, MarkerAction, Refusal, append_code, code_for_version, marker_action, produce_code,
-    txn_offset_commit_code,
+    CoordinatorApi, MarkerAction, Refusal, append_code, code_for_version, marker_action, marker_code,
+    produce_code, txn_offset_commit_code,
 };
 pub use hanging::{
     CoordinatorView, Finding, HangingReason, History, HistorySearch, MarkerSearch, OngoingAt, OpenRecords,

@@ -25,7 +25,7 @@ use super::row::{Advertised, Gate, Row};
 use super::security::{acls, quotas, sasl, scram, tokens};
 use super::topics::{self, placement, records};
 use super::transactions::{self, add_partitions, offset_commit, write_markers};
-use super::{Node, login, weight};
+use super::{Node, forward, login, weight};
 use crate::probe::RequestProbe;
 
 /// Takes one frame. If it cannot be decoded, or its version is not served, the connection is closed: the client could not
@@ -44,6 +44,7 @@ pub(crate) fn dispatch(
         return login::step(node, cx, connection, login, frame, respond, probe.as_deref());
     }
     let frame_bytes = frame.len();
+    let forwarded = node.controller.forwarder().map(|_| frame.clone());
     let mut reader = Reader::new(frame);
     let Ok(header) = RequestHeader::decode(&mut reader) else {
         log_close(node, cx, connection, format_args!("a request header cannot be read"));
@@ -70,7 +71,8 @@ pub(crate) fn dispatch(
         let Some(body) = decode(node, cx, &exchange, reader) else { return exchange.close() };
         Body::Decoded(body)
     };
-    let mut request = Admitted { node: Arc::downgrade(node), gate, exchange, body };
+    let forwarded = forwarded.filter(|_| forward::is_forwarded_whole(api_key));
+    let mut request = Admitted { node: Arc::downgrade(node), gate, exchange, body, forwarded };
     match gate {
         Gate::InTurn => connection.enter_produce(cx, |cx, turn| {
             request.exchange.hold_turn(turn);
@@ -89,6 +91,8 @@ struct Admitted {
     gate: Gate,
     exchange: Exchange,
     body: Body,
+    /// The whole frame, if it goes to a remote controller instead of the handler.
+    forwarded: Option<Bytes>,
 }
 
 #[expect(clippy::large_enum_variant, reason = "boxing would add an allocation to every request")]
@@ -123,7 +127,10 @@ impl Admitted {
         self.exchange.charge_request(node, cx, &body);
         let probe = self.exchange.probe.clone();
         probe.iter().for_each(|probe| probe.handler_begins(self.exchange.client_id(), &body));
-        handle(node, cx, self.exchange, body);
+        match node.controller.forwarder().zip(self.forwarded) {
+            Some((forwarder, frame)) => forward::forward(node, cx, forwarder, self.exchange, frame, body),
+            None => handle(node, cx, self.exchange, body),
+        }
         probe.iter().for_each(|probe| probe.handler_returned());
     }
 }

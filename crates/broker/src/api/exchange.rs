@@ -2,7 +2,7 @@
 //!
 //! - Produce requests take turns: the next one starts when the previous one has been appended or rejected. An idempotent
 //!   producer has up to five in flight, and their order is the order of their sequences.
-//! - Any other request waits while the connection has heavy work, or batches of acks 0 that are not yet acknowledged.
+//! - Any other request waits while the connection has heavy work, a forwarded request, or batches of acks 0 that are not yet acknowledged.
 
 use core::net::SocketAddr;
 use std::collections::VecDeque;
@@ -127,6 +127,11 @@ impl Exchange {
         self.send(version, response.into(), Vec::new());
     }
 
+    /// Sends a response that the controller has encoded, header included.
+    pub(super) fn respond_encoded(self, frame: bytes::Bytes) {
+        (self.respond)(Outcome::Frame(frame.into()));
+    }
+
     /// Ends the exchange without a response.
     pub(crate) fn respond_nothing(self) {
         (self.respond)(Outcome::Nothing);
@@ -201,7 +206,7 @@ struct Order {
     others: VecDeque<Task>,
     /// Whether a task is about to start `others`. New requests queue behind them.
     is_draining: bool,
-    /// Batches of acks 0 that are not yet acknowledged.
+    /// Batches of acks 0 that are not yet acknowledged, and forwarded requests.
     holds: usize,
     /// Unfinished pieces of heavy work.
     works: usize,

@@ -10,6 +10,7 @@ mod error_response;
 pub(crate) mod exchange;
 mod fault;
 pub(crate) mod fetch;
+mod forward;
 pub(crate) mod frame;
 mod groups;
 mod leader_hints;
@@ -42,6 +43,7 @@ use crate::replication::alter_partition::AlterPartitions;
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::markers::LocalMarkers;
 use crate::transactions::peers::TxnPeers;
+use crate::transactions::remote::Outboxes;
 use exchange::Exchange;
 use fetch::FetchSessions;
 use rights::{Authorization, Rights};
@@ -50,7 +52,7 @@ use versions::ServedVersions;
 /// The parts of this broker that request handlers use. None of them refers back to it.
 pub(crate) struct Node {
     pub(crate) cluster: Arc<ClusterView>,
-    pub(crate) controller: Arc<dyn ControllerClient>,
+    pub(crate) controller: ControllerClient,
     /// For this broker's own requests to the controller, and to other brokers.
     pub(crate) link: Arc<dyn ControllerLink>,
     pub(crate) network: Arc<dyn Network>,
@@ -64,6 +66,8 @@ pub(crate) struct Node {
     pub(crate) transactions: Arc<TransactionCoordinator>,
     /// For requests that a client sends to a partition leader, which need not be its coordinator.
     pub(crate) txn_peers: Arc<dyn TxnPeers>,
+    /// What waits to be sent to other coordinators and leaders.
+    pub(crate) outboxes: Outboxes,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) audit: Arc<audit::Audit>,
     pub(crate) markers: Arc<LocalMarkers>,

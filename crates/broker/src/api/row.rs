@@ -27,7 +27,8 @@ pub(super) enum Advertised {
     All,
     /// Also the retired ones. Old librdkafka disables compression unless Produce starts at version 0 (KAFKA-18659).
     FromZero,
-    /// None above this one. Later versions are for brokers, and a client would need cluster rights for them (wire-apis §3).
+    /// On a standalone node, none above this one. Later versions are for brokers, and a client would need cluster rights for
+    /// them (wire-apis §3).
     UpTo(i16),
     /// The API is not listed, so that clients do not start to use it.
     Hidden,

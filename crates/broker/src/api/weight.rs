@@ -54,21 +54,21 @@ pub(super) fn many_resources(_: &Node, body: &RequestBody) -> bool {
 /// Metadata is heavy if its response lists many partitions.
 pub(super) fn many_partitions(node: &Node, body: &RequestBody) -> bool {
     let RequestBody::Metadata(request) = body else { return false };
-    let all = node.replicas.count();
-    if all <= PARTITIONS_LIGHT_MAX {
-        return false;
-    }
-    // In version 0 an empty list means all topics. To be safe, it counts as heavy in every version.
-    let Some(topics) = request.topics.as_ref().filter(|topics| !topics.is_empty()) else { return true };
-    let image = node.cluster.image();
-    let mut listed = 0;
+    let (image, mut listed) = (node.cluster.borrow_image(), 0);
+    let mut exceeds = |partitions: usize| {
+        listed += partitions;
+        listed > PARTITIONS_LIGHT_MAX
+    };
+    // In version 0 an empty list means all topics.
+    let Some(topics) = request.topics.as_ref().filter(|topics| !topics.is_empty()) else {
+        return image.topics().iter().any(|topic| exceeds(topic.partitions.len()));
+    };
     topics.iter().any(|topic| {
         let known = match &topic.name {
             Some(name) => image.topic_by_name(name),
             None => image.topic(topic.topic_id),
         };
-        listed += known.map_or(0, |topic| topic.partitions.len());
-        listed > PARTITIONS_LIGHT_MAX
+        exceeds(known.map_or(0, |topic| topic.partitions.len()))
     })
 }
 

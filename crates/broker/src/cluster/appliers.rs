@@ -191,6 +191,9 @@ impl Change {
         replicas: &Replicas,
         empty: impl Fn() -> H::Shard,
     ) {
+        if self.delta.topics_deleted.iter().any(|topic| topic.name == shards.topic) {
+            shards.set_partition_count(0);
+        }
         if let Some(topic) = self.image.topic_by_name(&shards.topic) {
             shards.set_partition_count(topic.partitions.len() as i32);
         }
@@ -200,6 +203,7 @@ impl Change {
         deleted.map(|(_, index)| *index).chain(followed).for_each(|index| shards.resign(cx, index));
         let led: Vec<_> =
             self.local.leaders.iter().filter(is_ours).filter_map(|led| replicas.get(&name_of(led))).collect();
+        led.iter().for_each(|replica| shards.announce(replica.name.partition));
         for (done, replica) in led.iter().enumerate() {
             if self.is_first {
                 cx.kernel.edge.recovering(Recovering::Shards(&shards.topic), done, led.len());

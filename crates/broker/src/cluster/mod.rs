@@ -7,6 +7,7 @@
 
 pub(crate) mod appliers;
 pub(crate) mod controller;
+pub(crate) mod guard;
 pub(crate) mod listeners;
 pub(crate) mod logins;
 pub(crate) mod membership;

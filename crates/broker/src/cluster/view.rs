@@ -138,6 +138,11 @@ impl ClusterView {
         self.listeners.edge.as_ref().map_or(Ok(()), |edge| edge.validate(proposed, requested))
     }
 
+    /// Whether this broker serves the groups and transactions of the internal partitions that it leads.
+    pub(crate) fn coordinates(&self) -> bool {
+        self.is_standalone() || self.config().cluster_coordinators
+    }
+
     /// The leader of a partition; `None` if it has none or does not exist.
     pub(crate) fn leader_of(&self, name: &TopicPartition) -> Option<BrokerId> {
         let image = self.image.load();
@@ -147,7 +152,10 @@ impl ClusterView {
 
     /// The address of a broker for a client that came through `listener`; `None` if the broker has no such listener.
     pub(crate) fn address_of(&self, id: BrokerId, listener: &Listener) -> Option<BrokerAddress> {
-        let image = self.image.load();
+        self.address_in(&self.image.load(), id, listener)
+    }
+
+    fn address_in(&self, image: &Image, id: BrokerId, listener: &Listener) -> Option<BrokerAddress> {
         let registered = image.broker(id)?;
         // The edge knows best how this client reaches this broker.
         let (host, port) = if id == self.node_id {
@@ -160,9 +168,9 @@ impl ClusterView {
         Some(BrokerAddress { id: id.0, host, port: i32::from(port), rack, is_fenced })
     }
 
-    /// [`Self::address_of`] every registered broker, fenced or not.
-    pub(crate) fn addresses(&self, listener: &Listener) -> Vec<BrokerAddress> {
-        self.image().brokers().keys().filter_map(|id| self.address_of(*id, listener)).collect()
+    /// [`Self::address_of`] every broker of `image`, fenced or not.
+    pub(crate) fn addresses(&self, image: &Image, listener: &Listener) -> Vec<BrokerAddress> {
+        image.brokers().keys().filter_map(|id| self.address_in(image, *id, listener)).collect()
     }
 
     pub(super) fn set_image(&self, image: Arc<Image>, delta: &Delta) {

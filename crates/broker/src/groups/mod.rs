@@ -39,6 +39,7 @@ impl ShardLog for GroupHost {
         match code {
             ErrorCode::UnknownTopicOrPartition
             | ErrorCode::NotEnoughReplicas
+            | ErrorCode::NotEnoughReplicasAfterAppend
             | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
             ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
             ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidFetchSize => {
@@ -50,6 +51,18 @@ impl ShardLog for GroupHost {
 }
 
 impl ShardHost for GroupHost {
+    fn is_enabled(&self) -> bool {
+        self.cluster.coordinates()
+    }
+
+    fn may_fail_over(&self) -> bool {
+        !self.cluster.is_standalone()
+    }
+
+    fn commit_timeout_ms(&self, _: &GroupShard, _: &Request) -> i64 {
+        self.cluster.config().offsets_commit_timeout_ms.into()
+    }
+
     /// A crash may have come between the deletion of a topic and the tombstones of its offsets.
     fn activated(cell: &Arc<GroupCell>, cx: &mut Cx) {
         let cell = Arc::clone(cell);

@@ -134,6 +134,7 @@ pub(super) fn pinned(
         Event::new(if is_released { Kind::LsoReleased } else { Kind::LsoPinnedLong })
             .producer(holder.producer_id, holder.producer_epoch)
             .partition(&replica.name)
+            .id(state.last_write(holder.producer_id).and_then(|last| last.transactional_id.clone()))
             .client(state.last_write(holder.producer_id).map(|last| Arc::clone(&last.client)))
             .with("lso", state.log.last_stable_offset())
             .with("hw", state.log.high_watermark())
@@ -142,7 +143,11 @@ pub(super) fn pinned(
     });
     let Ok(event) = event else { return };
     let emit = |cx: &mut Cx, view: Result<Option<CoordinatorView>, ErrorCode>| {
-        cx.emit(event.id(view.ok().flatten().map(|view| view.transactional_id)));
+        // Without a coordinator to ask, the event keeps the id that the writer claimed.
+        cx.emit(match view {
+            Ok(view) => Event { transactional_id: None, ..event }.id(view.map(|view| view.transactional_id)),
+            Err(_) => event,
+        });
     };
     witness.view(cx, &(replica.name.clone(), holder.producer_id), Box::new(emit));
 }

@@ -207,6 +207,7 @@ impl Review {
             source: "healing",
             transactional_id: report.transactional_id.clone(),
             asker: None,
+            coordinator_log: None,
         };
         let timed = self.detector.markers.probe.marker(self.suspect.0.clone(), marker);
         let done = move |cx: &mut Cx, written: Result<(), ErrorCode>| {

@@ -30,7 +30,7 @@ pub(super) fn start(broker: &Broker, cx: &Cx) {
 
     // A remote controller does this by itself.
     if broker.controller.embedded().is_some() && broker.node.cluster.logins.token_key.is_some() {
-        let controller = Arc::clone(&broker.node.controller);
+        let controller = broker.node.controller.clone();
         cx.every(config.delegation_token_expiry_check_interval_ms, move |cx| {
             remove_expired_tokens(cx, &controller)
         });
@@ -42,8 +42,8 @@ pub(super) fn start(broker: &Broker, cx: &Cx) {
 }
 
 /// Asks until none is left. After a failure, the next interval tries again.
-fn remove_expired_tokens(cx: &mut Cx, controller: &Arc<dyn ControllerClient>) {
-    let again = Arc::clone(controller);
+fn remove_expired_tokens(cx: &mut Cx, controller: &ControllerClient) {
+    let again = controller.clone();
     controller.call(cx, RemoveExpiredTokens, move |cx, removed| {
         if let Ok(count @ 1..) = removed {
             tracing::info!(count, "removed expired delegation tokens");

@@ -15,6 +15,7 @@ use fencepost_metadata::lifecycle::BrokerState;
 use super::chores;
 use crate::broker::Broker;
 use crate::cluster::appliers::Applier;
+use crate::cluster::guard::check_acls;
 use crate::cluster::membership::Member;
 use crate::cluster::source::Trouble;
 use crate::directories::startup;
@@ -22,6 +23,9 @@ use crate::start_error::StartError;
 
 impl Member for Broker {
     fn recover(self: Arc<Self>, cx: &mut Cx, image: Arc<Image>) {
+        if let Err(sentence) = check_acls(&self.node.cluster, &image) {
+            return cx.kernel.edge.stop(sentence);
+        }
         let appliers = self.appliers();
         if let Err(error) = self.open_logs(cx, &appliers, image) {
             return cx.kernel.edge.stop(&error.to_string());

@@ -62,7 +62,8 @@ impl Broker {
         decorate: &dyn Fn(Arc<dyn MarkerPeers>) -> Arc<dyn MarkerPeers>,
     ) -> Result<Arc<Self>, StartError> {
         let config = BrokerConfig::from_static(&settings.statics);
-        let versions = ServedVersions::new(dispatch::row, &config).map_err(StartError::Setting)?;
+        let versions = ServedVersions::new(dispatch::row, &config, settings.statics.is_standalone())
+            .map_err(StartError::Setting)?;
         let authorizer = configured_authorizer(&config).map_err(StartError::Setting)?;
         let log_dir = format::look(
             Arc::clone(&disks.metadata),

@@ -17,6 +17,8 @@ use crate::api::versions::ServedVersions;
 use crate::broker::{Broker, ControllerSite};
 use crate::cluster::appliers::{Applier, Publisher};
 use crate::cluster::controller::ControllerClient;
+use crate::cluster::controller::forwarder::Forwarder;
+use crate::cluster::guard::Guard;
 use crate::cluster::membership::Membership;
 use crate::cluster::replicas::ReplicaApplier;
 use crate::cluster::source::MetadataSource;
@@ -28,6 +30,9 @@ use crate::replication::alter_partition::AlterPartitions;
 use crate::settings::BrokerSettings;
 use crate::transactions::TransactionHost;
 use crate::transactions::markers::{LocalMarkers, MarkerPeers};
+use crate::transactions::remote::Outboxes;
+use crate::transactions::remote::markers::Leaders;
+use crate::transactions::remote::verification::Coordinators;
 
 /// What exists before the metadata log is opened.
 pub(super) struct Parts<'a> {
@@ -80,38 +85,44 @@ impl Broker {
             replicas: Arc::clone(replicas),
             durability: self.durability,
         };
-        vec![
+        let mut appliers: Vec<Arc<dyn Applier>> = vec![
             Arc::new(replicas),
             groups.clone(),
             transactions.clone(),
             self.node.hanging.applier(&self.kernel),
             self.source.snapshots(),
             self.node.quotas.clone(),
-        ]
+        ];
+        if let Some(forwarder) = self.node.controller.forwarder() {
+            appliers.insert(0, Guard::new(cluster.clone()));
+            appliers.push(forwarder.clone());
+            appliers.push(self.node.outboxes.markers.clone());
+            appliers.push(self.node.outboxes.verifications.clone());
+        }
+        appliers
     }
 }
 
 fn node(parts: Parts, site: &ControllerSite, link: Arc<dyn ControllerLink>) -> Arc<Node> {
     let Parts { settings, cluster, replicas, network, versions, authorizer, decorate, .. } = parts;
-    let controller: Arc<dyn ControllerClient> = match site {
-        ControllerSite::Embedded(own) => own.clone(),
-        ControllerSite::Remote(_) => Arc::new(crate::cluster::controller::NotForwarded),
+    let controller = match site {
+        ControllerSite::Embedded(own) => ControllerClient::Embedded(own.clone()),
+        ControllerSite::Remote(_) => ControllerClient::Remote(Forwarder::new(link.clone())),
     };
     let groups =
         Shards::new(OFFSETS_TOPIC, GroupHost { cluster: cluster.clone(), replicas: replicas.clone() });
     let marker_versions = versions.advertised_range(ApiKey::WriteTxnMarkers);
     let markers = LocalMarkers::new(cluster.node_id, marker_versions, replicas.clone(), groups.clone());
-    let host = TransactionHost::new(
-        cluster.clone(),
-        replicas.clone(),
-        controller.clone(),
-        decorate(markers.clone()),
-    );
+    let leaders = Leaders::new(cluster.clone(), network.clone(), markers.clone());
+    let host =
+        TransactionHost::new(cluster.clone(), replicas.clone(), link.clone(), decorate(leaders.clone()));
     let transactions = Shards::new(TRANSACTION_STATE_TOPIC, host);
+    let coordinators = Coordinators::new(cluster.clone(), network.clone(), transactions.clone());
     let audit: Arc<Audit> = Arc::default();
     Arc::new(Node {
         hanging: Detector::new(cluster.clone(), replicas.clone(), markers.clone(), transactions.clone()),
-        txn_peers: transactions.clone(),
+        outboxes: Outboxes { markers: leaders.outbox.clone(), verifications: coordinators.outbox.clone() },
+        txn_peers: coordinators,
         quotas: Quotas::new(&cluster.config()),
         authorization: authorizer
             .map(|it| Authorization::new(it, dispatch::rights_of, cluster.clone(), audit.clone())),

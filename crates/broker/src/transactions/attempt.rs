@@ -60,7 +60,7 @@ impl Attempt {
         cx.emit(Event { coordinator_partition: Some(cell.replica.name.partition), ..event });
     }
 
-    fn rejected(&self, reason: &'static str, code: ErrorCode) -> Event {
+    pub(super) fn rejected(&self, reason: &'static str, code: ErrorCode) -> Event {
         let event = match self.asked {
             Some(asked) => self.event(Kind::EndTxnRejected, code).with("asked", asked),
             None => self.event(Kind::TxnRejected, code),

@@ -7,12 +7,16 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, DeadlineKey, Lane, Lock, Submission};
+use fencepost_protocol::ApiKey;
+use fencepost_protocol::messages::AddPartitionsToTxnRequest;
 use fencepost_transaction::{Refusal, TransactionShard, TransactionalId};
 
 use super::TransactionCell;
 
 /// The longest a request stays parked in all. It then gets `CONCURRENT_TRANSACTIONS`.
 const PARKED_MS_MAX: i64 = 1_000;
+/// The same for a request of another broker. That has one request in flight, so its other producers wait as well.
+const PARKED_FOR_BROKER_MS_MAX: i64 = 20;
 /// The most requests parked for one transactional id. Further ones get that code at once.
 const PARKED_PER_ID_MAX: usize = 64;
 
@@ -46,7 +50,13 @@ impl Completing {
         mut submission: Submission<TransactionShard>,
     ) {
         let refusal = Refusal::Completing { transactional_id: Arc::clone(id), is_given_up: false };
-        let until = *submission.parked_until.get_or_insert(cx.now.mono.plus_ms(PARKED_MS_MAX));
+        let is_batched = submission.append.asker.as_ref().is_some_and(|asker| {
+            asker.request.api == ApiKey::AddPartitionsToTxn.name()
+                && asker.request.api_version >= AddPartitionsToTxnRequest::TRANSACTIONS_FROM
+        });
+        let is_of_broker = is_batched && !cell.host.cluster.is_standalone();
+        let limit_ms = if is_of_broker { PARKED_FOR_BROKER_MS_MAX } else { PARKED_MS_MAX };
+        let until = *submission.parked_until.get_or_insert(cx.now.mono.plus_ms(limit_ms));
         let mut state = self.0.lock();
         if until <= cx.now.mono || state.parked.range(keys_of(id)).count() >= PARKED_PER_ID_MAX {
             drop(state);

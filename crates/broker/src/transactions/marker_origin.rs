@@ -15,6 +15,8 @@ pub struct MarkerOrigin {
     pub transactional_id: Option<TransactionalId>,
     /// The request, if it came from the wire.
     pub asker: Option<Asker>,
+    /// The partition that holds the decision, if the sender is a coordinator in this process.
+    pub coordinator_log: Option<TopicPartition>,
 }
 
 /// What a partition knows of a marker's producer before the marker.
@@ -49,10 +51,12 @@ impl MarkerOrigin {
         let is_strict = marker.transaction_version >= Some(2);
         let is_repeat = before.is_some_and(|it| it.has_ended && it.epoch == marker.producer_epoch);
         let event = match error {
+            // The sender retries until the ISR has grown again.
+            Some(ErrorCode::NotEnoughReplicas) => return,
             Some(code) => Event::new(Kind::MarkerRejected).with("code", code),
             // Under the legacy rule, the first marker of a transaction without records here looks the same.
             None if is_repeat => {
-                Event::new(Kind::MarkerDuplicate).quiet_if(!is_strict && self.asker.is_none())
+                Event::new(Kind::MarkerDuplicate).quiet_if(!is_strict && self.source != "admin")
             }
             None => return,
         };

@@ -92,6 +92,7 @@ struct MarkerRound {
     transactional_id: TransactionalId,
     /// The offset of the decision, which distinguishes this transaction from later ones of the same id.
     decided_at: Offset,
+    coordinator_epoch: CoordinatorEpoch,
     /// The back-off before the next round, if one is needed.
     retry_ms: i64,
 }
@@ -107,10 +108,12 @@ impl MarkerRound {
         routed.sort_by_key(|(leader, _)| *leader);
         let partitions: Vec<_> = routed.iter().map(|(_, name)| name.clone()).collect();
         let (transactional_id, decided_at) = (Arc::clone(&owed.transactional_id), owed.decided_at);
-        let round = Self { cell: Arc::clone(cell), transactional_id, decided_at, retry_ms };
+        let round =
+            Self { cell: Arc::clone(cell), transactional_id, decided_at, coordinator_epoch, retry_ms };
         let codes = Gather::new(cx, routed.len(), move |cx, codes| round.settle(cx, partitions, codes));
         let transactional_id = Some(Arc::clone(&owed.transactional_id));
-        let origin = MarkerOrigin { source: "coordinator", transactional_id, asker: None };
+        let coordinator_log = Some(cell.replica.name.clone());
+        let origin = MarkerOrigin { source: "coordinator", transactional_id, asker: None, coordinator_log };
         let mut slots = 0..0;
         for of_leader in routed.chunk_by(|(a, _), (b, _)| a == b) {
             slots = slots.end..slots.end + of_leader.len();
@@ -126,11 +129,16 @@ impl MarkerRound {
 
     /// Step 2: sorts the partitions by what their leaders responded.
     fn settle(self, cx: &mut Cx, partitions: Vec<TopicPartition>, codes: Vec<ErrorCode>) {
+        let Ok(coordinator_epoch) = self.cell.coordinator_epoch() else { return };
         let (host, id) = (&self.cell.host, &self.transactional_id);
         let mut by_action: BTreeMap<u8, (MarkerAction, Vec<TopicPartition>)> = BTreeMap::new();
         for (partition, code) in partitions.into_iter().zip(codes) {
-            let action = host.marker_action(&partition, code);
-            // A leader that rejects a marker for good has emitted `marker.rejected`.
+            let mut action = host.marker_action(&partition, code);
+            if action == MarkerAction::GiveUp && coordinator_epoch != self.coordinator_epoch {
+                // The leader may accept the marker in the new epoch.
+                action = MarkerAction::Retry;
+            }
+            // A marker that is rejected for good has its `marker.rejected`.
             if matches!(action, MarkerAction::Retry | MarkerAction::NothingOwed)
                 && let Some(allowed) = host.marker_failures.allow(cx.now.mono)
             {
@@ -166,7 +174,10 @@ impl MarkerRound {
             }
             Err(_) if reporter.coordinator_epoch().is_err() => {}
             Err(error) => {
-                tracing::warn!(code = %error.code(), "a transaction could not be completed; trying again");
+                if let Some(allowed) = reporter.host.marker_failures.allow(cx.now.mono) {
+                    let suppressed = allowed.suppressed;
+                    tracing::warn!(code = %error.code(), suppressed, "a transaction could not be completed; trying again");
+                }
                 reporter.host.completions_retried.fetch_add(1, Ordering::Relaxed);
                 cx.after(Lane::Prompt, RETRY_MS_MAX, move |cx| {
                     reporter.host.completions_retried.fetch_sub(1, Ordering::Relaxed);
@@ -190,7 +201,8 @@ impl MarkerRound {
 
 impl TransactionHost {
     /// What to do about a partition whose marker got `code`. A marker is dropped only if the metadata shows that the partition
-    /// was deleted (coordinator traps 34 and 35). That is sound because a standalone node's metadata is never behind.
+    /// was deleted (coordinator traps 34 and 35). The metadata is not merely behind: the partition was added by
+    /// this coordinator, or by one whose metadata ended before this one's election.
     pub(super) fn marker_action(&self, name: &TopicPartition, code: ErrorCode) -> MarkerAction {
         let is_deleted = || self.cluster.image().partition(&name.topic, name.partition).is_none();
         if code == ErrorCode::UnknownTopicOrPartition && is_deleted() {
@@ -251,6 +263,7 @@ impl MarkerPeers for LocalMarkers {
         codes: &Arc<Gather<ErrorCode>>,
         first_slot: usize,
     ) {
+        let timeout_ms = self.groups.host.cluster.config().request_timeout_ms.into();
         for (slot, (name, marker)) in (first_slot..).zip(marker_appends(request)) {
             let (codes, timed) = (Arc::clone(codes), self.probe.marker(name.clone(), marker));
             let end = move |cx: &mut Cx, acknowledged: Result<(), ErrorCode>| {
@@ -260,7 +273,9 @@ impl MarkerPeers for LocalMarkers {
             };
             match self.append(cx, &name, marker, origin, None) {
                 Err(code) => end(cx, Err(code)),
-                Ok((replica, tenure, offset)) => replica.wait(cx, offset.next(), tenure, end),
+                Ok((replica, tenure, offset)) => {
+                    replica.wait_within(cx, offset.next(), tenure, timeout_ms, end)
+                }
             }
         }
     }
@@ -300,12 +315,14 @@ impl LocalMarkers {
         let replica = self.replicas.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let tenure = replica.tenure()?;
         let before = BeforeMarker::read(&replica, marker);
-        let appended = if name.topic == self.groups.topic {
+        let appended = match (name.topic == self.groups.topic).then(|| self.groups.cell_at(name.partition)) {
             // The group shard must replay the marker with the append (coordinator §11.4). While it loads, the sender retries.
-            let cell = self.groups.cell_at(name.partition).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-            cell.append_marker(cx, marker, heals)
-        } else {
-            replica.append_marker(cx, tenure, marker, heals)
+            Some(Ok(cell)) => cell.append_marker(cx, marker, heals),
+            // A refused partition has no state in memory. The next coordinator finds the marker in the log.
+            None | Some(Err(ErrorCode::CoordinatorNotAvailable)) => {
+                replica.append_marker(cx, tenure, marker, heals)
+            }
+            Some(Err(_)) => return Err(ErrorCode::NotLeaderOrFollower),
         };
         origin.report(cx, name, marker, before, appended.err());
         self.written.fetch_add(appended.is_ok().into(), Ordering::Relaxed);
@@ -354,21 +371,21 @@ fn request<'a>(
 pub(crate) fn marker_appends(
     request: &WriteTxnMarkersRequest,
 ) -> impl Iterator<Item = (TopicPartition, MarkerAppend)> {
-    request.markers.iter().flat_map(|marker| {
-        let append = MarkerAppend {
-            producer_id: ProducerId(marker.producer_id),
-            producer_epoch: ProducerEpoch(marker.producer_epoch),
-            result: TransactionResult::from_committed(marker.transaction_result),
-            coordinator_epoch: CoordinatorEpoch(marker.coordinator_epoch),
-            transaction_version: Some(marker.transaction_version),
-        };
-        marker.topics.iter().flat_map(move |topic| {
-            let name = TopicName::from(topic.name.as_str());
-            topic
-                .partition_indexes
-                .iter()
-                .map(move |index| (TopicPartition::new(name.clone(), *index), append))
-        })
+    request.markers.iter().flat_map(appends_of)
+}
+
+/// [`marker_appends`] for one transaction.
+pub(super) fn appends_of(marker: &wire::Markers) -> impl Iterator<Item = (TopicPartition, MarkerAppend)> {
+    let append = MarkerAppend {
+        producer_id: ProducerId(marker.producer_id),
+        producer_epoch: ProducerEpoch(marker.producer_epoch),
+        result: TransactionResult::from_committed(marker.transaction_result),
+        coordinator_epoch: CoordinatorEpoch(marker.coordinator_epoch),
+        transaction_version: Some(marker.transaction_version),
+    };
+    marker.topics.iter().flat_map(move |topic| {
+        let name = TopicName::from(topic.name.as_str());
+        topic.partition_indexes.iter().map(move |index| (TopicPartition::new(name.clone(), *index), append))
     })
 }
 

@@ -17,6 +17,7 @@ pub(crate) mod markers;
 mod order;
 pub(crate) mod peers;
 mod producer_ids;
+pub(crate) mod remote;
 mod transitions;
 pub(crate) mod witness;
 
@@ -25,6 +26,7 @@ use std::sync::atomic::AtomicUsize;
 
 use fencepost_engine::{Cx, LogLimit, Replicas, ShardCell, ShardHost, ShardLog, Shards, Submission, Task};
 use fencepost_events::{Asker, Event};
+use fencepost_peers::ControllerLink;
 use fencepost_storage::StorageError;
 use fencepost_transaction::{
     Refusal, Request, ShardConfig, TransactionRecord, TransactionShard, TransactionState, append_code,
@@ -32,7 +34,6 @@ use fencepost_transaction::{
 use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
-use crate::cluster::controller::ControllerClient;
 use crate::cluster::view::ClusterView;
 use crate::probe::ProbeSlot;
 use budget::IdBudget;
@@ -69,11 +70,11 @@ impl TransactionHost {
     pub(crate) fn new(
         cluster: Arc<ClusterView>,
         replicas: Arc<Replicas>,
-        controller: Arc<dyn ControllerClient>,
+        link: Arc<dyn ControllerLink>,
         marker_peers: Arc<dyn MarkerPeers>,
     ) -> Self {
         Self {
-            producer_ids: ProducerIds::new(controller),
+            producer_ids: ProducerIds::new(Arc::clone(&cluster), link),
             id_budget: IdBudget::default(),
             watches: Watches::default(),
             probe: ProbeSlot::default(),
@@ -143,6 +144,20 @@ impl ShardLog for TransactionHost {
 }
 
 impl ShardHost for TransactionHost {
+    fn is_enabled(&self) -> bool {
+        self.cluster.coordinates()
+    }
+
+    fn may_fail_over(&self) -> bool {
+        !self.cluster.is_standalone()
+    }
+
+    /// The transaction's own timeout (cluster §18.5), but no longer than a client waits for a response.
+    fn commit_timeout_ms(&self, shard: &TransactionShard, request: &Request) -> i64 {
+        let txn = producer_of(request).filter(|_| self.may_fail_over()).and_then(|id| shard.get(id));
+        txn.map_or(i32::MAX, |txn| txn.timeout_ms).min(self.cluster.config().request_timeout_ms).into()
+    }
+
     fn describe_load(shard: &TransactionShard, event: Event) -> Event {
         let states = || shard.transactions().map(|(_, txn)| txn.state);
         event
@@ -189,7 +204,7 @@ impl ShardHost for TransactionHost {
         refusal: Refusal,
     ) {
         if let Refusal::Completing { transactional_id, is_given_up: false } = &refusal
-            && is_of_producer(&submission.request)
+            && producer_of(&submission.request).is_some()
         {
             cell.host.completing.park(cx, cell, transactional_id, submission);
         } else if refusal == Refusal::ProducerIdNeeded {
@@ -237,20 +252,20 @@ impl NeedsProducerId {
     }
 }
 
-/// Whether a request is a step of a producer, which is worth parking until its previous transaction completes.
-fn is_of_producer(request: &Request) -> bool {
+/// The transactional id, if a request is a step of a producer. Only those are parked while a transaction completes.
+fn producer_of(request: &Request) -> Option<&str> {
     match request {
-        Request::InitProducerId(_)
-        | Request::AddPartitions(_)
-        | Request::VerifyPartitions(_)
-        | Request::EndTxn(_) => true,
+        Request::InitProducerId(init) => Some(&init.transactional_id),
+        Request::AddPartitions(add) => Some(&add.transactional_id),
+        Request::VerifyPartitions(verify) => Some(&verify.transactional_id),
+        Request::EndTxn(end) => Some(&end.transactional_id),
         Request::MarkersWritten(_)
         | Request::PartitionsDeleted(_)
         | Request::MarkersGivenUp(_)
         | Request::Describe { .. }
         | Request::List(_)
         | Request::FenceIdle(_)
-        | Request::Tick { .. } => false,
+        | Request::Tick { .. } => None,
     }
 }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use fencepost_engine::{ConnectionId, Cx};
 use fencepost_events::Asker;
-use fencepost_protocol::ApiKey;
 use fencepost_transaction::{AddPartitions, ProducerName, Step, VerifyPartitions};
 use fencepost_types::{ErrorCode, TopicPartition, TransactionVersion};
 
@@ -50,7 +49,7 @@ impl AddOrVerify {
 }
 
 /// The coordinator's reply: the partitions that are missing from the transaction, or an error for all.
-pub(crate) struct Verdict(Result<BTreeSet<TopicPartition>, ErrorCode>);
+pub(crate) struct Verdict(pub(super) Result<BTreeSet<TopicPartition>, ErrorCode>);
 
 impl Verdict {
     /// Succeeds if `partition`, one of those asked about, is in the transaction.
@@ -63,7 +62,7 @@ impl Verdict {
     }
 }
 
-/// The coordinators of this process. On a standalone node there are no others.
+/// The coordinators of this process.
 impl TxnPeers for TransactionCoordinator {
     fn add_or_verify(
         &self,
@@ -72,18 +71,8 @@ impl TxnPeers for TransactionCoordinator {
         producer: ProducerName<'_>,
         partitions: Vec<TopicPartition>,
         mode: AddOrVerify,
-        mut then: Box<dyn FnOnce(&mut Cx, Verdict) + Send>,
+        then: Box<dyn FnOnce(&mut Cx, Verdict) + Send>,
     ) {
-        // A client's own request to add partitions is no verification.
-        if let Some((probe, begun)) = self.host.probe.begin()
-            && [ApiKey::Produce.name(), ApiKey::TxnOffsetCommit.name()].contains(&asker.request.api)
-        {
-            let asked = partitions.len();
-            then = Box::new(move |cx, verdict| {
-                probe.verified(begun, verdict.0.as_ref().map_or(asked, BTreeSet::len));
-                then(cx, verdict);
-            });
-        }
         let ProducerName { transactional_id, producer_id, producer_epoch } = producer;
         let cell = match cell_for_id(self, transactional_id) {
             Ok(cell) => cell,

@@ -25,7 +25,7 @@ pub(crate) type Suspect = (TopicPartition, ProducerId);
 /// How a partition leader reaches the coordinators about its open transactions, wherever they run.
 pub(crate) trait TxnWitness: Send + Sync {
     /// The current coordinator's view; `None` if no shard knows the producer id. Unless it lists the partition, the view is
-    /// durable. Errors: a shard that may know the producer id does not serve.
+    /// durable. Errors: a shard that may know the producer id does not serve, or cannot be relied on.
     fn view(&self, cx: &mut Cx, suspect: &Suspect, then: Then<Result<Option<CoordinatorView>, ErrorCode>>);
 
     /// Runs `task` once the id has changed from `seen` in a way that concerns the suspect. Replaces the suspect's last watch.
@@ -53,10 +53,10 @@ pub(crate) trait TxnWitness: Send + Sync {
     fn may_lose_markers(&self) -> bool;
 }
 
-/// The coordinators of this process. On a standalone node there are no others.
+/// The coordinators of this process, as far as they are certain to be current. Nothing is known about other ids (decision 62).
 impl TxnWitness for TransactionCoordinator {
     fn view(&self, cx: &mut Cx, suspect: &Suspect, then: Then<Result<Option<CoordinatorView>, ErrorCode>>) {
-        let cells = self.all();
+        let cells = certain_shards(self);
         for cell in &cells {
             let Some(view) = cell.read(|shard| shard.view_of(suspect.1, &suspect.0)) else { continue };
             if view.listing == Listing::Listed {
@@ -94,7 +94,7 @@ impl TxnWitness for TransactionCoordinator {
     fn search(&self, cx: &mut Cx, id: Option<&str>, mut search: HistorySearch, then: Then<History>) {
         let cells = match id {
             Some(id) => self.cell_for(id).ok().map(|cell| vec![cell]),
-            None => Some(self.all()).filter(|cells| has_all_shards(self, cells)),
+            None => Some(certain_shards(self)).filter(|cells| has_all_shards(self, cells)),
         };
         match cells {
             Some(cells) => self.host.searches.add(cx, &cells, search, then),
@@ -139,8 +139,23 @@ impl TxnWitness for TransactionCoordinator {
     }
 
     fn may_lose_markers(&self) -> bool {
-        self.host.marker_peers.has_lost_markers()
+        // In a cluster, the commit may have been another broker's.
+        !self.host.cluster.is_standalone() || self.host.marker_peers.has_lost_markers()
     }
+}
+
+/// The shards whose logs have no other replica. Any other shard may have been replaced without knowing it yet, and would then
+/// deny the transactions of its successor.
+fn certain_shards(coordinator: &TransactionCoordinator) -> Vec<Arc<TransactionCell>> {
+    let (cluster, mut cells) = (&coordinator.host.cluster, coordinator.all());
+    if !cluster.is_standalone() {
+        let image = cluster.image();
+        cells.retain(|cell| {
+            let log = image.partition(&coordinator.topic, cell.replica.name.partition);
+            log.is_some_and(|log| log.replicas == [cluster.node_id])
+        });
+    }
+    cells
 }
 
 fn has_all_shards(coordinator: &TransactionCoordinator, cells: &[Arc<TransactionCell>]) -> bool {

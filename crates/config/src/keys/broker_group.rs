@@ -155,7 +155,7 @@ pub(super) const KEYS: &[Key] = &[
     key("offset.metadata.max.bytes", Int, Some("4096"), Any, ReadOnly,
         "Longest text that may go with a committed offset.").used(),
     key("offsets.commit.timeout.ms", Int, Some("5000"), AtLeast(1), ReadOnly,
-        "How long a commit may wait until it is replicated; here it waits for its own disk alone."),
+        "How long a commit may wait until it is replicated. A partition without followers has no limit.").used(),
     key("offsets.load.buffer.size", Int, Some("5242880"), AtLeast(1), ReadOnly,
         "Read size while committed offsets are loaded."),
     key("offsets.retention.check.interval.ms", Long, Some("600000"), AtLeast(1), ReadOnly,

@@ -9,9 +9,9 @@ use super::{Key, key};
 #[rustfmt::skip]
 pub(super) const KEYS: &[Key] = &[
     key("add.partitions.to.txn.retry.backoff.max.ms", Int, Some("100"), AtLeast(0), ReadOnly,
-        "Longest the broker keeps retrying to add a partition to a transaction on the producer's behalf."),
+        "Longest the broker keeps retrying to add a partition to a transaction on the producer's behalf.").used(),
     key("add.partitions.to.txn.retry.backoff.ms", Int, Some("20"), AtLeast(1), ReadOnly,
-        "Pause between the broker's own attempts to add a partition to a transaction."),
+        "Pause between the broker's own attempts to add a partition to a transaction.").used(),
     key("producer.id.expiration.check.interval.ms", Int, Some("600000"), AtLeast(1), ReadOnly,
         "How often producers are checked for expiry.").used().internal(),
     key("producer.id.expiration.ms", Int, Some("86400000"), AtLeast(1), ClusterWide,

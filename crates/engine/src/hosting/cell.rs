@@ -26,9 +26,27 @@ use crate::replica::{CoordinatorAppend, Replica};
 
 /// The most requests parked in one shard. The next one gets `COORDINATOR_LOAD_IN_PROGRESS`.
 const PARKED_MAX: usize = 100_000;
+/// The default of [`ShardHost::commit_timeout_ms`].
+const COMMIT_TIMEOUT_MS: i64 = 5_000;
 
 /// What a coordinator does around its shards: everything that a pure state machine cannot do itself.
 pub trait ShardHost: ShardLog + Send + Sync + Sized + 'static {
+    /// Whether the partitions that this broker leads get a shard. This must not change while the process runs.
+    fn is_enabled(&self) -> bool {
+        true
+    }
+
+    /// Whether other brokers take turns at leading the logs. A successor may lack what is not acknowledged, so a refusal then
+    /// waits for the high watermark too.
+    fn may_fail_over(&self) -> bool {
+        false
+    }
+
+    /// Called under the shard's lock. How long the replies of a decision wait for the log's followers, if it has any.
+    fn commit_timeout_ms(&self, _shard: &Self::Shard, _request: &<Self::Shard as Shard>::Request) -> i64 {
+        COMMIT_TIMEOUT_MS
+    }
+
     /// Adds what a load has found to its `coordinator.loaded`.
     fn describe_load(_shard: &Self::Shard, event: Event) -> Event {
         event
@@ -55,7 +73,7 @@ pub trait ShardHost: ShardLog + Send + Sync + Sized + 'static {
     }
 
     /// Called under the shard's lock after new records have been replayed. The returned task runs once they are acknowledged,
-    /// before the replies.
+    /// before the replies unless these have timed out.
     fn replayed(
         _cell: &Arc<ShardCell<Self>>,
         _cx: &mut Cx,
@@ -99,7 +117,7 @@ struct CellState<S: Shard> {
 impl<S, H> ShardCell<H>
 where
     H: ShardHost<Shard = S>,
-    S: Shard<Reply: Send> + Send + 'static,
+    S: Shard<Request: Send, Reply: Send, Refusal: Send> + Send + 'static,
 {
     /// A cell for `shard`, which has replayed the whole log of `replica` in `tenure`.
     pub fn new(host: Arc<H>, replica: Arc<Replica>, tenure: Tenure, shard: S) -> Arc<Self> {
@@ -152,6 +170,9 @@ where
         self.host.refresh(&mut submission.request);
         let decision = match state.shard.decide(cx.now, token, &submission.request) {
             Ok(decision) => decision,
+            Err(refusal) if self.host.may_fail_over() => {
+                return self.refuse_when_acknowledged(cx, &state.shard, submission, refusal);
+            }
             Err(refusal) => {
                 drop(state);
                 return H::refused(self, cx, submission, refusal);
@@ -169,6 +190,28 @@ where
         if let Some(on_reply) = unanswered {
             on_reply(cx, Err(AskError::Failed(code)));
         }
+    }
+
+    fn refuse_when_acknowledged(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        shard: &S,
+        submission: Submission<S>,
+        refusal: S::Refusal,
+    ) {
+        let (cell, timeout_ms) = (Arc::clone(self), self.host.commit_timeout_ms(shard, &submission.request));
+        self.replica.queue_owed_sync(cx);
+        let end = self.replica.log_end_offset();
+        self.replica.wait_within(
+            cx,
+            end,
+            self.tenure,
+            timeout_ms,
+            move |cx, acknowledged| match acknowledged {
+                Ok(()) => H::refused(&cell, cx, submission, refusal),
+                Err(code) => submission.fail(cx, H::append_error(code)),
+            },
+        );
     }
 
     /// Append, replay, absorb, wait. An error means that the append failed and nothing has changed.
@@ -207,9 +250,20 @@ where
         let unpark = |(token, reply)| Some((state.parked.remove(&token)?, reply));
         let replies: Vec<_> = replies.into_iter().filter_map(unpark).collect();
         if on_acknowledged.is_some() || !replies.is_empty() {
-            self.replica.wait(cx, end, self.tenure, move |cx, acknowledged| {
-                if let (Ok(()), Some(task)) = (acknowledged, on_acknowledged) {
-                    task(cx);
+            let owed = on_acknowledged.map(|task| (task, Arc::clone(&self.replica)));
+            let (tenure, timeout_ms) = (self.tenure, self.host.commit_timeout_ms(&state.shard, request));
+            self.replica.wait_within(cx, end, tenure, timeout_ms, move |cx, acknowledged| {
+                match (acknowledged, owed) {
+                    (Ok(()), Some((task, _))) => task(cx),
+                    // The records stay in the log, and take effect if the followers return.
+                    (Err(ErrorCode::RequestTimedOut), Some((task, replica))) => {
+                        replica.wait(cx, end, tenure, move |cx, late| {
+                            if late.is_ok() {
+                                task(cx);
+                            }
+                        });
+                    }
+                    _ => {}
                 }
                 for (on_reply, reply) in replies {
                     let result = acknowledged.map(|()| reply);

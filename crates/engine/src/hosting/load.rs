@@ -6,6 +6,9 @@ use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, Pro
 
 use crate::replica::Replica;
 
+/// Fails a load whose batches are intact, but hold a record that cannot be decoded.
+pub(super) const UNREADABLE_RECORD: ErrorCode = ErrorCode::InvalidRecord;
+
 /// The format of one coordinator's log.
 pub trait ShardLog {
     /// The state machine that is a fold of this log.
@@ -13,7 +16,7 @@ pub trait ShardLog {
 
     /// The base sequence that Kafka writes into this coordinator's batches.
     const BASE_SEQUENCE: Sequence;
-    /// Whether a load continues after a record that cannot be decoded.
+    /// Whether a load continues after a record that cannot be decoded. It never does in a cluster (cluster §18.3).
     const SKIPS_UNREADABLE: bool = true;
 
     /// Replays a control batch. An error fails the load.
@@ -31,11 +34,12 @@ pub trait ShardLog {
 /// Replays the log of `replica` into `shard`, which already holds everything below `from`. Records of an unknown type are
 /// skipped (storage-formats §13).
 ///
-/// Errors: the disk fails; `CORRUPT_MESSAGE` if a batch is broken, because partial state is worse than none.
+/// Errors: the disk fails; `CORRUPT_MESSAGE` if a batch is broken, because partial state is worse than none;
+/// `INVALID_RECORD` for a record that can neither be read nor skipped.
 ///
 /// Source: Kafka CoordinatorLoaderImpl.
 pub fn load<L: ShardLog>(replica: &Replica, shard: L::Shard, from: Offset) -> Result<L::Shard, ErrorCode> {
-    load_counting::<L>(replica, shard, from).map(|(shard, _)| shard)
+    load_counting::<L>(replica, shard, from, L::SKIPS_UNREADABLE).map(|(shard, _)| shard)
 }
 
 /// [`load`] that also returns the number of records.
@@ -43,6 +47,7 @@ pub(super) fn load_counting<L: ShardLog>(
     replica: &Replica,
     mut shard: L::Shard,
     from: Offset,
+    skips_unreadable: bool,
 ) -> Result<(L::Shard, u64), ErrorCode> {
     let (partition, mut count) = (&replica.name, 0);
     replica.for_each_batch(from, |batch| {
@@ -66,12 +71,12 @@ pub(super) fn load_counting<L: ShardLog>(
             match Record::decode(record.key.as_ref(), record.value.as_ref()) {
                 Ok(Some(decoded)) => shard.replay(position(offset, batch), &decoded),
                 Ok(None) => tracing::debug!(%partition, %offset, "skipped a record of an unknown type"),
-                Err(error) if L::SKIPS_UNREADABLE => {
+                Err(error) if skips_unreadable => {
                     tracing::warn!(%partition, %offset, %error, "skipped a record that cannot be read");
                 }
                 Err(error) => {
                     tracing::error!(%partition, %offset, %error, "a record cannot be read");
-                    return Err(ErrorCode::CorruptMessage);
+                    return Err(UNREADABLE_RECORD);
                 }
             }
         }

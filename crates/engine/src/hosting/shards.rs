@@ -1,20 +1,25 @@
 //! The shards of one coordinator: one for each partition of its topic that this broker leads.
 //!
 //! ```text
-//! absent ─ elect (load) ─► loaded ─ activate ─► serving ─ resign ─► absent
+//! absent ─ announce ─► loading ─ elect ─► loaded ─ activate ─► serving ─ resign ─► absent
+//!                                  └────► failed, refused
 //! ```
+//!
+//! Source: cluster §18.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use fencepost_events::{Event, Kind};
 use fencepost_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition, partition_for};
 
 use super::ask::{Ask, AskError, AskResult};
 use super::cell::{ShardCell, ShardHost};
-use super::load::load_counting;
+use super::load::{UNREADABLE_RECORD, load_counting};
 use crate::kernel::Cx;
 use crate::replica::Replica;
+use crate::replica::role::Tenure;
 
 /// A coordinator. Any thread may call its shards; only one at a time may elect, activate and resign.
 pub struct Shards<H: ShardHost> {
@@ -22,19 +27,29 @@ pub struct Shards<H: ShardHost> {
     pub host: Arc<H>,
     /// The topic that holds their logs.
     pub topic: TopicName,
-    partition_count: OnceLock<i32>,
-    cells: RwLock<Cells<H>>,
+    /// 0 while the topic does not exist.
+    partition_count: AtomicI32,
+    states: RwLock<States<H>>,
 }
 
-struct Cells<H: ShardHost> {
-    loaded: BTreeMap<PartitionIndex, Arc<ShardCell<H>>>,
-    serving: BTreeMap<PartitionIndex, Arc<ShardCell<H>>>,
-    /// Partitions that this broker should lead, but whose logs are damaged.
-    failed: BTreeSet<PartitionIndex>,
+type States<H> = BTreeMap<PartitionIndex, State<H>>;
+
+/// A partition that this broker leads.
+enum State<H: ShardHost> {
+    Loading,
+    Loaded(Arc<ShardCell<H>>),
+    Serving(Arc<ShardCell<H>>),
+    /// Its log is damaged.
+    Failed,
+    /// Its log is replicated as usual, but has no shard in this tenure.
+    Refused {
+        tenure: Tenure,
+        is_empty: bool,
+    },
 }
 
 /// How many shards of a coordinator are in each state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShardCounts {
     /// Elected and not yet active.
     pub loading: usize,
@@ -42,74 +57,106 @@ pub struct ShardCounts {
     pub serving: usize,
     /// Offline, because their logs are damaged.
     pub failed: usize,
+    /// Led but not served: the coordinator is disabled, or cannot read a record.
+    pub refused: usize,
 }
 
 impl<H: ShardHost> Shards<H> {
     /// A coordinator over `topic` that has no shard yet.
     pub fn new(topic: &str, host: H) -> Arc<Self> {
-        let cells =
-            RwLock::new(Cells { loaded: BTreeMap::new(), serving: BTreeMap::new(), failed: BTreeSet::new() });
-        Arc::new(Self { host: Arc::new(host), topic: topic.into(), partition_count: OnceLock::new(), cells })
+        let (partition_count, states) = Default::default();
+        Arc::new(Self { host: Arc::new(host), topic: topic.into(), partition_count, states })
     }
 
-    /// Sets the number of partitions that keys are spread over. As in Kafka, the first value holds until the process ends.
+    /// Sets the number of partitions that keys are spread over; 0 if the topic is deleted. As in Kafka, a topic that grows
+    /// keeps its first count until the process ends.
     pub fn set_partition_count(&self, count: i32) {
-        if count > 0 {
-            self.partition_count.get_or_init(|| count);
+        if count == 0 || self.partition_count.load(Ordering::Acquire) == 0 {
+            self.partition_count.store(count, Ordering::Release);
         }
     }
 
-    /// Loads the log of `replica`, which has become leader, into `empty`. A shard of the same tenure stays as it is. A log
-    /// that cannot be loaded takes its replica offline.
+    /// Has clients wait for a partition whose turn to be [elected](Self::elect) has not come yet.
+    pub fn announce(&self, index: PartitionIndex) {
+        self.states_mut().entry(index).or_insert(State::Loading);
+    }
+
+    /// Loads the log of `replica`, which has become leader, into `empty`. A shard of the same tenure stays as it is. A damaged
+    /// log takes its replica offline.
     pub fn elect(&self, cx: &mut Cx, replica: &Arc<Replica>, empty: H::Shard) {
-        self.load(cx, replica, empty);
-        if replica.is_offline() {
-            self.cells_mut().failed.insert(replica.name.partition);
+        let index = replica.name.partition;
+        let Ok(tenure) = replica.tenure() else {
+            return self.replace(cx, index, replica.is_offline().then_some(State::Failed));
+        };
+        let is_elected = match self.states().get(&index) {
+            Some(State::Serving(cell)) => Arc::ptr_eq(&cell.replica, replica) && cell.tenure == tenure,
+            Some(State::Refused { tenure: refused_in, .. }) => *refused_in == tenure,
+            Some(State::Loading | State::Loaded(_) | State::Failed) | None => false,
+        };
+        if !is_elected {
+            self.replace(cx, index, Some(State::Loading));
+            let state = self.load(cx, replica, tenure, empty);
+            self.replace(cx, index, Some(state));
         }
     }
 
-    fn load(&self, cx: &mut Cx, replica: &Arc<Replica>, empty: H::Shard) {
-        let (Ok(tenure), index) = (replica.tenure(), replica.name.partition) else { return };
-        if self.cell_at(index).is_ok_and(|cell| Arc::ptr_eq(&cell.replica, replica) && cell.tenure == tenure)
-        {
-            return;
+    fn load(&self, cx: &mut Cx, replica: &Arc<Replica>, tenure: Tenure, empty: H::Shard) -> State<H> {
+        let refuse = |cx: &Cx, reason: &'static str, fix: &'static str| {
+            cx.emit(
+                Event::new(Kind::CoordinatorRefused)
+                    .partition(&replica.name)
+                    .with("reason", reason)
+                    .with("fix", fix),
+            );
+            State::Refused { tenure, is_empty: replica.log_end_offset() == Offset(0) }
+        };
+        if !self.host.is_enabled() {
+            return refuse(
+                cx,
+                "disabled",
+                "move the leadership to an Apache Kafka broker, or set fencepost.cluster.coordinators=true",
+            );
         }
-        self.resign(cx, index);
         cx.emit(event(Kind::CoordinatorLoading, replica));
-        let (loaded, ms) = cx.timed(|| load_counting::<H>(replica, empty, Offset(0)));
+        let skips_unreadable = H::SKIPS_UNREADABLE && !self.host.may_fail_over();
+        let (loaded, ms) = cx.timed(|| load_counting::<H>(replica, empty, Offset(0), skips_unreadable));
         match loaded {
             Ok((shard, records)) => {
                 let event = event(Kind::CoordinatorLoaded, replica).with("records", records).with("ms", ms);
                 cx.emit(H::describe_load(&shard, event));
-                let cell = ShardCell::new(Arc::clone(&self.host), Arc::clone(replica), tenure, shard);
-                self.cells_mut().loaded.insert(index, cell);
+                State::Loaded(ShardCell::new(Arc::clone(&self.host), Arc::clone(replica), tenure, shard))
+            }
+            // Every replica has this record, so taking this one offline would not help.
+            Err(UNREADABLE_RECORD) => {
+                refuse(cx, "unreadable_record", "move the leadership to the broker that wrote the record")
             }
             Err(code) => {
                 replica
                     .mark_damaged(cx, &format!("the coordinator's state cannot be loaded from it: {code}"));
+                State::Failed
             }
         }
     }
 
     /// Lets the elected shards serve. This is a separate step so that sessions and timeouts count from the end of all loads.
     pub fn activate(&self, cx: &mut Cx) {
-        let loaded = self.cells().loaded.clone();
-        for (index, cell) in loaded {
+        for cell in self.cells(|state| if let State::Loaded(cell) = state { Some(cell) } else { None }) {
             cell.activate(cx);
-            let mut cells = self.cells_mut();
-            cells.loaded.remove(&index);
-            cells.serving.insert(index, cell);
+            self.replace(cx, cell.replica.name.partition, Some(State::Serving(cell)));
         }
     }
 
     /// Unloads the shard of a partition that this broker no longer leads.
     pub fn resign(&self, cx: &mut Cx, index: PartitionIndex) {
-        let mut cells = self.cells_mut();
-        cells.failed.remove(&index);
-        cells.loaded.remove(&index);
-        let serving = cells.serving.remove(&index);
-        drop(cells);
-        if let Some(cell) = serving {
+        self.replace(cx, index, None);
+    }
+
+    fn replace(&self, cx: &mut Cx, index: PartitionIndex, state: Option<State<H>>) {
+        let before = match state {
+            Some(state) => self.states_mut().insert(index, state),
+            None => self.states_mut().remove(&index),
+        };
+        if let Some(State::Serving(cell)) = before {
             cell.resign(cx);
             cx.emit(event(Kind::CoordinatorResigned, &cell.replica));
         }
@@ -144,39 +191,65 @@ impl<H: ShardHost> Shards<H> {
         self.cell_at(self.index_for(key)?)
     }
 
-    /// The shard of a partition. Errors: `COORDINATOR_LOAD_IN_PROGRESS` if it is loaded but not yet active, otherwise
-    /// `NOT_COORDINATOR`.
+    /// The shard of a partition. Errors: `COORDINATOR_LOAD_IN_PROGRESS` if it is not yet active, `COORDINATOR_NOT_AVAILABLE` if
+    /// it is refused, otherwise `NOT_COORDINATOR`.
     pub fn cell_at(&self, index: PartitionIndex) -> Result<Arc<ShardCell<H>>, ErrorCode> {
-        let cells = self.cells();
-        match cells.serving.get(&index) {
-            Some(cell) => Ok(Arc::clone(cell)),
-            None if cells.loaded.contains_key(&index) => Err(ErrorCode::CoordinatorLoadInProgress),
-            None => Err(ErrorCode::NotCoordinator),
+        match self.states().get(&index) {
+            Some(State::Serving(cell)) => Ok(Arc::clone(cell)),
+            Some(State::Loading | State::Loaded(_)) => Err(ErrorCode::CoordinatorLoadInProgress),
+            Some(State::Refused { .. }) => Err(ErrorCode::CoordinatorNotAvailable),
+            Some(State::Failed) | None => Err(ErrorCode::NotCoordinator),
         }
     }
 
     /// Every shard that serves, ordered by partition.
     pub fn all(&self) -> Vec<Arc<ShardCell<H>>> {
-        self.cells().serving.values().cloned().collect()
+        self.cells(|state| if let State::Serving(cell) = state { Some(cell) } else { None })
+    }
+
+    /// [`Self::all`] for a list that clients take to be complete. Errors: as for [`Self::cell_at`], if a shard is loading or
+    /// one with records is refused.
+    pub fn all_for_listing(&self) -> Result<Vec<Arc<ShardCell<H>>>, ErrorCode> {
+        let cell = |state: &State<H>| match state {
+            State::Serving(cell) => Some(Ok(Arc::clone(cell))),
+            State::Loading | State::Loaded(_) => Some(Err(ErrorCode::CoordinatorLoadInProgress)),
+            State::Refused { is_empty: false, .. } => Some(Err(ErrorCode::CoordinatorNotAvailable)),
+            State::Refused { is_empty: true, .. } | State::Failed => None,
+        };
+        self.states().values().filter_map(cell).collect()
     }
 
     /// How many shards are in each state. Waits for none of them.
     pub fn counts(&self) -> ShardCounts {
-        let cells = self.cells();
-        ShardCounts { loading: cells.loaded.len(), serving: cells.serving.len(), failed: cells.failed.len() }
+        let mut counts = ShardCounts::default();
+        for state in self.states().values() {
+            match state {
+                State::Loading | State::Loaded(_) => counts.loading += 1,
+                State::Serving(_) => counts.serving += 1,
+                State::Failed => counts.failed += 1,
+                State::Refused { .. } => counts.refused += 1,
+            }
+        }
+        counts
     }
 
     fn index_for(&self, key: &str) -> Result<PartitionIndex, ErrorCode> {
-        let count = self.partition_count.get().ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        Ok(partition_for(key, *count))
+        match self.partition_count.load(Ordering::Acquire) {
+            0 => Err(ErrorCode::CoordinatorNotAvailable),
+            count => Ok(partition_for(key, count)),
+        }
     }
 
-    fn cells(&self) -> RwLockReadGuard<'_, Cells<H>> {
-        self.cells.read().unwrap_or_else(PoisonError::into_inner)
+    fn cells(&self, select: fn(&State<H>) -> Option<&Arc<ShardCell<H>>>) -> Vec<Arc<ShardCell<H>>> {
+        self.states().values().filter_map(select).cloned().collect()
     }
 
-    fn cells_mut(&self) -> RwLockWriteGuard<'_, Cells<H>> {
-        self.cells.write().unwrap_or_else(PoisonError::into_inner)
+    fn states(&self) -> RwLockReadGuard<'_, States<H>> {
+        self.states.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn states_mut(&self) -> RwLockWriteGuard<'_, States<H>> {
+        self.states.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

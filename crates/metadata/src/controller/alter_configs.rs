@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use fencepost_config::keys::{Key, Kind, Scope};
 use fencepost_config::{
-    ConfigFault, ConfigResource, ResourceType, check_broker_changes, check_client_metrics,
+    ConfigFault, ConfigResource, ConfigView, ResourceType, check_broker_changes, check_client_metrics,
     check_group_config, check_topic_config, redact,
 };
 use fencepost_coordinator::Refusal;
@@ -17,6 +17,7 @@ use fencepost_records::persisted::config_record::ConfigRecord;
 use fencepost_types::{BrokerId, ErrorCode};
 
 use super::{Controller, ItemResult, Planned, times};
+use crate::image::Image;
 use crate::record::MetadataRecord;
 use crate::topic_name::{self, TopicNameFault};
 
@@ -236,7 +237,12 @@ impl Controller {
             let altered = if times[&changes.resource] > 1 {
                 Err(AlterConfigsRefusal::DuplicateResource)
             } else {
-                self.alter_resource(changes, request.mode)
+                // Another live broker forwards the changes that name it.
+                let named = changes.resource.name.parse().ok().map(BrokerId);
+                let named = named
+                    .filter(|id| changes.resource.kind == ResourceType::BROKER && self.image().is_alive(*id));
+                let view = ConfigView { node_id: named.unwrap_or(self.node_id), ..self.view() };
+                NodeSettings { image: self.image(), view }.alter_resource(changes, request.mode)
             };
             results.push((changes.resource.clone(), altered.map(|new| records.extend(new))));
         }
@@ -245,8 +251,16 @@ impl Controller {
         }
         (records, results)
     }
+}
 
-    fn alter_resource(
+/// The settings as one node sees them.
+pub(super) struct NodeSettings<'a> {
+    pub(super) image: &'a Image,
+    pub(super) view: ConfigView<'a>,
+}
+
+impl NodeSettings<'_> {
+    pub(super) fn alter_resource(
         &self,
         changes: &ConfigChanges,
         mode: AlterMode,
@@ -275,7 +289,7 @@ impl Controller {
             });
         }
         let old: Values =
-            self.image().configs.get(resource).map(|values| (**values).clone()).unwrap_or_default();
+            self.image.configs.get(resource).map(|values| (**values).clone()).unwrap_or_default();
         let mut new = match mode {
             AlterMode::Incremental => old.clone(),
             AlterMode::ReplaceAll => Values::new(),
@@ -297,14 +311,16 @@ impl Controller {
             ResourceType::TOPIC if name.is_empty() => Err(AlterConfigsRefusal::NoName(resource.kind)),
             ResourceType::TOPIC => {
                 topic_name::check(name).map_err(AlterConfigsRefusal::TopicName)?;
-                let found = self.image().topics.by_name(name).map(|_| ());
+                let found = self.image.topics.by_name(name).map(|_| ());
                 found.ok_or_else(|| AlterConfigsRefusal::UnknownTopic(name.clone()))
             }
             ResourceType::BROKER if name.is_empty() => Ok(()),
-            ResourceType::BROKER | ResourceType::BROKER_LOGGER if *name == self.node_id.to_string() => Ok(()),
+            ResourceType::BROKER | ResourceType::BROKER_LOGGER if *name == self.view.node_id.to_string() => {
+                Ok(())
+            }
             ResourceType::BROKER | ResourceType::BROKER_LOGGER => Err(AlterConfigsRefusal::OtherNode {
                 is_logger: resource.kind == ResourceType::BROKER_LOGGER,
-                expected: self.node_id,
+                expected: self.view.node_id,
                 found: name.clone(),
             }),
             ResourceType::CLIENT_METRICS | ResourceType::GROUP if name.is_empty() => {
@@ -356,9 +372,9 @@ impl Controller {
         let own = values.get(key.name).map(String::as_str);
         let in_force = match (own, resource.kind) {
             (Some(text), _) => key.parse(text).ok(),
-            (None, ResourceType::TOPIC) => self.view().topic_value(&resource.name, key),
-            (None, ResourceType::BROKER) => self.view().broker_value(key),
-            (None, ResourceType::GROUP) => self.view().group_value(&resource.name, key),
+            (None, ResourceType::TOPIC) => self.view.topic_value(&resource.name, key),
+            (None, ResourceType::BROKER) => self.view.broker_value(key),
+            (None, ResourceType::GROUP) => self.view.group_value(&resource.name, key),
             (None, _) => key.default.and_then(|text| key.parse(text).ok()),
         };
         in_force.and_then(|value| value.as_list().map(<[String]>::to_vec)).unwrap_or_default()
@@ -373,7 +389,7 @@ impl Controller {
     ) -> Result<(), AlterConfigsRefusal> {
         match resource.kind {
             ResourceType::TOPIC => Ok(check_topic_config(new)?),
-            ResourceType::GROUP => Ok(check_group_config(new, self.view())?),
+            ResourceType::GROUP => Ok(check_group_config(new, self.view)?),
             ResourceType::CLIENT_METRICS => Ok(check_client_metrics(new)?),
             _ => {
                 // Keep the request order, which Kafka uses in its error messages.
@@ -401,7 +417,7 @@ impl Controller {
         let (before, after) = (old.get(MIN_INSYNC_REPLICAS), new.get(MIN_INSYNC_REPLICAS));
         let is_wrong =
             if resource.name.is_empty() { before.is_some() && after.is_none() } else { after.is_some() };
-        if is_wrong && self.image().has_eligible_leader_replicas() {
+        if is_wrong && self.image.has_eligible_leader_replicas() {
             return Err(AlterConfigsRefusal::MinInsyncReplicas { for_all: resource.name.is_empty() });
         }
         Ok(())
@@ -426,7 +442,7 @@ impl Controller {
             .chain(gone.map(|name| record(name, None)))
             .collect();
         let min_isr_changed = old.get(MIN_INSYNC_REPLICAS) != new.get(MIN_INSYNC_REPLICAS);
-        if min_isr_changed && self.image().has_eligible_leader_replicas() {
+        if min_isr_changed && self.image.has_eligible_leader_replicas() {
             let topic_name = if is_broker { String::new() } else { resource.name.clone() };
             records.push(ClearElrRecord { topic_name }.into());
         }
@@ -448,7 +464,7 @@ fn find_key(kind: ResourceType, name: &str) -> Option<&'static Key> {
 /// Checks that apply to every resource type.
 ///
 /// Differs from Kafka: an unknown operation is an invalid request, not a server error.
-fn check_changes(changes: &[ConfigChange]) -> Result<(), AlterConfigsRefusal> {
+pub(super) fn check_changes(changes: &[ConfigChange]) -> Result<(), AlterConfigsRefusal> {
     let mut keys = BTreeSet::new();
     for change in changes {
         if !keys.insert(change.key.as_str()) {

@@ -6,7 +6,7 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use fencepost_config::{SHARE_STATE_TOPIC, is_internal};
+use fencepost_config::is_internal;
 use fencepost_coordinator::Refusal;
 use fencepost_types::{BrokerId, ErrorCode, PartitionIndex};
 
@@ -143,7 +143,7 @@ impl Controller {
         budget: usize,
     ) -> Result<Vec<MetadataRecord>, CreatePartitionsRefusal> {
         let topic = self.image().topics.by_name(&asked.name).ok_or(CreatePartitionsRefusal::UnknownTopic)?;
-        if is_internal(&asked.name) || asked.name == SHARE_STATE_TOPIC {
+        if is_internal(&asked.name) {
             return Err(CreatePartitionsRefusal::Internal);
         }
         let has = topic.partitions.len();

@@ -6,6 +6,7 @@
 
 mod acls;
 mod alter_configs;
+mod broker_configs;
 mod brokers;
 mod create_partitions;
 mod create_topics;

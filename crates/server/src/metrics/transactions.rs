@@ -109,7 +109,7 @@ pub(super) const COORDINATORS: &[Metric] = metrics! {
         "Mean milliseconds of those loads."
         => |it, out| out.one(loads_ms(it, TRANSACTION_STATE_TOPIC).1);
     Gauge fencepost_txn_coordinator_partitions {state}
-        "Partitions of the transaction log that are loading, active or failed."
+        "Partitions of the transaction log that are loading, active, failed or refused."
         => |it, out| shards(it.broker.transaction_shards(), out);
     Gauge kafka_server_group_coordinator_metrics_partition_load_time_max {}
         "Milliseconds of the slowest load of a partition of the offsets topic."
@@ -118,7 +118,7 @@ pub(super) const COORDINATORS: &[Metric] = metrics! {
         "Mean milliseconds of those loads."
         => |it, out| out.one(loads_ms(it, OFFSETS_TOPIC).1);
     Gauge kafka_server_group_coordinator_metrics_num_partitions {state}
-        "Partitions of the offsets topic that are loading, active or failed."
+        "Partitions of the offsets topic that are loading, active, failed or refused."
         => |it, out| shards(it.broker.group_shards(), out);
     Counter kafka_server_transaction_coordinator_metrics_transaction_timeout_count {}
         "Transactions aborted by their timeout (Confluent's name)."
@@ -165,8 +165,12 @@ fn loads_ms(scrape: &Scrape<'_>, topic: &str) -> (i64, f64) {
 }
 
 fn shards(counts: ShardCounts, out: &mut Series<'_>) {
-    for (state, count) in [("loading", counts.loading), ("active", counts.serving), ("failed", counts.failed)]
-    {
+    for (state, count) in [
+        ("loading", counts.loading),
+        ("active", counts.serving),
+        ("failed", counts.failed),
+        ("refused", counts.refused),
+    ] {
         out.put(&[state], count);
     }
 }

@@ -7,8 +7,8 @@ use fencepost_protocol::messages::api_versions_response::{ApiKeys, FinalizedFeat
 use fencepost_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use fencepost_types::ErrorCode;
 
-use crate::api::Node;
 use crate::api::exchange::{Connection, Exchange};
+use crate::api::{Node, forward};
 
 /// Below this version features whose lowest level is 0 are left out: old clients choke on them (KAFKA-17011).
 const LEVEL_0_FROM: i16 = 4;
@@ -31,14 +31,24 @@ pub(crate) fn response(
     }
     let image = node.cluster.image();
     let shown = |name: &str, lowest: i16| version >= LEVEL_0_FROM || (lowest > 0 && !name.is_empty());
-    // List only levels that can be finalized, although the broker's registration may claim more.
-    let supported = features::SUPPORTED.iter().filter(|(name, range)| shown(name, range.min));
+    // The levels that can be finalized. A remote controller goes by the registration; the embedded one allows fewer.
+    let forwarder = node.controller.forwarder();
+    let mut supported = match forwarder.and(image.broker(node.cluster.node_id)) {
+        Some(registered) => registered.features.iter().map(|(name, range)| (name.as_str(), *range)).collect(),
+        None => features::SUPPORTED.to_vec(),
+    };
+    supported.retain(|(name, range)| shown(name, range.min));
     let finalized = image.finalized_features().into_iter().filter(|(_, level)| *level > 0);
     let served = node.versions.advertised().filter(|(key, _)| connection.listener.serves(*key));
+    let served = served.filter_map(|(key, ours)| match forwarder.filter(|_| forward::is_forwarded(key)) {
+        Some(forwarder) => Some((key, forwarder.shared_versions(key, ours)?)),
+        None => Some((key, ours)),
+    });
     let api_keys = served.map(|(key, range)| row(key, *range.start(), *range.end())).collect();
     ApiVersionsResponse {
         api_keys,
         supported_features: supported
+            .iter()
             .map(|&(name, range)| SupportedFeatures {
                 name: name.to_owned(),
                 min_version: range.min,

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use fencepost_config::{ConfigResource, ResourceType, redact};
 use fencepost_engine::Cx;
-use fencepost_metadata::controller::{AlterConfigs, AlterMode, ConfigChange, ConfigChanges};
+use fencepost_metadata::controller::{
+    AlterConfigs, AlterConfigsRefusal, AlterMode, ConfigChange, ConfigChanges,
+};
 use fencepost_metadata::describe::{SynonymEntry, describe};
 use fencepost_metadata::{ConfigEntry, Image};
 use fencepost_protocol::messages::describe_configs_response::{Configs, Results, Synonyms};
@@ -22,6 +24,7 @@ use crate::api::Node;
 use crate::api::audit::{Audit, Changed};
 use crate::api::exchange::Exchange;
 use crate::api::fault::{Fault, call_controller, code_and_message};
+use crate::api::forward;
 use crate::api::response_size::ResponseSize;
 use crate::api::rights::{CLUSTER, Operation, Right, Rights, take_refused};
 
@@ -205,38 +208,63 @@ fn alter(
     cx: &mut Cx,
     exchange: Exchange,
     mut request: AlterConfigs,
-    then: impl FnOnce(Exchange, Vec<Altered>) + Send + 'static,
+    then: fn(Exchange, Vec<Altered>),
 ) {
     let rights = node.rights(cx, &exchange);
+    let forwarder = node.controller.forwarder();
     let denied = take_refused(&mut request.resources, |ConfigChanges { resource, .. }| {
+        // A remote controller authorizes what it gets. Checking a broker's settings reads files, so that needs the right here.
+        if forwarder.is_some()
+            && ![ResourceType::BROKER, ResourceType::BROKER_LOGGER].contains(&resource.kind)
+        {
+            return Ok(());
+        }
         require(&rights, Operation::AlterConfigs, resource).map_err(|code| (resource.clone(), code))
     });
-    let unusable = take_unusable(&node.cluster, &mut request)
+    let mut decided: Vec<_> = denied
         .into_iter()
-        .map(|(resource, fault)| (resource, Err(fault)));
-    let audit = Arc::clone(&node.audit);
-    call_controller(node, cx, request.clone(), move |cx, reply| {
+        .map(|(resource, code)| (resource, Err(Fault::new(code, code.sentence()))))
+        .collect();
+    if forwarder.is_some() {
+        let (statics, image) = (node.cluster.statics(), node.cluster.image());
+        decided.extend(with_faults(
+            request.take_decided_at_broker(&image, node.cluster.config_view(&statics, &image)),
+        ));
+    }
+    decided.extend(
+        take_unusable(&node.cluster, &mut request)
+            .into_iter()
+            .map(|(resource, fault)| (resource, Err(fault))),
+    );
+    let (audit, rest) = (Arc::clone(&node.audit), request.clone());
+    let finish: forward::configs::OnAltered = Box::new(move |cx, exchange, reply| {
         let succeeded = reply.iter().flatten().filter(|(_, result)| result.is_ok() && !request.validate_only);
         let succeeded: BTreeSet<_> = succeeded.map(|(resource, _)| resource).collect();
         for changes in request.resources.iter().filter(|changes| succeeded.contains(&changes.resource)) {
             audit_changes(&audit, cx, &exchange, request.mode, changes);
         }
         let named = request.resources.into_iter().map(|changes| changes.resource);
-        let results: Vec<(ConfigResource, Result<(), Fault>)> = match reply {
-            Ok(results) => results
-                .into_iter()
-                .map(|(resource, result)| (resource, result.map_err(|refusal| Fault::of(&refusal))))
-                .collect(),
-            Err(fault) => named.map(|resource| (resource, Err(fault.clone()))).collect(),
-        };
-        let denied =
-            denied.into_iter().map(|(resource, code)| (resource, Err(Fault::new(code, code.sentence()))));
-        let rows = denied.chain(unusable).chain(results).map(|(resource, result)| {
+        let results =
+            reply.unwrap_or_else(|fault| named.map(|resource| (resource, Err(fault.clone()))).collect());
+        let rows = decided.into_iter().chain(results).map(|(resource, result)| {
             let (error_code, error_message) = code_and_message(result);
             Altered { resource, error_code, error_message }
         });
         then(exchange, rows.collect());
     });
+    match forwarder {
+        Some(forwarder) => forward::configs::alter(node, cx, forwarder, exchange, rest, finish),
+        None => {
+            call_controller(node, cx, rest, move |cx, reply| finish(cx, exchange, reply.map(with_faults)))
+        }
+    }
+}
+
+fn with_faults(results: Vec<(ConfigResource, Result<(), AlterConfigsRefusal>)>) -> forward::configs::Altered {
+    results
+        .into_iter()
+        .map(|(resource, result)| (resource, result.map_err(|refusal| Fault::of(&refusal))))
+        .collect()
 }
 
 /// One event for each key, so that a long value cannot push another key out of the line.

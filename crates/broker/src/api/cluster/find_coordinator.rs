@@ -1,19 +1,21 @@
 //! FindCoordinator: which broker coordinates a group or a transactional id. That is the leader of its partition.
 
+use fencepost_config::SHARE_STATE_TOPIC;
 use fencepost_engine::{Cx, ShardHost, Shards};
+use fencepost_metadata::features::SHARE_VERSION;
 use fencepost_protocol::messages::find_coordinator_response::Coordinators;
 use fencepost_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
-use fencepost_types::{BrokerId, ErrorCode};
+use fencepost_types::{BrokerId, ErrorCode, TopicPartition, partition_for};
 
-use crate::api::Node;
 use crate::api::duplicates::limit_duplicates;
 use crate::api::error_response::refuse;
 use crate::api::exchange::Exchange;
 use crate::api::rights::{CLUSTER, Operation, Right, Rights};
+use crate::api::{Node, forward};
 
 const KEY_TYPE_GROUP: i8 = 0;
 const KEY_TYPE_TRANSACTION: i8 = 1;
-/// Share groups, which this broker does not serve.
+/// The state of share groups, which only Apache Kafka brokers serve.
 const KEY_TYPE_SHARE: i8 = 2;
 /// From this version on brokers look up share coordinators (KIP-932).
 const KEY_TYPE_SHARE_FROM: i16 = 6;
@@ -40,10 +42,10 @@ pub(crate) fn find_coordinator(
     if version >= FindCoordinatorRequest::COORDINATOR_KEYS_FROM {
         limit_duplicates(&mut request.coordinator_keys);
         let keys = request.coordinator_keys.into_iter();
-        let coordinators = keys.map(|key| find(node, &exchange, &rights, key_type, key)).collect();
+        let coordinators = keys.map(|key| find(node, cx, &exchange, &rights, key_type, key)).collect();
         return exchange.respond(FindCoordinatorResponse { coordinators, ..Default::default() });
     }
-    let found = find(node, &exchange, &rights, key_type, request.key);
+    let found = find(node, cx, &exchange, &rights, key_type, request.key);
     let error_message = if found.error_code == 0 { Some(NO_ERROR.to_owned()) } else { found.error_message };
     exchange.respond(FindCoordinatorResponse {
         error_code: found.error_code,
@@ -55,18 +57,28 @@ pub(crate) fn find_coordinator(
     });
 }
 
-fn find(node: &Node, exchange: &Exchange, rights: &Rights, key_type: i8, key: String) -> Coordinators {
+fn find(
+    node: &Node,
+    cx: &mut Cx,
+    exchange: &Exchange,
+    rights: &Rights,
+    key_type: i8,
+    key: String,
+) -> Coordinators {
     let leader = match key_type {
         KEY_TYPE_GROUP => rights
             .require(Right::Group(Operation::Describe), &key)
-            .and_then(|()| coordinator_of(node, &node.groups, &key)),
+            .and_then(|()| coordinator_of(node, cx, &node.groups, &key)),
         KEY_TYPE_TRANSACTION => rights
             .require(Right::TransactionalId(Operation::Describe), &key)
-            .and_then(|()| coordinator_of(node, &node.transactions, &key)),
+            .and_then(|()| coordinator_of(node, cx, &node.transactions, &key)),
+        KEY_TYPE_SHARE if exchange.version() >= KEY_TYPE_SHARE_FROM => share_coordinator_of(node, &key),
         _ => Err(ErrorCode::InvalidRequest),
     };
-    let address =
-        |id| node.cluster.address_of(id, exchange.listener()).ok_or(ErrorCode::CoordinatorNotAvailable);
+    let address = |id| {
+        let address = node.cluster.address_of(id, exchange.listener());
+        address.filter(|address| !address.is_fenced).ok_or(ErrorCode::CoordinatorNotAvailable)
+    };
     match leader.and_then(address) {
         Ok(address) => Coordinators {
             key,
@@ -92,9 +104,31 @@ fn find(node: &Node, exchange: &Exchange, rights: &Rights, key_type: i8, key: St
     }
 }
 
-fn coordinator_of<H: ShardHost>(node: &Node, shards: &Shards<H>, key: &str) -> Result<BrokerId, ErrorCode> {
-    let name = shards.partition_for(key)?;
-    // The metadata also names this broker as the leader of a damaged log, which has no shard.
+/// An Apache Kafka broker asks any live broker for this. The key is `group:topic id:partition`.
+fn share_coordinator_of(node: &Node, key: &str) -> Result<BrokerId, ErrorCode> {
+    let image = node.cluster.image();
+    if image.feature_level(SHARE_VERSION) == 0 || key.split(':').count() < 3 {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let topic = image.topic_by_name(SHARE_STATE_TOPIC).filter(|topic| !topic.partitions.is_empty());
+    let leader = topic.and_then(|topic| {
+        let partition = partition_for(key, topic.partitions.len() as i32);
+        node.cluster.leader_of(&TopicPartition { topic: topic.name.clone(), partition })
+    });
+    leader.filter(|leader| *leader != node.cluster.node_id).ok_or(ErrorCode::CoordinatorNotAvailable)
+}
+
+/// The first lookup in a cluster has the coordinator's topic created.
+fn coordinator_of<H: ShardHost>(
+    node: &Node,
+    cx: &mut Cx,
+    shards: &Shards<H>,
+    key: &str,
+) -> Result<BrokerId, ErrorCode> {
+    let name = shards
+        .partition_for(key)
+        .inspect_err(|_| forward::topics::create(node, cx, None, &[&shards.topic]))?;
+    // The metadata also names this broker as the leader of a log that is damaged or refused, and so has no shard.
     let has_shard = shards.cell_at(name.partition).is_ok_and(|cell| !cell.replica.is_offline());
     let serves = |leader: &BrokerId| *leader != node.cluster.node_id || has_shard;
     node.cluster.leader_of(&name).filter(serves).ok_or(ErrorCode::CoordinatorNotAvailable)
@@ -110,8 +144,9 @@ mod tests {
     fn a_shard_without_its_log_is_not_available() {
         let broker = broker();
         let node = &broker.node;
-        assert_eq!(coordinator_of(node, &node.groups, "g"), Ok(node.cluster.node_id));
+        let coordinator = || broker.kernel.enter(NOW, |cx| coordinator_of(node, cx, &node.groups, "g"));
+        assert_eq!(coordinator(), Ok(node.cluster.node_id));
         broker.kernel.enter(NOW, |cx| node.replicas.clear(cx));
-        assert_eq!(coordinator_of(node, &node.groups, "g"), Err(ErrorCode::CoordinatorNotAvailable));
+        assert_eq!(coordinator(), Err(ErrorCode::CoordinatorNotAvailable));
     }
 }

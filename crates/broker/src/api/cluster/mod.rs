@@ -29,6 +29,7 @@ use super::exchange::Exchange;
 use super::fault::{Fault, call_controller, code_and_message};
 use super::rights::{CLUSTER, Operation, Right};
 use crate::cluster::controller::asks::UpdateFeatures;
+use crate::cluster::controller::embedded::Quorum;
 use crate::cluster::metadata_log::METADATA_TOPIC;
 
 /// Kinds of endpoints (KIP-919).
@@ -59,21 +60,22 @@ pub(crate) fn describe_cluster(
             ..Default::default()
         });
     }
-    let addresses = node.cluster.addresses(exchange.listener()).into_iter();
-    let brokers =
-        addresses.filter(|address| request.include_fenced_brokers || !address.is_fenced).map(|address| {
-            Brokers {
-                broker_id: address.id,
-                host: address.host,
-                port: address.port,
-                rack: address.rack,
-                is_fenced: address.is_fenced,
-            }
+    let addresses = node.cluster.addresses(&node.cluster.image(), exchange.listener());
+    let controller_id = metadata::controller_id(&addresses, || cx.random());
+    let brokers = addresses
+        .into_iter()
+        .filter(|address| request.include_fenced_brokers || !address.is_fenced)
+        .map(|address| Brokers {
+            broker_id: address.id,
+            host: address.host,
+            port: address.port,
+            rack: address.rack,
+            is_fenced: address.is_fenced,
         });
     let response = DescribeClusterResponse {
         endpoint_type: request.endpoint_type,
         cluster_id: node.cluster.cluster_id.clone(),
-        controller_id: node.cluster.node_id.0,
+        controller_id,
         brokers: brokers.collect(),
         cluster_authorized_operations: rights
             .cluster_operations(request.include_cluster_authorized_operations),
@@ -104,11 +106,14 @@ fn check_endpoint_type(endpoint_type: i8, is_controller: bool) -> Result<(), Fau
 ///
 /// Source: KIP-595, KIP-836, KIP-853.
 pub(crate) fn describe_quorum(node: &Node, cx: &mut Cx, exchange: Exchange, request: DescribeQuorumRequest) {
+    let Some(quorum) = node.controller.embedded().map(|controller| controller.quorum()) else {
+        return refuse(exchange, request, ErrorCode::NotController);
+    };
     let image = node.cluster.image();
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|requested| {
             if topic.topic_name == METADATA_TOPIC && requested.partition_index == 0 {
-                metadata_partition(node, &image, cx)
+                metadata_partition(&quorum, &image, cx)
             } else {
                 Partitions {
                     partition_index: requested.partition_index,
@@ -127,8 +132,7 @@ pub(crate) fn describe_quorum(node: &Node, cx: &mut Cx, exchange: Exchange, requ
     });
 }
 
-fn metadata_partition(node: &Node, image: &Image, cx: &Cx) -> Partitions {
-    let quorum = node.controller.quorum();
+fn metadata_partition(quorum: &Quorum, image: &Image, cx: &Cx) -> Partitions {
     let voter = image.voters().iter().find(|voter| voter.id == quorum.leader);
     Partitions {
         partition_index: 0,

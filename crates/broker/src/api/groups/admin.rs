@@ -108,7 +108,12 @@ pub(crate) fn list_groups(node: &Node, cx: &mut Cx, exchange: Exchange, request:
     let is_visible = move |row: &group::ListedGroup| {
         sees_all || rights.allows(Right::Group(Operation::Describe), &row.group)
     };
-    let cells = node.groups.all();
+    let cells = match node.groups.all_for_listing() {
+        Ok(cells) => cells,
+        Err(code) => {
+            return exchange.respond(ListGroupsResponse { error_code: code.code(), ..Default::default() });
+        }
+    };
     type Rows = Result<Vec<group::ListedGroup>, ErrorCode>;
     let gather = Gather::new(cx, cells.len(), move |_, replies: Vec<Rows>| {
         let response = match replies.into_iter().collect::<Result<Vec<_>, _>>() {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use fencepost_engine::Cx;
 use fencepost_metadata::controller::{ACL_RESPONSE_BYTES_MAX, AclRefusal};
+use fencepost_protocol::messages::create_acls_request::Creations;
 use fencepost_protocol::messages::create_acls_response::Results;
 use fencepost_protocol::messages::delete_acls_response::{FilterResults, MatchingAcls};
 use fencepost_protocol::messages::describe_acls_response::{Acls, Resources};
@@ -20,7 +21,7 @@ use fencepost_security::acl::{Acl, AclFilter, StoredAcl};
 use fencepost_types::{ErrorCode, Uuid};
 
 use crate::api::Node;
-use crate::api::audit::Changed;
+use crate::api::audit::{Audit, Changed};
 use crate::api::exchange::Exchange;
 use crate::api::fault::{Fault, MessageBudget, call_controller};
 use crate::cluster::controller::asks::{CreateAcls, DeleteAcls};
@@ -95,7 +96,19 @@ pub(crate) fn create_acls(node: &Node, cx: &mut Cx, exchange: Exchange, request:
     if node.authorization.is_none() {
         return exchange.respond(created(count, Err(Fault::new(ErrorCode::SecurityDisabled, DISABLED))));
     }
-    let acls = request.creations.into_iter().map(|creation| Acl {
+    let acls = request.creations.into_iter().map(requested);
+    let create = CreateAcls(acls.map(|acl| (Uuid::from_random(cx.random()), acl)).collect());
+    let audit = Arc::clone(&node.audit);
+    call_controller(node, cx, create, move |cx, reply| {
+        for acl in successes(&reply).flatten() {
+            audit_change(&audit, cx, &exchange, "create", acl);
+        }
+        exchange.respond(created(count, reply));
+    });
+}
+
+pub(in crate::api) fn requested(creation: Creations) -> Acl {
+    Acl {
         resource_type: creation.resource_type,
         resource_name: creation.resource_name,
         pattern_type: creation.resource_pattern_type,
@@ -103,15 +116,11 @@ pub(crate) fn create_acls(node: &Node, cx: &mut Cx, exchange: Exchange, request:
         host: creation.host,
         operation: creation.operation,
         permission_type: creation.permission_type,
-    });
-    let create = CreateAcls(acls.map(|acl| (Uuid::from_random(cx.random()), acl)).collect());
-    let audit = Arc::clone(&node.audit);
-    call_controller(node, cx, create, move |cx, reply| {
-        for acl in successes(&reply).flatten() {
-            audit.changed(cx.now, &exchange, Changed::Acl, "create", acl.pattern(), acl.rule());
-        }
-        exchange.respond(created(count, reply));
-    });
+    }
+}
+
+pub(in crate::api) fn audit_change(audit: &Audit, cx: &Cx, exchange: &Exchange, operation: &str, acl: &Acl) {
+    audit.changed(cx.now, exchange, Changed::Acl, operation, acl.pattern(), acl.rule());
 }
 
 fn created(count: usize, reply: Reply<Option<Acl>>) -> CreateAclsResponse {
@@ -133,7 +142,7 @@ pub(crate) fn delete_acls(node: &Node, cx: &mut Cx, exchange: Exchange, request:
     call_controller(node, cx, delete, move |cx, reply| {
         let mut seen = BTreeSet::new();
         for stored in successes(&reply).flatten().filter(|stored| seen.insert(stored.id)) {
-            audit.changed(cx.now, &exchange, Changed::Acl, "delete", stored.acl.pattern(), stored.acl.rule());
+            audit_change(&audit, cx, &exchange, "delete", &stored.acl);
         }
         exchange.respond(deleted(count, reply));
     });
@@ -152,6 +161,20 @@ fn deleted(count: usize, reply: Reply<Vec<Arc<StoredAcl>>>) -> DeleteAclsRespons
         },
     });
     DeleteAclsResponse { filter_results: results.collect(), ..Default::default() }
+}
+
+pub(in crate::api) fn matched(row: MatchingAcls) -> Acl {
+    let MatchingAcls {
+        resource_type,
+        resource_name,
+        pattern_type,
+        principal,
+        host,
+        operation,
+        permission_type,
+        ..
+    } = row;
+    Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type }
 }
 
 fn matching(acl: Acl) -> MatchingAcls {

@@ -10,7 +10,7 @@ use fencepost_protocol::messages::describe_client_quotas_request::Components;
 use fencepost_protocol::messages::describe_client_quotas_response::{Entity, Entries, Values};
 use fencepost_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest,
-    DescribeClientQuotasResponse, alter_client_quotas_response,
+    DescribeClientQuotasResponse, alter_client_quotas_request, alter_client_quotas_response,
 };
 use fencepost_types::ErrorCode;
 
@@ -147,15 +147,7 @@ pub(crate) fn alter_client_quotas(
     exchange: Exchange,
     request: AlterClientQuotasRequest,
 ) {
-    let entries = request.entries.into_iter().map(|entry| QuotaChanges {
-        entity: entry.entity.into_iter().map(|part| (part.entity_type, part.entity_name)).collect(),
-        changes: entry
-            .ops
-            .into_iter()
-            .map(|op| QuotaChange { key: op.key, value: (!op.remove).then_some(op.value) })
-            .collect(),
-    });
-    let entries: Vec<QuotaChanges> = entries.collect();
+    let entries: Vec<QuotaChanges> = request.entries.into_iter().map(requested).collect();
     let (audit, validate_only) = (Arc::clone(&node.audit), request.validate_only);
     let alter = AlterClientQuotas { entries: entries.clone(), validate_only };
     call_controller(node, cx, alter, move |cx, reply| {
@@ -177,14 +169,28 @@ pub(crate) fn alter_client_quotas(
     });
 }
 
-fn audit_changes(audit: &Audit, cx: &Cx, exchange: &Exchange, entry: &QuotaChanges) {
+pub(in crate::api) fn requested(entry: alter_client_quotas_request::Entries) -> QuotaChanges {
+    let changes =
+        entry.ops.into_iter().map(|op| QuotaChange { key: op.key, value: (!op.remove).then_some(op.value) });
+    QuotaChanges {
+        entity: entry.entity.into_iter().map(|part| (part.entity_type, part.entity_name)).collect(),
+        changes: changes.collect(),
+    }
+}
+
+/// An entity as the audit trail names it.
+pub(in crate::api) fn entity_text(parts: &[(String, Option<String>)]) -> String {
     // As in the controller, the last name of a type counts. The user comes first, because the text may be cut.
-    let entity: QuotaEntity = entry.entity.iter().cloned().collect();
+    let entity: QuotaEntity = parts.iter().cloned().collect();
     let parts = entity.iter().rev().map(|(kind, name)| match name {
         Some(name) => format!("{kind} {name}"),
         None => format!("default {kind}"),
     });
-    let resource = parts.collect::<Vec<_>>().join(", ");
+    parts.collect::<Vec<_>>().join(", ")
+}
+
+pub(in crate::api) fn audit_changes(audit: &Audit, cx: &Cx, exchange: &Exchange, entry: &QuotaChanges) {
+    let resource = entity_text(&entry.entity);
     for QuotaChange { key, value } in &entry.changes {
         let (operation, detail) =
             value.map_or_else(|| ("delete", key.clone()), |value| ("set", format!("{key}={value}")));

@@ -16,7 +16,7 @@ use fencepost_security::sasl::{Credential, ScramHash};
 use fencepost_types::ErrorCode;
 
 use crate::api::Node;
-use crate::api::audit::Changed;
+use crate::api::audit::{Audit, Changed};
 use crate::api::exchange::Exchange;
 use crate::api::fault::{Fault, call_controller, code_and_message};
 
@@ -106,16 +106,7 @@ pub(crate) fn alter_credentials(
         let succeeded = reply.iter().flatten().filter(|(_, result)| result.is_ok());
         let succeeded: BTreeSet<_> = succeeded.map(|(user, _)| user).collect();
         for (user, operation, mechanism) in users.iter().filter(|(user, ..)| succeeded.contains(user)) {
-            let mechanism =
-                if *mechanism == ScramMechanism::SHA_256 { "SCRAM-SHA-256" } else { "SCRAM-SHA-512" };
-            audit.changed(
-                cx.now,
-                &exchange,
-                Changed::Credential,
-                operation,
-                format_args!("User:{user}"),
-                mechanism,
-            );
+            audit_change(&audit, cx, &exchange, operation, user, *mechanism);
         }
         let results = match reply {
             Ok(results) => results
@@ -126,6 +117,18 @@ pub(crate) fn alter_credentials(
         };
         exchange.respond(AlterUserScramCredentialsResponse { results, ..Default::default() });
     });
+}
+
+pub(in crate::api) fn audit_change(
+    audit: &Audit,
+    cx: &Cx,
+    exchange: &Exchange,
+    operation: &str,
+    user: &str,
+    mechanism: ScramMechanism,
+) {
+    let mechanism = if mechanism == ScramMechanism::SHA_256 { "SCRAM-SHA-256" } else { "SCRAM-SHA-512" };
+    audit.changed(cx.now, exchange, Changed::Credential, operation, format_args!("User:{user}"), mechanism);
 }
 
 fn altered(user: String, result: Result<(), Fault>) -> alter_user_scram_credentials_response::Results {

@@ -1,4 +1,4 @@
-//! Delegation tokens: create, renew, expire, describe. A token's HMAC is computed here and never reaches the controller.
+//! Delegation tokens: create, renew, expire, describe. A token's HMAC never reaches the embedded controller.
 //!
 //! Source: KIP-48, KIP-373, security §18.
 
@@ -8,6 +8,7 @@ use fencepost_coordinator::Refusal;
 use fencepost_engine::Cx;
 use fencepost_metadata::controller::{TokenAction, TokenChange};
 use fencepost_metadata::image::DelegationToken;
+use fencepost_protocol::RequestBody;
 use fencepost_protocol::messages::describe_delegation_token_response::{Renewers, Tokens};
 use fencepost_protocol::messages::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, DescribeDelegationTokenRequest,
@@ -26,29 +27,12 @@ use crate::api::rights::{Operation, Right};
 
 /// Creates a token for the requester, or for another user.
 pub(crate) fn create(node: &Node, cx: &mut Cx, exchange: Exchange, request: CreateDelegationTokenRequest) {
-    let requester = exchange.principal();
-    let (principal_type, principal_name) = match request.owner_principal_name.filter(|name| !name.is_empty())
-    {
-        Some(name) => (request.owner_principal_type.unwrap_or_default(), name),
-        None => split(requester.as_str()),
-    };
+    let (principal_type, principal_name) = owner(&exchange, &request);
     let owner = format!("{principal_type}:{principal_name}");
-    let renewers = request.renewers.iter();
-    let key = check_connection(&exchange).and_then(|()| {
-        if owner != requester.as_str() {
-            node.rights(cx, &exchange).require(Right::User(Operation::CreateTokens), &owner)?;
-        }
-        // Differs from Kafka, where the token of `Group:admin` logs in as `User:admin`.
-        let mut types = renewers.clone().map(|renewer| &renewer.principal_type).chain([&principal_type]);
-        if types.all(|kind| kind == Principal::USER) {
-            key(node)
-        } else {
-            Err(ErrorCode::InvalidPrincipalType)
-        }
-    });
+    let key = check_creation(node, cx, &exchange, &request).and_then(|()| key(node));
     let id = Uuid::from_random(cx.random()).to_text();
     let (token_id, hmac) = (id.clone(), key.map(|key| key.hmac(&id)).unwrap_or_default());
-    let renewers = renewers.map(|renewer| Principal::user(&renewer.principal_name).to_string()).collect();
+    let renewers = renewers(&request);
     let action = TokenAction::Create { owner, renewers, lifetime_ms_max: request.max_lifetime_ms };
     change(node, cx, exchange, key.map(|_| id), action, move |exchange, created| {
         let (error_code, [issue_timestamp_ms, expiry_timestamp_ms, max_timestamp_ms]) =
@@ -70,6 +54,56 @@ pub(crate) fn create(node: &Node, cx: &mut Cx, exchange: Exchange, request: Crea
             ..Default::default()
         });
     });
+}
+
+/// What a broker checks before it forwards a request to a remote controller (cluster §15.1). Only those for tokens can fail.
+pub(in crate::api) fn check_at_broker(
+    node: &Node,
+    cx: &Cx,
+    exchange: &Exchange,
+    request: &RequestBody,
+) -> Result<(), ErrorCode> {
+    if let RequestBody::CreateDelegationToken(request) = request {
+        check_creation(node, cx, exchange, request)
+    } else if matches!(request, RequestBody::RenewDelegationToken(_) | RequestBody::ExpireDelegationToken(_))
+    {
+        check_connection(exchange)
+    } else {
+        Ok(())
+    }
+}
+
+fn check_creation(
+    node: &Node,
+    cx: &Cx,
+    exchange: &Exchange,
+    request: &CreateDelegationTokenRequest,
+) -> Result<(), ErrorCode> {
+    check_connection(exchange)?;
+    let (kind, name) = owner(exchange, request);
+    let owner = format!("{kind}:{name}");
+    if owner != exchange.principal().as_str() {
+        node.rights(cx, exchange).require(Right::User(Operation::CreateTokens), &owner)?;
+    }
+    // Differs from Kafka, where the token of `Group:admin` logs in as `User:admin`.
+    let mut types = request.renewers.iter().map(|renewer| &renewer.principal_type).chain([&kind]);
+    if types.all(|kind| kind == Principal::USER) { Ok(()) } else { Err(ErrorCode::InvalidPrincipalType) }
+}
+
+/// The type and the name of a new token's owner.
+fn owner(exchange: &Exchange, request: &CreateDelegationTokenRequest) -> (String, String) {
+    match request.owner_principal_name.clone().filter(|name| !name.is_empty()) {
+        Some(name) => (request.owner_principal_type.clone().unwrap_or_default(), name),
+        None => split(exchange.principal().as_str()),
+    }
+}
+
+pub(in crate::api) fn renewers(request: &CreateDelegationTokenRequest) -> Vec<String> {
+    request.renewers.iter().map(|renewer| Principal::user(&renewer.principal_name).to_string()).collect()
+}
+
+pub(in crate::api) fn audit_detail(owner: &str, expiry_ms: i64, renewers: &[String]) -> String {
+    format!("owner={owner} expiry={expiry_ms} renewers={}", renewers.join(";"))
 }
 
 /// Moves a token's expiry, by at most `delegation.token.expiry.time.ms` from now.
@@ -170,8 +204,7 @@ fn change(
         let changed =
             reply.map_err(|fault| fault.code).and_then(|token| token.map_err(|refusal| refusal.code()));
         if let Ok(DelegationToken { owner, expiration_timestamp, renewers, .. }) = &changed {
-            let detail =
-                format_args!("owner={owner} expiry={expiration_timestamp} renewers={}", renewers.join(";"));
+            let detail = audit_detail(owner, *expiration_timestamp, renewers);
             audit.changed(cx.now, &exchange, Changed::Token, verb, resource, detail);
         } else if changed == Err(ErrorCode::DelegationTokenOwnerMismatch) {
             audit.denied(cx.now, &exchange, verb, resource);

@@ -242,7 +242,10 @@ pub(crate) fn list_transactions(
         states,
         duration_ms: request.duration_filter,
     };
-    let cells = node.transactions.all();
+    let cells = match node.transactions.all_for_listing() {
+        Ok(cells) => cells,
+        Err(code) => return refuse(exchange, code),
+    };
     let rights = node.rights(cx, &exchange);
     let count = cells.len();
     type Rows = Result<Vec<TransactionListing>, ErrorCode>;

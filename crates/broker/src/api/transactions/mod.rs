@@ -20,9 +20,9 @@ use fencepost_transaction::{
 };
 use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionResult, TransactionVersion};
 
-use super::Node;
 use super::exchange::Exchange;
 use super::rights::{CLUSTER, Operation, Right, Rights};
+use super::{Node, forward};
 use crate::transactions::asks::Initialized;
 use crate::transactions::attempt::Attempt;
 use crate::transactions::cell_for_id;
@@ -165,7 +165,11 @@ pub(crate) fn add_offsets_to_txn(
     };
     let partition = match node.groups.partition_for(&request.group_id) {
         Ok(partition) => partition,
-        Err(code) => return respond(exchange, code),
+        Err(code) => {
+            // The producer looks for the group's coordinator only after this request has succeeded.
+            forward::topics::create(node, cx, None, &[&node.groups.topic]);
+            return respond(exchange, code);
+        }
     };
     let producer = ProducerName {
         transactional_id: &request.transactional_id,

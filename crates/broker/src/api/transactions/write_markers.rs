@@ -7,7 +7,7 @@ use fencepost_events::{Event, Kind};
 use fencepost_protocol::messages::write_txn_markers_response::{Markers, Partitions, Topics};
 use fencepost_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use fencepost_storage::MarkerAppend;
-use fencepost_transaction::Listing;
+use fencepost_transaction::{Listing, marker_code};
 use fencepost_types::{ErrorCode, ProducerId, TopicPartition};
 
 use crate::api::Node;
@@ -19,6 +19,10 @@ use crate::transactions::markers::{MarkerPeers, marker_appends};
 
 /// The most `admin.abort` events of one request. Admin tools send one marker at a time.
 const ABORT_EVENTS_MAX: usize = 1_000;
+/// How the client id of another broker's coordinator ends (cluster §20).
+const COORDINATOR_SUFFIX: &str = "-txn-marker-sender";
+/// The pause after a coordinator was denied. It would retry at once.
+const DENIED_PAUSE_MS: i64 = 1_000;
 
 /// Writes each marker to each of its partitions, in request order, and responds once all are durable.
 ///
@@ -31,24 +35,33 @@ pub(crate) fn write_txn_markers(
     request: WriteTxnMarkersRequest,
 ) {
     let rights = node.rights(cx, &exchange);
+    let is_standalone = node.cluster.is_standalone();
+    let claims_coordinator = !is_standalone && exchange.client_id().ends_with(COORDINATOR_SUFFIX);
     if !rights.allows(Right::Cluster(Operation::Alter), CLUSTER)
         && let Err(code) = rights.require(Right::Cluster(Operation::ClusterAction), CLUSTER)
     {
-        return refuse(exchange, request, code);
+        if !claims_coordinator {
+            return refuse(exchange, request, code);
+        }
+        // Differs from Kafka: the coordinator retries, so the transaction completes once the right is granted.
+        exchange.connection.mute(cx.kernel, cx.now.mono.plus_ms(DENIED_PAUSE_MS));
+        return refuse(exchange, request, marker_code(code));
     }
     let named: Vec<_> = marker_appends(&request).map(|(name, marker)| (marker.producer_id, name)).collect();
-    // A standalone node's coordinators do not use the wire, so the sender is an administrator.
+    let is_admin = !(claims_coordinator && rights.allows(Right::Cluster(Operation::ClusterAction), CLUSTER));
     let asker = exchange.asker(None);
     let aborts = marker_appends(&request)
         .enumerate()
         .filter_map(|(at, (name, marker))| Some((at, admin_abort(node, &name, marker)?.asked_by(&asker))));
-    let aborts: Vec<_> = aborts.take(ABORT_EVENTS_MAX).collect();
+    let aborts: Vec<_> = aborts.take(if is_admin { ABORT_EVENTS_MAX } else { 0 }).collect();
     let is_single = request.markers.len() == 1;
     let transactional_id =
         aborts.first().filter(|_| is_single).and_then(|(_, it)| it.transactional_id.clone());
-    let origin = MarkerOrigin { source: "admin", transactional_id, asker: Some(asker) };
+    let source = if is_admin { "admin" } else { "coordinator" };
+    let origin = MarkerOrigin { source, transactional_id, asker: Some(asker), coordinator_log: None };
     let codes = Gather::new(cx, named.len(), move |cx, codes: Vec<ErrorCode>| {
         aborts.into_iter().filter(|(at, _)| codes[*at].is_none()).for_each(|(_, event)| cx.emit(event));
+        let codes = if is_standalone { codes } else { codes.into_iter().map(marker_code).collect() };
         exchange.respond(response(named, codes));
     });
     node.markers.write(cx, node.cluster.node_id, &request, &origin, &codes, 0);

@@ -1,7 +1,5 @@
 //! What the broker asks of the controller, each with the type of its reply. [`Request`] documents them.
 
-use std::ops::Range;
-
 use fencepost_config::ConfigResource;
 use fencepost_engine::asks;
 use fencepost_metadata::controller::{
@@ -23,7 +21,6 @@ pub(crate) struct Bootstrap(pub(crate) Option<Box<Image>>);
 pub(crate) struct UnfenceBroker;
 pub(crate) struct ShutDownBroker;
 pub(crate) struct UnregisterBroker(pub(crate) BrokerId);
-pub(crate) struct AllocateProducerIds;
 pub(crate) struct RemoveExpiredTokens;
 pub(crate) struct CreateAcls(pub(crate) Vec<(Uuid, Acl)>);
 pub(crate) struct DeleteAcls(pub(crate) Vec<AclFilter>);
@@ -64,10 +61,6 @@ asks! {
     UnfenceBroker => () { |_| Request::UnfenceBroker, Reply::Heartbeat { .. } => () }
     ShutDownBroker => () { |_| Request::ShutDownBroker, Reply::Heartbeat { .. } => () }
     UnregisterBroker => () { |ask| Request::UnregisterBroker(ask.0), Reply::Done => () }
-    AllocateProducerIds => Range<i64> {
-        |_| Request::AllocateProducerIds,
-        Reply::ProducerIds { first, count } => first.0..first.0 + i64::from(count),
-    }
     CreateTopics => Vec<ItemResult<String, CreatedTopic, CreateTopicRefusal>> {
         |ask| Request::CreateTopics { topics: ask.topics, validate_only: ask.validate_only },
         Reply::CreateTopics(results) => results,

@@ -8,10 +8,9 @@ use std::sync::Arc;
 
 use fencepost_engine::{Cx, Lock, Replicas, ShardCell, Submission};
 use fencepost_metadata::{Controller, Image, Request};
-use fencepost_types::{BrokerId, ErrorCode};
+use fencepost_types::{BrokerId, ErrorCode, Offset};
 
 use super::host::ControllerHost;
-use super::{ControllerClient, Quorum};
 use crate::cluster::view::ClusterView;
 
 /// The most requests that wait for their turn. The next one gets `COORDINATOR_LOAD_IN_PROGRESS`.
@@ -32,8 +31,25 @@ struct Queue {
     waiting: VecDeque<Submission<Controller>>,
 }
 
-impl ControllerClient for EmbeddedController {
-    fn submit(self: Arc<Self>, cx: &mut Cx, submission: Submission<Controller>) {
+/// The leader of the metadata log, and its offsets.
+pub(crate) struct Quorum {
+    pub(crate) leader: BrokerId,
+    pub(crate) high_watermark: Offset,
+    pub(crate) log_end_offset: Offset,
+}
+
+impl EmbeddedController {
+    pub(crate) fn new(
+        cluster: &ClusterView,
+        replicas: Arc<Replicas>,
+        cell: Arc<ShardCell<ControllerHost>>,
+    ) -> Arc<Self> {
+        let (node_id, cluster_id) = (cluster.node_id, cluster.cluster_id.clone());
+        Arc::new(Self { cell, cluster_id, node_id, replicas, queue: Lock::default() })
+    }
+
+    /// Takes a request. Its reply comes once the change is durable and published.
+    pub(crate) fn submit(self: Arc<Self>, cx: &mut Cx, submission: Submission<Controller>) {
         let mut queue = self.queue.lock();
         if queue.waiting.len() >= WAITING_MAX {
             drop(queue);
@@ -46,24 +62,13 @@ impl ControllerClient for EmbeddedController {
         self.take_turn(cx, submission);
     }
 
-    fn quorum(&self) -> Quorum {
+    pub(crate) fn quorum(&self) -> Quorum {
         let log = &self.cell.replica;
         Quorum {
             leader: self.node_id,
             high_watermark: log.high_watermark(),
             log_end_offset: log.log_end_offset(),
         }
-    }
-}
-
-impl EmbeddedController {
-    pub(crate) fn new(
-        cluster: &ClusterView,
-        replicas: Arc<Replicas>,
-        cell: Arc<ShardCell<ControllerHost>>,
-    ) -> Arc<Self> {
-        let (node_id, cluster_id) = (cluster.node_id, cluster.cluster_id.clone());
-        Arc::new(Self { cell, cluster_id, node_id, replicas, queue: Lock::default() })
     }
 
     /// The image at the end of the log, which may be ahead of the published one.

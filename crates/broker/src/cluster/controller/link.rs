@@ -22,7 +22,6 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, Uuid};
 
-use super::ControllerClient;
 use super::embedded::EmbeddedController;
 
 /// The controller's request, or why there is none, and how the reply is encoded in a given version.

@@ -2,54 +2,50 @@
 
 pub(crate) mod asks;
 pub(crate) mod embedded;
+pub(crate) mod forwarder;
 pub(crate) mod host;
 pub(crate) mod link;
 
 use std::sync::Arc;
 
 use fencepost_engine::{Ask, AskError, Cx, Submission};
-use fencepost_metadata::{Controller, ControllerRefusal};
-use fencepost_types::{BrokerId, Offset};
+use fencepost_metadata::ControllerRefusal;
+use fencepost_types::ErrorCode;
 
+use embedded::EmbeddedController;
+use forwarder::Forwarder;
 use host::ControllerHost;
 
-/// A client of the active controller. Request handlers and coordinators do not know where that runs.
-pub(crate) trait ControllerClient: Send + Sync {
-    /// Sends a request. Its reply comes once the change is durable and this broker has published it.
-    fn submit(self: Arc<Self>, cx: &mut Cx, submission: Submission<Controller>);
-
-    /// The state of the metadata log at its leader.
-    fn quorum(&self) -> Quorum;
+/// Where the admin requests of clients go.
+#[derive(Clone)]
+pub(crate) enum ControllerClient {
+    /// Their handlers ask the controller in this process.
+    Embedded(Arc<EmbeddedController>),
+    /// They are forwarded as they came.
+    Remote(Arc<Forwarder>),
 }
 
-/// The leader of the metadata log, and its offsets.
-pub(crate) struct Quorum {
-    pub(crate) leader: BrokerId,
-    pub(crate) high_watermark: Offset,
-    pub(crate) log_end_offset: Offset,
-}
-
-impl dyn ControllerClient {
-    /// [`ControllerClient::submit`] with the type of the reply.
+impl ControllerClient {
+    /// Asks the embedded controller. The reply comes once the change is durable and published. Errors: `NOT_CONTROLLER` in a
+    /// cluster.
     pub(crate) fn call<A: Ask<ControllerHost>>(
-        self: &Arc<Self>,
+        &self,
         cx: &mut Cx,
         ask: A,
         then: impl FnOnce(&mut Cx, Result<A::Reply, AskError<ControllerRefusal>>) + Send + 'static,
     ) {
-        Arc::clone(self).submit(cx, Submission::new::<ControllerHost, A>(ask, then));
-    }
-}
-
-/// A remote controller, which takes no typed requests.
-pub(crate) struct NotForwarded;
-
-impl ControllerClient for NotForwarded {
-    fn submit(self: Arc<Self>, cx: &mut Cx, submission: Submission<Controller>) {
-        submission.fail(cx, fencepost_types::ErrorCode::NotController);
+        let submission = Submission::new::<ControllerHost, A>(ask, then);
+        match self {
+            Self::Embedded(controller) => Arc::clone(controller).submit(cx, submission),
+            Self::Remote(_) => submission.fail(cx, ErrorCode::NotController),
+        }
     }
 
-    fn quorum(&self) -> Quorum {
-        Quorum { leader: BrokerId::NONE, high_watermark: Offset(-1), log_end_offset: Offset(-1) }
+    pub(crate) fn embedded(&self) -> Option<&EmbeddedController> {
+        if let Self::Embedded(controller) = self { Some(controller) } else { None }
+    }
+
+    pub(crate) fn forwarder(&self) -> Option<&Arc<Forwarder>> {
+        if let Self::Remote(forwarder) = self { Some(forwarder) } else { None }
     }
 }

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use fencepost_config::is_internal;
 use fencepost_engine::Cx;
 use fencepost_metadata::image::Topic;
-use fencepost_metadata::{Image, is_valid_topic_name};
+use fencepost_metadata::is_valid_topic_name;
 use fencepost_protocol::messages::describe_topic_partitions_request::Cursor;
 use fencepost_protocol::messages::describe_topic_partitions_response::{NextCursor, Partitions, Topics};
 use fencepost_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
-use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition};
+use fencepost_types::{ErrorCode, PartitionIndex};
 
-use super::rows::{numbers, partition_facts};
+use super::rows::{ClientView, numbers};
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::rights::{Operation, Right, Rights};
@@ -28,10 +28,10 @@ pub(crate) fn describe_topic_partitions(
     exchange: Exchange,
     request: DescribeTopicPartitionsRequest,
 ) {
-    let image = node.cluster.image();
+    let view = ClientView::new(node, exchange.listener());
     let configured = usize::try_from(node.cluster.config().max_request_partition_size_limit).unwrap_or(0);
     let limit = page_limit(request.response_partition_limit, configured);
-    let response = page(&image, &node.rights(cx, &exchange), &request, limit, &node.replicas.damaged());
+    let response = page(&view, &node.rights(cx, &exchange), &request, limit);
     exchange.respond(response);
 }
 
@@ -40,12 +40,12 @@ fn page_limit(requested: i32, configured: usize) -> usize {
 }
 
 fn page(
-    image: &Image,
+    view: &ClientView<'_>,
     rights: &Rights,
     request: &DescribeTopicPartitionsRequest,
     limit: usize,
-    damaged: &BTreeSet<TopicPartition>,
 ) -> DescribeTopicPartitionsResponse {
+    let image = &view.image;
     let names: BTreeSet<&str> = if request.topics.is_empty() {
         image.topics().iter().map(|topic| topic.name.as_ref()).collect()
     } else {
@@ -86,7 +86,7 @@ fn page(
         };
         let mut rest = topic.partitions.range(first..);
         let partitions: Vec<Partitions> =
-            rest.by_ref().take(left).map(|(index, _)| row(image, topic, *index, damaged)).collect();
+            rest.by_ref().take(left).map(|(index, _)| row(view, topic, *index)).collect();
         left -= partitions.len();
         response.topics.push(Topics {
             error_code: 0,
@@ -120,22 +120,18 @@ fn without_partitions(name: &str, code: ErrorCode) -> Topics {
     Topics { error_code: code.code(), name: Some(name.to_owned()), ..Default::default() }
 }
 
-fn row(
-    image: &Image,
-    topic: &Topic,
-    index: PartitionIndex,
-    damaged: &BTreeSet<TopicPartition>,
-) -> Partitions {
+fn row(view: &ClientView<'_>, topic: &Topic, index: PartitionIndex) -> Partitions {
     let partition = &topic.partitions[&index];
-    let name = TopicPartition { topic: topic.name.clone(), partition: index };
-    let facts = partition_facts(image, partition, damaged.contains(&name));
+    let facts = view.facts(topic, index, partition);
+    // Unlike in Metadata, a partition without a leader has no error.
+    let error = if facts.is_leader_damaged { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
     Partitions {
-        error_code: facts.error.code(),
+        error_code: error.code(),
         partition_index: index.0,
         leader_id: facts.leader_id,
         leader_epoch: partition.leader_epoch.0,
-        replica_nodes: facts.replicas,
-        isr_nodes: facts.isr,
+        replica_nodes: numbers(&partition.replicas),
+        isr_nodes: numbers(&partition.isr),
         eligible_leader_replicas: Some(numbers(&partition.eligible_leader_replicas)),
         last_known_elr: Some(numbers(&partition.last_known_elr)),
         offline_replicas: facts.offline_replicas,

@@ -6,7 +6,7 @@ mod rows;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use fencepost_config::is_internal;
+use fencepost_config::{SHARE_STATE_TOPIC, is_internal};
 use fencepost_engine::Cx;
 use fencepost_metadata::controller::NewTopic;
 use fencepost_metadata::image::Topic;
@@ -16,15 +16,16 @@ use fencepost_protocol::messages::metadata_response::{Brokers, Topics};
 use fencepost_protocol::messages::{MetadataRequest, MetadataResponse};
 use fencepost_types::{ErrorCode, Uuid};
 
-use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::api::fault::call_controller;
 use crate::api::mutations::Mutations;
 use crate::api::rights::{CLUSTER, Operation, Right, Rights};
+use crate::api::{Node, forward};
 use crate::cluster::controller::asks::CreateTopics;
-use crate::cluster::listeners::Listener;
+use crate::cluster::view::BrokerAddress;
 pub(crate) use describe::describe_topic_partitions;
-pub(crate) use rows::numbers;
+use rows::ClientView;
+pub(crate) use rows::{controller_id, numbers};
 
 /// The first version that looks topics up by id (KIP-516). Versions 10 and 11 have the field but do not support it.
 const TOPIC_IDS_FROM: i16 = 12;
@@ -58,7 +59,15 @@ pub(crate) fn metadata(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, reques
     let may_create = request.allow_auto_topic_creation && node.cluster.config().auto_create_topics_enable;
     let missing = if may_create { missing(&node.cluster.image(), &rights, &wanted) } else { Vec::new() };
     let to_create = missing.iter().filter(|(_, code)| *code == ErrorCode::UnknownTopicOrPartition);
-    let mut topics: Vec<_> = to_create.map(|(name, _)| auto_created(cx, name.clone())).collect();
+    // Only a broker with a share coordinator knows the settings of that topic.
+    let names: Vec<&str> =
+        to_create.map(|(name, _)| name.as_str()).filter(|name| *name != SHARE_STATE_TOPIC).collect();
+    let mut topics = Vec::new();
+    if node.controller.embedded().is_some() {
+        topics.extend(names.iter().map(|name| auto_created(cx, (*name).to_owned())));
+    } else if !names.is_empty() {
+        forward::topics::create(node, cx, Some(&exchange), &names);
+    }
     let requested = Requested {
         wanted,
         missing: missing.into_iter().collect(),
@@ -67,7 +76,7 @@ pub(crate) fn metadata(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, reques
         rights,
     };
     if topics.is_empty() {
-        return respond(node, exchange, &requested);
+        return respond(node, cx, exchange, &requested);
     }
     let mut mutations = Mutations::new(node, cx, &exchange, true);
     topics.retain(|topic| mutations.create(node, topic).is_ok());
@@ -79,7 +88,7 @@ pub(crate) fn metadata(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, reques
         // Topics over the quota stay unknown. The request is not throttled for them.
         mutations
             .settle(cx, reply.iter().flatten().filter(|(_, result)| result.is_ok()).map(|(name, _)| name));
-        respond(&responder, exchange, &requested);
+        respond(&responder, cx, exchange, &requested);
     });
 }
 
@@ -147,12 +156,13 @@ fn auto_created(cx: &Cx, name: String) -> NewTopic {
 }
 
 /// Sends the response. A request for all topics gets those that the client may describe.
-fn respond(node: &Node, exchange: Exchange, requested: &Requested) {
-    let image = node.cluster.image();
+fn respond(node: &Node, cx: &Cx, exchange: Exchange, requested: &Requested) {
+    let view = ClientView::new(node, exchange.listener());
+    let image = &view.image;
     let version = exchange.version();
     let known = |topic: &Arc<Topic>| {
         let operations = requested.rights.topic_operations(requested.with_topic_operations, &topic.name);
-        rows::topic_row(node, &image, topic, operations)
+        view.topic_row(version, topic, operations)
     };
     let topics = match &requested.wanted {
         Wanted::All => image
@@ -163,7 +173,7 @@ fn respond(node: &Node, exchange: Exchange, requested: &Requested) {
             .collect(),
         Wanted::These(named) => {
             let mut listed = BTreeSet::new();
-            let rows = named.iter().filter_map(|named| match find(&image, version, requested, named) {
+            let rows = named.iter().filter_map(|named| match find(image, version, requested, named) {
                 // A topic that is named both by id and by name is listed once.
                 Ok(topic) => listed.insert(topic.id).then(|| known(topic)),
                 Err(row) => {
@@ -175,11 +185,11 @@ fn respond(node: &Node, exchange: Exchange, requested: &Requested) {
             rows.collect()
         }
     };
-    let brokers = alive_brokers(node, exchange.listener());
+    let addresses = node.cluster.addresses(image, exchange.listener());
     exchange.respond(MetadataResponse {
-        brokers,
+        controller_id: controller_id(&addresses, || cx.random()),
+        brokers: alive_brokers(addresses),
         cluster_id: Some(node.cluster.cluster_id.clone()),
-        controller_id: node.cluster.node_id.0,
         topics,
         cluster_authorized_operations: requested.cluster_operations,
         ..Default::default()
@@ -226,9 +236,9 @@ fn invalid_row(version: i16, name: Option<String>, topic_id: Uuid) -> Topics {
 }
 
 /// The live brokers, with their addresses on the client's listener (wire-apis trap 33).
-fn alive_brokers(node: &Node, listener: &Listener) -> Vec<Brokers> {
-    let addresses = node.cluster.addresses(listener).into_iter();
+fn alive_brokers(addresses: Vec<BrokerAddress>) -> Vec<Brokers> {
     addresses
+        .into_iter()
         .filter(|address| !address.is_fenced)
         .map(|address| Brokers {
             node_id: address.id,

@@ -1,0 +1,66 @@
+//! What other nodes may put into the metadata although this broker cannot honour it.
+
+use std::sync::Arc;
+
+use fencepost_config::keys::HangingMode;
+use fencepost_config::{ResourceType, unusable_keys};
+use fencepost_engine::{Cx, LogLimit};
+use fencepost_metadata::Image;
+use fencepost_storage::StorageError;
+
+use super::appliers::{Applier, Change, ChangedConfigs};
+use super::view::ClusterView;
+
+/// Stops a broker that would let clients bypass the cluster's ACLs, and warns of settings that have no effect here.
+///
+/// Source: cluster §17, cluster §21.
+pub(crate) struct Guard {
+    cluster: Arc<ClusterView>,
+    warnings: LogLimit,
+}
+
+impl Guard {
+    pub(crate) fn new(cluster: Arc<ClusterView>) -> Arc<Self> {
+        Arc::new(Self { cluster, warnings: LogLimit::default() })
+    }
+}
+
+impl Applier for Guard {
+    fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
+        if let Err(sentence) = check_acls(&self.cluster, &change.image) {
+            cx.kernel.edge.stop(sentence);
+        }
+        let has_new_settings =
+            change.is_first || ChangedConfigs::Of(&change.delta).touches(ResourceType::BROKER);
+        if has_new_settings && self.cluster.config().hanging_transactions == HangingMode::Heal {
+            tracing::warn!(
+                "fencepost.hanging.transactions=heal has no effect on transactions whose coordinator is replicated or on another broker"
+            );
+        }
+        for resource in &change.delta.configs {
+            let is_another_broker = resource.kind == ResourceType::BROKER
+                && resource.name.parse().is_ok_and(|id: i32| id != self.cluster.node_id.0);
+            let keys = unusable_keys(change.image.configs(), resource).join(", ");
+            if !is_another_broker
+                && !keys.is_empty()
+                && let Some(allowed) = self.warnings.allow(cx.now.mono)
+            {
+                let suppressed = allowed.suppressed;
+                tracing::warn!(%resource, keys, suppressed, "settings are ignored, because this broker cannot use their values");
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Errors: a message for the operator, if `image` has ACLs that nothing here enforces.
+pub(crate) fn check_acls(cluster: &ClusterView, image: &Image) -> Result<(), &'static str> {
+    let config = cluster.config();
+    let is_open = config.authorizer_class_name.is_empty() && !config.cluster_ignore_acls;
+    if is_open && image.acls().iter().next().is_some() {
+        return Err("the cluster has ACLs, which this broker would not enforce: set \
+            authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer, \
+            or fencepost.cluster.ignore.acls=true to serve every client");
+    }
+    Ok(())
+}

@@ -1,0 +1,24 @@
+//! Transactions whose coordinator and partition leaders are different brokers.
+//!
+//! ```text
+//! leader ───────► verification.rs ─┬─► the coordinator in this process
+//!                                  └─► outbox.rs ─► AddPartitionsToTxn
+//! coordinator ──► markers.rs ──────┬─► the leaders in this process
+//!                                  └─► outbox.rs ─► WriteTxnMarkers
+//! ```
+//!
+//! Source: cluster §19.
+
+pub(crate) mod markers;
+mod outbox;
+pub(crate) mod verification;
+
+use std::sync::Arc;
+
+use outbox::Outbox;
+
+/// The queues of both directions.
+pub(crate) struct Outboxes {
+    pub(crate) markers: Arc<Outbox<markers::SentMarker>>,
+    pub(crate) verifications: Arc<Outbox<verification::Verification>>,
+}

@@ -1,0 +1,186 @@
+//! One request in flight to each broker. Whatever becomes due meanwhile shares the next.
+//!
+//! Source: Kafka InterBrokerSendThread.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use fencepost_engine::{Cx, Lock, LogLimit};
+use fencepost_peers::{Answer, Channel, Network, Outgoing, PeerError, Route};
+use fencepost_storage::StorageError;
+use fencepost_transaction::TransactionalId;
+use fencepost_types::BrokerId;
+
+use crate::cluster::appliers::{Applier, Change};
+use crate::cluster::view::ClusterView;
+
+/// An entry is refused if this many bytes wait for its broker.
+const WAITING_BYTES_MAX: usize = 16 << 20;
+/// A request takes no further entry once it has this many bytes.
+const REQUEST_BYTES_MAX: usize = 256 << 10;
+/// What an entry counts for in addition to its names. This limits a request to 512 entries.
+const ENTRY_BYTES: usize = 512;
+
+/// One transaction's part of a request.
+pub(crate) trait Entry: Send + Sized + 'static {
+    const CHANNEL: Channel;
+
+    /// A response cannot tell two entries of one id apart, so the second waits for the next request.
+    fn transactional_id(&self) -> &TransactionalId;
+
+    /// About how many bytes its partitions take.
+    fn partition_bytes(&self) -> usize;
+
+    /// Whether it may still be sent.
+    fn is_current(&self, _cluster: &ClusterView) -> bool {
+        true
+    }
+
+    fn request(entries: &[Self]) -> Outgoing;
+
+    /// Ends `entries`. No lock is held.
+    fn end(cx: &mut Cx, entries: Vec<Self>, answer: Result<Answer, PeerError>);
+}
+
+/// The entries on their way to other brokers. Each is sent at most once, and ends exactly once.
+pub(crate) struct Outbox<E> {
+    cluster: Arc<ClusterView>,
+    network: Arc<dyn Network>,
+    /// One for each route that has a request in flight.
+    queues: Lock<Vec<Queue<E>>>,
+    failures: LogLimit,
+}
+
+struct Queue<E> {
+    route: Route,
+    waiting: VecDeque<E>,
+    bytes: usize,
+}
+
+impl<E: Entry> Outbox<E> {
+    pub(super) fn new(cluster: Arc<ClusterView>, network: Arc<dyn Network>) -> Arc<Self> {
+        Arc::new(Self { cluster, network, queues: Lock::new(Vec::new()), failures: LogLimit::default() })
+    }
+
+    /// Sends `entry` to `broker`, now or with the next request.
+    pub(super) fn send(self: &Arc<Self>, cx: &mut Cx, broker: BrokerId, entry: E) {
+        let Some(route) = self.route(broker) else {
+            let error = PeerError::Unreachable("it is fenced, or lacks the inter-broker listener".to_owned());
+            return self.fail(cx, broker, vec![entry], error);
+        };
+        let mut queues = self.queues.lock();
+        match queues.iter_mut().find(|queue| queue.route == route) {
+            Some(queue) if queue.bytes >= WAITING_BYTES_MAX => {
+                self.fail(cx, broker, vec![entry], PeerError::Overloaded)
+            }
+            Some(queue) => {
+                queue.bytes += weight(&entry);
+                queue.waiting.push_back(entry);
+            }
+            None => {
+                queues.push(Queue { route: route.clone(), bytes: weight(&entry), waiting: [entry].into() });
+                drop(queues);
+                self.send_next(cx, route);
+            }
+        }
+    }
+
+    /// Drops the waiting entries without ending them, as the end of the process would.
+    pub(crate) fn clear(&self) {
+        let queues = std::mem::take(&mut *self.queues.lock());
+        drop(queues);
+    }
+
+    fn send_next(self: &Arc<Self>, cx: &mut Cx, route: Route) {
+        let mut queues = self.queues.lock();
+        let Some(at) = queues.iter().position(|queue| queue.route == route) else { return };
+        let entries = queues[at].take_request(cx, &self.cluster);
+        if entries.is_empty() {
+            queues.swap_remove(at);
+            return;
+        }
+        drop(queues);
+        let (outbox, sent_on, request) = (Arc::clone(self), route.clone(), E::request(&entries));
+        let then = move |cx: &mut Cx, answer| outbox.ended(cx, sent_on, entries, answer);
+        self.network.exchange(
+            cx,
+            &route,
+            request,
+            self.cluster.config().request_timeout_ms.into(),
+            Box::new(then),
+        );
+    }
+
+    fn ended(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        route: Route,
+        mut entries: Vec<E>,
+        answer: Result<Answer, PeerError>,
+    ) {
+        let Err(error) = answer else {
+            self.send_next(cx, route);
+            return E::end(cx, entries, answer);
+        };
+        // The waiting entries fail too, so that their senders look again for the right broker.
+        let mut queues = self.queues.lock();
+        if let Some(at) = queues.iter().position(|queue| queue.route == route) {
+            entries.extend(queues.swap_remove(at).waiting);
+        }
+        self.fail(cx, route.peer.id, entries, error);
+    }
+
+    fn fail(&self, cx: &mut Cx, broker: BrokerId, entries: Vec<E>, error: PeerError) {
+        if let Some(allowed) = self.failures.allow(cx.now.mono) {
+            let (channel, suppressed) = (E::CHANNEL, allowed.suppressed);
+            tracing::warn!(%broker, ?channel, suppressed, "a request to another broker failed: {error}");
+        }
+        cx.push(move |cx| E::end(cx, entries, Err(error)));
+    }
+
+    fn route(&self, broker: BrokerId) -> Option<Route> {
+        let peer = self.cluster.peer(broker).filter(|_| self.cluster.borrow_image().is_alive(broker))?;
+        Some(Route { peer, channel: E::CHANNEL })
+    }
+}
+
+/// A fenced broker may never respond, and its partitions have other leaders by now.
+impl<E: Entry> Applier for Outbox<E> {
+    fn apply(&self, _: &mut Cx, change: &Change) -> Result<(), StorageError> {
+        for Queue { route, .. } in self.queues.lock().iter() {
+            if change.delta.brokers.contains(&route.peer.id)
+                && self.route(route.peer.id).as_ref() != Some(route)
+            {
+                self.network.disconnect(route);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<E: Entry> Queue<E> {
+    /// The entries of the next request; none only if the queue is empty afterwards.
+    fn take_request(&mut self, cx: &mut Cx, cluster: &ClusterView) -> Vec<E> {
+        let (mut taken, mut deferred, mut ids, mut bytes) = (Vec::new(), Vec::new(), BTreeSet::new(), 0);
+        while bytes < REQUEST_BYTES_MAX
+            && let Some(entry) = self.waiting.pop_front()
+        {
+            if !entry.is_current(cluster) {
+                self.bytes -= weight(&entry);
+                cx.push(move |cx| E::end(cx, vec![entry], Err(PeerError::Disconnected)));
+            } else if ids.insert(Arc::clone(entry.transactional_id())) {
+                bytes += weight(&entry);
+                taken.push(entry);
+            } else {
+                deferred.push(entry);
+            }
+        }
+        self.bytes -= bytes;
+        deferred.into_iter().rev().for_each(|entry| self.waiting.push_front(entry));
+        taken
+    }
+}
+
+fn weight(entry: &impl Entry) -> usize {
+    ENTRY_BYTES + entry.transactional_id().len() + entry.partition_bytes()
+}
