@@ -46,6 +46,7 @@ pub use replica::cleaning::{Cleaner, CleanerPace, CleanerReport};
 pub use replica::config::{HighWatermarkRule, ReplicaConfig, ReplicationConfig};
 pub use replica::directory::{Directory, DirectoryWatcher};
 pub use replica::fetch_wait::{Available, FetchIsolation, FetchPoint, FetchWait, FetchWatch};
+pub use replica::following::{FetchPosition, Followed, Readiness, Setback, Truncation, TruncationTarget};
 pub use replica::leading::IsrHost;
 pub use replica::log_starts::LogStarts;
 pub use replica::open_txns::{OpenTxn, TxnWatcher};

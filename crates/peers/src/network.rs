@@ -51,6 +51,8 @@ pub enum Channel {
     Forwarding,
     /// A follower's requests to its leader, by stripe.
     Fetcher(u16),
+    /// Those that cannot wait while the leader parks the stripe's Fetch.
+    SideFetcher(u16),
     /// WriteTxnMarkers.
     Markers,
     /// AddPartitionsToTxn.
@@ -60,7 +62,7 @@ pub enum Channel {
 impl Channel {
     /// Whether its peers are controllers. That decides the security protocol.
     pub fn is_to_controller(self) -> bool {
-        !matches!(self, Self::Fetcher(_) | Self::Markers | Self::Verification)
+        !matches!(self, Self::Fetcher(_) | Self::SideFetcher(_) | Self::Markers | Self::Verification)
     }
 
     /// The client id of `node` on this channel: the one of a Java broker, where that has such a channel (cluster §20).
@@ -72,7 +74,7 @@ impl Channel {
             | Self::Directories
             | Self::Internal
             | Self::Forwarding => node.to_string(),
-            Self::Fetcher(stripe) => format!("broker-{node}-fetcher-{stripe}"),
+            Self::Fetcher(stripe) | Self::SideFetcher(stripe) => format!("broker-{node}-fetcher-{stripe}"),
             Self::Markers => format!("broker-{node}-txn-marker-sender"),
             Self::Verification => format!("AddPartitionsManager-client-{node}"),
         }

@@ -40,6 +40,7 @@ use crate::groups::GroupCoordinator;
 use crate::hanging::Detector;
 use crate::quotas::Quotas;
 use crate::replication::alter_partition::AlterPartitions;
+use crate::replication::fetcher::Fetchers;
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::markers::LocalMarkers;
 use crate::transactions::peers::TxnPeers;
@@ -60,6 +61,7 @@ pub(crate) struct Node {
     pub(crate) authorization: Option<Arc<Authorization>>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) log_starts: Arc<LogStarts>,
+    pub(crate) fetchers: Arc<Fetchers>,
     pub(crate) alter_partitions: Arc<AlterPartitions>,
     pub(crate) groups: Arc<GroupCoordinator>,
     /// For requests that a client sends to its transaction coordinator.

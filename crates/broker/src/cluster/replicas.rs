@@ -133,7 +133,10 @@ impl ReplicaApplier {
     fn configs_of(&self, topic: &str) -> TopicConfigs {
         let (broker, topic) = (self.cluster.config(), self.cluster.topic_config(topic));
         TopicConfigs {
-            log: log_config(&topic, broker.producer_id_expiration_ms.into()),
+            log: LogConfig {
+                is_replicated: !self.cluster.is_standalone(),
+                ..log_config(&topic, broker.producer_id_expiration_ms.into())
+            },
             replica: replica_config(&broker, &topic, self.durability),
             throttled: [&topic.leader_throttled_replicas, &topic.follower_throttled_replicas]
                 .map(|list| throttled_partitions(list, self.cluster.node_id)),

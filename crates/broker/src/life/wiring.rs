@@ -27,6 +27,7 @@ use crate::groups::GroupHost;
 use crate::hanging::Detector;
 use crate::quotas::Quotas;
 use crate::replication::alter_partition::AlterPartitions;
+use crate::replication::fetcher::Fetchers;
 use crate::settings::BrokerSettings;
 use crate::transactions::TransactionHost;
 use crate::transactions::markers::{LocalMarkers, MarkerPeers};
@@ -87,6 +88,7 @@ impl Broker {
         };
         let mut appliers: Vec<Arc<dyn Applier>> = vec![
             Arc::new(replicas),
+            self.node.fetchers.clone(),
             groups.clone(),
             transactions.clone(),
             self.node.hanging.applier(&self.kernel),
@@ -119,6 +121,7 @@ fn node(parts: Parts, site: &ControllerSite, link: Arc<dyn ControllerLink>) -> A
     let transactions = Shards::new(TRANSACTION_STATE_TOPIC, host);
     let coordinators = Coordinators::new(cluster.clone(), network.clone(), transactions.clone());
     let audit: Arc<Audit> = Arc::default();
+    let log_starts = LogStarts::new(replicas.clone());
     Arc::new(Node {
         hanging: Detector::new(cluster.clone(), replicas.clone(), markers.clone(), transactions.clone()),
         outboxes: Outboxes { markers: leaders.outbox.clone(), verifications: coordinators.outbox.clone() },
@@ -127,7 +130,8 @@ fn node(parts: Parts, site: &ControllerSite, link: Arc<dyn ControllerLink>) -> A
         authorization: authorizer
             .map(|it| Authorization::new(it, dispatch::rights_of, cluster.clone(), audit.clone())),
         audit,
-        log_starts: LogStarts::new(replicas.clone()),
+        fetchers: Fetchers::new(cluster.clone(), replicas.clone(), network.clone(), log_starts.clone()),
+        log_starts,
         alter_partitions: AlterPartitions::new(cluster.clone(), link.clone(), &replicas),
         fetch_waits: Default::default(),
         fetch_sessions: Arc::new(FetchSessions::new(&cluster.config())),

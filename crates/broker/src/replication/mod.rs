@@ -1,3 +1,4 @@
 //! What this broker sends to others to keep its partitions replicated.
 
 pub(crate) mod alter_partition;
+pub(crate) mod fetcher;

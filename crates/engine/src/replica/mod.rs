@@ -14,6 +14,7 @@ pub(crate) mod cleaning;
 pub(crate) mod config;
 pub(crate) mod directory;
 pub(crate) mod fetch_wait;
+pub(crate) mod following;
 pub(crate) mod leading;
 pub(crate) mod log_starts;
 mod markers;
@@ -47,6 +48,7 @@ use crate::kernel::deadlines::Lane;
 use crate::kernel::lock::Lock;
 use config::{HighWatermarkRule, ReplicaConfig};
 use fetch_wait::FetchWatches;
+use following::Following;
 use leading::Leading;
 use open_txns::OpenTxns;
 use producer_budget::ProducerCount;
@@ -86,6 +88,7 @@ pub struct ReplicaState {
     leading: Leading,
     waits: Waits,
     fetches: FetchWatches,
+    following: Following,
     sync: SyncState,
     producers: ProducerCount,
     writers: BTreeMap<ProducerId, LastWrite>,
@@ -164,6 +167,7 @@ impl Replica {
             leading: Leading::default(),
             waits: Waits::default(),
             fetches: FetchWatches::default(),
+            following: Following::default(),
             sync: SyncState::default(),
             producers: ProducerCount::default(),
             writers: BTreeMap::new(),
@@ -451,6 +455,7 @@ impl SyncRound {
             let durable_end = state.log.mark_synced(ticket);
             replica.advance_own_end(cx, &mut state, durable_end);
         }
+        state.following.wake(cx);
         if std::mem::take(&mut state.sync.phase) == SyncPhase::RunningAndDirty {
             state.sync.phase = SyncPhase::Queued;
             replica.join_sync_queue(cx);

@@ -81,13 +81,24 @@ impl ProducerBudget {
         {
             return true;
         }
+        self.evict_idle(cx, state);
+        let has_room = self.has_room(state);
+        self.refused.fetch_add(u64::from(!has_room), Ordering::Relaxed);
+        has_room
+    }
+
+    /// Evicts idle producers of a follower that is over a limit. A follower cannot refuse what its leader has accepted.
+    pub(super) fn trim(&self, cx: &Cx, state: &mut ReplicaState) {
+        if state.producers.counted > self.replica_entries_max || self.entries() > self.entries_max {
+            self.evict_idle(cx, state);
+        }
+    }
+
+    fn evict_idle(&self, cx: &Cx, state: &mut ReplicaState) {
         if state.producers.evictable_from.is_none_or(|from| cx.now.wall >= from) {
             let limit = self.replica_entries_max.min(self.entries_max);
             self.evict(cx, state, PRODUCER_EVICTION_IDLE_MIN_MS, (limit / EVICTION_DIVISOR).max(1));
         }
-        let has_room = self.has_room(state);
-        self.refused.fetch_add(u64::from(!has_room), Ordering::Relaxed);
-        has_room
     }
 
     /// Whether the caller should run [`Self::sweep`]: the broker is at its limit and no sweep is under way.

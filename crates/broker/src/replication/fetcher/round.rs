@@ -1,0 +1,250 @@
+//! One fetcher, and the requests that it sends.
+//!
+//! The leader parks a Fetch until it has records, and a connection carries one request at a time. So a partition that
+//! becomes ready meanwhile is fetched on a second connection, until the session can take it (decision 63).
+
+use std::sync::{Arc, Weak};
+
+use fencepost_engine::{Cx, DeadlineKey, FetchPosition, Lane, Lock, Readiness, Task};
+use fencepost_peers::{Channel, Peer, Route};
+use fencepost_protocol::messages::{FetchRequest, fetch_request};
+
+use super::roster::{Key, Line, Pause, Phase, Roster};
+use super::{Assignment, Shared};
+
+/// The longest wait of a Fetch while partitions are joining the session.
+const BRIEF_WAIT_MS: i32 = 25;
+/// The pause after the second setback in a row. It doubles up to `replica.fetch.backoff.ms`.
+const BACKOFF_FIRST_MS: i64 = 5;
+
+/// Fetches one stripe of partitions from one leader.
+pub(super) struct Fetcher {
+    pub(super) shared: Arc<Shared>,
+    pub(super) leader: Peer,
+    /// Held while a response is appended. It is taken after the publisher's lock, and before a replica's.
+    pub(super) state: Lock<State>,
+    stripe: u16,
+    this: Weak<Self>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) roster: Roster,
+    /// The `max_wait_ms` of the request on the main line, while there is one.
+    pub(super) main_wait_ms: Option<i32>,
+    /// The partitions of the Fetch on the side line; empty if there is none.
+    pub(super) on_side: Vec<Key>,
+    /// Requests that failed as a whole, since the last that did not.
+    pub(super) failures: u32,
+    /// The end of the pause after such a request.
+    pub(super) backoff: Option<DeadlineKey>,
+}
+
+impl Fetcher {
+    pub(super) fn new(shared: Arc<Shared>, first: &Assignment) -> Arc<Self> {
+        let (leader, stripe) = (first.leader.clone(), first.stripe);
+        Arc::new_cyclic(|this| Self { shared, leader, state: Lock::default(), stripe, this: this.clone() })
+    }
+
+    pub(super) fn serves(&self, assignment: &Assignment) -> bool {
+        self.stripe == assignment.stripe && self.leader == assignment.leader
+    }
+
+    /// Takes the partitions that it serves, and drops the others. If none is left, it disconnects and returns false.
+    pub(super) fn assign(&self, cx: &mut Cx, assignments: &[(Key, Option<Assignment>)]) -> bool {
+        let mut state = self.state.lock();
+        let (mut others, mut has_grown) = (Vec::new(), false);
+        for (key, assignment) in assignments {
+            match assignment.as_ref().filter(|assignment| self.serves(assignment)) {
+                Some(own) => has_grown |= state.roster.add(*key, &own.replica, own.leader_epoch),
+                None => others.push(*key),
+            }
+        }
+        state.roster.remove(&others);
+        if state.roster.entries().next().is_none() {
+            [Line::Main, Line::Side]
+                .into_iter()
+                .for_each(|line| self.shared.network.disconnect(&self.route(line)));
+            return false;
+        }
+        // A broker that was just elected is probably reachable again.
+        if let Some(backoff) = state.backoff.take_if(|_| has_grown) {
+            cx.kernel.cancel(backoff);
+            state.failures = 0;
+        }
+        self.send(cx, &mut state);
+        true
+    }
+
+    /// A continuation that runs `act` under the lock, and then sends the next request if it can.
+    pub(super) fn then<T, F>(&self, act: F) -> impl FnOnce(&mut Cx, T) + Send + use<T, F>
+    where
+        F: FnOnce(&Self, &mut Cx, &mut State, T) + Send,
+    {
+        let this = self.this.clone();
+        move |cx, value| {
+            let Some(fetcher) = this.upgrade() else { return };
+            let mut state = fetcher.state.lock();
+            act(&fetcher, cx, &mut state, value);
+            fetcher.send(cx, &mut state);
+        }
+    }
+
+    /// Ends `pause` after `delay_ms`. Pauses that end together share a request.
+    pub(super) fn resume_after(&self, cx: &Cx, pause: Pause, delay_ms: i64) {
+        let this = self.this.clone();
+        cx.after(Lane::Prompt, delay_ms, move |cx| {
+            if let Some(fetcher) = this.upgrade() {
+                fetcher.state.lock().roster.resume(pause);
+                cx.push_boxed(fetcher.sending());
+            }
+        });
+    }
+
+    /// The pause after a setback that follows `earlier` others. Most end within milliseconds, when the leader has read the
+    /// same metadata.
+    ///
+    /// Differs from Kafka, which always pauses for `replica.fetch.backoff.ms`.
+    pub(super) fn backoff_ms(&self, earlier: u32) -> i64 {
+        let limit_ms = i64::from(self.shared.cluster.config().replica_fetch_backoff_ms).max(1);
+        earlier
+            .checked_sub(1)
+            .map_or(0, |doublings| limit_ms.min(BACKOFF_FIRST_MS << doublings.min(i32::BITS)))
+    }
+
+    pub(super) fn route(&self, line: Line) -> Route {
+        let channel = match line {
+            Line::Main => Channel::Fetcher(self.stripe),
+            Line::Side => Channel::SideFetcher(self.stripe),
+        };
+        Route { peer: self.leader.clone(), channel }
+    }
+
+    /// The timeout of a request that the leader may park for `wait_ms`.
+    pub(super) fn timeout_ms(&self, wait_ms: i32) -> i64 {
+        i64::from(self.shared.cluster.config().replica_socket_timeout_ms.max(1)) + i64::from(wait_ms.max(0))
+    }
+
+    fn sending(&self) -> Task {
+        let then = self.then(|_, _, _, ()| {});
+        Box::new(move |cx| then(cx, ()))
+    }
+
+    fn send(&self, cx: &mut Cx, state: &mut State) {
+        let line = match state.main_wait_ms {
+            None => Line::Main,
+            Some(wait_ms) if wait_ms > BRIEF_WAIT_MS && state.on_side.is_empty() => Line::Side,
+            Some(_) => return,
+        };
+        if state.backoff.is_some() || cx.kernel.health.is_stopping() {
+            return;
+        }
+        let roster = &mut state.roster;
+        self.throttle(cx, roster, line);
+        let Some(moved) = self.take_moved(cx, roster, line) else { return };
+        if moved.is_empty() && (line == Line::Side || roster.is_session_empty()) {
+            return;
+        }
+        let mut request = self.request(&moved);
+        // Kafka holds back the error for a topic that it does not know yet until the wait is over.
+        let is_in_doubt =
+            |(key, _): &(Key, _)| roster.get(*key).is_some_and(|it| it.lag.is_none() || it.setbacks > 0);
+        if line == Line::Side || !state.on_side.is_empty() || moved.iter().any(is_in_doubt) {
+            request.max_wait_ms = request.max_wait_ms.min(BRIEF_WAIT_MS);
+        }
+        match line {
+            Line::Main => {
+                (request.session_id, request.session_epoch) = (roster.session_id, roster.session_epoch);
+                request.forgotten_topics_data = forgotten_topics(&roster.take_forgotten());
+                state.main_wait_ms = Some(request.max_wait_ms);
+            }
+            Line::Side => state.on_side = moved.iter().map(|(key, _)| *key).collect(),
+        }
+        let (versions, timeout_ms) =
+            (FetchRequest::REPLICA_STATE_FROM..=i16::MAX, self.timeout_ms(request.max_wait_ms));
+        let then = self.then(move |fetcher, cx, state, response| fetcher.receive(cx, state, line, response));
+        self.shared.network.call(cx, &self.route(line), request, versions, timeout_ms, then);
+    }
+
+    /// While the rate is exceeded, pauses the throttled partitions that lag. That includes those which are idle in the
+    /// session, or each of them would still get a full response.
+    ///
+    /// Source: KIP-73.
+    fn throttle(&self, cx: &Cx, roster: &mut Roster, line: Line) {
+        if !roster.due().any(|(_, entry)| entry.yields_to_throttle()) {
+            return;
+        }
+        let delay_ms @ 1.. = self.shared.cluster.throttles.follower.delay_ms(cx.now.mono) else { return };
+        // The rate may be raised meanwhile.
+        let delay_ms = delay_ms.min(self.backoff_ms(u32::MAX));
+        for key in roster.in_turn() {
+            let is_free =
+                |phase| phase == Phase::Waiting || matches!(phase, Phase::Sent(on, _) if on == line);
+            if roster.get(key).is_some_and(|entry| is_free(entry.phase()) && entry.yields_to_throttle()) {
+                self.resume_after(cx, roster.pause(key), delay_ms);
+            }
+        }
+    }
+
+    /// Puts the due partitions on `line`, and returns the positions that are new to the leader. `None` while one of them
+    /// waits for a sync: left out, its acknowledgement would wait for the next response.
+    fn take_moved(&self, cx: &Cx, roster: &mut Roster, line: Line) -> Option<Vec<(Key, FetchPosition)>> {
+        let (mut moved, mut gone) = (Vec::new(), Vec::new());
+        // The last one was the last to join the sync queue.
+        for (key, entry) in roster.due().rev() {
+            match entry.replica.fetch_position(cx, entry.leader_epoch, &|| self.sending()) {
+                Readiness::Ready(position) if entry.phase() == Phase::Sent(line, position) => {}
+                Readiness::Ready(position) => moved.push((key, position)),
+                Readiness::Gone => gone.push(key),
+                Readiness::Syncing => return None,
+            }
+        }
+        roster.clear_due();
+        roster.remove(&gone);
+        moved.reverse();
+        moved.iter().for_each(|(key, position)| roster.set_phase(*key, Phase::Sent(line, *position)));
+        Some(moved)
+    }
+
+    /// A Fetch without a session.
+    fn request(&self, positions: &[(Key, FetchPosition)]) -> FetchRequest {
+        let (cluster, config) = (&self.shared.cluster, self.shared.cluster.config());
+        let partition = |((_, index), position): &(Key, FetchPosition)| fetch_request::Partitions {
+            partition: index.0,
+            current_leader_epoch: position.leader_epoch.0,
+            fetch_offset: position.fetch_offset.0,
+            last_fetched_epoch: position.last_fetched_epoch.0,
+            log_start_offset: position.log_start_offset.0,
+            partition_max_bytes: config.replica_fetch_max_bytes,
+            ..Default::default()
+        };
+        let topics = positions.chunk_by(|((a, _), _), ((b, _), _)| a == b).map(|of_topic| {
+            let ((topic_id, _), _) = of_topic[0];
+            fetch_request::Topics {
+                topic_id,
+                partitions: of_topic.iter().map(partition).collect(),
+                ..Default::default()
+            }
+        });
+        FetchRequest {
+            replica_state: fetch_request::ReplicaState {
+                replica_id: cluster.node_id.0,
+                replica_epoch: cluster.broker_epoch().0,
+            },
+            max_wait_ms: config.replica_fetch_wait_max_ms,
+            min_bytes: config.replica_fetch_min_bytes,
+            max_bytes: config.replica_fetch_response_max_bytes,
+            topics: topics.collect(),
+            ..Default::default()
+        }
+    }
+}
+
+fn forgotten_topics(keys: &[Key]) -> Vec<fetch_request::ForgottenTopicsData> {
+    let topic = |of_topic: &[Key]| fetch_request::ForgottenTopicsData {
+        topic_id: of_topic[0].0,
+        partitions: of_topic.iter().map(|(_, index)| index.0).collect(),
+        ..Default::default()
+    };
+    keys.chunk_by(|(a, _), (b, _)| a == b).map(topic).collect()
+}

@@ -1,0 +1,302 @@
+//! A replica as a follower: what it reports to its leader, and what it does with the response.
+//!
+//! Every change names the [`FetchPosition`] of the request that caused it, and is refused unless the replica still follows
+//! in that epoch and at that offset. So a change of role need not wait for a fetcher.
+//!
+//! Source: cluster §11.2, cluster §11.3.
+
+use std::sync::Arc;
+
+use fencepost_storage::{BatchFault, Checkpoint, FetchedBatches, FollowError, Shortage, StorageError};
+use fencepost_types::{LeaderEpoch, Offset};
+
+use super::config::HighWatermarkRule;
+use super::role::Role;
+use super::traffic::Flow;
+use super::{Replica, ReplicaState};
+use crate::kernel::deadlines::Lane;
+use crate::kernel::{Cx, Task};
+
+/// What a Fetch says about a follower's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FetchPosition {
+    /// The epoch in which it follows.
+    pub leader_epoch: LeaderEpoch,
+    /// The first offset wanted. It acknowledges all below it.
+    pub fetch_offset: Offset,
+    /// The epoch of the last batch, or [`LeaderEpoch::NONE`].
+    pub last_fetched_epoch: LeaderEpoch,
+    /// The follower's log start offset.
+    pub log_start_offset: Offset,
+}
+
+/// Whether a follower may fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readiness {
+    /// It may, from here.
+    Ready(FetchPosition),
+    /// Its log end is not yet as durable as an acknowledgement promises.
+    Syncing,
+    /// It is offline, or no longer follows in that epoch.
+    Gone,
+}
+
+/// A follower's offsets after a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Followed {
+    /// How many offsets it is behind the leader's high watermark.
+    pub lag: i64,
+    /// Its log start offset, if the response has raised it.
+    pub new_log_start: Option<Offset>,
+}
+
+/// Why a follower did not take all of a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setback {
+    /// The replica is no longer at the request's position, or is offline.
+    Outdated,
+    /// The log must be truncated first.
+    Truncate(TruncationTarget),
+    /// The leader sent a batch that cannot be appended.
+    Batch(BatchFault),
+    /// The disk is full, or there is no file handle.
+    Shortage(Shortage),
+}
+
+/// What a follower's log is truncated to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TruncationTarget {
+    /// The point of divergence from a leader whose log has this epoch up to this offset.
+    Divergence(LeaderEpoch, Offset),
+    /// The leader's log end offset.
+    LeaderEnd(Offset),
+    /// Nothing, and it restarts at the leader's log start offset.
+    LeaderStart(Offset),
+    /// Nothing, and it restarts at the base offset of the batch that holds the leader's log start.
+    BatchStart(Offset),
+}
+
+/// One truncation for [`Truncation::schedule`].
+pub struct Truncation {
+    /// The follower.
+    pub replica: Arc<Replica>,
+    /// The position that the leader has rejected.
+    pub position: FetchPosition,
+    /// Where to truncate.
+    pub target: TruncationTarget,
+    /// Runs afterwards, whether or not the log was truncated. If it was not, the next Fetch gets the same response.
+    pub then: Task,
+}
+
+/// The follower's part of a [`ReplicaState`].
+#[derive(Default)]
+pub(super) struct Following {
+    /// The fetcher that waits for a sync.
+    after_sync: Option<Task>,
+    /// After [`TruncationTarget::BatchStart`]: the log start of the leader in this epoch, who serves no lower offset.
+    leader_start: Option<(LeaderEpoch, Offset)>,
+}
+
+impl Following {
+    /// A sync round has ended, or none ever will.
+    pub(super) fn wake(&mut self, cx: &mut Cx) {
+        if let Some(task) = self.after_sync.take() {
+            cx.push_boxed(task);
+        }
+    }
+}
+
+impl Replica {
+    /// The position to fetch from in `leader_epoch`. With [`Readiness::Syncing`], the task that `retry` makes runs when it is
+    /// worth asking again, unless a later call replaces it.
+    pub fn fetch_position(
+        self: &Arc<Self>,
+        cx: &Cx,
+        leader_epoch: LeaderEpoch,
+        retry: &dyn Fn() -> Task,
+    ) -> Readiness {
+        let mut state = self.state.lock();
+        let Some(position) = state.position(leader_epoch) else { return Readiness::Gone };
+        if !self.sync_if_due(cx, &mut state) {
+            return Readiness::Ready(position);
+        }
+        state.following.after_sync = Some(retry());
+        Readiness::Syncing
+    }
+
+    /// Appends the batches that the leader returned for `position`, and takes its high watermark and log start offset. A disk
+    /// error takes the log directory offline.
+    pub fn append_as_follower(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        position: FetchPosition,
+        batches: &FetchedBatches,
+        high_watermark: Offset,
+        log_start_offset: Offset,
+    ) -> Result<Followed, Setback> {
+        let mut state = self.state.lock();
+        if !state.is_at(position) {
+            return Err(Setback::Outdated);
+        }
+        let (start_before, end_before) = (state.log.log_start_offset(), state.log.log_end_offset());
+        let setback = match state.log.append_as_follower(cx.now, batches) {
+            Ok(()) => {
+                self.traffic.add(Flow::ReplicationBytesIn, batches.bytes().len());
+                batches.fault().map(Setback::Batch)
+            }
+            Err(FollowError::Batch(fault)) => return Err(Setback::Batch(fault)),
+            Err(FollowError::StartsInside(base)) => {
+                return Err(Setback::Truncate(TruncationTarget::BatchStart(base)));
+            }
+            Err(FollowError::Storage(error)) => {
+                let Some(shortage) = error.shortage() else {
+                    drop(state);
+                    self.fail(cx, &error);
+                    return Err(Setback::Outdated);
+                };
+                Some(Setback::Shortage(shortage))
+            }
+        };
+        // Also on a full disk: these offsets let retention make room.
+        state.log.follow_offsets(high_watermark, log_start_offset);
+        state.wake_satisfied_fetches(cx);
+        let (start, end) = (state.log.log_start_offset(), state.log.log_end_offset());
+        if end > end_before {
+            self.after_growth(cx, &mut state);
+        }
+        let lag = high_watermark.0.saturating_sub(end.0).max(0);
+        setback.map_or(Ok(Followed { lag, new_log_start: (start > start_before).then_some(start) }), Err)
+    }
+
+    fn after_growth(self: &Arc<Self>, cx: &Cx, state: &mut ReplicaState) {
+        self.set.producer_budget.recount(state);
+        self.set.producer_budget.trim(cx, state);
+        if !self.sync_if_due(cx, state)
+            && let HighWatermarkRule::PageCache { flush_ms, .. } = state.config.high_watermark_rule
+            && flush_ms < i64::MAX
+        {
+            state.sync.is_flush_due = true;
+            self.queue_after(cx, state, flush_ms);
+        }
+    }
+
+    /// Queues a sync if the log end may not be acknowledged without one, and returns whether it did.
+    fn sync_if_due(self: &Arc<Self>, cx: &Cx, state: &mut ReplicaState) -> bool {
+        let unsynced_max = match state.config.high_watermark_rule {
+            HighWatermarkRule::OwnDisk => 0,
+            HighWatermarkRule::PageCache { flush_messages, .. } => flush_messages.max(1) - 1,
+        };
+        let is_due = state.log.log_end_offset().0 - state.log.durable_end().0 > unsynced_max;
+        if is_due {
+            state.sync.is_flush_due = true;
+            self.queue(cx, state);
+        }
+        is_due
+    }
+}
+
+impl Truncation {
+    /// Runs `truncations` as a chore, which keeps them apart from the cleaner's steps and from moves between directories.
+    /// Those in one log directory share a write of its checkpoints.
+    pub fn schedule(cx: &Cx, truncations: Vec<Self>) {
+        if truncations.is_empty() {
+            return;
+        }
+        cx.after(Lane::Chores, 0, move |cx| {
+            let limited: Vec<_> = truncations.iter().map(Self::limit_checkpoints).collect();
+            let mut written = Vec::new();
+            for (truncation, limited) in truncations.into_iter().zip(limited) {
+                let replica = &truncation.replica;
+                let directory = replica.directory().map(|directory| directory.id());
+                let done = limited.and_then(|limited| {
+                    let Some(must_write) = limited else { return Ok(()) };
+                    if must_write && !written.contains(&directory) {
+                        replica.write_checkpoints(&Checkpoint::ALL)?;
+                        written.push(directory);
+                    }
+                    truncation.run(cx)
+                });
+                replica.visit(|state| state.log.unlimit_checkpoints());
+                match done {
+                    Ok(()) => {}
+                    Err(error @ StorageError::Corrupt { .. }) => replica.mark_damaged(cx, &error.to_string()),
+                    Err(error) => replica.chore_failed(cx, &error),
+                }
+                (truncation.then)(cx);
+            }
+        });
+    }
+
+    /// Whether the checkpoints must be written; `None` if the truncation is outdated.
+    fn limit_checkpoints(&self) -> Result<Option<bool>, StorageError> {
+        let mut state = self.replica.state.lock();
+        let kept_end = self.kept_end(&state);
+        state.is_at(self.position).then(|| state.log.limit_checkpoints(kept_end)).transpose()
+    }
+
+    fn kept_end(&self, state: &ReplicaState) -> Offset {
+        match self.target {
+            TruncationTarget::Divergence(epoch, end_offset) => state.log.divergence_point(epoch, end_offset),
+            TruncationTarget::LeaderEnd(end_offset) => end_offset,
+            TruncationTarget::LeaderStart(_) | TruncationTarget::BatchStart(_) => Offset(0),
+        }
+    }
+
+    fn run(&self, cx: &mut Cx) -> Result<(), StorageError> {
+        let Self { replica, position, target, .. } = self;
+        let mut state = replica.state.lock();
+        if !state.is_at(*position) {
+            return Ok(());
+        }
+        let (partition, from, high_watermark) =
+            (&replica.name, state.log.log_end_offset(), state.log.high_watermark());
+        let retired = match *target {
+            TruncationTarget::LeaderStart(to) | TruncationTarget::BatchStart(to) => {
+                tracing::info!(%partition, %from, %to, "a follower restarts its log at the leader's log start");
+                state.log.truncate_fully_and_start_at(to, cx.now)?
+            }
+            TruncationTarget::Divergence(..) | TruncationTarget::LeaderEnd(_) => {
+                let to = self.kept_end(&state);
+                if to < high_watermark {
+                    tracing::error!(
+                        %partition, %from, %to, %high_watermark,
+                        "a follower truncates committed records that its leader lacks, as after an unclean election"
+                    );
+                } else if to < from {
+                    tracing::info!(%partition, %from, %to, "a follower truncates records that its leader lacks");
+                }
+                state.log.truncate_to(to, cx.now)?
+            }
+        };
+        let starts_inside = matches!(target, TruncationTarget::BatchStart(_));
+        state.following.leader_start =
+            starts_inside.then_some((position.leader_epoch, position.fetch_offset));
+        state.checkpointed_log_start = state.checkpointed_log_start.min(state.log.log_start_offset());
+        state.writers.clear();
+        state.fetches.wake_all(cx);
+        replica.set.producer_budget.recount(&mut state);
+        drop(state);
+        if !retired.files.is_empty() {
+            replica.unlink_later(cx, retired.files);
+        }
+        Ok(())
+    }
+}
+
+impl ReplicaState {
+    fn position(&self, leader_epoch: LeaderEpoch) -> Option<FetchPosition> {
+        let follows = matches!(self.role, Role::Follower { .. }) && self.leader_epoch == leader_epoch;
+        let end = self.log.log_end_offset();
+        let leader_start = self.following.leader_start.filter(|(epoch, _)| *epoch == leader_epoch);
+        follows.then(|| FetchPosition {
+            leader_epoch,
+            fetch_offset: leader_start.map_or(end, |(_, start)| start.max(end)),
+            last_fetched_epoch: self.log.last_fetched_epoch().unwrap_or(LeaderEpoch::NONE),
+            log_start_offset: self.log.log_start_offset(),
+        })
+    }
+
+    fn is_at(&self, position: FetchPosition) -> bool {
+        self.position(position.leader_epoch).is_some_and(|own| own.fetch_offset == position.fetch_offset)
+    }
+}
