@@ -22,6 +22,8 @@ pub struct BrokerSettings {
     pub durability: Durability,
     /// The path of the directory that holds the metadata log, as DescribeLogDirs shows it.
     pub log_dir_path: String,
+    /// Ends a standalone startup once the node leads its metadata log. Set by `Broker::start_controller`.
+    pub is_controller_only: bool,
 }
 
 impl BrokerSettings {
@@ -35,6 +37,7 @@ impl BrokerSettings {
             statics,
             durability: config.durability,
             log_dir_path,
+            is_controller_only: false,
         }
     }
 }

@@ -5,7 +5,7 @@
 //! | (none) | [`TestDisk`], a disk in memory that crashes, fills up and fails; [`Rng`]; batch builders such as [`batch`] |
 //! | `edge` | [`TestEdge`], which records what the engine asks for and starts no thread |
 //! | `wire` | [`requests`], [`decode_response`], and [`SocketClient`] for a server on a real socket |
-//! | `world` | [`World`], a broker on that disk and edge with a manual clock; its [`Client`] and [`Producer`] |
+//! | `world` | [`World`], a broker on that disk and edge with a manual clock; its [`Client`] and [`Producer`]; a [`Cluster`] of them |
 //!
 //! A crate enables only what it needs, so the storage tests do not compile the broker. Everything except the socket is
 //! deterministic. Anything unexpected is a panic, which fails the test.
@@ -47,5 +47,7 @@ pub use effort::scaled;
 pub use rng::Rng;
 #[cfg(feature = "wire")]
 pub use wire::{PATIENCE, SocketClient, decode_response};
+#[cfg(feature = "world")]
+pub use world::cluster::{CLIENTS, CLUSTER_ID, CONTROLLERS, Cluster, Jitter, Line, QUORUM, Seen, Verdict};
 #[cfg(feature = "world")]
 pub use world::{Call, Client, OutcomeSlot, Producer, World, listener};

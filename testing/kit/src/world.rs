@@ -1,11 +1,12 @@
 //! A broker driven by the test: no threads, a clock that the test moves, and syncs that the test runs.
 
 mod client;
+pub(crate) mod cluster;
 mod producer;
 pub(crate) mod queries;
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use fencepost_broker::{
@@ -55,6 +56,8 @@ pub struct World<D = TestDisk> {
     now: Cell<Now>,
     next_connection: Cell<u64>,
     holds_works: Cell<bool>,
+    /// The cluster that the broker is part of, if any.
+    cluster: Weak<cluster::Cluster>,
 }
 
 impl World {
@@ -127,6 +130,7 @@ impl<D: Disk + Clone + 'static> World<D> {
             now: Cell::new(Now { wall, ..START }),
             next_connection: Cell::new(0),
             holds_works: Cell::new(false),
+            cluster: Weak::new(),
         }
     }
 

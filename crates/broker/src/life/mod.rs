@@ -1,6 +1,7 @@
 //! The life of a broker: startup, chores, reloading settings, shutdown.
 
 mod chores;
+mod controller_only;
 mod join;
 pub(crate) mod reload;
 mod standalone;

@@ -111,12 +111,14 @@ impl Broker {
             return Err(StartError::Setting(sentences::unserved(&features)));
         }
         kernel.enter(clock(), |cx| startup::take_over(cx, replicas))?;
-        let is_suspect = checked.is_suspect();
+        let (is_suspect, is_broker) = (checked.is_suspect(), !settings.is_controller_only);
         let log = Arc::new(MetadataLog::open(cluster, replicas, publisher, checked, clock())?);
         let controller = ControllerSite::Embedded(Arc::clone(&log.controller));
         let broker = kernel.enter(clock(), |cx| Self::wire(cx, parts, controller, log.clone()));
         broker.lead_metadata(&log, first_image, clock)?;
-        broker.serve_alone(is_suspect, clock)?;
+        if is_broker {
+            broker.serve_alone(is_suspect, clock)?;
+        }
         Ok(broker)
     }
 

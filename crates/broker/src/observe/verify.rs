@@ -1,13 +1,16 @@
 //! Checks of a running broker, for tests and the simulator.
 
+use std::sync::Arc;
+
 use fencepost_coordinator::Shard;
 use fencepost_engine::{Replica, ShardCell, ShardHost, load};
 use fencepost_group::{ClassicMetadata, Durable, Group, GroupShard};
+use fencepost_metadata::Image;
 use fencepost_partition::{BatchFacts, DescribedProducer, Marker, ProducerStates};
 use fencepost_records::{Batch, EndTxnMarker};
 use fencepost_storage::batch_facts;
 use fencepost_transaction::TransactionShard;
-use fencepost_types::{CoordinatorEpoch, ErrorCode, Millis, Offset};
+use fencepost_types::{CoordinatorEpoch, ErrorCode, Millis, Offset, TopicPartition};
 
 use crate::broker::Broker;
 use crate::groups::config::group_config;
@@ -22,6 +25,16 @@ pub enum KnownWindows {
 }
 
 impl Broker {
+    /// This broker's replica of a partition.
+    pub fn replica(&self, name: &TopicPartition) -> Option<Arc<Replica>> {
+        self.node.replicas.get(name)
+    }
+
+    /// The published metadata.
+    pub fn image(&self) -> Arc<Image> {
+        self.node.cluster.image()
+    }
+
     /// Panics if an invariant of a shard is broken.
     pub fn check(&self) {
         self.node.transactions.all().iter().for_each(|cell| cell.read(Shard::check));

@@ -74,10 +74,15 @@ impl<D> Client<D> {
         slot
     }
 
-    /// Sends a request, calls [`World::settle`] and returns the response.
+    /// Sends a request, calls [`World::settle`] and returns the response. In a cluster, time passes until there is one.
     pub fn call<R: Request>(&self, version: i16, request: &R) -> R::Response {
         let call = self.send(version, request);
-        self.world.settle();
+        if let Some(cluster) = self.world.cluster.upgrade() {
+            cluster.run_until(|| call.is_done());
+            cluster.settle();
+        } else {
+            self.world.settle();
+        }
         call.response()
     }
 }

@@ -18,10 +18,9 @@ use super::host::ControllerHost;
 
 /// Writes the first records: those that a format tool has left, or else our defaults.
 pub(crate) struct Bootstrap(pub(crate) Option<Box<Image>>);
-pub(crate) struct UnfenceBroker;
-pub(crate) struct ShutDownBroker;
 pub(crate) struct UnregisterBroker(pub(crate) BrokerId);
 pub(crate) struct RemoveExpiredTokens;
+pub(crate) struct NoOp;
 pub(crate) struct CreateAcls(pub(crate) Vec<(Uuid, Acl)>);
 pub(crate) struct DeleteAcls(pub(crate) Vec<AclFilter>);
 pub(crate) struct DeleteTopics(pub(crate) Vec<TopicRef>);
@@ -58,13 +57,12 @@ asks! {
     Bootstrap => () { |ask| ask.0.map_or(Request::Bootstrap, Request::BootstrapFrom), Reply::Done => () }
     RegisterController => () { |ask| Request::RegisterController(ask), Reply::Done => () }
     RegisterBroker => BrokerEpoch { |ask| Request::RegisterBroker(ask), Reply::Registered { epoch } => epoch }
-    UnfenceBroker => () { |_| Request::UnfenceBroker, Reply::Heartbeat { .. } => () }
-    ShutDownBroker => () { |_| Request::ShutDownBroker, Reply::Heartbeat { .. } => () }
     UnregisterBroker => () { |ask| Request::UnregisterBroker(ask.0), Reply::Done => () }
     CreateTopics => Vec<ItemResult<String, CreatedTopic, CreateTopicRefusal>> {
         |ask| Request::CreateTopics { topics: ask.topics, validate_only: ask.validate_only },
         Reply::CreateTopics(results) => results,
     }
+    NoOp => () { |_| Request::NoOp, Reply::Done => () }
     DeleteTopics => Vec<DeletedTopic> {
         |ask| Request::DeleteTopics(ask.0),
         Reply::DeleteTopics(results) => results,

@@ -1,0 +1,3 @@
+//! Brokers in a cluster, on the kit's deterministic network.
+
+mod failover;

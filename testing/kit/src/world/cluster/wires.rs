@@ -1,0 +1,341 @@
+//! The network. As with TCP, a request may still arrive after its sender has given up on it.
+//!
+//! ```text
+//! Queued ─► Request ─► Served or Parked ─► Response ─► the caller
+//!              └────────────► Lost ◄──────────┘
+//! ```
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use fencepost_broker::{Connection, ConnectionId, Outcome};
+use fencepost_peers::{Answer, Done, Network, Outgoing, PeerError, Route};
+use fencepost_protocol::{ApiKey, RequestHeader, ResponseHeader};
+use fencepost_types::BrokerId;
+use fencepost_types::wire::{Reader, Writer};
+
+use super::nodes::{Node, listener};
+use super::quorum::Served;
+use super::script::Verdict;
+use super::{CLIENTS, CONTROLLERS, Cluster, Step};
+
+/// A broker's [`Network`]. The cluster empties it between two steps.
+#[derive(Default)]
+pub(super) struct Outbox(Mutex<Vec<(Route, Option<(Outgoing, i64, Done)>)>>);
+
+impl Network for Outbox {
+    fn send(&self, route: &Route, request: Outgoing, timeout_ms: i64, done: Done) -> Result<(), PeerError> {
+        self.0.lock().unwrap().push((route.clone(), Some((request, timeout_ms, done))));
+        Ok(())
+    }
+
+    fn disconnect(&self, route: &Route) {
+        self.0.lock().unwrap().push((route.clone(), None));
+    }
+}
+
+/// A connection that is opened again whenever it has failed. It carries one call at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Line {
+    pub(super) from: i32,
+    pub(super) to: i32,
+    number: usize,
+    bears_late: bool,
+}
+
+impl Line {
+    /// The connection of client `number` to broker `to`. With `bears_late`, a request may arrive after its timeout.
+    pub fn of_client(number: usize, to: i32, bears_late: bool) -> Self {
+        Self { from: CLIENTS, to, number, bears_late }
+    }
+}
+
+/// A request frame and its parts.
+#[derive(Clone)]
+pub(super) struct Parsed {
+    pub(super) frame: Bytes,
+    pub(super) api_key: ApiKey,
+    pub(super) body: Answer,
+    correlation_id: i32,
+}
+
+impl Parsed {
+    pub(super) fn new(frame: Bytes) -> Self {
+        let mut reader = Reader::new(frame.clone());
+        let header = RequestHeader::decode(&mut reader).unwrap();
+        let body =
+            Answer { version: header.api_version, body: frame.slice(frame.len() - reader.remaining()..) };
+        let api_key = ApiKey::from_code(header.api_key_code).unwrap();
+        Self { frame, api_key, body, correlation_id: header.correlation_id }
+    }
+
+    /// The body of a response frame to this request.
+    pub(super) fn answer(&self, frame: &Bytes) -> Answer {
+        let (mut reader, version) = (Reader::new(frame.clone()), self.body.version);
+        let header = ResponseHeader::decode(&mut reader, self.api_key, version).unwrap();
+        assert_eq!(header.correlation_id, self.correlation_id, "a response to another request");
+        Answer { version, body: frame.slice(frame.len() - reader.remaining()..) }
+    }
+}
+
+type Ending = Result<Answer, PeerError>;
+
+#[derive(Default)]
+pub(super) struct Wires {
+    /// Oldest first.
+    calls: Vec<Call>,
+    calls_made: usize,
+    lines: BTreeMap<(i32, Route), Line>,
+    connections: BTreeMap<Line, Arc<Connection>>,
+}
+
+struct Call {
+    number: usize,
+    line: Line,
+    request: Parsed,
+    connection: Option<Arc<Connection>>,
+    stage: Stage,
+    verdict: Verdict<Answer>,
+    /// When the caller stops waiting, and with which error.
+    deadline: (i64, PeerError),
+    /// `None` once the caller has stopped waiting.
+    finish: Option<Box<dyn FnOnce(Ending)>>,
+}
+
+enum Stage {
+    Queued,
+    Request {
+        at_ms: i64,
+    },
+    Served(Arc<Mutex<Option<Outcome>>>),
+    /// A metadata Fetch waits for the quorum's next change.
+    Parked {
+        until_ms: i64,
+        changes: u64,
+    },
+    Response {
+        at_ms: i64,
+        ending: Ending,
+    },
+    Lost,
+}
+
+impl Cluster {
+    /// Sends a request frame, without its length, over the network. `finish` must not call the cluster.
+    pub fn post(&self, line: Line, frame: Bytes, timeout_ms: i64, finish: Box<dyn FnOnce(Ending)>) {
+        let wires = &mut *self.wires.borrow_mut();
+        wires.calls_made += 1;
+        wires.calls.push(Call {
+            number: wires.calls_made,
+            line,
+            request: Parsed::new(frame),
+            connection: None,
+            stage: Stage::Queued,
+            verdict: Verdict::Pass,
+            deadline: (self.elapsed_ms().saturating_add(timeout_ms), PeerError::TimedOut),
+            finish: Some(finish),
+        });
+    }
+
+    /// Puts the brokers' new requests and responses on their way.
+    pub(super) fn collect(&self) {
+        for node in &self.nodes {
+            let orders = std::mem::take(&mut *node.outbox.0.lock().unwrap());
+            orders.into_iter().for_each(|(route, call)| self.take_order(node, route, call));
+        }
+        let Wires { calls, connections, .. } = &mut *self.wires.borrow_mut();
+        for position in 0..calls.len() {
+            let (earlier, [call, ..]) = calls.split_at_mut(position) else { unreachable!() };
+            match &call.stage {
+                Stage::Queued if !earlier.iter().any(|it| it.line == call.line && it.finish.is_some()) => {
+                    if let Some(node) = self.find(call.line.to) {
+                        call.connection =
+                            Some(connections.entry(call.line).or_insert_with(|| accept(node)).clone());
+                    }
+                    self.transmit(call);
+                }
+                Stage::Served(slot) => {
+                    let outcome = slot.lock().unwrap().take();
+                    let frame = match outcome {
+                        Some(Outcome::Frame(frame)) => frame.read().ok(),
+                        Some(Outcome::Close | Outcome::Nothing) => None,
+                        None => continue,
+                    };
+                    let answer = frame.map(|frame| call.request.answer(&frame));
+                    self.send_back(call, answer.ok_or(PeerError::Disconnected));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn take_order(&self, node: &Node, route: Route, call: Option<(Outgoing, i64, Done)>) {
+        let client_id = Some(route.channel.client_id(BrokerId(node.id)));
+        let to = route.peer.host.rsplit('-').next().and_then(|id| id.parse().ok()).unwrap_or(i32::MAX);
+        let mut wires = self.wires.borrow_mut();
+        let new = Line { from: node.id, to, number: wires.lines.len(), bears_late: true };
+        let (line, correlation_id) =
+            (*wires.lines.entry((node.id, route)).or_insert(new), wires.calls_made as i32);
+        let Some((request, timeout_ms, done)) = call else {
+            let open = wires.calls.iter_mut().filter(|call| call.line == line);
+            return open.for_each(|call| call.deadline = (self.elapsed_ms(), PeerError::Disconnected));
+        };
+        drop(wires);
+        let ((api_version, body), mut header) =
+            (request.encode(request.versions.clone()).unwrap(), Writer::new());
+        RequestHeader { api_key_code: request.api_key as i16, api_version, correlation_id, client_id }
+            .encode(&mut header);
+        let (frame, world) = ([header.into_bytes(), body].concat().into(), node.world.clone());
+        self.post(line, frame, timeout_ms, Box::new(move |ending| done(world.now(), ending)));
+    }
+
+    fn transmit(&self, call: &mut Call) {
+        call.verdict =
+            self.script.borrow_mut().judge(call.number, call.line, self.elapsed_ms(), &call.request);
+        match call.verdict.clone() {
+            Verdict::Lose => call.stage = Stage::Lost,
+            Verdict::Fail(error) => self.send_back(call, Err(error)),
+            Verdict::Respond(answer) => self.send_back(call, Ok(answer)),
+            _ => call.stage = Stage::Request { at_ms: self.arrival_ms(call.line.from, call.line.to) },
+        }
+    }
+
+    fn send_back(&self, call: &mut Call, ending: Ending) {
+        let ending = ending.map(|answer| self.script.borrow_mut().answered(call.number, answer));
+        call.stage = match call.verdict {
+            Verdict::LoseResponse => Stage::Lost,
+            _ => Stage::Response { at_ms: self.arrival_ms(call.line.to, call.line.from), ending },
+        };
+    }
+
+    fn arrival_ms(&self, from: i32, to: i32) -> i64 {
+        self.elapsed_ms() + self.script.borrow().link(from, to).delay_ms + self.draw(|it| it.latency_ms_max)
+    }
+
+    pub(super) fn offer_calls(&self, offer: &mut impl FnMut(i64, Step)) {
+        for (position, call) in self.wires.borrow().calls.iter().enumerate() {
+            if let Some(at_ms) = self.progress_ms(call).into_iter().chain(self.expiry_ms(call)).min() {
+                offer(at_ms, Step::Call(position));
+            }
+        }
+    }
+
+    /// When the call reaches its next stage; `None` while that depends on something else.
+    fn progress_ms(&self, call: &Call) -> Option<i64> {
+        let Line { from, to, .. } = call.line;
+        let is_open = |from, to| !self.script.borrow().link(from, to).is_held && !self.is_paused(to);
+        // A starting broker has bound its port, and accepts nothing yet.
+        let is_starting = || self.find(to).is_some() && self.is_running(to) && !self.is_ready(to);
+        match call.stage {
+            Stage::Request { at_ms } => {
+                (is_open(from, to) && call.verdict != Verdict::Hold && !is_starting()).then_some(at_ms)
+            }
+            Stage::Response { at_ms, .. } => {
+                (is_open(to, from) && call.verdict != Verdict::HoldResponse).then_some(at_ms)
+            }
+            Stage::Parked { until_ms, changes } => {
+                Some(if changes == self.quorum.borrow().changes { until_ms } else { 0 })
+            }
+            Stage::Queued | Stage::Served(_) | Stage::Lost => None,
+        }
+    }
+
+    fn expiry_ms(&self, call: &Call) -> Option<i64> {
+        (call.finish.is_some() && !self.is_paused(call.line.from)).then_some(call.deadline.0)
+    }
+
+    fn is_paused(&self, id: i32) -> bool {
+        self.find(id).is_some_and(|node| node.is_paused.get())
+    }
+
+    pub(super) fn move_call(&self, position: usize) {
+        let wires = &mut *self.wires.borrow_mut();
+        let call = &mut wires.calls[position];
+        let is_cut = self.script.borrow().link(call.line.from, call.line.to).is_cut;
+        let mut result = None;
+        match &call.stage {
+            _ if self.expiry_ms(call).is_some_and(|at_ms| at_ms <= self.elapsed_ms()) => {
+                result = Some(Err(call.deadline.1.clone()));
+            }
+            _ if is_cut => call.stage = Stage::Lost,
+            Stage::Response { ending, .. } => result = Some(ending.clone()),
+            _ => self.deliver(call),
+        }
+        if let Some(ending) = result {
+            if ending.is_err() {
+                wires.connections.remove(&call.line);
+            }
+            call.finish.take().expect("the caller waits")(ending);
+        }
+        if call.finish.is_none() && !self.outlives_its_caller(call) {
+            wires.calls.remove(position);
+        }
+    }
+
+    /// Closes the connection of a call that nobody waits for, and returns whether its request is still to arrive.
+    fn outlives_its_caller(&self, call: &Call) -> bool {
+        if let (Stage::Served(_), Some(connection)) = (&call.stage, &call.connection) {
+            let world = &self.at(call.line.to).world;
+            world.broker().disconnect(world.now(), connection);
+        }
+        call.line.bears_late && matches!(call.stage, Stage::Request { .. })
+    }
+
+    fn deliver(&self, call: &mut Call) {
+        let to = call.line.to;
+        if CONTROLLERS.contains(&to) {
+            let mut quorum = self.quorum.borrow_mut();
+            match quorum.serve(to, &call.request, !matches!(call.stage, Stage::Parked { .. })) {
+                Served::Answer(answer) => self.send_back(call, Ok(answer)),
+                Served::WaitMs(ms) => {
+                    call.stage = Stage::Parked { until_ms: self.elapsed_ms() + ms, changes: quorum.changes }
+                }
+                Served::Never => call.stage = Stage::Lost,
+            }
+        } else if let Some(connection) = call.connection.as_ref().filter(|_| self.is_running(to)) {
+            let (world, slot) = (&self.at(to).world, Arc::new(Mutex::new(None)));
+            call.stage = Stage::Served(Arc::clone(&slot));
+            let respond = Box::new(move |outcome| *slot.lock().unwrap() = Some(outcome));
+            world.broker().handle(world.now(), connection, call.request.frame.clone(), respond);
+        } else {
+            self.send_back(call, Err(PeerError::Unreachable("connection refused".to_owned())));
+        }
+    }
+
+    /// Closes the connections of a process that has ended.
+    pub(super) fn unplug(&self, node: &Node) {
+        let unsent = std::mem::take(&mut *node.outbox.0.lock().unwrap());
+        drop(unsent);
+        let wires = &mut *self.wires.borrow_mut();
+        wires.connections.retain(|line, _| ![line.from, line.to].contains(&node.id));
+        wires.calls.retain_mut(|call| {
+            if call.line.to == node.id && matches!(call.stage, Stage::Request { .. } | Stage::Served(_)) {
+                self.send_back(call, Err(PeerError::Disconnected));
+            }
+            call.finish.take_if(|_| call.line.from == node.id);
+            call.finish.is_some() || self.outlives_its_caller(call)
+        });
+    }
+
+    /// Releases the frames that a rule holds, and resets the connections that have lost one.
+    pub(super) fn unblock(&self, is_meant: impl Fn(Line) -> bool) {
+        for call in self.wires.borrow_mut().calls.iter_mut().filter(|call| is_meant(call.line)) {
+            call.verdict = Verdict::Pass;
+            if let Stage::Lost = call.stage {
+                self.send_back(call, Err(PeerError::Disconnected));
+            }
+        }
+    }
+
+    /// The newest call, for a failure message.
+    pub(super) fn last_call(&self) -> String {
+        format!("{:?}", self.wires.borrow().calls.last().map(|call| (call.line, call.request.api_key)))
+    }
+}
+
+fn accept(node: &Node) -> Arc<Connection> {
+    let count = &node.world.next_connection;
+    count.set(count.get() + 1);
+    Connection::new(ConnectionId(count.get()), ([127, 0, 0, 1], 0).into(), listener(node.id))
+}
