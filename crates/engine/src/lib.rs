@@ -19,8 +19,8 @@
 //! - E2: a reply waits until the high watermark has passed everything that it depends on.
 //! - E3: a wait ends with its [`Tenure`], and a shard appends only in the tenure in which it was loaded.
 //! - E4: nothing polls or sleeps. Conditions wake tasks, and deadlines sit in the queue of their [`Lane`].
-//! - E5: a shard's lock, or the log directory's checkpoint lock, is taken before a replica's. The engine's other locks
-//!   are leaves.
+//! - E5: a shard's lock, or a log directory's checkpoint lock and then a future log's, is taken before a replica's. The
+//!   engine's other locks are leaves.
 //! - E6: tasks reach the [`Kernel`] only through their [`Cx`], so no task keeps the kernel alive.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
@@ -49,6 +49,7 @@ pub use replica::fetch_wait::{Available, FetchIsolation, FetchPoint, FetchWait, 
 pub use replica::following::{FetchPosition, Followed, Readiness, Setback, Truncation, TruncationTarget};
 pub use replica::leading::IsrHost;
 pub use replica::log_starts::LogStarts;
+pub use replica::moving::{FutureReplica, MoveHost, Mover};
 pub use replica::open_txns::{OpenTxn, TxnWatcher};
 pub use replica::opening::NewReplica;
 pub use replica::placement::Placement;

@@ -140,6 +140,11 @@ impl<E: Entry> EntryFile<E> {
         Ok(())
     }
 
+    /// Records that the file's directory was renamed.
+    pub(crate) fn moved_to(&mut self, path: String) {
+        self.path = path;
+    }
+
     /// The file's path.
     pub(crate) fn path(&self) -> &str {
         &self.path

@@ -94,6 +94,13 @@ pub enum PartitionDirKind {
 }
 
 impl PartitionDirKind {
+    /// The partition of a future directory; `None` for any other name.
+    pub fn future_of(name: &str) -> Option<TopicPartition> {
+        let (live, _) = name.strip_suffix("-future")?.rsplit_once('.')?;
+        let Self::Live(partition) = Self::parse(live)? else { return None };
+        Some(partition)
+    }
+
     /// Parses a directory's name, splitting topic and number at the last dash. `None` if the name is not recognized.
     ///
     /// Source: Kafka UnifiedLog.parseTopicPartitionName.

@@ -108,6 +108,15 @@ impl Segment {
         self.txn_index.rename(disk, path(FileKind::TxnIndex))
     }
 
+    /// Records that the segment's directory was renamed to `directory`.
+    pub(crate) fn moved_to(&mut self, directory: &str) {
+        let path = |kind| join(directory, &offset_file(self.base_offset, kind));
+        self.log_path = path(FileKind::Log);
+        self.offset_index.moved_to(path(FileKind::OffsetIndex));
+        self.time_index.moved_to(path(FileKind::TimeIndex));
+        self.txn_index.moved_to(path(FileKind::TxnIndex));
+    }
+
     /// Opens an existing segment and sanity-checks its indexes without rebuilding them. `end_bound` is the base offset
     /// of the next segment, if any.
     pub(crate) fn open(

@@ -4,6 +4,7 @@ The tiers are `quick` (in CI, on both releases), `full` (on both), `newest` (on 
 and an idle machine). Only `measured` has time bounds.
 """
 import administration
+import directories
 import measurements
 import membership
 import moves
@@ -27,6 +28,7 @@ SCENARIOS = {
     'static-voters': ('full', membership.static_voters),
     'coordinators': ('full', transactions.coordinators),
     'secured': ('full', administration.secured),
+    'directories': ('full', directories.directories),
     'moves': ('full', moves.moves),
     'migration': ('full', moves.migration),
     'future-version': ('newest', membership.future_version),

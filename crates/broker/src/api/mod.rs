@@ -36,6 +36,7 @@ use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
 
 use crate::cluster::controller::ControllerClient;
 use crate::cluster::view::ClusterView;
+use crate::directories::Directories;
 use crate::groups::GroupCoordinator;
 use crate::hanging::Detector;
 use crate::quotas::Quotas;
@@ -77,8 +78,7 @@ pub(crate) struct Node {
     pub(crate) fetch_sessions: Arc<FetchSessions>,
     pub(crate) fetch_waits: fetch::WaitBudget,
     pub(crate) versions: ServedVersions,
-    /// The path of the log directory, as DescribeLogDirs shows it.
-    pub(crate) log_dir_path: String,
+    pub(crate) directories: Arc<Directories>,
     /// Limits the log lines about requests that close their connection.
     pub(crate) bad_requests: LogLimit,
 }

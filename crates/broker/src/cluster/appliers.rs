@@ -224,7 +224,7 @@ impl ChangedConfigs<'_> {
 }
 
 /// The partition that `change` is about.
-pub(super) fn name_of(change: &LocalChange) -> TopicPartition {
+pub(crate) fn name_of(change: &LocalChange) -> TopicPartition {
     TopicPartition { topic: change.partition.topic.name.clone(), partition: change.partition.index }
 }
 

@@ -1,5 +1,6 @@
 //! What the metadata says about the files of one of this broker's replicas (cluster §14).
 
+use fencepost_config::BrokerConfig;
 use fencepost_config::keys::{Scope, Value};
 use fencepost_engine::{Placement, Replicas};
 use fencepost_metadata::Image;
@@ -23,7 +24,7 @@ pub(crate) fn placement(
     let is_here = || replicas.data_directories().any(|directory| directory.id() == assigned);
     // In a cluster a broker with a new disk comes back as in Kafka. A standalone node has no other copy of anything, so
     // a mistake in `log.dirs` must not empty its partitions.
-    let accepts_loss = cluster.statics().get("process.roles") == Some("broker")
+    let accepts_loss = !cluster.is_standalone()
         || replicas.log_dir.has_new_id()
         || (!is_here() && allows_unclean_election(cluster, image, topic));
     Placement {
@@ -38,4 +39,14 @@ fn allows_unclean_election(cluster: &ClusterView, image: &Image, topic: &str) ->
     let (statics, key) = (cluster.statics(), Scope::Topic.find("unclean.leader.election.enable"));
     key.and_then(|key| cluster.config_view(&statics, image).topic_value(topic, key))
         == Some(Value::Boolean(true))
+}
+
+/// Applies `cordoned.log.dirs` to the directories.
+pub(crate) fn cordon(config: &BrokerConfig, replicas: &Replicas) {
+    for directory in replicas.data_directories() {
+        let configured = directory.position.and_then(|position| config.log_directories().get(position));
+        directory.set_cordoned(
+            config.cordoned_log_dirs.iter().any(|entry| entry == "*" || Some(entry) == configured),
+        );
+    }
 }

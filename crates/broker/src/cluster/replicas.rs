@@ -12,7 +12,7 @@ use fencepost_storage::{LogConfig, StorageError};
 use fencepost_types::{BrokerId, PartitionIndex, TopicPartition};
 
 use super::appliers::{Applier, Change, ChangedConfigs, name_of};
-use super::placement::placement;
+use super::placement::{cordon, placement};
 use super::view::ClusterView;
 use crate::settings::{log_config, replica_config};
 
@@ -25,6 +25,7 @@ pub(crate) struct ReplicaApplier {
 
 impl Applier for ReplicaApplier {
     fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
+        cordon(&self.cluster.config(), &self.replicas);
         for (topic, index) in &change.local.deleted {
             let name = TopicPartition { topic: topic.name.clone(), partition: *index };
             self.replicas.delete(
@@ -61,6 +62,7 @@ impl Applier for ReplicaApplier {
     /// For a reload. Changes in the metadata have taken effect in [`Self::apply`].
     fn configure(&self, changed: ChangedConfigs) {
         if matches!(changed, ChangedConfigs::All) {
+            cordon(&self.cluster.config(), &self.replicas);
             self.configure_each(&self.replicas.all());
         }
     }
@@ -89,7 +91,7 @@ impl ReplicaApplier {
                     &self.replicas,
                     &change.image,
                     &topic.name,
-                    &local.partition.new,
+                    current(change, local),
                 ),
             };
             self.replicas.open(cx, &new)

@@ -132,9 +132,13 @@ impl ClusterView {
         ConfigView { statics, configs: image.configs(), node_id: self.node_id }
     }
 
-    /// Checks that the listeners can work with `proposed`. `requested` are the keys that a request names.
+    /// Checks that the listeners and directories can work with `proposed`. `requested` are the keys that a request names.
     pub(crate) fn validate(&self, proposed: ConfigView<'_>, requested: &[&str]) -> Result<(), String> {
         self.logins.validate(proposed)?;
+        if requested.contains(&"cordoned.log.dirs") {
+            let config = BrokerConfig::resolve(proposed);
+            fencepost_config::check_cordoned(&config.cordoned_log_dirs, config.log_directories())?;
+        }
         self.listeners.edge.as_ref().map_or(Ok(()), |edge| edge.validate(proposed, requested))
     }
 

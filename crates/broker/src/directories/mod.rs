@@ -2,4 +2,85 @@
 //!
 //! Source: KIP-858, KIP-1066, cluster §14.
 
+mod assignments;
 pub(crate) mod startup;
+
+use std::sync::Arc;
+
+use fencepost_engine::{Cleaner, Cx, Directory, DirectoryWatcher, MoveHost, Mover, Replica, Replicas};
+use fencepost_metadata::MetadataVersion;
+use fencepost_peers::ControllerLink;
+use fencepost_storage::StorageError;
+use fencepost_types::{Nanos, TopicPartition, Uuid};
+
+use crate::cluster::appliers::{Applier, Change, name_of};
+use crate::cluster::view::ClusterView;
+use assignments::{Assignments, assigned_directory};
+
+/// Keeps the metadata in step with the log directories. It is the applier after that of the replicas.
+pub(crate) struct Directories {
+    cluster: Arc<ClusterView>,
+    replicas: Arc<Replicas>,
+    pub(crate) assignments: Arc<Assignments>,
+    pub(crate) mover: Arc<Mover>,
+}
+
+impl Directories {
+    pub(crate) fn new(
+        cluster: &Arc<ClusterView>,
+        replicas: &Arc<Replicas>,
+        link: Arc<dyn ControllerLink>,
+        cleaner: Arc<Cleaner>,
+    ) -> Arc<Self> {
+        let directories = Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            replicas: Arc::clone(replicas),
+            assignments: Assignments::new(Arc::clone(cluster), Arc::clone(replicas), link),
+            mover: Mover::new(Arc::clone(replicas), cleaner, cluster.clone()),
+        });
+        replicas.watch_directories(Arc::<Self>::downgrade(&directories));
+        directories
+    }
+}
+
+impl Applier for Directories {
+    fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
+        for local in change.local.leaders.iter().chain(&change.local.followers) {
+            self.assignments.check(cx, name_of(local));
+        }
+        let registered =
+            change.image.broker(self.cluster.node_id).map_or(&[][..], |own| &own.cordoned_directories);
+        let is_unreported =
+            |it: &Directory| it.is_online() && it.is_cordoned() != registered.contains(&it.id());
+        if change.image.metadata_version() >= Some(MetadataVersion::CORDONED_DIRECTORIES)
+            && self.replicas.data_directories().any(is_unreported)
+        {
+            self.cluster.heartbeat_now(cx);
+        }
+        self.mover.wake(cx);
+        if change.is_first { self.mover.resume(cx) } else { Ok(()) }
+    }
+}
+
+impl DirectoryWatcher for Directories {
+    fn directory_failed(&self, cx: &mut Cx) {
+        self.cluster.heartbeat_now(cx);
+        self.replicas.damaged().into_iter().for_each(|name| self.replica_changed(cx, name));
+        self.mover.wake(cx);
+    }
+
+    fn replica_changed(&self, cx: &mut Cx, name: TopicPartition) {
+        self.assignments.check(cx, name);
+    }
+}
+
+impl MoveHost for ClusterView {
+    fn assigned_directory(&self, replica: &Replica) -> Option<Uuid> {
+        assigned_directory(self, &self.image(), replica)
+    }
+
+    fn throttle(&self, now: Nanos, bytes: usize) -> i64 {
+        self.throttles.log_dirs.record(now, bytes);
+        self.throttles.log_dirs.delay_ms(now)
+    }
+}

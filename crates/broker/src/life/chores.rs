@@ -28,6 +28,14 @@ pub(super) fn start(broker: &Broker, cx: &Cx) {
         replicas.checkpoint(cx, &Checkpoint::ALL);
     });
 
+    // Without followers the high watermark is not needed, but the write also finds a directory that has vanished.
+    let replicas = Arc::clone(&broker.node.replicas);
+    if !broker.node.cluster.is_standalone() || replicas.directories.len() > 1 {
+        cx.every(config.high_watermark_checkpoint_interval_ms, move |cx| {
+            replicas.checkpoint(cx, &[Checkpoint::HighWatermark])
+        });
+    }
+
     // A remote controller does this by itself.
     if broker.controller.embedded().is_some() && broker.node.cluster.logins.token_key.is_some() {
         let controller = broker.node.controller.clone();

@@ -73,7 +73,9 @@ impl Broker {
         self.publisher.publish(cx, self.membership.open());
         chores::start(self, cx);
         cx.kernel.edge.recovering(Recovering::Finished, 0, 1);
-        self.membership.recovered(cx);
+        // Unfencing elects leaders by the directories that the controller knows then.
+        let membership = Arc::clone(&self.membership);
+        self.node.directories.assignments.when_idle(cx, Box::new(move |cx| membership.recovered(cx)));
     }
 }
 

@@ -23,6 +23,7 @@ use crate::cluster::membership::Membership;
 use crate::cluster::replicas::ReplicaApplier;
 use crate::cluster::source::MetadataSource;
 use crate::cluster::view::ClusterView;
+use crate::directories::Directories;
 use crate::groups::GroupHost;
 use crate::hanging::Detector;
 use crate::quotas::Quotas;
@@ -60,9 +61,10 @@ impl Broker {
             ControllerSite::Remote(controller) => controller.clone(),
         };
         let Parts { settings, cluster, replicas, publisher, .. } = &parts;
+        let cleaner = cleaner(cluster.clone(), replicas.clone());
         Arc::new(Self {
             kernel: Arc::clone(cx.kernel),
-            cleaner: cleaner(cluster.clone(), replicas.clone()),
+            cleaner: cleaner.clone(),
             membership: Membership::new(
                 cx,
                 cluster.clone(),
@@ -72,7 +74,7 @@ impl Broker {
             ),
             publisher: publisher.clone(),
             durability: settings.durability,
-            node: node(parts, &controller, link),
+            node: node(parts, &controller, link, cleaner),
             controller,
             source,
         })
@@ -88,6 +90,7 @@ impl Broker {
         };
         let mut appliers: Vec<Arc<dyn Applier>> = vec![
             Arc::new(replicas),
+            self.node.directories.clone(),
             self.node.fetchers.clone(),
             groups.clone(),
             transactions.clone(),
@@ -105,8 +108,13 @@ impl Broker {
     }
 }
 
-fn node(parts: Parts, site: &ControllerSite, link: Arc<dyn ControllerLink>) -> Arc<Node> {
-    let Parts { settings, cluster, replicas, network, versions, authorizer, decorate, .. } = parts;
+fn node(
+    parts: Parts,
+    site: &ControllerSite,
+    link: Arc<dyn ControllerLink>,
+    cleaner: Arc<Cleaner>,
+) -> Arc<Node> {
+    let Parts { cluster, replicas, network, versions, authorizer, decorate, .. } = parts;
     let controller = match site {
         ControllerSite::Embedded(own) => ControllerClient::Embedded(own.clone()),
         ControllerSite::Remote(_) => ControllerClient::Remote(Forwarder::new(link.clone())),
@@ -133,6 +141,7 @@ fn node(parts: Parts, site: &ControllerSite, link: Arc<dyn ControllerLink>) -> A
         fetchers: Fetchers::new(cluster.clone(), replicas.clone(), network.clone(), log_starts.clone()),
         log_starts,
         alter_partitions: AlterPartitions::new(cluster.clone(), link.clone(), &replicas),
+        directories: Directories::new(&cluster, &replicas, link.clone(), cleaner),
         fetch_waits: Default::default(),
         fetch_sessions: Arc::new(FetchSessions::new(&cluster.config())),
         bad_requests: LogLimit::default(),
@@ -145,7 +154,6 @@ fn node(parts: Parts, site: &ControllerSite, link: Arc<dyn ControllerLink>) -> A
         transactions,
         markers,
         versions,
-        log_dir_path: settings.log_dir_path,
     })
 }
 

@@ -112,6 +112,8 @@ impl Replicas {
     fn log_offsets(&self, directory: &Directory) -> Result<LogOffsets, StorageError> {
         let mut offsets = LogOffsets::default();
         for replica in self.all_with_unlisted() {
+            // In this order, a move that ends meanwhile is seen at least once.
+            replica.add_future_offsets(directory, &mut offsets);
             replica.visit(|state| {
                 if replica.directory() == Some(directory) {
                     offsets.add(&state.log);

@@ -103,6 +103,13 @@ impl Cleaner {
         }
     }
 
+    /// [`Self::stop`] if the current pass is over `replica`. Call it in the chores lane.
+    pub(super) fn release(&self, cx: &mut Cx, replica: &Arc<Replica>) {
+        if self.current.lock().as_ref().is_some_and(|pass| Arc::ptr_eq(&pass.replica, replica)) {
+            self.stop(cx);
+        }
+    }
+
     /// Schedules the next step after `delay_ms`, or after the back-off if there is none.
     fn schedule(self: Arc<Self>, cx: &Cx, delay_ms: Option<i64>) {
         let delay_ms = delay_ms.unwrap_or_else(|| (self.pace)().backoff_ms.max(1));
@@ -175,7 +182,10 @@ impl Cleaner {
         for replica in self.replicas.all() {
             let Some((ratio, is_due)) = self.dirty_ratio(cx, &replica) else { continue };
             ratio_max = ratio_max.max(ratio);
-            if is_due && dirtiest.as_ref().is_none_or(|(highest, _)| ratio > *highest) {
+            if is_due
+                && !replica.is_being_copied()
+                && dirtiest.as_ref().is_none_or(|(highest, _)| ratio > *highest)
+            {
                 dirtiest = Some((ratio, replica));
             }
         }

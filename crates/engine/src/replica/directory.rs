@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
-use fencepost_storage::{DirEntry, LogDir, StorageError};
+use fencepost_storage::{DirEntry, FutureLog, LogDir, StorageError};
 use fencepost_types::{ErrorCode, TopicPartition, Uuid};
 
 use super::Replica;
@@ -35,13 +35,36 @@ pub trait DirectoryWatcher: Send + Sync {
     fn directory_failed(&self, cx: &mut Cx);
 
     /// A replica is damaged, or its directory is about to change.
-    fn replica_changed(self: Arc<Self>, cx: &mut Cx, name: TopicPartition);
+    fn replica_changed(&self, cx: &mut Cx, name: TopicPartition);
 }
 
 /// Where a replica is stored.
 pub(super) struct Home {
     /// An index into [`Replicas::directories`], or out of range for none. It changes only under the replica's lock.
     index: AtomicUsize,
+    /// Its move to another directory. It changes only under the replica's lock.
+    pub(super) moving: Lock<Option<Arc<Move>>>,
+    /// Whether the replica is in the mover's queue.
+    pub(super) is_queued: AtomicBool,
+}
+
+/// One attempt to move a replica.
+pub(super) struct Move {
+    /// The index of the destination.
+    pub(super) target: usize,
+    pub(super) stage: Lock<Stage>,
+    pub(super) log: Lock<FutureLog>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// It has no directory yet.
+    Requested,
+    /// Older moves come first.
+    Waiting,
+    Copying,
+    /// It ends as soon as the metadata names the destination.
+    CaughtUp,
 }
 
 impl Directory {
@@ -93,8 +116,16 @@ impl PartialEq for Directory {
 }
 
 impl Home {
+    pub(super) fn index(&self) -> usize {
+        self.index.load(SeqCst)
+    }
+
     pub(super) fn nowhere() -> Self {
-        Self { index: AtomicUsize::new(usize::MAX) }
+        Self {
+            index: AtomicUsize::new(usize::MAX),
+            moving: Lock::default(),
+            is_queued: AtomicBool::new(false),
+        }
     }
 }
 
@@ -247,7 +278,7 @@ impl Replicas {
 impl Replica {
     /// The directory that holds it; `None` if its files were not found, and it is offline.
     pub fn directory(&self) -> Option<&Directory> {
-        self.set.directories.get(self.home.index.load(SeqCst))
+        self.set.directories.get(self.home.index())
     }
 
     pub(super) fn set_directory(&self, directory: &Directory) {
@@ -269,7 +300,10 @@ impl Replica {
     /// Goes offline if its directory has failed.
     pub(super) fn follow_directory(&self, cx: &mut Cx) {
         // Read under the lock, so that a move has either changed the directory or will see the failure.
-        if self.with(|_| self.directory().is_some_and(Directory::is_online)) == Ok(false) {
+        let state = self.state.lock();
+        let has_failed = self.directory().is_some_and(|directory| !directory.is_online());
+        drop(state);
+        if has_failed {
             self.take_offline(cx, ErrorCode::KafkaStorageError);
             self.set.producer_budget.set_count(&mut self.state.lock().producers, 0);
             let mut members = self.set.members_mut();

@@ -18,6 +18,7 @@ pub(crate) mod following;
 pub(crate) mod leading;
 pub(crate) mod log_starts;
 mod markers;
+pub(crate) mod moving;
 pub(crate) mod open_txns;
 pub(crate) mod opening;
 pub(crate) mod placement;
@@ -407,13 +408,17 @@ impl Replica {
 pub struct SyncRound {
     replica: Arc<Replica>,
     ticket: Option<FlushTicket>,
+    /// The index of the directory that it syncs. The replica may move away during the round.
+    directory: usize,
 }
 
 impl SyncRound {
     /// Takes the next replica off the sync queue, if there is one. It accepts appends throughout the round.
     pub fn begin(replicas: &Replicas) -> Option<Self> {
         let replica = replicas.sync_queue.lock().pop_front()?;
+        let mut directory = 0;
         let ticket = replica.with(|state| {
+            directory = replica.home.index();
             (state.sync.phase, state.sync.is_owed) = (SyncPhase::Running, false);
             let is_flush_due = std::mem::take(&mut state.sync.is_flush_due);
             state.log.dirty(match state.config.high_watermark_rule {
@@ -422,7 +427,7 @@ impl SyncRound {
                 HighWatermarkRule::PageCache { .. } | HighWatermarkRule::OwnDisk => FlushScope::All,
             })
         });
-        Some(Self { replica, ticket: ticket.ok().flatten() })
+        Some(Self { replica, ticket: ticket.ok().flatten(), directory })
     }
 
     /// The partition that it syncs.
@@ -438,10 +443,10 @@ impl SyncRound {
     /// Advances the high watermark after a successful [`Self::run`]. A round that lacked a file handle has lost nothing and is
     /// retried. Any other failure takes the log directory offline.
     pub fn end(self, cx: &mut Cx, synced: Result<(), StorageError>) {
-        let Self { replica, ticket } = self;
+        let Self { replica, ticket, directory } = self;
         if let Err(error) = synced {
             if error.shortage() != Some(Shortage::Handles) {
-                return replica.fail(cx, &error);
+                return replica.set.fail_directory(cx, &replica.set.directories[directory], &error);
             }
             let sync = &mut replica.state.lock().sync;
             // The failed round may have been a flush that a request waits for.

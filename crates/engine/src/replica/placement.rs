@@ -13,7 +13,7 @@ use super::directory::Directory;
 use super::set::Replicas;
 use crate::kernel::Cx;
 
-/// The most directories remembered for replicas that have yet to come. The oldest is forgotten first.
+/// The most directories remembered for replicas that have yet to come. One more replaces another.
 const PREFERENCES_MAX: usize = 4_096;
 
 /// What the metadata says about the files of a replica.
@@ -36,19 +36,16 @@ impl Replicas {
     /// Places `name` in `directory` if this broker gets a replica of it before the next restart.
     pub fn prefer(&self, name: TopicPartition, directory: &Directory) {
         let mut preferences = self.preferences.lock();
-        preferences.retain(|(other, _)| *other != name);
         if preferences.len() == PREFERENCES_MAX {
-            preferences.pop_front();
+            preferences.pop_first();
         }
-        preferences.push_back((name, directory.id()));
+        preferences.insert(name, directory.id());
     }
 
     /// The directory for a new replica: the preferred one, or the assigned one, or the one with the fewest replicas. The
     /// controller has already placed the replica on this broker, so a cordoned directory is better than none.
     pub(super) fn choose(&self, name: &TopicPartition, placement: Placement) -> &Directory {
-        let mut preferences = self.preferences.lock();
-        let at = preferences.iter().position(|(other, _)| other == name);
-        let wanted = at.and_then(|at| preferences.remove(at)).map(|(_, id)| id).or(placement.directory);
+        let wanted = self.preferences.lock().remove(name).or(placement.directory);
         let best = self.data_directories().min_by_key(|it| {
             (!it.is_online(), it.is_cordoned(), Some(it.id()) != wanted, it.replica_count.load(SeqCst))
         });

@@ -25,7 +25,7 @@ pub struct Replicas {
     /// The paths of the others.
     pub unusable_paths: Vec<String>,
     /// The directories requested for replicas that have yet to come.
-    pub(super) preferences: Lock<VecDeque<(TopicPartition, Uuid)>>,
+    pub(super) preferences: Lock<BTreeMap<TopicPartition, Uuid>>,
     pub(super) directory_watcher: OnceLock<Weak<dyn DirectoryWatcher>>,
     /// The limit on the producer state of all of them.
     pub producer_budget: ProducerBudget,
@@ -132,6 +132,11 @@ impl Replicas {
     /// The partitions that are offline because their logs are damaged, missing or in a failed directory.
     pub fn damaged(&self) -> BTreeSet<TopicPartition> {
         self.members().damaged.clone()
+    }
+
+    /// Whether `name` is among [`Self::damaged`].
+    pub fn is_damaged(&self, name: &TopicPartition) -> bool {
+        self.members().damaged.contains(name)
     }
 
     /// Ends every wait and forgets every replica, without touching the disk.

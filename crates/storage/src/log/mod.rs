@@ -6,6 +6,7 @@ mod clean;
 mod count;
 mod epoch_check;
 mod follow;
+mod future;
 mod inspect;
 mod leftovers;
 mod old_format;
@@ -37,6 +38,7 @@ use crate::text_file::{format_epochs, format_partition_metadata};
 
 pub use append::{AppendOutcome, Appended, MarkerAppend};
 pub use count::Counted;
+pub use future::{FutureLog, FuturePiece};
 pub use inspect::{Inspection, LogFault, inspect_log};
 pub use position::LogPosition;
 pub use read::{LogRecords, ReadSlice};

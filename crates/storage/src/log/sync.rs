@@ -137,6 +137,12 @@ impl SyncState {
         self.retired_at = self.done + self.owed.len() as u64;
     }
 
+    /// Makes the outstanding tickets of `previous`, whose log this one replaces, count for nothing here.
+    pub(crate) fn succeed(&mut self, previous: &Self) {
+        self.done = self.done.max(previous.done + previous.owed.len() as u64);
+        self.truncations = previous.truncations + 1;
+    }
+
     /// Records a truncation to `end`.
     pub(crate) fn truncate(&mut self, end: Offset) {
         self.truncations += 1;

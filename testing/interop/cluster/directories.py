@@ -1,0 +1,90 @@
+"""A Fencepost broker with two log directories and a separate metadata directory, beside a Java broker."""
+import json
+import subprocess
+
+from harness import equal, matches, until
+from load import Load
+
+
+def directories(run):
+    """Replicas are spread, moved and cordoned with Kafka's tools, a disk vanishes and is replaced, and a damaged replica is copied again."""
+    cluster = run.cluster('replica.high.watermark.checkpoint.interval.ms=500')
+    java, ours = cluster.broker(1, java=True), cluster.broker(11, formatted=False)
+    first, second = ours.folder / 'first', ours.folder / 'second'
+    ours.set(f'log.dirs={first},{second}', f'metadata.log.dir={ours.data}')
+    ours.format()
+    cluster.start(java, ours)
+    cluster.create('spread', [[ours, java], [ours, java]])
+    equal(described(cluster, ours), {'first': ['spread-0'], 'second': ['spread-1']})
+    with Load(cluster, 'spread') as load:
+        move(cluster, ours, java, first, second)
+        load.flows()
+        lose_disk(cluster, ours, java, second, load)
+        damage(cluster, ours, java)
+    arrive(cluster, ours, java, first)
+    if not run.kafka.version.startswith('4.1'):
+        cordon(cluster, ours)
+    return str(load)
+
+
+def described(cluster, broker):
+    """The error, or else the replicas, of each directory as kafka-log-dirs shows them."""
+    output = cluster.tool('log-dirs', f'--describe --broker-list {broker.id} --topic-list spread')
+    found = json.loads(matches(output, r'^\{.*')[0])['brokers'][0]['logDirs']
+    return {one['logDir'].rsplit('/')[-1]: one['error'] or sorted(row['partition'] + '-future' * row['isFuture'] for row in one['partitions'])
+            for one in found}
+
+
+def plan(cluster, topic, ours, java, *destinations):
+    rows = [{'topic': topic, 'partition': index, 'replicas': [ours.id, java.id], 'log_dirs': [str(path), 'any']} for index, path in enumerate(destinations)]
+    return f'--reassignment-json-file {cluster.json_file(rows)}'
+
+
+def move(cluster, ours, java, first, second):
+    """The two replicas change places."""
+    swap = plan(cluster, 'spread', ours, java, second, first)
+    cluster.tool('reassign-partitions', f'--execute {swap} --replica-alter-log-dirs-throttle 1000000')
+    until('the moves', lambda: equal(cluster.tool('reassign-partitions', f'--verify {swap}').count('completed successfully'), 2))
+    equal(described(cluster, ours), {'first': ['spread-1'], 'second': ['spread-0']})
+    cluster.compare('spread')
+
+
+def lose_disk(cluster, ours, java, directory, load):
+    """The controller takes away exactly the replica that was moved there."""
+    directory.rename(directory.with_name('unmounted'))
+    cluster.await_state('spread', 0, leader=java, isr=[java])
+    cluster.await_state('spread', 1, leader=ours, isr=[ours, java])
+    matches(described(cluster, ours)['second'], 'KafkaStorageException')
+    equal(ours.metric('kafka_log_logmanager_offlinelogdirectorycount'), 1)
+    load.flows()
+    ours.stop()
+    ours.start()
+    cluster.await_state('spread', 1, isr=[ours, java])
+    equal((ours.replica('spread', 0), directory.exists()), (None, False))
+    ours.stop()
+    subprocess.run([cluster.executable, 'format', '--config', ours.properties, '-t', cluster.id, '--ignore-formatted'], check=True, capture_output=True)
+    ours.start()
+    cluster.await_in_sync('spread')
+
+
+def damage(cluster, ours, java):
+    ours.stop()
+    min(ours.replica('spread', 0).glob('*.log')).write_bytes(b'')
+    ours.start()
+    until('an offline replica', lambda: any(list(one.offline_replicas) == [ours.id] for one in java.metadata(['spread']).topics[0].partitions))
+    cluster.reassign('spread', [[java]])
+    cluster.reassign('spread', [[ours, java]])
+
+
+def arrive(cluster, ours, java, directory):
+    """Replicas that come from another broker end up in the requested directory."""
+    cluster.create('arriving', [[java], [java]])
+    equal(java.write('arriving', b'one'), 'NONE')
+    cluster.tool('reassign-partitions', '--execute ' + plan(cluster, 'arriving', ours, java, directory, directory))
+    until('the new replicas', lambda: all((directory / f'arriving-{index}').is_dir() for index in range(2)))
+
+
+def cordon(cluster, ours):
+    cluster.tool('configs', f'--alter --broker {ours.id} --add-config cordoned.log.dirs=*')
+    names = (f'refused{number}' for number in range(1000))
+    until('the cordon', lambda: matches(cluster.tool('topics', f'--create --topic {next(names)} --replication-factor 2', ok=None), 'InvalidReplicationFactor|cannot be reached'))
