@@ -86,15 +86,8 @@ impl Server {
         let listeners = ListenerSet::new(&bound, &settings.broker, &clock)?;
         settings.broker.statics = listeners.with_bound_ports(settings.broker.statics)?;
         let in_process = InProcess::new(&listeners, &config, &clock)?;
-        if let Storage::Directory(path) = &settings.storage
-            && listeners.is_secured()
-        {
-            check_mode(path, "records and credentials");
-            settings
-                .log_dirs
-                .iter()
-                .filter(|other| *other != path)
-                .for_each(|other| check_mode(other, "records"));
+        if listeners.is_secured() {
+            check_modes(&settings);
         }
         let http =
             AdminHttp::open(&settings.broker.statics, &config, listeners.is_secured(), &health, &clock)
@@ -106,11 +99,8 @@ impl Server {
         health.begin(Step::LoginKeys);
         // A clean stop spares the next start a recovery.
         let jwks = jwks::start(&broker).await.inspect_err(|_| drop(broker.stop(&|| clock.now())))?;
-        health.begin(if broker.state() == BrokerState::Running {
-            Step::Listeners
-        } else {
-            Step::Registration
-        });
+        let is_joining = broker.state() != BrokerState::Running;
+        health.begin(if is_joining { Step::Registration } else { Step::Listeners });
         let threads = Threads::start(&broker, &edge, &clock)?;
         hooks.iter().for_each(|hooks| hooks.loaded(&broker));
         let sockets = Member { broker: &broker, edge: &edge, clock: &clock }.listen(bound).await?;
@@ -147,11 +137,7 @@ impl Server {
             _jwks: jwks,
         };
         server.serve_http(server.admin_address().and(options.admin_routes).map(|routes| routes(&server)));
-        health.run(
-            &server.broker,
-            server.clock.clone(),
-            Duration::from_millis(config.liveness_stall_ms as u64),
-        );
+        health.run(&server.broker, &server.clock, Duration::from_millis(config.liveness_stall_ms as u64));
         Ok(server)
     }
 
@@ -255,6 +241,17 @@ impl Server {
         self.threads.stop();
         self.listeners.outgoing.iter().for_each(|network| network.close());
         self.broker.stop(&|| self.clock.now()).map_err(|error| ServerError::Failed(error.to_string()))
+    }
+}
+
+fn check_modes(settings: &ServerSettings) {
+    if let Storage::Directory(path) = &settings.storage {
+        check_mode(path, "records and credentials");
+        settings
+            .log_dirs
+            .iter()
+            .filter(|other| *other != path)
+            .for_each(|other| check_mode(other, "records"));
     }
 }
 

@@ -11,8 +11,11 @@ use std::sync::Arc;
 use fencepost_engine::{Cx, Lane, Recovering, Replica};
 use fencepost_metadata::Image;
 use fencepost_metadata::lifecycle::BrokerState;
+use fencepost_storage::Checkpoint;
+use fencepost_types::{Offset, TopicPartition};
 
 use super::chores;
+use crate::api::Node;
 use crate::broker::Broker;
 use crate::cluster::appliers::Applier;
 use crate::cluster::guard::check_acls;
@@ -27,14 +30,15 @@ impl Member for Broker {
             return cx.kernel.edge.stop(sentence);
         }
         let appliers = self.appliers();
-        if let Err(error) = self.open_logs(cx, &appliers, image) {
-            return cx.kernel.edge.stop(&error.to_string());
-        }
+        let lost = match self.open_logs(cx, &appliers, image) {
+            Ok(lost) => lost,
+            Err(error) => return cx.kernel.edge.stop(&error.to_string()),
+        };
         // Recovery can take long. A new entry reads the clock again before timers start.
         let broker = Arc::downgrade(&self);
         cx.after(Lane::Chores, 0, move |cx| {
             if let Some(broker) = broker.upgrade().filter(|broker| broker.state() == BrokerState::Recovery) {
-                broker.finish_recovery(cx, &appliers);
+                broker.finish_recovery(cx, &appliers, lost);
             }
         });
     }
@@ -52,22 +56,48 @@ impl Broker {
         cx.after(Lane::Prompt, 0, move |cx| source.start(cx));
     }
 
+    /// Returns a partition that has fewer records than the controller believes, if there is one.
     fn open_logs(
         &self,
         cx: &mut Cx,
         appliers: &[Arc<dyn Applier>],
         image: Arc<Image>,
-    ) -> Result<(), StartError> {
-        startup::take_over(cx, &self.node.replicas)?;
-        startup::set_aside_strays(cx, &self.node.cluster, &self.node.replicas, &image, false)?;
-        Ok(self.publisher.recover(cx, appliers, image)?)
+    ) -> Result<Option<TopicPartition>, StartError> {
+        let Node { cluster, replicas, .. } = &*self.node;
+        startup::take_over(cx, replicas)?;
+        startup::set_aside_strays(cx, cluster, replicas, &image, false)?;
+        let promised = self.promised_ends(&image);
+        self.publisher.recover(cx, appliers, image)?;
+        let is_lost = |(name, end): &(TopicPartition, Offset)| {
+            replicas.get(name).is_none_or(|replica| !is_complete(&replica, *end))
+        };
+        Ok(promised.into_iter().find(is_lost).map(|(name, _)| name))
     }
 
-    fn finish_recovery(&self, cx: &mut Cx, appliers: &[Arc<dyn Applier>]) {
-        if let Some(replica) = self.node.replicas.all().iter().find(|replica| has_lost_records(replica))
+    /// The partitions for which the controller believes that this broker has every committed record (KIP-966), each with the
+    /// end of its log in the checkpoints.
+    fn promised_ends(&self, image: &Image) -> Vec<(TopicPartition, Offset)> {
+        let mut promised = Vec::new();
+        for topic in image.topics().iter() {
+            for (index, partition) in topic.partitions.iter() {
+                if partition.eligible_leader_replicas.contains(&self.node.cluster.node_id) {
+                    let name = TopicPartition { topic: topic.name.clone(), partition: *index };
+                    let directories = self.node.replicas.data_directories();
+                    let end = directories
+                        .filter_map(|it| it.log_dir.offset(Checkpoint::RecoveryPoint, &name))
+                        .max();
+                    promised.push((name, end.unwrap_or(Offset(0))));
+                }
+            }
+        }
+        promised
+    }
+
+    fn finish_recovery(&self, cx: &mut Cx, appliers: &[Arc<dyn Applier>], lost: Option<TopicPartition>) {
+        if let Some(partition) = lost
             && self.membership.lost_records(cx)
         {
-            tracing::warn!(partition = %replica.name, "records were lost after a clean shutdown; registering again, as after a crash");
+            tracing::warn!(%partition, "records were lost after a clean shutdown; registering again, as after a crash");
         }
         self.publisher.open(cx, appliers);
         self.publisher.publish(cx, self.membership.open());
@@ -79,13 +109,13 @@ impl Broker {
     }
 }
 
-/// Whether recovery has found less than the last process left. A leader's cleaner leaves gaps in its followers.
-fn has_lost_records(replica: &Replica) -> bool {
+/// Whether recovery has found every record below `end`. A leader's cleaner leaves gaps in its followers.
+fn is_complete(replica: &Replica, end: Offset) -> bool {
     let found = replica.with(|state| {
-        let (report, is_compacted) = (state.log.recovery_report(), state.log.config().cleanup_policy.compact);
-        report.cut.is_some()
-            || report.checkpoint_beyond_end.is_some()
-            || !(is_compacted || report.gaps.is_empty())
+        let (log, report) = (&state.log, state.log.recovery_report());
+        log.log_end_offset() >= end
+            && report.cut.is_none()
+            && (report.gaps.is_empty() || log.config().cleanup_policy.compact)
     });
-    found.unwrap_or(true)
+    found.unwrap_or(false)
 }

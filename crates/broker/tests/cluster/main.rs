@@ -1,3 +1,4 @@
 //! Brokers in a cluster, on the kit's deterministic network.
 
 mod failover;
+mod lifecycle;

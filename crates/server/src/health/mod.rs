@@ -220,8 +220,8 @@ impl Health {
     }
 
     /// Ends startup. The current runtime is the one that serves the clients.
-    pub(crate) fn run(&self, broker: &Arc<Broker>, clock: Clock, stall: Duration) {
-        let (broker, network) = (Arc::downgrade(broker), NetworkThreads::current());
+    pub(crate) fn run(&self, broker: &Arc<Broker>, clock: &Clock, stall: Duration) {
+        let (broker, clock, network) = (Arc::downgrade(broker), clock.clone(), NetworkThreads::current());
         self.life().running = Some(Running { since: Instant::now(), broker, clock, stall, network });
         self.enter(Phase::Running);
     }

@@ -49,6 +49,8 @@ struct State {
     is_open: bool,
     /// The last offset that has passed through all appliers.
     applied_offset: Offset,
+    /// Whether the operator was last told that the session is lost.
+    has_warned: bool,
     rejection: Option<Rejection>,
 }
 
@@ -71,6 +73,7 @@ impl Membership {
             newest: Arc::default(),
             is_open: false,
             applied_offset: Offset(-1),
+            has_warned: false,
             rejection: None,
         };
         Arc::new(Self {
@@ -200,6 +203,14 @@ impl Membership {
                 Outcome::Heard { .. } | Outcome::Unanswered => {}
             }
             state.lifecycle.answered(now, outcome);
+            let is_lost = now >= state.lifecycle.writes_until();
+            if state.lifecycle.state() == BrokerState::Running && std::mem::replace(&mut state.has_warned, is_lost) != is_lost {
+                if is_lost {
+                    tracing::warn!("refusing Produce: no heartbeat was accepted for twice broker.session.timeout.ms");
+                } else {
+                    tracing::info!("the controller accepts heartbeats again");
+                }
+            }
         });
     }
 

@@ -120,9 +120,7 @@ fn outcome(response: &Result<(i16, Outcome), PeerError>) -> Outcome {
     match *response {
         Ok((0, Outcome::Registered(BrokerEpoch(..0)))) => Outcome::Refused(ErrorCode::UnknownServerError),
         Ok((0, outcome)) => outcome,
-        Ok((code, _)) => {
-            Outcome::Refused(ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError))
-        }
+        Ok((code, _)) => Outcome::Refused(fencepost_peers::error_code(code)),
         Err(PeerError::UnsupportedVersion) => Outcome::Refused(ErrorCode::UnsupportedVersion),
         Err(_) => Outcome::Unanswered,
     }

@@ -28,6 +28,7 @@ pub(super) struct Node {
     settings: RefCell<BTreeMap<String, String>>,
     disks: RefCell<Vec<TestDisk>>,
     holds_syncs: Cell<bool>,
+    holds_works: Cell<bool>,
     /// The speed of its monotonic clock.
     ns_per_ms: Cell<u64>,
     sync: RefCell<Option<RunningSync>>,
@@ -84,6 +85,7 @@ impl Node {
             is_paused: Cell::new(false),
             settings: RefCell::new(pairs.map(|(key, value)| (key.to_string(), value.to_string())).collect()),
             holds_syncs: Cell::new(false),
+            holds_works: Cell::new(false),
             ns_per_ms: Cell::new(NS_PER_MS),
             sync: RefCell::new(None),
             work_at_ms: Cell::new(None),
@@ -135,13 +137,19 @@ impl Cluster {
     ///
     /// Errors: those of [`Broker::start_with`], or an invalid setting.
     pub fn launch(&self, id: i32) -> Result<(), StartError> {
+        self.launch_with(id, |_| {})
+    }
+
+    /// [`Self::launch`] with a change of the settings that are not keys.
+    pub fn launch_with(&self, id: i32, change: fn(&mut BrokerSettings)) -> Result<(), StartError> {
         assert!(!self.is_running(id), "broker {id} is running");
         let Node { world, outbox, settings, .. } = self.at(id);
         world.edge.clear_stops();
         let pairs = settings.borrow().clone();
         let paths: Vec<String> = pairs["log.dirs"].split(',').map(str::to_owned).collect();
         let statics = StaticConfig::new(pairs).map_err(|error| StartError::Setting(error.to_string()))?;
-        let settings = BrokerSettings::new(statics, paths[0].clone());
+        let mut settings = BrokerSettings::new(statics, paths[0].clone());
+        change(&mut settings);
         let disk = |number| Arc::new(self.disk(id, number)) as Arc<dyn Disk>;
         let mut disks = Disks::from(disk(0));
         disks.log_dirs.extend((1..paths.len()).map(|at| LogDisk::Own(paths[at].clone(), Ok(disk(at)))));
@@ -228,6 +236,11 @@ impl Cluster {
         self.at(id).holds_syncs.set(holds);
     }
 
+    /// While `holds`, the broker's heavy work waits, and so does its log recovery.
+    pub fn hold_works(&self, id: i32, holds: bool) {
+        self.at(id).holds_works.set(holds);
+    }
+
     /// Makes the broker's monotonic clock run at `percent` of the true speed.
     pub fn set_clock_speed(&self, id: i32, percent: u64) {
         self.at(id).ns_per_ms.set(NS_PER_MS * percent / 100);
@@ -256,7 +269,7 @@ impl Cluster {
             None if broker.has_dirty() && !node.holds_syncs.get() => offer(now_ms, Chore::BeginSync),
             None => {}
         }
-        if node.world.works() > 0 {
+        if node.world.works() > 0 && !node.holds_works.get() {
             let at_ms = node.work_at_ms.get().unwrap_or_else(|| now_ms + self.draw(|it| it.sync_ms_max));
             node.work_at_ms.set(Some(at_ms));
             offer(at_ms, Chore::Work);

@@ -130,10 +130,19 @@ impl Quorum {
             ("controller.listener.names", "CONTROLLER"),
         ]);
         let world = Rc::new(World::bare(TestDisk::new(), &settings, START.wall));
-        let features = levels.iter().map(|level| level.to_string()).collect();
+        let mut features: Vec<String> = levels.iter().map(|level| level.to_string()).collect();
+        // Our format tool refuses share groups, which Kafka's enables.
+        let share = features.extract_if(.., |level| level.starts_with("share.version=")).last();
         let format = Format { cluster_id: Some(CLUSTER_ID.to_owned()), features, ..Format::default() };
         let disk: Arc<dyn Disk> = Arc::new(world.disk.clone());
         format.run(&disk, &world.settings, START.wall, &|| world.edge.random()).unwrap();
+        if let Some((name, level)) = share.as_ref().and_then(|share| share.split_once('=')) {
+            let mut levels = fencepost_metadata::bootstrap::levels(None, &format.features, true).unwrap();
+            levels.insert(name.to_owned(), level.parse().unwrap());
+            let batches = SnapshotWriter::new(Image::with_features(&levels), START.wall);
+            let bytes: Vec<u8> = batches.flat_map(|batch| batch.bytes().to_vec()).collect();
+            world.disk.put("bootstrap.checkpoint", &bytes);
+        }
         let mut quorum = Self {
             changes: 0,
             world,
