@@ -208,3 +208,59 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="FencepostOfflinePartitions",alertstate="firing"})
         eval_time: 1m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostUnderMinIsr ignores a short dip
+    interval: 1m
+    input_series:
+      - series: kafka_server_replicamanager_underminisrpartitioncount{instance="bad"}
+        values: 1 1
+      - series: kafka_server_replicamanager_underminisrpartitioncount{instance="good"}
+        values: 1 0
+    alert_rule_test:
+      - {alertname: FencepostUnderMinIsr, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostUnderMinIsr",alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostUnderReplicated ignores a restart
+    interval: 1m
+    input_series:
+      - series: kafka_server_replicamanager_underreplicatedpartitions{instance="bad"}
+        values: 1x10
+      - series: kafka_server_replicamanager_underreplicatedpartitions{instance="good"}
+        values: 1x3 0x6
+    alert_rule_test:
+      - {alertname: FencepostUnderReplicated, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostUnderReplicated",alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostIsrFlapping ignores one large shrink
+    interval: 1m
+    input_series:
+      - series: kafka_server_replicamanager_isrshrinks_total{instance="bad"}
+        values: 0+1x10
+      - series: kafka_server_replicamanager_isrshrinks_total{instance="good"}
+        values: 0 500x9
+    alert_rule_test:
+      - {alertname: FencepostIsrFlapping, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostIsrFlapping",alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostFollowerFailed ignores a change of leader
+    interval: 1m
+    input_series:
+      - series: kafka_server_replicafetchermanager_failedpartitionscount{instance="bad"}
+        values: 1x5
+      - series: kafka_server_replicafetchermanager_failedpartitionscount{instance="good"}
+        values: 1 0x4
+    alert_rule_test:
+      - {alertname: FencepostFollowerFailed, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostFollowerFailed",alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]

@@ -152,3 +152,39 @@ groups:
           summary: "{{ $value }} partitions are offline"
           description: The broker's log names the damaged files.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#offline-partition
+
+      - alert: FencepostUnderMinIsr
+        expr: kafka_server_replicamanager_underminisrpartitioncount > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions have too few in-sync replicas"
+          description: They refuse acks=all, and consumers get no new records.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#replica-out-of-sync
+
+      - alert: FencepostUnderReplicated
+        expr: kafka_server_replicamanager_underreplicatedpartitions > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions are under-replicated"
+          description: A follower is down or cannot keep up.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#replica-out-of-sync
+
+      - alert: FencepostIsrFlapping
+        expr: changes(kafka_server_replicamanager_isrshrinks_total[15m]) > 3
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Followers keep falling out of sync"
+          description: Each time, producers with acks=all wait for replica.lag.time.max.ms.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#replica-out-of-sync
+
+      - alert: FencepostFollowerFailed
+        expr: kafka_server_replicafetchermanager_failedpartitionscount > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} followers have stopped fetching"
+          description: The broker's log gives the reason.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#replica-out-of-sync

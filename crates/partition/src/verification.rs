@@ -112,6 +112,11 @@ impl ProducerStates {
         self.verifications.get(&producer_id)
     }
 
+    /// Invalidates every guard. A replica that stops leading may never see the marker that would have done that.
+    pub fn cancel_verifications(&mut self) {
+        self.verifications.clear();
+    }
+
     /// Puts an entry back after a marker that ended no transaction of the coordinator, so that its guard stays valid.
     pub fn resume_verification(&mut self, producer_id: ProducerId, entry: VerificationEntry) {
         self.verifications.insert(producer_id, entry);

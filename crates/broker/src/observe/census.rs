@@ -1,16 +1,16 @@
 //! Everything that one scrape reads of the partitions, the transactions and the cluster. It holds one replica's or one shard's
 //! lock at a time, and visits no idle transactional id or producer.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use fencepost_config::keys::Scope;
-use fencepost_engine::{CleanerReport, Replica, Traffic};
+use fencepost_engine::{CleanerReport, Replica, ReplicaState, Traffic};
 use fencepost_metadata::lifecycle::BrokerState;
 use fencepost_storage::DiskSpace;
 use fencepost_transaction::TransactionState;
-use fencepost_types::{Now, PartitionIndex, TopicName, TopicPartition};
+use fencepost_types::{Now, Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::readings::{Standing, standing};
 use crate::broker::Broker;
@@ -39,6 +39,10 @@ pub struct Census {
     pub unclean_elections: u64,
     /// The ISR changes that this broker has proposed.
     pub isr_changes: IsrChanges,
+    /// The highest [`PartitionCensus::lag`].
+    pub follower_lag_max: i64,
+    /// The followers here that have stopped fetching because of an error.
+    pub failed_followers: usize,
     /// `fencepost.metrics.per.partition`.
     pub is_per_partition: bool,
     /// `transaction.max.timeout.ms`.
@@ -88,12 +92,18 @@ pub struct PartitionCensus {
     pub is_late: bool,
     /// Whether the broker has found a hanging transaction in it.
     pub is_hanging: bool,
-    /// The number of assigned replicas.
+    /// The number of assigned replicas, without those that a reassignment adds.
     pub replicas: usize,
     /// The number of in-sync replicas. A damaged one is not in sync.
     pub in_sync: usize,
-    /// `min.insync.replicas`, but at most `replicas`.
+    /// `min.insync.replicas`, but at most the number of all replicas.
     pub in_sync_min: usize,
+    /// Whether a reassignment adds or removes replicas.
+    pub is_reassigning: bool,
+    /// For a follower: the offsets by which it was behind the high watermark at its last fetch.
+    pub lag: Option<i64>,
+    /// For a leader with followers: the offsets by which the slowest is behind the log end.
+    pub slowest_follower_lag: Option<i64>,
 }
 
 /// The transaction coordinator.
@@ -122,10 +132,12 @@ impl Broker {
             .into_iter()
             .filter_map(|hanging| hanging.first_offset.and(Some(hanging.partition)))
             .collect();
+        let (fetchers, mut lags) = (self.node.fetchers.report(), BTreeMap::new());
+        lags.extend(fetchers.lags.into_iter().map(|(name, lag)| (name, Offset(lag))));
         let all = replicas.all();
         let topics = all
             .chunk_by(|a, b| a.name.topic == b.name.topic)
-            .map(|of_topic| self.topic_census(now, of_topic, &hanging));
+            .map(|of_topic| self.topic_census(now, of_topic, &hanging, &lags));
         Census {
             topics: topics.collect(),
             traffic: replicas.traffic(),
@@ -139,6 +151,8 @@ impl Broker {
             state: self.state(),
             active_brokers: cluster.image().brokers().values().filter(|broker| !broker.fenced).count(),
             isr_changes: self.node.alter_partitions.counts(),
+            follower_lag_max: fetchers.max_lag,
+            failed_followers: fetchers.failed_partitions,
             unclean_elections: cluster.unclean_elections.load(Ordering::Relaxed),
             is_per_partition: cluster.config().metrics_per_partition,
             transaction_timeout_ms_max: cluster.config().transaction_max_timeout_ms,
@@ -167,6 +181,7 @@ impl Broker {
         now: Now,
         replicas: &[Arc<Replica>],
         hanging: &BTreeSet<TopicPartition>,
+        lags: &BTreeMap<TopicPartition, Offset>,
     ) -> TopicCensus {
         let (cluster, name, traffic) =
             (&self.node.cluster, replicas[0].name.topic.clone(), Traffic::default());
@@ -193,9 +208,12 @@ impl Broker {
                 segments,
                 is_late,
                 is_hanging: hanging.contains(&replica.name),
-                replicas: assigned.replicas.len(),
+                replicas: assigned.replicas.len().saturating_sub(assigned.adding_replicas.len()),
                 in_sync: assigned.isr.iter().filter(|id| works(**id)).count(),
                 in_sync_min: assigned.replicas.len().min(in_sync_min.unwrap_or(1)),
+                is_reassigning: assigned.is_reassigning(),
+                lag: lags.get(&replica.name).map(|lag| lag.0),
+                slowest_follower_lag: replica.as_leader(|state| slowest_follower_lag(state)).ok().flatten(),
                 standing,
             })
         };
@@ -224,4 +242,17 @@ impl Broker {
         }
         census
     }
+}
+
+/// A follower that has not fetched in this leader epoch counts as empty, unless it is in sync.
+fn slowest_follower_lag(state: &ReplicaState) -> Option<i64> {
+    let (log, followers) = (&state.log, state.isr().followers().iter());
+    let ends = followers.map(|it| {
+        it.position.log_end_offset.max(if it.is_in_sync {
+            log.high_watermark()
+        } else {
+            log.log_start_offset()
+        })
+    });
+    Some(log.log_end_offset().0 - ends.min()?.0)
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use fencepost_engine::{Cx, IsrHost, Lane, Lock, LogLimit, Replica, Replicas};
 use fencepost_partition::{AliveBroker, Brokers, IsrAccepted, IsrProposal};
-use fencepost_peers::{Channel, ControllerLink, PeerError};
+use fencepost_peers::{Channel, ControllerLink, PeerError, error_code};
 use fencepost_protocol::messages::alter_partition_request::{NewIsrWithEpochs, Partitions, Topics};
 use fencepost_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, alter_partition_response};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
@@ -128,7 +128,7 @@ impl AlterPartitions {
             Ok(response) if response.error_code == 0 => response.topics,
             failed => {
                 let error =
-                    failed.map_or_else(|error| error.to_string(), |it| code_of(it.error_code).to_string());
+                    failed.map_or_else(|error| error.to_string(), |it| error_code(it.error_code).to_string());
                 if let Some(allowed) = self.warnings.allow(cx.now.mono) {
                     tracing::warn!(
                         error,
@@ -165,7 +165,7 @@ impl AlterPartitions {
         proposal: &IsrProposal,
         row: &alter_partition_response::Partitions,
     ) -> bool {
-        let (partition, code) = (&replica.name, code_of(row.error_code));
+        let (partition, code) = (&replica.name, error_code(row.error_code));
         let is_applied = code.is_none() || code == ErrorCode::NewLeaderElected;
         match (is_applied, proposal.is_shrink) {
             (true, true) => self.queue.lock().counts.shrinks += 1,
@@ -207,8 +207,4 @@ impl Brokers for AlterPartitions {
         let broker = image.broker(id).filter(|broker| broker.is_alive())?;
         Some(AliveBroker { broker_epoch: broker.epoch.0, is_shutting_down: broker.in_controlled_shutdown })
     }
-}
-
-fn code_of(number: i16) -> ErrorCode {
-    ErrorCode::from_code(number).unwrap_or(ErrorCode::UnknownServerError)
 }

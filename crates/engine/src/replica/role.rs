@@ -52,8 +52,8 @@ impl Role {
 }
 
 impl Replica {
-    /// Leads `partition`. A follower begins a new tenure; a leader keeps its own. An older leader epoch is ignored. The high
-    /// watermark stays where it was until the in-sync followers have fetched.
+    /// Leads `partition`. A follower begins a new tenure; a leader keeps its own, unless it has missed an epoch in which
+    /// another broker may have led. An older epoch is ignored. The high watermark stays until the in-sync followers have fetched.
     ///
     /// Source: cluster §10.2.
     pub fn lead(self: &Arc<Self>, cx: &mut Cx, partition: &PartitionState) {
@@ -64,6 +64,9 @@ impl Replica {
             if partition.leader_epoch == state.leader_epoch && state.tenure().is_ok() {
                 state.leading.isr.update(cx.now.mono, partition);
                 return self.review(cx, state);
+            }
+            if partition.leader_epoch.0 > state.leader_epoch.0.saturating_add(1) {
+                state.end_tenure(cx);
             }
             state.leader_epoch = partition.leader_epoch;
             state.log.assign_leader_epoch(partition.leader_epoch);
@@ -91,10 +94,7 @@ impl Replica {
         if std::mem::replace(&mut state.leader_epoch, leader_epoch) != leader_epoch {
             state.fetches.wake_all(cx);
         }
-        if let Role::Leader(last) = state.role {
-            state.role = Role::Follower { last };
-            state.end_waits(cx, ErrorCode::NotLeaderOrFollower);
-        }
+        state.end_tenure(cx);
     }
 
     /// Stops serving permanently. Waiting and later requests get `code`, unless the replica was offline already.
@@ -149,6 +149,14 @@ impl ReplicaState {
         self.role = Role::Offline(code);
         self.following.wake(cx);
         self.end_waits(cx, code);
+    }
+
+    fn end_tenure(&mut self, cx: &mut Cx) {
+        if let Role::Leader(last) = self.role {
+            self.role = Role::Follower { last };
+            self.end_waits(cx, ErrorCode::NotLeaderOrFollower);
+            self.log.producer_states_mut().cancel_verifications();
+        }
     }
 
     fn end_waits(&mut self, cx: &mut Cx, code: ErrorCode) {

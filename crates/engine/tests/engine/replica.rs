@@ -11,7 +11,7 @@ use fencepost_kit::{TestDisk, plain_batch};
 use fencepost_records::{AppendOrigin, validate};
 use fencepost_storage::{Disk, StorageError};
 use fencepost_types::ErrorCode::{self, KafkaStorageError, NotLeaderOrFollower};
-use fencepost_types::{LeaderEpoch, Offset};
+use fencepost_types::{BrokerId, LeaderEpoch, Offset};
 
 use crate::{Engine, NOW, Seen, later};
 
@@ -74,18 +74,45 @@ fn a_wait_ends_with_its_tenure() {
     assert_eq!(engine.append(&replica, first), Err(NotLeaderOrFollower));
 }
 
-/// Neither a new epoch for the same leader nor a stale change of role ends a tenure.
+/// Neither the next epoch for the same leader nor a stale change of role ends a tenure. A missed epoch does.
 #[test]
 fn a_tenure_spans_leader_epochs() {
     let engine = Engine::new();
     let replica = engine.open("t", OwnDisk);
     let tenure = replica.tenure().unwrap();
     let waiting = engine.wait(&replica, 1, tenure);
-    engine.enter(|cx| replica.lead(cx, &PartitionState::alone(LeaderEpoch(2))));
-    engine.enter(|cx| replica.follow(cx, LeaderEpoch(1)));
+    engine.enter(|cx| replica.lead(cx, &PartitionState::alone(LeaderEpoch(1))));
+    engine.enter(|cx| replica.follow(cx, LeaderEpoch(0)));
     engine.append(&replica, tenure).unwrap();
     engine.sync();
     assert_eq!(waiting.take(), [Ok(())]);
+    engine.enter(|cx| replica.lead(cx, &PartitionState::alone(LeaderEpoch(3))));
+    assert_ne!(replica.tenure().unwrap(), tenure);
+}
+
+/// Waits for a silent follower are limited in number, and leave nothing behind when they time out.
+#[test]
+fn waits_for_followers_are_bounded() {
+    let (engine, seen) = (Engine::new(), Seen::new());
+    let (replica, both) = (engine.open("t", OwnDisk), vec![BrokerId(0), BrokerId(1)]);
+    let partition =
+        PartitionState { replicas: both.clone(), isr: both, ..PartitionState::alone(LeaderEpoch(1)) };
+    engine.enter(|cx| replica.lead(cx, &partition));
+    let (tenure, has_room) =
+        (replica.tenure().unwrap(), || replica.with(|it| it.check_enough_replicas()).unwrap());
+    for _ in 0..20_001 {
+        let record = seen.recorder();
+        engine.enter(|cx| replica.wait_within(cx, Offset(1), tenure, 100, move |_, result| record(result)));
+    }
+    assert_eq!((seen.take().len(), has_room()), (1, Err(ErrorCode::NotEnoughReplicas)));
+    engine.kernel.tick(Lane::Prompt, later(100));
+    assert_eq!((seen.take(), has_room()), (vec![Err(ErrorCode::RequestTimedOut); 20_000], Ok(())));
+    let waiting = engine.wait(&replica, 1, tenure);
+    engine.enter(|cx| replica.end_waits_for_others(cx));
+    assert_eq!(
+        (waiting.take(), engine.kernel.deadline_count(Lane::Prompt)),
+        (vec![Err(NotLeaderOrFollower)], 0)
+    );
 }
 
 /// A flush that lacked a file handle is still a flush when it is retried, so the append that waits for it is acknowledged.

@@ -32,6 +32,8 @@ pub(crate) struct ApiMeter {
     pub(crate) by_error: Box<[AtomicU64]>,
     /// Indexed by [`Measure`].
     pub(crate) measures: [Histogram; Measure::Bytes as usize + 1],
+    /// For Fetch: the same for consumers, and for followers.
+    pub(crate) by_sender: [OnceLock<Arc<ApiMeter>>; 2],
 }
 
 /// What is measured of a request. Each of the first five ends at the [`Mark`] of the same number.
@@ -60,6 +62,9 @@ pub(crate) enum Mark {
 /// One request. Its times are recorded when the last reference goes.
 pub(crate) struct Timing {
     meter: Arc<ApiMeter>,
+    /// The one of `meter.by_sender` in which it counts too.
+    of_sender: OnceLock<Arc<ApiMeter>>,
+    bytes: usize,
     version: i16,
     read_at: Instant,
     marks_us: [AtomicU64; Mark::Written as usize + 1],
@@ -88,6 +93,8 @@ impl Requests {
         let span = tracer.and_then(|tracer| tracer.request(api, version, connection.peer));
         Some(Arc::new(Timing {
             meter: Arc::clone(meter),
+            of_sender: OnceLock::new(),
+            bytes: frame.len(),
             version,
             read_at: Instant::now(),
             marks_us: std::array::from_fn(|_| AtomicU64::new(UNREACHED)),
@@ -104,7 +111,13 @@ impl ApiMeter {
     fn new(api: ApiKey) -> Arc<Self> {
         let counters = |count: usize| (0..count).map(|_| AtomicU64::new(0)).collect();
         let (by_version, by_error) = (counters(api.bounds().1 as usize + 1), counters(ErrorCode::ALL.len()));
-        Arc::new(Self { api, by_version, by_error, measures: Default::default() })
+        Arc::new(Self {
+            api,
+            by_version,
+            by_error,
+            measures: Default::default(),
+            by_sender: Default::default(),
+        })
     }
 
     fn count_error(&self, code: i16, count: u64) {
@@ -119,6 +132,11 @@ impl Timing {
         self.marks_us[mark as usize].store(self.read_at.elapsed().as_micros() as u64, Ordering::Relaxed);
     }
 
+    fn record(&self, measure: usize, value: u64) {
+        self.meter.measures[measure].record(value);
+        self.of_sender.get().iter().for_each(|meter| meter.measures[measure].record(value));
+    }
+
     fn end_span(&self, response: Option<&ResponseBody>) {
         if let Some(span) = self.span.as_ref().and_then(|span| span.lock().ok()?.take()) {
             span.end(response);
@@ -129,6 +147,14 @@ impl Timing {
 impl RequestProbe for Timing {
     fn handler_begins(&self, client_id: &str, request: &RequestBody) {
         self.mark(Mark::Handler);
+        if let RequestBody::Fetch(fetch) = request {
+            let is_follower = fetch.replica_id.max(fetch.replica_state.replica_id) >= 0;
+            let meter =
+                self.meter.by_sender[usize::from(is_follower)].get_or_init(|| ApiMeter::new(ApiKey::Fetch));
+            meter.by_version[self.version as usize].fetch_add(1, Ordering::Relaxed);
+            meter.measures[Measure::Bytes as usize].record(self.bytes as u64);
+            self.of_sender.get_or_init(|| Arc::clone(meter));
+        }
         if let Some(Ok(mut span)) = self.span.as_ref().map(|span| span.lock())
             && let Some(span) = &mut *span
         {
@@ -147,7 +173,7 @@ impl RequestProbe for Timing {
             _ => self.meter.count_error(code, 1),
         });
         self.meter.count_error(0, successes);
-        self.meter.measures[Measure::Throttle as usize].record(throttle_ms.max(0) as u64 * 1_000);
+        self.record(Measure::Throttle as usize, throttle_ms.max(0) as u64 * 1_000);
         // Now, because the response lets the client begin its next transaction.
         self.end_span(Some(response));
     }
@@ -167,11 +193,11 @@ impl Drop for Timing {
             UNREACHED => self.read_at.elapsed().as_micros() as u64,
             written_us => written_us,
         };
-        self.meter.measures[Measure::Total as usize].record(end_us);
+        self.record(Measure::Total as usize, end_us);
         // A mark that was skipped, or came after a later one, counts as that later one. So the parts add up to the total.
         for at in (0..marks_us.len()).rev() {
             let begin_us = at.checked_sub(1).map_or(0, |before| marks_us[before].min(end_us));
-            self.meter.measures[at].record(end_us - begin_us);
+            self.record(at, end_us - begin_us);
             end_us = begin_us;
         }
     }
@@ -193,6 +219,8 @@ mod tests {
             let (meter, marks_us) = (ApiMeter::new(ApiKey::Produce), marks_us.map(AtomicU64::new));
             drop(Timing {
                 meter: Arc::clone(&meter),
+                of_sender: OnceLock::new(),
+                bytes: 0,
                 version: 9,
                 read_at: Instant::now(),
                 marks_us,

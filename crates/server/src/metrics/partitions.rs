@@ -70,7 +70,7 @@ pub(super) const TOPICS: &[Metric] = metrics! {
         "Bytes of accepted batches."
         => |it, out| traffic(it, out, Flow::BytesIn);
     Counter kafka_server_brokertopicmetrics_bytesout_total {topic}
-        "Bytes of fetched batches."
+        "Bytes of the batches that consumers have fetched."
         => |it, out| traffic(it, out, Flow::BytesOut);
     Counter kafka_server_brokertopicmetrics_bytesrejected_total {topic}
         "Bytes of batches that were too large."
@@ -108,12 +108,45 @@ pub(super) const REPLICATION: &[Metric] = metrics! {
     Gauge kafka_server_replicamanager_atminisrpartitioncount {}
         "Partitions with exactly min.insync.replicas in-sync replicas."
         => |it, out| total(it, out, is_at_min_isr);
+    Gauge kafka_server_replicamanager_reassigningpartitions {}
+        "Partitions led here whose replicas are being reassigned."
+        => |it, out| total(it, out, |of| of.is_leader && of.is_reassigning);
+    Gauge kafka_server_replicamanager_offlinereplicacount {}
+        "Replicas here whose log or directory is unusable."
+        => |it, out| total(it, out, |of| of.standing.is_none());
+    Counter kafka_server_replicamanager_isrshrinks_total {}
+        "Removals of lagging followers by this leader. The controller's removals of fenced brokers do not count."
+        => |it, out| out.one(it.census.isr_changes.shrinks);
+    Counter kafka_server_replicamanager_isrexpands_total {}
+        "Followers that this leader has added to an ISR."
+        => |it, out| out.one(it.census.isr_changes.expands);
+    Counter kafka_server_replicamanager_failedisrupdates_total {}
+        "ISR changes that the controller has refused."
+        => |it, out| out.one(it.census.isr_changes.failures);
+    Counter kafka_server_brokertopicmetrics_replicationbytesin_total {}
+        "Bytes of the batches fetched from leaders."
+        => |it, out| out.one(it.census.traffic.get(Flow::ReplicationBytesIn));
+    Counter kafka_server_brokertopicmetrics_replicationbytesout_total {}
+        "Bytes of the batches sent to followers."
+        => |it, out| out.one(it.census.traffic.get(Flow::ReplicationBytesOut));
+    Gauge kafka_server_replicafetchermanager_maxlag {clientId}
+        "The highest lag of a follower here, in offsets. As in Kafka, clientId is Replica."
+        => |it, out| out.put(&["Replica"], it.census.follower_lag_max as f64);
+    Gauge kafka_server_replicafetchermanager_failedpartitionscount {clientId}
+        "Followers here that cannot take what their leader has, or wait for a newer leader epoch."
+        => |it, out| out.put(&["Replica"], it.census.failed_followers);
+    Gauge kafka_server_fetcherlagmetrics_consumerlag {topic, partition}
+        "On a follower: offsets behind the leader's high watermark at the last fetch."
+        => |it, out| each(it, out, f64::add, &|of| Some(of.lag? as f64));
+    Gauge fencepost_partition_follower_lag {topic, partition}
+        "On a leader: offsets by which its slowest follower is behind. It also grows if that follower is down."
+        => |it, out| each(it, out, f64::add, &|of| Some(of.slowest_follower_lag? as f64));
     Gauge kafka_cluster_partition_replicascount {topic, partition}
-        "Assigned replicas."
-        => |it, out| counts(it, out, |of| of.replicas);
+        "Assigned replicas; 0 on a follower."
+        => |it, out| counts(it, out, |of| if is_reported(of) { of.replicas } else { 0 });
     Gauge kafka_cluster_partition_insyncreplicascount {topic, partition}
-        "In-sync replicas."
-        => |it, out| counts(it, out, |of| of.in_sync);
+        "In-sync replicas; 0 on a follower."
+        => |it, out| counts(it, out, |of| if is_reported(of) { of.in_sync } else { 0 });
     Gauge kafka_cluster_partition_underreplicated {topic, partition}
         "1 if an assigned replica is not in sync."
         => |it, out| counts(it, out, |of| is_under_replicated(of).into());
@@ -133,7 +166,7 @@ pub(super) const REPLICATION: &[Metric] = metrics! {
         "Registered brokers that are not fenced."
         => |it, out| out.one(it.census.active_brokers);
     Gauge kafka_controller_kafkacontroller_offlinepartitionscount {}
-        "Partitions without a working leader."
+        "Partitions with a replica here and without a working leader."
         => |it, out| total(it, out, |of| of.is_offline);
     Counter kafka_controller_controllerstats_uncleanleaderelections_total {}
         "Leaders elected after startup although they may lack acknowledged records."

@@ -11,7 +11,7 @@ use crate::meters::{ApiMeter, Measure};
 
 pub(super) const REQUESTS: &[Metric] = metrics! {
     Counter kafka_network_requestmetrics_requests_total {request, version}
-        "Requests read. As in Kafka, a Fetch also counts as FetchConsumer."
+        "Requests read. As in Kafka, a Fetch also counts as FetchConsumer or FetchFollower."
         => requests;
     Counter kafka_network_requestmetrics_errors_total {request, error}
         "Error codes in responses, including NONE and those of single partitions."
@@ -46,11 +46,13 @@ pub(super) const REQUESTS: &[Metric] = metrics! {
         => |it, out| measured(it, out, Measure::Bytes);
 };
 
-/// The meters under Kafka's names. Dashboards ask for FetchConsumer, and no follower fetches from this broker.
+/// The meters under Kafka's names.
 fn named<'a>(scrape: &Scrape<'a>) -> impl Iterator<Item = (&'static str, &'a ApiMeter)> + use<'a> {
     let requests = &scrape.meters.requests;
     let fetch = requests.used().find(|meter| meter.api == ApiKey::Fetch);
-    requests.used().map(|meter| (meter.api.name(), meter)).chain(fetch.map(|meter| ("FetchConsumer", meter)))
+    let by_sender = ["FetchConsumer", "FetchFollower"].into_iter().enumerate();
+    let by_sender = by_sender.filter_map(move |(at, name)| Some((name, &**fetch?.by_sender[at].get()?)));
+    requests.used().map(|meter| (meter.api.name(), meter)).chain(by_sender)
 }
 
 fn measured(scrape: &Scrape<'_>, out: &mut Series<'_>, measure: Measure) {
