@@ -17,6 +17,9 @@ use super::{Replica, ReplicaState};
 use crate::kernel::deadlines::Lane;
 use crate::kernel::{Cx, Task};
 
+/// After this long, the remaining truncations let the other chores run.
+const TRUNCATION_TURN_MS: i64 = 500;
+
 /// What a Fetch says about a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
@@ -199,32 +202,36 @@ impl Truncation {
     /// Runs `truncations` as a chore, which keeps them apart from the cleaner's steps and from moves between directories.
     /// Those in one log directory share a write of its checkpoints.
     pub fn schedule(cx: &Cx, truncations: Vec<Self>) {
-        if truncations.is_empty() {
-            return;
+        if !truncations.is_empty() {
+            cx.after(Lane::Chores, 0, move |cx| Self::run_all(cx, truncations));
         }
-        cx.after(Lane::Chores, 0, move |cx| {
-            let limited: Vec<_> = truncations.iter().map(Self::limit_checkpoints).collect();
-            let mut written = Vec::new();
-            for (truncation, limited) in truncations.into_iter().zip(limited) {
-                let replica = &truncation.replica;
-                let directory = replica.directory().map(|directory| directory.id());
-                let done = limited.and_then(|limited| {
-                    let Some(must_write) = limited else { return Ok(()) };
-                    if must_write && !written.contains(&directory) {
-                        replica.write_checkpoints(&Checkpoint::ALL)?;
-                        written.push(directory);
-                    }
-                    truncation.run(cx)
-                });
-                replica.visit(|state| state.log.unlimit_checkpoints());
-                match done {
-                    Ok(()) => {}
-                    Err(error @ StorageError::Corrupt { .. }) => replica.mark_damaged(cx, &error.to_string()),
-                    Err(error) => replica.chore_failed(cx, &error),
+    }
+
+    fn run_all(cx: &mut Cx, truncations: Vec<Self>) {
+        let limited: Vec<_> = truncations.iter().map(Self::limit_checkpoints).collect();
+        let turn_ends = cx.kernel.edge.stopwatch().plus_ms(TRUNCATION_TURN_MS);
+        let (mut written, mut later, mut is_turn_over) = (Vec::new(), Vec::new(), false);
+        for (truncation, limited) in truncations.into_iter().zip(limited) {
+            let replica = &truncation.replica;
+            let directory = replica.directory().map(|directory| directory.id());
+            let done = limited.and_then(|limited| {
+                let Some(must_write) = limited.filter(|_| !is_turn_over) else { return Ok(()) };
+                if must_write && !written.contains(&directory) {
+                    replica.write_checkpoints(&Checkpoint::ALL)?;
+                    written.push(directory);
                 }
-                (truncation.then)(cx);
+                truncation.run(cx)
+            });
+            replica.visit(|state| state.log.unlimit_checkpoints());
+            replica.end_chore(cx, done);
+            if is_turn_over {
+                later.push(truncation)
+            } else {
+                (truncation.then)(cx)
             }
-        });
+            is_turn_over = cx.kernel.edge.stopwatch() >= turn_ends;
+        }
+        Self::schedule(cx, later);
     }
 
     /// Whether the checkpoints must be written; `None` if the truncation is outdated.

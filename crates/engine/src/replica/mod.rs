@@ -109,6 +109,8 @@ struct SyncState {
     has_deadline: bool,
     /// Whether `flush.messages` or `flush.ms` requires the next round to sync the active segment too.
     is_flush_due: bool,
+    /// Whether retention continues after the next round.
+    is_retention_waiting: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -461,6 +463,10 @@ impl SyncRound {
             replica.advance_own_end(cx, &mut state, durable_end);
         }
         state.following.wake(cx);
+        if std::mem::take(&mut state.sync.is_retention_waiting) {
+            let replica = Arc::clone(&replica);
+            cx.after(Lane::Chores, 0, move |cx| replica.run_retention(cx));
+        }
         if std::mem::take(&mut state.sync.phase) == SyncPhase::RunningAndDirty {
             state.sync.phase = SyncPhase::Queued;
             replica.join_sync_queue(cx);

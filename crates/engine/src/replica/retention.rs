@@ -14,11 +14,7 @@ impl Replicas {
     /// Applies retention to every replica.
     pub fn apply_retention(&self, cx: &mut Cx) {
         for replica in self.all() {
-            match replica.apply_retention(cx) {
-                Ok(()) => {}
-                Err(error @ StorageError::Corrupt { .. }) => replica.mark_damaged(cx, &error.to_string()),
-                Err(error) => replica.chore_failed(cx, &error),
-            }
+            replica.run_retention(cx);
         }
     }
 
@@ -42,6 +38,21 @@ impl Replicas {
 }
 
 impl Replica {
+    /// [`Self::apply_retention`] as a chore.
+    pub(super) fn run_retention(self: &Arc<Self>, cx: &mut Cx) {
+        let applied = self.apply_retention(cx);
+        self.end_chore(cx, applied);
+    }
+
+    /// Handles the result of a chore that reads the log: damage takes only this replica offline.
+    pub(super) fn end_chore(&self, cx: &mut Cx, result: Result<(), StorageError>) {
+        match result {
+            Ok(()) => {}
+            Err(error @ StorageError::Corrupt { .. }) => self.mark_damaged(cx, &error.to_string()),
+            Err(error) => self.chore_failed(cx, &error),
+        }
+    }
+
     /// Removes the segments that are past retention or below the log start offset.
     ///
     /// Errors: the disk fails, or a segment is damaged.
@@ -51,6 +62,10 @@ impl Replica {
             let retired = state.log.apply_retention(cx.now)?;
             if state.log.log_start_offset() > start_before {
                 state.wake_satisfied_fetches(cx);
+            }
+            if retired.awaits_sync {
+                state.sync.is_retention_waiting = true;
+                self.queue(cx, state);
             }
             Ok(retired.files)
         });

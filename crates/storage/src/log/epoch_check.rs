@@ -61,6 +61,19 @@ impl Log {
         Ok(())
     }
 
+    /// Whether a replicated log has batches before its first epoch. The epoch file may have followed a log start offset that
+    /// a crash kept from its checkpoint.
+    pub(super) fn lacks_first_epoch(&self, checkpointed_start: Offset) -> Result<bool, StorageError> {
+        let start = checkpointed_start.max(self.first_segment_base());
+        if !self.config.is_replicated || self.epochs.epoch_for(start).is_some() {
+            return Ok(false);
+        }
+        let first = self.segments_from(start).find_map(|segment| find_batch(segment, start).transpose());
+        Ok(first.transpose()?.is_some_and(|PlacedBatch { header, .. }| {
+            header.leader_epoch != LeaderEpoch::NONE && self.epochs.epoch_for(header.base_offset).is_none()
+        }))
+    }
+
     /// The batch that contains `offset`. Damage on the way to it is left for a reader to find.
     fn batch_at(&self, offset: Offset) -> Result<Option<PlacedBatch>, StorageError> {
         let Some(at) = self.floor_index(offset) else { return Ok(None) };

@@ -331,7 +331,8 @@ impl Log {
         disk.create_dir(&self.directory)?;
         self.write_metadata()?;
         let segment = self.create_segment(self.log_end_offset, now)?;
-        self.sync.owe([SyncStep::Directory(String::new())]);
+        // A log that restarted on a full disk ends above 0 here, and must not claim a recovery point without its files.
+        self.sync.owe_for(Offset(0), [SyncStep::Directory(String::new())]);
         self.segments.push(segment);
         Ok(())
     }

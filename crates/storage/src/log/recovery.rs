@@ -130,7 +130,7 @@ impl Log {
         self.repair_aborts(&faults, first_recovered, now.wall)?;
         self.fold(first_recovered, recovery, now.wall)?;
         self.check_end(recovery)?;
-        if is_epoch_file_lost {
+        if is_epoch_file_lost || self.lacks_first_epoch(recovery.log_start_offset)? {
             self.rebuild_epochs()?;
         } else if !self.is_metadata() {
             self.check_epochs(&listed_epochs, recovery)?;

@@ -29,12 +29,15 @@ pub struct Retired {
     pub segments: Vec<(Offset, RetentionReason)>,
     /// Files to unlink.
     pub files: Vec<String>,
+    /// Whether retention has more to remove after the next sync.
+    pub awaits_sync: bool,
 }
 
 impl Log {
     /// Removes segments that are below the log start or exceed size or time retention, provided that they are below the
     /// high watermark. The active segment is rolled first, so the log always has a segment. Without the `delete`
-    /// policy, only the log start applies. Advances the log start to the first remaining segment.
+    /// policy, only the log start applies. Advances the log start to the first remaining segment. A replicated log
+    /// removes one segment per sync.
     ///
     /// Source: Kafka UnifiedLog.deleteOldSegments.
     pub fn apply_retention(&mut self, now: Now) -> Result<Retired, StorageError> {
@@ -46,7 +49,7 @@ impl Log {
         }
         match self.retire_old_segments(now, &mut retired) {
             // Unlinking the files retired so far frees resources. The next call does the rest.
-            Err(error) if error.shortage().is_some() && !retired.files.is_empty() => {}
+            Err(error) if error.shortage().is_some() && retired != Retired::default() => {}
             done => done?,
         }
         Ok(retired)
@@ -58,6 +61,11 @@ impl Log {
                 self.roll(now.wall)?;
             }
             let base = self.segments[0].base_offset;
+            // A power loss may keep any subset of the unsynced renames, and recovery would take the gaps for damage.
+            if self.config.is_replicated && (!self.is_retirement_durable() || self.sync.owes_for(base)) {
+                retired.awaits_sync = true;
+                break;
+            }
             self.retire_first_segment(retired)?;
             retired.segments.push((base, reason));
             self.sync.owe_retirement(self.directory.clone());

@@ -131,6 +131,16 @@ impl SyncState {
         self.owed.extend(steps.into_iter().map(|step| Owed { step, segment: Some(segment) }));
     }
 
+    /// Whether the roll of the segment with base offset `segment` is not durable yet.
+    pub(crate) fn owes_for(&self, segment: Offset) -> bool {
+        self.owed.iter().any(|owed| owed.segment == Some(segment))
+    }
+
+    /// Whether the log directory has yet to be synced for the creation of this log.
+    pub(crate) fn owes_creation(&self) -> bool {
+        self.owed.iter().any(|owed| matches!(&owed.step, SyncStep::Directory(path) if path.is_empty()))
+    }
+
     /// Queues the directory sync that keeps removed segments from reappearing after a power loss.
     pub(crate) fn owe_retirement(&mut self, directory: String) {
         self.owe([SyncStep::Directory(directory)]);

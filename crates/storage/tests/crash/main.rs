@@ -2,7 +2,9 @@
 //! all surviving data must have been appended, producer state must equal a replay, and every read must match a plain
 //! scan.
 
+#[path = "../common/mod.rs"]
 mod common;
+mod follower;
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;

@@ -1,0 +1,189 @@
+//! What a follower does to its log: acknowledging, truncating, starting over.
+
+use std::rc::Rc;
+
+use fencepost_kit::{Cluster, batch, requests, single_batch};
+use fencepost_protocol::messages::{DeleteRecordsRequest, FetchRequest, delete_records_request};
+use fencepost_types::{ErrorCode, Offset, TopicPartition};
+
+const TIMED_OUT: i16 = ErrorCode::RequestTimedOut.code();
+const SMALL_SEGMENTS: (&str, &str) = ("segment.ms", "1");
+
+/// Broker 2 follows broker 1 in `t-0`.
+fn pair(settings: &[(&str, &str)], configs: &[(&str, &str)]) -> Rc<Cluster> {
+    let c = Cluster::with(2, settings);
+    c.create_topic("t", &[&[1, 2]], configs);
+    c.advance_ms(100);
+    c
+}
+
+fn append(c: &Cluster, transactional_id: Option<&str>, records: bytes::Bytes) -> i64 {
+    let request = requests::produce(transactional_id, -1, vec![("t", 0, records)]);
+    let response = c.client(c.leader("t", 0)).call(11, &request);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    c.advance_ms(5);
+    response.responses[0].partition_responses[0].base_offset
+}
+
+fn delete_records(c: &Cluster, topic: &str, partition_index: i32, offset: i64) {
+    use delete_records_request::{Partitions, Topics};
+    let topics =
+        vec![Topics { name: topic.to_owned(), partitions: vec![Partitions { partition_index, offset }] }];
+    let response = c.client(1).call(2, &DeleteRecordsRequest { topics, timeout_ms: 5_000 });
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+}
+
+fn rejoin(c: &Cluster, id: i32) {
+    c.start(id);
+    c.run_until(|| c.isr("t", 0) == [1, 2]);
+    c.assert_replicas_equal("t", 0);
+}
+
+/// Under `fsync` or `flush.messages`, a fetch offset is sent only once a power cut would keep all below it.
+/// Covers: cluster/F2
+#[test]
+fn a_follower_syncs_before_it_acknowledges() {
+    for c in [pair(&[("fencepost.durability", "fsync")], &[]), pair(&[], &[("flush.messages", "1")])] {
+        c.hold_syncs(2, true);
+        assert_eq!(c.produce("t", 0, -1, &["a"]), TIMED_OUT);
+        assert_eq!(c.node(2).standing("t", 0).log_end_offset, Offset(1));
+        c.hold_syncs(2, false);
+        assert_eq!(c.produce("t", 0, -1, &["b"]), 0);
+        c.power_cut(2, 1);
+        assert_eq!(c.batches(2, "t", 0), c.batches(1, "t", 0));
+    }
+}
+
+/// Nor does it acknowledge what a full disk or a wrong checksum kept out of its log. It continues by itself.
+/// Covers: cluster/F2
+#[test]
+fn a_follower_acknowledges_only_what_it_holds() {
+    let c = pair(&[], &[]);
+    assert_eq!(c.produce("t", 0, -1, &["a"]), 0);
+    c.disk(2, 0).faults.fail_writes(Some("t-0/"));
+    assert_eq!(c.produce("t", 0, -1, &["b"]), TIMED_OUT);
+    c.disk(2, 0).faults.fail_writes(None);
+    c.rewrite::<FetchRequest>(|seen, response| {
+        for part in response.responses.iter_mut().flat_map(|it| &mut it.partitions).filter(|_| seen.to == 1) {
+            let mut bytes = part.records.take().unwrap_or_default().into_bytes().to_vec();
+            bytes[65] ^= 1;
+            part.records = Some(bytes::Bytes::from(bytes).into());
+        }
+    });
+    c.advance_ms(3_000);
+    assert_eq!(c.node(1).standing("t", 0).high_watermark, Offset(1));
+    c.heal();
+    c.run_until(|| c.node(1).standing("t", 0).high_watermark == Offset(2));
+    c.assert_replicas_equal("t", 0);
+}
+
+/// A former leader drops what it alone has, and nothing else.
+/// Covers: cluster/F6
+#[test]
+fn a_former_leader_truncates_its_uncommitted_tail() {
+    let c = pair(&[], &[]);
+    assert_eq!(c.produce("t", 0, -1, &["a"]), 0);
+    c.cut(1, 2);
+    assert_eq!(c.produce("t", 0, 1, &["lost", "lost"]), 0);
+    c.move_leader("t", 0, 2);
+    assert_eq!(c.produce("t", 0, 1, &["b", "c", "d"]), 0);
+    c.clear_seen();
+    c.heal();
+    assert_eq!(c.produce("t", 0, -1, &["e"]), 0);
+    assert_eq!(c.batches(1, "t", 0), c.batches(2, "t", 0));
+    let topics =
+        c.seen::<FetchRequest>().into_iter().filter(|it| it.to == 2).flat_map(|it| it.request.topics);
+    assert_eq!(topics.map(|topic| topic.partitions[0].fetch_offset).min(), Some(1));
+}
+
+/// After an unclean election it drops checkpointed records too, and the next startup does not take that for damage.
+/// Covers: cluster/F6
+#[test]
+fn a_truncation_below_the_checkpoints_survives_a_power_cut() {
+    let c = pair(&[], &[]);
+    assert_eq!(c.produce("t", 0, -1, &["a"]), 0);
+    c.stop(2);
+    assert_eq!(c.produce("t", 0, -1, &["lost"; 9]), 0);
+    c.stop(1);
+    c.start(2);
+    assert_eq!(c.elect_unclean("t", 0), 0);
+    assert_eq!(c.produce("t", 0, -1, &["b"]), 0);
+    rejoin(&c, 1);
+    c.power_cut(1, 1);
+    rejoin(&c, 1);
+    c.move_leader("t", 0, 1);
+    c.advance_ms(100);
+    assert_eq!(c.values("t", 0), ["a", "b"]);
+}
+
+/// Behind the leader's log start, it starts over there: at a batch, inside one, or at the log end.
+#[test]
+fn a_follower_restarts_at_the_leaders_log_start() {
+    let (c, starts) = (Cluster::new(2), [(0, 4), (1, 5), (2, 6)]);
+    c.create_topic("t", &[&[1, 2][..]; 3], &[]);
+    (0..3).for_each(|partition| assert_eq!(c.produce("t", partition, -1, &["a", "b"]), 0));
+    c.stop(2);
+    for (partition, start) in starts {
+        assert_eq!([["c", "d"], ["e", "f"]].map(|values| c.produce("t", partition, -1, &values)), [0, 0]);
+        delete_records(&c, "t", partition, start);
+    }
+    for seed in 0..2 {
+        c.start(2);
+        for (partition, _) in starts {
+            c.run_until(|| c.isr("t", partition) == [1, 2]);
+            assert_eq!(c.node(2).standing("t", partition), c.node(1).standing("t", partition));
+            c.assert_replicas_equal("t", partition);
+        }
+        c.power_cut(2, seed);
+    }
+}
+
+/// Producer state and the last stable offset are the leader's, whatever the follower's own limits.
+/// Covers: cluster/F7
+#[test]
+fn a_follower_has_its_leaders_batches_and_producers() {
+    let c = Cluster::stopped(2, &[("transaction.partition.verification.enable", "false")]);
+    c.set(2, "fencepost.producer.entries.partition.max", "1");
+    c.set(2, "message.max.bytes", "10");
+    c.set(2, "compression.type", "gzip");
+    c.set(2, "log.message.timestamp.type", "LogAppendTime");
+    c.start_all(&[1, 2]);
+    c.create_topic("t", &[&[1, 2]], &[]);
+    append(&c, None, batch((7, 0), 0, false, c.wall(), &["idempotent"]));
+    append(&c, Some("aborted"), batch((8, 0), 0, true, c.wall(), &["aborted"]));
+    append(&c, Some("open"), batch((9, 0), 0, true, c.wall(), &["open"]));
+    c.client(1).call(1, &requests::write_markers(vec![requests::marker((8, 0), false, 0, &[("t", 0)])]));
+    c.advance_ms(600);
+    let [leader, follower] = [1, 2].map(|id| {
+        let replica = c.node(id).broker().replica(&TopicPartition::new("t", 0)).unwrap();
+        let producers = replica.with(|state| state.log.producer_states().restorable()).unwrap();
+        assert_eq!(c.node(id).standing("t", 0).last_stable_offset, Offset(2));
+        (producers, c.batches(id, "t", 0), c.disk(id, 0).content("t-0/00000000000000000000.txnindex"))
+    });
+    assert_eq!(follower, leader);
+}
+
+/// A follower copies a compacted log with its gaps, and then compacts and deletes by itself.
+#[test]
+fn compaction_and_retention_run_on_followers() {
+    let chores = [("log.cleaner.backoff.ms", "1000"), ("log.retention.check.interval.ms", "1000")];
+    let c = pair(&chores, &[SMALL_SEGMENTS, ("cleanup.policy", "compact")]);
+    let overwrite = || {
+        let last = (0..8).map(|_| append(&c, None, single_batch(c.wall(), Some(b"key"), b"value"))).max();
+        c.advance_ms(3_000);
+        last.unwrap()
+    };
+    let bases = || c.batches(2, "t", 0).iter().map(|batch| batch.base_offset().0).collect::<Vec<_>>();
+    c.stop(2);
+    overwrite();
+    rejoin(&c, 2);
+    assert_eq!(bases(), [6, 7]);
+    c.kill(2);
+    rejoin(&c, 2);
+    overwrite();
+    assert_eq!(bases(), [14, 15]);
+    c.set_config(2, "t", "cleanup.policy", "delete");
+    delete_records(&c, "t", 0, overwrite());
+    c.advance_ms(1_000);
+    assert_eq!(bases(), [23], "one check removes all segments");
+}
