@@ -27,6 +27,7 @@ SCENARIOS = {
     'observer': ('full', membership.observer),
     'static-voters': ('full', membership.static_voters),
     'coordinators': ('full', transactions.coordinators),
+    'owed-markers': ('full', transactions.owed_markers),
     'secured': ('full', administration.secured),
     'directories': ('full', directories.directories),
     'moves': ('full', moves.moves),

@@ -1,4 +1,5 @@
 """Transactions whose coordinator and partition leaders are on different brokers."""
+import itertools
 import subprocess
 import sys
 
@@ -9,6 +10,8 @@ from process import KAFKA, k
 STATE, OFFSETS = '__transaction_state', '__consumer_offsets'
 # As many as the settings of the cluster give.
 PARTITIONS = 3
+# More than three blocks.
+IDS_PER_BROKER = 3400
 
 
 def pipeline(bootstrap):
@@ -85,3 +88,46 @@ def coordinators(run):
         coordinate()
     same_producers(cluster, 'transacted')
     return str(load)
+
+
+def owed_markers(run):
+    """A coordinator resigns after half of its markers. The other implementation finishes, in both protocol versions."""
+    cluster = run.cluster('fencepost.cluster.coordinators=true', 'transaction.state.log.num.partitions=1')
+    java, ours, far = cluster.start(cluster.broker(1, java=True), cluster.broker(11), cluster.broker(12, relayed=True))
+    cluster.create(STATE, [[ours, java]], 'cleanup.policy=compact', 'min.insync.replicas=2')
+    leaders, producer_ids, end = [java, ours, far], set(), 0
+    cluster.create('owed', [[node] for node in leaders])
+    for first, successor in ((ours, java), (java, ours)):
+        decided = {}
+        far.relay.cut()
+        for is_version_2, commit in itertools.product((False, True), repeat=2):
+            name = f'{first.id}-{is_version_2}-{commit}'
+            _, pid, epoch = first.ask('init_pid', name)
+            # Fencepost stores the previous epoch in a tag of its own, which Java must skip.
+            _, pid, epoch = first.ask('init_pid', name, pid=pid, epoch=epoch)
+            if not is_version_2:
+                first.ask('add_partitions', name, pid, epoch, {'owed': list(range(len(leaders)))})
+            for index, node in enumerate(leaders):
+                records = k.batch([name.encode()], pid, epoch, 0, transactional=True)
+                equal(node.ask('produce', 'owed', records, index, txn_id=name, version=12 if is_version_2 else 9)[0], 'NONE')
+            equal(first.ask('end_txn', name, pid, epoch, commit, version=5 if is_version_2 else 3)[0], 'NONE')
+            decided[name] = 'Commit' if commit else 'Abort'
+            producer_ids.add(pid)
+        cluster.reassign(STATE, [[successor, first]])
+        cluster.elect(STATE, successor)
+
+        def await_all(phase):
+            for name, result in decided.items():
+                until(f'{name} in {phase}', lambda: equal(successor.ask('describe_txn', name)['state'], phase + result))
+        await_all('Prepare')
+        equal(far.ask('lso', 'owed', 2), end)
+        far.relay.mend()
+        await_all('Complete')
+        for index, node in enumerate(leaders):
+            end = node.offset('owed', partition=index)
+            equal(node.ask('lso', 'owed', index), end)
+            equal(len(node.ask('fetch', 'owed', partition=index, isolation=k.READ_COMMITTED)['aborted']), len(producer_ids) // 2)
+    probes, expected = [node.probe() for node in leaders], len(producer_ids) + len(leaders) * IDS_PER_BROKER
+    producer_ids.update(probe.init_pid()[1] for _ in range(IDS_PER_BROKER) for probe in probes)
+    equal(len(producer_ids), expected)
+    return f'8 transactions finished by a successor, {expected} distinct producer ids'

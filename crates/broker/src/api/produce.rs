@@ -88,7 +88,8 @@ struct Part {
     records: Option<Bytes>,
     /// The producer and base sequence of its first batch, if that is transactional.
     transactional: Option<(ProducerId, ProducerEpoch, Sequence)>,
-    guard: Option<VerificationGuard>,
+    /// A guard holds only in its tenure: a follower that truncates its log numbers the guards anew.
+    guard: Option<(VerificationGuard, Tenure)>,
 }
 
 /// A part that is in the log. Its result holds once `end_offset` is acknowledged within `tenure`.
@@ -274,12 +275,18 @@ fn check_after_append(leader: &Replica) -> Result<(), ErrorCode> {
 
 impl Part {
     /// See [`Replica::start_verification`]. Malformed records join no transaction; the append rejects them.
-    fn start_verification(&self, cx: &Cx, asker: &Asker) -> Result<Option<VerificationGuard>, ErrorCode> {
+    fn start_verification(
+        &self,
+        cx: &Cx,
+        asker: &Asker,
+    ) -> Result<Option<(VerificationGuard, Tenure)>, ErrorCode> {
         let version = asker.request.api_version;
         match self.transactional.filter(|_| self.is_single_batch(version)) {
             None => Ok(None),
             Some((id, epoch, sequence)) => {
-                self.replica.start_verification(cx, id, epoch, sequence, version >= IMPLICIT_ADD_FROM, asker)
+                let adds = version >= IMPLICIT_ADD_FROM;
+                let guard = self.replica.start_verification(cx, id, epoch, sequence, adds, asker)?;
+                guard.map(|guard| Ok((guard, self.replica.tenure()?))).transpose()
             }
         }
     }
@@ -298,6 +305,7 @@ impl Part {
         let is_replicated = replicas.transpose().map_err(result)?.is_some();
         let batch = validate(records, &rules, AppendOrigin::Client { produce_version }, cx.now.wall)
             .map_err(|refusal| PartitionResult::content(&refusal, &replica.name, log_start_offset))?;
+        let (guard, tenure) = guard.map_or((None, tenure), |(guard, tenure)| (Some(guard), tenure));
         let outcome = replica.append_as_leader(cx, tenure, &batch, guard, Some(asker)).map_err(result)?;
         let (base_offset, last_offset, log_append_time) = match outcome {
             AppendOutcome::Appended(new) => (new.base_offset, new.last_offset, new.log_append_time),

@@ -201,8 +201,8 @@ impl MarkerRound {
 
 impl TransactionHost {
     /// What to do about a partition whose marker got `code`. A marker is dropped only if the metadata shows that the partition
-    /// was deleted (coordinator traps 34 and 35). The metadata is not merely behind: the partition was added by
-    /// this coordinator, or by one whose metadata ended before this one's election.
+    /// was deleted (coordinator traps 34 and 35). As in Kafka, the metadata that has elected this
+    /// coordinator is taken to have every partition that its predecessors added.
     pub(super) fn marker_action(&self, name: &TopicPartition, code: ErrorCode) -> MarkerAction {
         let is_deleted = || self.cluster.image().partition(&name.topic, name.partition).is_none();
         if code == ErrorCode::UnknownTopicOrPartition && is_deleted() {
