@@ -1,7 +1,7 @@
 //! A clean shutdown. The edge calls [`Broker::begin_shutdown`], and serves on until the state is `ShuttingDown`. Then it stops
 //! reading, calls [`Broker::end_waits`], sends the remaining responses, and calls [`Broker::stop`].
 
-use fencepost_metadata::lifecycle::Lifecycle;
+use fencepost_metadata::lifecycle::{BrokerState, Lifecycle};
 use fencepost_types::Now;
 
 use crate::broker::Broker;
@@ -12,6 +12,10 @@ impl Broker {
     /// `fencepost.shutdown.timeout.ms`; on a standalone node at once.
     pub fn begin_shutdown(&self, now: Now) {
         self.kernel.enter(now, |cx| self.membership.leave(cx, Lifecycle::shut_down));
+        if self.state() == BrokerState::PendingControlledShutdown {
+            // The controller waits for the other brokers' next heartbeats, which takes up to 2 s.
+            self.kernel.enter(now, |cx| self.node.replicas.sync_ahead_of_close(cx));
+        }
     }
 
     /// After a fatal error, lets other brokers take over before the session ends (cluster §6.3). The state becomes `ShuttingDown`

@@ -8,7 +8,7 @@ use fencepost_protocol::messages::{
     BrokerHeartbeatRequest, BrokerRegistrationRequest, FetchRequest, UnregisterBrokerRequest,
 };
 use fencepost_storage::Disk;
-use fencepost_types::{BrokerId, ErrorCode};
+use fencepost_types::{BrokerId, ErrorCode, TopicPartition};
 
 const CLEAN_FILE: &str = ".kafka_cleanshutdown";
 const NOT_LEADER: i16 = ErrorCode::NotLeaderOrFollower as i16;
@@ -251,12 +251,16 @@ fn a_controlled_shutdown_hands_over_quickly() {
     }
 }
 
-/// Without a controller, a shutdown ends with the session, and is clean.
+/// Without a controller, a shutdown ends with the session, and is clean. The logs are synced during the wait.
 #[test]
 fn a_shutdown_without_a_controller_is_bounded() {
     let cluster = lone_leader(&[]);
     cluster.cut(1, QUORUM);
     cluster.begin_stop(1);
+    cluster.settle();
+    let replica = cluster.node(1).broker().replica(&TopicPartition::new("t", 0)).unwrap();
+    assert_eq!(replica.with(|state| state.log.durable_end().0), Ok(1));
+    drop(replica);
     assert!((7_000..=9_000).contains(&cluster.run_until(|| !cluster.is_running(1))));
     assert!(is_marked_clean(&cluster));
 }

@@ -41,6 +41,16 @@ impl Replicas {
         }
     }
 
+    /// Queues a sync of everything that has been appended, so that [`Self::close`] has little left to write.
+    pub fn sync_ahead_of_close(&self, cx: &Cx) {
+        for replica in self.all() {
+            replica.visit(|state| {
+                state.sync.is_flush_due = true;
+                replica.queue(cx, state);
+            });
+        }
+    }
+
     /// Once all replicas are open, removes the checkpoint entries of partitions that have no replica here.
     ///
     /// Errors: the disk fails. A lack of space or file handles only postpones the write.

@@ -200,6 +200,7 @@ impl Membership {
                     "waiting for the last session of this node.id to end, which takes up to broker.session.timeout.ms after a restart"
                 ),
                 Outcome::Refused(code) => tracing::warn!(%code, "the controller refuses this broker"),
+                Outcome::Heard { should_shut_down: true, .. } => tracing::info!("the controller has granted the shutdown"),
                 Outcome::Heard { .. } | Outcome::Unanswered => {}
             }
             state.lifecycle.answered(now, outcome);
