@@ -31,7 +31,6 @@ use std::sync::Arc;
 
 use fencepost_engine::{Cx, LogLimit, LogStarts, Replica, Replicas};
 use fencepost_metadata::image::Topic;
-use fencepost_peers::{ControllerLink, Network};
 use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition, Uuid};
 
 use crate::cluster::controller::ControllerClient;
@@ -55,9 +54,6 @@ use versions::ServedVersions;
 pub(crate) struct Node {
     pub(crate) cluster: Arc<ClusterView>,
     pub(crate) controller: ControllerClient,
-    /// For this broker's own requests to the controller, and to other brokers.
-    pub(crate) link: Arc<dyn ControllerLink>,
-    pub(crate) network: Arc<dyn Network>,
     /// `None` without an authorizer.
     pub(crate) authorization: Option<Arc<Authorization>>,
     pub(crate) replicas: Arc<Replicas>,
