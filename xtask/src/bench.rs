@@ -2,7 +2,7 @@
 
 mod authorizer;
 mod compaction;
-mod machine;
+pub mod machine;
 mod metadata;
 mod page;
 mod security;
@@ -17,7 +17,7 @@ use clap::{Args, ValueEnum};
 use crate::summary::Summary;
 
 /// Where the figures are written.
-const PAGE: &str = "docs/performance.md";
+pub const PAGE: &str = "docs/performance.md";
 
 /// What to measure.
 #[derive(Args, Debug)]

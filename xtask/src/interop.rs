@@ -2,6 +2,7 @@
 
 mod authorizer;
 mod bounce;
+mod cluster;
 mod connections;
 mod console;
 mod crash;
@@ -69,7 +70,7 @@ pub struct Interop {
     executable: Option<PathBuf>,
     /// Rounds of crash, for each client, of restarts, sequences of differential, and of kills in each scenario of streams: 10; restarts
     /// in each scenario of bounce: 20; flipped bits of damage, for each kind of file: 200; starts of dev: 1000;
-    /// transactions of hanging: 100.
+    /// transactions of hanging: 100; moves, kills or measurements of cluster: 50, 60, 5.
     #[arg(long)]
     rounds: Option<u32>,
     /// Clients of the crash runner, of the matrix, of secure or of the suites; all by default.
@@ -82,16 +83,22 @@ pub struct Interop {
     #[arg(short = 'm', long)]
     methods: Option<String>,
     /// The one scenario of streams, bounce or dev to run, or the cases of hostile (B6, S1); `fencepost` leaves Kafka out of hanging.
-    /// For docs, one page such as docs/runbook.md.
+    /// For docs, one page such as docs/runbook.md. For cluster, scenarios or tiers separated by commas.
     #[arg(long)]
     scenario: Option<String>,
+    /// Run every scenario of cluster, not only the quick ones.
+    #[arg(long, conflicts_with = "scenario")]
+    all: bool,
+    /// Releases of Apache Kafka for cluster; by default the newest and the oldest that are supported.
+    #[arg(long)]
+    kafka: Vec<String>,
     /// Number of swaps: by default 20 if swap is named, otherwise 4.
     #[arg(long)]
     swaps: Option<u32>,
     /// Partitions of txn-commands; 10,000 by default.
     #[arg(long)]
     partitions: Option<u32>,
-    /// Let docs write the output of commands into the pages.
+    /// Let docs write the output of commands into the pages, and cluster its measurements.
     #[arg(long)]
     record: bool,
     /// Seed of the random choices.

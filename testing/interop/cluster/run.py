@@ -122,12 +122,17 @@ def main():
     parser.add_argument('--rounds', type=int, help='leadership moves (50), kills of failover (60), or rounds of throughput (5)')
     parser.add_argument('--session-ms', type=int, default=3000, help='broker.session.timeout.ms of failover')
     parser.add_argument('--seed', type=int, default=1)
+    parser.add_argument('--install', action='store_true', help='only fetch the releases')
     options = parser.parse_args()
     wanted = set(options.scenario.split(','))
     if unknown := wanted - set(SCENARIOS) - {tier for tier, _ in SCENARIOS.values()}:
         parser.error(f'no scenario named {", ".join(unknown)}; there are:\n{listing}')
     names = [name for name, (tier, _) in SCENARIOS.items() if options.all or wanted & {name, tier}]
     versions = options.kafka or VERSIONS
+    if options.install:
+        for version in versions:
+            Release(version, None)
+        return 0
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     # Quick scenarios mostly wait and have no time bounds, so the releases run side by side.
     with multiprocessing.Pool(len(versions) if all(SCENARIOS[name][0] == 'quick' for name in names) else 1) as pool:

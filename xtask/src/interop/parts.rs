@@ -4,14 +4,23 @@ use anyhow::Result;
 
 use super::hanging::{self, without_alarms};
 use super::{
-    Checks, Interop, bounce, connections, crash, dump, hostile, kafka_tests, matrix, races, secure, streams,
-    swap, versions,
+    Checks, Interop, bounce, cluster, connections, crash, dump, hostile, kafka_tests, matrix, races, secure,
+    streams, swap, versions,
 };
 use crate::broker::{Broker, Setup};
 
 /// The parts that run when none is named.
-pub const QUICK: [&str; 8] =
-    ["python", "java", "tools", "connections", "quick-matrix", "quick-secure", "monitoring", "docs"];
+pub const QUICK: [&str; 9] = [
+    "python",
+    "java",
+    "tools",
+    "connections",
+    "quick-matrix",
+    "quick-secure",
+    "monitoring",
+    "docs",
+    "cluster",
+];
 
 /// One named group of checks.
 pub struct Part {
@@ -79,6 +88,21 @@ pub const PARTS: &[Part] = &[
         name: "docs",
         about: "The shell blocks of the README, the runbook and the other tested pages",
         run: |setup, options| super::docs(&setup, options),
+    },
+    Part {
+        name: "cluster",
+        about: "Admin tools, following, leading and transactions in Apache Kafka 4.4 and 4.1 clusters",
+        run: |setup, options| cluster::run(&setup, options, "quick"),
+    },
+    Part {
+        name: "cluster-full",
+        about: "The longer cluster scenarios: truncation, eligible leaders, security, 50 moves, migration",
+        run: |setup, options| cluster::run(&setup, options, "full,newest"),
+    },
+    Part {
+        name: "cluster-measured",
+        about: "Timeouts, ten minutes of kills, and throughput with three replicas, against Kafka",
+        run: |setup, options| cluster::run(&setup, options, "measured"),
     },
     Part {
         name: "secure",
