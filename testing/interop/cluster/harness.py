@@ -17,7 +17,7 @@ from relay import Relay
 WAIT_S, POLL_S, POLL_MAX_S = 90, 0.05, 0.5
 FIRST_CONTROLLER = 1001
 # Shorter waits and fewer threads than Kafka's defaults.
-BRISK = ('broker.session.timeout.ms=4000', 'broker.heartbeat.interval.ms=400', 'replica.lag.time.max.ms=3000', 'replica.fetch.backoff.ms=200',
+BRISK = ('broker.session.timeout.ms=4000', 'broker.heartbeat.interval.ms=1000', 'replica.lag.time.max.ms=3000', 'replica.fetch.backoff.ms=200',
          'controller.quorum.fetch.timeout.ms=5000', 'auto.leader.rebalance.enable=false', 'group.initial.rebalance.delay.ms=0',
          'offsets.topic.num.partitions=3', 'transaction.state.log.num.partitions=3', 'log.cleaner.backoff.ms=500',
          'log.cleaner.dedupe.buffer.size=4194304', 'num.network.threads=1', 'num.io.threads=2')
