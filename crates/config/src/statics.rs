@@ -72,6 +72,7 @@ impl StaticConfig {
             config.get(&format!("fencepost.{name}.listener")).is_some_and(|url| url.starts_with("https://"))
         };
         listeners.extend(["admin", "metrics"].into_iter().filter(is_https).map(String::from));
+        listeners.extend((!config.is_standalone()).then(|| config.controller_listener().0));
         config.ignored = config.values.keys().filter_map(|name| ignored_key(name, &listeners)).collect();
         config.ignored.iter().try_for_each(|ignored| check_prefix(&ignored.name, &listeners))?;
         config.check_group_protocols()?;

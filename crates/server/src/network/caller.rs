@@ -1,6 +1,7 @@
 //! The thread of one outgoing connection.
 
 use std::io;
+use std::pin::Pin;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -29,7 +30,12 @@ pub(super) struct Caller {
     route: Route,
     disconnects: watch::Receiver<u64>,
     link: Option<Link>,
+    /// Outlives a call that times out. Otherwise a login that takes longer than one heartbeat would never finish.
+    connecting: Option<Connecting>,
 }
+
+/// Ends within `socket.connection.setup.timeout.ms`.
+type Connecting = Pin<Box<dyn Future<Output = Result<Link, ClientError>> + Send>>;
 
 /// A runtime whose end does not wait for a name lookup, and which may be dropped on any thread.
 pub(super) struct Runtime(Option<tokio::runtime::Runtime>);
@@ -66,7 +72,7 @@ impl Caller {
         route: Route,
         disconnects: watch::Receiver<u64>,
     ) -> Self {
-        Self { network, clock, route, disconnects, link: None }
+        Self { network, clock, route, disconnects, link: None, connecting: None }
     }
 
     async fn run(mut self, mut waiting: mpsc::Receiver<Call>) {
@@ -95,7 +101,7 @@ impl Caller {
                 biased;
                 changed = self.disconnects.changed() => {
                     changed.ok()?;
-                    self.link = None;
+                    (self.link, self.connecting) = (None, None);
                 }
                 call = timeout(IDLE_MAX, waiting.recv()) => match call {
                     Ok(call) => return call,
@@ -109,11 +115,7 @@ impl Caller {
         // A connection whose SASL session is about to end is replaced, in place of logging in again (KIP-368).
         let link = match self.link.take().filter(Link::is_usable) {
             Some(link) => link,
-            None => {
-                let network = self.network.upgrade().ok_or(PeerError::Disconnected)?;
-                let config = network.security.lock().config_of(self.route.channel);
-                Link::connect(&self.route.peer.to_string(), &config).await.map_err(peer_error)?
-            }
+            None => self.connect().await?,
         };
         let (link, api_key) = (self.link.insert(link), request.api_key);
         let (low, high) = link.apis().range(api_key).ok_or(PeerError::UnsupportedVersion)?;
@@ -123,6 +125,18 @@ impl Caller {
             .await
             .map_err(peer_error)?;
         Ok(Answer { version: reply.version, body: reply.body })
+    }
+
+    async fn connect(&mut self) -> Result<Link, PeerError> {
+        let network = self.network.upgrade().ok_or(PeerError::Disconnected)?;
+        let connecting = self.connecting.get_or_insert_with(|| {
+            let config = network.security.lock().config_of(self.route.channel);
+            let address = self.route.peer.to_string();
+            Box::pin(async move { Link::connect(&address, &config).await })
+        });
+        let link = connecting.await;
+        self.connecting = None;
+        link.map_err(peer_error)
     }
 }
 

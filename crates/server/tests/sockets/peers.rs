@@ -25,6 +25,7 @@ fn network(properties: &str) -> Result<Arc<PeerNetwork>, String> {
     );
     let pairs = text.split('|').filter_map(|line| line.split_once('='));
     let statics = StaticConfig::new(pairs.map(|(key, value)| (key.to_owned(), value.to_owned()))).unwrap();
+    assert!(statics.ignored().is_empty(), "{:?}", statics.ignored());
     PeerNetwork::new(
         ConfigView { statics: &statics, configs: &Default::default(), node_id: BrokerId(1) },
         Clock::start(),
@@ -80,6 +81,19 @@ fn a_silent_peer_delays_only_its_own_route() {
     let dropped = send(&network, &dead, metadata(), NEVER_MS);
     network.close();
     assert_eq!(dropped.recv_timeout(PATIENCE), Err(RecvTimeoutError::Disconnected));
+}
+
+/// A slow handshake is continued by the next call, and not begun again.
+#[test]
+fn a_handshake_outlives_a_call_that_times_out() {
+    let slow = TcpListener::bind("127.0.0.1:0").unwrap();
+    let route = route(slow.local_addr().unwrap().port(), Channel::Lifecycle);
+    let network = network("socket.connection.setup.timeout.ms=600000").unwrap();
+    for _ in 0..3 {
+        assert_eq!(call(&network, &route, metadata(), 20), Err(PeerError::TimedOut));
+    }
+    slow.set_nonblocking(true).unwrap();
+    assert!(slow.incoming().map_while(Result::ok).count() <= 1);
 }
 
 /// Keys: sasl.mechanism.controller.protocol, sasl.mechanism.inter.broker.protocol, ssl.endpoint.identification.algorithm
