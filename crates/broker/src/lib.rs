@@ -56,6 +56,7 @@ pub use broker::Broker;
 pub use cluster::listeners::{Listener, Listeners, Reconfigurable};
 pub use cluster::logins::jwks::{JwksSettings, JwksSource};
 pub use cluster::metadata_log::format::Format;
+pub use cluster::source::{QuorumReading, Trouble};
 pub use directories::startup::{Disks, LogDisk};
 pub use fencepost_config::{Durability, SecurityProtocol};
 pub use fencepost_engine::{

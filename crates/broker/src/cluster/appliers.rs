@@ -97,7 +97,11 @@ impl Publisher {
         }
         let appliers = self.appliers.lock();
         if !appliers.is_empty() && image.offset() > self.view.image().offset() {
-            self.run(cx, &appliers, self.show(image));
+            if image.is_idle_since(&self.view.image()) {
+                self.view.set_image(image, &Delta::default());
+            } else {
+                self.run(cx, &appliers, self.show(image));
+            }
             self.report_applied(cx);
         }
     }

@@ -40,8 +40,8 @@ pub struct QuorumReading {
     pub high_watermark: Offset,
     /// The end of this node's log.
     pub log_end_offset: Offset,
-    /// The timestamp of the last committed record from a remote quorum; [`Millis::NONE`] without one.
-    pub last_record_at: Millis,
+    /// The timestamp of the last committed record from a remote quorum.
+    pub last_record_at: Option<Millis>,
     /// Why the last request for the log failed, if it did.
     pub trouble: Option<Trouble>,
 }

@@ -15,6 +15,7 @@ use fencepost_types::{Now, Offset, PartitionIndex, TopicName, TopicPartition};
 use super::readings::{Standing, standing};
 use crate::broker::Broker;
 use crate::replication::alter_partition::IsrChanges;
+use crate::cluster::source::QuorumReading;
 
 /// The state of a broker in numbers.
 #[derive(Debug)]
@@ -33,6 +34,10 @@ pub struct Census {
     pub is_active_controller: bool,
     /// Where this broker is in its life.
     pub state: BrokerState,
+    /// What this node knows of the metadata quorum.
+    pub quorum: QuorumReading,
+    /// The offset of the published image.
+    pub metadata_offset: Offset,
     /// The registered brokers that are not fenced.
     pub active_brokers: usize,
     /// Leaders elected from outside the in-sync and eligible replicas, since startup.
@@ -149,6 +154,8 @@ impl Broker {
                 .embedded()
                 .is_some_and(|own| own.cell.coordinator_epoch().is_ok()),
             state: self.state(),
+            quorum: self.source.reading(),
+            metadata_offset: cluster.image().offset(),
             active_brokers: cluster.image().brokers().values().filter(|broker| !broker.fenced).count(),
             isr_changes: self.node.alter_partitions.counts(),
             follower_lag_max: fetchers.max_lag,

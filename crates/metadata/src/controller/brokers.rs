@@ -117,6 +117,7 @@ impl Controller {
             in_controlled_shutdown: amended.is_some_and(|old| old.in_controlled_shutdown),
             directories: sorted(&registration.directories),
             cordoned_directories: Vec::new(),
+            has_reported_cordons: false,
         };
         let mut records: Vec<MetadataRecord> = self.abort_of_open_transaction().into_iter().collect();
         if let Some(old) = replaced {

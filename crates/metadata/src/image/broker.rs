@@ -60,6 +60,8 @@ pub struct Broker {
     pub directories: Vec<Uuid>,
     /// The directories that accept no new replicas.
     pub cordoned_directories: Vec<Uuid>,
+    /// Whether a record has listed them. Kafka tells an empty list from one that the broker has not reported yet.
+    pub has_reported_cordons: bool,
 }
 
 impl Broker {
@@ -126,6 +128,7 @@ impl Broker {
             in_controlled_shutdown: record.in_controlled_shutdown,
             directories: record.log_dirs.clone(),
             cordoned_directories: record.cordoned_log_dirs.clone().unwrap_or_default(),
+            has_reported_cordons: record.cordoned_log_dirs.is_some(),
         }
     }
 
@@ -159,8 +162,7 @@ impl Broker {
             fenced: self.fenced,
             in_controlled_shutdown: self.in_controlled_shutdown,
             log_dirs: self.directories.clone(),
-            cordoned_log_dirs: (!self.cordoned_directories.is_empty())
-                .then(|| self.cordoned_directories.clone()),
+            cordoned_log_dirs: self.has_reported_cordons.then(|| self.cordoned_directories.clone()),
         }
     }
 }

@@ -209,6 +209,7 @@ impl Image {
         }
         if let Some(cordoned) = &record.cordoned_log_dirs {
             broker.cordoned_directories = cordoned.clone();
+            broker.has_reported_cordons = true;
         }
         Ok(())
     }

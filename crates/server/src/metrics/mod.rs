@@ -7,6 +7,7 @@
 mod clients;
 mod partitions;
 mod process;
+mod quorum;
 mod requests;
 mod scrape;
 mod text;
@@ -22,13 +23,14 @@ use text::{Kind, Series};
 /// The format of the page.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-static SECTIONS: [(&str, &[Metric]); 10] = [
+static SECTIONS: [(&str, &[Metric]); 11] = [
     ("Transactions", transactions::TRANSACTIONS),
     ("Producers", transactions::PRODUCERS),
     ("Coordinators", transactions::COORDINATORS),
     ("Partitions and groups", partitions::PARTITIONS),
     ("Topics", partitions::TOPICS),
     ("Replication and storage", partitions::REPLICATION),
+    ("The metadata log", quorum::QUORUM),
     ("Requests", requests::REQUESTS),
     ("Connections and logins", clients::CONNECTIONS),
     ("Quotas", clients::QUOTAS),

@@ -200,11 +200,7 @@ fn remove_for_rebuild(log_dir: &LogDir, name: &TopicPartition, file: &str) -> Re
 }
 
 /// Rebuilds the image from the newest snapshot and the log, for comparison with the running controller's.
-pub(crate) fn replay_from_disk(
-    cluster: &ClusterView,
-    disk: &dyn Disk,
-    replica: &Replica,
-) -> Result<Image, StartError> {
+fn replay_from_disk(cluster: &ClusterView, disk: &dyn Disk, replica: &Replica) -> Result<Image, StartError> {
     let (name, directory) = (replica.name.clone(), replica.name.to_string());
     let snapshot = files::newest_snapshot(disk, &directory, &files::snapshots(disk, &directory)?)?.image;
     let (start, end) = replica

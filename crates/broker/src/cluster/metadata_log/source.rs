@@ -30,7 +30,7 @@ impl MetadataSource for MetadataLog {
             epoch: self.epoch,
             high_watermark: cell.replica.high_watermark(),
             log_end_offset: cell.replica.log_end_offset(),
-            last_record_at: Millis::NONE,
+            last_record_at: None,
             trouble: None,
         }
     }

@@ -20,7 +20,7 @@ use fencepost_metadata::Image;
 use fencepost_metadata::observer::{Observer, Step, lost_since};
 use fencepost_peers::{Channel, Network, Peer, PeerError, RemoteController, Route, Then};
 use fencepost_storage::LogDir;
-use fencepost_types::{ErrorCode, Now, Uuid};
+use fencepost_types::{ErrorCode, Millis, Now, Uuid};
 
 use super::appliers::Publisher;
 use super::snapshots::MetadataSnapshots;
@@ -290,7 +290,7 @@ impl MetadataSource for RemoteQuorum {
             epoch: state.observer.epoch(),
             high_watermark: log.high_watermark(),
             log_end_offset: log.end().0,
-            last_record_at: log.committed_at(),
+            last_record_at: Some(log.committed_at()).filter(|at| *at != Millis::NONE),
             trouble: state.trouble.clone(),
         }
     }

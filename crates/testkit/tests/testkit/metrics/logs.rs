@@ -125,6 +125,11 @@ fn loading(moved: &mut Moved) {
          kafka_server_group_coordinator_metrics_partition_load_time_avg up
          kafka_controller_kafkacontroller_activecontrollercount 1
          kafka_controller_kafkacontroller_activebrokercount 1
+         kafka_server_raft_metrics_current_leader up
+         kafka_server_raft_metrics_current_epoch up
+         kafka_server_raft_metrics_high_watermark up
+         kafka_server_raft_metrics_log_end_offset up
+         kafka_server_broker_metadata_metrics_last_applied_record_offset up
          fencepost_recovery_seconds up",
     );
 }

@@ -13,6 +13,8 @@ const EXEMPT: &[&str] = &[
     "fencepost_tls_certificate_expiry_timestamp_seconds",
     // This needs a second broker.
     "kafka_controller_controllerstats_uncleanleaderelections_total",
+    // This needs a remote quorum.
+    "kafka_server_broker_metadata_metrics_last_applied_record_lag_ms",
     // The server ends with the failure.
     "kafka_log_logmanager_offlinelogdirectorycount",
     // These depend on the machine.
