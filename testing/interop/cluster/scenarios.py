@@ -10,6 +10,7 @@ import membership
 import moves
 import replication
 import transactions
+import upgrade
 
 SCENARIOS = {
     # These share one cluster.
@@ -25,6 +26,10 @@ SCENARIOS = {
     'eligible-leaders': ('full', replication.eligible_leaders),
     # These start their own.
     'observer': ('full', membership.observer),
+    'formats': ('full', upgrade.formats),
+    'combined': ('full', upgrade.combined),
+    'upgrade': ('full', upgrade.upgrade),
+    'upgrade-static': ('full', upgrade.upgrade_static),
     'static-voters': ('full', membership.static_voters),
     'coordinators': ('full', transactions.coordinators),
     'owed-markers': ('full', transactions.owed_markers),
