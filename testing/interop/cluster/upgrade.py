@@ -36,7 +36,7 @@ def finish(broker, producer):
     until('the open transaction', lambda: equal((broker.ask('lso', 'orders'), broker.offset('orders')), (1, 2)))
     equal(broker.ask('end_txn', 'till', *producer, True)[0], 'NONE')
     until('the marker', lambda: equal(broker.ask('lso', 'orders'), 3))
-    equal(broker.values('orders')[:2], ['plain', 'open'])
+    equal(broker.values('orders')[:2], [b'plain', b'open'])
     until('the offset', lambda: equal(broker.ask('offset_fetch', 'readers', {'orders': [0]}), {('orders', 0): ('NONE', 1)}))
     assert broker.ask('init_pid')[1] > producer[0], 'a producer id was used again'
 
@@ -72,7 +72,7 @@ def formats(run):
         equal(list(node.data.glob('*-stray')), [])
     cluster.await_in_sync('orders')
     cluster.elect('orders', java)
-    equal(java.values('orders'), ['before'])
+    equal(java.values('orders'), [b'before'])
     java.await_metric('kafka_server_broker_metadata_metrics_last_applied_record_lag_ms', lambda lag_ms: 0 < lag_ms < 5000)
 
 

@@ -14,8 +14,8 @@ use fencepost_types::{Now, Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::readings::{Standing, standing};
 use crate::broker::Broker;
-use crate::replication::alter_partition::IsrChanges;
 use crate::cluster::source::QuorumReading;
+use crate::replication::alter_partition::IsrChanges;
 
 /// The state of a broker in numbers.
 #[derive(Debug)]

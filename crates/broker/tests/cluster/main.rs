@@ -9,3 +9,4 @@ mod forwarding;
 mod leader;
 mod lifecycle;
 mod transactions;
+mod observer;

@@ -30,7 +30,7 @@ fn level(feature_level: i16) -> Bytes {
 }
 
 fn elect(leader: i32) -> Bytes {
-    value(PartitionChangeRecord { topic_id: TOPIC, leader, ..Default::default() })
+    value(PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, leader, ..Default::default() })
 }
 
 fn batch(offset: i64, epoch: i32, values: &[Bytes]) -> Batch {
@@ -57,6 +57,7 @@ fn beginning() -> [Batch; 2] {
     let topic = value(TopicRecord { name: "t".into(), topic_id: TOPIC });
     let partition = PartitionRecord {
         topic_id: TOPIC,
+        partition_id: 0,
         replicas: vec![1, 2],
         leader: 1,
         leader_epoch: 0,

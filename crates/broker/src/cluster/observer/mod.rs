@@ -226,6 +226,7 @@ impl RemoteQuorum {
 
     fn report(&self, cx: &Cx, state: &mut State, trouble: Trouble) {
         if state.trouble.as_ref() != Some(&trouble)
+            && !cx.kernel.health.is_stopping()
             && let Some(allowed) = self.warnings.allow(cx.now.mono)
         {
             tracing::warn!(suppressed = allowed.suppressed, "the metadata log cannot be fetched: {trouble}");
@@ -265,7 +266,7 @@ impl State {
         if let Some(lost) = self.standalone.take().and_then(|standalone| lost_since(&standalone, image)) {
             return Err(format!(
                 "this directory was a standalone node's, and the controllers do not know {lost}; start them from a \
-                 current copy of its __cluster_metadata-0, or move that directory away to join without what they lack"
+                 current copy of its __cluster_metadata-0"
             ));
         }
         self.image = Arc::new(image.clone());

@@ -132,6 +132,6 @@ fn decoded(
 }
 
 fn check(code: i16) -> Result<(), ErrorCode> {
-    let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+    let code = fencepost_peers::error_code(code);
     if code.is_none() { Ok(()) } else { Err(code) }
 }
