@@ -9,12 +9,9 @@
 
 use std::sync::Arc;
 
-use fencepost_partition::{
-    AliveBroker, Brokers, FollowerPosition, Isr, IsrAccepted, IsrProposal, LeaderFacts,
-};
+use fencepost_partition::{Brokers, FollowerPosition, Isr, IsrAccepted, IsrProposal, LeaderFacts};
 use fencepost_types::{BrokerId, ErrorCode, Nanos, Offset};
 
-use super::set::Replicas;
 use super::waits::Mark;
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
@@ -173,11 +170,5 @@ impl ReplicaState {
             return Err(ErrorCode::NotEnoughReplicas);
         }
         Ok(())
-    }
-}
-
-impl Brokers for Replicas {
-    fn alive(&self, id: BrokerId) -> Option<AliveBroker> {
-        self.isr_host()?.alive(id)
     }
 }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 
+use fencepost_partition::{AliveBroker, Brokers};
 use fencepost_storage::LogDir;
-use fencepost_types::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition, Uuid};
+use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition, Uuid};
 
 use super::directory::{Directory, DirectoryWatcher};
 use super::leading::IsrHost;
@@ -180,5 +181,11 @@ impl Replicas {
 
     pub(super) fn members_mut(&self) -> RwLockWriteGuard<'_, Members> {
         self.members.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Brokers for Replicas {
+    fn alive(&self, id: BrokerId) -> Option<AliveBroker> {
+        self.isr_host()?.alive(id)
     }
 }
