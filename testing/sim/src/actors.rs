@@ -10,6 +10,7 @@ use bytes::Bytes;
 use fencepost_kit::Rng;
 use fencepost_types::Millis;
 
+use crate::cluster::ClusterWorld;
 use crate::network::{Arrival, SimConnection};
 use crate::world::{Event, MS, World};
 
@@ -21,18 +22,23 @@ pub type Actor = Pin<Box<dyn Future<Output = ()>>>;
 
 /// A handle on the world that actors share.
 #[derive(Clone)]
-pub struct Handle(Rc<RefCell<World>>);
+pub enum Handle {
+    /// One standalone broker.
+    Alone(Rc<RefCell<World>>),
+    /// Three brokers.
+    Cluster(Rc<ClusterWorld>),
+}
 
 impl Handle {
     /// A handle on `world`.
     pub fn new(world: &Rc<RefCell<World>>) -> Self {
-        Self(Rc::clone(world))
+        Self::Alone(Rc::clone(world))
     }
 
     /// Connects to the current broker process. With `bears_late`, the network may deliver a duplicate of a
     /// request much later.
     pub fn connect(&self, bears_late: bool) -> SimConnection {
-        self.0.borrow_mut().connect(bears_late)
+        self.alone().borrow_mut().connect(bears_late)
     }
 
     /// Sends a frame and waits up to `patience_ms` for the response. `None` if there is none; the connection
@@ -46,7 +52,7 @@ impl Handle {
     ) -> Option<Bytes> {
         let arrival = Rc::new(RefCell::new(Arrival::Waiting));
         {
-            let mut world = self.0.borrow_mut();
+            let mut world = self.alone().borrow_mut();
             world.send(connection, frame, label, &arrival);
             world.plan(patience_ms * MS, Event::Arrive { arrival: Rc::clone(&arrival), with: None });
         }
@@ -59,38 +65,63 @@ impl Handle {
 
     /// Lets time pass.
     pub async fn sleep(&self, ms: u64) {
+        if let Self::Cluster(world) = self {
+            return world.sleep(ms).await;
+        }
         let until = {
-            let mut world = self.0.borrow_mut();
+            let mut world = self.alone().borrow_mut();
             world.plan(ms * MS, Event::Wake);
             world.now + ms * MS
         };
-        let ready = || if self.0.borrow().now >= until { Poll::Ready(()) } else { Poll::Pending };
+        let ready = || if self.alone().borrow().now >= until { Poll::Ready(()) } else { Poll::Pending };
         std::future::poll_fn(|_| ready()).await;
     }
 
     /// Wall time.
     pub fn wall(&self) -> Millis {
-        self.0.borrow().wall()
+        match self {
+            Self::Alone(world) => world.borrow().wall(),
+            Self::Cluster(world) => world.cluster.wall(),
+        }
     }
 
     /// Milliseconds since the start.
     pub fn elapsed_ms(&self) -> u64 {
-        self.0.borrow().now / MS
+        match self {
+            Self::Alone(world) => world.borrow().now / MS,
+            Self::Cluster(world) => world.cluster.elapsed_ms() as u64,
+        }
     }
 
     /// Forks an independent random generator.
     pub fn fork_rng(&self) -> Rng {
-        self.0.borrow_mut().rng.fork()
+        match self {
+            Self::Alone(world) => world.borrow_mut().rng.fork(),
+            Self::Cluster(world) => world.rng.borrow_mut().fork(),
+        }
     }
 
     /// Writes a line into the trace.
     pub fn note(&self, line: &str) {
-        self.0.borrow_mut().note(line);
+        match self {
+            Self::Alone(world) => world.borrow_mut().note(line),
+            Self::Cluster(world) => world.note(line),
+        }
     }
 
-    /// Runs `act` with mutable access to the world.
+    /// Runs `act` with mutable access to the world of a standalone broker.
     pub fn with_world<T>(&self, act: impl FnOnce(&mut World) -> T) -> T {
-        act(&mut self.0.borrow_mut())
+        act(&mut self.alone().borrow_mut())
+    }
+
+    /// Whether there are several brokers. A client may then reach one that is behind the others.
+    pub fn is_cluster(&self) -> bool {
+        matches!(self, Self::Cluster(_))
+    }
+
+    fn alone(&self) -> &RefCell<World> {
+        let Self::Alone(world) = self else { panic!("this needs a standalone broker") };
+        world
     }
 }
 

@@ -7,6 +7,7 @@ use fencepost_protocol::{Request, encode_request};
 use fencepost_types::ErrorCode;
 
 use crate::actors::Handle;
+use crate::cluster::Routes;
 use crate::network::SimConnection;
 
 /// The range of the retry backoff.
@@ -22,6 +23,7 @@ pub struct SimClient {
     bears_late: bool,
     patience_ms: u64,
     connection: Option<SimConnection>,
+    routes: Option<Routes>,
     next_correlation_id: i32,
 }
 
@@ -48,21 +50,26 @@ impl SimClient {
             bears_late,
             patience_ms,
             connection: None,
+            routes: None,
             next_correlation_id: 0,
         }
     }
 
     /// Sends a request once. `None` if there is no response; the request may still have been executed.
     pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response> {
-        let connection = match self.connection.take() {
-            Some(connection) => connection,
-            None => self.handle.connect(self.bears_late),
-        };
         let correlation_id = self.next_correlation_id;
         self.next_correlation_id = correlation_id.wrapping_add(1);
         let frame = encode_request(correlation_id, Some(&self.name), version, request).into_bytes();
         let label: Rc<str> =
             format!("{} {} v{version} #{correlation_id}", self.name, R::API_KEY.name()).into();
+        if let Handle::Cluster(world) = &self.handle {
+            let routes = self.routes.get_or_insert_with(|| world.routes(self.bears_late));
+            return world.call::<R>(routes, frame, &label, self.patience_ms).await;
+        }
+        let connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => self.handle.connect(self.bears_late),
+        };
         let answer = self.handle.exchange(&connection, frame, &label, self.patience_ms).await?;
         self.connection = Some(connection);
         Some(decode_response::<R>(version, correlation_id, answer))
@@ -77,7 +84,8 @@ impl SimClient {
         code: impl Fn(&R::Response) -> ErrorCode,
         tries: u32,
     ) -> Option<Answer<R::Response>> {
-        let mut is_certain = self.handle.with_world(|world| world.faults().repeat_request == 0);
+        let mut is_certain =
+            self.handle.is_cluster() || self.handle.with_world(|world| world.faults().repeat_request == 0);
         for _ in 0..tries {
             match self.call(version, request).await {
                 Some(response) => {
@@ -91,10 +99,16 @@ impl SimClient {
                 }
                 None => is_certain = false,
             }
+            self.forget_leaders();
             let pause = self.rng.range(BACKOFF_MS.0, BACKOFF_MS.1);
             self.handle.sleep(pause).await;
         }
         None
+    }
+
+    /// Makes the next request look up its broker again.
+    pub fn forget_leaders(&mut self) {
+        self.routes = None;
     }
 
     /// Retries until the response is not a retriable error. Panics if that takes too many attempts.

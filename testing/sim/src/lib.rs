@@ -17,7 +17,9 @@
 //! Invariants
 //! - S1: the same seed gives the same trace, including the bytes of every response and of the final disk.
 //! - S2: nothing above disk, clock and transport is mocked.
-//! - S3: a sync or a timer update happens only if the engine requests it from its edge.
+//! - S3: a sync or a timer update happens only if the engine requests it from its edge (one broker only).
+//! - S4: the simulator injects only faults that the guarantees cover: see [`network`] for late requests, and
+//!   [`faults::Accident::covered_by`] for crashes.
 //!
 //! The invariants of the broker that its checkers cite by number:
 //! 1. A read_committed consumer gets each record of a committed transaction once, and none of an aborted one.
@@ -28,11 +30,18 @@
 //! 6. No client and no file makes the broker panic, or respond to another request than the one sent.
 //! 7. A transaction ends by its client or by its timeout, and the last stable offset then advances.
 //! 8. A producer that follows the protocol is never reported as hanging, and healing never loses a commit.
-//! - S4: the simulator injects only faults that the guarantees cover: see [`network`] for late requests, and
-//!   [`faults::Accident::covered_by`] for crashes.
+//!
+//! In a [`cluster`] of three brokers:
+//!
+//! 9. An acknowledged record is never lost while fewer than `min.insync.replicas` brokers lose data.
+//! 10. All replicas have the same bytes below their high watermarks.
+//! 11. A leader epoch has one leader.
+//! 12. A replica's high watermark never decreases while its process runs.
+//! 13. Once the faults end, every replica rejoins the ISR and has the leader's log.
 
 pub mod actors;
 pub mod client;
+pub mod cluster;
 pub mod faults;
 pub mod network;
 mod power;

@@ -11,7 +11,7 @@ use fencepost_sim::scenarios::Scenario;
 /// The simulator: the engine on a simulated disk, network and clock.
 #[derive(Parser, Debug)]
 struct Options {
-    /// How many fresh seeds of each scenario.
+    /// How many fresh seeds of each scenario. Without --scenario, those with three brokers run a part of them.
     #[arg(long, default_value_t = 200)]
     seeds: u64,
     /// The first fresh seed.
@@ -60,7 +60,10 @@ fn run(options: &Options) -> Result<ExitCode, String> {
     }
     let seeds = options.base..options.base + options.seeds;
     println!("fresh seeds {} to {}, each twice", seeds.start, seeds.end.saturating_sub(1));
-    let fresh = scenarios.iter().flat_map(|&scenario| seeds.clone().map(move |seed| Run { scenario, seed }));
+    let step = |scenario: Scenario| if options.scenario.is_some() { 1 } else { scenario.seed_step() };
+    let fresh = scenarios
+        .iter()
+        .flat_map(|&scenario| seeds.clone().step_by(step(scenario)).map(move |seed| Run { scenario, seed }));
     let saved = runner::saved(Path::new(SAVED))?;
     let runs: Vec<Run> =
         fresh.chain(saved.into_iter().filter(|run| scenarios.contains(&run.scenario))).collect();

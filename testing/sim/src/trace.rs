@@ -1,5 +1,7 @@
 //! The trace of a run, and its fingerprint for comparing two runs of one seed.
 
+use fencepost_kit::TestDisk;
+
 /// Collects lines.
 #[derive(Clone, Debug)]
 pub struct Trace {
@@ -43,8 +45,31 @@ impl Trace {
         }
     }
 
+    /// Adds the names and contents of all files to the fingerprint.
+    pub fn disk(&mut self, disk: &TestDisk) {
+        for path in disk.files() {
+            self.bytes(path.as_bytes());
+            self.bytes(&disk.content(&path));
+        }
+    }
+
     /// The fingerprint of the trace so far.
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint { lines: self.lines, hash: self.hash }
     }
+}
+
+/// The statistics of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// Used to compare two runs of one seed.
+    pub fingerprint: Fingerprint,
+    /// The number of crashes and shutdowns.
+    pub accidents: u64,
+    /// Acknowledged commits, or batches in a scenario without transactions.
+    pub committed: u64,
+    /// Transactions whose outcome their client never learned, or batches that were retried.
+    pub unknown: u64,
+    /// All other transactions.
+    pub aborted: u64,
 }

@@ -190,10 +190,7 @@ impl World {
 
     /// Adds the disk's contents to the trace and returns the fingerprint.
     pub fn fingerprint(&mut self) -> Fingerprint {
-        for path in self.disk.files() {
-            self.trace.bytes(path.as_bytes());
-            self.trace.bytes(&self.disk.content(&path));
-        }
+        self.trace.disk(&self.disk);
         self.trace.fingerprint()
     }
 

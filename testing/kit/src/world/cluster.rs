@@ -61,6 +61,8 @@ pub struct Jitter {
     pub latency_ms_max: u64,
     /// The longest sync, and the longest wait for a worker thread.
     pub sync_ms_max: u64,
+    /// Whether a broker's request may still arrive after its timeout or the broker's end, as it may without jitter.
+    pub has_late_requests: bool,
 }
 
 #[derive(Clone, Copy, Debug)]

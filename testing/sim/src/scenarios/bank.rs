@@ -30,6 +30,7 @@ use fencepost_types::{ErrorCode, TopicPartition, TransactionVersion};
 
 use crate::actors::{self, Actor, Handle};
 use crate::client::SimClient;
+use crate::cluster::{ClusterWorld, Promise, disturb};
 use crate::faults::Faults;
 use crate::scenarios::Summary;
 use crate::trace::Trace;
@@ -85,6 +86,33 @@ pub fn run(seed: u64, trace: Trace) -> Summary {
     let mut world = world.borrow_mut();
     let accidents = world.accidents();
     Summary { fingerprint: world.fingerprint(), accidents, committed, unknown, aborted }
+}
+
+/// Runs the scenario on three brokers. The accounts and both coordinators fail over independently.
+pub fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
+    let mut rng = Rng::new(seed);
+    let promise = rng.pick(&[Promise::AnyPowerCut, Promise::OnePowerCut, Promise::AnyKill]);
+    let world = ClusterWorld::new(rng.fork(), promise, trace);
+    world.create_internal_topics();
+    world.create_topic(ACCOUNTS);
+    let (handle, ledger) = (Handle::Cluster(Rc::clone(&world)), SharedLedger::default());
+
+    let tellers = rng.range(2, 5);
+    ledger.borrow_mut().tellers_at_work = tellers;
+    let desk = Rc::new(Cell::new(Some(Auditor::new(&handle, &ledger))));
+    let mut all: Vec<Actor> =
+        vec![Box::pin(disturb(Rc::clone(&world))), Box::pin(auditor::audit_along(Rc::clone(&desk)))];
+    for number in 0..tellers {
+        let mut habits = habits(&mut rng, number);
+        // Below version 2 a late marker can end the next transaction (KIP-890).
+        if world.has_late_requests {
+            habits.version = TransactionVersion::V2;
+        }
+        all.push(Box::pin(Teller::new(&handle, &ledger, habits).work()));
+    }
+    world.run(all);
+    world.run(vec![Box::pin(ending::settle_in_cluster(Rc::clone(&world), desk))]);
+    world.summary(ledger.borrow().counts())
 }
 
 pub(super) fn settings(rng: &mut Rng, verifies: bool) -> BrokerSettings {

@@ -2,8 +2,10 @@
 
 pub mod bank;
 pub mod hanging;
+pub mod replication;
 
-use crate::trace::{Fingerprint, Trace};
+pub use crate::trace::Summary;
+use crate::trace::Trace;
 
 /// A workload and its checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,32 +14,31 @@ pub enum Scenario {
     Bank,
     /// Hanging transactions are healed: see [`hanging`].
     Hanging,
-}
-
-/// The statistics of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Summary {
-    /// Used to compare two runs of one seed.
-    pub fingerprint: Fingerprint,
-    /// The number of crashes and shutdowns.
-    pub accidents: u64,
-    /// Transactions whose commit was acknowledged.
-    pub committed: u64,
-    /// Transactions whose outcome their client never learned.
-    pub unknown: u64,
-    /// All other transactions.
-    pub aborted: u64,
+    /// Idempotent producers on three brokers: see [`replication`].
+    Replication,
+    /// The bank on three brokers.
+    ClusterBank,
 }
 
 impl Scenario {
-    /// All layouts.
-    pub const ALL: [Self; 2] = [Self::Bank, Self::Hanging];
+    /// All scenarios.
+    pub const ALL: [Self; 4] = [Self::Bank, Self::Hanging, Self::Replication, Self::ClusterBank];
 
     /// Its name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Bank => "bank",
             Self::Hanging => "hanging",
+            Self::Replication => "replication",
+            Self::ClusterBank => "cluster-bank",
+        }
+    }
+
+    /// A run of all scenarios gives this one every n-th seed, because three brokers take longer than one.
+    pub fn seed_step(self) -> usize {
+        match self {
+            Self::Bank | Self::Hanging => 1,
+            Self::Replication | Self::ClusterBank => 20,
         }
     }
 
@@ -51,6 +52,8 @@ impl Scenario {
         match self {
             Self::Bank => bank::run(seed, trace),
             Self::Hanging => hanging::run(seed, trace),
+            Self::Replication => replication::run(seed, trace),
+            Self::ClusterBank => bank::run_in_cluster(seed, trace),
         }
     }
 }

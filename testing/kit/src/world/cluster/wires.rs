@@ -174,7 +174,8 @@ impl Cluster {
         let client_id = Some(route.channel.client_id(BrokerId(node.id)));
         let to = route.peer.host.rsplit('-').next().and_then(|id| id.parse().ok()).unwrap_or(i32::MAX);
         let mut wires = self.wires.borrow_mut();
-        let new = Line { from: node.id, to, number: wires.lines.len(), bears_late: true };
+        let bears_late = self.jitter.borrow().as_ref().is_none_or(|it| it.has_late_requests);
+        let new = Line { from: node.id, to, number: wires.lines.len(), bears_late };
         let (line, correlation_id) =
             (*wires.lines.entry((node.id, route)).or_insert(new), wires.calls_made as i32);
         let Some((request, timeout_ms, done)) = call else {

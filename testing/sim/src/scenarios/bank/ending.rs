@@ -2,6 +2,7 @@
 //! across further restarts.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use fencepost_client::requests::code;
 use fencepost_protocol::messages::offset_fetch_request::{Groups, GroupsTopics};
@@ -14,6 +15,7 @@ use super::auditor::{Auditor, Desk};
 use super::{ACCOUNTS, TIMEOUT_MS_MAX};
 use crate::actors::Handle;
 use crate::client::SimClient;
+use crate::cluster::ClusterWorld;
 use crate::faults::Accident;
 
 /// Extra time after the last timeout, for the process to restart and for in-flight requests to finish.
@@ -41,22 +43,39 @@ pub async fn settle(handle: Handle, desk: Desk) {
     }
 }
 
+/// [`settle`] for a cluster whose faults have ended.
+pub async fn settle_in_cluster(world: Rc<ClusterWorld>, desk: Desk) {
+    Rc::clone(&world).converge().await;
+    world.sleep(TIMEOUT_MS_MAX + SETTLE_MS).await;
+    Rc::clone(&world).converge().await;
+    let mut auditor = desk.take().expect("the auditor has come back");
+    auditor.client().forget_leaders();
+    look(&Handle::Cluster(world), &mut auditor).await;
+}
+
 async fn look(handle: &Handle, auditor: &mut Auditor) {
     auditor.audit().await;
     let judged = auditor.ledger().borrow().judge_end(auditor.seen());
     judged.unwrap_or_else(|sentence| panic!("at the end: {sentence}"));
     look_at_transactions(auditor.client()).await;
     look_at_offsets(auditor).await;
-    handle.with_world(|world| {
-        world.verify();
-        let broker = world.broker().expect("nothing goes wrong any more");
+    let brokers = match handle {
+        Handle::Alone(world) => {
+            world.borrow().verify();
+            vec![world.borrow().broker().expect("nothing goes wrong any more")]
+        }
+        Handle::Cluster(world) => {
+            world.cluster.ids().into_iter().map(|id| world.cluster.node(id).broker()).collect()
+        }
+    };
+    for broker in brokers {
         for standing in broker.standings() {
             let (stable, high) = (standing.last_stable_offset, standing.high_watermark);
             assert_eq!(stable, high, "at the end something cannot be read: {standing:?}");
             assert_eq!(high, standing.log_end_offset, "at the end something is not durable: {standing:?}");
             assert_eq!(standing.open_transactions, 0, "at the end a transaction hangs: {standing:?}");
         }
-    });
+    }
 }
 
 async fn look_at_transactions(client: &mut SimClient) {

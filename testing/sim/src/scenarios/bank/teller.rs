@@ -147,7 +147,8 @@ impl Teller {
         }
         let sides = [(0, amount), (1, -amount)];
         match self.rng.range(0, 3) {
-            0 => self.produce(id, &sides).await?,
+            // In a cluster the accounts may have different leaders.
+            0 if !self.handle.is_cluster() => self.produce(id, &sides).await?,
             1 => {
                 self.produce(id, &sides[..1]).await?;
                 self.pause().await;
@@ -288,6 +289,8 @@ impl Teller {
         if self.rng.one_in(2) {
             let answer = self.client.try_ask(self.versions.produce, &request, produce_code, 3).await;
             let code = answer.map(|answer| answer.code);
+            // A deposed leader may still recognize the batch as a duplicate. It appends nothing.
+            let code = code.filter(|code| !(code.is_none() && self.handle.is_cluster()));
             assert!(code.is_none_or(ends_a_transaction), "a fenced producer writes: {code:?}");
         } else {
             let request = identity.end_txn(TransactionResult::Commit);

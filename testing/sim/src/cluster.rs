@@ -1,0 +1,258 @@
+//! The world around three brokers: the kit's [`Cluster`] with random timing, faults, and checks after every step.
+
+mod faults;
+mod watch;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use fencepost_kit::{Cluster, Jitter, Line, Rng};
+use fencepost_protocol::messages::FindCoordinatorRequest;
+use fencepost_protocol::{ApiKey, Request, RequestBody, RequestHeader};
+use fencepost_types::TopicPartition;
+use fencepost_types::wire::Reader;
+
+use crate::trace::{Summary, Trace};
+pub(crate) use faults::disturb;
+use watch::Watch;
+
+const BROKERS: [i32; 3] = [1, 2, 3];
+/// A phase of a run that takes more simulated time than this counts as hung.
+const PHASE_MS_MAX: i64 = 120_000;
+/// Once the faults have ended, all replicas must be in sync within this time.
+const CONVERGENCE_MS_MAX: i64 = 15_000;
+/// Steps between comparisons of live and replayed state.
+const STEPS_BETWEEN_VERIFICATIONS: u64 = 2_000;
+
+/// The failures that a run's configuration claims to survive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Promise {
+    /// With `fsync`: any number of power cuts.
+    AnyPowerCut,
+    /// With `page-cache` and eligible leader replicas: fewer power cuts than `min.insync.replicas`, which is 2.
+    OnePowerCut,
+    /// With `page-cache` alone: any number of killed processes.
+    AnyKill,
+    /// With unclean elections, records are lost. The replicas must still become equal.
+    Convergence,
+}
+
+/// The state of a simulation with several brokers.
+pub struct ClusterWorld {
+    pub(crate) cluster: Rc<Cluster>,
+    pub(crate) promise: Promise,
+    /// Whether a broker's request may arrive after it has timed out.
+    pub(crate) has_late_requests: bool,
+    pub(crate) rng: RefCell<Rng>,
+    pub(crate) watch: RefCell<Watch>,
+    /// Whether the faults have ended.
+    pub(crate) is_at_peace: Cell<bool>,
+    trace: RefCell<Trace>,
+    accidents: Cell<u64>,
+    /// When sleeping actors wake up.
+    alarms_ms: RefCell<BTreeSet<i64>>,
+    clients: Cell<usize>,
+}
+
+/// A client's cache of leaders. It may be stale, and is dropped after an error.
+pub(crate) struct Routes {
+    client: usize,
+    bears_late: bool,
+    leaders: BTreeMap<Option<TopicPartition>, i32>,
+}
+
+impl ClusterWorld {
+    /// Three ready brokers with random settings and different clocks.
+    pub(crate) fn new(mut rng: Rng, promise: Promise, trace: Trace) -> Rc<Self> {
+        let settings = settings(&mut rng, promise);
+        let has_elr = promise == Promise::OnePowerCut || rng.one_in(2);
+        let elr = format!("eligible.leader.replicas.version={}", u8::from(has_elr));
+        let levels = [rng.pick(&["metadata.version=25", "metadata.version=33"]), &elr];
+        let cluster = Cluster::at_levels(BROKERS.len() as i32, &settings, &levels);
+        let jitter = Jitter {
+            rng: rng.fork(),
+            latency_ms_max: rng.pick(&[1, 3, 10]),
+            sync_ms_max: rng.pick(&[1, 10, 60]),
+            has_late_requests: !rng.one_in(3),
+        };
+        cluster.set_jitter(jitter.clone());
+        for id in BROKERS {
+            cluster.node(id).step_wall_ms(rng.pick(&[0, 0, -300, 700, -60_000, 60_000]));
+            cluster.set_clock_speed(id, rng.pick(&[100, 100, 90, 110]));
+        }
+        let world = Self {
+            cluster,
+            promise,
+            has_late_requests: jitter.has_late_requests,
+            rng: rng.into(),
+            watch: Watch::default().into(),
+            is_at_peace: Cell::new(false),
+            trace: trace.into(),
+            accidents: Cell::new(0),
+            alarms_ms: RefCell::default(),
+            clients: Cell::new(0),
+        };
+        world.note(&format!("{promise:?}, {levels:?}, {jitter:?}, {settings:?}"));
+        world.cluster.start_all(&BROKERS);
+        Rc::new(world)
+    }
+
+    /// Creates a topic with two partitions on all brokers.
+    pub(crate) fn create_topic(&self, name: &str) {
+        let unclean = (self.promise == Promise::Convergence).to_string();
+        let configs = [("min.insync.replicas", "2"), ("unclean.leader.election.enable", &unclean)];
+        self.cluster.create_topic(name, &[&[1, 2, 3], &[2, 3, 1]], &configs);
+        self.watch.borrow_mut().add(&self.cluster, name, true);
+    }
+
+    /// Has a broker create the coordinators' topics. Each replica compacts them at its own pace, so their bytes may differ.
+    pub(crate) fn create_internal_topics(&self) {
+        for (key_type, topic) in [(0, OFFSETS_TOPIC), (1, TRANSACTION_STATE_TOPIC)] {
+            let request = FindCoordinatorRequest { key: "any".to_owned(), key_type, ..Default::default() };
+            self.cluster.client(BROKERS[0]).call(3, &request);
+            self.cluster.run_until(|| self.cluster.image().topic_by_name(topic).is_some());
+            self.watch.borrow_mut().add(&self.cluster, topic, false);
+        }
+    }
+
+    /// Runs until every actor has finished.
+    pub(crate) fn run(&self, mut actors: Vec<Pin<Box<dyn Future<Output = ()>>>>) {
+        let mut context = Context::from_waker(Waker::noop());
+        let end_ms = self.cluster.elapsed_ms() + PHASE_MS_MAX;
+        for steps in 1_u64.. {
+            actors.retain_mut(|actor| actor.as_mut().poll(&mut context).is_pending());
+            if actors.is_empty() {
+                break;
+            }
+            let now_ms = self.cluster.elapsed_ms();
+            assert!(now_ms < end_ms, "hangs: {} actors have not ended", actors.len());
+            let alarm_ms = self.alarms_ms.borrow().range(now_ms + 1..).next().copied();
+            self.cluster.step(alarm_ms.unwrap_or(end_ms));
+            self.watch
+                .borrow_mut()
+                .look(&self.cluster, self.promise != Promise::Convergence, &|line| self.note(line));
+            if steps.is_multiple_of(STEPS_BETWEEN_VERIFICATIONS) {
+                self.cluster.check();
+                self.cluster.clear_seen();
+            }
+        }
+    }
+
+    /// Invariant 13: waits until all replicas are in sync, and compares their files.
+    pub(crate) async fn converge(self: Rc<Self>) {
+        let end_ms = self.cluster.elapsed_ms() + CONVERGENCE_MS_MAX;
+        loop {
+            let Err(why) = self.watch.borrow().converged(&self.cluster) else { break };
+            assert!(self.cluster.elapsed_ms() < end_ms, "no convergence: {why}");
+            self.sleep(50).await;
+        }
+        self.watch.borrow().compare_files(&self.cluster);
+        self.cluster.check();
+    }
+
+    /// Ends the run. The fingerprint covers every disk.
+    pub(crate) fn summary(&self, (committed, unknown, aborted): (u64, u64, u64)) -> Summary {
+        let mut trace = self.trace.borrow_mut();
+        BROKERS.into_iter().flat_map(|id| self.cluster.disks(id)).for_each(|disk| trace.disk(&disk));
+        Summary {
+            fingerprint: trace.fingerprint(),
+            accidents: self.accidents.get(),
+            committed,
+            unknown,
+            aborted,
+        }
+    }
+
+    pub(crate) fn note(&self, line: &str) {
+        self.trace.borrow_mut().line(self.cluster.elapsed_ms() as u64 * crate::world::MS, line);
+    }
+
+    pub(crate) async fn sleep(&self, ms: u64) {
+        let until_ms = self.cluster.elapsed_ms() + ms as i64;
+        self.alarms_ms.borrow_mut().insert(until_ms);
+        std::future::poll_fn(|_| {
+            if self.cluster.elapsed_ms() < until_ms { Poll::Pending } else { Poll::Ready(()) }
+        })
+        .await;
+    }
+
+    /// An empty cache, on new connections.
+    pub(crate) fn routes(&self, bears_late: bool) -> Routes {
+        self.clients.set(self.clients.get() + 1);
+        Routes { client: self.clients.get(), bears_late, leaders: BTreeMap::new() }
+    }
+
+    /// Sends a request to the broker that some broker's metadata names for it. `None` if there is no response.
+    pub(crate) async fn call<R: Request>(
+        &self,
+        routes: &mut Routes,
+        frame: Bytes,
+        label: &str,
+        patience_ms: u64,
+    ) -> Option<R::Response> {
+        let to = *routes.leaders.entry(addressed(R::API_KEY, &frame)).or_insert_with_key(|partition| {
+            let asked = self.rng.borrow_mut().pick(&BROKERS);
+            let image = self.cluster.is_ready(asked).then(|| self.cluster.node(asked).broker().image());
+            let leader = image
+                .zip(partition.as_ref())
+                .and_then(|(image, it)| Some(image.partition(&it.topic, it.partition)?.leader.0));
+            leader.filter(|id| BROKERS.contains(id)).unwrap_or(asked)
+        });
+        self.note(&format!("{label}: to broker {to}"));
+        let ending = Rc::new(Cell::new(None));
+        let (line, slot) = (Line::of_client(routes.client, to, routes.bears_late), Rc::clone(&ending));
+        self.cluster.post(line, frame, patience_ms as i64, Box::new(move |it| slot.set(Some(it))));
+        let answer = std::future::poll_fn(|_| ending.take().map_or(Poll::Pending, Poll::Ready)).await.ok()?;
+        self.trace.borrow_mut().bytes(&answer.body);
+        Some(answer.decode().unwrap_or_else(|error| panic!("{label}: {error}")))
+    }
+}
+
+/// The partition whose leader serves a request; `None` if any broker does. Each internal topic has one partition.
+fn addressed(api_key: ApiKey, frame: &Bytes) -> Option<TopicPartition> {
+    let mut reader = Reader::new(frame.clone());
+    let version = RequestHeader::decode(&mut reader).ok()?.api_version;
+    let body = RequestBody::decode(api_key, version, &mut reader).ok()?;
+    let (topic, index) = match &body {
+        RequestBody::Produce(it) => (&*it.topic_data[0].name, it.topic_data[0].partition_data[0].index),
+        RequestBody::Fetch(it) => (&*it.topics[0].topic, it.topics[0].partitions[0].partition),
+        RequestBody::DeleteRecords(it) => (&*it.topics[0].name, it.topics[0].partitions[0].partition_index),
+        RequestBody::InitProducerId(it) if it.transactional_id.is_none() => return None,
+        RequestBody::TxnOffsetCommit(_) | RequestBody::OffsetFetch(_) => (OFFSETS_TOPIC, 0),
+        _ => (TRANSACTION_STATE_TOPIC, 0),
+    };
+    Some(TopicPartition::new(topic, index))
+}
+
+/// The timers are about ten times faster than in production, so that a short run has many failovers.
+fn settings(rng: &mut Rng, promise: Promise) -> Vec<(&'static str, &'static str)> {
+    let syncs = promise == Promise::AnyPowerCut || (promise == Promise::Convergence && rng.one_in(3));
+    vec![
+        ("fencepost.durability", if syncs { "fsync" } else { "page-cache" }),
+        ("fencepost.cluster.coordinators", "true"),
+        ("fencepost.hanging.transactions", "heal"),
+        ("offsets.topic.num.partitions", "1"),
+        ("transaction.state.log.num.partitions", "1"),
+        ("min.insync.replicas", "2"),
+        ("broker.heartbeat.interval.ms", "200"),
+        ("broker.session.timeout.ms", rng.pick(&["600", "1200"])),
+        ("replica.lag.time.max.ms", rng.pick(&["300", "1500"])),
+        ("replica.fetch.wait.max.ms", "150"),
+        ("replica.fetch.backoff.ms", "100"),
+        ("replica.fetch.max.bytes", rng.pick(&["300", "1048576"])),
+        ("replica.socket.timeout.ms", "1000"),
+        ("num.replica.fetchers", rng.pick(&["1", "2"])),
+        ("replica.high.watermark.checkpoint.interval.ms", rng.pick(&["200", "5000"])),
+        ("log.flush.offset.checkpoint.interval.ms", rng.pick(&["300", "60000"])),
+        ("log.roll.ms", rng.pick(&["300", "2000", "604800000"])),
+        ("log.retention.check.interval.ms", "1000"),
+        ("log.cleaner.backoff.ms", rng.pick(&["300", "15000"])),
+        ("metadata.log.max.record.bytes.between.snapshots", rng.pick(&["1000", "20971520"])),
+        ("log.dirs", rng.pick(&["/a", "/a", "/a,/b"])),
+    ]
+}

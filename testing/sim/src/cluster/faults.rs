@@ -1,0 +1,255 @@
+//! The actor that disturbs a cluster, within what the run's [`Promise`] covers.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use fencepost_kit::{CLIENTS, CONTROLLERS, Cluster, CrashModel, QUORUM, Rng};
+use fencepost_metadata::image::Partition;
+use fencepost_protocol::messages::AlterReplicaLogDirsRequest;
+use fencepost_protocol::messages::alter_replica_log_dirs_request::{Dirs, Topics};
+use fencepost_types::TopicPartition;
+
+use super::{BROKERS, ClusterWorld, Promise};
+use crate::faults::Accident;
+
+/// How long the faults last.
+const FAULTS_MS: i64 = 10_000;
+/// Maximum number of disk changes before an armed accident happens.
+const CALLS_BEFORE_ACCIDENT_MAX: u64 = 40;
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Cut,
+    Isolate,
+    SlowLink,
+    HeldLink,
+    Pause,
+    SlowDisk,
+    ClockStep,
+    Accident(Accident),
+    /// All machines lose their power at once.
+    Blackout,
+    MoveLeader,
+    Reassign,
+    MoveDirectory,
+    StallQuorum,
+    ElectController,
+    SnapshotMetadata,
+}
+
+const FAULTS: [Fault; 21] = [
+    Fault::Cut,
+    Fault::Isolate,
+    Fault::SlowLink,
+    Fault::HeldLink,
+    Fault::Pause,
+    Fault::SlowDisk,
+    Fault::ClockStep,
+    Fault::Accident(Accident::MachineCrash),
+    Fault::Accident(Accident::MachineCrashMidStep),
+    Fault::Accident(Accident::ProcessKill),
+    Fault::Accident(Accident::ProcessKillMidStep),
+    Fault::Accident(Accident::CleanStop),
+    Fault::Blackout,
+    Fault::MoveLeader,
+    Fault::MoveLeader,
+    Fault::MoveLeader,
+    Fault::Reassign,
+    Fault::MoveDirectory,
+    Fault::StallQuorum,
+    Fault::ElectController,
+    Fault::SnapshotMetadata,
+];
+
+struct Disturber<'a> {
+    world: &'a ClusterWorld,
+    cluster: &'a Cluster,
+    rng: Rng,
+    partitions: Vec<TopicPartition>,
+    /// The accidents that have begun, until the broker is started again.
+    accidents: BTreeMap<i32, Accident>,
+    /// The brokers that have shut down uncleanly since the ISRs were last full, and whether they have lost writes.
+    suspects: BTreeMap<i32, bool>,
+}
+
+/// Injects faults for a while, and then repairs everything. Each kind of fault is absent in half of the runs.
+pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
+    let (cluster, mut rng) = (&*world.cluster, world.rng.borrow_mut().fork());
+    let faults: Vec<Fault> = FAULTS.into_iter().filter(|_| rng.one_in(2)).chain([Fault::Cut]).collect();
+    let (pause_ms_max, end_ms) = (rng.pick(&[150, 400, 1_000]), cluster.elapsed_ms() + FAULTS_MS);
+    let partitions = world.watch.borrow().partitions();
+    let mut it = Disturber {
+        world: &world,
+        cluster,
+        rng,
+        partitions,
+        accidents: BTreeMap::new(),
+        suspects: BTreeMap::new(),
+    };
+    while cluster.elapsed_ms() < end_ms {
+        let pause_ms = if it.rng.one_in(4) { it.rng.below(20) } else { it.rng.below(pause_ms_max) };
+        world.sleep(pause_ms).await;
+        if it.rng.one_in(4) {
+            it.heal();
+        }
+        it.restart(2);
+        let fault = it.rng.pick(&faults);
+        it.inject(fault);
+    }
+    it.heal();
+    while !it.accidents.is_empty() {
+        it.accidents
+            .iter()
+            .filter(|(_, accident)| **accident != Accident::CleanStop)
+            .for_each(|(id, _)| cluster.kill(*id));
+        it.restart(1);
+        world.sleep(100).await;
+    }
+    world.note("peace");
+    world.is_at_peace.set(true);
+}
+
+impl Disturber<'_> {
+    fn inject(&mut self, fault: Fault) {
+        let (cluster, rng) = (self.cluster, &mut self.rng);
+        let id = rng.pick(&BROKERS);
+        let other = rng.pick(&[id % 3 + 1, id % 3 + 1, QUORUM, QUORUM, CLIENTS]);
+        let (from, to) = if rng.one_in(2) { (id, other) } else { (other, id) };
+        let name = self.partitions[rng.below(self.partitions.len() as u64) as usize].clone();
+        self.world.note(&format!("fault: {fault:?} (broker {id}, link {from} to {to}, {name})"));
+        match fault {
+            Fault::Cut => cluster.cut(from, to),
+            Fault::Isolate => cluster.isolate(id),
+            Fault::SlowLink => cluster.delay(from, to, rng.pick(&[20, 80, 400])),
+            Fault::HeldLink => cluster.hold(from, to),
+            Fault::Pause => cluster.pause(id),
+            Fault::SlowDisk => cluster.hold_syncs(id, true),
+            Fault::ClockStep => cluster.node(id).step_wall_ms(rng.pick(&[-5_000, 5_000])),
+            Fault::Accident(accident) => self.begin(id, accident),
+            Fault::Blackout if rng.one_in(3) => {
+                BROKERS.into_iter().for_each(|id| self.begin(id, Accident::MachineCrash))
+            }
+            Fault::Blackout => {}
+            Fault::MoveLeader | Fault::Reassign if cluster.is_quorum_stalled() => {}
+            Fault::MoveLeader => self.move_leader(&name),
+            Fault::Reassign => self.reassign(&name),
+            Fault::MoveDirectory => self.move_directory(id, &name),
+            Fault::StallQuorum => cluster.leave_uncommitted(),
+            Fault::ElectController => cluster.elect_controller(rng.pick(&CONTROLLERS)),
+            Fault::SnapshotMetadata => cluster.snapshot_metadata(),
+        }
+    }
+
+    fn heal(&mut self) {
+        self.world.note("fault: all healed");
+        self.cluster.heal();
+        for id in BROKERS {
+            self.cluster.resume(id);
+            self.cluster.hold_syncs(id, false);
+        }
+        if self.cluster.is_quorum_stalled() {
+            self.cluster.elect_controller(self.rng.pick(&CONTROLLERS));
+        }
+    }
+
+    fn begin(&mut self, id: i32, accident: Accident) {
+        let are_all_up = self.accidents.is_empty() && BROKERS.iter().all(|id| self.cluster.is_ready(*id));
+        if are_all_up && self.all_partitions(|it| it.isr.len() == it.replicas.len()) {
+            self.suspects.clear();
+        }
+        // Most accidents spare a broker that is still starting, or the cluster would rarely serve.
+        let is_spared = !self.cluster.is_ready(id) && !self.rng.one_in(4);
+        // A broker that stops during its startup leaves no clean-shutdown file.
+        let is_clean = accident == Accident::CleanStop && self.cluster.is_ready(id);
+        if is_spared || self.accidents.contains_key(&id) || !(is_clean || self.is_covered(id, accident)) {
+            return;
+        }
+        self.world.note(&format!("fault: broker {id} has a {accident:?}"));
+        self.world.accidents.set(self.world.accidents.get() + 1);
+        self.accidents.insert(id, accident);
+        if !is_clean {
+            *self.suspects.entry(id).or_default() |= accident.takes_the_machine();
+        }
+        match (accident, &self.cluster.disks(id)[..]) {
+            (Accident::CleanStop, _) => self.cluster.begin_stop(id),
+            (Accident::MachineCrashMidStep | Accident::ProcessKillMidStep, [disk]) => {
+                disk.faults.power_off_at(self.rng.below(CALLS_BEFORE_ACCIDENT_MAX), true);
+            }
+            _ => self.cluster.kill(id),
+        }
+    }
+
+    /// The controller cannot tell a kill from a power cut. If it distrusts every complete replica, it elects the last leader,
+    /// which may be the one that has lost writes. So with one power cut, no other broker may shut down uncleanly.
+    fn is_covered(&self, id: i32, accident: Accident) -> bool {
+        let mut others = self.suspects.iter().filter(|(other, _)| **other != id);
+        let has_two_copies =
+            |it: &Partition| !it.is_reassigning() && it.isr.len() + it.eligible_leader_replicas.len() >= 2;
+        match (self.world.promise, accident.takes_the_machine()) {
+            (Promise::AnyPowerCut | Promise::Convergence, _) => true,
+            (Promise::AnyKill, loses_writes) => !loses_writes,
+            (Promise::OnePowerCut, true) => others.next().is_none() && self.all_partitions(has_two_copies),
+            (Promise::OnePowerCut, false) => others.all(|(_, has_lost_writes)| !has_lost_writes),
+        }
+    }
+
+    /// Starts each broker that is down, once in `one_in` times.
+    fn restart(&mut self, one_in: u64) {
+        for id in BROKERS.into_iter().filter(|id| !self.cluster.is_running(*id)) {
+            let (accident, stops) = (self.accidents.get(&id).copied(), self.cluster.node(id).stops());
+            let is_mid_step =
+                matches!(accident, Some(Accident::MachineCrashMidStep | Accident::ProcessKillMidStep));
+            assert!(stops.is_empty() || is_mid_step, "broker {id} stopped by itself: {stops:?}");
+            let accident = accident.unwrap_or_else(|| panic!("broker {id} ended without a cause"));
+            if !self.rng.one_in(one_in) {
+                continue;
+            }
+            // After a clean shutdown, a power cut must do no harm.
+            if accident.takes_the_machine() || !self.suspects.contains_key(&id) {
+                for disk in self.cluster.disks(id) {
+                    disk.seed(self.rng.bits());
+                    disk.crash_with(CrashModel::UNIFORM);
+                }
+            }
+            self.world.note(&format!("fault: broker {id} starts"));
+            self.accidents.remove(&id);
+            self.cluster.launch(id).unwrap_or_else(|error| panic!("broker {id} failed to recover: {error}"));
+        }
+    }
+
+    fn move_leader(&mut self, name: &TopicPartition) {
+        let partition = self.cluster.partition(&name.topic, name.partition.0);
+        if !partition.is_reassigning() {
+            let mut replicas: Vec<i32> = partition.replicas.iter().map(|id| id.0).collect();
+            replicas.rotate_left(self.rng.pick(&[1, 2]));
+            self.cluster.reassign(&name.topic, name.partition.0, &replicas);
+        }
+        self.cluster.elect_preferred(&name.topic, name.partition.0);
+    }
+
+    /// Moves a partition to two or three brokers, or cancels the move that is in progress.
+    fn reassign(&mut self, name: &TopicPartition) {
+        // Removing a replica loses a copy, as a power cut does.
+        if self.world.promise == Promise::OnePowerCut && self.suspects.values().any(|lost| *lost) {
+            return;
+        }
+        let mut replicas = BROKERS.to_vec();
+        replicas.rotate_left(self.rng.up_to(2));
+        let is_moving = self.cluster.partition(&name.topic, name.partition.0).is_reassigning();
+        replicas.truncate(if is_moving { 0 } else { self.rng.pick(&[2, 3]) });
+        let code = self.cluster.reassign(&name.topic, name.partition.0, &replicas);
+        self.world.note(&format!("fault: {name} is reassigned to {replicas:?}: {code}"));
+    }
+
+    fn move_directory(&mut self, id: i32, name: &TopicPartition) {
+        if self.cluster.is_ready(id) {
+            let topics = vec![Topics { name: name.topic.to_string(), partitions: vec![name.partition.0] }];
+            let dirs = vec![Dirs { path: self.rng.pick(&["/a", "/b"]).to_owned(), topics }];
+            self.cluster.client(id).send(2, &AlterReplicaLogDirsRequest { dirs });
+        }
+    }
+
+    fn all_partitions(&self, holds: impl Fn(&Partition) -> bool) -> bool {
+        self.partitions.iter().all(|name| holds(&self.cluster.partition(&name.topic, name.partition.0)))
+    }
+}
