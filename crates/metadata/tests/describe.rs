@@ -26,6 +26,10 @@ impl Node {
         let statics = Arc::new(StaticConfig::default());
         let mut node = Self { controller: Controller::new(BrokerId(1), statics.clone()), statics };
         node.ask(&Request::Bootstrap);
+        let own = fencepost_metadata::controller::Incarnation {
+            id: BrokerId(1),
+            epoch: BrokerEpoch(node.controller.next_offset().0),
+        };
         node.ask(&Request::RegisterBroker(RegisterBroker {
             id: BrokerId(1),
             features: fencepost_metadata::features::claimed(),
@@ -35,7 +39,7 @@ impl Node {
             directories: vec![Uuid::from_random(2)],
             previous_epoch: BrokerEpoch::NONE,
         }));
-        node.ask(&Request::UnfenceBroker);
+        node.ask(&Request::Heartbeat(own, Default::default()));
         let configs = configs.iter().map(|(key, value)| (key.to_string(), Some(value.to_string()))).collect();
         assert_eq!(node.create("t", configs, false), ErrorCode::None);
         node

@@ -322,7 +322,8 @@ fn a_node_of_kafkas_is_taken_over() {
         let epoch = controller.next_offset().0;
         ask(&mut controller, &registration(&before, previous_epoch));
         assert_eq!(controller.image().broker(BrokerId(1)).unwrap().epoch, BrokerEpoch(epoch));
-        ask(&mut controller, &Request::UnfenceBroker);
+        let own = fencepost_metadata::controller::Incarnation { id: BrokerId(1), epoch: BrokerEpoch(epoch) };
+        ask(&mut controller, &Request::Heartbeat(own, Default::default()));
         let changes = Delta::between(&before, controller.image()).local_changes(BrokerId(1));
         assert!(changes.followers.is_empty() && changes.deleted.is_empty());
         for change in &changes.leaders {

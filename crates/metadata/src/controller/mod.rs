@@ -154,24 +154,6 @@ impl Controller {
         Ok(broker.ok_or(ControllerRefusal::StaleBrokerEpoch(from))?)
     }
 
-    fn own_broker(&self) -> Result<&Broker, ControllerRefusal> {
-        Ok(self.image().broker(self.node_id).ok_or(ControllerRefusal::NotRegistered)?)
-    }
-
-    fn own_heartbeat(
-        &self,
-        now: Now,
-        token: Token,
-        wants_shutdown: bool,
-    ) -> Result<Decided, ControllerRefusal> {
-        Ok(self.heartbeat(
-            now,
-            token,
-            self.own_broker()?,
-            &Heartbeat { wants_shutdown, ..Heartbeat::default() },
-        ))
-    }
-
     /// Source: Kafka ProducerIdControlManager.generateNextProducerId.
     fn allocate_producer_ids(&self, token: Token, broker: &Broker) -> Result<Decided, ControllerRefusal> {
         let first = self.image().next_producer_id;
@@ -204,8 +186,6 @@ impl Shard for Controller {
             _ if !self.is_bootstrapped() => Err(ControllerRefusal::NotBootstrapped),
             Request::RegisterController(registration) => Ok(self.register_controller(token, registration)),
             Request::RegisterBroker(registration) => self.register_broker(token, registration),
-            Request::UnfenceBroker => self.own_heartbeat(now, token, false),
-            Request::ShutDownBroker => self.own_heartbeat(now, token, true),
             Request::Heartbeat(from, heartbeat) => {
                 Ok(self.heartbeat(now, token, self.sender(*from)?, heartbeat))
             }
@@ -218,9 +198,8 @@ impl Shard for Controller {
                 let assigned = self.assign_directories(self.sender(*from)?.id, all);
                 Ok(self.reply(token, Reply::AssignDirectories, assigned))
             }
-            Request::AllocateBlock(from) => self.allocate_producer_ids(token, self.sender(*from)?),
+            Request::AllocateProducerIds(from) => self.allocate_producer_ids(token, self.sender(*from)?),
             Request::UnregisterBroker(id) => self.unregister_broker(token, *id),
-            Request::AllocateProducerIds => self.allocate_producer_ids(token, self.own_broker()?),
             Request::CreateTopics { topics, validate_only } => {
                 Ok(self.reply(token, Reply::CreateTopics, self.create_topics(topics, *validate_only)))
             }

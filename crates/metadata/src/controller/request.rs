@@ -30,10 +30,6 @@ pub enum Request {
     RegisterController(RegisterController),
     /// Registers a broker as fenced. Sent before any log is served.
     RegisterBroker(RegisterBroker),
-    /// Unfences this node's broker and elects it as leader. Sent after log recovery.
-    UnfenceBroker,
-    /// Removes this node's leaderships and fences it, for a clean shutdown.
-    ShutDownBroker,
     /// Renews a broker's session, and fences, unfences or shuts it down.
     Heartbeat(Incarnation, Heartbeat),
     /// Changes the ISRs of partitions that the broker leads. Each may be named once.
@@ -41,11 +37,9 @@ pub enum Request {
     /// Records the directories of the broker's replicas. Each may be named once.
     AssignDirectories(Incarnation, Vec<DirectoryAssignment>),
     /// Allocates the next block of producer ids to the broker.
-    AllocateBlock(Incarnation),
+    AllocateProducerIds(Incarnation),
     /// Removes the registration of a broker that will not return.
     UnregisterBroker(BrokerId),
-    /// Allocates the next block of producer ids to this node.
-    AllocateProducerIds,
     /// Creates topics. Each succeeds or fails independently.
     CreateTopics {
         /// The topics.
@@ -173,9 +167,6 @@ pub enum ControllerRefusal {
     /// The log has records already.
     #[error("The metadata log has been bootstrapped already.")]
     AlreadyBootstrapped,
-    /// This node's broker is not registered.
-    #[error("This broker is not registered.")]
-    NotRegistered,
     /// The sender is not registered with this epoch.
     #[error("Broker {} is not registered with epoch {}.", .0.id, .0.epoch)]
     StaleBrokerEpoch(Incarnation),
@@ -219,7 +210,7 @@ impl Refusal for ControllerRefusal {
             Self::Broken(_) | Self::ProducerIdsExhausted => ErrorCode::UnknownServerError,
             Self::NotBootstrapped => ErrorCode::NotController,
             Self::AlreadyBootstrapped => ErrorCode::InvalidRequest,
-            Self::NotRegistered | Self::UnknownBroker(_) => ErrorCode::BrokerIdNotRegistered,
+            Self::UnknownBroker(_) => ErrorCode::BrokerIdNotRegistered,
             Self::BrokerIsAlive(_) => ErrorCode::InvalidRequest,
             Self::StaleBrokerEpoch(_) => ErrorCode::StaleBrokerEpoch,
             Self::DuplicateRegistration(_) => ErrorCode::DuplicateBrokerRegistration,

@@ -69,7 +69,7 @@ impl Node {
     pub(crate) fn start(&mut self, previous_epoch: BrokerEpoch) {
         let registration = self.registration(previous_epoch);
         self.must(&Request::RegisterBroker(registration));
-        self.must(&Request::UnfenceBroker);
+        self.beat(ME.0, |_| {});
     }
 
     pub(crate) fn registration(&mut self, previous_epoch: BrokerEpoch) -> RegisterBroker {
@@ -86,6 +86,17 @@ impl Node {
             rack: None,
             directories: Vec::from([Uuid::from_random(1 << 100)]),
             previous_epoch,
+        }
+    }
+
+    /// Sends a heartbeat. Returns whether the broker is fenced, and whether it should shut down.
+    fn beat(&mut self, id: i32, change: impl FnOnce(&mut Heartbeat)) -> (bool, bool) {
+        let mut heartbeat =
+            Heartbeat { metadata_offset: self.controller.image().offset(), ..Heartbeat::default() };
+        change(&mut heartbeat);
+        match self.must(&Request::Heartbeat(self.incarnation(id), heartbeat)) {
+            Reply::Heartbeat { is_fenced, should_shut_down, .. } => (is_fenced, should_shut_down),
+            other => panic!("{other:?}"),
         }
     }
 

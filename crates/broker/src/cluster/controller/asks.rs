@@ -5,11 +5,10 @@ use fencepost_engine::asks;
 use fencepost_metadata::controller::{
     AlterConfigs, AlterConfigsRefusal, CreatePartitionsRefusal, CreateTopicRefusal, CreatedAcl, CreatedTopic,
     DeletedAcls, DeletedTopic, ElectionOutcome, ElectionType, FeatureUpdate, ItemResult, MorePartitions,
-    NewTopic, QuotaChanges, QuotaRefusal, Reassignment, ReassignmentRefusal, RegisterBroker,
-    RegisterController, ScramChanges, ScramRefusal, TokenChange, TokenRefusal, TopicRef,
-    UpdateFeaturesRefusal,
+    NewTopic, QuotaChanges, QuotaRefusal, Reassignment, ReassignmentRefusal, RegisterController,
+    ScramChanges, ScramRefusal, TokenChange, TokenRefusal, TopicRef, UpdateFeaturesRefusal,
 };
-use fencepost_metadata::image::{BrokerEpoch, DelegationToken};
+use fencepost_metadata::image::DelegationToken;
 use fencepost_metadata::{Image, Reply, Request};
 use fencepost_security::acl::{Acl, AclFilter};
 use fencepost_types::{BrokerId, PartitionIndex, TopicName, Uuid};
@@ -56,7 +55,6 @@ asks! {
 
     Bootstrap => () { |ask| ask.0.map_or(Request::Bootstrap, Request::BootstrapFrom), Reply::Done => () }
     RegisterController => () { |ask| Request::RegisterController(ask), Reply::Done => () }
-    RegisterBroker => BrokerEpoch { |ask| Request::RegisterBroker(ask), Reply::Registered { epoch } => epoch }
     UnregisterBroker => () { |ask| Request::UnregisterBroker(ask.0), Reply::Done => () }
     CreateTopics => Vec<ItemResult<String, CreatedTopic, CreateTopicRefusal>> {
         |ask| Request::CreateTopics { topics: ask.topics, validate_only: ask.validate_only },

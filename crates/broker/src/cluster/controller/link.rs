@@ -207,7 +207,7 @@ fn allocate_producer_ids(request: &AllocateProducerIdsRequest) -> Translated {
         }
         Answer::of(&response, version)
     };
-    (Ok(Request::AllocateBlock(incarnation(request.broker_id, request.broker_epoch))), Box::new(encode))
+    (Ok(Request::AllocateProducerIds(incarnation(request.broker_id, request.broker_epoch))), Box::new(encode))
 }
 
 /// The response leaves out the topics' configurations, which a broker reads from its image.

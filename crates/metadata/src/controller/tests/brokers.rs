@@ -12,7 +12,7 @@ use fencepost_types::{ProducerId, TransactionVersion};
 #[test]
 fn bootstrap_finalizes_the_levels() {
     let mut node = Node::new(&[]);
-    assert_eq!(node.ask(&Request::UnfenceBroker), Err(ControllerRefusal::NotBootstrapped));
+    assert_eq!(node.ask(&Request::NoOp), Err(ControllerRefusal::NotBootstrapped));
     node.begin_epoch(1);
     node.must(&Request::Bootstrap);
     let image = node.controller.image();
@@ -43,7 +43,7 @@ fn registration_has_the_offset_as_epoch() {
     assert_eq!(reply, Reply::Registered { epoch: BrokerEpoch(begins_at.0) });
     assert!(node.controller.image().broker(ME).unwrap().fenced);
     assert_eq!(record_of(&node.log.last().unwrap().1).version, 3);
-    node.must(&Request::UnfenceBroker);
+    node.beat(ME.0, |_| {});
     assert!(node.controller.image().is_alive(ME));
     assert_eq!(record_of(&node.log.last().unwrap().1).version, 0);
 }
@@ -69,7 +69,7 @@ fn registration_needs_directories() {
 fn a_clean_restart_raises_the_leader_epoch_by_two() {
     let mut node = Node::running().with_topic("t");
     let epoch = node.controller.image().broker(ME).unwrap().epoch;
-    node.must(&Request::ShutDownBroker);
+    node.beat(ME.0, |it| it.wants_shutdown = true);
     let stopped = node.controller.image().partition("t", 0).unwrap();
     assert_eq!((stopped.leader, stopped.leader_epoch), (BrokerId::NONE, LeaderEpoch(1)));
     assert_eq!(stopped.isr, [ME]);
@@ -120,7 +120,7 @@ fn eligible_leader_replicas_follow_the_stop() {
     assert_eq!(node.controller.image().configs().value(&all, "min.insync.replicas"), Some("1"));
 
     let epoch = node.controller.image().broker(ME).unwrap().epoch;
-    node.must(&Request::ShutDownBroker);
+    node.beat(ME.0, |it| it.wants_shutdown = true);
     let stopped = node.controller.image().partition("t", 0).unwrap().clone();
     assert!(stopped.isr.is_empty());
     assert_eq!((&stopped.eligible_leader_replicas[..], &stopped.last_known_elr[..]), (&[ME][..], &[ME][..]));
@@ -136,7 +136,7 @@ fn eligible_leader_replicas_follow_the_stop() {
     let crashed = node.controller.image().partition("t", 0).unwrap();
     assert!(crashed.eligible_leader_replicas.is_empty());
     assert_eq!(crashed.last_known_elr, [ME]);
-    node.must(&Request::UnfenceBroker);
+    node.beat(ME.0, |_| {});
     let started = node.controller.image().partition("t", 0).unwrap();
     assert_eq!((started.leader, &started.isr[..]), (ME, &[ME][..]));
     assert_eq!(started.leader_recovery_state, LeaderRecoveryState::Recovered);
@@ -147,7 +147,7 @@ fn eligible_leader_replicas_follow_the_stop() {
 fn producer_ids_come_in_blocks() {
     let mut node = Node::running();
     for first in [0, 1_000, 2_000] {
-        let reply = node.must(&Request::AllocateProducerIds);
+        let reply = node.must(&Request::AllocateProducerIds(node.incarnation(ME.0)));
         assert_eq!(reply, Reply::ProducerIds { first: ProducerId(first), count: 1_000 });
     }
     assert_eq!(node.replayed().next_producer_id(), ProducerId(3_000));
@@ -160,7 +160,7 @@ fn only_a_stopped_broker_is_unregistered() {
     assert_eq!(node.ask(&Request::UnregisterBroker(ME)), Err(ControllerRefusal::BrokerIsAlive(ME)));
     let other = BrokerId(5);
     assert_eq!(node.ask(&Request::UnregisterBroker(other)), Err(ControllerRefusal::UnknownBroker(other)));
-    node.must(&Request::ShutDownBroker);
+    node.beat(ME.0, |it| it.wants_shutdown = true);
     node.must(&Request::UnregisterBroker(ME));
     assert!(node.controller.image().brokers().is_empty());
 }
@@ -175,5 +175,8 @@ fn a_record_that_does_not_fit_stops_everything() {
     let at = node.controller.next_offset();
     node.controller.replay(LogPosition::plain(at), &record);
     assert_eq!(node.controller.failure().map(|failure| failure.offset), Some(at));
-    assert!(matches!(node.ask(&Request::AllocateProducerIds), Err(ControllerRefusal::Broken(_))));
+    assert!(matches!(
+        node.ask(&Request::AllocateProducerIds(node.incarnation(ME.0))),
+        Err(ControllerRefusal::Broken(_))
+    ));
 }

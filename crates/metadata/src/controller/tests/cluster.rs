@@ -43,17 +43,6 @@ impl Node {
         self.ask(&Request::RegisterBroker(registration))
     }
 
-    /// Returns whether the broker is fenced, and whether it should shut down.
-    fn beat(&mut self, id: i32, change: impl FnOnce(&mut Heartbeat)) -> (bool, bool) {
-        let mut heartbeat =
-            Heartbeat { metadata_offset: self.controller.image().offset(), ..Heartbeat::default() };
-        change(&mut heartbeat);
-        match self.must(&Request::Heartbeat(self.incarnation(id), heartbeat)) {
-            Reply::Heartbeat { is_fenced, should_shut_down, .. } => (is_fenced, should_shut_down),
-            other => panic!("{other:?}"),
-        }
-    }
-
     fn expire_all(&mut self) {
         self.now.mono = self.now.mono.plus_ms(9_000);
         while self.controller.next_deadline().is_some() {

@@ -252,7 +252,7 @@ fn elections() {
 #[test]
 fn an_unclean_election_elects_any_available_replica() {
     let mut node = Node::running().with_topic("t");
-    node.must(&Request::ShutDownBroker);
+    node.beat(ME.0, |it| it.wants_shutdown = true);
     let only = |code| (ErrorCode::None, Vec::from([("t".to_string(), Vec::from([(0, code)]))]));
     assert_eq!(elect(&mut node, 1, Some(&[("t", &[0])])), only(ErrorCode::EligibleLeadersNotAvailable));
     assert_eq!(elect(&mut node, 0, Some(&[("t", &[0])])), only(ErrorCode::PreferredLeaderNotAvailable));

@@ -76,7 +76,7 @@ fn run(node: &mut Node, step: &Step) {
             node.alter(ConfigResource::topic(name(*n)), &[(key, ConfigChange::DELETE, None)]);
         }
         Step::ProducerIds => {
-            node.must(&Request::AllocateProducerIds);
+            node.must(&Request::AllocateProducerIds(node.incarnation(ME.0)));
         }
         Step::Elr(level) => {
             let feature = crate::features::ELIGIBLE_LEADER_REPLICAS_VERSION.to_string();
@@ -85,7 +85,7 @@ fn run(node: &mut Node, step: &Step) {
         }
         Step::CleanRestart => {
             let epoch = node.controller.image().broker(ME).unwrap().epoch;
-            node.must(&Request::ShutDownBroker);
+            node.beat(ME.0, |it| it.wants_shutdown = true);
             node.start(epoch);
         }
         Step::Crash => node.start(BrokerEpoch::NONE),
