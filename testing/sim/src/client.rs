@@ -42,7 +42,7 @@ impl SimClient {
     /// A client that has not connected yet. `bears_late`: see [`Handle::connect`].
     pub fn new(handle: &Handle, name: impl Into<String>, bears_late: bool) -> Self {
         let mut rng = handle.fork_rng();
-        let patience_ms = rng.pick(&[100, 400, 1_500]);
+        let patience_ms = rng.pick(&[if handle.is_cluster() { 150 } else { 100 }, 400, 1_500]);
         Self {
             handle: handle.clone(),
             name: name.into(),

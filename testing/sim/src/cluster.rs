@@ -253,6 +253,6 @@ fn settings(rng: &mut Rng, promise: Promise) -> Vec<(&'static str, &'static str)
         ("log.retention.check.interval.ms", "1000"),
         ("log.cleaner.backoff.ms", rng.pick(&["300", "15000"])),
         ("metadata.log.max.record.bytes.between.snapshots", rng.pick(&["1000", "20971520"])),
-        ("log.dirs", rng.pick(&["/a", "/a", "/a,/b"])),
+        ("log.dirs", rng.pick(&["/a", "/a,/b"])),
     ]
 }

@@ -3,10 +3,15 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use fencepost_kit::{CLIENTS, CONTROLLERS, Cluster, CrashModel, QUORUM, Rng};
+use fencepost_kit::{CLIENTS, CONTROLLERS, Cluster, CrashModel, ErrorRates, QUORUM, Rng, Verdict};
 use fencepost_metadata::image::Partition;
-use fencepost_protocol::messages::AlterReplicaLogDirsRequest;
+use fencepost_protocol::Request;
 use fencepost_protocol::messages::alter_replica_log_dirs_request::{Dirs, Topics};
+use fencepost_protocol::messages::{
+    AddPartitionsToTxnRequest, AlterPartitionRequest, AlterReplicaLogDirsRequest,
+    AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest, FetchRequest,
+    WriteTxnMarkersRequest,
+};
 use fencepost_types::TopicPartition;
 
 use super::{BROKERS, ClusterWorld, Promise};
@@ -23,6 +28,10 @@ enum Fault {
     Isolate,
     SlowLink,
     HeldLink,
+    /// A broker gets no metadata, but its heartbeats pass.
+    StaleMetadata,
+    /// A broker's requests of some kinds, or their responses, are lost or held.
+    FlakyRequests,
     Pause,
     SlowDisk,
     ClockStep,
@@ -37,11 +46,14 @@ enum Fault {
     SnapshotMetadata,
 }
 
-const FAULTS: [Fault; 21] = [
+const FAULTS: [Fault; 24] = [
     Fault::Cut,
     Fault::Isolate,
     Fault::SlowLink,
     Fault::HeldLink,
+    Fault::StaleMetadata,
+    Fault::FlakyRequests,
+    Fault::FlakyRequests,
     Fault::Pause,
     Fault::SlowDisk,
     Fault::ClockStep,
@@ -77,6 +89,7 @@ pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
     let (cluster, mut rng) = (&*world.cluster, world.rng.borrow_mut().fork());
     let faults: Vec<Fault> = FAULTS.into_iter().filter(|_| rng.one_in(2)).chain([Fault::Cut]).collect();
     let (pause_ms_max, end_ms) = (rng.pick(&[150, 400, 1_000]), cluster.elapsed_ms() + FAULTS_MS);
+    let heals_one_in = rng.pick(&[2, 4]);
     let partitions = world.watch.borrow().partitions();
     let mut it = Disturber {
         world: &world,
@@ -89,19 +102,17 @@ pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
     while cluster.elapsed_ms() < end_ms {
         let pause_ms = if it.rng.one_in(4) { it.rng.below(20) } else { it.rng.below(pause_ms_max) };
         world.sleep(pause_ms).await;
-        if it.rng.one_in(4) {
+        if it.rng.one_in(heals_one_in) {
             it.heal();
         }
+        it.end_armed(8);
         it.restart(2);
         let fault = it.rng.pick(&faults);
         it.inject(fault);
     }
     it.heal();
     while !it.accidents.is_empty() {
-        it.accidents
-            .iter()
-            .filter(|(_, accident)| **accident != Accident::CleanStop)
-            .for_each(|(id, _)| cluster.kill(*id));
+        it.end_armed(1);
         it.restart(1);
         world.sleep(100).await;
     }
@@ -122,6 +133,21 @@ impl Disturber<'_> {
             Fault::Isolate => cluster.isolate(id),
             Fault::SlowLink => cluster.delay(from, to, rng.pick(&[20, 80, 400])),
             Fault::HeldLink => cluster.hold(from, to),
+            Fault::StaleMetadata => cluster.intercept::<FetchRequest>(move |seen| {
+                if seen.from == id && CONTROLLERS.contains(&seen.to) {
+                    Verdict::HoldResponse
+                } else {
+                    Verdict::Pass
+                }
+            }),
+            Fault::FlakyRequests => {
+                self.make_flaky::<AlterPartitionRequest>(id);
+                self.make_flaky::<AssignReplicasToDirsRequest>(id);
+                self.make_flaky::<BrokerHeartbeatRequest>(id);
+                self.make_flaky::<BrokerRegistrationRequest>(id);
+                self.make_flaky::<AddPartitionsToTxnRequest>(id);
+                self.make_flaky::<WriteTxnMarkersRequest>(id);
+            }
             Fault::Pause => cluster.pause(id),
             Fault::SlowDisk => cluster.hold_syncs(id, true),
             Fault::ClockStep => cluster.node(id).step_wall_ms(rng.pick(&[-5_000, 5_000])),
@@ -138,6 +164,16 @@ impl Disturber<'_> {
             Fault::ElectController => cluster.elect_controller(rng.pick(&CONTROLLERS)),
             Fault::SnapshotMetadata => cluster.snapshot_metadata(),
         }
+    }
+
+    fn make_flaky<R: Request>(&mut self, id: i32) {
+        let (mut rng, one_in) = (self.rng.fork(), self.rng.pick(&[0, 1, 3]));
+        self.cluster.intercept::<R>(move |seen| match rng.below(3) {
+            _ if seen.from != id || !rng.one_in(one_in) => Verdict::Pass,
+            0 => Verdict::Hold,
+            1 => Verdict::HoldResponse,
+            _ => Verdict::LoseResponse,
+        });
     }
 
     fn heal(&mut self) {
@@ -175,6 +211,10 @@ impl Disturber<'_> {
             (Accident::MachineCrashMidStep | Accident::ProcessKillMidStep, [disk]) => {
                 disk.faults.power_off_at(self.rng.below(CALLS_BEFORE_ACCIDENT_MAX), true);
             }
+            // The second directory fails, and the broker goes on until its machine is rebooted.
+            (Accident::MachineCrashMidStep, [_, second]) => {
+                second.faults.set_rates(ErrorRates { sync_error_permille: 300, ..ErrorRates::default() });
+            }
             _ => self.cluster.kill(id),
         }
     }
@@ -193,6 +233,15 @@ impl Disturber<'_> {
         }
     }
 
+    /// Kills each broker whose accident is still to come, once in `one_in` times.
+    fn end_armed(&mut self, one_in: u64) {
+        for (id, accident) in &self.accidents {
+            if *accident != Accident::CleanStop && self.rng.one_in(one_in) {
+                self.cluster.kill(*id);
+            }
+        }
+    }
+
     /// Starts each broker that is down, once in `one_in` times.
     fn restart(&mut self, one_in: u64) {
         for id in BROKERS.into_iter().filter(|id| !self.cluster.is_running(*id)) {
@@ -207,6 +256,7 @@ impl Disturber<'_> {
             // After a clean shutdown, a power cut must do no harm.
             if accident.takes_the_machine() || !self.suspects.contains_key(&id) {
                 for disk in self.cluster.disks(id) {
+                    disk.faults.set_rates(ErrorRates::default());
                     disk.seed(self.rng.bits());
                     disk.crash_with(CrashModel::UNIFORM);
                 }

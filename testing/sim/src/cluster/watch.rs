@@ -87,7 +87,9 @@ impl Watch {
                 if !is_lossless {
                     continue;
                 }
-                let checked = before.map_or(start, |before| before.high_watermark);
+                // An empty log may restart at the base of the batch that holds its start.
+                let checked =
+                    before.filter(|it| it.start < it.end).map_or(start, |before| before.high_watermark);
                 assert!(checked <= high_watermark, "the high watermark goes back from {checked}: {place}");
                 history.committed_end = history.committed_end.max(high_watermark);
                 let until = if is_newest_leader { history.committed_end } else { high_watermark };

@@ -38,7 +38,7 @@ impl Scenario {
     pub fn seed_step(self) -> usize {
         match self {
             Self::Bank | Self::Hanging => 1,
-            Self::Replication | Self::ClusterBank => 20,
+            Self::Replication | Self::ClusterBank => 100,
         }
     }
 
