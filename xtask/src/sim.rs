@@ -12,7 +12,8 @@ use crate::summary::Summary;
 /// What to run.
 #[derive(Args, Debug)]
 pub struct Sim {
-    /// How many fresh seeds of each scenario; all saved ones run as well.
+    /// How many fresh seeds of each scenario; all saved ones run as well. Without --scenario, those with three brokers run
+    /// every hundredth.
     #[arg(long, default_value_t = 200)]
     seeds: u64,
     /// The first fresh seed.

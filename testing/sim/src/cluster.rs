@@ -133,9 +133,7 @@ impl ClusterWorld {
             assert!(now_ms < end_ms, "hangs: {} actors have not ended", actors.len());
             let alarm_ms = self.alarms_ms.borrow().range(now_ms + 1..).next().copied();
             self.cluster.step(alarm_ms.unwrap_or(end_ms));
-            self.watch
-                .borrow_mut()
-                .look(&self.cluster, self.promise != Promise::Convergence, &|line| self.note(line));
+            self.watch.borrow_mut().look(&self.cluster, self.promise, &|line| self.note(line));
             if steps.is_multiple_of(STEPS_BETWEEN_VERIFICATIONS) {
                 self.cluster.check();
                 self.cluster.clear_seen();

@@ -40,6 +40,14 @@ fn healing_loses_no_commit() {
     assert!(summaries.iter().any(|run| run.committed > 0 && run.aborted > 0 && run.accidents > 0));
 }
 
+/// Three brokers lose no acknowledged record in runs with crashes and retries.
+/// Covers: cluster/F2, cluster/F3, cluster/F6
+#[test]
+fn replicas_keep_what_was_acknowledged() {
+    let summaries = [0, 2, 4].map(|seed| Scenario::Replication.run(seed, Trace::new(false)));
+    assert!(summaries.iter().any(|run| run.committed > 0 && run.unknown > 0 && run.accidents > 0));
+}
+
 /// Every saved seed can be read.
 #[test]
 fn saved_seeds_can_be_read() {

@@ -40,6 +40,10 @@ pub const PARTS: &[Part] = &[
     interop("hostile", 15).alone(),
     interop("txn-commands", 30).alone(),
     task("sim", "sim", 180, "The simulator on many seeds").scaled("--seeds", 20_000),
+    task("sim-replication", "sim --scenario replication", 300, "Three simulated brokers")
+        .scaled("--seeds", 2_000),
+    task("sim-cluster-bank", "sim --scenario cluster-bank", 300, "Transactions on three simulated brokers")
+        .scaled("--seeds", 2_000),
     interop("quick-kafka-tests", 45),
     task("fuzz", "fuzz", 75, "Coverage-guided fuzzing of the decoders").scaled("--seconds", 300),
     task("properties", "test", 90, "The tests with more cases and crash points")

@@ -8,6 +8,8 @@ use fencepost_kit::Cluster;
 use fencepost_records::Batch;
 use fencepost_types::{LeaderEpoch, Offset, TopicPartition};
 
+use super::Promise;
+
 /// What has been seen of each partition.
 #[derive(Default)]
 pub(crate) struct Watch(BTreeMap<TopicPartition, History>);
@@ -20,6 +22,8 @@ struct History {
     committed: Vec<Batch>,
     /// The highest high watermark so far.
     committed_end: Offset,
+    /// The most that each broker has ever stored as safely as the run's durability demands.
+    stored: BTreeMap<i32, Offset>,
     leaders: BTreeMap<LeaderEpoch, i32>,
     replicas: BTreeMap<i32, (Weak<Replica>, Sight)>,
 }
@@ -30,6 +34,7 @@ struct Sight {
     start: Offset,
     high_watermark: Offset,
     end: Offset,
+    synced: Offset,
 }
 
 impl Watch {
@@ -53,8 +58,7 @@ impl Watch {
         self.0[name].at(offset)
     }
 
-    /// Without `is_lossless`, a high watermark promises nothing.
-    pub(super) fn look(&mut self, cluster: &Cluster, is_lossless: bool, note: &dyn Fn(&str)) {
+    pub(super) fn look(&mut self, cluster: &Cluster, promise: Promise, note: &dyn Fn(&str)) {
         for id in cluster.ids().into_iter().filter(|id| cluster.is_running(*id)) {
             let broker = cluster.node(id).broker();
             assert_eq!(
@@ -71,7 +75,7 @@ impl Watch {
                 if before == Some(now) {
                     continue;
                 }
-                let Sight { leads_in, start, high_watermark, end } = now;
+                let Sight { leads_in, start, high_watermark, end, synced } = now;
                 let place = format!(
                     "{name} on broker {id} ({start} <= {high_watermark} <= {end}, leads in {leads_in:?})"
                 );
@@ -84,14 +88,18 @@ impl Watch {
                         "two leaders of one epoch: {place}"
                     );
                 }
-                if !is_lossless {
+                if promise == Promise::Convergence {
                     continue;
                 }
                 // An empty log may restart at the base of the batch that holds its start.
                 let checked =
                     before.filter(|it| it.start < it.end).map_or(start, |before| before.high_watermark);
                 assert!(checked <= high_watermark, "the high watermark goes back from {checked}: {place}");
-                history.committed_end = history.committed_end.max(high_watermark);
+                let stored = history.stored.entry(id).or_default();
+                *stored = (*stored).max(if promise == Promise::AnyPowerCut { synced } else { end });
+                if high_watermark > history.committed_end {
+                    history.commit(id, &replica, high_watermark, &place);
+                }
                 let until = if is_newest_leader { history.committed_end } else { high_watermark };
                 assert!(until <= end, "a new leader lacks records below {until}: {place}");
                 history.compare(&replica, checked.max(start), until, &place);
@@ -147,6 +155,16 @@ impl Watch {
 }
 
 impl History {
+    /// At least two brokers, and all that the leader counts as in sync, must have stored what becomes committed.
+    fn commit(&mut self, id: i32, replica: &Replica, end: Offset, place: &str) {
+        let followers = replica.with(|state| state.isr().followers().to_vec()).unwrap_or_default();
+        let mut isr = followers.iter().filter(|it| it.is_in_sync).map(|it| it.id.0).chain([id]);
+        let copies = self.stored.values().filter(|stored| **stored >= end).count();
+        let is_safe = copies >= 2 && isr.all(|member| self.stored.get(&member) >= Some(&end));
+        assert!(is_safe, "committed too early, with {:?} stored: {place}", self.stored);
+        self.committed_end = end;
+    }
+
     /// Compares a replica's batches from `from` to `until` with the committed ones, and adds those that are new.
     fn compare(&mut self, replica: &Replica, from: Offset, until: Offset, place: &str) {
         if !self.is_compared || from >= until {
@@ -184,6 +202,7 @@ fn sight(replica: Arc<Replica>) -> Option<(Arc<Replica>, Sight)> {
         start: state.log.log_start_offset(),
         high_watermark: state.log.high_watermark(),
         end: state.log.log_end_offset(),
+        synced: state.log.durable_end(),
     });
     Some((replica, sight.ok()?))
 }
