@@ -205,7 +205,9 @@ impl Membership {
             }
             state.lifecycle.answered(now, outcome);
             let is_lost = now >= state.lifecycle.writes_until();
-            if state.lifecycle.state() == BrokerState::Running && std::mem::replace(&mut state.has_warned, is_lost) != is_lost {
+            if state.lifecycle.state() == BrokerState::Running
+                && std::mem::replace(&mut state.has_warned, is_lost) != is_lost
+            {
                 if is_lost {
                     tracing::warn!("refusing Produce: no heartbeat was accepted for twice broker.session.timeout.ms");
                 } else {
@@ -251,7 +253,7 @@ impl SessionKeeper for Membership {
         let is_admitted = self.update(cx, |state| {
             if image.offset() > state.newest.offset() {
                 let before = sentences::unserved_features(&state.newest);
-state.newest = Arc::clone(image);
+                state.newest = Arc::clone(image);
                 if let Some(features) = unserved.filter(|now| !is_refused && before.as_ref() != Some(now)) {
                     tracing::warn!("the cluster has finalized {features}; groups of these types fail on partitions that this broker leads");
                 }
