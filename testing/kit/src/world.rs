@@ -10,9 +10,11 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use fencepost_broker::{
-    Broker, BrokerSettings, ConnectionId, Durability, KnownWindows, Listener, Span, Standing, StartError,
+    Broker, BrokerSettings, ConnectionId, Disks, Durability, KnownWindows, Listener, LogDisk, Span, Standing,
+    StartError,
 };
 use fencepost_config::StaticConfig;
+use fencepost_peers::NoNetwork;
 use fencepost_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, UpdateFeaturesRequest, create_topics_request,
     update_features_request,
@@ -45,6 +47,8 @@ const TEST_SETTINGS: [(&str, &str); 4] = [
 pub struct World<D = TestDisk> {
     /// The log directory. It outlives restarts.
     pub disk: D,
+    /// The paths and disks of a standalone node's further log directories, for its next startup.
+    pub other_disks: RefCell<Vec<(&'static str, D)>>,
     /// What the broker has asked of its surroundings.
     pub edge: Arc<TestEdge>,
     /// The settings of every startup.
@@ -122,6 +126,7 @@ impl<D: Disk + Clone + 'static> World<D> {
         let seed = disk.list("").unwrap().len() as u64;
         Self {
             disk,
+            other_disks: RefCell::default(),
             edge: Arc::new(TestEdge::new(Rng::new(seed))),
             settings: BrokerSettings::new(StaticConfig::new(pairs).unwrap(), "/test".to_owned()),
             faults: Faults::default(),
@@ -138,8 +143,14 @@ impl<D: Disk + Clone + 'static> World<D> {
     ///
     /// Errors: those of [`Broker::start`].
     pub fn try_start(&self) -> Result<(), StartError> {
-        let (disk, edge) = (Arc::new(self.disk.clone()), Arc::clone(&self.edge));
-        let started = Broker::start(disk, edge, self.settings.clone(), listener(), &|| self.now())?;
+        let shared = |disk: &D| Arc::new(disk.clone()) as Arc<dyn Disk>;
+        let mut disks = Disks::from(shared(&self.disk));
+        for (path, disk) in self.other_disks.borrow().iter() {
+            disks.log_dirs.push(LogDisk::Own((*path).to_owned(), Ok(shared(disk))));
+        }
+        let (edge, settings, network) = (self.edge.clone(), self.settings.clone(), Arc::new(NoNetwork));
+        let started =
+            Broker::start_with(disks, edge, settings, listener().into(), network, &|| self.now(), &|it| it)?;
         *self.broker.borrow_mut() = Some(started);
         Ok(())
     }

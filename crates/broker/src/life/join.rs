@@ -69,7 +69,8 @@ impl Broker {
         let promised = self.promised_ends(&image);
         self.publisher.recover(cx, appliers, image)?;
         let is_lost = |(name, end): &(TopicPartition, Offset)| {
-            replicas.get(name).is_none_or(|replica| !is_complete(&replica, *end))
+            let is_emptied = replicas.emptied.lock().contains(name);
+            is_emptied || replicas.get(name).is_none_or(|replica| !is_complete(&replica, *end))
         };
         Ok(promised.into_iter().find(is_lost).map(|(name, _)| name))
     }

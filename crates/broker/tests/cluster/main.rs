@@ -1,6 +1,7 @@
 //! Brokers in a cluster, on the kit's deterministic network.
 
 mod coordinators;
+mod directories;
 mod discovery;
 mod failover;
 mod fetchers;
@@ -8,5 +9,5 @@ mod following;
 mod forwarding;
 mod leader;
 mod lifecycle;
-mod transactions;
 mod observer;
+mod transactions;

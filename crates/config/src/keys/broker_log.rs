@@ -115,5 +115,5 @@ pub(super) const KEYS: &[Key] = &[
     key("num.recovery.threads.per.data.dir", Int, Some("2"), AtLeast(1), ClusterWide,
         "Threads per log directory that load and close logs; here one does."),
     key("unclean.leader.election.enable", Boolean, Some("false"), Any, ClusterWide,
-        "Whether a replica outside the in-sync set may become leader; no effect with one replica."),
+        "Whether a replica outside the in-sync set may become leader. On a standalone node: whether a partition starts empty after its log directory was removed.").used(),
 ];

@@ -83,5 +83,5 @@ pub(super) const KEYS: &[Key] = &[
     key("segment.ms", Long, Some("604800000"), AtLeast(1), Resource,
         "Age at which a segment is closed.").used(),
     key("unclean.leader.election.enable", Boolean, Some("false"), Any, Resource,
-        "Whether a replica outside the in-sync set may become leader; no effect with one replica."),
+        "Whether a replica outside the in-sync set may become leader. On a standalone node: whether a partition starts empty after its log directory was removed.").used(),
 ];

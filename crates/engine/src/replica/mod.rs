@@ -9,6 +9,7 @@
 //! One lock covers stage, append and replay. A replica is in the sync queue at most once, and all appends that arrive
 //! during a round share the next one (group commit).
 
+mod availability;
 mod checkpoints;
 pub(crate) mod cleaning;
 pub(crate) mod config;
@@ -448,7 +449,10 @@ impl SyncRound {
         let Self { replica, ticket, directory } = self;
         if let Err(error) = synced {
             if error.shortage() != Some(Shortage::Handles) {
-                return replica.set.fail_directory(cx, &replica.set.directories[directory], &error);
+                replica.set.fail_directory(cx, &replica.set.directories[directory], &error);
+                if replica.is_offline() {
+                    return;
+                }
             }
             let sync = &mut replica.state.lock().sync;
             // The failed round may have been a flush that a request waits for.

@@ -98,7 +98,10 @@ impl Replicas {
     fn place_missing(&self, name: &TopicPartition, placement: Placement, is_removed: bool) -> Located<'_> {
         let is_remembered = self.data_directories().any(|directory| directory.log_dir.remembers_data(name));
         let is_lost = is_remembered || is_removed || placement.is_lost;
-        if self.offline_directory_count() > 0 && (is_lost || !placement.is_dispensable) {
+        // After a crash, the metadata may name the destination of a move that has failed.
+        let is_unwritten =
+            self.data_directories().any(|it| Some(it.id()) == placement.directory && it.log_dir.was_clean());
+        if self.offline_directory_count() > 0 && (is_lost || !(placement.is_dispensable || is_unwritten)) {
             return Err("it may be in a log directory that is offline".to_owned());
         }
         if is_remembered && !placement.is_dispensable {
@@ -112,6 +115,7 @@ impl Replicas {
         if is_lost {
             let records = if placement.is_dispensable { "copied from the leader" } else { "lost" };
             tracing::warn!(partition = %name, "a replica's files are gone and it starts empty: its records are {records}");
+            self.emptied.lock().insert(name.clone());
             *self.has_stale_checkpoints.lock() |= is_remembered;
         }
         Ok(self.choose(name, placement))

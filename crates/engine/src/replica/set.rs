@@ -27,6 +27,8 @@ pub struct Replicas {
     pub unusable_paths: Vec<String>,
     /// The directories requested for replicas that have yet to come.
     pub(super) preferences: Lock<BTreeMap<TopicPartition, Uuid>>,
+    /// The replicas from before this process that have started empty because their files were gone.
+    pub emptied: Lock<BTreeSet<TopicPartition>>,
     pub(super) directory_watcher: OnceLock<Weak<dyn DirectoryWatcher>>,
     /// The limit on the producer state of all of them.
     pub producer_budget: ProducerBudget,
@@ -61,6 +63,7 @@ impl Replicas {
             directories,
             unusable_paths,
             preferences: Lock::default(),
+            emptied: Lock::default(),
             directory_watcher: OnceLock::new(),
             producer_budget,
             sync_queue: Lock::default(),

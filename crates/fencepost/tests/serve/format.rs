@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use fencepost_client::protocol::messages::{
-    ApiVersionsRequest, DescribeClusterRequest, DescribeUserScramCredentialsRequest,
+    ApiVersionsRequest, DescribeClusterRequest, DescribeLogDirsRequest, DescribeUserScramCredentialsRequest,
 };
 
 use crate::process::Serve;
@@ -49,4 +49,37 @@ fn a_formatted_directory_is_served() {
         levels,
         [("group.version", 1), ("kraft.version", 1), ("metadata.version", 25), ("transaction.version", 1)]
     );
+}
+
+/// The first start formats every directory. One that is added later is offline, and not even created, until it is formatted.
+/// Keys: metadata.log.dir
+#[test]
+fn an_added_directory_needs_formatting() {
+    let directory = tempfile::tempdir().unwrap();
+    let [metadata, a, b] =
+        ["metadata", "a", "b"].map(|name| directory.path().join(name).display().to_string());
+    let (metadata, both) = (["metadata.log.dir", &metadata].join("="), format!("log.dirs={a}/,{b}"));
+    let described = |log_dirs: &str| -> Vec<_> {
+        let broker = Serve::new().with(&["-X", &metadata, "-X", log_dirs]).start();
+        let results = broker.connect().call(&DescribeLogDirsRequest::default()).unwrap().results;
+        broker.signal("TERM");
+        results.into_iter().map(|result| (result.log_dir, result.error_code)).collect()
+    };
+    assert_eq!(described(&format!("log.dirs={a}")), [(a.clone(), 0)]);
+    assert_eq!(described(&both), [(a.clone(), 0), (b.clone(), 56)]);
+    assert!(
+        directory.path().join("metadata/__cluster_metadata-0").exists()
+            && !directory.path().join("b").exists()
+    );
+    let mut format = Command::new(env!("CARGO_BIN_EXE_fencepost"));
+    assert!(
+        format
+            .env_clear()
+            .args(["format", "-g", "-X", &metadata, "-X", &both])
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    assert_eq!(described(&both), [(a, 0), (b, 0)]);
 }

@@ -1,0 +1,198 @@
+//! What the controller hears of the directories of broker 1, and what it does then.
+
+use std::rc::Rc;
+
+use fencepost_kit::{Cluster, TestDisk, Verdict};
+use fencepost_metadata::image::LOST;
+use fencepost_protocol::messages::{
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerRegistrationRequest,
+};
+use fencepost_storage::Disk;
+use fencepost_types::{BrokerId, ErrorCode};
+
+use super::{alter, configure, has, places, remove_partition};
+
+/// Two brokers. Broker 1 has `/a` and `/b`, and leads `t` in `/b`, which has one record.
+fn cluster() -> Rc<Cluster> {
+    let cluster = Cluster::stopped(2, &[]);
+    cluster.set(1, "log.dirs", "/a,/b");
+    cluster.start_all(&[1, 2]);
+    cluster.create_topic("first", &[&[1, 2]], &[]);
+    cluster.create_topic("t", &[&[1, 2]], &[("segment.ms", "1")]);
+    assert_eq!(cluster.produce("t", 0, -1, &["one"]), 0);
+    assert_eq!(places(&cluster.client(1), "t"), ["/b"]);
+    cluster
+}
+
+fn remove_disk(cluster: &Cluster) {
+    cluster.disk(1, 1).restore(&TestDisk::new());
+    cluster.set(1, "log.dirs", "/a");
+}
+
+fn rejoins(cluster: &Cluster) {
+    cluster.run_until(|| cluster.isr("t", 0) == [1, 2]);
+    cluster.assert_replicas_equal("t", 0);
+}
+
+/// Only the replicas of the failed directory lose their leaderships, and they are copied again once it is removed.
+#[test]
+fn a_failed_directory_gives_up_its_replicas() {
+    let cluster = cluster();
+    cluster.disk(1, 1).faults.fail_after(0);
+    assert_eq!(cluster.produce("t", 0, -1, &["refused"]), ErrorCode::KafkaStorageError.code());
+    cluster.settle();
+    assert_eq!((cluster.isr("t", 0), cluster.leader("first", 0)), (vec![2], 1));
+    cluster.advance_ms(31_000);
+    assert_eq!(cluster.produce("first", 0, -1, &["served"]), 0);
+    cluster.stop(1);
+    remove_disk(&cluster);
+    cluster.start(1);
+    rejoins(&cluster);
+}
+
+/// A restart is clean only if every directory says so.
+/// Covers: cluster/F1
+#[test]
+fn every_directory_must_have_stopped_cleanly() {
+    let cluster = cluster();
+    for lost in [None, Some(".kafka_cleanshutdown"), Some("meta.properties")] {
+        let epoch = cluster.broker_epoch(1);
+        cluster.stop(1);
+        lost.inspect(|file| cluster.disk(1, 1).remove(file).unwrap());
+        cluster.clear_seen();
+        cluster.start(1);
+        let claimed = cluster.seen::<BrokerRegistrationRequest>()[0].request.previous_broker_epoch;
+        assert_eq!(claimed, lost.map_or(epoch, |_| -1), "{lost:?}");
+    }
+    assert_eq!(places(&cluster.client(1), "t"), ["/b offline"]);
+}
+
+/// A replica that starts empty is no longer eligible to lead, although the remaining directories stopped cleanly.
+/// Covers: cluster/F1
+#[test]
+fn an_emptied_replica_is_not_eligible() {
+    let cluster = cluster();
+    cluster.set_config(2, "t", "min.insync.replicas", "2");
+    cluster.stop(1);
+    assert_eq!(cluster.partition("t", 0).eligible_leader_replicas, [BrokerId(1)]);
+    remove_disk(&cluster);
+    cluster.cut(1, 2);
+    cluster.start(1);
+    assert_eq!(cluster.partition("t", 0).eligible_leader_replicas, []);
+}
+
+/// The last leader does not come back empty, which would truncate the other replica.
+#[test]
+fn the_last_leader_waits_for_another() {
+    let cluster = cluster();
+    cluster.stop(2);
+    cluster.stop(1);
+    remove_disk(&cluster);
+    cluster.start_all(&[1, 2]);
+    assert_eq!(cluster.leader("t", 0), -1);
+    assert_eq!(cluster.elect_unclean("t", 0), 0);
+    rejoins(&cluster);
+    assert_eq!(cluster.values("t", 0), ["one"]);
+}
+
+/// A damaged replica is reported as lost, and both documented ways bring it back.
+#[test]
+fn a_damaged_replica_is_copied_again() {
+    for is_by_hand in [true, false] {
+        let cluster = cluster();
+        cluster.stop(1);
+        cluster.disk(1, 1).put("t-0/00000000000000000000.log", b"");
+        cluster.start(1);
+        assert_eq!(cluster.partition("t", 0).directory(BrokerId(1)), Some(LOST));
+        if is_by_hand {
+            cluster.stop(1);
+            remove_partition(&cluster.disk(1, 1));
+            cluster.start(1);
+        } else {
+            assert_eq!((cluster.reassign("t", 0, &[2]), cluster.reassign("t", 0, &[1, 2])), (0, 0));
+        }
+        rejoins(&cluster);
+        assert_ne!(cluster.partition("t", 0).directory(BrokerId(1)), Some(LOST));
+    }
+}
+
+/// A topic that was deleted and created again while the broker was down is not damage.
+#[test]
+fn a_recreated_topic_is_no_damage() {
+    let cluster = cluster();
+    cluster.stop(1);
+    cluster.delete_topic("t");
+    cluster.create_topic("t", &[&[2, 1]], &[]);
+    cluster.start(1);
+    rejoins(&cluster);
+    assert!(has(&cluster.disk(1, 1), "-stray"));
+}
+
+/// A move waits for the controller, whose refusals are retried with a growing delay.
+#[test]
+fn a_move_waits_for_the_controller() {
+    let cluster = cluster();
+    cluster.clear_seen();
+    let error_code = ErrorCode::StaleBrokerEpoch.code();
+    cluster.intercept::<AssignReplicasToDirsRequest>(move |_| {
+        Verdict::Respond(AssignReplicasToDirsResponse { error_code, ..Default::default() })
+    });
+    alter(&cluster.client(1), "t", "/a");
+    cluster.advance_ms(23_000);
+    let seen = cluster.seen::<AssignReplicasToDirsRequest>();
+    let delays: Vec<_> = seen.windows(2).map(|pair| pair[1].at_ms - pair[0].at_ms).collect();
+    assert_eq!(delays, [100, 200, 400, 800, 1_600, 3_200, 6_400, 10_000]);
+    assert_eq!(cluster.produce("t", 0, -1, &["two"]), 0);
+    assert_eq!(places(&cluster.client(1), "t"), ["/a lags 1", "/b"]);
+    cluster.heal();
+    cluster.advance_ms(10_000);
+    assert_eq!(places(&cluster.client(1), "t"), ["/a"]);
+    rejoins(&cluster);
+}
+
+/// Records that the original loses to a new leader do not survive in the copy.
+#[test]
+fn a_copy_follows_a_truncation() {
+    let cluster = cluster();
+    cluster.isolate(1);
+    assert_eq!(cluster.produce("t", 0, 1, &["diverged"]), 0);
+    alter(&cluster.client(1), "t", "/a");
+    cluster.run_until(|| cluster.leader("t", 0) == 2);
+    cluster.settle();
+    assert_eq!(cluster.produce("t", 0, 1, &["two"]), 0);
+    cluster.heal();
+    cluster.intercept::<AssignReplicasToDirsRequest>(|_| Verdict::Lose);
+    rejoins(&cluster);
+    assert_eq!(places(&cluster.client(1), "t"), ["/a lags 0", "/b"]);
+    cluster.heal();
+    cluster.run_until(|| has(&cluster.disk(1, 1), "-delete"));
+    rejoins(&cluster);
+}
+
+/// A replica that has yet to come goes to the requested directory, and a cordon reaches the controller at once.
+#[test]
+fn requests_and_cordons_steer_new_replicas() {
+    let cluster = cluster();
+    cluster.create_topic("u", &[&[2]], &[]);
+    assert_eq!(alter(&cluster.client(1), "u", "/b"), ErrorCode::ReplicaNotAvailable);
+    cluster.reassign("u", 0, &[2, 1]);
+    assert_eq!(places(&cluster.client(1), "u"), ["/b"]);
+    for (value, count) in [("*", 2), ("/b", 1), ("", 0)] {
+        assert_eq!(configure(&cluster.client(1), "cordoned.log.dirs", value), ErrorCode::None);
+        cluster.settle();
+        assert_eq!(cluster.image().broker(BrokerId(1)).unwrap().cordoned_directories.len(), count);
+    }
+}
+
+/// High watermarks are checkpointed in the directory of their replica.
+/// Keys: replica.high.watermark.checkpoint.interval.ms
+#[test]
+fn high_watermarks_are_checkpointed() {
+    let cluster = cluster();
+    cluster.stop(1);
+    cluster.set(1, "replica.high.watermark.checkpoint.interval.ms", "700");
+    cluster.start(1);
+    assert_eq!(cluster.produce("t", 0, -1, &["two"]), 0);
+    cluster.advance_ms(2_800);
+    assert_eq!(cluster.disk(1, 1).content("replication-offset-checkpoint"), b"0\n1\nt 0 2\n");
+}
