@@ -171,6 +171,18 @@ fn a_damaged_copy_is_set_aside() {
     }
 }
 
+/// After a crash, a hole in the unsynced batches is expected and leaves no stray directory.
+#[test]
+fn a_hole_after_a_crash_is_fetched_again() {
+    let cluster = Cluster::new(1);
+    cluster.kill(1);
+    cluster.disk(1, 0).flip_bits(SEGMENT, 70, 1);
+    cluster.clear_seen();
+    cluster.start(1);
+    assert_eq!((first_fetch_offset(&cluster), is_set_aside(&cluster)), (0, false));
+    assert_follows(&cluster, "t");
+}
+
 /// On a full disk the broker follows from memory, and later begins its copy again. A failed disk stops it (cluster §14).
 #[test]
 fn only_a_failed_disk_stops_the_observer() {

@@ -69,7 +69,7 @@ impl LocalCopy {
     ///
     /// Errors: the disk fails.
     pub(super) fn open(&self, node_id: BrokerId, now: Now, random: u128) -> Result<Found, StorageError> {
-        let opened = Found::read(&*self.disk, node_id)
+        let opened = Found::read(&self.log_dir, node_id)
             .and_then(|found| self.resume(found, now).map_err(StartError::from));
         opened.or_else(|error| {
             let kept_as = self.log_dir.set_aside(&name(), random)?;
@@ -216,7 +216,7 @@ impl LocalCopy {
     /// Panics unless the files hold what `live` holds.
     pub(super) fn verify(&self, node_id: BrokerId, live: &ObservedLog) {
         if self.state.lock().log.is_some() {
-            let mut read = Found::read(&*self.disk, node_id).expect("the copy can be read").log;
+            let mut read = Found::read(&self.log_dir, node_id).expect("the copy can be read").log;
             read.commit(live.high_watermark()).expect("the copy can be replayed");
             assert!(read.end() == live.end() && read.image() == live.image(), "M1: the copy differs");
         }

@@ -4,7 +4,7 @@
 use fencepost_metadata::Image;
 use fencepost_metadata::observer::{BadBatch, ObservedLog};
 use fencepost_records::Batch;
-use fencepost_storage::{Disk, LogFault, inspect_log};
+use fencepost_storage::{Disk, LogDir, LogFault, inspect_log};
 use fencepost_types::{BrokerId, Offset};
 
 use crate::cluster::metadata_files::{DIRECTORY, is_copy, newest_snapshot, read_state, snapshots};
@@ -29,13 +29,15 @@ impl Found {
         Self { log, bytes_since_snapshot: 0, first_offset: None, standalone: None }
     }
 
-    /// Errors: a file is damaged or unreadable. A torn tail is no error.
-    pub(super) fn read(disk: &dyn Disk, node_id: BrokerId) -> Result<Self, StartError> {
+    /// Errors: a file is damaged or unreadable. What a power cut can do to unsynced batches is no error.
+    pub(super) fn read(log_dir: &LogDir, node_id: BrokerId) -> Result<Self, StartError> {
+        let disk = &**log_dir.disk();
         let newest = newest_snapshot(disk, DIRECTORY, &snapshots(disk, DIRECTORY)?)?;
         if let Some((path, error)) = newest.unreadable.first() {
             return Err(StartError::Metadata(format!("{path}: {error}")));
         }
-        let mut log = ObservedLog::new(newest.image.unwrap_or_default());
+        let image = newest.image.unwrap_or_default();
+        let mut log = ObservedLog::new(image.clone());
         let snapshot @ (start, _) = log.end();
         // False if a crash came between the arrival of a snapshot and the removal of the log that it replaces.
         let (mut is_joined, mut is_full) = (true, false);
@@ -50,7 +52,17 @@ impl Found {
             }
             Ok(())
         })?;
-        if let Some(LogFault { path, position, problem, is_torn_tail: false, .. }) = &inspection.fault {
+        if let Some(LogFault { path, position, offset, problem, is_torn_tail: false, .. }) = &inspection.fault
+        {
+            if *offset >= start && !log_dir.was_clean() && is_copy(disk)? {
+                tracing::warn!(
+                    path,
+                    position,
+                    problem,
+                    "unsynced metadata did not survive a crash and is fetched again"
+                );
+                return Ok(Self { log: ObservedLog::new(image), ..Self::nothing() });
+            }
             return Err(StartError::Metadata(format!("{path} is damaged at byte {position}: {problem}")));
         }
         if !is_copy(disk)? && has_led(disk, &log, node_id)? {
