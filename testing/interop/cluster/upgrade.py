@@ -59,6 +59,8 @@ def formats(run):
     equal(java.write('orders', b'before'), 'NONE')
     created = quorum_status(cluster, 'HighWatermark')
     until('snapshots of the brokers', lambda: all(snapshot_end(node)[0] > created for node in (java, ours)))
+    # Without the mark of `fencepost format`, the directory is what Kafka alone leaves.
+    (java.replica(METADATA) / 'fencepost-cluster-member').unlink()
     for node in (java, ours):
         node.stop()
         decode(node)
