@@ -17,7 +17,7 @@ from relay import Relay
 WAIT_S, POLL_S, POLL_MAX_S = 90, 0.05, 0.5
 FIRST_CONTROLLER = 1001
 # Shorter waits and fewer threads than Kafka's defaults.
-BRISK = ('broker.session.timeout.ms=4000', 'broker.heartbeat.interval.ms=1000', 'replica.lag.time.max.ms=3000', 'replica.fetch.backoff.ms=200',
+BRISK = ('broker.session.timeout.ms=6000', 'broker.heartbeat.interval.ms=1000', 'replica.lag.time.max.ms=3000', 'replica.fetch.backoff.ms=200',
          'controller.quorum.fetch.timeout.ms=5000', 'auto.leader.rebalance.enable=false', 'group.initial.rebalance.delay.ms=0',
          'offsets.topic.num.partitions=3', 'transaction.state.log.num.partitions=3', 'log.cleaner.backoff.ms=500',
          'log.cleaner.dedupe.buffer.size=4194304', 'num.network.threads=1', 'num.io.threads=2')
@@ -89,7 +89,7 @@ class Member(Node):
         self.set()
         program = self.cluster.kafka.java('kafka.Kafka', self.production) if self.is_java else [self.cluster.executable, 'serve', '--config']
         self.command, self.is_paused, self.should_run = [*program, self.properties], False, True
-        super().spawn(**options)
+        super().spawn(cwd=self.folder, **options)
 
     def start(self):
         self.cluster.start(self)

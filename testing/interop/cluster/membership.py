@@ -63,11 +63,11 @@ def observer(run):
     return f'images equal in {len(expected)} records; {load}'
 
 
-def refused(broker, pattern):
-    """The broker must exit with an error that gives this reason. Returns the line."""
+def refused(broker, pattern, expected=4):
+    """The broker must exit with this status and reason. Returns the line."""
     broker.spawn()
     status = broker.exit_status()
-    assert status > 0, f'exit status {status}'
+    equal(status, 1 if broker.is_java else expected)
     return f'exit {status}' if broker.is_java else f'exit {status}, "{matches(broker.output().strip().splitlines()[-1], pattern).string}"'
 
 
@@ -121,4 +121,4 @@ def future_version(run):
     java, = cluster.start(cluster.broker(1, java=True))
     cluster.tool('cluster', f'unregister --id {ours.id}', via=java)
     upgrade(cluster, level)
-    return refused(ours, 'metadata.version')
+    return refused(ours, f'metadata.version {level} is above', expected=1)

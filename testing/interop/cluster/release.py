@@ -10,7 +10,7 @@ import tempfile
 from process import KAFKA
 
 HERE = pathlib.Path(__file__).resolve().parent
-# For checks that measure nothing. These options save over half of the processor time of a short run.
+# For checks that measure nothing. These options save processor time in a short run.
 FRUGAL = ['-Xms128m', '-Xmx512m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1', '-XX:CompileThresholdScaling=5', '-XX:-UsePerfData',
           '-XX:+UnlockDiagnosticVMOptions', '-XX:-BytecodeVerificationRemote']
 # The options of Kafka's start script.
@@ -24,7 +24,7 @@ class Release:
 
     def __init__(self, version, log):
         self.version, self.log, self.agent = version, log, None
-        self.jars = self.script('classpath')
+        self.jars = os.path.abspath(self.script('classpath'))
         self.cache = pathlib.Path(self.jars).parents[1]
         self.archive = self.cache / 'classes.jsa'
 

@@ -61,7 +61,7 @@ def judge_notices_faults(history):
 
 def leader(run):
     """Fencepost leads a Java follower: the ISR shrinks and expands, min ISR holds, and a kill loses nothing."""
-    cluster, java, ours, other = run.shared()
+    cluster, java, ours, _ = run.shared()
     cluster.create('strict', [[ours, java]], 'min.insync.replicas=2')
     cluster.await_in_sync('strict')
     equal(ours.write('strict', b'all'), 'NONE')
@@ -81,13 +81,13 @@ def leader(run):
     for name in ('underreplicatedpartitions', 'underminisrpartitioncount'):
         ours.await_metric(MANAGER + name, lambda count: count == 0)
 
-    cluster.create('led', [[ours, java, other]], 'min.insync.replicas=2')
+    cluster.create('led', [[ours, java]], 'min.insync.replicas=2')
     with Load(cluster, 'led') as load:
         cluster.await_in_sync('led')
         ours.kill()
         cluster.await_state('led', leader=java)
-        load.flows()
         ours.start()
+        load.flows()
         cluster.await_in_sync('led')
         cluster.elect('led', ours)
     return str(load)

@@ -12,7 +12,8 @@ use crate::broker::{Program, Setup};
 use crate::{process, sections, workspace};
 
 const SCRIPT: &str = "testing/interop/cluster/run.py";
-const QUICK_MAX: Duration = Duration::from_mins(6);
+/// Far more than the quick scenarios need, because they share the machine with a compiler.
+const QUICK_MAX: Duration = Duration::from_mins(10);
 const ALL_MAX: Duration = Duration::from_hours(4);
 
 /// Runs the scenarios that the options select, or else those of `tiers`.
