@@ -261,6 +261,14 @@ impl Disturber<'_> {
                     disk.crash_with(CrashModel::UNIFORM);
                 }
             }
+            // Where a broker may lose acknowledged writes, it may lose all of them.
+            if accident.takes_the_machine()
+                && self.world.promise != Promise::AnyPowerCut
+                && self.rng.one_in(3)
+            {
+                self.world.note(&format!("fault: broker {id} gets new disks"));
+                self.cluster.replace_disks(id);
+            }
             self.world.note(&format!("fault: broker {id} starts"));
             self.accidents.remove(&id);
             self.cluster.launch(id).unwrap_or_else(|error| panic!("broker {id} failed to recover: {error}"));

@@ -26,6 +26,8 @@ use crate::scenarios::Summary;
 use crate::trace::Trace;
 
 const TOPIC: &str = "events";
+/// A topic that is deleted and created again and again.
+const SCRATCH: &str = "scratch";
 const PRODUCE_VERSION: i16 = 12;
 const DELETE_RECORDS_VERSION: i16 = 2;
 
@@ -67,6 +69,10 @@ pub fn run(seed: u64, trace: Trace) -> Summary {
         actors.push(Box::pin(user("hasty").produce_hastily()));
         actors.push(Box::pin(user("reader").read()));
     }
+    if handle.fork_rng().one_in(3) {
+        world.cluster.create_topic(SCRATCH, &[&[1, 2, 3]], &[]);
+        actors.push(Box::pin(recreate_topic(Rc::clone(&world), handle)));
+    }
     world.run(actors);
     world.run(vec![Box::pin(Rc::clone(&world).converge())]);
     for index in 0..2 {
@@ -74,6 +80,29 @@ pub fn run(seed: u64, trace: Trace) -> Summary {
     }
     let tally = tally.borrow();
     world.summary((tally.acknowledged, tally.retried, 0))
+}
+
+/// A broker that has missed a deletion must not keep the old records under the same name.
+async fn recreate_topic(world: Rc<ClusterWorld>, handle: Handle) {
+    let (cluster, mut rng, mut client) =
+        (&world.cluster, handle.fork_rng(), SimClient::new(&handle, SCRATCH, false));
+    let write = || requests::produce(None, -1, vec![(SCRATCH, 0, plain_batch(cluster.wall(), &["x"]))]);
+    let is_any_active = || cluster.image().brokers().values().any(|broker| broker.is_eligible());
+    while !world.is_at_peace.get() {
+        if rng.one_in(5) && !cluster.is_quorum_stalled() && is_any_active() {
+            cluster.delete_topic(SCRATCH);
+            cluster.create_topic(SCRATCH, &[&[3, 1, 2]], &[]);
+        }
+        client.try_ask(PRODUCE_VERSION, &write(), produce_code, 1).await;
+        world.sleep(rng.below(200)).await;
+    }
+    Rc::clone(&world).converge().await;
+    while cluster.isr(SCRATCH, 0) != cluster.ids() {
+        world.sleep(50).await;
+    }
+    assert_eq!(client.ask(PRODUCE_VERSION, &write(), produce_code).await.code, ErrorCode::None);
+    world.sleep(500).await;
+    cluster.assert_replicas_equal(SCRATCH, 0);
 }
 
 fn check_sequences(committed: &[Batch]) {

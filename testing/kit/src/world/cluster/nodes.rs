@@ -208,6 +208,14 @@ impl Cluster {
         self.disks(id).iter().for_each(|disk| disk.crash(seed));
     }
 
+    /// [`Self::kill`], then replaces the broker's disks with empty ones that have new directory ids.
+    pub fn replace_disks(&self, id: i32) {
+        self.kill(id);
+        for disk in self.disks(id) {
+            disk.restore(&formatted(id, self.node(id).edge.random() as usize));
+        }
+    }
+
     /// Begins a controlled shutdown. The process ends by itself.
     pub fn begin_stop(&self, id: i32) {
         let world = &self.at(id).world;
