@@ -26,18 +26,11 @@ pub(crate) struct ReplicaApplier {
 impl Applier for ReplicaApplier {
     fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
         cordon(&self.cluster.config(), &self.replicas);
-        for (topic, index) in &change.local.deleted {
+        let deleted = change.local.deleted.iter().map(|(topic, index)| {
             let name = TopicPartition { topic: topic.name.clone(), partition: *index };
-            self.replicas.delete(
-                cx,
-                &name,
-                topic.id,
-                self.cluster.topic_config(&topic.name).file_delete_delay_ms,
-            );
-        }
-        if !change.local.deleted.is_empty() {
-            self.replicas.forget_deleted(cx);
-        }
+            (name, topic.id, self.cluster.topic_config(&topic.name).file_delete_delay_ms)
+        });
+        self.replicas.delete(cx, &deleted.collect::<Vec<_>>());
         // A smaller ISR must not be judged by a minimum that the same delta has raised.
         let reconfigured = self.reconfigured_by(change);
         self.configure_each(&reconfigured);

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use fencepost_engine::{Cx, Directory, ProducerBudget, Replicas};
 use fencepost_metadata::Image;
-use fencepost_storage::{Disk, DiskErrorKind, DiskResult, LogDir, MetaProperties, StorageError};
-use fencepost_types::{BrokerId, Uuid};
+use fencepost_storage::{
+    Checkpoint, Disk, DiskErrorKind, DiskResult, LogDir, LogOffsets, MetaProperties, StorageError,
+};
+use fencepost_types::{BrokerId, TopicPartition, Uuid};
 
 use crate::cluster::metadata_log::METADATA_TOPIC;
 use crate::cluster::placement::placement;
@@ -169,6 +171,7 @@ pub(crate) fn set_aside_strays(
         if position.is_none() {
             return Ok(());
         }
+        let mut strays = Vec::new();
         for directory in log_dir.partitions()? {
             let name = &directory.partition;
             if &*name.topic == METADATA_TOPIC {
@@ -186,7 +189,8 @@ pub(crate) fn set_aside_strays(
             let is_needed = |partition| {
                 let placed = placement(cluster, replicas, image, &name.topic, partition);
                 let may_be_new = placed.is_dispensable || placed.accepts_loss || placed.directory != Some(log_dir.directory_id());
-                directory.topic_id.is_none() || !may_be_new
+                let is_earlier = |id| !cluster.is_standalone() && topic.is_some_and(|it| are_unrelated(it.id, id));
+                !directory.topic_id.is_some_and(|id| may_be_new || is_earlier(id))
             };
             if !is_ours && log_dir.remembers_data(name) && partition.is_some_and(is_needed) {
                 // The directory's topic id is damaged. Opening the log reports that.
@@ -195,13 +199,34 @@ pub(crate) fn set_aside_strays(
             if !is_ours && is_suspect {
                 tracing::warn!(partition = %name, "kept a directory of an unknown partition, because the metadata may have lost records");
             } else if !is_ours {
-                let aside = log_dir.set_aside(name, cx.random())?;
-                log_dir.forget(name);
-                tracing::warn!(partition = %name, directory = aside, "a stray directory was renamed");
+                strays.push(directory.partition);
             }
         }
-        Ok(())
+        set_aside(cx, log_dir, &strays)
     })
+}
+
+/// The checkpoints drop the partitions first, as in [`Replicas::delete`].
+fn set_aside(cx: &Cx, log_dir: &LogDir, strays: &[TopicPartition]) -> Result<(), StorageError> {
+    let had_data = strays.iter().any(|name| log_dir.remembers_data(name));
+    strays.iter().for_each(|name| log_dir.forget(name));
+    if had_data {
+        let mut others = LogOffsets::default();
+        log_dir.remembered().for_each(|name| log_dir.keep_remembered(name, &mut others));
+        // On a full disk this is tried again once the logs are open.
+        let written = log_dir.write_checkpoints(&Checkpoint::ALL, || Ok(others));
+        written.or_else(|error| error.shortage().map(drop).ok_or(error))?;
+    }
+    for name in strays {
+        let aside = log_dir.set_aside(name, cx.random())?;
+        tracing::warn!(partition = %name, directory = aside, "a stray directory was renamed");
+    }
+    Ok(())
+}
+
+/// Two random ids differ in nearly every byte. Damage that leaves an id readable changes only a few.
+fn are_unrelated(one: Uuid, other: Uuid) -> bool {
+    one.0.iter().zip(other.0).filter(|(one, other)| *one != other).count() > one.0.len() / 2
 }
 
 fn has_data(log_dir: &LogDir, directory: &str) -> Result<bool, StorageError> {

@@ -109,7 +109,7 @@ fn a_marker_waits_until_its_partition_is_served() {
     let (log_config, config) = replica.with(|state| (state.log.config().clone(), state.config)).unwrap();
     for span_ms in [0, 10, 1_000, HOUR_MS] {
         if span_ms == 1_000 {
-            broker.kernel.enter(NOW, |cx| replicas.delete(cx, &name, topic_id, 0));
+            broker.kernel.enter(NOW, |cx| replicas.delete(cx, &[(name.clone(), topic_id, 0)]));
         }
         broker.tick(later(span_ms));
         assert_eq!(owed_partitions(&broker), Some(vec![name.clone()]), "after {span_ms} ms");

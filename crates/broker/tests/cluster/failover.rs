@@ -42,3 +42,35 @@ fn records_outlive_their_leaders() {
     cluster.assert_replicas_equal("t", 0);
     cluster.check();
 }
+
+/// A broker dies at each point of a deletion, and the topic is created again before it is fenced. As the last member of the new
+/// ISR it must not take what is left of the old topic for damage.
+#[test]
+fn an_interrupted_deletion_does_not_block_the_next_topic() {
+    let cluster = Cluster::at_levels(
+        2,
+        &[
+            ("broker.session.timeout.ms", "500"),
+            ("broker.heartbeat.interval.ms", "200"),
+            ("replica.high.watermark.checkpoint.interval.ms", "100"),
+        ],
+        &[],
+    );
+    cluster.start_all(&[1, 2]);
+    cluster.create_topic("t", &[&[1, 2]], &[]);
+    for calls in 0.. {
+        assert_eq!(cluster.produce("t", 0, -1, &["old"]), 0);
+        cluster.advance_ms(100);
+        cluster.disk(1, 0).faults.power_off_at(calls, false);
+        cluster.delete_topic("t");
+        if cluster.is_running(1) {
+            return assert!(calls > 5);
+        }
+        cluster.create_topic("t", &[&[1, 2]], &[]);
+        cluster.stop(2);
+        assert_eq!(cluster.isr("t", 0), [1]);
+        cluster.start_all(&[1, 2]);
+        assert_eq!(cluster.leader("t", 0), 1, "after {calls} calls");
+        assert_eq!(cluster.values("t", 0), [""; 0]);
+    }
+}

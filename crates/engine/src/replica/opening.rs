@@ -118,16 +118,31 @@ impl Replicas {
         replica
     }
 
-    /// Deletes the replica of `name` if it belongs to `topic_id`. Its directory is renamed now and removed after
-    /// `unlink_delay_ms`.
-    pub fn delete(
-        self: &Arc<Self>,
-        cx: &mut Cx,
-        name: &TopicPartition,
-        topic_id: Uuid,
-        unlink_delay_ms: i64,
-    ) {
-        let Some(replica) = self.get(name).filter(|replica| replica.topic_id == topic_id) else { return };
+    /// Deletes replicas, each given by its name, its topic id, and the milliseconds after which its renamed directory is removed.
+    ///
+    /// The checkpoints drop them first. An entry that outlived its directory in a crash would make a later topic of that name
+    /// look as if it had lost its records.
+    pub fn delete(self: &Arc<Self>, cx: &mut Cx, deleted: &[(TopicPartition, Uuid, i64)]) {
+        let mut removed = Vec::new();
+        for (name, topic_id, unlink_delay_ms) in deleted {
+            removed.extend(self.remove(cx, name, *topic_id).map(|replica| (replica, *unlink_delay_ms)));
+        }
+        if !deleted.is_empty() {
+            self.forget_deleted(cx);
+        }
+        for (replica, unlink_delay_ms) in removed {
+            // Files that cannot be reached now are strays at the next startup.
+            let Some(directory) = replica.directory().filter(|directory| directory.is_online()) else {
+                continue;
+            };
+            directory.replica_count.fetch_sub(1, SeqCst);
+            let renamed = replica.state.lock().log.delete(cx.random());
+            self.unlink_retired(cx, directory, renamed, unlink_delay_ms);
+        }
+    }
+
+    fn remove(&self, cx: &mut Cx, name: &TopicPartition, topic_id: Uuid) -> Option<Arc<Replica>> {
+        let replica = self.get(name).filter(|replica| replica.topic_id == topic_id)?;
         {
             let mut members = self.members_mut();
             members.by_name.remove(name);
@@ -136,11 +151,7 @@ impl Replicas {
         }
         replica.take_offline(cx, ErrorCode::UnknownTopicOrPartition);
         self.producer_budget.set_count(&mut replica.state.lock().producers, 0);
-        // Files that cannot be reached now are strays at the next startup.
-        let Some(directory) = replica.directory().filter(|directory| directory.is_online()) else { return };
-        directory.replica_count.fetch_sub(1, SeqCst);
-        let renamed = replica.state.lock().log.delete(cx.random());
-        self.unlink_retired(cx, directory, renamed, unlink_delay_ms);
+        Some(replica)
     }
 
     /// Takes the result of [`Log::delete`], and removes the files after `delay_ms`.

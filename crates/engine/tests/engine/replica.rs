@@ -181,7 +181,7 @@ fn a_deleted_replica_keeps_no_fetch() {
     let (engine, fetch) = (Engine::new(), Arc::new(Fetch::default()));
     let replica = engine.open("t", OwnDisk);
     assert!(!replica.add_fetch(fetch.watch()));
-    engine.enter(|cx| engine.replicas.delete(cx, &replica.name, replica.topic_id, 0));
+    engine.enter(|cx| engine.replicas.delete(cx, &[(replica.name.clone(), replica.topic_id, 0)]));
     assert!(fetch.is_done() && replica.add_fetch(fetch.watch()));
     assert_eq!((Arc::strong_count(&fetch), Arc::strong_count(&replica)), (1, 1));
 }

@@ -111,7 +111,7 @@ pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
         it.inject(fault);
     }
     it.heal();
-    while !it.accidents.is_empty() {
+    while !it.accidents.is_empty() || !BROKERS.iter().all(|id| cluster.is_ready(*id)) {
         it.end_armed(1);
         it.restart(1);
         world.sleep(100).await;
@@ -248,7 +248,15 @@ impl Disturber<'_> {
             let (accident, stops) = (self.accidents.get(&id).copied(), self.cluster.node(id).stops());
             let is_mid_step =
                 matches!(accident, Some(Accident::MachineCrashMidStep | Accident::ProcessKillMidStep));
-            assert!(stops.is_empty() || is_mid_step, "broker {id} stopped by itself: {stops:?}");
+            // A late registration of the previous process replaces one that has had no heartbeat yet (cluster §8.3).
+            let is_replaced = self.world.has_late_requests
+                && self.suspects.contains_key(&id)
+                && stops.iter().any(|it| it.starts_with("another broker has registered"));
+            let accident = accident.or(is_replaced.then_some(Accident::ProcessKill));
+            assert!(
+                stops.is_empty() || is_mid_step || is_replaced,
+                "broker {id} stopped by itself: {stops:?}"
+            );
             let accident = accident.unwrap_or_else(|| panic!("broker {id} ended without a cause"));
             if !self.rng.one_in(one_in) {
                 continue;

@@ -41,7 +41,7 @@ fn roles_follow_the_metadata() {
 fn a_follower_is_opened() {
     let broker = broker();
     let (replicas, unopened) = (&broker.node.replicas, create_topic(&broker, "t"));
-    broker.kernel.enter(NOW, |cx| replicas.delete(cx, &unopened.name, unopened.topic_id, 0));
+    broker.kernel.enter(NOW, |cx| replicas.delete(cx, &[(unopened.name.clone(), unopened.topic_id, 0)]));
     broker.resign(&|| NOW).unwrap();
     let follower = replicas.get(&unopened.name).unwrap();
     assert_eq!(follower.tenure(), Err(ErrorCode::NotLeaderOrFollower));
