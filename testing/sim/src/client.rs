@@ -108,7 +108,7 @@ impl SimClient {
 
     /// Makes the next request look up its broker again.
     pub fn forget_leaders(&mut self) {
-        self.routes = None;
+        self.routes.iter_mut().for_each(|routes| routes.trusted.clear());
     }
 
     /// Retries until the response is not a retriable error. Panics if that takes too many attempts.

@@ -14,8 +14,8 @@ use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_kit::{Cluster, Jitter, Line, Rng};
 use fencepost_protocol::messages::FindCoordinatorRequest;
 use fencepost_protocol::{ApiKey, Request, RequestBody, RequestHeader};
-use fencepost_types::TopicPartition;
 use fencepost_types::wire::Reader;
+use fencepost_types::{LeaderEpoch, TopicPartition};
 
 use crate::trace::{Summary, Trace};
 pub(crate) use faults::disturb;
@@ -59,11 +59,13 @@ pub struct ClusterWorld {
     clients: Cell<usize>,
 }
 
-/// A client's cache of leaders. It may be stale, and is dropped after an error.
+/// A client's cache of leaders. It may be stale, and is refreshed after an error.
 pub(crate) struct Routes {
     client: usize,
     bears_late: bool,
-    leaders: BTreeMap<Option<TopicPartition>, i32>,
+    leaders: BTreeMap<TopicPartition, (LeaderEpoch, i32)>,
+    /// The partitions that need no lookup.
+    pub(crate) trusted: BTreeSet<TopicPartition>,
 }
 
 impl ClusterWorld {
@@ -182,10 +184,25 @@ impl ClusterWorld {
     /// An empty cache, on new connections.
     pub(crate) fn routes(&self, bears_late: bool) -> Routes {
         self.clients.set(self.clients.get() + 1);
-        Routes { client: self.clients.get(), bears_late, leaders: BTreeMap::new() }
+        Routes { client: self.clients.get(), bears_late, leaders: BTreeMap::new(), trusted: BTreeSet::new() }
     }
 
-    /// Sends a request to the broker that some broker's metadata names for it. `None` if there is no response.
+    /// Looks the leader up at a random broker if necessary. Like a real client, it never returns to an older epoch (KIP-320).
+    fn route(&self, routes: &mut Routes, name: Option<TopicPartition>) -> Option<i32> {
+        let asked = self.rng.borrow_mut().pick(&BROKERS);
+        let Some(name) = name else { return Some(asked) };
+        if routes.trusted.insert(name.clone()) && self.cluster.is_ready(asked) {
+            let image = self.cluster.node(asked).broker().image();
+            if let Some(partition) = image.partition(&name.topic, name.partition).filter(|it| it.has_leader())
+            {
+                let known = routes.leaders.entry(name.clone()).or_default();
+                *known = (*known).max((partition.leader_epoch, partition.leader.0));
+            }
+        }
+        routes.leaders.get(&name).map(|(_, leader)| *leader)
+    }
+
+    /// Sends a request to the leader that the client knows. `None` if there is no response.
     pub(crate) async fn call<R: Request>(
         &self,
         routes: &mut Routes,
@@ -193,14 +210,7 @@ impl ClusterWorld {
         label: &str,
         patience_ms: u64,
     ) -> Option<R::Response> {
-        let to = *routes.leaders.entry(addressed(R::API_KEY, &frame)).or_insert_with_key(|partition| {
-            let asked = self.rng.borrow_mut().pick(&BROKERS);
-            let image = self.cluster.is_ready(asked).then(|| self.cluster.node(asked).broker().image());
-            let leader = image
-                .zip(partition.as_ref())
-                .and_then(|(image, it)| Some(image.partition(&it.topic, it.partition)?.leader.0));
-            leader.filter(|id| BROKERS.contains(id)).unwrap_or(asked)
-        });
+        let to = self.route(routes, addressed(R::API_KEY, &frame))?;
         self.note(&format!("{label}: to broker {to}"));
         let ending = Rc::new(Cell::new(None));
         let (line, slot) = (Line::of_client(routes.client, to, routes.bears_late), Rc::clone(&ending));

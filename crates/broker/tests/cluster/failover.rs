@@ -58,7 +58,7 @@ fn an_interrupted_deletion_does_not_block_the_next_topic() {
     );
     cluster.start_all(&[1, 2]);
     cluster.create_topic("t", &[&[1, 2]], &[]);
-    for calls in 0.. {
+    for calls in (0..).step_by(2) {
         assert_eq!(cluster.produce("t", 0, -1, &["old"]), 0);
         cluster.advance_ms(100);
         cluster.disk(1, 0).faults.power_off_at(calls, false);

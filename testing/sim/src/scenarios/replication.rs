@@ -84,8 +84,9 @@ pub fn run(seed: u64, trace: Trace) -> Summary {
 
 /// A broker that has missed a deletion must not keep the old records under the same name.
 async fn recreate_topic(world: Rc<ClusterWorld>, handle: Handle) {
-    let (cluster, mut rng, mut client) =
-        (&world.cluster, handle.fork_rng(), SimClient::new(&handle, SCRATCH, false));
+    let (cluster, mut rng) = (&world.cluster, handle.fork_rng());
+    // Each new topic counts its leader epochs from 0, so no client is kept.
+    let client = || SimClient::new(&handle, SCRATCH, false);
     let write = || requests::produce(None, -1, vec![(SCRATCH, 0, plain_batch(cluster.wall(), &["x"]))]);
     let is_any_active = || cluster.image().brokers().values().any(|broker| broker.is_eligible());
     while !world.is_at_peace.get() {
@@ -93,14 +94,14 @@ async fn recreate_topic(world: Rc<ClusterWorld>, handle: Handle) {
             cluster.delete_topic(SCRATCH);
             cluster.create_topic(SCRATCH, &[&[3, 1, 2]], &[]);
         }
-        client.try_ask(PRODUCE_VERSION, &write(), produce_code, 1).await;
+        client().try_ask(PRODUCE_VERSION, &write(), produce_code, 1).await;
         world.sleep(rng.below(200)).await;
     }
     Rc::clone(&world).converge().await;
     while cluster.isr(SCRATCH, 0) != cluster.ids() {
         world.sleep(50).await;
     }
-    assert_eq!(client.ask(PRODUCE_VERSION, &write(), produce_code).await.code, ErrorCode::None);
+    assert_eq!(client().ask(PRODUCE_VERSION, &write(), produce_code).await.code, ErrorCode::None);
     world.sleep(500).await;
     cluster.assert_replicas_equal(SCRATCH, 0);
 }
