@@ -116,7 +116,7 @@ def upgrade(run):
         node.set(cluster.settings[-1])
     controller.format('--no-initial-controllers')
     cluster.start(bridge, controller)
-    refused(old, 'node.id 1 is the id of a controller')
+    refused(old, 'node.id 1 is the id of a controller', expected=1)
     replace_voter(cluster, bridge, controller)
 
     # The same node, had it run again after the copy was taken.
@@ -125,7 +125,7 @@ def upgrade(run):
     with standalone(stale) as alone:
         alone.start()
         alone.stop()
-    refused(stale, 'the controllers do not know leader epoch')
+    refused(stale, 'the controllers do not know leader epoch', expected=1)
 
     java, _ = cluster.start(cluster.broker(2, java=True), old)
     equal(set(cluster.tool('topics', '--list', via=java).split()), topics)
