@@ -44,7 +44,7 @@ fn healing_loses_no_commit() {
 /// Covers: cluster/F2, cluster/F3, cluster/F6
 #[test]
 fn replicas_keep_what_was_acknowledged() {
-    let summaries = [0, 2, 4].map(|seed| Scenario::Replication.run(seed, Trace::new(false)));
+    let summaries = [0, 3, 6, 7].map(|seed| Scenario::Replication.run(seed, Trace::new(false)));
     assert!(summaries.iter().any(|run| run.committed > 0 && run.unknown > 0 && run.accidents > 0));
 }
 

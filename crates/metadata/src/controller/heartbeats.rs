@@ -9,10 +9,10 @@ use alloc::vec::Vec;
 use fencepost_config::keys::Scope;
 use fencepost_coordinator::{Decision, Token};
 use fencepost_records::persisted::broker_registration_change_record::BrokerRegistrationChangeRecord;
-use fencepost_types::{BrokerId, Nanos, Now, Offset, Uuid};
+use fencepost_types::{BrokerId, Nanos, Now, Offset};
 
 use super::leadership::{self, Logs};
-use super::{Controller, Decided, Reply};
+use super::{Controller, Decided, Heartbeat, Reply};
 use crate::image::Broker;
 use crate::level::MetadataVersion;
 use crate::record::{MetadataRecord, at_level};
@@ -21,21 +21,6 @@ use crate::record::{MetadataRecord, at_level};
 const FENCE: i8 = 1;
 const UNFENCE: i8 = -1;
 const IN_CONTROLLED_SHUTDOWN: i8 = 1;
-
-/// What a broker reports and wants.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Heartbeat {
-    /// The last metadata offset that it has applied.
-    pub metadata_offset: Offset,
-    /// It is not ready to lead.
-    pub wants_fence: bool,
-    /// It asks for a controlled shutdown.
-    pub wants_shutdown: bool,
-    /// The directories that have failed.
-    pub offline_directories: Vec<Uuid>,
-    /// All cordoned directories; `None` leaves them as they are.
-    pub cordoned_directories: Option<Vec<Uuid>>,
-}
 
 /// What the controller keeps about a registered broker in memory only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -9,9 +9,18 @@ use core::cmp::Ordering;
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, Uuid};
 
 use super::leadership::Draft;
-use super::{Controller, Incarnation, Planned};
+use super::{Controller, Planned};
 use crate::image::{BrokerEpoch, LeaderRecoveryState, Partition, PartitionEpoch};
 use crate::record::MetadataRecord;
+
+/// One registered process of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Incarnation {
+    /// The broker.
+    pub id: BrokerId,
+    /// The epoch of its registration.
+    pub epoch: BrokerEpoch,
+}
 
 /// A leader's proposal for the ISR of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

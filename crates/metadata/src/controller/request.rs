@@ -8,14 +8,15 @@ use alloc::vec::Vec;
 use fencepost_config::ConfigResource;
 use fencepost_coordinator::Refusal;
 use fencepost_security::acl::{Acl, AclFilter};
-use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, ProducerId, TopicName, Uuid};
+use fencepost_types::{BrokerId, ErrorCode, Offset, PartitionIndex, ProducerId, TopicName, Uuid};
 
 use super::acls::{CreatedAcl, DeletedAcls};
 use super::{
     AlterConfigs, AlterConfigsRefusal, CreatePartitionsRefusal, CreateTopicRefusal, CreatedTopic,
-    DeletedTopic, DirectoryAssignment, ElectionOutcome, ElectionType, FeatureUpdate, Heartbeat, IsrProposal,
-    ItemResult, MorePartitions, NewTopic, QuotaChanges, QuotaRefusal, Reassignment, ReassignmentRefusal,
-    ScramChanges, ScramRefusal, TokenChange, TokenRefusal, TopicRef, UpdateFeaturesRefusal,
+    DeletedTopic, DirectoryAssignment, ElectionOutcome, ElectionType, FeatureUpdate, Incarnation,
+    IsrProposal, ItemResult, MorePartitions, NewTopic, QuotaChanges, QuotaRefusal, Reassignment,
+    ReassignmentRefusal, ScramChanges, ScramRefusal, TokenChange, TokenRefusal, TopicRef,
+    UpdateFeaturesRefusal,
 };
 use crate::image::{BrokerEpoch, DelegationToken, Endpoint, Image, LevelRange, Partition, ReplayError};
 
@@ -220,13 +221,19 @@ impl Refusal for ControllerRefusal {
     }
 }
 
-/// One registered process of a broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Incarnation {
-    /// The broker.
-    pub id: BrokerId,
-    /// The epoch of its registration.
-    pub epoch: BrokerEpoch,
+/// What a broker reports and wants.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Heartbeat {
+    /// The last metadata offset that it has applied.
+    pub metadata_offset: Offset,
+    /// It is not ready to lead.
+    pub wants_fence: bool,
+    /// It asks for a controlled shutdown.
+    pub wants_shutdown: bool,
+    /// The directories that have failed.
+    pub offline_directories: Vec<Uuid>,
+    /// All cordoned directories; `None` leaves them as they are.
+    pub cordoned_directories: Option<Vec<Uuid>>,
 }
 
 /// The registration of a broker.
