@@ -87,4 +87,5 @@ def arrive(cluster, ours, java, directory):
 def cordon(cluster, ours):
     cluster.tool('configs', f'--alter --broker {ours.id} --add-config cordoned.log.dirs=*')
     names = (f'refused{number}' for number in range(1000))
-    until('the cordon', lambda: matches(cluster.tool('topics', f'--create --topic {next(names)} --replication-factor 2', ok=None), 'InvalidReplicationFactor|cannot be reached'))
+    until('the cordon', lambda: matches(cluster.tool('topics', f'--create --topic {next(names)} --replication-factor 2', ok=None),
+                                        'InvalidReplicationFactor|cannot be reached'))
