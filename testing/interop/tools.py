@@ -3,16 +3,20 @@
 
   tools.py --bootstrap HOST:PORT [NAME…]
 
-Each step runs tools through kafka.sh and checks their output. Prints a line per step and the number that passed. Exits with 1 if a
+Each step runs tools and checks their output. Prints a line per step and the number that passed. Exits with 1 if a
 step fails.
 """
 import argparse
+import atexit
+import os
 import pathlib
 import re
 import subprocess
 import sys
 import time
 import uuid
+
+from cluster.release import Release
 
 KAFKA = pathlib.Path(__file__).resolve().parent / 'kafka.sh'
 PATIENCE_S = 60
@@ -35,6 +39,21 @@ class Tools:
         done = subprocess.run([str(KAFKA), 'tool', name, '--bootstrap-server', self.bootstrap, *arguments], input=given, text=True,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=PATIENCE_S)
         return looked_at('%s %s' % (name, ' '.join(arguments)), done.stdout, done.returncode, said, unsaid, status)
+
+
+class ToolsInOneProcess(Tools):
+    """Saves a JVM's start for each call. The console clients keep their own, for its input and its shutdown hooks."""
+
+    def __init__(self, bootstrap):
+        super().__init__(bootstrap)
+        self.kafka = Release('', pathlib.Path(os.devnull))
+        atexit.register(self.kafka.close)
+
+    def run(self, name, *arguments, said=(), unsaid=(), given=None, status=0):
+        if name.startswith('console-'):
+            return super().run(name, *arguments, said=said, unsaid=unsaid, given=given, status=status)
+        ended, printed = self.kafka.call('tool', self.kafka.script('class', name), arguments=['--bootstrap-server', self.bootstrap, *arguments])
+        return looked_at('%s %s' % (name, ' '.join(arguments)), printed, ended, said, unsaid, status)
 
 
 class Steps:
@@ -75,7 +94,7 @@ def looked_at(what, printed, ended, said, unsaid, status):
 def topics(t):
     """create, list, describe, more partitions, delete"""
     t.run('topics', '--create', '--topic', t.topic, '--partitions', '2', '--config', 'retention.ms=86400000', said=['Created topic'])
-    t.run('topics', '--create', '--topic', t.topic, status=1, said=['TopicExistsException'])
+    t.run('topics', '--create', '--topic', t.topic, status=1, said=['already exists'])
     t.run('topics', '--list', said=['^%s$' % t.topic])
     t.run('topics', '--describe', '--topic', t.topic,
           said=[r'PartitionCount: 2\s+ReplicationFactor: 1\s+Configs: .*retention.ms=86400000', r'Partition: 1\s+Leader: \d+\s+Replicas: \d+\s+Isr: \d+'])
@@ -179,7 +198,7 @@ def main():
     ap.add_argument('--bootstrap', default='127.0.0.1:9092')
     ap.add_argument('names', nargs='*', choices=[[], *STEPS])
     args = ap.parse_args()
-    t, failed = Tools(args.bootstrap), 0
+    t, failed = ToolsInOneProcess(args.bootstrap), 0
     chosen = args.names or list(STEPS)
     for name in chosen:
         began = time.time()

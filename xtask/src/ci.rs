@@ -1,7 +1,7 @@
 //! `cargo xtask ci`: everything a change must pass. The last line gives the totals.
 //!
 //! Conformance and interop spend most of their time waiting, so the work that only needs the processor runs beside them at the
-//! lowest priority. The tests run last and alone, because some of them measure time.
+//! lowest priority. The tests run last, beside nothing but that work, because some of them measure time.
 
 use std::thread;
 use std::time::Instant;
@@ -26,14 +26,14 @@ pub fn run() -> Summary {
         test::build();
         [check, part("sim", || sim::run(&sim::Sim::default()))]
     });
-    let secure = thread::spawn(|| {
-        part("conformance-secure", || conformance::run(&conformance::Conformance::secure()))
+    let clients = thread::spawn(|| {
+        let secure = part("conformance-secure", || conformance::run(&conformance::Conformance::secure()));
+        [secure, part("interop", || interop::run(&interop::Interop::default()))]
     });
     let conformance = part("conformance", || conformance::run(&conformance::Conformance::default()));
-    let secure = secure.join().expect("a part does not panic");
-    let interop = part("interop", || interop::run(&interop::Interop::default()));
-    let [check, sim] = background.join().expect("a part does not panic");
+    let [secure, interop] = clients.join().expect("a part does not panic");
     let test = part("test", || test::run(None, None));
+    let [check, sim] = background.join().expect("a part does not panic");
 
     println!("\nci took {} s; the times below overlap", began.elapsed().as_secs());
     let (mut passed, mut failed) = (0, 0);
