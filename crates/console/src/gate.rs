@@ -28,7 +28,7 @@ const CLIENT_ID: &str = "fencepost-console";
 pub enum Visitors {
     /// Anyone who reaches it, with the console's own rights.
     Anyone,
-    /// Whoever gives this token as a password or bearer token, with the console's own rights.
+    /// A visitor who gives this token as a password or bearer token, with the console's own rights.
     WithToken(Secret<String>),
     /// Users of the cluster, each with their own rights.
     LoggingIn(Mechanism),

@@ -189,7 +189,7 @@ impl Dev {
             }
         }
         if let Some(address) = broker.admin_address().filter(|address| !address.ip().is_loopback()) {
-            tracing::warn!(%address, "whoever reaches the admin listener can inject faults, without a login");
+            tracing::warn!(%address, "any client that reaches the admin listener can inject faults, without a login");
         }
         let scheme = builder
             .get(ADMIN_LISTENER)

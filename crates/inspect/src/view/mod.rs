@@ -2,7 +2,7 @@
 //! an interface. Times are in milliseconds; a field whose name ends in `at_ms` or `since_ms` counts from the
 //! Unix epoch. `None` is `null`: not applicable, or not reported by this cluster.
 //!
-//! Names come from the wire unchanged. Whoever shows them must escape them.
+//! Names come from the wire unchanged. Code that shows them must escape them.
 
 /// Defines an enum whose variants are written as fixed words, in JSON and in text.
 macro_rules! words {
