@@ -13,7 +13,8 @@ use crate::{process, sections, workspace};
 
 const SCRIPT: &str = "testing/interop/cluster/run.py";
 /// Far more than the quick scenarios need, because they share the machine with a compiler.
-const QUICK_MAX: Duration = Duration::from_mins(10);
+/// Ends a run that hangs. On an idle machine the quick scenarios take about two minutes.
+const QUICK_MAX: Duration = Duration::from_mins(25);
 const ALL_MAX: Duration = Duration::from_hours(4);
 
 /// Runs the scenarios that the options select, or else those of `tiers`.

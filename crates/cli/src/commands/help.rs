@@ -29,6 +29,7 @@ pub(super) const GUIDES: &[(&str, &str)] = guides![
     "operations",
     "security",
     "upgrade",
+    "cluster",
     "testing-with-fencepost",
     "raw",
     "guarantees",
