@@ -109,6 +109,10 @@ impl<E: Entry> Outbox<E> {
             self.cluster.config().request_timeout_ms.into(),
             Box::new(then),
         );
+        // The applier may have run on another thread before there was a call to end.
+        if !self.cluster.borrow_image().is_alive(route.peer.id) {
+            self.network.disconnect(&route);
+        }
     }
 
     fn ended(
