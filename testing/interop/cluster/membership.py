@@ -75,7 +75,8 @@ def refusals(run):
     """A broker with a wrong cluster id or a duplicate node id exits and says why. The cluster tool unregisters a broker."""
     cluster, _, ours, _ = run.shared()
     impatient = 'initial.broker.registration.timeout.ms=5000'
-    stranger = cluster.broker(13, impatient, formatted=False)
+    # Only a Java broker waits for that timeout when its cluster id is wrong.
+    stranger = cluster.broker(13, *([impatient] if ours.is_java else []), formatted=False)
     stranger.format(cluster_id=new_uuid())
     notes = [refused(stranger, r'another cluster|cluster.id'), refused(cluster.broker(ours.id, impatient, name='twin'), rf'node.id.{ours.id}')]
     cluster.shows('cluster', 'list-endpoints --include-fenced-brokers', rf'^{ours.id}\s.*\s{ours.port}\s.*\sunfenced')

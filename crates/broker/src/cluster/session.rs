@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use fencepost_engine::Cx;
 use fencepost_metadata::Image;
 use fencepost_metadata::image::BrokerEpoch;
-use fencepost_metadata::lifecycle::Lifecycle;
+use fencepost_metadata::lifecycle::{Lifecycle, Rejection};
 use fencepost_types::Nanos;
 
 /// Registers and sends the heartbeats.
@@ -19,6 +19,9 @@ pub(crate) trait SessionKeeper: Send + Sync {
 
     /// Sends a heartbeat now, or right after the one in flight.
     fn heartbeat_now(self: Arc<Self>, cx: &mut Cx);
+
+    /// Ends the process with the sentence for `rejection`. The caller must hold no lock.
+    fn exit(&self, cx: &Cx, rejection: Rejection);
 }
 
 /// A copy of what the keeper knows.

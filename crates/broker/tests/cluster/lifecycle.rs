@@ -3,9 +3,10 @@
 use std::rc::Rc;
 
 use fencepost_broker::{BrokerState, StartError};
-use fencepost_kit::{Cluster, QUORUM, Verdict};
+use fencepost_kit::{CONTROLLERS, Cluster, QUORUM, Verdict};
 use fencepost_protocol::messages::{
-    BrokerHeartbeatRequest, BrokerRegistrationRequest, FetchRequest, UnregisterBrokerRequest,
+    BrokerHeartbeatRequest, BrokerRegistrationRequest, EnvelopeRequest, FetchRequest, FetchResponse,
+    UnregisterBrokerRequest,
 };
 use fencepost_storage::Disk;
 use fencepost_types::{BrokerId, ErrorCode, TopicPartition};
@@ -198,6 +199,44 @@ fn a_broker_that_cannot_join_says_why() {
     let old = Cluster::at_levels(1, &[], &["metadata.version=20", "kraft.version=0"]);
     old.launch(1).unwrap();
     assert!(exits_with(&old, "finalize metadata.version=21") < 1_000);
+}
+
+fn foreign() -> Verdict<FetchResponse> {
+    let error_code = ErrorCode::InconsistentClusterId.code();
+    Verdict::Respond(FetchResponse { error_code, ..Default::default() })
+}
+
+/// A wrong cluster id ends a start within seconds, also if one controller is silent (cluster §8.3).
+#[test]
+fn a_wrong_cluster_id_exits_promptly() {
+    for (first, limit_ms) in [(foreign(), 4_000), (Verdict::Hold, 10_000)] {
+        let cluster = Cluster::stopped(1, &[]);
+        cluster.intercept::<FetchRequest>(
+            move |seen| if seen.to == CONTROLLERS[0] { first.clone() } else { foreign() },
+        );
+        cluster.launch(1).unwrap();
+        let took_ms = exits_with(&cluster, "INCONSISTENT_CLUSTER_ID");
+        assert!((3_000..limit_ms).contains(&took_ms), "{took_ms}");
+    }
+}
+
+/// A broker that has met its own cluster outlives another one at the same addresses, and sends it no request but Fetch.
+#[test]
+fn another_cluster_gets_no_forwarded_request() {
+    let cluster = Cluster::new(1);
+    cluster.intercept::<FetchRequest>(|_| foreign());
+    cluster.advance_ms(2_000);
+    cluster.clear_seen();
+    let client = cluster.client(1);
+    let call = client.send(7, &fencepost_kit::requests::create_topic("t", 1));
+    cluster.advance_ms(20_000);
+    assert!(cluster.is_running(1));
+    assert!(
+        cluster.seen::<EnvelopeRequest>().is_empty() && cluster.seen::<BrokerHeartbeatRequest>().is_empty()
+    );
+    cluster.heal();
+    cluster.run_until(|| call.is_done() && !cluster.is_fenced(1));
+    assert_eq!(cluster.seen::<EnvelopeRequest>().len(), 1);
 }
 
 /// A broker exits when it sees that it has been unregistered.

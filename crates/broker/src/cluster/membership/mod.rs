@@ -217,18 +217,6 @@ impl Membership {
         });
     }
 
-    fn exit(&self, cx: &Cx, mut rejection: Rejection) {
-        let trouble = self.member().and_then(|member| member.trouble());
-        if rejection == Rejection::NoController && matches!(trouble, Some(Trouble::WrongClusterId)) {
-            rejection = Rejection::WrongClusterId;
-        }
-        let mut state = self.state.lock();
-        if state.rejection.is_none() {
-            state.rejection = Some(rejection);
-            cx.kernel.edge.stop(&sentences::of(rejection, &self.requests.cluster, &state.newest, trouble));
-        }
-    }
-
     fn member(&self) -> Option<Arc<dyn Member>> {
         self.member.get()?.upgrade()
     }
@@ -287,6 +275,18 @@ impl SessionKeeper for Membership {
             state.lifecycle.directories_failed(now, failed);
             state.lifecycle.hurry();
         });
+    }
+
+    fn exit(&self, cx: &Cx, mut rejection: Rejection) {
+        let trouble = self.member().and_then(|member| member.trouble());
+        if rejection == Rejection::NoController && matches!(trouble, Some(Trouble::WrongClusterId)) {
+            rejection = Rejection::WrongClusterId;
+        }
+        let mut state = self.state.lock();
+        if state.rejection.is_none() {
+            state.rejection = Some(rejection);
+            cx.kernel.edge.stop(&sentences::of(rejection, &self.requests.cluster, &state.newest, trouble));
+        }
     }
 }
 

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use fencepost_engine::{Cx, Lane, Lock, LogLimit};
 use fencepost_metadata::Image;
+use fencepost_metadata::lifecycle::Rejection;
 use fencepost_metadata::observer::{Observer, Step, lost_since};
 use fencepost_peers::{Channel, Network, Peer, PeerError, RemoteController, Route, Then};
 use fencepost_storage::LogDir;
@@ -149,6 +150,13 @@ impl RemoteQuorum {
             return Ok(());
         }
         let Effects { active, write, image, pause_ms } = self.decide(cx, &mut state, peer, decoded)?;
+        if state.search.finds_only_foreign(cx.now.mono)
+            && let Some(keeper) = self.cluster.session.keeper()
+        {
+            drop(state);
+            keeper.exit(cx, Rejection::WrongClusterId);
+            return Ok(());
+        }
         let log = state.observer.log();
         let snapshot = image.clone().filter(|_| log.can_snapshot()).map(|image| (image, log.committed_at()));
         drop(state);
@@ -183,6 +191,12 @@ impl RemoteQuorum {
         decoded: Result<Decoded, PeerError>,
     ) -> Result<Effects, String> {
         let is_wrong_cluster = matches!(decoded, Ok(Err(ErrorCode::InconsistentClusterId)));
+        if is_wrong_cluster {
+            state.search.met_foreign(&peer, cx.now.mono);
+        } else {
+            state.search.has_met_own |= decoded.is_ok();
+        }
+        state.search.tried(&peer);
         let epoch_before = state.observer.epoch();
         let step = state.step(cx, &peer, decoded)?;
         let (is_redirect, is_new_epoch) = (step == Step::Redirected, state.observer.epoch() > epoch_before);

@@ -7,6 +7,8 @@ use fencepost_types::{BrokerId, Nanos};
 
 /// How long a controller that let a request time out is passed over, so that the others can name its successor.
 const SILENT_MS: i64 = 1_000;
+/// How long a starting broker keeps looking for its own cluster after it has met another.
+const FOREIGN_MS: i64 = 3_000;
 
 /// The addresses of the controllers, and what became of the last requests.
 pub(super) struct Search {
@@ -20,6 +22,10 @@ pub(super) struct Search {
     pub(super) last: Option<(Peer, bool)>,
     /// The last controller that timed out, and until when it is passed over.
     silent: Option<(Peer, Nanos)>,
+    /// Whether any controller has responded with something other than `INCONSISTENT_CLUSTER_ID`.
+    pub(super) has_met_own: bool,
+    /// When that error first came, and the configured addresses that have not been tried since.
+    foreign: Option<(Nanos, Vec<Peer>)>,
 }
 
 impl Search {
@@ -28,7 +34,15 @@ impl Search {
         let configured: Vec<_> =
             configured.map(|it| peer(it.id.unwrap_or(BrokerId::NONE), &it.host, it.port)).collect();
         assert!(!configured.is_empty(), "the settings of a broker name a controller");
-        Self { configured, listener: statics.controller_listener().0, leader: None, last: None, silent: None }
+        Self {
+            configured,
+            listener: statics.controller_listener().0,
+            leader: None,
+            last: None,
+            silent: None,
+            has_met_own: false,
+            foreign: None,
+        }
     }
 
     /// Finds the address of the observer's leader. `named` is the one in the last response.
@@ -52,6 +66,25 @@ impl Search {
         self.silent = Some((peer.clone(), now.plus_ms(SILENT_MS)));
     }
 
+    /// Notes that `peer` belongs to another cluster. It must get no other request: an Envelope carries no cluster id.
+    pub(super) fn met_foreign(&mut self, peer: &Peer, now: Nanos) {
+        self.leader.take_if(|leader| is_same_address(leader, peer));
+        self.foreign.get_or_insert_with(|| (now, self.configured.clone()));
+    }
+
+    /// Notes that a request to `peer` has ended, with or without a response.
+    pub(super) fn tried(&mut self, peer: &Peer) {
+        if let Some((_, untried)) = &mut self.foreign {
+            untried.retain(|it| !is_same_address(it, peer));
+        }
+    }
+
+    /// Whether every configured address has had its chance, and only other clusters have ever responded (cluster §8.3).
+    pub(super) fn finds_only_foreign(&self, now: Nanos) -> bool {
+        let Some((since, untried)) = &self.foreign else { return false };
+        !self.has_met_own && untried.is_empty() && now >= since.plus_ms(FOREIGN_MS)
+    }
+
     /// The address that brought the log last time, else the leader, else any other controller.
     ///
     /// Differs from Kafka, which asks only the bootstrap servers: the voters in the log are asked too, so a broker outlives
@@ -62,8 +95,7 @@ impl Search {
         }
         let silent = self.silent.as_ref().filter(|(_, until)| now < *until).map(|(peer, _)| peer);
         let avoided = [silent, self.last.as_ref().map(|(peer, _)| peer)];
-        let is_free =
-            |peer: &&Peer| !avoided.iter().flatten().any(|it| it.host == peer.host && it.port == peer.port);
+        let is_free = |peer: &&Peer| !avoided.iter().flatten().any(|it| is_same_address(it, peer));
         if let Some(leader) = self.leader.as_ref().filter(is_free) {
             return leader.clone();
         }
@@ -83,6 +115,10 @@ impl Search {
         });
         addresses.collect()
     }
+}
+
+fn is_same_address(a: &Peer, b: &Peer) -> bool {
+    a.host == b.host && a.port == b.port
 }
 
 fn peer(id: BrokerId, host: &str, port: u16) -> Peer {
