@@ -307,13 +307,17 @@ impl Isr {
             others.map(|id| self.follower(*id).cloned().unwrap_or(Follower::unknown(*id))).collect();
     }
 
-    /// A new member gets the whole lag time to reach the log end.
+    /// A new member gets the whole lag time to reach the log end. A former one is not awaited until it fetches again.
+    ///
+    /// Differs from Kafka, which waits the whole lag time for a follower whose log directory has failed.
     fn commit(&mut self, now: Nanos, partition_epoch: i32, isr: &[BrokerId]) {
         (self.partition_epoch, self.pending) = (partition_epoch, None);
         for follower in &mut self.followers {
             let was_in_sync = core::mem::replace(&mut follower.is_in_sync, isr.contains(&follower.id));
             if follower.is_in_sync && !was_in_sync {
                 follower.caught_up_at = Some(now);
+            } else if was_in_sync && !follower.is_in_sync {
+                (follower.caught_up_at, follower.last_fetch) = (None, None);
             }
         }
     }

@@ -15,12 +15,14 @@ use fencepost_types::{Nanos, TopicPartition, Uuid};
 
 use crate::cluster::appliers::{Applier, Change, name_of};
 use crate::cluster::view::ClusterView;
+use crate::replication::fetcher::Fetchers;
 use assignments::{Assignments, assigned_directory};
 
 /// Keeps the metadata in step with the log directories. It is the applier after that of the replicas.
 pub(crate) struct Directories {
     cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
+    fetchers: Arc<Fetchers>,
     pub(crate) assignments: Arc<Assignments>,
     pub(crate) mover: Arc<Mover>,
 }
@@ -29,12 +31,14 @@ impl Directories {
     pub(crate) fn new(
         cluster: &Arc<ClusterView>,
         replicas: &Arc<Replicas>,
+        fetchers: Arc<Fetchers>,
         link: Arc<dyn ControllerLink>,
         cleaner: Arc<Cleaner>,
     ) -> Arc<Self> {
         let directories = Arc::new(Self {
             cluster: Arc::clone(cluster),
             replicas: Arc::clone(replicas),
+            fetchers,
             assignments: Assignments::new(Arc::clone(cluster), Arc::clone(replicas), link),
             mover: Mover::new(Arc::clone(replicas), cleaner, cluster.clone()),
         });
@@ -70,6 +74,7 @@ impl DirectoryWatcher for Directories {
     }
 
     fn replica_changed(&self, cx: &mut Cx, name: TopicPartition) {
+        self.fetchers.drop_if_offline(cx, &name);
         self.assignments.check(cx, name);
     }
 }

@@ -130,6 +130,7 @@ fn node(
     let coordinators = Coordinators::new(cluster.clone(), network.clone(), transactions.clone());
     let audit: Arc<Audit> = Arc::default();
     let log_starts = LogStarts::new(replicas.clone());
+    let fetchers = Fetchers::new(cluster.clone(), replicas.clone(), network, log_starts.clone());
     Arc::new(Node {
         hanging: Detector::new(cluster.clone(), replicas.clone(), markers.clone(), transactions.clone()),
         outboxes: Outboxes { markers: leaders.outbox.clone(), verifications: coordinators.outbox.clone() },
@@ -138,10 +139,10 @@ fn node(
         authorization: authorizer
             .map(|it| Authorization::new(it, dispatch::rights_of, cluster.clone(), audit.clone())),
         audit,
-        fetchers: Fetchers::new(cluster.clone(), replicas.clone(), network, log_starts.clone()),
         log_starts,
         alter_partitions: AlterPartitions::new(cluster.clone(), link.clone(), &replicas),
-        directories: Directories::new(&cluster, &replicas, link, cleaner),
+        directories: Directories::new(&cluster, &replicas, fetchers.clone(), link, cleaner),
+        fetchers,
         fetch_waits: Default::default(),
         fetch_sessions: Arc::new(FetchSessions::new(&cluster.config())),
         bad_requests: LogLimit::default(),

@@ -95,6 +95,16 @@ impl Fetchers {
         report
     }
 
+    /// Stops fetching a replica that has gone offline. An idle one would stay in its fetch session at the leader's log end,
+    /// and the leader would take it back into the ISR.
+    pub(crate) fn drop_if_offline(&self, cx: &mut Cx, name: &TopicPartition) {
+        let mut running = self.running.lock();
+        if let Some(replica) = self.replicas.get(name).filter(|replica| replica.is_offline()) {
+            let dropped = [((replica.topic_id, name.partition), None)];
+            running.fetchers.retain(|fetcher| fetcher.assign(cx, &dropped));
+        }
+    }
+
     /// `None` unless the partition is to be fetched.
     fn assignment(&self, image: &Image, (topic_id, index): Key, stripes: u16) -> Option<Assignment> {
         let (cluster, topic) = (&self.shared.cluster, image.topic(topic_id)?);

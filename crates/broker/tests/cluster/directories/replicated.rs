@@ -5,7 +5,8 @@ use std::rc::Rc;
 use fencepost_kit::{Cluster, TestDisk, Verdict};
 use fencepost_metadata::image::LOST;
 use fencepost_protocol::messages::{
-    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerRegistrationRequest,
+    AlterPartitionRequest, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
+    BrokerRegistrationRequest,
 };
 use fencepost_storage::Disk;
 use fencepost_types::{BrokerId, ErrorCode};
@@ -48,6 +49,19 @@ fn a_failed_directory_gives_up_its_replicas() {
     remove_disk(&cluster);
     cluster.start(1);
     rejoins(&cluster);
+}
+
+/// A follower in a failed directory stays out of the ISR, although it is idle at the log end, and no write waits for it.
+#[test]
+fn a_follower_in_a_failed_directory_stays_out() {
+    let cluster = cluster();
+    ["first", "t"].into_iter().for_each(|topic| cluster.move_leader(topic, 0, 2));
+    cluster.advance_ms(1_500);
+    cluster.clear_seen();
+    cluster.disk(1, 1).faults.fail_after(0);
+    cluster.advance_ms(7_000);
+    assert_eq!((cluster.isr("t", 0), cluster.seen::<AlterPartitionRequest>().len()), (vec![2], 0));
+    assert_eq!(["first", "t"].map(|topic| cluster.produce(topic, 0, -1, &["two"])), [0, 0]);
 }
 
 /// A restart is clean only if every directory says so.
