@@ -9,7 +9,7 @@ use fencepost_engine::{Cx, NewReplica, PartitionState, Recovering, Replica, Repl
 use fencepost_metadata::LocalChange;
 use fencepost_metadata::image::Partition;
 use fencepost_storage::{LogConfig, StorageError};
-use fencepost_types::{BrokerId, PartitionIndex, TopicPartition};
+use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, TopicPartition};
 
 use super::appliers::{Applier, Change, ChangedConfigs, name_of};
 use super::placement::{cordon, placement};
@@ -30,7 +30,14 @@ impl Applier for ReplicaApplier {
             let name = TopicPartition { topic: topic.name.clone(), partition: *index };
             (name, topic.id, self.cluster.topic_config(&topic.name).file_delete_delay_ms)
         });
-        self.replicas.delete(cx, &deleted.collect::<Vec<_>>());
+        let deleted: Vec<_> = deleted.collect();
+        // After a reassignment the partition still exists, and what waits here must go to its leader.
+        for (name, topic_id, _) in deleted.iter().filter(|(_, id, _)| change.image.topic(*id).is_some()) {
+            if let Some(replica) = self.replicas.get(name).filter(|it| it.topic_id == *topic_id) {
+                replica.take_offline(cx, ErrorCode::NotLeaderOrFollower);
+            }
+        }
+        self.replicas.delete(cx, &deleted);
         // A smaller ISR must not be judged by a minimum that the same delta has raised.
         let reconfigured = self.reconfigured_by(change);
         self.configure_each(&reconfigured);

@@ -98,7 +98,7 @@ impl Replica {
     }
 
     /// Stops serving permanently. Waiting and later requests get `code`, unless the replica was offline already.
-    pub(super) fn take_offline(&self, cx: &mut Cx, code: ErrorCode) {
+    pub fn take_offline(&self, cx: &mut Cx, code: ErrorCode) {
         self.visit(|state| state.take_offline(cx, code));
     }
 

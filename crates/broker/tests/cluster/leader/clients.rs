@@ -63,6 +63,19 @@ fn a_deposed_leader_ends_its_waits() {
     assert_eq!((row.error_code, row.current_leader.leader_id), (NotLeaderOrFollower.code(), 2));
 }
 
+/// So do a batch and a Fetch that wait at a replica which a reassignment removes.
+#[test]
+fn a_removed_leader_names_its_successor() {
+    let c = scripted(&[]);
+    let produced = c.client(1).send(12, &one_record(&c, -1));
+    let fetched = c.client(1).send(17, &FetchRequest { max_wait_ms: 900, min_bytes: 1, ..fetch(&c, 0) });
+    assert_eq!(c.reassign("t", 0, &[2, 3]), OK);
+    c.settle();
+    let row = &produced.response().responses[0].partition_responses[0];
+    assert_eq!((row.error_code, row.current_leader.leader_id), (NotLeaderOrFollower.code(), 2));
+    assert_eq!(fetched.response().responses[0].partitions[0].error_code, NotLeaderOrFollower.code());
+}
+
 /// A consumer is sent to the in-sync follower in its rack, and waits there for records to be committed (KIP-392).
 /// Keys: replica.selector.class
 #[test]
