@@ -52,6 +52,7 @@ fn a_request_names_what_has_changed() {
         ("replica.fetch.wait.max.ms", "700"),
         ("replica.fetch.min.bytes", "2"),
         ("replica.fetch.max.bytes", "999"),
+        ("replica.fetch.response.max.bytes", "200000000"),
     ];
     let c = following(20, &settings);
     assert_eq!(produce_ms(&c, "t", 7), 0);
@@ -65,6 +66,7 @@ fn a_request_names_what_has_changed() {
         (2, c.broker_epoch(2))
     );
     assert_eq!((request.max_wait_ms, request.min_bytes, part.partition_max_bytes), (700, 2, 999));
+    assert_eq!(request.max_bytes, 64 << 20);
     assert_eq!(
         (part.fetch_offset, part.last_fetched_epoch, part.current_leader_epoch, part.log_start_offset),
         (1, 0, 0, 0)

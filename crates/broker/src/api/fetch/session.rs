@@ -119,6 +119,8 @@ const EVICTABLE_AFTER_MS: i64 = 120_000;
 /// The most partitions cached in all sessions, at about 200 bytes each. Over this limit a new client is served without
 /// a session, and a session that grows is dropped. Followers have as many again.
 const PARTITIONS_MAX: usize = 500_000;
+/// How many more topic names than partitions a session keeps.
+const SPARE_NAMES_MAX: usize = 64;
 
 impl FetchSessions {
     /// An empty cache with `max.incremental.fetch.session.cache.slots` slots.
@@ -275,6 +277,10 @@ impl Session {
                 self.turns.remove(&cached.turn);
                 self.budget.release(1);
             }
+        }
+        // A follower's session outlives any number of topics. The names still in use return with this request.
+        if self.names.len() > self.partitions.len() + SPARE_NAMES_MAX {
+            self.names.clear();
         }
         Ok(())
     }

@@ -16,6 +16,8 @@ use super::{Assignment, Shared};
 const BRIEF_WAIT_MS: i32 = 25;
 /// The pause after the second setback in a row. It doubles up to `replica.fetch.backoff.ms`.
 const BACKOFF_FIRST_MS: i64 = 5;
+/// The most record bytes that a Fetch asks for. A connection refuses a frame above 100 MiB, and would refuse each retry.
+const RESPONSE_BYTES_MAX: i32 = 64 << 20;
 
 /// Fetches one stripe of partitions from one leader.
 pub(super) struct Fetcher {
@@ -233,7 +235,7 @@ impl Fetcher {
             },
             max_wait_ms: config.replica_fetch_wait_max_ms,
             min_bytes: config.replica_fetch_min_bytes,
-            max_bytes: config.replica_fetch_response_max_bytes,
+            max_bytes: config.replica_fetch_response_max_bytes.min(RESPONSE_BYTES_MAX),
             topics: topics.collect(),
             ..Default::default()
         }
