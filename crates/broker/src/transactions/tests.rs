@@ -4,6 +4,7 @@ use fencepost_types::{LeaderEpoch, Offset, TopicPartition, TransactionResult, Tr
 
 use super::markers::RETRY_MS_MAX;
 use super::*;
+use crate::cluster::controller::asks::NoOp;
 use crate::testing::{NOW, broker, broker_with, create_topic, later};
 use crate::{Broker, Durability};
 
@@ -158,7 +159,7 @@ fn a_dropped_broker_leaves_no_cycle() {
     broker.kernel.enter(NOW, |cx| {
         let (first, second) = (Arc::clone(&broker.node), Arc::clone(&broker.node));
         broker.node.transactions.host.producer_ids.take(cx, move |_, _| drop(first));
-        broker.node.controller.call(cx, ShutDownBroker, move |_, _| drop(second));
+        broker.node.controller.call(cx, NoOp, move |_, _| drop(second));
     });
     let disk = Arc::downgrade(broker.node.replicas.log_dir.disk());
     drop(broker);
