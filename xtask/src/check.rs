@@ -76,6 +76,11 @@ pub fn run(names: &[String]) -> Result<Summary> {
     })
 }
 
+/// Compiles a pattern whose word boundaries are those of ASCII. Unicode boundaries make the search of any other text many times slower.
+fn ascii_words(pattern: &str) -> regex::Regex {
+    regex::Regex::new(&pattern.replace(r"\b", r"(?-u:\b)")).expect("a pattern of ours")
+}
+
 fn none(violations: &[String]) -> Result<()> {
     ensure!(violations.is_empty(), "{}", violations.join("\n"));
     Ok(())

@@ -86,8 +86,7 @@ fn ring(path: &str) -> Option<Ring> {
 
 /// One message for each banned name in a Rust file of the inner rings.
 pub fn violations(files: &[SourceFile]) -> Vec<String> {
-    let rules: Vec<(Regex, &Ban)> =
-        BANS.iter().map(|ban| (Regex::new(ban.pattern).expect("a pattern of ours"), ban)).collect();
+    let rules: Vec<(Regex, &Ban)> = BANS.iter().map(|ban| (super::ascii_words(ban.pattern), ban)).collect();
     let mut found = Vec::new();
     for file in files.iter().filter(|f| f.path.ends_with(".rs")) {
         let (Some(ring), Some(text)) = (ring(&file.path), &file.text) else { continue };

@@ -104,7 +104,7 @@ impl Source {
 
     fn reads_field(&self, field: &str, holder: &str) -> bool {
         let reach = ["config(", "_config(", holder].iter().any(|word| self.code.contains(word));
-        let read = Regex::new(&format!(r"{HOLDERS}\s*\.{field}\b")).expect("a pattern of ours");
+        let read = super::ascii_words(&format!(r"{HOLDERS}\s*\.{field}\b"));
         reach && read.is_match(&self.code)
     }
 

@@ -76,7 +76,7 @@ fn unfinished(path: &str, text: &str, found: &mut Vec<String>) {
         r"g)!\(|#\[ign",
         "ore"
     );
-    let pattern = Regex::new(words).expect("a pattern of ours");
+    let pattern = super::ascii_words(words);
     for (number, line) in text.lines().enumerate() {
         if let Some(hit) = pattern.find(line) {
             found.push(format!("{path}:{}: `{}`: finish it, or file an issue", number + 1, hit.as_str()));
