@@ -144,7 +144,18 @@ fn clippy() -> Result<()> {
 
 fn documentation() -> Result<()> {
     let strict = [("RUSTDOCFLAGS", "-D warnings")];
-    cargo(&["doc", "--quiet", "--workspace", "--no-deps", "--locked", "--document-private-items"], &strict)
+    cargo(
+        &[
+            "doc",
+            "--quiet",
+            "--workspace",
+            "--no-deps",
+            "--locked",
+            "--keep-going",
+            "--document-private-items",
+        ],
+        &strict,
+    )
 }
 
 fn generated_code() -> Result<()> {

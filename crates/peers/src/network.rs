@@ -120,7 +120,7 @@ impl dyn Network {
         self.exchange(cx, route, Outgoing::new(request, versions), timeout_ms, decoding(then));
     }
 
-    /// [`Self::call`] without the types.
+    /// `call` without the types.
     pub fn exchange(&self, cx: &mut Cx, route: &Route, request: Outgoing, timeout_ms: i64, then: Then) {
         let (kernel, then) = (Arc::downgrade(cx.kernel), Arc::new(fencepost_engine::Lock::new(Some(then))));
         let kept = Arc::clone(&then);

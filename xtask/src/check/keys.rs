@@ -104,8 +104,8 @@ impl Source {
 
     fn reads_field(&self, field: &str, holder: &str) -> bool {
         let reach = ["config(", "_config(", holder].iter().any(|word| self.code.contains(word));
-        let read = super::ascii_words(&format!(r"{HOLDERS}\s*\.{field}\b"));
-        reach && read.is_match(&self.code)
+        let read = || super::ascii_words(&format!(r"{HOLDERS}\s*\.{field}\b"));
+        reach && self.code.contains(field) && read().is_match(&self.code)
     }
 
     /// Whether the key's name is a literal in code.
