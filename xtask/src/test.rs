@@ -8,6 +8,10 @@ use anyhow::Result;
 use crate::summary::Summary;
 use crate::workspace;
 
+/// Ends a test binary after 15 minutes, so that a test that hangs fails the run and the other binaries still report.
+const TIME_LIMIT: &str =
+    r#"target.'cfg(unix)'.runner=["timeout", "--foreground", "--verbose", "--signal=KILL", "15m"]"#;
+
 /// Compiles the tests without running them. Errors are left for [`run`] to report.
 pub fn build() {
     let _ = workspace::cargo().args(["test", "--quiet", "--locked", "--no-run"]).output();
@@ -19,6 +23,9 @@ pub fn build() {
 /// result depends on the change alone; every other run draws new ones.
 pub fn run(filter: Option<&str>, cases: Option<u32>) -> Result<Summary> {
     let mut command = workspace::cargo();
+    if workspace::is_quick() {
+        command.args(["--config", TIME_LIMIT]);
+    }
     command.args(["test", "--quiet", "--locked", "--no-fail-fast"]).args(filter);
     command.envs(cases.map(|cases| ("PROPTEST_CASES", cases.to_string())));
     command.envs(workspace::is_quick().then_some(("PROPTEST_RNG_SEED", "1")));
@@ -34,7 +41,7 @@ pub fn run(filter: Option<&str>, cases: Option<u32>) -> Result<Summary> {
         }
     }
     if !child.wait()?.success() && failed == 0 {
-        // Something did not compile.
+        // Something did not compile, or did not end.
         failed = 1;
     }
     Ok(Summary { line: format!("test: {passed} passed, {failed} failed"), passed, failed })

@@ -9,9 +9,8 @@ use crate::prelude::*;
 use crate::{page, reference};
 
 macro_rules! guides {
-    ($($name:literal),+ $(,)?) => {
-        &[$(($name, include_str!(concat!("../../../../docs/", $name, ".md")))),+]
-    };
+    ($($name:literal $(in $file:literal)?),+ $(,)?) => { &[$(($name, guides!(@text $($file)? $name))),+] };
+    (@text $file:literal $($name:literal)?) => { include_str!(concat!("../../../../docs/", $file, ".md")) };
 }
 
 /// The pages of `docs` that an operator may need on a machine without a browser.
@@ -29,7 +28,8 @@ pub(super) const GUIDES: &[(&str, &str)] = guides![
     "operations",
     "security",
     "upgrade",
-    "cluster",
+    // `help cluster` is the help of that noun.
+    "clusters" in "cluster",
     "testing-with-fencepost",
     "raw",
     "guarantees",

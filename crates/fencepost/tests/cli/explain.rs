@@ -50,13 +50,15 @@ fn source(path: &Path) -> String {
 /// A code that the broker begins to return needs typical reasons and a fix.
 #[test]
 fn every_code_that_the_broker_returns_has_a_fix() {
-    /// The broker names these only to map or count them.
-    const NOT_RETURNED: [&str; 6] = [
+    /// The broker names these only to map or count them, or they pass between it and a controller and need no action.
+    const NOT_RETURNED: [&str; 8] = [
         "None",
         "DuplicateSequenceNumber",
+        "IneligibleReplica",
         "InvalidFetchSize",
         "NetworkException",
-        "NotEnoughReplicasAfterAppend",
+        "NewLeaderElected",
+        "PositionOutOfRange",
         "UnsupportedForMessageFormat",
     ];
     let crates =

@@ -83,7 +83,7 @@ fn an_invalid_setting_gives_one_error_message() {
     // An unsupported setting fails startup instead of falling back to something weaker.
     one_sentence(ephemeral("listeners=SSL://127.0.0.1:9092"), "needs ssl.keystore.location");
     one_sentence(ephemeral("authorizer.class.name=A"), "value A for configuration authorizer.class.name:");
-    one_sentence(ephemeral("log.dirs=a,b"), "log.dirs=a,b");
+    one_sentence(ephemeral("log.dirs=a,a/"), "log.dirs names a/ twice");
     one_sentence(ephemeral("process.roles=broker"), "process.roles=broker");
     one_sentence(Serve::ephemeral().variable("KAFKA_AUTHORIZER_CLASS_NAME", "A").refused(), "authorizer");
     one_sentence(

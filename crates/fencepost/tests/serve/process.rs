@@ -114,11 +114,18 @@ impl Serve {
 
     /// Expects startup to fail with nothing on stdout. Returns stderr.
     pub fn refused(self) -> String {
-        let output = self.command().output().unwrap();
+        let mut child = self.command().spawn().unwrap();
+        let mut line = String::new();
+        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        // A broker that has started would never exit.
+        if !line.is_empty() {
+            let _ = child.kill();
+        }
+        let output = child.wait_with_output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(line, "", "{stderr}");
         assert!(!output.status.success(), "it started and ended: {stderr}");
         assert!(output.status.code().is_some(), "it was killed: {stderr}");
-        assert_eq!(String::from_utf8(output.stdout).unwrap(), "");
         stderr
     }
 }
