@@ -441,7 +441,7 @@ fn the_page() {
         }
     }
     assert!(page.contains("| `log.retention.hours` | int, hours | `168` |"));
-    assert!(page.contains("`1` (Kafka: `3`)"));
+    assert!(page.contains("`1` (Kafka, and in a cluster: `3`)"));
 }
 
 /// The consumer protocol can be switched off, the classic one cannot, as in Kafka.

@@ -84,7 +84,8 @@ fn the_layouts_agree_with_the_schema() {
     let mut compared = 0;
     for message in SCHEMA.split("\n\n").filter(|message| message.starts_with("record ")) {
         let head: Vec<&str> = message.lines().next().unwrap().split(' ').collect();
-        if head[2] == "EndTxnMarker" {
+        // The first has a decoder of its own, and the second is only in an Envelope.
+        if ["EndTxnMarker", "DefaultPrincipalData"].contains(&head[2]) {
             continue;
         }
         let layout = named(head[2]).unwrap_or_else(|| panic!("no layout of {}", head[2]));
