@@ -233,16 +233,19 @@ impl Isr {
         false
     }
 
-    /// How far the high watermark may rise if the leader holds everything below `own_end`; `None` below the minimum ISR. It
-    /// also waits for a follower that is about to join, which could otherwise never reach it under load.
+    /// How far the high watermark may rise if the leader holds everything below `own_end`; `None` below the minimum ISR.
     pub fn high_watermark(&self, facts: LeaderFacts<'_>, own_end: Offset) -> Option<Offset> {
         if self.is_under_min(facts.min_isr) {
             return None;
         }
-        let awaited = self.followers.iter().filter(|follower| {
-            self.is_maximal(follower) || (follower.is_caught_up(facts) && follower.is_eligible(facts.brokers))
-        });
+        let awaited = self.followers.iter().filter(|follower| self.awaits(facts, follower));
         Some(awaited.map(|follower| follower.position.log_end_offset).fold(own_end, Offset::min))
+    }
+
+    /// Whether the high watermark waits for `follower`. That includes one which is about to join, and could otherwise never
+    /// reach it under load.
+    pub fn awaits(&self, facts: LeaderFacts<'_>, follower: &Follower) -> bool {
+        self.is_maximal(follower) || (follower.is_caught_up(facts) && follower.is_eligible(facts.brokers))
     }
 
     /// The lowest log start offset among the leader and the followers that are alive; −1 while one of them is unknown.

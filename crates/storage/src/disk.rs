@@ -9,8 +9,8 @@
 //! - A handle stays usable after its file was renamed or removed.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use fencepost_types::Millis;
@@ -143,16 +143,27 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
 
 /// The assurance that a log was not truncated, so that a position in its files still has the same batch.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lease(Arc<AtomicBool>);
+pub(crate) struct Lease(Arc<LeaseState>);
+
+#[derive(Debug, Default)]
+struct LeaseState {
+    is_revoked: AtomicBool,
+    /// The first I/O error of a [`FilePart`], whose reader does not know the log.
+    failed_read: OnceLock<DiskError>,
+}
 
 impl Lease {
     /// Call this before the files change.
     pub(crate) fn revoke(self) {
-        self.0.store(true, Ordering::SeqCst);
+        self.0.is_revoked.store(true, Ordering::SeqCst);
     }
 
     pub(crate) fn is_revoked(&self) -> bool {
-        self.0.load(Ordering::SeqCst)
+        self.0.is_revoked.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn failed_read(&self) -> Option<&DiskError> {
+        self.0.failed_read.get()
     }
 }
 
@@ -181,7 +192,11 @@ impl FilePart {
     /// Errors: any read error, the file is too short, or its log was truncated and may have other batches here.
     pub fn read_exact(&self, from: usize, buffer: &mut [u8]) -> DiskResult<()> {
         let position = self.position + from as u64;
-        let read = self.file.read_at(position, buffer)?;
+        let read = self.file.read_at(position, buffer).inspect_err(|error| {
+            if error.kind == DiskErrorKind::Io {
+                self.lease.0.failed_read.get_or_init(|| error.clone());
+            }
+        })?;
         if self.lease.is_revoked() {
             return Err(DiskError::new(
                 DiskErrorKind::Io,

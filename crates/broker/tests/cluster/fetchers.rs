@@ -219,6 +219,33 @@ fn the_throttle_holds_back_only_followers_that_lag() {
     assert_eq!(produce_ms(&c, "t", 0), 0);
 }
 
+/// A new leader epoch does not make the throttle hold back a member of the ISR.
+#[test]
+fn the_throttle_spares_a_member_under_a_new_leader() {
+    let c = Cluster::new(3);
+    c.create_topic("t", &[&[1, 2, 3]], &[("follower.replication.throttled.replicas", "*")]);
+    c.set_config(4, "2", "follower.replication.throttled.rate", "2000");
+    c.advance_ms(200);
+    assert_eq!(c.produce("t", 0, -1, &["v".repeat(930).as_str(); 20]), 0);
+    c.move_leader("t", 0, 3);
+    assert!(produce_ms(&c, "t", 0) < 100);
+}
+
+/// A follower that may not ask for the leader's log start counts as failed, and catches up once it may.
+#[test]
+fn a_refused_list_offsets_is_reported() {
+    let c = following(1, &[]);
+    let failed = || c.node(2).broker().census(c.node(2).now()).failed_followers;
+    c.rewrite::<ListOffsetsRequest>(|_, response| {
+        response.topics[0].partitions[0].error_code = ErrorCode::TopicAuthorizationFailed.code();
+    });
+    refuse(&c, ErrorCode::OffsetOutOfRange);
+    c.advance_ms(1_000);
+    assert_eq!(failed(), 1);
+    c.heal();
+    c.run_until(|| end(&c, 0) == 1 && failed() == 0);
+}
+
 /// A broker that is shutting down stops fetching what it has left.
 #[test]
 fn a_controlled_shutdown_ends_the_fetches() {

@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use fencepost_partition::{Brokers, FollowerPosition, Isr, IsrAccepted, IsrProposal, LeaderFacts};
+use fencepost_storage::{DiskErrorKind, StorageError};
 use fencepost_types::{BrokerId, ErrorCode, Nanos, Offset};
 
 use super::waits::Mark;
@@ -74,6 +75,23 @@ impl Replica {
         let must_resend = state.leading.isr.responded(cx.now.mono, proposal, response);
         self.review(cx, &mut state);
         must_resend
+    }
+
+    /// Whether the high watermark waits for the follower on broker `id`.
+    pub fn awaits(&self, cx: &Cx, state: &ReplicaState, id: BrokerId) -> bool {
+        let isr = &state.leading.isr;
+        isr.follower(id).is_some_and(|follower| isr.awaits(self.facts(cx, state), follower))
+    }
+
+    /// Goes offline after a read of its log has failed, if an in-sync follower can take over. Otherwise the followers would
+    /// fall behind, and leave this replica alone in the ISR. The last in-sync replica serves what it can still read.
+    pub fn read_failed(self: &Arc<Self>, cx: &mut Cx, state: &ReplicaState, error: &StorageError) {
+        let is_lasting = matches!(error, StorageError::Corrupt { .. })
+            || matches!(error, StorageError::Disk(error) if error.kind == DiskErrorKind::Io);
+        if is_lasting && state.isr().size() > 1 {
+            let (replica, error) = (Arc::clone(self), error.clone());
+            cx.push(move |cx| replica.end_chore(cx, Err(error)));
+        }
     }
 
     /// Decides again after a change of the settings or of a broker's registration.

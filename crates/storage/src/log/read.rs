@@ -9,7 +9,7 @@ use fencepost_records::{BatchHeader, HEADER_BYTES};
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::Log;
-use crate::disk::{DiskResult, FilePart, Lease};
+use crate::disk::{DiskError, DiskResult, FilePart, Lease};
 use crate::error::{ReadError, StorageError};
 use crate::scan::{PlacedBatch, Scan};
 use crate::segment::Segment;
@@ -114,6 +114,11 @@ impl Log {
             }
         }
         Ok(nothing())
+    }
+
+    /// The I/O error of a range that [`Log::find`] has left in its file, if one could not be read since the last truncation.
+    pub fn failed_read(&self) -> Option<&DiskError> {
+        self.lease.failed_read()
     }
 
     /// The aborted transactions for `slice`, which [`Log::read`] returned for `offset`, ordered by first offset. May

@@ -4,7 +4,7 @@ mod histories;
 
 use std::sync::Arc;
 
-use fencepost_kit::TestDisk;
+use fencepost_kit::{ErrorRates, TestDisk};
 use fencepost_records::{Batch, BatchBuilder};
 use fencepost_storage::{
     BatchFault, Checkpoint, CleanerConfig, CleaningStep, CleaningTurn, Disk, FetchedBatches, FlushScope,
@@ -176,6 +176,20 @@ fn a_truncation_fails_the_file_ranges_in_flight() {
     follower.append(&[batch(2, 1)]).unwrap();
     old.read_exact(0, &mut vec![0; old.bytes()]).unwrap_err();
     range(&follower.log).read_exact(0, &mut vec![0; old.bytes()]).unwrap();
+}
+
+/// The log learns of a range that its sender could not read.
+#[test]
+fn a_failed_read_of_a_range_is_remembered() {
+    let follower = Follower::with(&[batch(0, 0)]);
+    let LogRecords::File(part) = follower.log.find(Offset(0), 999, Offset(2), true, 0).unwrap().records
+    else {
+        panic!("nothing may be held");
+    };
+    assert_eq!(follower.log.failed_read(), None);
+    follower.disk.faults.set_rates(ErrorRates { read_error_permille: 1000, ..ErrorRates::default() });
+    let error = part.read_exact(0, &mut [0]).unwrap_err();
+    assert_eq!(follower.log.failed_read(), Some(&error));
 }
 
 /// A cleaning must not remove a record in favour of one that has been truncated.

@@ -163,7 +163,7 @@ impl Reading {
                 let FetchParams { offset: log_end_offset, log_start_offset, .. } = *params;
                 let position = FollowerPosition { broker_epoch, log_start_offset, log_end_offset };
                 replica.follower_fetched(cx, state, id, position);
-                if is_over_rate && read::obeys_throttle(state, id) {
+                if is_over_rate && read::obeys_throttle(cx, replica, state, id) {
                     return Look::Throttled;
                 }
             }
@@ -189,7 +189,7 @@ impl Pending {
     fn respond(self, cx: &mut Cx, cluster: &ClusterView, reading: &Reading) {
         let Self { exchange, rights, authorized_at, plan, wanted, quota, .. } = self;
         cx.billed_to(exchange.payer(), |cx| {
-            let mut parts = read::read_all(cx.now.mono, &cluster.throttles.leader, reading, &wanted);
+            let mut parts = read::read_all(cx, &cluster.throttles.leader, reading, &wanted);
             if cluster.borrow_image().offset() != authorized_at {
                 withhold_revoked(reading, &rights, &wanted, &mut parts);
             }

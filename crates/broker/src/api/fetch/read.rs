@@ -1,9 +1,11 @@
 //! Reading the partitions of a Fetch.
 
-use fencepost_engine::{FetchIsolation, Flow, ReplicaState};
+use std::sync::Arc;
+
+use fencepost_engine::{Cx, FetchIsolation, Flow, Replica, ReplicaState};
 use fencepost_partition::AbortedTxn;
-use fencepost_storage::LogRecords;
-use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Nanos, Offset};
+use fencepost_storage::{LogRecords, ReadError};
+use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
 use super::session::{FetchKey, FetchParams};
 use super::{Reading, Wanted};
@@ -54,30 +56,37 @@ impl Part {
 
 /// Reads all partitions in order, within the limits. The first one that has records gives at least one batch, whatever
 /// its size (wire-apis trap 30).
-pub(crate) fn read_all(now: Nanos, throttle: &Throttle, reading: &Reading, wanted: &[Wanted]) -> Vec<Part> {
+pub(crate) fn read_all(cx: &mut Cx, throttle: &Throttle, reading: &Reading, wanted: &[Wanted]) -> Vec<Part> {
     let mut limits = Limits { bytes_max: reading.bytes_max, held_bytes_max: HELD_BYTES_MAX };
     let mut found_records = false;
     let mut parts = Vec::with_capacity(wanted.len());
     for one in wanted {
-        let read = |state: &mut ReplicaState| {
+        let mut read = |replica: &Arc<Replica>, state: &mut ReplicaState| {
             let at = check_params(reading, state, &one.params)?;
             let (mut end, mut is_counted) = (reading.isolation.end_offset(&state.log), false);
             if let Some(follower) = reading.follower {
                 state.note_sent_to(follower.id);
                 is_counted = state.config.replication.is_leader_throttled;
-                if obeys_throttle(state, follower.id) && throttle.delay_ms(now) > 0 {
+                if obeys_throttle(cx, replica, state, follower.id) && throttle.delay_ms(cx.now.mono) > 0 {
                     end = one.params.offset;
                 }
             } else if one.read_replica.is_some() {
                 end = one.params.offset;
             }
-            let (records, aborted) = read_one(reading, state, &one.params, end, limits, !found_records)?;
+            if let Some(error) = state.log.failed_read() {
+                replica.read_failed(cx, state, &error.clone().into());
+            }
+            let read = read_one(reading, state, &one.params, end, limits, !found_records);
+            if let Err(ReadError::Storage(error)) = &read {
+                replica.read_failed(cx, state, error);
+            }
+            let (records, aborted) = read.map_err(|error| refused(error.code()))?;
             if is_counted {
-                throttle.record(now, records.bytes());
+                throttle.record(cx.now.mono, records.bytes());
             }
             Ok(Read { at, records, aborted, read_replica: one.read_replica })
         };
-        let outcome = match one.found.as_ref().map(|replica| replica.with(read)) {
+        let outcome = match one.found.as_ref().map(|replica| replica.with(|state| read(replica, state))) {
             Ok(Ok(Ok(read))) => Outcome::Read(read),
             Ok(Ok(Err(outcome))) => outcome,
             Ok(Err(code)) => refused(code),
@@ -96,9 +105,11 @@ pub(super) fn is_by_log(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::InconsistentTopicId | ErrorCode::NotLeaderOrFollower)
 }
 
-/// Whether the leader's throttle may hold records back from a follower. What in-sync followers get only counts toward it.
-pub(super) fn obeys_throttle(state: &ReplicaState, id: BrokerId) -> bool {
-    state.config.replication.is_leader_throttled && state.isr().follower(id).is_some_and(|it| !it.is_in_sync)
+/// Whether the leader's throttle may hold records back from a follower. What the others get only counts toward it.
+///
+/// Differs from Kafka, which also throttles a follower that is about to join the ISR, while `acks=all` waits for it.
+pub(super) fn obeys_throttle(cx: &Cx, replica: &Replica, state: &ReplicaState, id: BrokerId) -> bool {
+    state.config.replication.is_leader_throttled && !replica.awaits(cx, state, id)
 }
 
 /// Counts the parts that a response is about to carry.
@@ -192,11 +203,10 @@ fn read_one(
     end: Offset,
     limits: Limits,
     is_first: bool,
-) -> Result<(LogRecords, Option<Vec<AbortedTxn>>), Outcome> {
+) -> Result<(LogRecords, Option<Vec<AbortedTxn>>), ReadError> {
     let bytes_max = (params.bytes_max.max(0) as usize).min(limits.bytes_max);
     let at_least_one = is_first && params.bytes_max >= 0;
-    let slice = log.find(params.offset, bytes_max, end, at_least_one, limits.held_bytes_max);
-    let slice = slice.map_err(|error| refused(error.code()))?;
+    let slice = log.find(params.offset, bytes_max, end, at_least_one, limits.held_bytes_max)?;
     let aborted = (reading.isolation == FetchIsolation::TxnCommitted).then(|| {
         if slice.records.bytes() == 0 { Vec::new() } else { log.aborted_transactions(params.offset, &slice) }
     });

@@ -55,6 +55,7 @@ struct Running {
 struct Assignment {
     replica: Arc<Replica>,
     leader_epoch: LeaderEpoch,
+    is_in_sync: bool,
     leader: Peer,
     stripe: u16,
 }
@@ -110,8 +111,8 @@ impl Fetchers {
         let (cluster, topic) = (&self.shared.cluster, image.topic(topic_id)?);
         let (own_id, partition) = (cluster.node_id, topic.partitions.get(&index)?);
         let is_leaving = image.broker(own_id).is_some_and(|own| own.in_controlled_shutdown);
-        let has_left = is_leaving && !partition.isr.contains(&own_id);
-        if partition.leader == own_id || !image.is_alive(partition.leader) || has_left {
+        let is_in_sync = partition.isr.contains(&own_id);
+        if partition.leader == own_id || !image.is_alive(partition.leader) || (is_leaving && !is_in_sync) {
             return None;
         }
         let name = TopicPartition { topic: topic.name.clone(), partition: index };
@@ -119,6 +120,7 @@ impl Fetchers {
         Some(Assignment {
             replica: self.replicas.get(&name).filter(|replica| replica.topic_id == topic_id)?,
             leader_epoch: partition.leader_epoch,
+            is_in_sync,
             leader: cluster.peer(partition.leader)?,
             stripe: spread % stripes,
         })

@@ -7,6 +7,7 @@ use fencepost_peers::PeerError;
 use fencepost_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, list_offsets_request};
 use fencepost_types::{ErrorCode, Offset, TopicPartition};
 
+use super::response::error_of;
 use super::roster::{Line, Pause, Roster};
 use super::round::Fetcher;
 
@@ -59,15 +60,25 @@ impl Fetcher {
             let Some(entry) = roster.paused(pause) else { continue };
             let mut truncate = |target| truncations.extend(self.truncation(roster, pause, position, target));
             match (bound, offset_of(response, &entry.replica.name)) {
-                (Bound::End, Some(end)) if end < position.fetch_offset => {
+                (Bound::End, Ok(end)) if end < position.fetch_offset => {
                     truncate(TruncationTarget::LeaderEnd(end))
                 }
-                (Bound::End, Some(_)) => not_ahead.push((pause, position)),
-                (Bound::Start, Some(start)) if start > position.fetch_offset => {
+                (Bound::End, Ok(_)) => not_ahead.push((pause, position)),
+                (Bound::Start, Ok(start)) if start > position.fetch_offset => {
                     truncate(TruncationTarget::LeaderStart(start))
                 }
-                (Bound::Start, Some(_)) | (_, None) => {
-                    self.back_off(cx, roster, pause.key, &ErrorCode::OffsetOutOfRange)
+                (Bound::Start, Ok(_)) => self.back_off(cx, roster, pause.key, &ErrorCode::OffsetOutOfRange),
+                (_, Err(code)) => {
+                    if let (ErrorCode::TopicAuthorizationFailed, Some(entry)) =
+                        (code, roster.get_mut(pause.key))
+                    {
+                        self.mark_failed(
+                            cx,
+                            entry,
+                            &"this broker needs Describe on the topic to find the leader's log start",
+                        );
+                    }
+                    self.back_off(cx, roster, pause.key, &format_args!("ListOffsets: {code}"));
                 }
             }
         }
@@ -76,9 +87,13 @@ impl Fetcher {
     }
 }
 
-fn offset_of(response: &ListOffsetsResponse, name: &TopicPartition) -> Option<Offset> {
+fn offset_of(response: &ListOffsetsResponse, name: &TopicPartition) -> Result<Offset, ErrorCode> {
     let topics = response.topics.iter().filter(|topic| topic.name == *name.topic);
-    let found =
-        topics.flat_map(|topic| &topic.partitions).find(|it| it.partition_index == name.partition.0)?;
-    (found.error_code == 0 && found.offset >= 0).then_some(Offset(found.offset))
+    let found = topics.flat_map(|topic| &topic.partitions).find(|it| it.partition_index == name.partition.0);
+    match found.map(|found| (error_of(found.error_code), found.offset)) {
+        Some((ErrorCode::None, offset @ 0..)) => Ok(Offset(offset)),
+        Some((ErrorCode::None, _)) => Err(ErrorCode::OffsetNotAvailable),
+        Some((code, _)) => Err(code),
+        None => Err(ErrorCode::NetworkException),
+    }
 }

@@ -210,7 +210,7 @@ impl Fetcher {
         self.resume_after(cx, roster.pause(key), delay_ms);
     }
 
-    fn mark_failed(&self, cx: &Cx, entry: &mut Entry, error: &dyn Display) {
+    pub(super) fn mark_failed(&self, cx: &Cx, entry: &mut Entry, error: &dyn Display) {
         if !std::mem::replace(&mut entry.has_failed, true)
             && let Some(allowed) = self.shared.partition_errors.allow(cx.now.mono)
         {
@@ -221,6 +221,6 @@ impl Fetcher {
     }
 }
 
-fn error_of(code: i16) -> ErrorCode {
+pub(super) fn error_of(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }

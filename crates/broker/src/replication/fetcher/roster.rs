@@ -49,6 +49,8 @@ pub(super) struct Entry {
     pub(super) setbacks: u32,
     /// Whether it counts as failed in the metrics.
     pub(super) has_failed: bool,
+    /// Whether it was in the ISR when this epoch began.
+    began_in_sync: bool,
     phase: Phase,
     is_due: bool,
 }
@@ -63,9 +65,9 @@ impl Entry {
         self.replica.with(|state| state.config.replication.is_follower_throttled) == Ok(true)
     }
 
-    /// Whether it pauses while the rate is exceeded. As in Kafka, a follower that has caught up never does.
+    /// Whether it pauses while the rate is exceeded. A follower that has caught up never does, also not under a new leader.
     pub(super) fn yields_to_throttle(&self) -> bool {
-        self.lag != Some(0) && self.is_throttled()
+        self.lag.map_or(!self.began_in_sync, |lag| lag > 0) && self.is_throttled()
     }
 
     fn is_in_session(&self) -> bool {
@@ -92,7 +94,13 @@ pub(super) struct Roster {
 
 impl Roster {
     /// Adds a partition, unless it is here in this epoch. Returns whether it did.
-    pub(super) fn add(&mut self, key: Key, replica: &Arc<Replica>, leader_epoch: LeaderEpoch) -> bool {
+    pub(super) fn add(
+        &mut self,
+        key: Key,
+        replica: &Arc<Replica>,
+        leader_epoch: LeaderEpoch,
+        is_in_sync: bool,
+    ) -> bool {
         let old = self.get(key);
         if old.is_some_and(|old| Arc::ptr_eq(&old.replica, replica) && old.leader_epoch == leader_epoch) {
             return false;
@@ -105,6 +113,7 @@ impl Roster {
             lag: None,
             setbacks: 0,
             has_failed: false,
+            began_in_sync: is_in_sync,
             phase: Phase::Waiting,
             is_due,
         };

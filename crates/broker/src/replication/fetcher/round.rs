@@ -58,7 +58,9 @@ impl Fetcher {
         let (mut others, mut has_grown) = (Vec::new(), false);
         for (key, assignment) in assignments {
             match assignment.as_ref().filter(|assignment| self.serves(assignment)) {
-                Some(own) => has_grown |= state.roster.add(*key, &own.replica, own.leader_epoch),
+                Some(own) => {
+                    has_grown |= state.roster.add(*key, &own.replica, own.leader_epoch, own.is_in_sync)
+                }
                 None => others.push(*key),
             }
         }

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use fencepost_kit::{Cluster, TestDisk, Verdict};
+use fencepost_kit::{Cluster, ErrorRates, TestDisk, Verdict};
 use fencepost_metadata::image::LOST;
 use fencepost_protocol::messages::{
     AlterPartitionRequest, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
@@ -49,6 +49,39 @@ fn a_failed_directory_gives_up_its_replicas() {
     remove_disk(&cluster);
     cluster.start(1);
     rejoins(&cluster);
+}
+
+/// A leader that cannot read its log hands over, before its followers would have to leave the ISR.
+#[test]
+fn a_leader_that_cannot_read_hands_over() {
+    for is_damaged in [false, true] {
+        let cluster = cluster();
+        if is_damaged {
+            let (disk, segment) = (cluster.disk(1, 1), "t-0/00000000000000000000.log");
+            disk.put(segment, &vec![0xff; disk.content(segment).len()]);
+        } else {
+            cluster
+                .disk(1, 1)
+                .faults
+                .set_rates(ErrorRates { read_error_permille: 1000, ..Default::default() });
+        }
+        cluster.client(1).call(12, &fencepost_kit::requests::fetch("t", 0, 0, 0));
+        assert!(cluster.run_until(|| cluster.leader("t", 0) == 2) < 1_000);
+        assert_eq!((cluster.values("t", 0), cluster.leader("first", 0)), (vec!["one".to_owned()], 1));
+    }
+}
+
+/// The last in-sync replica goes on, because a read that succeeds later is better than no leader.
+#[test]
+fn the_last_replica_outlives_a_failed_read() {
+    let cluster = cluster();
+    cluster.stop(2);
+    cluster.disk(1, 1).faults.set_rates(ErrorRates { read_error_permille: 1000, ..Default::default() });
+    let response = cluster.client(1).call(12, &fencepost_kit::requests::fetch("t", 0, 0, 0));
+    assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::KafkaStorageError.code());
+    cluster.disk(1, 1).faults.set_rates(ErrorRates::default());
+    cluster.advance_ms(1_000);
+    assert_eq!(cluster.values("t", 0), ["one"]);
 }
 
 /// A follower in a failed directory stays out of the ISR, although it is idle at the log end, and no write waits for it.

@@ -42,6 +42,7 @@ fn a_proposed_shrink_commits_nothing() {
     c.advance_ms(LAG_MS + 1_000);
     let sent = c.seen::<AlterPartitionRequest>();
     assert_eq!((sent[1].at_ms - sent[0].at_ms, high_watermark(&c, 1)), (50, 0));
+    assert!(changes(&c).failures > 0);
     c.pause(3);
     c.heal();
     c.advance_ms(100);
@@ -102,4 +103,22 @@ fn a_reassignment_obeys_the_throttles() {
         c.advance_ms(1_500);
         assert_eq!(c.values("t", 0).len(), 8);
     }
+}
+
+/// The throttle spares a follower outside the ISR as soon as the high watermark waits for it.
+#[test]
+fn the_throttle_spares_a_follower_that_is_awaited() {
+    let (c, value) = (scripted(&[]), "v".repeat(9_000));
+    c.set_config(TOPIC, "t", "leader.replication.throttled.replicas", "*");
+    c.set_config(BROKER, "", "leader.replication.throttled.rate", "1000");
+    assert_eq!(c.produce("t", 0, 1, &[&value]), OK);
+    fetch_as(&c, 2, 1);
+    c.run_until(|| c.isr("t", 0) == [1, 2]);
+    assert_eq!(values(&fetch_as(&c, 3, 0)).len(), 1);
+    assert_eq!(c.produce("t", 0, 1, &["v"]), OK);
+    fetch_as(&c, 2, 2);
+    assert!(values(&fetch_as(&c, 3, 0)).is_empty(), "it lags, and is over the rate");
+    assert_eq!(c.produce("t", 0, 1, &["w"]), OK);
+    fetch_as(&c, 2, 3);
+    assert_eq!(values(&fetch_as(&c, 3, 2)), ["w"]);
 }
