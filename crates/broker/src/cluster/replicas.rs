@@ -37,11 +37,10 @@ impl Applier for ReplicaApplier {
                 replica.take_offline(cx, ErrorCode::NotLeaderOrFollower);
             }
         }
-        self.replicas.delete(cx, &deleted);
         // A smaller ISR must not be judged by a minimum that the same delta has raised.
         let reconfigured = self.reconfigured_by(change);
         self.configure_each(&reconfigured);
-        // Open replicas change their roles first, because opening the others can fail.
+        // Open replicas change their roles first, because deleting syncs, and opening the others can fail.
         let mut unopened = Vec::new();
         for local in change.local.followers.iter().chain(&change.local.leaders) {
             let new = current(change, local);
@@ -52,7 +51,16 @@ impl Applier for ReplicaApplier {
             }
         }
         let reviewed = if change.delta.brokers.is_empty() { reconfigured } else { self.replicas.all() };
-        reviewed.iter().for_each(|replica| replica.review_isr(cx));
+        // Only leaders are locked, because a follower holds its lock while it truncates.
+        let is_led = |replica: &&Arc<Replica>| {
+            let partition = change
+                .image
+                .topic(replica.topic_id)
+                .and_then(|it| it.partitions.get(&replica.name.partition));
+            partition.is_some_and(|partition| partition.leader == self.cluster.node_id)
+        };
+        reviewed.iter().filter(is_led).for_each(|replica| replica.review_isr(cx));
+        self.replicas.delete(cx, &deleted);
         for of_topic in unopened.chunk_by(|a, b| a.partition.topic.id == b.partition.topic.id) {
             self.open(cx, of_topic, change)?;
         }

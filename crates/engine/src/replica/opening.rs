@@ -15,6 +15,7 @@ use super::Replica;
 use super::config::ReplicaConfig;
 use super::directory::Directory;
 use super::placement::Placement;
+use super::retention::unlink_in_turns;
 use super::set::Replicas;
 use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
@@ -166,10 +167,18 @@ impl Replicas {
         match renamed {
             Ok(None) => {}
             Ok(Some(directory)) => {
-                cx.after(Lane::Chores, delay_ms, move |_| {
-                    if let Err(error) = log_dir.remove_retired(&directory) {
-                        tracing::warn!(directory, %error, "a deleted partition could not be unlinked");
-                    }
+                cx.after(Lane::Chores, delay_ms, move |cx| {
+                    let disk = Arc::clone(log_dir.disk());
+                    // If the listing fails, the last step tries again and reports it.
+                    let entries = disk.list(&directory).unwrap_or_default();
+                    let files: Vec<_> =
+                        entries.iter().map(|entry| format!("{directory}/{}", entry.name)).collect();
+                    let finish = move |_: &mut Cx| {
+                        if let Err(error) = log_dir.remove_retired(&directory) {
+                            tracing::warn!(directory, %error, "a deleted partition could not be unlinked");
+                        }
+                    };
+                    unlink_in_turns(cx, disk, files.into_iter(), Box::new(finish));
                 });
             }
             Err(error) => self.fail_directory(cx, directory, &error),

@@ -1,14 +1,18 @@
 //! Removing old segments and idle producers.
 
 use std::sync::Arc;
+use std::vec::IntoIter;
 
 use fencepost_events::Kind;
-use fencepost_storage::{DiskErrorKind, StorageError};
+use fencepost_storage::{Disk, DiskErrorKind, StorageError};
 
 use super::Replica;
 use super::set::Replicas;
-use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
+use crate::kernel::{Cx, Task};
+
+/// After this long, the files that remain to be unlinked let the other chores run.
+const UNLINK_TURN_MS: i64 = 50;
 
 impl Replicas {
     /// Applies retention to every replica.
@@ -84,15 +88,26 @@ impl Replica {
         let Some(disk) = self.directory().map(|directory| Arc::clone(directory.log_dir.disk())) else {
             return;
         };
-        cx.after(Lane::Chores, delay_ms, move |_| {
-            for file in &files {
-                match disk.remove(file) {
-                    Ok(()) => {}
-                    // The topic was deleted, or two removed segments had the same name.
-                    Err(error) if error.kind == DiskErrorKind::NotFound => {}
-                    Err(error) => tracing::warn!(file, %error, "an old segment could not be unlinked"),
-                }
-            }
+        cx.after(Lane::Chores, delay_ms, move |cx| {
+            unlink_in_turns(cx, disk, files.into_iter(), Box::new(|_| {}))
         });
     }
+}
+
+/// Unlinks `files` as a chore, and runs `then` afterwards. Between its turns a follower can truncate, which `acks=all` waits for.
+pub(super) fn unlink_in_turns(cx: &mut Cx, disk: Arc<dyn Disk>, mut files: IntoIter<String>, then: Task) {
+    let turn_ends = cx.kernel.edge.stopwatch().plus_ms(UNLINK_TURN_MS);
+    while let Some(file) = files.next() {
+        match disk.remove(&file) {
+            Ok(()) => {}
+            // The topic was deleted, or two removed segments had the same name.
+            Err(error) if error.kind == DiskErrorKind::NotFound => {}
+            Err(error) => tracing::warn!(file, %error, "an old segment could not be unlinked"),
+        }
+        if cx.kernel.edge.stopwatch() >= turn_ends {
+            cx.after(Lane::Chores, 0, move |cx| unlink_in_turns(cx, disk, files, then));
+            return;
+        }
+    }
+    then(cx);
 }
