@@ -40,9 +40,9 @@ impl Tcp {
 }
 
 impl Config {
-    /// Reads the stores for TLS. Errors: [`ClientError::Config`] if they are unusable.
-    pub fn check_stores(&self) -> Result<(), ClientError> {
-        Tcp::new(self.tls.as_ref()).map(drop)
+    /// A connector with the stores for TLS as they are on disk now. Errors: [`ClientError::Config`] if they are unusable.
+    pub fn connector(&self) -> Result<Arc<dyn Connector>, ClientError> {
+        Ok(Arc::new(Tcp::new(self.tls.as_ref())?))
     }
 }
 

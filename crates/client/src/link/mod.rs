@@ -13,7 +13,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
-use crate::connector::Tcp;
 use crate::requests::code;
 use crate::{Apis, ClientError, Config, Connector};
 
@@ -85,13 +84,8 @@ pub struct Link {
 }
 
 impl Link {
-    /// Opens a connection over TCP, with the key stores as they are on disk now.
-    pub async fn connect(address: &str, config: &Config) -> Result<Self, ClientError> {
-        Self::open(&Tcp::new(config.tls.as_ref())?, address, config).await
-    }
-
     /// Connects, asks for the versions and logs in.
-    pub(crate) async fn open(
+    pub async fn open(
         connector: &dyn Connector,
         address: &str,
         config: &Config,

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fencepost_client::{ClientError, Encoded, ErrorKind, Link};
@@ -130,9 +130,8 @@ impl Caller {
     async fn connect(&mut self) -> Result<Link, PeerError> {
         let network = self.network.upgrade().ok_or(PeerError::Disconnected)?;
         let connecting = self.connecting.get_or_insert_with(|| {
-            let config = network.security.lock().config_of(self.route.channel);
-            let address = self.route.peer.to_string();
-            Box::pin(async move { Link::connect(&address, &config).await })
+            let security = Arc::clone(&network.security.lock());
+            Box::pin(security.connect(self.route.clone()))
         });
         let link = connecting.await;
         self.connecting = None;

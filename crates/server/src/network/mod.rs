@@ -30,7 +30,7 @@ const WAITING_MAX: usize = 1024;
 pub struct PeerNetwork {
     this: Weak<Self>,
     clock: Clock,
-    security: Lock<Security>,
+    security: Lock<Arc<Security>>,
     /// `None` once it is closed.
     routes: Lock<Option<HashMap<Route, OpenRoute>>>,
 }
@@ -45,13 +45,14 @@ struct OpenRoute {
 impl PeerNetwork {
     /// Connects to nothing yet. Errors: a message for the operator about the settings of TLS or SASL.
     pub fn new(view: ConfigView<'_>, clock: Clock) -> Result<Arc<Self>, String> {
-        let (security, routes) = (Lock::new(Security::read(view)?), Lock::new(Some(HashMap::new())));
+        let (security, routes) =
+            (Lock::new(Arc::new(Security::read(view)?)), Lock::new(Some(HashMap::new())));
         Ok(Arc::new_cyclic(|this| Self { this: this.clone(), clock, security, routes }))
     }
 
     /// Uses these settings for later connections. After an error the previous ones stay.
     pub fn reconfigure(&self, view: ConfigView<'_>) -> Result<(), String> {
-        *self.security.lock() = Security::read(view)?;
+        *self.security.lock() = Arc::new(Security::read(view)?);
         Ok(())
     }
 

@@ -2,13 +2,14 @@
 //!
 //! Source: cluster §21.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_broker::SecurityProtocol;
-use fencepost_client::Config;
+use fencepost_broker::{Lock, SecurityProtocol};
+use fencepost_client::{ClientError, Config, Connector, Link};
 use fencepost_config::ConfigView;
 use fencepost_config::keys::listener_key;
-use fencepost_peers::Channel;
+use fencepost_peers::Route;
 use fencepost_security::sasl::Mechanism;
 use fencepost_types::BrokerId;
 
@@ -31,42 +32,67 @@ const JAAS: &str = "sasl.jaas.config";
 
 pub(super) struct Security {
     node_id: BrokerId,
-    controllers: Config,
-    brokers: Config,
+    controllers: Login,
+    brokers: Login,
+}
+
+struct Login {
+    config: Config,
+    /// The stores as they were when they were last usable, and whether the files have been unusable since.
+    last_usable: Lock<(Arc<dyn Connector>, bool)>,
 }
 
 impl Security {
     /// The error is a message for the operator.
     pub(super) fn read(view: ConfigView<'_>) -> Result<Self, String> {
         let (name, protocol) = view.statics.controller_listener();
-        let controllers = config(view, &name, protocol, "sasl.mechanism.controller.protocol")
+        let controllers = login(view, &name, protocol, "sasl.mechanism.controller.protocol")
             .map_err(|why| format!("connections to the controllers: {why}."))?;
         let name = view.statics.inter_broker_listener();
         let own =
             view.statics.listeners().unwrap_or_default().into_iter().find(|listener| listener.name == name);
         let protocol = own.map_or(SecurityProtocol::Plaintext, |listener| listener.security_protocol);
-        let brokers = config(view, &name, protocol, "sasl.mechanism.inter.broker.protocol")
+        let brokers = login(view, &name, protocol, "sasl.mechanism.inter.broker.protocol")
             .map_err(|why| format!("connections to other brokers: {why}."))?;
         Ok(Self { node_id: view.node_id, controllers, brokers })
     }
 
-    /// The settings of a new connection. It has no timeout for requests, because each call brings its own.
-    pub(super) fn config_of(&self, channel: Channel) -> Config {
-        let config = if channel.is_to_controller() { &self.controllers } else { &self.brokers };
-        Config {
-            client_id: channel.client_id(self.node_id),
-            request_timeout: Duration::MAX,
-            ..config.clone()
-        }
+    /// Opens a connection with the stores that are on disk now, or else with the last usable ones, as a listener does. It has
+    /// no timeout for requests, because each call brings its own.
+    pub(super) async fn connect(
+        self: Arc<Self>,
+        Route { peer, channel }: Route,
+    ) -> Result<Link, ClientError> {
+        let login = if channel.is_to_controller() { &self.controllers } else { &self.brokers };
+        let connector = login.connector();
+        let client_id = channel.client_id(self.node_id);
+        let config = Config { client_id, request_timeout: Duration::MAX, ..login.config.clone() };
+        Link::open(&*connector, &peer.to_string(), &config).await
     }
 }
 
-fn config(
+impl Login {
+    fn connector(&self) -> Arc<dyn Connector> {
+        let read = self.config.connector();
+        let (connector, is_outdated) = &mut *self.last_usable.lock();
+        match read {
+            Ok(current) => (*connector, *is_outdated) = (current, false),
+            Err(_) if *is_outdated => {}
+            Err(error) => {
+                tracing::error!(%error, "connections to other nodes keep their previous stores");
+                *is_outdated = true;
+            }
+        }
+        Arc::clone(connector)
+    }
+}
+
+fn login(
     view: ConfigView<'_>,
     listener: &str,
     protocol: SecurityProtocol,
     mechanism_key: &str,
-) -> Result<Config, String> {
+) -> Result<Login, String> {
     let property = |key: &str| Some((key.to_owned(), view.listener_value(listener, None, key)?.to_text()));
     let mut properties: Vec<_> = SHARED_KEYS.into_iter().filter_map(property).collect();
     properties.push(("security.protocol".to_owned(), protocol.name().to_owned()));
@@ -81,6 +107,6 @@ fn config(
         properties.extend([(JAAS.to_owned(), jaas.to_text()), ("sasl.mechanism".to_owned(), name)]);
     }
     let config = Config::from_properties(&properties).map_err(|error| error.to_string())?;
-    config.check_stores().map_err(|error| error.to_string())?;
-    Ok(config)
+    let connector = config.connector().map_err(|error| error.to_string())?;
+    Ok(Login { config, last_usable: Lock::new((connector, false)) })
 }

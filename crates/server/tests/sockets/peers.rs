@@ -134,4 +134,10 @@ fn controllers_and_brokers_get_the_login_of_their_listener() {
         let error = with(wrong).err().unwrap();
         assert!(error.contains(named), "{error}");
     }
+
+    // A store that becomes unusable does not cut a running broker off.
+    let running = with(any_name).unwrap();
+    std::fs::write(pki.fill("@/ca.crt"), "damaged").unwrap();
+    let route = route(server.address_of("SSL").port(), Channel::Lifecycle);
+    assert_eq!(call(&running, &route, metadata(), NEVER_MS), Ok(9));
 }
