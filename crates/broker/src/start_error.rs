@@ -25,7 +25,7 @@ pub enum StartError {
     Metadata(String),
     /// A broker in a cluster has this directory without a cluster id.
     #[error(
-        "{0} is not formatted: it has no meta.properties; run `fencepost format` or `kafka-storage format` with the --cluster-id of the controllers"
+        "{0} is not formatted: it has no meta.properties; give the controllers' cluster id to `fencepost format --cluster-id`, or in the variable CLUSTER_ID"
     )]
     Unformatted(String),
     /// A coordinator's log cannot be loaded.

@@ -81,11 +81,16 @@ impl RealEdge {
     pub(crate) async fn failure(&self) -> String {
         loop {
             let failed = self.failed.notified();
-            if let Some(sentence) = self.failure.lock().expect("no holder of this lock panics").clone() {
+            if let Some(sentence) = self.failure_so_far() {
                 return sentence;
             }
             failed.await;
         }
+    }
+
+    /// The fatal error, if there has been one.
+    pub(crate) fn failure_so_far(&self) -> Option<String> {
+        self.failure.lock().expect("no holder of this lock panics").clone()
     }
 
     /// Resolves when `broker` is in `state`.

@@ -43,10 +43,19 @@ impl Member<'_> {
         error
     }
 
-    /// The controlled shutdown. Clients are served meanwhile, and are sent to the new leaders.
+    /// The controlled shutdown. Clients are served meanwhile, and are sent to the new leaders. A fatal error cuts it short.
     pub(crate) async fn leave(&self) {
         self.broker.begin_shutdown(self.clock.now());
-        self.edge.state(self.broker, BrokerState::ShuttingDown).await;
+        tokio::select! {
+            biased;
+            () = self.edge.state(self.broker, BrokerState::ShuttingDown) => {}
+            _ = self.failure() => {}
+        }
+    }
+
+    /// Errors: the fatal error, if there has been one.
+    pub(crate) fn check(&self) -> Result<(), ServerError> {
+        self.edge.failure_so_far().map_or(Ok(()), |message| Err(self.error(message)))
     }
 
     async fn be_fenced(&self) {

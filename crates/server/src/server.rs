@@ -229,9 +229,12 @@ impl Server {
 
     /// Shuts down cleanly: hands over its leaderships, stops accepting requests, answers the accepted ones, syncs everything, and writes
     /// the checkpoints and the clean-shutdown file. Clients can delay this by at most `FAREWELL_MAX`.
+    ///
+    /// Errors: the logs cannot be closed, or a fatal error came during the handover.
     pub async fn stop(self) -> Result<(), ServerError> {
         self.edge.health.enter(Phase::Stopping);
         self.member().leave().await;
+        let left = self.member().check();
         // The listener may have ended already.
         let _ = self.stopping.send(true);
         self.in_process.attach(Weak::new());
@@ -240,7 +243,9 @@ impl Server {
         self.telling.abort();
         self.threads.stop();
         self.listeners.outgoing.iter().for_each(|network| network.close());
-        self.broker.stop(&|| self.clock.now()).map_err(|error| ServerError::Failed(error.to_string()))
+        left.and(
+            self.broker.stop(&|| self.clock.now()).map_err(|error| ServerError::Failed(error.to_string())),
+        )
     }
 }
 

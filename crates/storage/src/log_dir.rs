@@ -193,7 +193,7 @@ impl LogDir {
             checkpoint_copy::restore(&*self.disk, file, text)?;
         }
         if self.was_clean() {
-            self.disk.remove(CLEAN_SHUTDOWN)?;
+            remove_if_there(&*self.disk, CLEAN_SHUTDOWN)?;
             self.disk.sync_dir("")?;
         }
         self.remove_deleted()

@@ -8,6 +8,7 @@ from harness import equal, matches, new_uuid, until
 from load import Load
 
 METADATA = '__cluster_metadata'
+BROKER_STATE = 'kafka_server_kafkaserver_brokerstate'
 
 
 def await_observer(cluster, broker):
@@ -87,6 +88,23 @@ def refusals(run):
     cluster.tool('cluster', f'unregister --id {guest.id}')
     until('the registration to go', lambda: str(guest.port) not in cluster.tool('cluster', 'list-endpoints --include-fenced-brokers'))
     return '; '.join(notes)
+
+
+def failed_shutdown(run):
+    """A fatal error during a controlled shutdown is reported, and sets the exit code."""
+    cluster = run.cluster('broker.session.timeout.ms=60000', 'replica.high.watermark.checkpoint.interval.ms=500')
+    ours, = cluster.start(cluster.broker(11))
+    if ours.is_java:
+        return 'not for Java'
+    cluster.create('doomed', [[ours]])
+    equal(ours.write('doomed', b'value'), 'NONE')
+    equal(ours.metric(BROKER_STATE), 3)
+    cluster.controllers[0].pause()
+    ours.process.terminate()
+    ours.await_metric(BROKER_STATE, lambda state: state == 6)
+    ours.data.rename(ours.folder / 'unmounted')
+    equal(ours.exit_status(), 1)
+    return matches(ours.output().strip().splitlines()[-1], 'the log directory failed')[0]
 
 
 def upgrade(cluster, level, ok=True):

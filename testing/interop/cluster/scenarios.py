@@ -38,6 +38,7 @@ SCENARIOS = {
     'moves': ('full', moves.moves),
     'migration': ('full', moves.migration),
     'future-version': ('newest', membership.future_version),
+    'failed-shutdown': ('newest', membership.failed_shutdown),
     'script': ('newest', administration.script),
     'timeouts': ('measured', measurements.timeouts),
     'failover': ('measured', measurements.failover),

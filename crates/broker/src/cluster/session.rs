@@ -11,6 +11,9 @@ use fencepost_types::Nanos;
 
 /// Registers and sends the heartbeats.
 pub(crate) trait SessionKeeper: Send + Sync {
+    /// A controller has sent a part of the log or of a snapshot, and there is no image yet.
+    fn catching_up(self: Arc<Self>, cx: &mut Cx);
+
     /// Sees each committed image first. Returns whether it may be applied now.
     fn admits(self: Arc<Self>, cx: &mut Cx, image: &Arc<Image>) -> bool;
 

@@ -132,6 +132,15 @@ impl ClusterView {
         ConfigView { statics, configs: image.configs(), node_id: self.node_id }
     }
 
+    /// Gives the listeners the settings of a starting broker's first image. Errors: they cannot be honored. Serving with the
+    /// static ones instead could trust a certificate or a password that has been revoked.
+    pub(crate) fn configure_listeners(&self, image: &Image) -> Result<(), String> {
+        let statics = self.statics();
+        let view = self.config_view(&statics, image);
+        self.logins.validate(view)?;
+        self.listeners.edge.as_ref().map_or(Ok(()), |edge| edge.reconfigure(view))
+    }
+
     /// Checks that the listeners and directories can work with `proposed`. `requested` are the keys that a request names.
     pub(crate) fn validate(&self, proposed: ConfigView<'_>, requested: &[&str]) -> Result<(), String> {
         self.logins.validate(proposed)?;

@@ -29,6 +29,9 @@ impl Member for Broker {
         if let Err(sentence) = check_acls(&self.node.cluster, &image) {
             return cx.kernel.edge.stop(sentence);
         }
+        if let Err(why) = self.node.cluster.configure_listeners(&image) {
+            return cx.kernel.edge.stop(&format!("a dynamic setting cannot be honored: {why}"));
+        }
         let appliers = self.appliers();
         let lost = match self.open_logs(cx, &appliers, image) {
             Ok(lost) => lost,

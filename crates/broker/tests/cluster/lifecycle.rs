@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use fencepost_broker::{BrokerState, StartError};
-use fencepost_kit::{CONTROLLERS, Cluster, QUORUM, Verdict};
+use fencepost_kit::{CLUSTER_ID, CONTROLLERS, Cluster, QUORUM, TestDisk, Verdict};
 use fencepost_protocol::messages::{
     BrokerHeartbeatRequest, BrokerRegistrationRequest, EnvelopeRequest, FetchRequest, FetchResponse,
     UnregisterBrokerRequest,
@@ -65,6 +65,47 @@ fn the_previous_epoch_is_sent_only_after_a_clean_stop() {
     cluster.disk(1, 0).faults.fail_syncs(false);
     cluster.start(1);
     assert_eq!(claimed_epoch(&cluster), -1, "after a failed sync");
+}
+
+/// A directory in which only the hidden files are left is new, whatever they say.
+///
+/// Covers: cluster/F1
+#[test]
+fn a_wiped_directory_is_not_clean() {
+    let cluster = Cluster::new(2);
+    cluster.create_topic("t", &[&[2, 1]], &[]);
+    assert_eq!(cluster.produce("t", 0, -1, &["a"]), 0);
+    cluster.stop(1);
+    let (disk, mark) = (cluster.disk(1, 0), cluster.disk(1, 0).content(CLEAN_FILE));
+    disk.restore(&TestDisk::new());
+    disk.put(CLEAN_FILE, &mark);
+    cluster.clear_seen();
+    cluster.launch_with(1, |settings| settings.cluster_id = Some(CLUSTER_ID.to_owned())).unwrap();
+    cluster.run_until(|| cluster.isr("t", 0) == [1, 2]);
+    assert!(
+        cluster.seen::<BrokerRegistrationRequest>().iter().all(|it| it.request.previous_broker_epoch == -1)
+    );
+}
+
+/// A broker does not fall back on its static logins if it cannot use the dynamic ones that replace them.
+#[test]
+fn unusable_dynamic_logins_stop_the_start() {
+    const JAAS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config";
+    let logins = "org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=revoked;";
+    let cluster = Cluster::stopped(1, &[]);
+    cluster.set(1, "listeners", "PLAINTEXT://broker-1:9092,SASL_PLAINTEXT://broker-1:9094");
+    cluster.set(
+        1,
+        "listener.security.protocol.map",
+        "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+    );
+    cluster.set(1, "sasl.enabled.mechanisms", "PLAIN");
+    cluster.set(1, JAAS, logins);
+    cluster.start(1);
+    cluster.set_config(4, "1", JAAS, "org.example.LoginModule required;");
+    cluster.stop(1);
+    cluster.launch(1).unwrap();
+    exits_with(&cluster, "a dynamic setting cannot be honored");
 }
 
 /// A stop before recovery neither declares unrecovered logs clean, nor spoils a clean stop.
@@ -220,11 +261,19 @@ fn a_wrong_cluster_id_exits_promptly() {
     }
 }
 
-/// A broker that has met its own cluster outlives another one at the same addresses, and sends it no request but Fetch.
+/// A broker that has met its own cluster outlives another one at the same addresses, and sends it no request but Fetch. That holds
+/// also if the other controllers name such an address as their leader's.
 #[test]
 fn another_cluster_gets_no_forwarded_request() {
+    [true, false].into_iter().for_each(meet_another_cluster);
+}
+
+fn meet_another_cluster(is_everywhere: bool) {
     let cluster = Cluster::new(1);
-    cluster.intercept::<FetchRequest>(|_| foreign());
+    let leader = cluster.active_controller();
+    cluster.intercept::<FetchRequest>(move |seen| {
+        if is_everywhere || seen.to == leader { foreign() } else { Verdict::Pass }
+    });
     cluster.advance_ms(2_000);
     cluster.clear_seen();
     let client = cluster.client(1);

@@ -65,6 +65,20 @@ fn an_empty_broker_starts_behind_a_snapshot() {
     assert_follows(&cluster, "t");
 }
 
+/// The time that the first image takes does not count against the registration, as long as its pieces arrive.
+#[test]
+fn a_slow_catch_up_does_not_time_out() {
+    let settings = [
+        ("controller.quorum.fetch.snapshot.max.bytes", "20"),
+        ("initial.broker.registration.timeout.ms", "1000"),
+    ];
+    let cluster = Cluster::stopped(1, &settings);
+    cluster.snapshot_metadata();
+    cluster.delay(1, QUORUM, 100);
+    cluster.start(1);
+    assert!(cluster.seen::<FetchSnapshotRequest>().len() > 15);
+}
+
 /// A running broker that falls behind a snapshot applies the difference between the two images.
 #[test]
 fn a_snapshot_replaces_a_live_image() {

@@ -55,7 +55,10 @@ impl Replicas {
 
     /// The broker epoch of the last clean shutdown, if every directory is online and names the same (cluster §9.5).
     pub fn previous_broker_epoch(&self) -> Option<i64> {
-        let mut epochs = self.data_directories().map(|directory| directory.log_dir.clean_broker_epoch());
+        // `rm -r DIR/*` spares the clean-shutdown file.
+        let mut epochs = self
+            .data_directories()
+            .map(|it| it.log_dir.clean_broker_epoch().filter(|_| !it.log_dir.is_new()));
         let first = epochs.next()?;
         first.filter(|_| self.offline_directory_count() == 0 && epochs.all(|epoch| epoch == first))
     }

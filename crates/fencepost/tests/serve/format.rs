@@ -83,3 +83,27 @@ fn an_added_directory_needs_formatting() {
     );
     assert_eq!(described(&both), [(a, 0), (b, 0)]);
 }
+
+/// A broker's first directory needs the cluster id. One that is added later takes it from there.
+#[test]
+fn an_added_directory_of_a_broker_needs_no_cluster_id() {
+    let directory = tempfile::tempdir().unwrap();
+    let settings = "process.roles=broker\nnode.id=1\ncontroller.listener.names=C\ncontroller.quorum.bootstrap.servers=localhost:1";
+    std::fs::write(directory.path().join("file"), settings).unwrap();
+    let formats = |arguments: &str| {
+        let mut format = Command::new(env!("CARGO_BIN_EXE_fencepost"));
+        format
+            .env_clear()
+            .current_dir(&directory)
+            .args(["format", "--config", "file"])
+            .args(arguments.split(' '));
+        format.output().unwrap().status.success()
+    };
+    assert!(!formats("-X log.dirs=a"));
+    assert!(formats("-X log.dirs=a --cluster-id first") && formats("-X log.dirs=a,b --ignore-formatted"));
+    assert!(
+        std::fs::read_to_string(directory.path().join("b/meta.properties"))
+            .unwrap()
+            .contains("cluster.id=first")
+    );
+}

@@ -220,6 +220,13 @@ impl Lifecycle {
         (self.epoch, self.state, self.wish, self.limit) = (epoch, BrokerState::Running, Wish::Serve, None);
     }
 
+    /// A part of the metadata has arrived. The time that the first image takes does not count against the registration.
+    pub fn catching_up(&mut self, now: Nanos) {
+        if self.state == BrokerState::Starting && self.seen.is_none() {
+            self.limit = Some(now.plus_ms(self.timing.registration_ms));
+        }
+    }
+
     /// Takes a committed image. Returns false if the registration has ended in it, so that it must not be applied.
     pub fn loaded(&mut self, image: Sighting) -> bool {
         if self.seen.is_none() {

@@ -232,6 +232,11 @@ impl Membership {
 }
 
 impl SessionKeeper for Membership {
+    fn catching_up(self: Arc<Self>, cx: &mut Cx) {
+        let now = cx.now.mono;
+        self.update(cx, |state| state.lifecycle.catching_up(now));
+    }
+
     fn admits(self: Arc<Self>, cx: &mut Cx, image: &Arc<Image>) -> bool {
         if self.member.get().is_none() {
             return true;

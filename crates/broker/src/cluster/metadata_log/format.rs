@@ -89,16 +89,17 @@ impl Format {
         random: &dyn Fn() -> u128,
     ) -> Result<Option<String>, StartError> {
         let refuse = |why: &str| Err(StartError::Setting(format!("with process.roles=broker, {why}")));
-        let Some(cluster_id) = self.cluster_id.as_deref().or(settings.cluster_id.as_deref()) else {
-            return refuse("--cluster-id must give the id of the controllers' cluster");
-        };
         if self.is_standalone {
             return refuse("--standalone is not possible");
         }
-        let log_dir = look(Arc::clone(disk), Some(cluster_id), settings.node_id, random)?;
+        let cluster_id = self.cluster_id.as_deref().or(settings.cluster_id.as_deref());
+        let log_dir = look(Arc::clone(disk), cluster_id, settings.node_id, random)?;
         if !log_dir.is_new() {
             return Ok(None);
         }
+        let Some(cluster_id) = cluster_id else {
+            return refuse("--cluster-id must give the id of the controllers' cluster");
+        };
         if let Some(found) = log_dir.partitions()?.first() {
             let name = &found.partition;
             return Err(StartError::Setting(format!(

@@ -21,7 +21,7 @@ use fencepost_metadata::lifecycle::Rejection;
 use fencepost_metadata::observer::{Observer, Step, lost_since};
 use fencepost_peers::{Channel, Network, Peer, PeerError, RemoteController, Route, Then};
 use fencepost_storage::LogDir;
-use fencepost_types::{ErrorCode, Millis, Now, Uuid};
+use fencepost_types::{ErrorCode, Millis, Now, Offset, Uuid};
 
 use super::appliers::Publisher;
 use super::snapshots::MetadataSnapshots;
@@ -157,6 +157,12 @@ impl RemoteQuorum {
             keeper.exit(cx, Rejection::WrongClusterId);
             return Ok(());
         }
+        if state.image.offset() < Offset(0)
+            && matches!(state.search.last, Some((_, true)))
+            && let Some(keeper) = self.cluster.session.keeper()
+        {
+            cx.push(move |cx| keeper.catching_up(cx));
+        }
         let log = state.observer.log();
         let snapshot = image.clone().filter(|_| log.can_snapshot()).map(|image| (image, log.committed_at()));
         drop(state);
@@ -193,8 +199,8 @@ impl RemoteQuorum {
         let is_wrong_cluster = matches!(decoded, Ok(Err(ErrorCode::InconsistentClusterId)));
         if is_wrong_cluster {
             state.search.met_foreign(&peer, cx.now.mono);
-        } else {
-            state.search.has_met_own |= decoded.is_ok();
+        } else if decoded.is_ok() {
+            state.search.met_own(&peer);
         }
         state.search.tried(&peer);
         let epoch_before = state.observer.epoch();
@@ -235,7 +241,7 @@ impl RemoteQuorum {
         if state.observer.log().can_snapshot() && self.copy.wants_restart(cx.now.mono) {
             write = Some(CopyWrite::Restart(Box::new(state.observer.log().clone())));
         }
-        Ok(Effects { active: state.search.leader.clone(), write, image, pause_ms })
+        Ok(Effects { active: state.search.active(), write, image, pause_ms })
     }
 
     fn report(&self, cx: &Cx, state: &mut State, trouble: Trouble) {

@@ -9,6 +9,8 @@ use fencepost_types::{BrokerId, Nanos};
 const SILENT_MS: i64 = 1_000;
 /// How long a starting broker keeps looking for its own cluster after it has met another.
 const FOREIGN_MS: i64 = 3_000;
+/// The most addresses of other clusters that are remembered.
+const FOREIGN_ADDRESSES_MAX: usize = 16;
 
 /// The addresses of the controllers, and what became of the last requests.
 pub(super) struct Search {
@@ -23,7 +25,9 @@ pub(super) struct Search {
     /// The last controller that timed out, and until when it is passed over.
     silent: Option<(Peer, Nanos)>,
     /// Whether any controller has responded with something other than `INCONSISTENT_CLUSTER_ID`.
-    pub(super) has_met_own: bool,
+    has_met_own: bool,
+    /// The addresses whose last response was that error, the newest at the end.
+    foreign_addresses: Vec<Peer>,
     /// When that error first came, and the configured addresses that have not been tried since.
     foreign: Option<(Nanos, Vec<Peer>)>,
 }
@@ -41,6 +45,7 @@ impl Search {
             last: None,
             silent: None,
             has_met_own: false,
+            foreign_addresses: Vec::new(),
             foreign: None,
         }
     }
@@ -66,9 +71,27 @@ impl Search {
         self.silent = Some((peer.clone(), now.plus_ms(SILENT_MS)));
     }
 
-    /// Notes that `peer` belongs to another cluster. It must get no other request: an Envelope carries no cluster id.
+    /// Where requests for the active controller go. Another cluster must get none: an Envelope carries no cluster id.
+    pub(super) fn active(&self) -> Option<Peer> {
+        self.leader
+            .clone()
+            .filter(|leader| !self.foreign_addresses.iter().any(|it| is_same_address(it, leader)))
+    }
+
+    /// Notes that `peer` belongs to this cluster.
+    pub(super) fn met_own(&mut self, peer: &Peer) {
+        self.has_met_own = true;
+        self.foreign_addresses.retain(|it| !is_same_address(it, peer));
+    }
+
+    /// Notes that `peer` belongs to another cluster.
     pub(super) fn met_foreign(&mut self, peer: &Peer, now: Nanos) {
         self.leader.take_if(|leader| is_same_address(leader, peer));
+        self.foreign_addresses.retain(|it| !is_same_address(it, peer));
+        if self.foreign_addresses.len() == FOREIGN_ADDRESSES_MAX {
+            self.foreign_addresses.remove(0);
+        }
+        self.foreign_addresses.push(peer.clone());
         self.foreign.get_or_insert_with(|| (now, self.configured.clone()));
     }
 
