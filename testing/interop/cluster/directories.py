@@ -55,14 +55,15 @@ def lose_disk(cluster, ours, java, directory, load):
     cluster.await_state('spread', 0, leader=java, isr=[java])
     cluster.await_state('spread', 1, leader=ours, isr=[ours, java])
     matches(described(cluster, ours)['second'], 'KafkaStorageException')
-    equal(ours.metric('kafka_log_logmanager_offlinelogdirectorycount'), 1)
+    for name in ('log_logmanager_offlinelogdirectorycount', 'log_logmanager_logdirectoryoffline', 'server_replicamanager_offlinereplicacount'):
+        equal(ours.metric(f'kafka_{name}'), 1)
     load.flows()
     ours.stop()
     ours.start()
     cluster.await_state('spread', 1, isr=[ours, java])
     equal((ours.replica('spread', 0), directory.exists()), (None, False))
     ours.stop()
-    subprocess.run([cluster.executable, 'format', '--config', ours.properties, '-t', cluster.id, '--ignore-formatted'], check=True, capture_output=True)
+    subprocess.run([cluster.executable, 'format', '--config', ours.properties, '--ignore-formatted'], check=True, capture_output=True)
     ours.start()
     cluster.await_in_sync('spread')
 
@@ -86,6 +87,7 @@ def arrive(cluster, ours, java, directory):
 
 def cordon(cluster, ours):
     cluster.tool('configs', f'--alter --broker {ours.id} --add-config cordoned.log.dirs=*')
+    ours.await_metric('kafka_log_logmanager_cordonedlogdirectorycount', lambda count: count == 2)
     names = (f'refused{number}' for number in range(1000))
     until('the cordon', lambda: matches(cluster.tool('topics', f'--create --topic {next(names)} --replication-factor 2', ok=None),
                                         'InvalidReplicationFactor|cannot be reached'))

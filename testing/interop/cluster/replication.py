@@ -28,6 +28,7 @@ def follower(run):
         cluster.start(ours, other)
         cluster.await_in_sync('followed')
     ours.await_metric(FOLLOWER_LAG, lambda lag: lag == 0)
+    ours.await_metric('kafka_server_brokertopicmetrics_replicationbytesin_total', lambda count: count > 0)
     cluster.compare()
     cluster.elect('followed', java)
     comparer_notices_damage(run, java.replica('followed'), ours.replica('followed'), java.offset('followed'))
@@ -74,6 +75,8 @@ def leader(run):
     cluster.shows('topics', '--describe --under-min-isr-partitions', rf'strict.*\sElr: {java.id}\s')
     for name in ('underreplicatedpartitions', 'underminisrpartitioncount', r'isrshrinks\w*'):
         ours.await_metric(MANAGER + name, lambda count: count >= 1)
+    for name in ('fencepost_partition_follower_lag', 'kafka_server_brokertopicmetrics_replicationbytesout_total'):
+        ours.await_metric(name, lambda count: count > 0)
     ours.relay.mend()
     cluster.await_in_sync('strict')
     until('the high watermark', lambda: equal(ours.values('strict'), [b'all', b'one']))
@@ -170,7 +173,7 @@ def throttles(run):
             equal(source.ask('produce', topic, batch)[0], 'NONE')
         cluster.tool('configs', f'--alter --broker {ours.id} --add-config {side}.replication.throttled.rate={THROTTLE_BYTES_PER_S}')
         began = time.monotonic()
-        cluster.reassign(topic, [[source, target]], meanwhile=lambda: target.await_metric(FOLLOWER_LAG, lambda lag: lag > 0))
+        cluster.reassign(topic, [[source, target]], meanwhile=lambda: shows_reassignment(source, target))
         took_s, due_s = time.monotonic() - began, THROTTLED_BATCHES * BATCH_BYTES / THROTTLE_BYTES_PER_S
         notes.append(f'as {side} {took_s:.1f} s for {due_s:.0f} s of quota')
         assert took_s > due_s / 2, notes
@@ -184,6 +187,12 @@ def throttles(run):
             load.flows()
     until('the old replica to go', lambda: not ours.replica('moved'))
     return '; '.join([*notes, str(load)])
+
+
+def shows_reassignment(source, target):
+    source.await_metric(MANAGER + 'reassigningpartitions', lambda count: count == 1)
+    for name in (FOLLOWER_LAG, 'kafka_server_fetcherlagmetrics_consumerlag'):
+        target.await_metric(name, lambda lag: lag > 0)
 
 
 def eligible_leaders(run):

@@ -13,8 +13,23 @@ const EXEMPT: &[&str] = &[
     "fencepost_tls_certificate_expiry_timestamp_seconds",
     // This needs a second broker.
     "kafka_controller_controllerstats_uncleanleaderelections_total",
-    // This needs a remote quorum.
+    // The scenarios of `interop cluster` move these.
+    "fencepost_partition_follower_lag",
+    "kafka_log_logmanager_cordonedlogdirectorycount",
+    "kafka_log_logmanager_logdirectoryoffline",
     "kafka_server_broker_metadata_metrics_last_applied_record_lag_ms",
+    "kafka_server_brokertopicmetrics_replicationbytesin_total",
+    "kafka_server_brokertopicmetrics_replicationbytesout_total",
+    "kafka_server_fetcherlagmetrics_consumerlag",
+    "kafka_server_kafkaserver_brokerstate",
+    "kafka_server_replicafetchermanager_maxlag",
+    "kafka_server_replicamanager_isrexpands_total",
+    "kafka_server_replicamanager_isrshrinks_total",
+    "kafka_server_replicamanager_offlinereplicacount",
+    "kafka_server_replicamanager_reassigningpartitions",
+    // These need a scripted peer. The broker's cluster tests check the counts behind them.
+    "kafka_server_replicafetchermanager_failedpartitionscount",
+    "kafka_server_replicamanager_failedisrupdates_total",
     // The server ends with the failure.
     "kafka_log_logmanager_offlinelogdirectorycount",
     // These depend on the machine.
