@@ -139,6 +139,7 @@ impl Test {
         if let Some(last) = modules.last_mut() {
             *last = Path::new(*last).file_stem().and_then(|stem| stem.to_str()).unwrap_or(last);
         }
+        modules.pop_if(|last| matches!(*last, "mod" | "main" | "lib"));
         let is_inline =
             parts[2] == "src" && modules.last() != Some(&"tests") && modules.first() != Some(&"tables");
         if is_inline {
@@ -187,6 +188,8 @@ mod tests {
             ("crates/c/src/tables/a.rs", &["--lib"], "tables::a::t"),
             ("crates/c/tests/a.rs", &["--test", "a"], "t"),
             ("crates/c/tests/engine/b.rs", &["--test", "engine"], "b::t"),
+            ("crates/c/tests/engine/b/mod.rs", &["--test", "engine"], "b::t"),
+            ("crates/c/src/a/tests/mod.rs", &["--lib"], "a::tests::t"),
             ("crates/c/testdata/a.script", &["--test", "conversations"], TRANSCRIPTS),
         ] {
             let test = test(file);
