@@ -4,6 +4,8 @@
 //! It is computed on demand. A lock is held for one group or [`BATCHES_AT_ONCE`] batches at a time. Committed offsets
 //! count once they are appended, which may be just before they are durable.
 
+use std::sync::Arc;
+
 use fencepost_engine::Replica;
 use fencepost_types::{ErrorCode, Offset, TopicPartition};
 
@@ -151,8 +153,7 @@ impl Query<'_> {
         &mut self,
         (name, committed, pending): (TopicPartition, Option<Offset>, usize),
     ) -> PartitionLag {
-        let replica = self.node.replicas.get(&name).ok_or(ErrorCode::UnknownTopicOrPartition);
-        let found = replica.and_then(|replica| Ok((standing(&replica)?, replica)));
+        let found = self.in_sync_replica(&name).and_then(|replica| Ok((standing(&replica)?, replica)));
         let records = match (&found, committed) {
             (Err(code), _) => RecordsLeft::Unreadable(*code),
             (Ok(_), None) => RecordsLeft::NothingCommitted,
@@ -165,6 +166,17 @@ impl Query<'_> {
             standing: found.map(|(standing, _)| standing),
             records,
         }
+    }
+
+    /// The offsets of a follower that is out of sync would show too little lag.
+    fn in_sync_replica(&self, name: &TopicPartition) -> Result<Arc<Replica>, ErrorCode> {
+        let image = self.node.cluster.image();
+        let partition =
+            image.topic_by_name(&name.topic).and_then(|topic| topic.partitions.get(&name.partition));
+        if partition.is_some_and(|it| !it.isr.is_empty() && !it.isr.contains(&self.node.cluster.node_id)) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        self.node.replicas.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)
     }
 
     /// Counts from `from`, or from the log start if that is later, up to `end`.

@@ -209,3 +209,23 @@ fn a_stale_coordinator_is_no_witness() {
     producer.end(3, true);
     assert_eq!(committed_values(&cluster.client(3), "t", 0), ["a"]);
 }
+
+/// A coordinator reports a lag only from a replica of its own that is in sync.
+#[test]
+fn a_lag_needs_an_in_sync_replica() {
+    let cluster = coordinated(&[]);
+    let lag = || {
+        let row =
+            cluster.node(1).broker().lag(Some("g"), Default::default()).groups.remove(0).partitions.remove(0);
+        row.standing.clone().map(|_| row.lag())
+    };
+    assert_eq!(cluster.produce("t", 0, -1, &["a", "b"]), 0);
+    cluster.client(1).call(8, &commit_offset("g", 1));
+    assert_eq!(lag(), Err(ErrorCode::NotLeaderOrFollower));
+    cluster.cut(1, 3);
+    assert_eq!(cluster.reassign("t", 0, &[3, 2, 1]), 0);
+    cluster.advance_ms(100);
+    assert_eq!(lag(), Err(ErrorCode::NotLeaderOrFollower));
+    cluster.heal();
+    cluster.run_until(|| lag() == Ok(Some(1)));
+}

@@ -42,11 +42,26 @@ fn a_proposed_shrink_commits_nothing() {
     c.advance_ms(LAG_MS + 1_000);
     let sent = c.seen::<AlterPartitionRequest>();
     assert_eq!((sent[1].at_ms - sent[0].at_ms, high_watermark(&c, 1)), (50, 0));
-    assert!(changes(&c).failures > 0);
     c.pause(3);
     c.heal();
     c.advance_ms(100);
     assert_eq!((c.isr("t", 0), high_watermark(&c, 1)), (vec![1, 2], 1));
+}
+
+/// A proposal that the controller refuses is counted, and made again after a pause.
+#[test]
+fn a_refused_proposal_is_counted() {
+    let c = replicated(&[]);
+    c.intercept::<AlterPartitionRequest>(|seen| {
+        use fencepost_protocol::messages::alter_partition_response::{Partitions, Topics};
+        let row = Partitions { error_code: ErrorCode::IneligibleReplica.code(), ..Default::default() };
+        let topics = vec![Topics { topic_id: seen.request.topics[0].topic_id, partitions: vec![row] }];
+        Verdict::Respond(AlterPartitionResponse { topics, ..Default::default() })
+    });
+    c.cut(1, 3);
+    assert_eq!(c.produce("t", 0, 1, &["v"]), OK);
+    c.run_until(|| changes(&c).failures == 1);
+    assert_eq!((c.run_until(|| changes(&c).failures == 2), changes(&c).shrinks), (100, 0));
 }
 
 /// Proposals that are due together share a request, and the metadata settles them if its response is lost.
