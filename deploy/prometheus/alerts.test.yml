@@ -264,3 +264,19 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="FencepostFollowerFailed",alertstate="firing"})
         eval_time: 5m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+
+  - name: FencepostCoordinatorRefused fires for either coordinator
+    interval: 1m
+    input_series:
+      - series: fencepost_txn_coordinator_partitions{instance="bad",state="refused"}
+        values: 0 0
+      - series: kafka_server_group_coordinator_metrics_num_partitions{instance="bad",state="refused"}
+        values: 1 1
+      - series: fencepost_txn_coordinator_partitions{instance="good",state="active"}
+        values: 1 1
+    alert_rule_test:
+      - {alertname: FencepostCoordinatorRefused, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="FencepostCoordinatorRefused",alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]

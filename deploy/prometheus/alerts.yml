@@ -188,3 +188,14 @@ groups:
           summary: "{{ $value }} followers have stopped fetching"
           description: The broker's log gives the reason.
           runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#replica-out-of-sync
+
+      - alert: FencepostCoordinatorRefused
+        expr: |
+          fencepost_txn_coordinator_partitions{state="refused"} > 0
+          or kafka_server_group_coordinator_metrics_num_partitions{state="refused"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "This broker leads partitions of a coordinator's topic, and does not serve them"
+          description: Their groups and transactional ids get COORDINATOR_NOT_AVAILABLE.
+          runbook_url: https://github.com/fencepost/fencepost/blob/main/docs/runbook.md#refused-coordinator

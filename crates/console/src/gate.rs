@@ -174,7 +174,9 @@ impl Connector for OwnBroker {
     fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a> {
         Box::pin(async move {
             if address != self.address {
-                return Err(io::Error::other(
+                // Any other kind would be retried, as for a broker that is down.
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
                     "a broker's console reaches only that broker; use `fencepost console`",
                 ));
             }

@@ -7,6 +7,7 @@ import os
 import pathlib
 import re
 import signal
+import subprocess
 import time
 import urllib.request
 
@@ -245,6 +246,12 @@ class Cluster:
         """Runs a tool with the words of `line`, then `arguments`, and one broker as its bootstrap server."""
         words, server = [*line.split(), *arguments], ['--bootstrap-server', (via or self.entry()).bootstrap]
         return self.kafka.tool(name, *(words + server if name == 'cluster' else server + words), ok=ok)
+
+    def fencepost(self, line, status=0):
+        """Runs a command of Fencepost against the cluster, and returns its output."""
+        done = subprocess.run([self.executable, *line.split(), '-b', self.entry().bootstrap], capture_output=True, text=True, timeout=WAIT_S)
+        assert done.returncode == status, done
+        return done.stdout
 
     def shows(self, name, line, pattern, **options):
         """Repeats a tool until its output matches."""

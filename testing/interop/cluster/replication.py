@@ -3,8 +3,10 @@ import copy
 import shutil
 import time
 
+import confluent_kafka
+
 import replicas
-from harness import equal, matches, until
+from harness import WAIT_S, equal, matches, until
 from load import Load, faults
 from process import k
 
@@ -94,6 +96,20 @@ def leader(run):
         cluster.await_in_sync('led')
         cluster.elect('led', ours)
     return str(load)
+
+
+def acks(run):
+    """librdkafka writes with each value of acks, to a Fencepost leader and to a Java one, and every replica gets each record."""
+    cluster, java, ours, other = run.shared()
+    cluster.create('acks', [[ours, java, other], [java, other, ours]], 'min.insync.replicas=2')
+    values = [b'0', b'1', b'all']
+    for count, value in enumerate(values, 1):
+        producer = confluent_kafka.Producer({'bootstrap.servers': other.bootstrap, 'acks': value.decode()})
+        for index in range(2):
+            producer.produce('acks', value, partition=index)
+        equal(producer.flush(WAIT_S), 0)
+        until(f'the records with acks={value}', lambda: equal([ours.offset('acks'), java.offset('acks', partition=1)], [count] * 2))
+    equal(ours.values('acks'), values)
 
 
 def divergence(run):

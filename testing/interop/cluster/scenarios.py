@@ -19,6 +19,7 @@ SCENARIOS = {
     'leader': ('quick', replication.leader),
     'java-coordinator': ('quick', transactions.java_coordinator),
     'refusals': ('full', membership.refusals),
+    'acks': ('full', replication.acks),
     'divergence': ('full', replication.divergence),
     'compacted': ('full', replication.compacted),
     'delete-records': ('full', replication.delete_records),

@@ -57,7 +57,10 @@ def coordinators(run):
         until('a refusal', lambda: equal(ours.ask('init_pid_once', 'refused')[0], 'COORDINATOR_NOT_AVAILABLE'))
         equal(k.error_name(ours.ask(k.HeartbeatRequest[2](group_id='refused', generation_id=1, member_id='one')).error_code), 'COORDINATOR_NOT_AVAILABLE')
         until('a warning', lambda: matches(ours.output(), 'fencepost.cluster.coordinators'))
+        matches(cluster.fencepost('doctor -o csv', status=1), f'coordinators,failed,"broker {ours.id} .* leads {2 * PARTITIONS} ')
     ours.stop()
+    if not ours.is_java:
+        until('a broker that is down to count', lambda: 'settings,failed' not in cluster.fencepost('doctor -o csv'))
     pipeline(other.bootstrap)
     other.stop()
     for node in (ours, other):

@@ -9,6 +9,7 @@ use fencepost_client::protocol::messages::{
 };
 use fencepost_client::types::{ErrorCode, TopicPartition};
 use fencepost_client::{Cluster, Target, by_topic};
+use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_inspect::view::{Topic, Topics};
 
 use super::change::{self, Outcome, listed, misrouted};
@@ -137,6 +138,14 @@ impl Command for Delete {
         ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
+        // Kafka's controllers would allow it (decision 33).
+        if let Some(name) =
+            self.topics.iter().find(|name| [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].contains(&name.as_str()))
+        {
+            return Err(Failure::usage(format!(
+                "{name} is internal; without it, its coordinators would lose their state"
+            )));
+        }
         let topic =
             |name: &String| delete_topics_request::Topics { name: Some(name.clone()), ..Default::default() };
         // Each version has one of the two lists.

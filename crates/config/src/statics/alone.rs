@@ -1,5 +1,4 @@
-//! Rejects settings that a standalone node cannot honour: joining a cluster, or using more than one
-//! directory. Ignoring them would start a separate cluster or abandon existing data.
+//! Rejects settings that a standalone node cannot honour, such as other controllers. Ignoring them would start a separate cluster.
 
 use alloc::format;
 use alloc::string::{String, ToString};

@@ -47,7 +47,7 @@ impl StaticConfig {
     }
 
     /// The default of a broker key for this kind of node.
-    pub(crate) fn default_of(&self, key: &Key) -> Option<&'static str> {
+    pub fn default_of(&self, key: &Key) -> Option<&'static str> {
         key.cluster_default.filter(|_| !self.is_standalone()).or(key.default)
     }
 

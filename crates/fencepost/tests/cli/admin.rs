@@ -39,6 +39,7 @@ fn topics_are_created_changed_and_deleted() {
     assert_eq!(broker.json("config get -t new retention.ms")["configs"][0]["value"], "5");
     broker.ok("topic add-partitions orders --total 3 -y");
     broker.run("topic add-partitions __consumer_offsets --total 99 -y").fails(2, "internal");
+    broker.run("topic delete __transaction_state -y").fails(2, "internal");
     broker.ok("topic delete-records orders/0 --before 2 -y");
     broker.run("topic delete-records orders/0 --before 9 -y -o json").fails(4, "OFFSET_OUT_OF_RANGE").data();
     broker.run("topic delete-records orders/7 --before 1 -y").fails(4, "0 to 2");

@@ -108,4 +108,6 @@ fn doctor_checks_a_machine() {
     assert_eq!(data.path().read_dir().unwrap().count(), 1);
     writeln!(file, "default.replication.factor=3").unwrap();
     run(&line).fails(1, "settings");
+    writeln!(file, "process.roles=broker\nnode.id=1\ncontroller.listener.names=C\ncontroller.quorum.bootstrap.servers=c:1").unwrap();
+    assert!(!run(&line).stdout.contains("settings,failed"), "a cluster may have that many brokers");
 }

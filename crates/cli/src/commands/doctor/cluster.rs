@@ -3,9 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use fencepost_client::protocol::messages::{
-    DescribeLogDirsRequest, DescribeQuorumRequest, MetadataRequest, describe_quorum_request,
+    DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest, MetadataRequest,
+    describe_quorum_request,
 };
 use fencepost_client::{Cluster, Target};
+use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_inspect::view::{ConfigResource, Scope};
 use fencepost_inspect::{Inspector, text};
 use futures_util::future::join_all;
@@ -18,6 +20,8 @@ use crate::settings::files;
 
 /// A larger difference between two clocks is a warning.
 const SKEW_MS_MAX: i64 = 5_000;
+/// Lets a Fencepost broker in a cluster coordinate.
+const COORDINATORS: &str = "fencepost.cluster.coordinators";
 
 /// Returns a data directory of this cluster, if one is on this machine. Fails if no broker can be used.
 pub(super) async fn check(
@@ -31,13 +35,13 @@ pub(super) async fn check(
     let brokers = cluster.brokers().await?;
     let addresses =
         join_all(brokers.iter().map(|broker| advertised(cluster, broker.id, &broker.address, &id))).await;
-    let mut local = None;
+    let (mut local, size) = (None, registered(cluster).await.max(brokers.len()));
     let is_whole = addresses.iter().all(|finding| finding.advice.is_none());
     for (broker, address) in brokers.iter().zip(addresses) {
         let is_reachable = address.advice.is_none();
         findings.push(address);
         if is_reachable {
-            findings.extend(configuration(&inspector, broker.id, brokers.len()).await);
+            findings.extend(configuration(&inspector, broker.id, size).await);
             let directories = disks(cluster, broker.id, findings).await;
             local = local.or_else(|| directories.into_iter().find(|directory| belongs_to(directory, &id)));
         }
@@ -79,13 +83,44 @@ async fn advertised(cluster: &Cluster, broker: i32, address: &str, cluster_id: &
     )
 }
 
+/// The number of brokers including those that are down, if the cluster tells it (KIP-1073).
+async fn registered(cluster: &Cluster) -> usize {
+    let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
+    cluster.call(&Target::Any, &request).await.map_or(0, |response| response.brokers.len())
+}
+
 async fn configuration(inspector: &Inspector, broker: i32, brokers: usize) -> Vec<Finding> {
-    match inspector.configs(&ConfigResource::Broker(Some(broker))).await {
-        Ok(view) => settings::check(&format!("broker {broker}"), brokers, &|key| {
-            view.configs.iter().find(|it| it.name == key)?.value.clone()
-        }),
-        Err(error) => vec![Finding::skipped("settings", format!("broker {broker}: {error}"))],
+    let view = match inspector.configs(&ConfigResource::Broker(Some(broker))).await {
+        Ok(view) => view,
+        Err(error) => return vec![Finding::skipped("settings", format!("broker {broker}: {error}"))],
+    };
+    let value = |key: &str| view.configs.iter().find(|it| it.name == key)?.value.clone();
+    let mut findings = settings::check(&format!("broker {broker}"), Some(brokers), &value);
+    if value("process.roles").as_deref() == Some("broker") && value(COORDINATORS).as_deref() == Some("false")
+    {
+        findings.push(refused_coordinators(inspector.cluster(), broker).await);
     }
+    findings
+}
+
+/// For a broker that does not coordinate. It passes the other checks, because it lists no group or transaction.
+async fn refused_coordinators(cluster: &Cluster, broker: i32) -> Finding {
+    let topics =
+        match cluster.metadata(Some(&[OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].map(str::to_owned))).await {
+            Ok(metadata) => metadata.topics,
+            Err(error) => return Finding::skipped("coordinators", format!("broker {broker}: {error}")),
+        };
+    let led = topics.iter().flat_map(|topic| &topic.partitions).filter(|it| it.leader_id == broker).count();
+    let text = format!(
+        "broker {broker} does not coordinate, and leads {led} partitions of the coordinators' topics"
+    );
+    let remedy = format!("keep both topics on Java brokers, or set {COORDINATORS}=true");
+    Finding::ok("coordinators", text)
+        .warn_if(
+            topics.iter().any(|topic| topic.partitions.is_empty()),
+            &format!("it may get some when they are created; {remedy}"),
+        )
+        .fail_if(led > 0, &format!("their groups and transactions stand still; {remedy}"))
 }
 
 /// Returns the broker's directories.

@@ -59,9 +59,13 @@ const RISKS: &[(&str, &str, &str)] = &[
     ("unclean.leader.election.enable", "true", "an election can lose committed records and markers"),
 ];
 
-/// The findings about one broker's settings; at least one.
-pub(super) fn check(whose: &str, brokers: usize, value: &dyn Fn(&str) -> Option<String>) -> Vec<Finding> {
-    let number = |key| if key == BROKERS { Some(brokers as i64) } else { value(key)?.trim().parse().ok() };
+/// The findings about one broker's settings; at least one. `brokers` is `None` if the size of its cluster is unknown.
+pub(super) fn check(
+    whose: &str,
+    brokers: Option<usize>,
+    value: &dyn Fn(&str) -> Option<String>,
+) -> Vec<Finding> {
+    let number = |key| if key == BROKERS { Some(brokers? as i64) } else { value(key)?.trim().parse().ok() };
     let mut findings = Vec::new();
     for (rules, is_failure) in [(FAILURES, true), (WARNINGS, false)] {
         for (low, high, effect) in rules {
@@ -108,8 +112,8 @@ pub(super) fn check_file(path: &Path, findings: &mut Vec<Finding>) -> Result<Vec
         let finding = Finding::ok("settings", format!("{whose}: {} is ignored", ignored.name));
         findings.extend(ignored.suggestion.map(|key| finding.warn_if(true, &format!("did you mean {key}?"))));
     }
-    findings.extend(check(&whose, 1, &|key| {
-        config.get(key).or_else(|| Scope::Broker.find(key)?.default).map(str::to_owned)
+    findings.extend(check(&whose, config.is_standalone().then_some(1), &|key| {
+        config.get(key).or_else(|| config.default_of(Scope::Broker.find(key)?)).map(str::to_owned)
     }));
     let log_dirs =
         config.get("log.dirs").or(config.get("log.dir")).into_iter().flat_map(|list| list.split(','));
