@@ -21,8 +21,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// The soft limit is raised to the hard limit, but at most to this value, the usual cap of an "unlimited"
 /// system.
 const HANDLES_MAX: u64 = 1 << 20;
-/// Upper bound on the cache size. A larger cache would not be faster.
-const OPEN_FILES_MAX: u64 = 16_384;
+/// Upper bound on the cache size. With `page-cache`, an active partition has about five dirty files, and each eviction syncs.
+const OPEN_FILES_MAX: u64 = 262_144;
 /// Lower bound on the cache size, however low the limit is. The broker cannot work with fewer files.
 const OPEN_FILES_MIN: u64 = 32;
 /// Handles that are neither files of the log directory nor connections: listeners, directories being listed or synced,
@@ -30,6 +30,8 @@ const OPEN_FILES_MIN: u64 = 32;
 const HANDLES_RESERVED: u64 = 64;
 /// Number of files closed in one step when the process runs out of handles.
 const RELEASED_AT_ONCE: usize = 8;
+/// How far an eviction looks past a dirty file for a clean one. With `page-cache` there may be none.
+const CLEAN_LOOKS_MAX: usize = 64;
 /// How often a call is retried for lack of handles. Files are closed before each retry.
 const OPEN_TRIES: usize = 8;
 
@@ -247,8 +249,8 @@ impl Handles {
     fn put(&self, names: &mut Names, cached: &Arc<CachedFile>, file: Arc<File>) {
         *cached.file.write().expect("no holder of this lock panics") = Some(file);
         cached.is_used.store(true, Ordering::Relaxed);
-        self.open.fetch_add(1, Ordering::SeqCst);
-        if names.ring.len() > 2 * self.open_max {
+        let open = self.open.fetch_add(1, Ordering::SeqCst) + 1;
+        if names.ring.len() > 2 * open {
             names.ring.retain(|entry| entry.strong_count() > 0);
         }
         names.ring.push_back(Arc::downgrade(cached));
@@ -308,35 +310,29 @@ impl Names {
     }
 
     /// Removes the next file to evict from the ring (second-chance algorithm). Among the files not used
-    /// recently, a clean one is preferred to a dirty one.
+    /// recently, a clean one is preferred to a dirty one if it is near.
     fn victim(&mut self, spared: Option<&CachedFile>) -> Option<Arc<CachedFile>> {
-        let mut dirty = None;
-        for _ in 0..2 * self.ring.len() {
-            let Some(cached) = self.ring.pop_front()?.upgrade() else {
-                if self.ring.is_empty() {
-                    break;
-                }
+        let (mut dirty, mut looks_left) = (None, 2 * self.ring.len());
+        while looks_left > 0
+            && let Some(entry) = self.ring.pop_front()
+        {
+            looks_left -= 1;
+            let Some(cached) = entry.upgrade().filter(|it| !it.is_nameless.load(Ordering::SeqCst)) else {
                 continue;
             };
-            if cached.is_nameless.load(Ordering::SeqCst) {
-                continue;
-            }
             let is_spared = spared.is_some_and(|spared| std::ptr::eq(spared, &*cached)) || cached.is_busy();
             if is_spared || cached.is_used.swap(false, Ordering::Relaxed) {
-                self.ring.push_back(Arc::downgrade(&cached));
+                self.ring.push_back(entry);
             } else if !cached.is_dirty.load(Ordering::SeqCst) {
+                self.ring.extend(dirty.as_ref().map(Arc::downgrade));
                 return Some(cached);
+            } else if dirty.is_some() {
+                self.ring.push_back(entry);
             } else {
-                self.ring.push_back(Arc::downgrade(&cached));
-                dirty.get_or_insert(cached);
-            }
-            if self.ring.is_empty() {
-                break;
+                (dirty, looks_left) = (Some(cached), looks_left.min(CLEAN_LOOKS_MAX));
             }
         }
-        let dirty = dirty?;
-        self.ring.retain(|entry| !std::ptr::eq(entry.as_ptr(), Arc::as_ptr(&dirty)));
-        Some(dirty)
+        dirty
     }
 }
 

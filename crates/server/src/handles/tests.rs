@@ -103,7 +103,7 @@ fn a_limit_is_shared_out() {
     };
     assert_eq!(of(1_024), (512, 448));
     assert_eq!(of(20), (32, 1));
-    assert_eq!(of(1 << 20), (16_384, (1 << 20) - 16_384 - 64));
+    assert_eq!(of(1 << 20), (262_144, (1 << 20) - 262_144 - 64));
 }
 
 /// Only EMFILE and ENFILE count as a lack of handles, which has its own error kind.
@@ -130,4 +130,15 @@ fn a_write_that_overlaps_a_sync_leaves_the_file_dirty() {
     writing.set_len(1).unwrap();
     drop(writing);
     assert!(file.is_dirty.load(Ordering::SeqCst));
+}
+
+/// If every file is dirty, as with `page-cache`, an eviction does not examine them all.
+#[test]
+fn an_eviction_among_dirty_files_is_short() {
+    let (_directory, disk) = disk(200);
+    let files = create(&disk, 200);
+    files.iter().for_each(|file| file.write_at(0, &[b"x"]).unwrap());
+    let handles = disk.handles();
+    let next = || handles.lock().victim(None).unwrap().name().parse::<usize>().unwrap();
+    assert_eq!([next(), next()], [0, CLEAN_LOOKS_MAX + 1]);
 }

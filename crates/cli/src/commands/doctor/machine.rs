@@ -13,7 +13,7 @@ use super::Finding;
 const SYNCS: usize = 15;
 /// A commit waits for about three syncs in a row.
 const SYNC_SLOW: Duration = Duration::from_millis(20);
-/// With fewer handles, the broker keeps fewer than its 16,384 log files open.
+/// With fewer handles, the broker cannot keep the files of 3,000 active replicas open.
 const OPEN_FILES_LOW: u64 = 32_768;
 /// File systems round the times of files.
 const FILE_TIME_SLACK: Duration = Duration::from_secs(5);
