@@ -312,18 +312,27 @@ class Cluster:
 
     def compare(self, *topics):
         """Compares the replicas on all serving brokers, of these topics or of all. Returns the bytes compared."""
-        def compared(topic, index):
-            state, serving = self.entry().partitions(topic)[index], {node.id: node for node in self.serving()}
+        def compared(topic, index, state):
+            serving = {node.id: node for node in self.serving()}
             nodes = [serving[one] for one in state.replicas if one in serving]
             if len(nodes) < 2:
-                return [0]
+                return 0
             assert state.leader in serving and state.isr >= set(ids(nodes)), state
             leader, directories = serving[state.leader], [node.replica(topic, index) for node in nodes]
             start, end = leader.offset(topic, k.EARLIEST, index), leader.offset(topic, k.LATEST, index)
             assert all(directories) or start == end, f'a replica has no directory: {directories}'
-            return [replicas.compare(directories, start, end) if start < end else 0]
-        return sum(until(f'equal replicas of {topic}-{index}', lambda: compared(topic, index))[0]
-                   for topic in topics or self.topics() for index in range(len(self.entry().partitions(topic))))
+            return replicas.compare(directories, start, end) if start < end else 0
+
+        def size(topic):
+            sizes = []
+
+            def go_on():
+                for state in self.entry().partitions(topic)[len(sizes):]:
+                    sizes.append(compared(topic, len(sizes), state))
+                return True
+            until(f'equal replicas of {topic}', go_on)
+            return sum(sizes)
+        return sum(map(size, topics or self.topics()))
 
     def delete(self, *topics):
         """Deletes topics, and waits until their directories are gone."""

@@ -1,16 +1,20 @@
 """Scenarios that measure time, and so need an idle machine and a release build."""
 import os
 import pathlib
+import resource
 import statistics
 import time
 
-from harness import equal, matches, until
+import confluent_kafka
+
+from harness import WAIT_S, equal, matches, until
 from load import Load
 
 KILLS, KILL_EVERY_S, FAILOVER_RATE = 60, 10, 200
 ROUNDS, WARM_UP_ROUNDS, PARTITIONS = 5, 5, 6
 RECORDS, RECORD_BYTES, LATENCY_RATE, LATENCY_S = 500_000, 1000, 500, 10
 PRODUCER = ('acks=all', 'batch.size=131072', 'linger.ms=5')
+WIDE_PARTITIONS, WIDE_RECORDS, WIDE_SESSION_S = 3000, 200_000, 9
 THROUGHPUT = 'throughput, MB/s'
 
 
@@ -96,6 +100,60 @@ def failover(run, java=False):
 def failover_kafka(run):
     """The same kills among three Java brokers."""
     return failover(run, java=True)
+
+
+def wide_round(cluster, brokers):
+    """The seconds that each step takes on one side."""
+    topic, leaving, killed = f'wide-{brokers[0].id}', brokers[1], brokers[2]
+
+    def in_sync():
+        until('the ISRs', lambda: all(len(state.isr) == 3 for state in brokers[0].partitions(topic)), 3 * WAIT_S)
+
+    def write():
+        producer = confluent_kafka.Producer({'bootstrap.servers': brokers[0].bootstrap, 'enable.idempotence': True, 'log_level': 0})
+        producer.list_topics(topic)
+        errors = []
+        for index in range(WIDE_PARTITIONS):
+            producer.produce(topic, bytes(RECORD_BYTES), partition=index, on_delivery=lambda error, _: errors.append(error))
+        equal((producer.flush(3 * WAIT_S), any(errors)), (0, False))
+
+    def create_and_write():
+        cluster.tool('topics', f'--create --topic {topic} --partitions {WIDE_PARTITIONS} --replication-factor 3 --config min.insync.replicas=2')
+        in_sync()
+        write()
+
+    def flood():
+        cluster.kafka.tool('producer-perf-test', '--topic', topic, '--num-records', WIDE_RECORDS, '--record-size', RECORD_BYTES, '--throughput', -1,
+                           '--producer-props', f'bootstrap.servers={brokers[0].bootstrap}', 'acks=all')
+
+    def rejoin(node):
+        cluster.await_fenced(node)
+        time.sleep(WIDE_SESSION_S)
+        return seconds(lambda: (node.start(), in_sync()))
+    figures = {'create the topic, and write to each partition': seconds(create_and_write), f'send {WIDE_RECORDS:,} records': seconds(flood),
+               'controlled shutdown': seconds(leaving.stop)}
+    write()
+    figures['start after it, until in sync'] = rejoin(leaving)
+    write()
+    killed.kill()
+    figures['start after `kill -9`, until in sync'] = rejoin(killed)
+    cluster.compare(topic)
+    return figures
+
+
+def wide(run):
+    """Writes, a shutdown and restarts with thousands of replicas on each broker, beside Java brokers."""
+    sides = []
+    for java in (False, True):
+        cluster = run.cluster(f'broker.session.timeout.ms={WIDE_SESSION_S * 1000}', brisk=False)
+        sides.append(wide_round(cluster, three_brokers(cluster, java)))
+        print(' ', *(f'{value:.1f}' for value in sides[-1].values()), flush=True)
+        cluster.close()
+        os.sync()
+    rows = ''.join(f'| {name} | {ours:.1f} | {sides[1][name]:.1f} |\n' for name, ours in sides[0].items())
+    run.report(f'## {WIDE_PARTITIONS:,} partitions with three replicas\n\nThree newly started brokers share one disk, and each may open '
+               f'{resource.getrlimit(resource.RLIMIT_NOFILE)[1]:,} files. Producers use `acks=all`. One run of each.\n\n'
+               f'| seconds to | Fencepost | Apache Kafka {run.kafka.version} |\n|---|---:|---:|\n{rows}')
 
 
 def processor_s(brokers):

@@ -44,5 +44,6 @@ SCENARIOS = {
     'timeouts': ('measured', measurements.timeouts),
     'failover': ('measured', measurements.failover),
     'failover-kafka': ('measured', measurements.failover_kafka),
+    'wide': ('measured', measurements.wide),
     'throughput': ('measured', measurements.throughput),
 }
