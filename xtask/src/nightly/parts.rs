@@ -56,7 +56,13 @@ pub const PARTS: &[Part] = &[
     task("bench-compaction", "bench compaction", 45, "Disk use after a million commits").alone(),
     task("bench-metadata", "bench metadata", 45, "The cost of a million metadata changes").alone(),
     task("bench-authorizer", "bench authorizer", 20, "A decision among 100,000 ACLs").alone(),
-    interop("cluster-measured", 75).alone(),
+    task(
+        "cluster-measured",
+        "interop cluster-measured --record",
+        90,
+        "A cluster beside Kafka's: failover and throughput",
+    )
+    .alone(),
     task("mutate", "mutate", 240, "Injected bugs must fail their tests").scaled("--percent", 100),
     interop("suites", 250),
     interop("kafka-tests", 250),
