@@ -116,6 +116,24 @@ fn a_possibly_torn_tail_is_truncated() {
     }
 }
 
+/// A young compacted log has no cleaner checkpoint. A gap at its very end is still no cleaner's.
+#[test]
+fn a_compacted_log_does_not_end_in_a_gap() {
+    let (disk, mut config) = (MemoryDisk::new(), config());
+    config.cleanup_policy.compact = true;
+    let open = |recovery| {
+        Log::open(Arc::new(disk.clone()), partition("t-0"), ID, config.clone(), recovery, at(T)).unwrap()
+    };
+    let mut log = open(clean());
+    append(&mut log);
+    let kept_bytes = log.size_bytes();
+    append(&mut log);
+    log.begin_segment(at(T)).unwrap();
+    drop(log);
+    disk.open("t-0/00000000000000000000.log").unwrap().truncate(kept_bytes).unwrap();
+    assert_eq!(open(unclean(0)).log_end_offset(), Offset(1));
+}
+
 /// The log directory passes the checkpointed high watermark to recovery.
 #[test]
 fn a_log_directory_knows_what_was_acknowledged() {

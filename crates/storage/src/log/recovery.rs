@@ -300,17 +300,22 @@ impl Log {
     /// - However, if the missing data was durable, the log is damaged and nothing is dropped. If it was acknowledged
     ///   but not durable, the later data is kept and the gap is reported. Gaps below the log start are ignored.
     /// - Kafka's cleaner also leaves gaps. A gap is attributed to it if it is below the cleaner checkpoint, under any
-    ///   current policy, or in a compacted log without a checkpoint. Our cleaner leaves no gaps between segments and
-    ///   always has a checkpoint.
+    ///   current policy, or if a batch follows it in a compacted log without a checkpoint. Our cleaner leaves no gaps
+    ///   between segments, and only a young log lacks its checkpoint.
     /// - A replicated log keeps nothing after a gap that a crash may have caused, or it would differ from its leader forever.
     /// - If the segment starts earlier, truncation had removed it and the crash brought it back, so it is dropped.
     ///
     /// Differs from Kafka, which always keeps the segment.
     fn settle_gap(&mut self, at: usize, recovery: Recovery) -> Result<(), StorageError> {
         let (end, base) = (self.segments[at - 1].end_offset, self.segments[at].base_offset);
-        let can_refetch = self.config.is_replicated && end >= recovery.durable_end();
-        let is_cleaned =
-            if can_refetch { Some(base) <= self.cleaner_checkpoint } else { self.may_be_cleaned(base) };
+        let is_unsynced = end >= recovery.durable_end();
+        let can_refetch = self.config.is_replicated && is_unsynced;
+        let is_tail = is_unsynced && self.segments[at..].iter().all(|segment| segment.bytes == 0);
+        let is_cleaned = if can_refetch || is_tail {
+            Some(base) <= self.cleaner_checkpoint
+        } else {
+            self.may_be_cleaned(base)
+        };
         let is_gap = self.is_gap(end, base) && !is_cleaned && base > recovery.log_start_offset;
         if is_gap && end < recovery.durable_end() {
             return Err(missing(&self.segments[at - 1], end, base.min(recovery.durable_end())));
