@@ -106,10 +106,18 @@ impl ClusterWorld {
 
     /// Creates a topic with two partitions on all brokers.
     pub(crate) fn create_topic(&self, name: &str) {
-        let unclean = (self.promise == Promise::Convergence).to_string();
-        let configs = [("min.insync.replicas", "2"), ("unclean.leader.election.enable", &unclean)];
+        let configs = [("min.insync.replicas", "2"), self.election_rule()];
         self.cluster.create_topic(name, &[&[1, 2, 3], &[2, 3, 1]], &configs);
         self.watch.borrow_mut().add(&self.cluster, name, true);
+    }
+
+    /// The topic setting for unclean elections. Without them, a partition whose last in-sync replica has lost its disk waits for
+    /// an operator (decision 65).
+    pub(crate) fn election_rule(&self) -> (&'static str, &'static str) {
+        (
+            "unclean.leader.election.enable",
+            if self.promise == Promise::Convergence { "true" } else { "false" },
+        )
     }
 
     /// Has a broker create the coordinators' topics. Each replica compacts them at its own pace, so their bytes may differ.

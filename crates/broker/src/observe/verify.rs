@@ -103,11 +103,14 @@ fn verify_producers(replica: &Replica, windows: KnownWindows, some_evicted: bool
                 };
                 assert_eq!(known(live), known(&replayed), "live and replayed producers of {name}");
             }
-            let replayed_stable = replayed.last_stable_offset(log.high_watermark(), start);
-            let stable = log.last_stable_offset();
-            assert!(stable == replayed_stable || !is_whole, "the last stable offset of {name}");
-            assert!(start <= stable && stable <= replayed_stable, "{name}");
-            assert!(replayed_stable <= log.high_watermark(), "{name}");
+            let lowest =
+                if is_whole { replayed.last_stable_offset(log.high_watermark(), start) } else { start };
+            // As in Kafka, a snapshot forgets which markers are not yet replicated. Their transactions are decided all the same.
+            replayed.on_high_watermark(log.newest_snapshot().unwrap_or(start));
+            let (stable, highest) =
+                (log.last_stable_offset(), replayed.last_stable_offset(log.high_watermark(), start));
+            assert!((lowest..=highest).contains(&stable), "the last stable offset of {name}");
+            assert!(highest <= log.high_watermark(), "{name}");
             assert!(log.high_watermark() <= log.log_end_offset(), "{name}");
         })
     });

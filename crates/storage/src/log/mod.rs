@@ -276,6 +276,11 @@ impl Log {
         self.unusable_windows.as_ref().map(|(path, error)| (path.as_str(), *error))
     }
 
+    /// The offset of the newest producer snapshot.
+    pub fn newest_snapshot(&self) -> Option<Offset> {
+        self.snapshots.last().copied()
+    }
+
     /// Whether this is a placeholder from [`Self::unopened`].
     pub fn is_unopened(&self) -> bool {
         self.is_unopened

@@ -70,7 +70,7 @@ pub fn run(seed: u64, trace: Trace) -> Summary {
         actors.push(Box::pin(user("reader").read()));
     }
     if handle.fork_rng().one_in(3) {
-        world.cluster.create_topic(SCRATCH, &[&[1, 2, 3]], &[]);
+        world.cluster.create_topic(SCRATCH, &[&[1, 2, 3]], &[world.election_rule()]);
         actors.push(Box::pin(recreate_topic(Rc::clone(&world), handle)));
     }
     world.run(actors);
@@ -92,7 +92,7 @@ async fn recreate_topic(world: Rc<ClusterWorld>, handle: Handle) {
     while !world.is_at_peace.get() {
         if rng.one_in(5) && !cluster.is_quorum_stalled() && is_any_active() {
             cluster.delete_topic(SCRATCH);
-            cluster.create_topic(SCRATCH, &[&[3, 1, 2]], &[]);
+            cluster.create_topic(SCRATCH, &[&[3, 1, 2]], &[world.election_rule()]);
         }
         client().try_ask(PRODUCE_VERSION, &write(), produce_code, 1).await;
         world.sleep(rng.below(200)).await;
