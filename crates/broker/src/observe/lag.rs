@@ -171,8 +171,7 @@ impl Query<'_> {
     /// The offsets of a follower that is out of sync would show too little lag.
     fn in_sync_replica(&self, name: &TopicPartition) -> Result<Arc<Replica>, ErrorCode> {
         let image = self.node.cluster.image();
-        let partition =
-            image.topic_by_name(&name.topic).and_then(|topic| topic.partitions.get(&name.partition));
+        let partition = image.partition(&name.topic, name.partition);
         if partition.is_some_and(|it| !it.isr.is_empty() && !it.isr.contains(&self.node.cluster.node_id)) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
