@@ -71,6 +71,13 @@ impl TestEdge {
         self.state().works.pop_front()
     }
 
+    /// Removes the oldest piece of heavy work that `is_meant` from the queue.
+    #[cfg(feature = "world")]
+    pub(crate) fn take_work_if(&self, is_meant: impl Fn(&Work) -> bool) -> Option<Work> {
+        let works = &mut self.state().works;
+        works.remove(works.iter().position(is_meant)?)
+    }
+
     /// Drops all queued work, which would otherwise keep a killed broker alive.
     pub fn drop_works(&self) {
         while self.take_work().is_some() {}

@@ -55,6 +55,11 @@ impl SimClient {
         }
     }
 
+    /// Sets how long the client waits for a response.
+    pub(crate) fn with_patience(self, patience_ms: u64) -> Self {
+        Self { patience_ms, ..self }
+    }
+
     /// Sends a request once. `None` if there is no response; the request may still have been executed.
     pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response> {
         let correlation_id = self.next_correlation_id;

@@ -1,6 +1,7 @@
 //! The world around three brokers: the kit's [`Cluster`] with random timing, faults, and checks after every step.
 
 mod faults;
+mod stalls;
 mod watch;
 
 use std::cell::{Cell, RefCell};
@@ -19,11 +20,14 @@ use fencepost_types::{LeaderEpoch, TopicPartition};
 
 use crate::trace::{Summary, Trace};
 pub(crate) use faults::disturb;
+pub(crate) use stalls::{delay_loads, pause_brokers};
 use watch::Watch;
 
 const BROKERS: [i32; 3] = [1, 2, 3];
 /// A phase of a run that takes more simulated time than this counts as hung.
 const PHASE_MS_MAX: i64 = 120_000;
+/// How long the faults last.
+const FAULTS_MS: i64 = 10_000;
 /// Once the faults have ended, all replicas must be in sync within this time.
 const CONVERGENCE_MS_MAX: i64 = 15_000;
 /// Steps between comparisons of live and replayed state.
@@ -52,6 +56,10 @@ pub struct ClusterWorld {
     pub(crate) watch: RefCell<Watch>,
     /// Whether the faults have ended.
     pub(crate) is_at_peace: Cell<bool>,
+    /// Whether [`disturb`] does no more than move leaders and slow links down.
+    pub(crate) is_calm: Cell<bool>,
+    /// The broker in a long pause, which only [`pause_brokers`] ends.
+    long_paused: Cell<Option<i32>>,
     trace: RefCell<Trace>,
     accidents: Cell<u64>,
     /// When sleeping actors wake up.
@@ -94,6 +102,8 @@ impl ClusterWorld {
             rng: rng.into(),
             watch: Watch::default().into(),
             is_at_peace: Cell::new(false),
+            is_calm: Cell::new(false),
+            long_paused: Cell::new(None),
             trace: trace.into(),
             accidents: Cell::new(0),
             alarms_ms: RefCell::default(),
@@ -239,7 +249,12 @@ fn addressed(api_key: ApiKey, frame: &Bytes) -> Option<TopicPartition> {
         RequestBody::Fetch(it) => (&*it.topics[0].topic, it.topics[0].partitions[0].partition),
         RequestBody::DeleteRecords(it) => (&*it.topics[0].name, it.topics[0].partitions[0].partition_index),
         RequestBody::InitProducerId(it) if it.transactional_id.is_none() => return None,
-        RequestBody::TxnOffsetCommit(_) | RequestBody::OffsetFetch(_) => (OFFSETS_TOPIC, 0),
+        RequestBody::ConsumerGroupHeartbeat(_)
+        | RequestBody::Heartbeat(_)
+        | RequestBody::JoinGroup(_)
+        | RequestBody::OffsetFetch(_)
+        | RequestBody::SyncGroup(_)
+        | RequestBody::TxnOffsetCommit(_) => (OFFSETS_TOPIC, 0),
         _ => (TRANSACTION_STATE_TOPIC, 0),
     };
     Some(TopicPartition::new(topic, index))
@@ -254,6 +269,12 @@ fn settings(rng: &mut Rng, promise: Promise) -> Vec<(&'static str, &'static str)
         ("fencepost.hanging.transactions", "heal"),
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),
+        ("group.min.session.timeout.ms", "100"),
+        ("group.consumer.min.session.timeout.ms", "100"),
+        ("group.consumer.session.timeout.ms", "2000"),
+        ("group.consumer.min.heartbeat.interval.ms", "100"),
+        ("group.consumer.heartbeat.interval.ms", "200"),
+        ("group.consumer.assignment.interval.ms", "100"),
         ("min.insync.replicas", "2"),
         ("broker.heartbeat.interval.ms", "200"),
         ("broker.session.timeout.ms", rng.pick(&["600", "1200"])),

@@ -38,6 +38,9 @@
 //! 11. A leader epoch has one leader.
 //! 12. A replica's high watermark never decreases while its process runs.
 //! 13. Once the faults end, every replica rejoins the ISR and has the leader's log.
+//! 14. A group's output has each input record below its committed offsets once, and no other.
+//! 15. A stable offset is never older than a commit that was acknowledged before it was asked for.
+//! 16. A client that follows the protocol, and whose transactions do not time out, gets no fatal error.
 
 pub mod actors;
 pub mod client;

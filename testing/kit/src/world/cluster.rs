@@ -48,6 +48,8 @@ pub struct Cluster {
     wires: RefCell<Wires>,
     script: RefCell<Script>,
     jitter: RefCell<Option<Jitter>>,
+    /// Draws how long a piece of background work waits for a thread.
+    background_delay_ms: RefCell<Option<Box<dyn FnMut() -> i64>>>,
     now_ms: Cell<i64>,
     steps_at_once: Cell<u64>,
 }
@@ -99,6 +101,7 @@ impl Cluster {
             wires: RefCell::default(),
             script: RefCell::default(),
             jitter: RefCell::default(),
+            background_delay_ms: RefCell::default(),
             now_ms: Cell::new(0),
             steps_at_once: Cell::new(0),
         });
@@ -137,6 +140,12 @@ impl Cluster {
     /// Makes everything take a random time from now on.
     pub fn set_jitter(&self, jitter: Jitter) {
         self.jitter.replace(Some(jitter));
+    }
+
+    /// From now on, each piece of work that no client has caused, such as a coordinator's load, waits for `delay_ms()`.
+    /// Other work overtakes it.
+    pub fn delay_background_work(&self, delay_ms: impl FnMut() -> i64 + 'static) {
+        self.background_delay_ms.replace(Some(Box::new(delay_ms)));
     }
 
     /// Does everything that is due now.

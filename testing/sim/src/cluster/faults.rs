@@ -14,11 +14,9 @@ use fencepost_protocol::messages::{
 };
 use fencepost_types::TopicPartition;
 
-use super::{BROKERS, ClusterWorld, Promise};
+use super::{BROKERS, ClusterWorld, FAULTS_MS, Promise};
 use crate::faults::Accident;
 
-/// How long the faults last.
-const FAULTS_MS: i64 = 10_000;
 /// Maximum number of disk changes before an armed accident happens.
 const CALLS_BEFORE_ACCIDENT_MAX: u64 = 40;
 
@@ -87,7 +85,11 @@ struct Disturber<'a> {
 /// Injects faults for a while, and then repairs everything. Each kind of fault is absent in half of the runs.
 pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
     let (cluster, mut rng) = (&*world.cluster, world.rng.borrow_mut().fork());
-    let faults: Vec<Fault> = FAULTS.into_iter().filter(|_| rng.one_in(2)).chain([Fault::Cut]).collect();
+    let faults: Vec<Fault> = if world.is_calm.get() {
+        vec![Fault::MoveLeader, Fault::SlowLink]
+    } else {
+        FAULTS.into_iter().filter(|_| rng.one_in(2)).chain([Fault::Cut]).collect()
+    };
     let (pause_ms_max, end_ms) = (rng.pick(&[150, 400, 1_000]), cluster.elapsed_ms() + FAULTS_MS);
     let heals_one_in = rng.pick(&[2, 4]);
     let partitions = world.watch.borrow().partitions();
@@ -180,7 +182,9 @@ impl Disturber<'_> {
         self.world.note("fault: all healed");
         self.cluster.heal();
         for id in BROKERS {
-            self.cluster.resume(id);
+            if self.world.long_paused.get() != Some(id) {
+                self.cluster.resume(id);
+            }
             self.cluster.hold_syncs(id, false);
         }
         if self.cluster.is_quorum_stalled() {

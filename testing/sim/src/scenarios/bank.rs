@@ -33,6 +33,7 @@ use crate::client::SimClient;
 use crate::cluster::{ClusterWorld, Promise, disturb};
 use crate::faults::Faults;
 use crate::scenarios::Summary;
+use crate::scenarios::extras::Extras;
 use crate::trace::Trace;
 use crate::world::World;
 
@@ -95,6 +96,7 @@ pub fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
     let world = ClusterWorld::new(rng.fork(), promise, trace);
     world.create_internal_topics();
     world.create_topic(ACCOUNTS);
+    let extras = Extras::of(seed);
     let (handle, ledger) = (Handle::Cluster(Rc::clone(&world)), SharedLedger::default());
 
     let tellers = rng.range(2, 5);
@@ -110,7 +112,7 @@ pub fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
         }
         all.push(Box::pin(Teller::new(&handle, &ledger, habits).work()));
     }
-    world.run(all);
+    extras.run_beside(&world, all);
     world.run(vec![Box::pin(ending::settle_in_cluster(Rc::clone(&world), desk))]);
     world.summary(ledger.borrow().counts())
 }

@@ -1,7 +1,9 @@
 //! The simulation scenarios.
 
 pub mod bank;
+mod extras;
 pub mod hanging;
+mod pipeline;
 pub mod replication;
 
 pub use crate::trace::Summary;

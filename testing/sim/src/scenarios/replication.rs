@@ -23,6 +23,7 @@ use crate::actors::{Actor, Handle};
 use crate::client::SimClient;
 use crate::cluster::{ClusterWorld, Promise, disturb};
 use crate::scenarios::Summary;
+use crate::scenarios::extras::Extras;
 use crate::trace::Trace;
 
 const TOPIC: &str = "events";
@@ -55,6 +56,12 @@ pub fn run(seed: u64, trace: Trace) -> Summary {
     let promise = rng.pick(&[AnyPowerCut, AnyPowerCut, OnePowerCut, OnePowerCut, AnyKill, Convergence]);
     let world = ClusterWorld::new(rng, promise, trace);
     world.create_topic(TOPIC);
+    let mut extras = Extras::of(seed);
+    // Transactions do not survive unclean elections.
+    extras.has_pipeline &= promise != Convergence;
+    if extras.has_pipeline {
+        world.create_internal_topics();
+    }
     let (handle, tally) = (Handle::Cluster(Rc::clone(&world)), Rc::<RefCell<Tally>>::default());
     let mut actors: Vec<Actor> = vec![Box::pin(disturb(Rc::clone(&world)))];
     for index in 0..2 {
@@ -73,7 +80,7 @@ pub fn run(seed: u64, trace: Trace) -> Summary {
         world.cluster.create_topic(SCRATCH, &[&[1, 2, 3]], &[world.election_rule()]);
         actors.push(Box::pin(recreate_topic(Rc::clone(&world), handle)));
     }
-    world.run(actors);
+    extras.run_beside(&world, actors);
     world.run(vec![Box::pin(Rc::clone(&world).converge())]);
     for index in 0..2 {
         check_sequences(world.watch.borrow().committed(&TopicPartition::new(TOPIC, index)));

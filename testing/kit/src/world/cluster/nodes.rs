@@ -6,7 +6,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use fencepost_broker::{
-    Broker, BrokerSettings, BrokerState, Disks, Edge, Lane, Listener, LogDisk, StartError, SyncRound,
+    Broker, BrokerSettings, BrokerState, Disks, Edge, Lane, Listener, LogDisk, StartError, SyncRound, Work,
 };
 use fencepost_config::StaticConfig;
 use fencepost_storage::{Disk, StorageError, write_atomically};
@@ -33,6 +33,8 @@ pub(super) struct Node {
     ns_per_ms: Cell<u64>,
     sync: RefCell<Option<RunningSync>>,
     work_at_ms: Cell<Option<i64>>,
+    /// Delayed background work, and when each piece is due.
+    background: RefCell<Vec<(i64, Work)>>,
 }
 
 struct RunningSync {
@@ -49,6 +51,8 @@ pub(super) enum Chore {
     BeginSync,
     EndSync,
     Work,
+    /// The piece of background work at this position.
+    Background(usize),
     Exit,
 }
 
@@ -89,6 +93,7 @@ impl Node {
             ns_per_ms: Cell::new(NS_PER_MS),
             sync: RefCell::new(None),
             work_at_ms: Cell::new(None),
+            background: RefCell::default(),
         }
     }
 
@@ -195,6 +200,7 @@ impl Cluster {
         node.disks.borrow().iter().for_each(TestDisk::kill);
         node.sync.take();
         node.work_at_ms.take();
+        node.background.take();
         node.is_paused.set(false);
         if self.is_running(id) {
             node.world.kill();
@@ -277,6 +283,12 @@ impl Cluster {
             None if broker.has_dirty() && !node.holds_syncs.get() => offer(now_ms, Chore::BeginSync),
             None => {}
         }
+        self.delay_new_background_work(node);
+        if !node.holds_works.get() {
+            for (position, (at_ms, _)) in node.background.borrow().iter().enumerate() {
+                offer(*at_ms, Chore::Background(position));
+            }
+        }
         if node.world.works() > 0 && !node.holds_works.get() {
             let at_ms = node.work_at_ms.get().unwrap_or_else(|| now_ms + self.draw(|it| it.sync_ms_max));
             node.work_at_ms.set(Some(at_ms));
@@ -290,6 +302,14 @@ impl Cluster {
         }
         if broker.state() == BrokerState::ShuttingDown {
             offer(now_ms, Chore::Exit);
+        }
+    }
+
+    fn delay_new_background_work(&self, node: &Node) {
+        let Some(delay_ms) = &mut *self.background_delay_ms.borrow_mut() else { return };
+        let clients = 1..=node.world.next_connection.get();
+        while let Some(work) = node.world.edge.take_work_if(|work| !clients.contains(&work.connection.0)) {
+            node.background.borrow_mut().push((self.elapsed_ms() + delay_ms(), work));
         }
     }
 
@@ -307,6 +327,10 @@ impl Cluster {
             Chore::Work => {
                 node.work_at_ms.take();
                 world.work_one();
+            }
+            Chore::Background(position) => {
+                let (_, work) = node.background.borrow_mut().remove(position);
+                work.run(now);
             }
             Chore::Exit => {
                 world.broker().end_waits(now);

@@ -1,0 +1,76 @@
+//! What a run on three brokers may have beside its own actors. These choices come from a generator of their own, so they
+//! shift none of the scenario's.
+
+use std::rc::Rc;
+
+use fencepost_kit::Rng;
+
+use super::pipeline::Pipeline;
+use crate::actors::Actor;
+use crate::cluster::{ClusterWorld, delay_loads, pause_brokers};
+
+/// Separates the generator from the scenario's. With this value, the seeds that were saved without extras get none.
+const SALT: u64 = 82 << 32;
+
+/// The extras of one run.
+#[derive(Debug, Default)]
+pub(super) struct Extras {
+    /// Whether the workers of a [`Pipeline`] run. They need the internal topics.
+    pub(super) has_pipeline: bool,
+    pauses_brokers: bool,
+    delays_loads: bool,
+    /// With few other faults, a pause is more likely to meet clients in the middle of their work.
+    is_calm: bool,
+    rng: Rng,
+}
+
+impl Extras {
+    /// One run in five has none.
+    pub(super) fn of(seed: u64) -> Self {
+        let mut rng = Rng::new(seed ^ SALT);
+        if rng.one_in(5) {
+            return Self::default();
+        }
+        let is_calm = rng.one_in(3);
+        Self {
+            has_pipeline: !rng.one_in(5),
+            pauses_brokers: is_calm || rng.one_in(2),
+            delays_loads: rng.one_in(2),
+            is_calm,
+            rng,
+        }
+    }
+
+    /// Runs the scenario's `actors` and the extras until all have finished, and checks what the extras have done.
+    pub(super) fn run_beside(mut self, world: &Rc<ClusterWorld>, mut actors: Vec<Actor>) {
+        world.note(&format!("{self:?}"));
+        world.is_calm.set(self.is_calm);
+        let pipeline = self.has_pipeline.then(|| Pipeline::new(world));
+        if let Some(pipeline) = &pipeline {
+            actors.extend(pipeline.actors(self.rng.fork()));
+        }
+        if self.pauses_brokers {
+            actors.push(Box::pin(pause_brokers(Rc::clone(world), self.rng.fork())));
+        }
+        if self.delays_loads {
+            delay_loads(world, self.rng.fork());
+        }
+        world.run(actors);
+        if let Some(pipeline) = pipeline {
+            world.run(vec![Box::pin(pipeline.check_end())]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Extras would hide what the seeds in `cluster-checks.txt` have found.
+    #[test]
+    fn seeds_that_were_saved_without_extras_get_none() {
+        for extras in [4, 242].map(Extras::of) {
+            assert!(!(extras.has_pipeline || extras.pauses_brokers || extras.delays_loads), "{extras:?}");
+        }
+    }
+}
