@@ -15,6 +15,7 @@ use fencepost_records::persisted::{
 use fencepost_types::wire::{DecodeError, Decoded, Reader, Writer};
 use fencepost_types::{KeptBytes, LeaderEpoch, Millis, Offset, PartitionIndex, TopicName};
 
+use crate::state::unserved_group::Kind;
 use crate::{
     ClassicMemberMetadata, ClassicMetadata, CommittedOffset, ConsumerGroupEpoch, GroupRecord, ResolvedRegex,
     TargetAssignmentEpoch,
@@ -96,6 +97,13 @@ impl Record for GroupRecord {
                 let key = prefixed(record_type::REGULAR_EXPRESSION, |w| key.encode(w, 0));
                 (key, value.as_ref().map(encode_regex))
             }
+            Self::Unserved { group, record_type, member, value } => {
+                let key = prefixed(*record_type, |w| {
+                    w.string(group, false);
+                    member.iter().for_each(|member| w.string(member, false));
+                });
+                (key, value.clone())
+            }
         };
         (Some(key), value)
     }
@@ -152,10 +160,21 @@ impl Record for GroupRecord {
                 let make = |value| Self::RegularExpression { group, regex, value };
                 versioned(value, 0, decode_regex)?.map(make)
             }
-            // Share groups, streams groups, and future record types.
-            _ => None,
+            _ => decode_unserved(record_type, key, value)?,
         })
     }
+}
+
+/// A record of a share or streams group; `None` for a future record type.
+fn decode_unserved(
+    record_type: i16,
+    key: &mut Reader,
+    value: Option<&Bytes>,
+) -> Decoded<Option<GroupRecord>> {
+    let Some(kind) = Kind::of(record_type) else { return Ok(None) };
+    let group = key.string(false)?.into();
+    let member = if kind.is_per_member(record_type) { Some(key.string(false)?.into()) } else { None };
+    Ok(Some(GroupRecord::Unserved { group, record_type, member, value: value.cloned() }))
 }
 
 /// Bytes that start with a type or version.

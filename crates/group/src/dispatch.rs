@@ -45,7 +45,7 @@ impl Shard for GroupShard {
     }
 
     fn replay(&mut self, at: LogPosition, record: &GroupRecord) {
-        self.durable.replay(at, record);
+        self.replay_record(at, record);
     }
 
     fn replay_marker(&mut self, at: LogPosition, result: TransactionResult) {
@@ -89,8 +89,9 @@ impl GroupShard {
             }
             Found::Nothing => self.new_classic_group(now, &request.group).join(token, request),
             Found::Classic(group) => self.draft(now, group).join(token, request),
+            Found::Unserved(group) => self.join_unserved(now, token, group, request),
             Found::Consumer(group) if group.members.is_empty() => {
-                self.join_instead_of(now, token, group, request)
+                self.join_in_place_of(now, token, group.tombstones(&request.group), request)
             }
             // As in Kafka, a consumer group's errors do not repeat the member id.
             Found::Consumer(group) => {
@@ -107,7 +108,9 @@ impl GroupShard {
             return Err(GroupRefusal::InvalidGroupId);
         }
         match self.find(&request.group) {
-            Found::Nothing => Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() }),
+            Found::Nothing | Found::Unserved(_) => {
+                Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() })
+            }
             Found::Classic(group) => self.draft(now, group).sync(token, request),
             Found::Consumer(group) => self.sync_consumer_group(now, token, group, request),
         }
@@ -118,7 +121,9 @@ impl GroupShard {
             return Err(GroupRefusal::InvalidGroupId);
         }
         match self.find(&request.group) {
-            Found::Nothing => Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() }),
+            Found::Nothing | Found::Unserved(_) => {
+                Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() })
+            }
             Found::Classic(group) => heartbeat(now, token, &group, request),
             Found::Consumer(group) => self.classic_heartbeat_to_consumer_group(now, token, group, request),
         }
@@ -129,7 +134,9 @@ impl GroupShard {
             return Err(GroupRefusal::InvalidGroupId);
         }
         match self.find(&request.group) {
-            Found::Nothing => Ok(Decision::answer(token, Reply::Leave(leave_unknown_group(request)))),
+            Found::Nothing | Found::Unserved(_) => {
+                Ok(Decision::answer(token, Reply::Leave(leave_unknown_group(request))))
+            }
             Found::Classic(group) => Ok(self.draft(now, group).leave(token, request)),
             Found::Consumer(group) => Ok(self.leave_consumer_group(now, token, group, request)),
         }
@@ -150,6 +157,7 @@ impl GroupShard {
     fn start(&self, now: Now, token: Token) -> GroupDecision {
         let mut decision = Decision::answer(token, Reply::Done);
         decision.soft.push(Soft::Loaded);
+        decision.soft.extend(self.unserved_sessions(now));
         for (id, group) in &self.durable.groups {
             if let Group::Classic(metadata) = group
                 && metadata.members.len() > self.config.max_size
@@ -165,7 +173,7 @@ impl GroupShard {
 
     fn timer_is_due(&self, now: Now, token: Token, timer: &Timer) -> GroupDecision {
         match self.find(&timer.group) {
-            Found::Nothing => forget(timer, token),
+            Found::Nothing | Found::Unserved(_) => forget(timer, token),
             Found::Consumer(group) => self.consumer_timer_is_due(now, token, group, timer),
             Found::Classic(group) => {
                 let mut draft = self.draft(now, group);

@@ -18,6 +18,7 @@
 //!   effect (coordinator trap 31).
 //! - G5: generations and group epochs never decrease while a group has members, even across an upgrade or downgrade.
 //! - G6: a partition is owned by at most one member of a consumer group, including while it is pending revocation.
+//! - G7: no group takes the id of a share or streams group until all of that group's records have tombstones.
 //!
 //! Differs from Kafka: an offset applies only to the topic id it was committed for, even if a request names the topic.
 //! An all-topics fetch with `require_stable` includes partitions that have only a pending offset. Regular expressions
@@ -44,6 +45,7 @@ mod shard;
 mod state;
 mod timers;
 mod topics;
+mod unserved;
 
 use alloc::sync::Arc;
 

@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use fencepost_types::{KeptBytes, LeaderEpoch, Millis, Offset, PartitionIndex, TopicName, Uuid};
 
 use crate::{GroupId, InstanceId, MemberId};
@@ -83,6 +84,17 @@ pub enum GroupRecord {
         regex: Arc<str>,
         /// The topics.
         value: Option<ResolvedRegex>,
+    },
+    /// A record of a share group (types 10 to 15) or a streams group (17, and 19 to 23). Only tombstones are written.
+    Unserved {
+        /// The group.
+        group: GroupId,
+        /// The record's type.
+        record_type: i16,
+        /// The member, if the key of that type has one.
+        member: Option<MemberId>,
+        /// The value as it is in the log.
+        value: Option<Bytes>,
     },
 }
 

@@ -1,6 +1,7 @@
 //! The group coordinator of one partition of `__consumer_offsets`.
 
 use alloc::borrow::Cow;
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
 use fencepost_types::Now;
@@ -10,6 +11,7 @@ use crate::state::classic_group::ClassicGroup;
 use crate::state::consumer_group::ConsumerGroup;
 use crate::state::durable::{Durable, Group};
 use crate::state::soft::Volatile;
+use crate::state::unserved_group::UnservedGroup;
 use crate::{ClassicMetadata, GroupConfig, GroupId, GroupRecord};
 
 /// The groups of one partition of `__consumer_offsets`. See the crate documentation.
@@ -17,6 +19,8 @@ use crate::{ClassicMetadata, GroupConfig, GroupId, GroupRecord};
 pub struct GroupShard {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) durable: Durable,
+    /// The share and streams groups. Like `durable`, they change by replay alone.
+    pub(crate) unserved: BTreeMap<GroupId, UnservedGroup>,
     pub(crate) volatile: Volatile,
 }
 
@@ -29,12 +33,14 @@ pub(crate) enum Found<'a> {
     Classic(Cow<'a, ClassicGroup>),
     /// A consumer group.
     Consumer(&'a ConsumerGroup),
+    /// A share group or a streams group.
+    Unserved(&'a UnservedGroup),
 }
 
 impl GroupShard {
     /// A coordinator without groups, before its log is replayed.
     pub fn new(config: Arc<GroupConfig>) -> Self {
-        Self { config, durable: Durable::default(), volatile: Volatile::default() }
+        Self { config, durable: Durable::default(), unserved: BTreeMap::new(), volatile: Volatile::default() }
     }
 
     /// Replaces the configuration. Running timers keep their deadlines.
@@ -47,14 +53,14 @@ impl GroupShard {
         &self.durable
     }
 
-    /// Every group, by name.
+    /// Every classic and consumer group, by name.
     pub fn groups(&self) -> impl Iterator<Item = &GroupId> {
         self.durable.groups.keys()
     }
 
     pub(crate) fn find(&self, id: &GroupId) -> Found<'_> {
         match self.durable.groups.get(id) {
-            None => Found::Nothing,
+            None => self.unserved.get(id).map_or(Found::Nothing, Found::Unserved),
             Some(Group::Consumer(group)) => Found::Consumer(group),
             Some(Group::Classic(metadata)) => Found::Classic(match self.volatile.classic.get(id) {
                 Some(group) => Cow::Borrowed(group),

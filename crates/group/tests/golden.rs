@@ -78,21 +78,17 @@ fn reply(shard: &GroupShard, request: &Request) -> Reply {
     decision.replies.remove(0).1
 }
 
-/// storage-formats §13: what Kafka wrote is read and written back byte for byte. Share and streams groups are skipped.
+/// storage-formats §13: what Kafka wrote is read and written back byte for byte.
 /// Within an assignment Kafka's order of topics is that of a hash map, so there only the meaning is compared.
 /// Covers: golden/offsets, groups/kafka-records
 #[test]
 fn records_are_written_as_kafka_writes_them() {
-    let (mut ours, mut skipped) = (0, 0);
+    let mut count = 0;
     for (at, key, value) in records() {
         let kind = i16::from_be_bytes([key.as_ref().unwrap()[0], key.as_ref().unwrap()[1]]);
         let decoded = GroupRecord::decode(key.as_ref(), value.as_ref()).expect("well-formed");
-        let Some(decoded) = decoded else {
-            assert!((10..=15).contains(&kind) || (17..=23).contains(&kind), "type {kind} at {}", at.offset);
-            skipped += 1;
-            continue;
-        };
-        ours += 1;
+        let decoded = decoded.expect("every type is known");
+        count += 1;
         let written = decoded.encode();
         if matches!(kind, 7 | 8) && value.is_some() {
             let again = GroupRecord::decode(written.0.as_ref(), written.1.as_ref());
@@ -107,7 +103,7 @@ fn records_are_written_as_kafka_writes_them() {
             assert_eq!(written, (key, value), "at {}", at.offset);
         }
     }
-    assert_eq!((ours, skipped), (118, 18));
+    assert_eq!(count, 136);
 }
 
 /// Offsets after replaying the log: committed, aborted, still pending, overtaken (coordinator trap 31), deleted.
@@ -144,7 +140,7 @@ fn offsets_are_those_of_kafka() {
     }
 }
 
-/// The groups, types and states after replaying the log. Only the offsets of Kafka's streams group are loaded.
+/// The groups, types and states after replaying the log.
 /// Covers: golden/offsets, groups/kafka-groups
 #[test]
 fn groups_are_those_of_kafka() {
@@ -168,6 +164,8 @@ fn groups_are_those_of_kafka() {
             "modern-static:consumer:Reconciling",
             "old-requests:classic:Empty",
             "standalone:classic:Empty",
+            "sharing:share:Stable",
+            "streaming:streams:Stable",
         ]
     );
 }
@@ -201,7 +199,7 @@ fn a_stable_member_has_state_0() {
     let streams = records().into_iter().filter(|(_, key, _)| (17..=23).contains(&key.as_ref().unwrap()[1]));
     let read: Vec<_> =
         streams.map(|(_, key, value)| GroupRecord::decode(key.as_ref(), value.as_ref()).unwrap()).collect();
-    assert!(!read.is_empty() && read.iter().all(Option::is_none));
+    assert!(!read.is_empty() && read.iter().all(|it| matches!(it, Some(GroupRecord::Unserved { .. }))));
 }
 
 /// Committed offsets of every version are read: 1 with an expiry, 3 with a leader epoch, 4 with the topic's id in a

@@ -42,6 +42,7 @@ impl GroupShard {
                 group_tombstones.push(GroupRecord::GroupMetadata { group: id.clone(), value: None });
             }
             Found::Consumer(group) => group_tombstones.extend(group.tombstones(id)),
+            Found::Unserved(group) => group_tombstones.extend(self.delete_unserved(id, group)?),
         }
         decision.records.extend(self.all_tombstones(id));
         decision.records.append(&mut group_tombstones);

@@ -1,4 +1,4 @@
-//! DescribeGroups, for classic groups. A consumer group is reported as unknown.
+//! DescribeGroups, for classic groups. A group of another type is reported as unknown.
 //!
 //! Source: KIP-1043, Kafka GroupMetadataManager.describeGroups.
 
@@ -21,7 +21,7 @@ impl GroupShard {
     pub(crate) fn describe_groups(&self, token: Token, request: &DescribeGroups) -> Decided {
         let describe = |id: &GroupId| match self.find(id) {
             Found::Classic(group) => described(&group),
-            Found::Nothing | Found::Consumer(_) => dead(id, request.api_version),
+            Found::Nothing | Found::Consumer(_) | Found::Unserved(_) => dead(id, request.api_version),
         };
         Ok(Decision::answer(token, Reply::Describe(request.groups.iter().map(describe).collect())))
     }

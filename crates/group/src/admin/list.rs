@@ -18,9 +18,11 @@ impl GroupShard {
         let is_wanted = |names: &[Arc<str>], name: &str| {
             names.is_empty() || names.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
         };
-        let listed = self.durable.groups.keys().filter_map(|id| self.listed(id));
+        let listed = self.durable.groups.keys().chain(self.unserved_ids()).filter_map(|id| self.listed(id));
         let wanted = listed.filter(|group| {
-            is_wanted(&request.states, group.state) && is_wanted(&request.types, group.group_type)
+            // Kafka's filter knows this state of a streams group by another name than its listing.
+            let state = if group.state == "NotReady" { "not_ready" } else { group.state };
+            is_wanted(&request.states, state) && is_wanted(&request.types, group.group_type)
         });
         let groups: Vec<ListedGroup> = wanted.collect();
         Ok(Decision::answer(token, Reply::List(groups)))
@@ -29,6 +31,7 @@ impl GroupShard {
     fn listed(&self, id: &GroupId) -> Option<ListedGroup> {
         match self.find(id) {
             Found::Nothing => None,
+            Found::Unserved(group) => Some(self.listed_unserved(id, group)),
             Found::Classic(group) => Some(ListedGroup {
                 group: id.clone(),
                 protocol_type: group.protocol_type.clone().unwrap_or_else(|| Arc::from("")),

@@ -22,9 +22,9 @@ use crate::state::classic_group::CONSUMER_PROTOCOL_TYPE;
 use crate::state::consumer_group::{ConsumerGroup, ConsumerGroupState, ConsumerMember};
 use crate::timers::TimerKind;
 use crate::{
-    ClassicMemberProtocols, ConsumerMemberMetadata, GroupRefusal, GroupShard, Heartbeat, InstanceId,
-    JoinGroup, JoinReply, LeaveGroup, LeavingMember, MemberId, MemberState, MigrationPolicy, Reply, Soft,
-    SyncGroup, SyncReply, VisibleTopics,
+    ClassicMemberProtocols, ConsumerMemberMetadata, GroupRecord, GroupRefusal, GroupShard, Heartbeat,
+    InstanceId, JoinGroup, JoinReply, LeaveGroup, LeavingMember, MemberId, MemberState, MigrationPolicy,
+    Reply, Soft, SyncGroup, SyncReply, VisibleTopics,
 };
 
 impl GroupShard {
@@ -85,19 +85,19 @@ impl GroupShard {
         Ok(draft.answer(token, Reply::Join(reply)))
     }
 
-    /// Replaces an empty consumer group with a classic group when a classic member joins.
-    pub(crate) fn join_instead_of(
+    /// Replaces an empty group of another type, which `tombstones` delete, when a classic member joins.
+    pub(crate) fn join_in_place_of(
         &self,
         now: Now,
         token: Token,
-        group: &ConsumerGroup,
+        tombstones: Vec<GroupRecord>,
         request: &JoinGroup,
     ) -> Decided {
         if !request.member_id.is_empty() {
             return Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() });
         }
         let mut draft = self.new_classic_group(now, &request.group);
-        draft.records.splice(0..0, group.tombstones(&request.group));
+        draft.records.splice(0..0, tombstones);
         let mut decision = draft.join(token, request)?;
         decision.soft.insert(0, Soft::Forget(request.group.clone()));
         Ok(decision)

@@ -17,12 +17,12 @@ use crate::{
 };
 
 impl GroupShard {
-    /// Describes consumer groups. A classic group is reported as unknown.
+    /// Describes consumer groups. A group of another type is reported as unknown.
     pub(crate) fn consumer_describe(&self, token: Token, request: &ConsumerGroupDescribe) -> Decided {
         let describe = |id: &GroupId| match self.find(id) {
             _ if id.is_empty() => DescribedConsumerGroup::error(id.clone(), ErrorCode::InvalidGroupId, None),
             Found::Consumer(group) => self.described(id, group, &request.topics),
-            Found::Nothing | Found::Classic(_) => {
+            Found::Nothing | Found::Classic(_) | Found::Unserved(_) => {
                 let message = GroupRefusal::GroupIdNotFound { group: id.clone() }.message();
                 DescribedConsumerGroup::error(id.clone(), ErrorCode::GroupIdNotFound, message)
             }

@@ -240,6 +240,7 @@ impl ConsumerGroup {
             GroupRecord::ConsumerGroupMetadata { value: None, .. }
             | GroupRecord::ConsumerGroupPartitionMetadata { .. }
             | GroupRecord::GroupMetadata { .. }
+            | GroupRecord::Unserved { .. }
             | GroupRecord::OffsetCommit { .. } => {}
         }
     }

@@ -178,8 +178,13 @@ impl GroupShard {
         match self.find(&id) {
             Found::Consumer(group) => Ok(ConsumerDraft::new(now, &self.config, id, Cow::Borrowed(group))),
             Found::Nothing if is_joining => Ok(ConsumerDraft::new(now, &self.config, id, Cow::default())),
-            Found::Classic(group) if is_joining => self.upgrade(now, group, &request.topics),
-            Found::Nothing | Found::Classic(_) => Err(GroupRefusal::GroupIdNotFound { group: id }),
+            // An earlier release may have let a classic group take the id of a share or streams group.
+            Found::Classic(group) if is_joining && !self.unserved.contains_key(&id) => {
+                self.upgrade(now, group, &request.topics)
+            }
+            Found::Nothing | Found::Classic(_) | Found::Unserved(_) => {
+                Err(GroupRefusal::GroupIdNotFound { group: id })
+            }
         }
     }
 }

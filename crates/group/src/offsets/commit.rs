@@ -51,6 +51,16 @@ impl GroupShard {
                 let has_member_epochs = request.api_version >= GROUP_ID_NOT_FOUND_FROM;
                 fencing::validate_commit(group, committer, &request.topics, has_member_epochs)?;
             }
+            Found::Unserved(group) => {
+                let has_member_epochs = request.api_version >= GROUP_ID_NOT_FOUND_FROM;
+                self.validate_unserved_commit(
+                    &request.group,
+                    group,
+                    committer,
+                    &request.topics,
+                    has_member_epochs,
+                )?;
+            }
         }
         let kept = request.retention_ms != DEFAULT_RETENTION;
         let expire_timestamp = kept.then(|| now.wall.plus(request.retention_ms));

@@ -57,6 +57,7 @@ impl GroupShard {
                 Err(GroupRefusal::NonEmptyGroup)
             }
             Found::Classic(group) => Ok(group.subscribed_topics()),
+            Found::Unserved(unserved) => self.unserved_topics(group, unserved).map(Some),
             Found::Consumer(group) => {
                 let topics = group.subscribed_topics();
                 Ok(Some(topics.iter().map(|topic| String::from(&**topic)).collect()))

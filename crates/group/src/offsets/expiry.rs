@@ -62,7 +62,7 @@ impl GroupShard {
         let group = self.find(id);
         let age_from = age_from(&group);
         let subscribed = match &group {
-            Found::Nothing => return,
+            Found::Nothing | Found::Unserved(_) => return,
             Found::Classic(group) => group.subscribed_topics(),
             Found::Consumer(group) => {
                 let topics = group.subscribed_topics();
@@ -104,7 +104,7 @@ impl GroupShard {
 
     fn delete_if_empty(&self, id: &GroupId, group: &Found<'_>, decision: &mut GroupDecision) {
         match group {
-            Found::Nothing => {}
+            Found::Nothing | Found::Unserved(_) => {}
             Found::Classic(group) if group.is_idle() => {
                 decision.records.push(GroupRecord::GroupMetadata { group: id.clone(), value: None });
                 decision.soft.push(Soft::Forget(id.clone()));
@@ -121,7 +121,7 @@ impl GroupShard {
 
 fn age_from(group: &Found<'_>) -> AgeFrom {
     match group {
-        Found::Nothing => AgeFrom::Never,
+        Found::Nothing | Found::Unserved(_) => AgeFrom::Never,
         Found::Consumer(_) => AgeFrom::Commit,
         Found::Classic(group) => age_from_classic(group),
     }

@@ -32,7 +32,7 @@ impl GroupShard {
     pub fn membership(&self, group: &GroupId, committer: &Committer) -> Option<Membership> {
         let Committer { member_id, instance_id, .. } = committer;
         let (generation, at, rival) = match self.find(group) {
-            Found::Nothing => return None,
+            Found::Nothing | Found::Unserved(_) => return None,
             Found::Classic(group) => {
                 let holder = instance_id.as_ref().and_then(|id| group.static_members.get(id));
                 let rival = holder.filter(|id| *id != member_id).and_then(|id| group.members.get(id));
@@ -51,6 +51,10 @@ impl GroupShard {
     pub(crate) fn txn_offset_commit(&self, now: Now, token: Token, request: &TxnOffsetCommit) -> Decided {
         if request.group.is_empty() {
             return Err(GroupRefusal::InvalidGroupId);
+        }
+        // Kafka sends this error in every version.
+        if self.is_share_group(&request.group) {
+            return Err(GroupRefusal::GroupIdNotFound { group: request.group.clone() });
         }
         self.validate_txn_commit(request).map_err(|refusal| for_version(refusal, request))?;
         let (records, answer) =
@@ -71,6 +75,14 @@ impl GroupShard {
             Found::Consumer(group) => {
                 fencing::validate_commit(group, &request.committer, &request.topics, true)
             }
+            Found::Unserved(_) if request.committer.is_nobody() => Ok(()),
+            Found::Unserved(group) => self.validate_unserved_commit(
+                &request.group,
+                group,
+                &request.committer,
+                &request.topics,
+                true,
+            ),
         }
     }
 }

@@ -47,7 +47,7 @@ impl Durable {
                     self.groups.remove(group);
                 }
             }
-            GroupRecord::ConsumerGroupPartitionMetadata { .. } => {}
+            GroupRecord::ConsumerGroupPartitionMetadata { .. } | GroupRecord::Unserved { .. } => {}
             GroupRecord::ConsumerGroupMetadata { group, value: Some(_) }
             | GroupRecord::ConsumerGroupMember { group, value: Some(_), .. }
             | GroupRecord::TargetAssignmentMetadata { group, value: Some(_) }
@@ -71,6 +71,13 @@ impl Durable {
     /// Applies a transaction marker.
     pub fn replay_marker(&mut self, at: LogPosition, result: TransactionResult) {
         self.offsets.end_transaction(at.producer_id, result);
+    }
+
+    /// Makes the offsets that a deleted group has left a simple group, as a load of the compacted log would.
+    pub(crate) fn keep_offsets_of(&mut self, group: &GroupId) {
+        if self.offsets.of_group(group).next().is_some() {
+            self.groups.entry(group.clone()).or_insert_with(|| Group::Classic(ClassicMetadata::default()));
+        }
     }
 
     /// Applies an offset record, creating the group if necessary: a consumer may commit offsets without ever joining.

@@ -10,3 +10,4 @@ pub mod offsets;
 pub mod reconcile;
 pub mod soft;
 pub mod subscription;
+pub mod unserved_group;

@@ -4,3 +4,4 @@ mod properties;
 mod reconciliation;
 mod script;
 mod transcripts;
+mod unserved;

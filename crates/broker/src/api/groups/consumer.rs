@@ -59,6 +59,7 @@ pub(crate) fn heartbeat(
         return refuse(exchange, request, code);
     }
     let group_id = request.group_id.clone();
+    let is_joining = request.member_epoch == 0;
     let names = |names: Vec<String>| names.into_iter().map(Into::into).collect();
     let owned = request
         .topic_partitions
@@ -84,6 +85,10 @@ pub(crate) fn heartbeat(
         Ok(reply) => exchange.respond(heartbeat_response(reply)),
         Err(error) => {
             let error_message = match &error {
+                // A member that joins creates the group, unless a group of another type has the id.
+                AskError::Refused(group::GroupRefusal::GroupIdNotFound { group }) if is_joining => {
+                    Some(format!("Group {group} is not a consumer group."))
+                }
                 AskError::Refused(refusal) => refusal.message(),
                 AskError::Failed(_) => None,
             };

@@ -254,6 +254,7 @@ pub fn record(world: &World, record: &GroupRecord) -> String {
             Some(value) => format!("3 epoch={}", value.epoch),
             None => String::from("3 gone"),
         },
+        GroupRecord::Unserved { record_type, value, .. } => format!("{record_type}{}", none(value.is_none())),
         GroupRecord::ConsumerGroupPartitionMetadata { .. } => String::from("4 gone"),
         GroupRecord::ConsumerGroupMember { member, value, .. } => {
             format!("5 {}{}", world.mask.show(member), none(value.is_none()))
