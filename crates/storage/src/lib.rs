@@ -16,7 +16,8 @@
 //!
 //! A [`Log`] corresponds to Kafka's UnifiedLog and has one owner at a time, through the partition's lock. This crate
 //! never sleeps, reads a clock or starts a thread. Reads and successful appends do not sync: that is left to
-//! [`FlushTicket::run`], which needs no lock, and to [`Log::open`] and [`Log::close`].
+//! [`FlushTicket::run`], which needs no lock, and to [`Log::open`] and [`Log::close`]. Only the roll of a
+//! log too young for its checkpoints may sync.
 //!
 //! Invariants
 //! - L1: the `.log` files are authoritative. Every index, snapshot and leader-epoch file is derived from them, and
@@ -30,8 +31,8 @@
 //!   checking the batch it points to.
 //! - L6: no content of a file makes this crate panic or allocate more than a named limit or the file's own size.
 //! - L7: a crash leaves a prefix of the appended data that includes everything acknowledged. There are two exceptions.
-//!   In a compacted log, a gap between segments caused by a crash looks like one left by the cleaner, so the
-//!   unacknowledged data after it is kept. If a segment was removed externally, data after the gap is kept if it is
+//!   If a log became compacted after the last checkpoint, a gap between the segments that it had rolled before looks like
+//!   one left by Kafka's cleaner, so the data after it is kept. If a segment was removed externally, data after the gap is kept if it is
 //!   known to have been acknowledged. Neither applies to a replicated log.
 //! - L8: producer state outlives the data it came from; only expiry, eviction and truncation remove it.
 //! - L9: a follower stores its leader's batches unchanged, and no checkpoint is ever above what a truncation keeps.

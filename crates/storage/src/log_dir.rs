@@ -13,7 +13,7 @@ use crate::disk::{
 };
 use crate::error::StorageError;
 use crate::file_name::{PartitionDirKind, retired_dir};
-use crate::log::{Log, METADATA_FILE, Recovery};
+use crate::log::{CleanerEntries, Log, METADATA_FILE, Recovery};
 use crate::text_file::{
     MetaProperties, TEXT_FILE_BYTES_MAX, format_clean_shutdown, format_offsets, parse_clean_shutdown,
     parse_offsets, parse_partition_metadata,
@@ -80,9 +80,7 @@ impl LogOffsets {
         let (partition, limit) = (log.partition(), log.checkpoint_limit());
         self.recovery_points.insert(partition.clone(), log.recovery_point().min(limit));
         self.high_watermarks.insert(partition.clone(), log.high_watermark().min(limit));
-        if log.config().cleanup_policy.compact || log.cleaner_checkpoint().is_some() {
-            // Include logs that were never cleaned, so that recovery does not attribute a gap in them to the cleaner.
-            let clean_end = log.cleaner_checkpoint().unwrap_or(log.log_start_offset());
+        if let Some(clean_end) = log.cleaner_entry() {
             self.cleaner_checkpoints.insert(partition.clone(), clean_end.min(limit));
         }
         // The first segment implies the log start only once a power loss cannot bring back removed segments.
@@ -129,6 +127,7 @@ pub struct LogDir {
     found: BTreeSet<Checkpoint>,
     checkpoints: BTreeMap<Checkpoint, BTreeMap<TopicPartition, Offset>>,
     forgotten: Mutex<BTreeSet<TopicPartition>>,
+    cleaner_entries: CleanerEntries,
     unreadable: Vec<&'static str>,
     /// Checkpoint files that differ from their checksummed copies, with what they should contain.
     restored: Vec<(&'static str, String)>,
@@ -176,12 +175,14 @@ impl LogDir {
             found: BTreeSet::new(),
             checkpoints: BTreeMap::new(),
             forgotten: Mutex::default(),
+            cleaner_entries: CleanerEntries::default(),
             unreadable: Vec::new(),
             restored: Vec::new(),
             turn: Mutex::new(()),
             _lock: lock,
         };
         log_dir.read_checkpoints()?;
+        log_dir.cleaner_entries.lock().extend(log_dir.checkpoints[&Checkpoint::Cleaner].keys().cloned());
         Ok(log_dir)
     }
 
@@ -334,6 +335,7 @@ impl LogDir {
             cleaner_checkpoint: self.offset(Checkpoint::Cleaner, &partition),
         };
         let mut log = Log::open(self.disk.clone(), partition, topic_id, config, recovery, now)?;
+        log.cleaner_entries = self.cleaner_entries.clone();
         log.update_high_watermark(recovery.high_watermark);
         Ok(log)
     }
@@ -381,6 +383,9 @@ impl LogDir {
             replace_unsynced(&*self.disk, file, text.as_bytes())?;
         }
         self.disk.sync_dir("")?;
+        if which.contains(&Checkpoint::Cleaner) {
+            *self.cleaner_entries.lock() = offsets.cleaner_checkpoints.into_keys().collect();
+        }
         Ok(files.iter().try_for_each(|(file, text)| checkpoint_copy::write(&*self.disk, file, text))?)
     }
 

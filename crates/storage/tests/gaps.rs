@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use common::*;
+use fencepost_kit::TestDisk;
 use fencepost_records::{AppendOrigin, AppendRules, BatchBuilder, validate};
 use fencepost_storage::{
-    Checkpoint, Disk, Log, LogConfig, LogDir, LogOffsets, MemoryDisk, MetaProperties, Recovery,
+    Checkpoint, Disk, FlushScope, Log, LogConfig, LogDir, LogOffsets, MemoryDisk, MetaProperties, Recovery,
 };
 use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, TopicPartition, Uuid};
 
@@ -132,6 +133,77 @@ fn a_compacted_log_does_not_end_in_a_gap() {
     drop(log);
     disk.open("t-0/00000000000000000000.log").unwrap().truncate(kept_bytes).unwrap();
     assert_eq!(open(unclean(0)).log_end_offset(), Offset(1));
+}
+
+/// Opens the compacted log `t-0` through its log directory.
+fn open_compacted(disk: Arc<dyn Disk>) -> (LogDir, Log) {
+    let mut config = config();
+    config.cleanup_policy.compact = true;
+    let meta = MetaProperties::new("AAAAAAAAAAAAAAAAAAAAAQ", BrokerId(1), Uuid::from_u128(1));
+    let log_dir = LogDir::open(disk, meta).unwrap();
+    let log = log_dir.open_log(partition("t-0"), ID, config, at(T)).unwrap();
+    (log_dir, log)
+}
+
+fn checkpoint(log_dir: &LogDir, log: &Log) {
+    let mut offsets = LogOffsets::default();
+    offsets.add(log);
+    log_dir.write_checkpoints(&Checkpoint::ALL, || Ok(offsets)).unwrap();
+}
+
+/// A power cut leaves a prefix of a compacted log, before its first cleaner checkpoint and after it (L7).
+#[test]
+fn a_power_cut_leaves_no_gap_in_a_compacted_log() {
+    for seed in 0..200 {
+        let disk = TestDisk::new();
+        let (log_dir, mut log) = open_compacted(Arc::new(disk.clone()));
+        append(&mut log);
+        log.dirty(FlushScope::All).unwrap().run().unwrap();
+        if seed % 2 == 1 {
+            checkpoint(&log_dir, &log);
+        }
+        (1..RECORDS).for_each(|_| append(&mut log));
+        drop((log_dir, log));
+        disk.crash(seed);
+        let (_log_dir, log) = open_compacted(Arc::new(disk));
+        assert_eq!(offsets(&log), (0..log.log_end_offset().0).collect(), "seed {seed}");
+    }
+}
+
+/// Once the cleaner checkpoint names a compacted log, its rolls no longer wait for the disk.
+#[test]
+fn a_checkpointed_log_rolls_without_a_sync() {
+    let disk = TestDisk::new();
+    let (log_dir, mut log) = open_compacted(Arc::new(disk.clone()));
+    append(&mut log);
+    checkpoint(&log_dir, &log);
+    disk.faults.fail_syncs(true);
+    filled(&mut log);
+    assert!(log.segment_count() > 3);
+}
+
+/// Kafka's cleaner leaves gaps between segments, and its checkpoint may be missing. Such a log opens at every startup, and
+/// all of it stays dirty.
+#[test]
+fn a_cleaners_gap_without_a_checkpoint_stays_accepted() {
+    let (disk, begin, end) = with_gap();
+    for startup in 0..4 {
+        let (log_dir, mut log) = open_compacted(Arc::new(disk.clone()));
+        assert_eq!(offsets(&log), (0..begin).chain(end..RECORDS).collect(), "startup {startup}");
+        assert_eq!(log.cleaner_checkpoint(), None);
+        log.close().unwrap();
+        checkpoint(&log_dir, &log);
+        if startup % 2 == 1 {
+            log_dir.mark_clean(0).unwrap();
+        }
+    }
+    let (log_dir, mut log) = open_compacted(Arc::new(disk.clone()));
+    log.update_config(config());
+    checkpoint(&log_dir, &log);
+    let meta = log_dir.meta().clone();
+    drop((log_dir, log));
+    let log_dir = LogDir::open(Arc::new(disk), meta).unwrap();
+    log_dir.open_log(partition("t-0"), ID, config(), at(T)).expect("also once it is no longer compacted");
 }
 
 /// The log directory passes the checkpointed high watermark to recovery.

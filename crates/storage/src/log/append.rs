@@ -201,11 +201,12 @@ impl Log {
     /// Closes the active segment and begins a new one at the log end. Takes the producer snapshot for that offset
     /// first.
     pub(super) fn roll(&mut self, now: Millis) -> DiskResult<()> {
-        let (disk, is_first) = (self.disk.clone(), self.segments.len() == 1);
-        let active = self.segments.last_mut().expect("a log with a directory has a segment");
-        if active.base_offset == self.log_end_offset {
+        if self.active_segment_base() == self.log_end_offset {
             return Ok(());
         }
+        self.sync_before_roll()?;
+        let (disk, is_first) = (self.disk.clone(), self.segments.len() == 1);
+        let active = self.segments.last_mut().expect("a log with a directory has a segment");
         if self.config.is_replicated && is_first && self.sync.owes_creation() {
             // A first segment that a power loss drops would look like retention, and never be fetched again.
             disk.sync_dir(&self.directory)?;

@@ -3,6 +3,7 @@
 mod aborts;
 mod append;
 mod clean;
+mod cleaner_entry;
 mod count;
 mod epoch_check;
 mod follow;
@@ -52,6 +53,7 @@ use clean::Replacing;
 use position::KnownPositions;
 use sync::{SyncState, SyncStep};
 
+pub(crate) use cleaner_entry::CleanerEntries;
 pub(crate) use order::{BatchOrder, Gaps};
 pub(crate) use snapshots::read_snapshot;
 
@@ -85,6 +87,10 @@ pub struct Log {
     sync: SyncState,
     /// The first dirty offset; `None` if the log was never cleaned.
     cleaner_checkpoint: Option<Offset>,
+    /// Whether the cleaner checkpoint on the disk names this log.
+    pub(crate) cleaner_entries: CleanerEntries,
+    /// Where the last gap between segments ends, if the log was opened with one and without a cleaner checkpoint.
+    unrecorded_gap_end: Option<Offset>,
     /// Set while the checkpoints are lowered for a truncation.
     checkpoint_limit: Option<Offset>,
     /// Shared with all that read the files without the lock, and revoked by the next truncation.
@@ -126,6 +132,8 @@ impl Log {
             unusable_windows: None,
             sync: SyncState::new(offset),
             cleaner_checkpoint: None,
+            cleaner_entries: CleanerEntries::default(),
+            unrecorded_gap_end: None,
             checkpoint_limit: None,
             lease: Lease::default(),
             report: RecoveryReport::default(),

@@ -77,6 +77,7 @@ impl Log {
             listed => listed?,
         };
         log.cleaner_checkpoint = recovery.cleaner_checkpoint;
+        log.cleaner_entries.lock().extend(recovery.cleaner_checkpoint.map(|_| log.partition.clone()));
         log.check_metadata(recovery.durable_end())?;
         let live = settle(&*log.disk, &log.directory)?;
         log.snapshots = live.snapshots.clone();
@@ -130,6 +131,7 @@ impl Log {
         self.repair_aborts(&faults, first_recovered, now.wall)?;
         self.fold(first_recovered, recovery, now.wall)?;
         self.check_end(recovery)?;
+        self.note_unrecorded_gap()?;
         if is_epoch_file_lost || self.lacks_first_epoch(recovery.log_start_offset)? {
             self.rebuild_epochs()?;
         } else if !self.is_metadata() {
@@ -301,7 +303,7 @@ impl Log {
     ///   but not durable, the later data is kept and the gap is reported. Gaps below the log start are ignored.
     /// - Kafka's cleaner also leaves gaps. A gap is attributed to it if it is below the cleaner checkpoint, under any
     ///   current policy, or if a batch follows it in a compacted log without a checkpoint. Our cleaner leaves no gaps
-    ///   between segments, and only a young log lacks its checkpoint.
+    ///   between segments, and neither does a crash while the checkpoint is lacking (see [`Log::sync_before_roll`]).
     /// - A replicated log keeps nothing after a gap that a crash may have caused, or it would differ from its leader forever.
     /// - If the segment starts earlier, truncation had removed it and the crash brought it back, so it is dropped.
     ///

@@ -1,0 +1,73 @@
+//! A log's entry in the cleaner checkpoint, by which recovery tells a cleaner's gap from lost records.
+//!
+//! Kafka's cleaner leaves gaps between segments before it writes that entry. So in a compacted log without one, recovery
+//! keeps whatever follows a gap. Two rules make that safe: such a log rolls so that a power loss cannot leave a gap, and it
+//! gets no entry that would turn an accepted gap into damage.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use fencepost_types::{Offset, TopicPartition};
+
+use super::Log;
+use crate::disk::{DiskError, DiskErrorKind, DiskResult};
+
+/// The partitions that the cleaner checkpoint on the disk names. A log directory shares it with its logs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CleanerEntries(Arc<Mutex<BTreeSet<TopicPartition>>>);
+
+impl CleanerEntries {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Log {
+    /// What the cleaner checkpoint should say about this log, if anything.
+    pub(crate) fn cleaner_entry(&self) -> Option<Offset> {
+        let is_compacted = self.config.cleanup_policy.compact;
+        let clean_end = self.cleaner_checkpoint.unwrap_or(self.log_start_offset);
+        match self.unrecorded_gap_end.filter(|gap_end| *gap_end > clean_end) {
+            // An entry at the gap would make the cleaner skip the keys below it, and a deleted value could come back.
+            Some(_) if is_compacted => None,
+            Some(gap_end) => Some(gap_end.min(self.log_end_offset)),
+            // A log that was never cleaned has an entry too, so that recovery does not attribute a gap to the cleaner.
+            None => (is_compacted || self.cleaner_checkpoint.is_some()).then_some(clean_end),
+        }
+    }
+
+    /// Remembers the last gap that recovery has accepted for want of an entry.
+    pub(super) fn note_unrecorded_gap(&mut self) -> DiskResult<()> {
+        if !self.config.cleanup_policy.compact || self.cleaner_checkpoint.is_some() {
+            return Ok(());
+        }
+        for (segment, next) in self.segments.iter().zip(self.segments.iter().skip(1)).rev() {
+            if segment.end_by_headers()?.is_some_and(|end| self.is_gap(end, next.base_offset)) {
+                self.unrecorded_gap_end = Some(next.base_offset);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the active segment durable before the next one exists, if recovery would take its lost end for a cleaner's gap.
+    /// The durable end stays, because requests wait for the sync round that moves it.
+    pub(super) fn sync_before_roll(&self) -> DiskResult<()> {
+        let is_ambiguous = self.config.cleanup_policy.compact
+            && !self.config.is_replicated
+            && !self.cleaner_entries.lock().contains(&self.partition);
+        let Some(active) = self.segments.last().filter(|_| is_ambiguous) else { return Ok(()) };
+        if self.durable_end() >= self.log_end_offset {
+            return Ok(());
+        }
+        let synced = active.log.sync().and_then(|()| self.disk.sync_dir(&self.directory));
+        // A sync that lacked space may have dropped pages, and a retry would not report that.
+        synced.map_err(|error| match error.kind {
+            DiskErrorKind::NoSpace => DiskError { kind: DiskErrorKind::Io, ..error },
+            DiskErrorKind::NotFound
+            | DiskErrorKind::Locked
+            | DiskErrorKind::NoHandles
+            | DiskErrorKind::Io => error,
+        })
+    }
+}
