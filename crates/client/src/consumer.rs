@@ -16,14 +16,51 @@ pub const LATEST: i64 = -1;
 /// The timestamp that asks for the log start offset.
 pub const EARLIEST: i64 = -2;
 
+/// The first ListOffsets with an isolation level.
+const ISOLATION_VERSION_MIN: i16 = 2;
+
+/// A partition's entry in a ListOffsets response.
+pub(crate) struct Listed {
+    offset: Offset,
+    pub(crate) timestamp: i64,
+}
+
 impl Cluster {
     /// The first offset of each partition with a time at or after `timestamp`; [`Offset::NONE`] if there is none.
+    ///
+    /// Kafka can answer "none" although records match, so that answer is confirmed, if need be by reading the partition.
+    /// It is an error if that fails or takes longer than the API timeout.
     pub async fn list_offsets(
         &self,
         partitions: &[TopicPartition],
         timestamp: i64,
         isolation: Isolation,
     ) -> BTreeMap<TopicPartition, Result<Offset, ClientError>> {
+        let mut offsets = self.unconfirmed_offsets(partitions, timestamp, isolation).await;
+        if timestamp >= 0 {
+            self.confirm_misses(&mut offsets, timestamp, isolation).await;
+        }
+        offsets
+    }
+
+    /// The offsets as the leaders give them.
+    pub(crate) async fn unconfirmed_offsets(
+        &self,
+        partitions: &[TopicPartition],
+        timestamp: i64,
+        isolation: Isolation,
+    ) -> BTreeMap<TopicPartition, Result<Offset, ClientError>> {
+        let listed = self.ask_offsets(partitions, timestamp, isolation, ISOLATION_VERSION_MIN).await;
+        listed.into_iter().map(|(partition, listed)| (partition, listed.map(|it| it.offset))).collect()
+    }
+
+    pub(crate) async fn ask_offsets(
+        &self,
+        partitions: &[TopicPartition],
+        timestamp: i64,
+        isolation: Isolation,
+        version_min: i16,
+    ) -> BTreeMap<TopicPartition, Result<Listed, ClientError>> {
         let partition = |partition_index| list_offsets_request::Partitions {
             partition_index,
             timestamp,
@@ -46,14 +83,13 @@ impl Cluster {
                     offsets.push((
                         TopicPartition::new(&*topic.name, it.partition_index),
                         it.error_code,
-                        Offset(it.offset),
+                        Listed { offset: Offset(it.offset), timestamp: it.timestamp },
                     ));
                 }
             }
             offsets
         };
-        // Version 1 has no isolation level.
-        self.at_versions(2..=i16::MAX).to_leaders(partitions, build, split).await
+        self.at_versions(version_min..=i16::MAX).to_leaders(partitions, build, split).await
     }
 
     /// Fetches once from each position. Each leader waits up to `max_wait_ms` for data.

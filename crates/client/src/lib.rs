@@ -32,6 +32,7 @@ pub mod json;
 mod link;
 pub mod producer;
 pub mod requests;
+mod time_search;
 
 pub use apis::{Apis, usual_version};
 pub use blocking::{Connection, Options, TransactionalProducer, read_committed};

@@ -10,5 +10,6 @@ mod dump_log;
 mod explain;
 mod migration;
 mod support;
+mod time_search;
 mod traffic;
 mod txn;
