@@ -22,6 +22,8 @@ use systemd::Systemd;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// How long systemd is asked to wait whenever startup has made progress.
 const START_EXTENSION_US: u32 = 300_000_000;
+/// How long systemd is asked to wait with each line about a shutdown. `fencepost.shutdown.timeout.ms` is then the only limit.
+const STOP_EXTENSION_US: u32 = 30_000_000;
 
 /// Runs a broker until a signal or a fatal error stops it. `reread` gives the settings for SIGHUP, and `on_ready` runs before
 /// systemd is told.
@@ -163,7 +165,8 @@ impl Process<'_> {
 
     /// Stops cleanly. The time limit or a second signal ends the process at once, which is as safe as a crash.
     async fn stop(&mut self, server: Server) -> anyhow::Result<()> {
-        self.systemd.notify(&[NotifyState::Stopping], "stopping");
+        self.systemd
+            .notify(&[NotifyState::Stopping, NotifyState::ExtendTimeoutUsec(STOP_EXTENSION_US)], "stopping");
         let (begun, limit) = (Instant::now(), server.shutdown_timeout());
         let (mut overdue, mut ticks) =
             (pin!(sleep(limit)), interval_at(begun + PROGRESS_INTERVAL, PROGRESS_INTERVAL));
@@ -174,7 +177,7 @@ impl Process<'_> {
                 _ = ticks.tick() => {
                     let status = format!("stopping: {:.0} s left", limit.saturating_sub(begun.elapsed()).as_secs_f64());
                     tracing::info!("{status}; a second signal exits at once");
-                    self.systemd.notify(&[], &status);
+                    self.systemd.notify(&[NotifyState::ExtendTimeoutUsec(STOP_EXTENSION_US)], &status);
                 }
                 stopped = &mut stopping => {
                     stopped??;

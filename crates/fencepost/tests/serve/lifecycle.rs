@@ -2,6 +2,7 @@
 
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use fencepost_client::protocol::messages::{DescribeTransactionsRequest, EndTxnRequest};
 use fencepost_client::types::Millis;
@@ -43,6 +44,26 @@ fn a_slow_shutdown_is_cut_short() {
         assert!(process.read_log_until(" ready ").contains("last_shutdown=unclean partitions=5"));
         let fetched = SocketClient::connect(process.address).call(12, &requests::fetch("t", 0, 4, 0));
         assert_eq!(fetched.responses[0].partitions[0].high_watermark, 4);
+    }
+}
+
+/// `timeout` signals its child and then the whole process group, and so does a terminal under `sudo`.
+#[test]
+fn a_signal_that_arrives_twice_is_one_request() {
+    for signal in ["TERM", "INT"] {
+        // An attempt counts only if this test was quick enough to send the two signals within a second.
+        let attempt = || {
+            let mut process = Serve::ephemeral().start();
+            let _client = deaf_client(&process);
+            let begun = Instant::now();
+            process.send_signal(signal);
+            process.read_log_until("stopping signal=");
+            process.send_signal(signal);
+            let is_quick = begun.elapsed() < Duration::from_millis(500);
+            is_quick.then(|| process.signal("CONT"))
+        };
+        let ended = (0..20).find_map(|_| attempt()).unwrap();
+        assert!(ended.status.success() && ended.stderr.contains(" stopped "), "{ended:?}");
     }
 }
 
@@ -102,7 +123,7 @@ impl Manager {
         let mut bytes = [0; 512];
         let count = self.0.recv(&mut bytes).unwrap();
         match String::from_utf8_lossy(&bytes[..count]) {
-            message if message.starts_with("EXTEND_TIMEOUT_USEC=") => self.expect(start),
+            message if message.contains("STATUS=starting") => self.expect(start),
             message => assert!(message.starts_with(start), "{message}"),
         }
     }
@@ -120,8 +141,8 @@ fn systemd_follows_the_broker() {
     manager.expect("READY=1\n");
     let _client = deaf_client(&process);
     let ended = process.signal("TERM");
-    manager.expect("STOPPING=1\n");
-    manager.expect("STATUS=stopping: 2");
+    manager.expect("STOPPING=1\nEXTEND_TIMEOUT_USEC=30000000\n");
+    manager.expect("EXTEND_TIMEOUT_USEC=30000000\nSTATUS=stopping: 2");
     assert!(
         ended.status.success() && ended.stderr.contains("limit_ms=25000") && ended.stderr.contains(" s left"),
         "{ended:?}"
