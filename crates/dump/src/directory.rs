@@ -7,7 +7,7 @@ use crate::index_file::{bad_name, dump_offset_index, dump_time_index};
 use crate::kind::{FileKind, base_offset, file_name, leftover_of, snapshot_id};
 use crate::log_file::dump_log;
 use crate::options::DumpOptions;
-use crate::output::{Output, Stop, Walked};
+use crate::output::{Output, Stop, Summary, Walked};
 use crate::partition_check::PartitionCheck;
 use crate::problem::{KafkaSays, Problem};
 use crate::producer_windows::dump_producer_windows;
@@ -22,6 +22,8 @@ pub(crate) struct Run<'a, 'o> {
     pub(crate) disk: &'a dyn Disk,
     pub(crate) options: &'a DumpOptions,
     pub(crate) output: &'a mut Output<'o>,
+    /// Whether any file was of a known type.
+    pub(crate) has_checked: bool,
 }
 
 impl Run<'_, '_> {
@@ -31,6 +33,16 @@ impl Run<'_, '_> {
             Ok(entries) => self.directory(path.trim_end_matches('/'), &entries, true),
             Err(_) => self.file(path, None),
         }
+    }
+
+    /// Ends the run. A check that has read nothing gives no all-clear, because its paths were probably wrong.
+    pub(crate) fn finish(&mut self) -> Walked {
+        let Summary { files, errors, .. } = self.output.summary;
+        if self.options.problems_only && !self.has_checked && files > 0 && errors == 0 {
+            let text = "no path is a log directory, a partition directory or a file of one";
+            self.output.problem(&Problem::error("nothing-checked", text))?;
+        }
+        self.output.finish()
     }
 
     /// Dumps a partition directory or, if `is_outer`, possibly a log directory with its partition
@@ -160,11 +172,15 @@ impl Run<'_, '_> {
             bytes: opened.as_ref().ok().map(FileWindow::bytes),
         };
         self.output.file(head.clone())?;
-        if kind == FileKind::Unknown || (self.options.like_kafka && !kind.is_known_to_kafka()) {
+        let is_unknown = kind == FileKind::Unknown || (self.options.like_kafka && !kind.is_known_to_kafka());
+        // Kafka's tool ignores a name of an unknown type without looking whether the file exists.
+        let is_as_kafka = self.options.like_kafka && !self.options.problems_only;
+        if is_unknown && (opened.is_ok() || is_as_kafka) {
             let says = KafkaSays::Aside(format!("Ignoring unknown file {path}"));
             let problem = Problem::notice("unknown-file", "unknown file type");
             return self.output.problem(&problem.kafka(says));
         }
+        self.has_checked = true;
         let walked = match opened {
             Ok(file) => self.content(file, &head, check),
             Err(error) => Err(Stop::Disk(error)),

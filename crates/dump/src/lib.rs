@@ -60,8 +60,8 @@ pub fn dump(
     sink: &mut dyn Sink,
 ) -> Result<Summary, fmt::Error> {
     let mut output = output::Output::new(sink, options.problems_only, options.like_kafka);
-    let mut run = directory::Run { disk, options, output: &mut output };
-    let walked = paths.iter().try_for_each(|path| run.path(path)).and_then(|()| output.finish());
+    let mut run = directory::Run { disk, options, output: &mut output, has_checked: false };
+    let walked = paths.iter().try_for_each(|path| run.path(path)).and_then(|()| run.finish());
     match walked {
         Err(output::Stop::Output(error)) => Err(error),
         // Disk errors are reported per file, so this can only be a run that stopped where Kafka's tool

@@ -1,10 +1,11 @@
 //! `fencepost dump-log`: prints and checks the files of a log directory. It never writes to them.
 
 use std::fmt::{self, Write as _};
-use std::io::{self, BufWriter, ErrorKind, Write};
+use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
 
 use clap::{Args, ValueEnum};
 use fencepost_cli::{Failure, OUTPUT_VERSION, Program, Session, Spec};
+use fencepost_inspect::text::escape;
 use fencepost_server::dump::render::{JsonText, KafkaText, NdjsonText, TableText};
 use fencepost_server::dump::{Decoder, DumpOptions, Summary, dump, working_directory};
 
@@ -18,8 +19,11 @@ pub struct DumpLogArguments {
     #[arg(long, value_name = "FILE,…", value_delimiter = ',')]
     files: Vec<String>,
     /// Output format: a table, one with records, one JSON document, one JSON object per line, or kafka-dump-log's text.
-    #[arg(long = "output", short = 'o', visible_alias = "format", value_enum, default_value_t = Format::Table)]
-    format: Format,
+    #[arg(long, short = 'o', value_name = "FORMAT", value_enum, default_value_t = Format::Table)]
+    output: Format,
+    /// The same, except that json is the bare array of files, without the envelope.
+    #[arg(long, value_enum, conflicts_with = "output")]
+    format: Option<Format>,
     /// Check everything and print only problems; exit with status 1 if there are errors.
     #[arg(long)]
     problems: bool,
@@ -87,10 +91,13 @@ impl Program for DumpLogArguments {
 fn run(arguments: &DumpLogArguments, session: &Session) -> Result<(), Failure> {
     let paths: Vec<String> = arguments.paths.iter().chain(&arguments.files).cloned().collect();
     let options = arguments.options();
-    let mut out = Text::new(io::stdout().lock());
-    let mut aside = Text::new(io::stderr().lock());
-    let dumped = match arguments.format {
+    // Kafka's text has the raw bytes of records, which only a pipe or a file may get. The other formats are escaped already.
+    let is_raw = arguments.format() == Format::Kafka;
+    let mut out = Text::new(io::stdout().lock(), is_raw && io::stdout().is_terminal());
+    let mut aside = Text::new(io::stderr().lock(), is_raw && io::stderr().is_terminal());
+    let dumped = match arguments.format() {
         Format::Table | Format::Wide => dump(&paths, &options, &mut TableText::new(&mut out)),
+        Format::Json if arguments.format.is_some() => dump(&paths, &options, &mut JsonText::new(&mut out)),
         Format::Json => write!(out, r#"{{"version":{OUTPUT_VERSION},"command":"dump-log","data":"#)
             .and_then(|()| dump(&paths, &options, &mut JsonText::new(&mut out)))
             .and_then(|summary| out.write_str("}\n").map(|()| summary)),
@@ -103,13 +110,25 @@ fn run(arguments: &DumpLogArguments, session: &Session) -> Result<(), Failure> {
         (Err(error), _) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         (Err(error), _) => Err(error.into()),
         (Ok(()), Err(error)) => Err(Failure::local(error)),
-        (Ok(()), Ok(summary)) => verdict(&summary, arguments, session),
+        (Ok(()), Ok(summary)) => verdict(&summary, &paths, arguments, session),
     }
 }
 
-fn verdict(summary: &Summary, arguments: &DumpLogArguments, session: &Session) -> Result<(), Failure> {
+fn verdict(
+    summary: &Summary,
+    paths: &[String],
+    arguments: &DumpLogArguments,
+    session: &Session,
+) -> Result<(), Failure> {
     if let Some(exception) = &summary.died_of {
         return Err(Failure::found(exception));
+    }
+    // Kafka's tool exits with 0 after it has ignored a path.
+    if arguments.format() != Format::Kafka {
+        for path in paths {
+            std::fs::metadata(path)
+                .map_err(|error| Failure::found(format!("cannot read {path}: {error}")))?;
+        }
     }
     if !arguments.problems {
         return Ok(());
@@ -119,16 +138,20 @@ fn verdict(summary: &Summary, arguments: &DumpLogArguments, session: &Session) -
         return Err(Failure::found(format!("{errors} errors in {files} files and directories"))
             .hint("`fencepost help storage` explains what a broker does about each"));
     }
-    if *notices == 0 && arguments.format == Format::Table {
+    if *notices == 0 && arguments.format() == Format::Table {
         session.write(format!("nothing is wrong with {files} files and directories\n").as_bytes())?;
     }
     Ok(())
 }
 
 impl DumpLogArguments {
+    fn format(&self) -> Format {
+        self.format.unwrap_or(self.output)
+    }
+
     fn options(&self) -> DumpOptions {
         DumpOptions {
-            deep_iteration: self.deep_iteration || self.format == Format::Wide,
+            deep_iteration: self.deep_iteration || self.format() == Format::Wide,
             print_data_log: self.print_data_log,
             verify_index_only: self.verify_index_only,
             index_sanity_check: self.index_sanity_check,
@@ -138,7 +161,7 @@ impl DumpLogArguments {
             max_bytes: self.max_bytes.unwrap_or(u64::MAX),
             max_message_size: self.max_message_size,
             problems_only: self.problems,
-            like_kafka: self.format == Format::Kafka,
+            like_kafka: self.format() == Format::Kafka,
         }
     }
 
@@ -156,12 +179,21 @@ impl DumpLogArguments {
 /// Adapts stdout or stderr to `fmt::Write`. An I/O error stops the output and is returned by `end`.
 struct Text<W: Write> {
     out: BufWriter<W>,
+    escapes: bool,
     failed: Option<io::Error>,
 }
 
 impl<W: Write> Text<W> {
-    fn new(out: W) -> Self {
-        Self { out: BufWriter::new(out), failed: None }
+    fn new(out: W, escapes: bool) -> Self {
+        Self { out: BufWriter::new(out), escapes, failed: None }
+    }
+
+    fn write(&mut self, text: &str) -> io::Result<()> {
+        if !self.escapes {
+            return self.out.write_all(text.as_bytes());
+        }
+        let lines: Vec<_> = text.split('\n').map(escape).collect();
+        self.out.write_all(lines.join("\n").as_bytes())
     }
 
     fn end(mut self) -> io::Result<()> {
@@ -172,9 +204,25 @@ impl<W: Write> Text<W> {
 
 impl<W: Write> fmt::Write for Text<W> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.out.write_all(text.as_bytes()).map_err(|error| {
+        self.write(text).map_err(|error| {
             self.failed = Some(error);
             fmt::Error
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kafkas_text_is_escaped_only_for_a_terminal() {
+        for (is_terminal, expected) in [(true, "a\\u{1b}[2J\\u{9b}\nb"), (false, "a\x1b[2J\u{9b}\nb")] {
+            let mut bytes = Vec::new();
+            let mut out = Text::new(&mut bytes, is_terminal);
+            out.write_str("a\x1b[2J\u{9b}\nb").unwrap();
+            out.end().unwrap();
+            assert_eq!(bytes, expected.as_bytes());
+        }
     }
 }

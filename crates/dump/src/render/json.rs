@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Write};
 
+use super::printable::Printable;
 use crate::Json;
 use crate::output::Sink;
 use crate::problem::{Problem, Severity};
@@ -9,14 +10,14 @@ use crate::row::{FileHead, Row};
 
 /// Writes one object per line for each file, row and problem, with `type` and `file` fields.
 pub struct NdjsonText<'a> {
-    out: &'a mut dyn Write,
+    out: Printable<'a>,
     path: String,
 }
 
 impl<'a> NdjsonText<'a> {
     /// Writes to `out`.
     pub fn new(out: &'a mut dyn Write) -> Self {
-        Self { out, path: String::new() }
+        Self { out: Printable::json(out), path: String::new() }
     }
 
     fn line(&mut self, name: &'static str, fields: Vec<(&'static str, Json)>) -> fmt::Result {
@@ -47,7 +48,7 @@ impl Sink for NdjsonText<'_> {
 
 /// Writes one document: a list of files, each with its rows and problems in order, one per line.
 pub struct JsonText<'a> {
-    out: &'a mut dyn Write,
+    out: Printable<'a>,
     has_file: bool,
     has_row: bool,
 }
@@ -55,7 +56,7 @@ pub struct JsonText<'a> {
 impl<'a> JsonText<'a> {
     /// Writes to `out`.
     pub fn new(out: &'a mut dyn Write) -> Self {
-        Self { out, has_file: false, has_row: false }
+        Self { out: Printable::json(out), has_file: false, has_row: false }
     }
 
     fn item(&mut self, name: &'static str, fields: Vec<(&'static str, Json)>) -> fmt::Result {

@@ -2,6 +2,7 @@
 
 mod json;
 mod kafka;
+mod printable;
 mod table;
 
 pub use json::{JsonText, NdjsonText};

@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Write};
 
+use super::printable::Printable;
 use crate::output::Sink;
 use crate::problem::{Problem, Severity};
 use crate::row::{BatchRow, ControlRow, FileHead, ProducerRow, RecordRow, Row};
@@ -13,7 +14,7 @@ const WIDTH_MAX: usize = 40;
 
 /// Writes a table for each file.
 pub struct TableText<'a> {
-    out: &'a mut dyn Write,
+    out: Printable<'a>,
     has_file: bool,
     /// The kind of the buffered rows.
     kind: &'static str,
@@ -28,7 +29,7 @@ impl<'a> TableText<'a> {
     /// Writes to `out`.
     pub fn new(out: &'a mut dyn Write) -> Self {
         Self {
-            out,
+            out: Printable::text(out),
             has_file: false,
             kind: "",
             waiting: Vec::new(),
@@ -78,7 +79,7 @@ impl Sink for TableText<'_> {
         self.shapes.clear();
         let blank = if self.has_file { "\n" } else { "" };
         self.has_file = true;
-        write!(self.out, "{blank}{} ({}", file.path, file.kind.name())?;
+        write!(self.out, "{blank}{} ({}", one_line(&file.path), file.kind.name())?;
         if let Some(bytes) = file.bytes {
             write!(self.out, ", {bytes} bytes")?;
         }
@@ -127,7 +128,7 @@ impl Sink for TableText<'_> {
                 '-'
             }
         };
-        writeln!(self.out, "{mark} {}: {}", problem.name, problem.text)
+        writeln!(self.out, "{mark} {}: {}", problem.name, one_line(&problem.text))
     }
 
     fn finish(&mut self) -> fmt::Result {

@@ -70,9 +70,74 @@ fn problems_are_an_exit_status() {
     assert_eq!(fs::read(&log).unwrap(), bytes);
 
     let within = testdata().join("files/coordinator/__transaction_state-0");
-    let decoded = dump_log(&within, &["--print-data-log", "--format", "json", "00000000000000000000.log"]);
+    let decoded = dump_log(&within, &["--print-data-log", "-o", "json", "00000000000000000000.log"]);
     assert_eq!(serde_json::from_slice::<serde_json::Value>(&decoded.stdout).unwrap()["command"], "dump-log");
     assert!(text(&decoded.stdout).contains("\"transactionalId\":\"expired-empty\""));
+}
+
+/// `--format json` is the bare array, and `-o json` has it in the envelope.
+#[test]
+fn each_spelling_of_json_keeps_its_shape() {
+    let (directory, _) = copied("unclean/faults/as-killed-0");
+    let json = |option: &[&str]| -> serde_json::Value {
+        serde_json::from_slice(&dump_log(directory.path(), &[option, &["t-0"]].concat()).stdout).unwrap()
+    };
+    let array = json(&["--format", "json"]);
+    assert_eq!(array[0]["file"], "t-0");
+    assert_eq!(json(&["--format=json"]), array);
+    for option in ["-o", "--output"] {
+        assert_eq!(
+            json(&[option, "json"]),
+            serde_json::json!({"version": 1, "command": "dump-log", "data": array})
+        );
+    }
+}
+
+/// A typing error in a path must not pass for a sound directory.
+#[test]
+fn what_was_not_read_gets_no_all_clear() {
+    let (directory, _) = copied("unclean/faults/as-killed-0");
+    fs::create_dir(directory.path().join("empty")).unwrap();
+    fs::write(directory.path().join("notes.txt"), "").unwrap();
+    for (line, cause) in [
+        ("--problems missing", "unreadable"),
+        ("--problems missing/", "unreadable"),
+        ("--problems t-0 missing", "unreadable"),
+        ("--problems -o json missing", "unreadable"),
+        ("--problems -o kafka missing", "IOException"),
+        ("--problems empty", "nothing-checked"),
+        ("--problems notes.txt", "nothing-checked"),
+        ("missing", "cannot read missing"),
+        ("t-0 missing.log", "cannot read missing.log"),
+    ] {
+        let output = dump_log(directory.path(), &line.split(' ').collect::<Vec<_>>());
+        let said = [text(&output.stdout), text(&output.stderr)].concat();
+        assert!(output.status.code() == Some(1) && said.contains(cause), "{line}: {said}");
+    }
+    assert!(dump_log(directory.path(), &["--problems", "t-0", "empty", "notes.txt"]).status.success());
+}
+
+/// Records, the names of files and the lines of text files reach a terminal as text, and JSON keeps their values.
+#[test]
+fn control_characters_are_escaped() {
+    let odd = "\u{9b}2J\u{7f}\u{1b}[H";
+    let directory = tempfile::tempdir().unwrap();
+    let partition = directory.path().join(odd);
+    fs::create_dir(&partition).unwrap();
+    let batch = fencepost_kit::plain_batch(fencepost_client::types::Millis(1), &[odd]);
+    fs::write(partition.join("00000000000000000000.log"), batch).unwrap();
+    fs::write(partition.join("meta.properties"), format!("key={odd}\n")).unwrap();
+    fs::write(partition.join(odd), "").unwrap();
+    for format in ["-ojson", "--format=json", "-ondjson", "-otable", "-owide"] {
+        let output = dump_log(directory.path(), &["--print-data-log", format, odd]);
+        let said = text(&output.stdout);
+        assert!(
+            said.contains("2J") && !said.contains(|c: char| c.is_control() && c != '\n'),
+            "{format}: {said:?}"
+        );
+    }
+    let output = dump_log(directory.path(), &["--format=json", odd]);
+    assert_eq!(serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap()[0]["file"], odd);
 }
 
 /// A missing path is a usage error. A closed output pipe is not an error.

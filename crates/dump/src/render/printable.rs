@@ -1,0 +1,32 @@
+//! Keeps the control characters in records, files and their names from reaching a terminal.
+
+use std::fmt::{self, Write};
+
+/// Escapes every control character but the line feed in what is written through it.
+pub(super) struct Printable<'a> {
+    out: &'a mut dyn Write,
+    escape: fn(&mut dyn Write, char) -> fmt::Result,
+}
+
+impl<'a> Printable<'a> {
+    /// For JSON, whose own rules let those from U+007F to U+009F pass. They occur only inside strings.
+    pub(super) fn json(out: &'a mut dyn Write) -> Self {
+        Self { out, escape: |out, c| write!(out, "\\u{:04X}", u32::from(c)) }
+    }
+
+    /// For tables.
+    pub(super) fn text(out: &'a mut dyn Write) -> Self {
+        Self { out, escape: |out, c| write!(out, "{}", c.escape_default()) }
+    }
+}
+
+impl Write for Printable<'_> {
+    fn write_str(&mut self, mut text: &str) -> fmt::Result {
+        while let Some((at, c)) = text.char_indices().find(|(_, c)| c.is_control() && *c != '\n') {
+            self.out.write_str(&text[..at])?;
+            (self.escape)(self.out, c)?;
+            text = &text[at + c.len_utf8()..];
+        }
+        self.out.write_str(text)
+    }
+}
