@@ -12,6 +12,7 @@ use fencepost_records::{Batch, BatchError, BatchHeader, Batches, EndTxnMarker, R
 use fencepost_types::{Millis, Offset};
 
 use crate::ClientError;
+pub use crate::blocking::read_committed;
 use crate::requests::code;
 
 /// The most headers of one record. A header can take two bytes in a batch, but hundreds as JSON.

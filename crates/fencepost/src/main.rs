@@ -6,12 +6,14 @@
 //!
 //! Invariants
 //! - M1: stdout carries the ready line and what a command was asked to print; everything else goes to stderr.
-//! - M2: SIGTERM and SIGINT cause a clean shutdown with exit code 0; a second such signal exits immediately.
-//!   A failure during or after startup prints one line and exits with code 1. SIGHUP reloads the settings,
-//!   SIGQUIT and SIGUSR1 log the broker's state, and SIGUSR2 is ignored. `dev` also ends on SIGHUP, and ignores the rest.
+//! - M2: SIGTERM and SIGINT cause a clean shutdown with exit code 0; a second such signal exits immediately,
+//!   unless it repeats the first within a second. A failure during or after startup prints one line and exits with code 1.
+//!   SIGHUP reloads the settings, SIGQUIT and SIGUSR1 log the broker's state, and SIGUSR2 is ignored.
+//!   `dev` also ends on SIGHUP, and ignores the rest.
 //! - M3: a closed, full or unread stdout or stderr never ends the process or delays a client.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+mod config_doc;
 mod console;
 mod dev;
 mod dump_log;
@@ -31,6 +33,7 @@ const COMMANDS: &[Entry] = &[
     entry::<console::Console>(),
     program::<format::FormatArguments>(),
     program::<dump_log::DumpLogArguments>(),
+    program::<config_doc::ConfigDoc>(),
 ];
 
 fn main() -> std::process::ExitCode {

@@ -60,6 +60,7 @@ pub use error::ServerError;
 pub use fencepost_broker::{Format, Reloaded};
 pub use fencepost_config::ConfigError;
 pub use fencepost_config::keys::ConsoleAccess;
+pub use fencepost_config::render_configuration_page as configuration_page;
 pub use fencepost_types::Secret;
 pub use file_modes::check_mode_of_properties;
 pub use format::{format_directories, format_disk};
