@@ -64,7 +64,7 @@ impl Session {
 
     /// The Kafka client properties from all sources. Of two names for one setting, the later one wins.
     pub fn properties(&self) -> Result<Vec<(String, String)>, Failure> {
-        Ok(self.settings()?.properties())
+        self.settings()?.resolved()
     }
 
     /// The selected cluster. It connects on first use.

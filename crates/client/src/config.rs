@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fencepost_keystore::Offer;
 pub use fencepost_keystore::{ServerCheck, Store};
 use fencepost_security::sasl::{LoginModule, Mechanism, ScramHash};
 use fencepost_types::Secret;
@@ -12,7 +13,7 @@ use crate::ClientError;
 const PORT_DEFAULT: u16 = 9092;
 
 /// The names of each setting. The code uses the first.
-const KEYS: [&[&str]; 26] = [
+const KEYS: [&[&str]; 28] = [
     &["bootstrap.servers", "metadata.broker.list"],
     &["client.id"],
     &["socket.connection.setup.timeout.ms"],
@@ -39,9 +40,13 @@ const KEYS: [&[&str]; 26] = [
     &["ssl.key.password"],
     &["ssl.endpoint.identification.algorithm"],
     &["enable.ssl.certificate.verification"],
+    &[PROTOCOLS],
+    &[SUITES],
 ];
+const PROTOCOLS: &str = "ssl.enabled.protocols";
+const SUITES: &str = "ssl.cipher.suites";
 
-/// Every property that [`Config::from_properties`] reads.
+/// Every property that [`Config::from_properties`] or [`Config::restricted_connector`] reads.
 pub fn keys() -> impl Iterator<Item = &'static str> {
     KEYS.into_iter().flatten().copied()
 }
@@ -81,13 +86,13 @@ pub struct Config {
 pub struct TlsConfig {
     /// `None` trusts the system's authorities.
     pub truststore: Option<Store>,
-    /// Opens a PKCS#12 trust store.
+    /// Opens a PKCS#12 or JKS trust store.
     pub truststore_password: Secret<String>,
     /// The client's key and chain: one store, or PEM in several parts. Empty if it has no certificate.
     pub keystore: Vec<Store>,
-    /// Opens a PKCS#12 key store.
+    /// Opens a PKCS#12 or JKS key store.
     pub keystore_password: Secret<String>,
-    /// Decrypts a PEM key.
+    /// Decrypts a key in PEM or JKS.
     pub key_password: Secret<String>,
     /// What is checked of a broker's certificate.
     pub check: ServerCheck,
@@ -125,18 +130,24 @@ pub enum Sasl {
 
 impl Config {
     /// The defaults of Java's admin client, for addresses separated by commas. An address may have a prefix such as
-    /// `PLAINTEXT://`, which is ignored, and may lack the port.
+    /// `PLAINTEXT://`, which is ignored, and may lack the port. An empty host is this machine.
     pub fn new(bootstrap: &str) -> Self {
         let address = |text: &str| {
             let text = text.split_once("://").map_or(text, |(_, rest)| rest);
-            if text.contains(':') && !text.ends_with(']') {
+            if text.starts_with(':') && !text.starts_with("::") {
+                format!("localhost{text}")
+            } else if text.contains(':') && !text.ends_with(']') {
                 text.to_owned()
             } else {
                 format!("{text}:{PORT_DEFAULT}")
             }
         };
         Self {
-            bootstrap: bootstrap.split([',', ' ']).filter(|text| !text.is_empty()).map(address).collect(),
+            bootstrap: bootstrap
+                .split(|it: char| it == ',' || it.is_whitespace())
+                .filter(|text| !text.is_empty())
+                .map(address)
+                .collect(),
             client_id: "fencepost".to_owned(),
             connect_timeout: Duration::from_secs(10),
             request_timeout: Duration::from_secs(30),
@@ -190,6 +201,19 @@ pub(crate) fn split_address(address: &str) -> Option<(&str, u16)> {
     Some((host.trim_matches(['[', ']']), port.parse().ok()?))
 }
 
+/// The TLS versions and cipher suites that the properties allow.
+pub(crate) fn offer(properties: &[(String, String)]) -> Result<Offer, String> {
+    let properties = Properties(properties);
+    let list = |text: &str| -> Vec<String> {
+        text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+    };
+    let suites = match properties.get(SUITES) {
+        Some(text) if !text.contains('_') => Offer::suites_of_openssl(text),
+        text => list(&text.unwrap_or_default().replace(':', ",")),
+    };
+    Offer::new(&list(properties.get(PROTOCOLS).unwrap_or_default()), &suites)
+}
+
 struct Properties<'a>(&'a [(String, String)]);
 
 impl Properties<'_> {
@@ -198,7 +222,9 @@ impl Properties<'_> {
         if let Some(address) = usual.bootstrap.iter().find(|address| split_address(address).is_none()) {
             return Err(format!("the broker address {address} is not of the form HOST:PORT"));
         }
-        let has_any = |word| KEYS.iter().any(|names| names[0].contains(word) && self.get(names[0]).is_some());
+        // A shared file may restrict TLS without asking for it.
+        let asking = KEYS.iter().map(|names| names[0]).filter(|key| ![PROTOCOLS, SUITES].contains(key));
+        let has_any = |word| asking.clone().any(|key| key.contains(word) && self.get(key).is_some());
         let protocol =
             self.choice("security.protocol", &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"])?;
         let has_tls = protocol.map_or(has_any("ssl."), |name| name.ends_with("SSL"));

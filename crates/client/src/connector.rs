@@ -1,18 +1,20 @@
 //! How a byte stream to a broker is opened: TCP with optional TLS, or whatever the caller plugs in.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use fencepost_keystore::{ServerVerifier, parse, read_keystore, read_truststore};
+use fencepost_keystore::{Offer, ServerVerifier, parse, read_keystore, read_truststore};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 
-use crate::config::split_address;
+use crate::config::{offer, split_address};
+use crate::race::{first_success, no_address, was_reached};
 use crate::{ClientError, Config, TlsConfig};
 
 /// A byte stream to a broker.
@@ -23,50 +25,75 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 /// A stream that is being opened.
 pub type Connecting<'a> = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send + 'a>>;
 
+/// A name that is being looked up, with an attempt for each of its addresses. An attempt begins when it is first polled.
+pub type Resolving<'a> = Pin<Box<dyn Future<Output = io::Result<Vec<Connecting<'a>>>> + Send + 'a>>;
+
 /// Opens streams, including any TLS. The caller applies the timeout and logs in.
 pub trait Connector: Send + Sync {
     /// Opens a stream to `host:port`.
     fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a>;
+
+    /// The ways to `host:port`, so that a caller can go on to the next if no broker answers on an open stream.
+    fn attempts<'a>(&'a self, address: &'a str) -> Resolving<'a> {
+        Box::pin(async move { Ok(vec![self.connect(address)]) })
+    }
 }
 
 /// The connector for real sockets.
-pub(crate) struct Tcp(Option<TlsConnector>);
-
-impl Tcp {
-    /// Reads the stores.
-    pub(crate) fn new(tls: Option<&TlsConfig>) -> Result<Self, ClientError> {
-        tls.map(tls_connector).transpose().map(Self).map_err(ClientError::Config)
-    }
-}
+struct Tcp(Option<TlsConnector>);
 
 impl Config {
     /// A connector with the stores for TLS as they are on disk now. Errors: [`ClientError::Config`] if they are unusable.
     pub fn connector(&self) -> Result<Arc<dyn Connector>, ClientError> {
-        Ok(Arc::new(Tcp::new(self.tls.as_ref())?))
+        self.restricted_connector(&[])
+    }
+
+    /// A [`Self::connector`] that keeps to `ssl.enabled.protocols` and `ssl.cipher.suites` in `properties`.
+    pub fn restricted_connector(
+        &self,
+        properties: &[(String, String)],
+    ) -> Result<Arc<dyn Connector>, ClientError> {
+        let tls = self.tls.as_ref().map(|tls| tls_connector(tls, offer(properties)?));
+        Ok(Arc::new(Tcp(tls.transpose().map_err(ClientError::Config)?)))
     }
 }
 
 impl Connector for Tcp {
     fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a> {
         Box::pin(async move {
-            let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "not a valid HOST:PORT");
-            let (host, port) = split_address(address).ok_or_else(invalid)?;
-            let socket = TcpStream::connect((host, port)).await?;
-            socket.set_nodelay(true)?;
-            let Some(tls) = &self.0 else { return Ok(Box::new(socket) as Box<dyn Stream>) };
-            let name = ServerName::try_from(host.to_owned()).map_err(|_| invalid())?;
-            Ok(Box::new(tls.connect(name, socket).await?))
+            let attempts = self.attempts(address).await?;
+            first_success(attempts, was_reached).await.ok_or_else(no_address)?
+        })
+    }
+
+    fn attempts<'a>(&'a self, address: &'a str) -> Resolving<'a> {
+        Box::pin(async move {
+            let (host, port) = split_address(address).ok_or_else(invalid_address)?;
+            let addresses = lookup_host((host, port)).await?;
+            Ok(addresses.map(|address| Box::pin(self.open(host, address)) as Connecting<'a>).collect())
         })
     }
 }
 
-fn tls_connector(tls: &TlsConfig) -> Result<TlsConnector, String> {
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange (decision 46)")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+impl Tcp {
+    async fn open(&self, host: &str, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
+        let socket = TcpStream::connect(address).await?;
+        socket.set_nodelay(true)?;
+        let Some(tls) = &self.0 else { return Ok(Box::new(socket)) };
+        let name = ServerName::try_from(host.to_owned()).map_err(|_| invalid_address())?;
+        Ok(Box::new(tls.connect(name, socket).await?))
+    }
+}
+
+fn invalid_address() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, "not a valid HOST:PORT")
+}
+
+fn tls_connector(tls: &TlsConfig, Offer { versions, provider, .. }: Offer) -> Result<TlsConnector, String> {
     let verifier = ServerVerifier::new(trusted(tls)?, &provider, tls.check)
         .map_err(|error| format!("the trust store is unusable: {error}"))?;
     let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(&versions)
         .map_err(|error| error.to_string())?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));

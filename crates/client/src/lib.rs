@@ -31,6 +31,7 @@ mod error;
 pub mod json;
 mod link;
 pub mod producer;
+mod race;
 pub mod requests;
 mod time_search;
 
@@ -39,7 +40,7 @@ pub use blocking::{Connection, Options, TransactionalProducer, read_committed};
 pub use cluster::{Cluster, Coordinator, Node, Target};
 pub use committed::CommittedRecord;
 pub use config::{Config, Sasl, TlsConfig};
-pub use connector::{Connecting, Connector, Stream};
+pub use connector::{Connecting, Connector, Resolving, Stream};
 pub use error::{ClientError, ErrorKind};
 pub use fencepost_protocol as protocol;
 pub use fencepost_records as records;

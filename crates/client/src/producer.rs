@@ -111,9 +111,23 @@ impl Producer {
         &mut self,
         batches: BTreeMap<TopicPartition, BatchBuilder>,
     ) -> Result<Vec<(TopicPartition, Offset)>, ClientError> {
+        let outcomes = self.send_each(batches).await?;
+        outcomes.into_iter().map(|(partition, offset)| Ok((partition, offset?))).collect()
+    }
+
+    /// Like [`Self::send`], with the outcome for each partition.
+    ///
+    /// Errors: no batch was sent.
+    pub async fn send_each(
+        &mut self,
+        batches: BTreeMap<TopicPartition, BatchBuilder>,
+    ) -> Result<Vec<(TopicPartition, Result<Offset, ClientError>)>, ClientError> {
         self.begin_write(ApiKey::Produce)?;
         let written = self.write(batches).await;
-        self.health = written.as_ref().map(drop).map_err(Clone::clone);
+        self.health = match &written {
+            Ok(outcomes) => outcomes.iter().try_for_each(|(_, outcome)| outcome.clone().map(drop)),
+            Err(error) => Err(error.clone()),
+        };
         written
     }
 
@@ -167,7 +181,7 @@ impl Producer {
     async fn write(
         &mut self,
         batches: BTreeMap<TopicPartition, BatchBuilder>,
-    ) -> Result<Vec<(TopicPartition, Offset)>, ClientError> {
+    ) -> Result<Vec<(TopicPartition, Result<Offset, ClientError>)>, ClientError> {
         let partitions: Vec<_> = batches.keys().cloned().collect();
         if self.is_transactional() && !self.version.bumps_epoch() {
             self.add(&partitions).await?;
@@ -180,7 +194,7 @@ impl Producer {
         let build = |partitions: &[TopicPartition]| self.request(partitions, &sealed);
         let written =
             self.cluster_at(|versions| versions.produce).to_leaders(&partitions, build, base_offsets).await;
-        written.into_iter().map(|(partition, offset)| Ok((partition, offset?))).collect()
+        Ok(written.into_iter().collect())
     }
 
     async fn add(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {

@@ -24,6 +24,7 @@ mod documentation;
 mod environment;
 mod internal_topics;
 mod overrides;
+mod placeholder;
 mod properties;
 mod redact;
 mod resolve;
@@ -41,6 +42,7 @@ pub use internal_topics::{
 };
 pub use keys::{Durability, split_listener_key};
 pub use overrides::{ConfigResource, ConfigValues, Configs, ResourceType};
+pub use placeholder::Placeholder;
 pub use properties::{PropertiesError, parse_properties};
 pub use redact::{is_stray_line, redact};
 pub use resolve::{ConfigSource, ConfigView, SourcedValue, in_force};

@@ -125,11 +125,7 @@ impl StaticConfig {
 
     /// A standalone node has only one replica. Failing at startup is clearer than client timeouts later.
     fn check_internal_topics(&self) -> Result<(), ConfigError> {
-        for name in [
-            "offsets.topic.replication.factor",
-            "transaction.state.log.replication.factor",
-            "transaction.state.log.min.isr",
-        ] {
+        for name in ["offsets.topic.replication.factor", "transaction.state.log.replication.factor"] {
             let value = self.number(name);
             if value > 1 {
                 let message =

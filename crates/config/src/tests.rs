@@ -83,7 +83,7 @@ fn defaults_work_alone() {
 
 /// An invalid value yields a one-line error that names the key and hides secrets.
 ///
-/// Keys: offsets.topic.replication.factor, transaction.state.log.replication.factor, transaction.state.log.min.isr
+/// Keys: offsets.topic.replication.factor, transaction.state.log.replication.factor
 #[test]
 fn faults_give_one_error_message() {
     for (key, value) in [
@@ -93,7 +93,6 @@ fn faults_give_one_error_message() {
         ("fencepost.durability", "never"),
         ("log.retention.ms", "0"),
         ("offsets.topic.replication.factor", "3"),
-        ("transaction.state.log.min.isr", "2"),
         ("transaction.state.log.replication.factor", "3"),
         ("listeners", "127.0.0.1:9092"),
         ("listeners", "INTERNAL://127.0.0.1:9092"),
@@ -134,7 +133,8 @@ fn unsupported_settings_are_rejected() {
         ("controller.listener.names", "CONTROLLER"),
         ("listeners", "PLAINTEXT://:9092,CONTROLLER://broker-1:9093"),
     ];
-    let faults: [&[(&str, &str)]; 30] = [
+    let faults: [&[(&str, &str)]; 31] = [
+        &[combined[0], ("zookeeper.metadata.migration.enable", "true"), ("zookeeper.connect", "a:2181")],
         &[("listeners", "SSL://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093")],
         &[("listeners", "PLAINTEXT://127.0.0.1:9092,SSL://127.0.0.2:9092")],
         &[
@@ -215,6 +215,7 @@ fn a_combined_node_is_taken() {
         &[("controller.quorum.bootstrap.servers", "this-host:9093")],
         &[("metadata.log.dir", "kraft-combined-logs")],
         &[("authorizer.class.name", "")],
+        &[("zookeeper.connect", "left-over:2181")],
         &[("remote.log.storage.system.enable", "FALSE")],
         &[("ssl.client.auth", "required"), ("sasl.enabled.mechanisms", "SCRAM-SHA-512")],
     ] {
@@ -231,6 +232,7 @@ fn a_combined_node_is_taken() {
 fn unsupported_settings_are_rejected_later_too() {
     for (name, value) in [
         ("config.providers", "file"),
+        ("listener.name.a.plain.sasl.jaas.config", "M required user_a=\"${file:secrets:a}\";"),
         ("principal.builder.class", "com.example.Builder"),
         ("listeners", "SSL://127.0.0.1:9092"),
         ("listener.security.protocol.map", "PLAINTEXT:SSL"),

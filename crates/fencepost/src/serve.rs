@@ -7,6 +7,8 @@ use anyhow::{Context, bail};
 use clap::Args;
 use fencepost_cli::prelude::Exit;
 use fencepost_cli::{Failure, Program, Session, Spec};
+use fencepost_input::environment;
+use fencepost_input::text::{self, FILE_BYTES_MAX};
 use fencepost_server::{
     LogFormat, Server, ServerError, ServerSettings, StartOptions, Storage, check_mode_of_properties,
     settings_from, start_logging,
@@ -16,6 +18,8 @@ use crate::lifecycle;
 
 /// The default data directory.
 const DEFAULT_DATA: &str = "fencepost-data";
+/// The variable by which the entry point says that the broker stands in for a Kafka image.
+pub const IN_IMAGE: &str = "FENCEPOST_IN_IMAGE";
 
 /// Command-line arguments.
 #[derive(Args)]
@@ -77,14 +81,22 @@ pub fn run(arguments: &ServeArguments) -> anyhow::Result<()> {
     // Dropped last, which flushes the queued log lines.
     let _logging = start_logging(arguments.log_format);
     let read = || settings(arguments);
+    let settings = read()?;
+    let node_id = settings.broker.node_id;
     let say_ready = async |server: &Server| {
+        if std::env::var_os(IN_IMAGE).is_some() {
+            // Testcontainers' modules each wait for one of these three lines of Kafka.
+            tracing::info!(
+                "for tools that wait for Kafka: Transitioning from RECOVERY to RUNNING; Kafka Server started; [KafkaServer id={node_id}] started"
+            );
+        }
         lifecycle::say(format!("fencepost ready {}", server.address()));
         Ok(())
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let options =
         StartOptions { admin_routes: Some(Box::new(fencepost_console::routes)), ..StartOptions::default() };
-    let result = runtime.block_on(lifecycle::run(read()?, options, &read, say_ready));
+    let result = runtime.block_on(lifecycle::run(settings, options, &read, say_ready));
     // A blocked stdout must not delay the exit.
     runtime.shutdown_background();
     result
@@ -107,12 +119,8 @@ pub fn read_settings(
     listen: Option<String>,
 ) -> anyhow::Result<ServerSettings> {
     let file = match &arguments.config {
-        Some(path) => {
-            let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-            // Java reads these files as Latin-1.
-            String::from_utf8(bytes)
-                .unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect())
-        }
+        Some(path) => text::read_file(path, FILE_BYTES_MAX)
+            .with_context(|| format!("cannot read {}", path.display()))?,
         None => String::new(),
     };
     if let Some(path) = &arguments.config {
@@ -130,10 +138,4 @@ pub fn read_settings(
     let storage = storage.or(arguments.data.clone().map(Storage::Directory));
     let default = Storage::Directory(DEFAULT_DATA.into());
     Ok(settings_from(&file, environment(), given, storage, default, listen)?)
-}
-
-/// The process's variables. One that is not UTF-8 cannot be a setting.
-pub fn environment() -> impl Iterator<Item = (String, String)> {
-    std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }

@@ -10,11 +10,14 @@
 //! - KS2: a certificate that is trusted by itself cannot vouch for others unless it is an authority.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+mod jks;
+mod offer;
 mod peers;
 mod source;
 mod stores;
 mod verify;
 
+pub use offer::Offer;
 pub use peers::{ClientVerifier, ServerCheck, ServerVerifier};
 pub use source::Store;
 pub use stores::{parse, parse_all, read_keystore, read_truststore};

@@ -9,6 +9,8 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
 
 use crate::stores::parse;
 use crate::verify::{Trust, parsed};
@@ -120,8 +122,8 @@ impl ServerVerifier {
         Ok(Self { trust: Trust::new(trusted, provider, |usage| usage.server_auth)?, check })
     }
 
-    /// A certificate without alternative names is matched by its most specific common name, as in Java. Name
-    /// constraints do not cover the common name, so it does not count if any authority has them.
+    /// Java also matches a wildcard inside a label, and the most specific common name if there is no DNS name. Name constraints
+    /// are not checked for those, so they do not count if an issuer has any.
     ///
     /// Source: RFC 2818 §3.1.
     fn verify_name(
@@ -131,19 +133,50 @@ impl ServerVerifier {
         host: &ServerName<'_>,
     ) -> Result<(), Error> {
         let certificate = parsed(leaf)?;
-        if !matches!(certificate.subject_alternative_name(), Ok(None)) {
-            return verify_server_name(&ParsedCertificate::try_from(leaf)?, host);
-        }
-        let name = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
-        let is_named = matches!((host, name), (ServerName::DnsName(host), Some(name)) if name.eq_ignore_ascii_case(host.as_ref()));
-        let is_unconstrained = |bytes: &CertificateDer<'_>| {
-            parse(bytes).is_some_and(|issuer| matches!(issuer.name_constraints(), Ok(None)))
+        let alternatives =
+            certificate.subject_alternative_name().map_err(|_| CertificateError::BadEncoding)?;
+        let strict = match alternatives {
+            Some(_) => verify_server_name(&ParsedCertificate::try_from(leaf)?, host),
+            None => Err(CertificateError::NotValidForName.into()),
         };
-        if is_named && intermediates.iter().chain(&self.trust.trusted).all(is_unconstrained) {
-            return Ok(());
+        let (Err(_), ServerName::DnsName(host)) = (&strict, host) else { return strict };
+        let all = alternatives.iter().flat_map(|names| &names.value.general_names);
+        let mut names: Vec<&str> = all
+            .filter_map(|name| if let GeneralName::DNSName(name) = name { Some(*name) } else { None })
+            .collect();
+        if names.is_empty() {
+            names.extend(certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok()));
         }
-        Err(CertificateError::NotValidForName.into())
+        let is_named = names.iter().any(|name| matches_host(name, host.as_ref()));
+        if is_named && !self.is_constrained(leaf, intermediates) { Ok(()) } else { strict }
     }
+
+    /// Whether a certificate that can be above `leaf` has name constraints.
+    fn is_constrained(&self, leaf: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
+        let sent: Vec<_> = intermediates.iter().chain([leaf]).filter_map(|bytes| parse(bytes)).collect();
+        let has_constraints = |issuer: &X509Certificate<'_>| !matches!(issuer.name_constraints(), Ok(None));
+        let mut trusted = self.trust.trusted.iter().filter_map(|bytes| parse(bytes)).filter(has_constraints);
+        sent.len() <= intermediates.len()
+            || sent.iter().any(has_constraints)
+            || trusted
+                .any(|issuer| sent.iter().any(|below| below.issuer().as_raw() == issuer.subject().as_raw()))
+    }
+}
+
+/// A wildcard stands for any part of the first label, and needs two more labels after it.
+fn matches_host(name: &str, host: &str) -> bool {
+    let [name, host] = [name, host].map(|text| text.trim_end_matches('.').to_ascii_lowercase());
+    let (Some((pattern, domain)), Some((label, host_domain))) = (name.split_once('.'), host.split_once('.'))
+    else {
+        return name == host;
+    };
+    let matches_label = match pattern.split_once('*') {
+        Some((start, end)) => {
+            domain.contains('.') && label.strip_prefix(start).is_some_and(|it| it.ends_with(end))
+        }
+        None => pattern == label,
+    };
+    matches_label && domain == host_domain
 }
 
 impl ServerCertVerifier for ServerVerifier {

@@ -10,7 +10,7 @@ const STORE_BYTES_MAX: u64 = 16 << 20;
 /// Where keys or certificates come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Store {
-    /// A PEM or PKCS#12 file.
+    /// A PEM, PKCS#12 or JKS file.
     File(PathBuf),
     /// PEM text.
     Inline(Secret<String>),

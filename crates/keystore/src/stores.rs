@@ -1,4 +1,4 @@
-//! Key stores and trust stores in PEM and PKCS#12. An error completes a sentence about the store and never quotes its content.
+//! Key stores and trust stores in PEM, PKCS#12 and JKS. An error completes a sentence about the store and never quotes its content.
 
 use std::sync::Arc;
 
@@ -14,15 +14,19 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 use x509_parser::certificate::X509Certificate;
 
+use crate::jks;
+
 const NO_CERTIFICATE: &str = "has no certificate";
 const BAD_CERTIFICATE: &str = "has a malformed certificate";
 
-/// Reads a private key and its chain, and checks that they belong together. `store_password` opens PKCS#12, and `key_password` an
-/// encrypted key in PEM.
+/// Reads a private key and its chain, and checks that they belong together. `store_password` opens PKCS#12 and JKS, and
+/// `key_password` an encrypted key in PEM or JKS.
 ///
 /// Errors: what is wrong with the store.
 pub fn read_keystore(bytes: &[u8], store_password: &str, key_password: &str) -> Result<CertifiedKey, String> {
-    let (key, chain) = if let Some(sections) = pem_sections(bytes)? {
+    let (key, chain) = if bytes.starts_with(jks::MAGIC) {
+        jks::key(bytes, store_password, key_password)?
+    } else if let Some(sections) = pem_sections(bytes)? {
         (pem_key(&sections, key_password)?, pem_certificates(sections))
     } else {
         let store =
@@ -48,7 +52,9 @@ pub fn read_keystore(bytes: &[u8], store_password: &str, key_password: &str) -> 
 ///
 /// Errors: what is wrong with the store.
 pub fn read_truststore(bytes: &[u8], password: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let trusted = if let Some(sections) = pem_sections(bytes)? {
+    let trusted = if bytes.starts_with(jks::MAGIC) {
+        jks::trusted(bytes, password)?
+    } else if let Some(sections) = pem_sections(bytes)? {
         pem_certificates(sections)
     } else {
         let archive = Pkcs12Archive::from_pkcs12(bytes, password).map_err(not_pkcs12)?;
@@ -78,7 +84,7 @@ pub fn parse_all<'a>(
 }
 
 fn not_pkcs12(error: p12_keystore::error::Error) -> String {
-    format!("is neither PEM nor a PKCS#12 file that the store's password opens ({error})")
+    format!("is neither PEM, JKS nor a PKCS#12 file that the store's password opens ({error})")
 }
 
 /// A label, such as `CERTIFICATE`, and the decoded bytes.
@@ -86,12 +92,14 @@ type Section = (String, Vec<u8>);
 
 /// `None` if the store is not PEM. Line breaks are optional, because continued lines of a properties file lose them.
 fn pem_sections(bytes: &[u8]) -> Result<Option<Vec<Section>>, &'static str> {
-    if matches!(bytes.first_chunk(), Some(b"\xfe\xed\xfe\xed" | b"\xce\xce\xce\xce")) {
-        return Err("is in Java's JKS format, which Fencepost does not read; convert it with \
-                    `keytool -importkeystore -srckeystore OLD.jks -destkeystore NEW.p12 -deststoretype PKCS12`");
+    if bytes.starts_with(b"\xce\xce\xce\xce") {
+        return Err("is in Java's JCEKS format, which Fencepost does not read; convert it with \
+                    `keytool -importkeystore -srckeystore OLD -destkeystore NEW.p12 -deststoretype PKCS12`");
     }
+    // PEM is ASCII, so without its NUL bytes this is also the text of a file in UTF-16.
+    let text = String::from_utf8_lossy(bytes).replace('\0', "").replace('\u{a0}', " ");
     let mut sections = Vec::new();
-    for section in String::from_utf8_lossy(bytes).split("-----BEGIN ").skip(1) {
+    for section in text.split("-----BEGIN ").skip(1) {
         let (label, body) = section
             .split_once("-----END ")
             .and_then(|(section, _)| section.split_once("-----"))

@@ -5,10 +5,8 @@ use std::sync::Arc;
 
 use fencepost_broker::events::{Event, Kind};
 use fencepost_broker::{BrokerSettings, log_event};
-use fencepost_config::{
-    BrokerConfig, CLUSTER_ID, ConfigError, StaticConfig, is_stray_line, key_of_variable, parse_properties,
-    redact,
-};
+use fencepost_config::{BrokerConfig, CLUSTER_ID, ConfigError, StaticConfig, redact};
+use fencepost_input::BrokerInput;
 
 use crate::error::ServerError;
 use crate::logging::is_structured;
@@ -49,17 +47,11 @@ pub fn settings_from(
     listen: Option<String>,
 ) -> Result<ServerSettings, ServerError> {
     let invalid = |text: String| ServerError::Configuration(text);
-    let mut pairs = parse_properties(file).map_err(|error| invalid(error.to_string()))?;
-    let lines = pairs.extract_if(.., |(name, value)| is_stray_line(name, value)).count();
-    if lines > 0 {
-        tracing::warn!(lines, "ignored lines that are not settings; does a long value lack its backslashes?");
-    }
-    pairs.extend(environment.into_iter().filter_map(|(name, value)| Some((key_of_variable(&name)?, value))));
-    pairs.extend(given);
-    let cluster_id = pairs.extract_if(.., |(name, _)| name == CLUSTER_ID).last();
-    let cluster_id = cluster_id.map(|(_, id)| id.trim().to_owned()).filter(|id| !id.is_empty());
-    let statics = StaticConfig::new(pairs.clone()).inspect_err(|error| log_unmet(error, &pairs));
+    let input = BrokerInput::read(file, &environment.into_iter().collect(), given).map_err(invalid)?;
+    let cluster_id = input.get(CLUSTER_ID).map(|id| id.trim().to_owned()).filter(|id| !id.is_empty());
+    let statics = input.statics().inspect_err(|error| log_unmet(error, &input));
     let statics = statics.map_err(|error| invalid(error.to_string()))?;
+    input.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     log_ignored(&statics);
     let (storage, log_dirs) = directories(&statics, storage, default_storage)?;
     let mut listeners = statics.listeners()?;
@@ -114,10 +106,9 @@ pub(crate) fn absolute(path: &Path) -> String {
 }
 
 /// A person gets the error message once, from the caller. A program that reads the log needs it as an event.
-fn log_unmet(error: &ConfigError, pairs: &[(String, String)]) {
+fn log_unmet(error: &ConfigError, input: &BrokerInput) {
     if is_structured() {
-        let value =
-            pairs.iter().rfind(|(name, _)| *name == error.key).map(|(name, value)| redact(name, value));
+        let value = input.get(&error.key).map(|value| redact(&error.key, value));
         let event = Event::new(Kind::ConfigUnmet).with("setting", Arc::<str>::from(&*error.key));
         let event = event.with("value", value.map(Arc::<str>::from));
         log_event(&event.with("fix", Arc::<str>::from(&*error.message)), 0);

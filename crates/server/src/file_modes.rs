@@ -5,7 +5,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
 use fencepost_config::keys::{Key, broker_key};
-use fencepost_config::parse_properties;
+use fencepost_input::read_properties;
 
 /// The permission bits of the group and of others.
 const NOT_THE_OWNER: u32 = 0o077;
@@ -18,8 +18,8 @@ pub(crate) fn create_private_directory(path: &Path) -> std::io::Result<()> {
 
 /// Warns if the properties file at `path`, whose content is `text`, holds a secret and is open to other users.
 pub fn check_mode_of_properties(path: &Path, text: &str) {
-    let pairs = parse_properties(text).unwrap_or_default();
-    if pairs.iter().any(|(name, _)| broker_key(name).is_some_and(Key::is_sensitive)) {
+    let settings = read_properties(text, &|key| broker_key(key).is_some()).unwrap_or_default();
+    if settings.iter().any(|setting| broker_key(&setting.key).is_some_and(Key::is_sensitive)) {
         check_mode(path, "passwords or keys");
     }
 }

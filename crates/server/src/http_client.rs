@@ -7,18 +7,12 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use bytes::Bytes;
+use fencepost_client::{Config, Connector};
 use hyper::body::Body as _;
 use hyper::header::HOST;
 use hyper::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio_rustls::TlsConnector;
-
-use crate::tls::read_truststore;
-use crate::transport::Stream;
 
 /// The error is a message for the operator. It never has the URL, which may hold a secret.
 pub(crate) type Fetched<T> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -32,40 +26,32 @@ pub(crate) fn parse_url(text: &str) -> Fetched<Uri> {
     Ok(url)
 }
 
-/// Trusts `store`, or else the system's authorities.
-pub(crate) fn connector(store: Option<Vec<u8>>, password: &str) -> Fetched<TlsConnector> {
-    let trusted = match store {
-        Some(store) => read_truststore(&store, password).map_err(|why| format!("the trust store {why}"))?,
-        None => rustls_native_certs::load_native_certs().certs,
+/// The broker's keys that also restrict its HTTPS requests.
+pub(crate) const RESTRICTIONS: [&str; 2] = ["ssl.enabled.protocols", "ssl.cipher.suites"];
+
+/// A connector for `url`; `None` unless its scheme is HTTP or HTTPS. `tls` has the `ssl.…` properties of a Kafka client.
+pub(crate) fn connector(url: &Uri, mut tls: Vec<(String, String)>) -> Fetched<Option<Arc<dyn Connector>>> {
+    let protocol = match url.scheme_str() {
+        Some("http") => "PLAINTEXT",
+        Some("https") => "SSL",
+        Some(_) | None => return Ok(None),
     };
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trusted);
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange (decision 46)")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(Arc::new(config).into())
+    tls.push(("security.protocol".to_owned(), protocol.to_owned()));
+    Ok(Some(Config::from_properties(&tls)?.restricted_connector(&tls)?))
 }
 
 /// Sends a request with an absolute URL. Stops reading the response's body once it exceeds `bytes_max`. Has no time limit.
 pub(crate) async fn send(
     mut request: Request<Bytes>,
-    tls: Option<&TlsConnector>,
+    connector: &dyn Connector,
     bytes_max: usize,
 ) -> Fetched<Response<Bytes>> {
     let url = request.uri().clone();
     let authority = url.authority().ok_or("it has no host")?;
     *request.uri_mut() = url.path_and_query().map_or("/", |path| path.as_str()).parse()?;
     request.headers_mut().insert(HOST, authority.as_str().parse()?);
-    let host = authority.host().trim_matches(['[', ']']);
-    let port = authority.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
-    let stream = TcpStream::connect((host, port)).await?;
-    let stream: Box<dyn Stream> = match tls {
-        Some(tls) => Box::new(tls.connect(ServerName::try_from(host.to_owned())?, stream).await?),
-        None => Box::new(stream),
-    };
+    let port = authority.port_u16().unwrap_or(if url.scheme_str() == Some("https") { 443 } else { 80 });
+    let stream = connector.connect(&format!("{}:{port}", authority.host())).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     // Dropping the set closes the socket, also after a timeout.
     let mut driver = JoinSet::new();

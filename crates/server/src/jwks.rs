@@ -7,16 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_broker::{Broker, JwksSettings, JwksSource};
+use fencepost_client::Connector;
+use fencepost_config::StaticConfig;
+use fencepost_config::keys::listener_key;
+use fencepost_input::text::TextReader;
 use fencepost_security::sasl::{JWKS_BYTES_MAX, KeySet};
 use hyper::header::{ACCEPT, USER_AGENT};
 use hyper::{Request, StatusCode, Uri};
 use tokio::sync::Notify;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tokio_rustls::TlsConnector;
 
 use crate::error::ServerError;
-use crate::http_client::{self, Fetched};
+use crate::http_client::{self, Fetched, RESTRICTIONS};
 
 /// The longest that one fetch may take.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(10);
@@ -28,7 +31,7 @@ const PAUSE_MS_MIN: i64 = 10;
 /// Loads every listener's keys, and keeps them fresh until the returned tasks are dropped.
 ///
 /// Errors: a URL is invalid, or gives no usable key within `sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms`.
-pub(crate) async fn start(broker: &Broker) -> Result<JoinSet<()>, ServerError> {
+pub(crate) async fn start(broker: &Broker, statics: &StaticConfig) -> Result<JoinSet<()>, ServerError> {
     let mut tasks = JoinSet::new();
     for (listener, source) in broker.jwks_sources() {
         // The URL is left out of messages, because it may hold a secret.
@@ -37,8 +40,9 @@ pub(crate) async fn start(broker: &Broker) -> Result<JoinSet<()>, ServerError> {
                 "listener {listener}: sasl.oauthbearer.jwks.endpoint.url: {why}"
             ))
         };
-        let location = Location::of(&source.settings).map_err(failed)?;
-        if matches!(location, Location::Web { tls: None, .. }) {
+        let location =
+            Location::of(&source.settings, tls(listener, &source.settings, statics)).map_err(failed)?;
+        if matches!(&location, Location::Web { url, .. } if url.scheme_str() == Some("http")) {
             tracing::warn!(
                 listener,
                 "the JWKS is fetched without TLS: anyone who can alter it can log in as any user"
@@ -108,60 +112,56 @@ fn span(ms: i64) -> Duration {
 
 enum Location {
     File(String),
-    Web { url: Uri, tls: Option<TlsConnector> },
+    Web { url: Uri, connector: Arc<dyn Connector> },
 }
 
 impl Location {
-    fn of(settings: &JwksSettings) -> Fetched<Self> {
+    fn of(settings: &JwksSettings, tls: Vec<(String, String)>) -> Fetched<Self> {
         if let Some(path) = settings.url.strip_prefix("file:") {
             return Ok(Self::File(path.strip_prefix("//").unwrap_or(path).to_owned()));
         }
         let url = http_client::parse_url(&settings.url)?;
-        let tls = match url.scheme_str() {
-            Some("http") => None,
-            Some("https") => Some(connector(settings)?),
-            Some(_) | None => return Err("it must begin with file:, http: or https:".into()),
-        };
-        Ok(Self::Web { url, tls })
+        let connector =
+            http_client::connector(&url, tls)?.ok_or("it must begin with file:, http: or https:")?;
+        Ok(Self::Web { url, connector })
     }
 
     async fn fetch(&self) -> Fetched<KeySet> {
         let document = match self {
             Self::File(path) => read(path.clone()).await?,
-            Self::Web { url, tls } => timeout(FETCH_TIME_MAX, download(url, tls.as_ref())).await??,
+            Self::Web { url, connector } => timeout(FETCH_TIME_MAX, download(url, &**connector)).await??,
         };
         Ok(spawn_blocking(move || KeySet::parse(&document)).await??)
     }
 }
 
-/// Trusts the login module's trust store, or else the system's.
-fn connector(settings: &JwksSettings) -> Fetched<TlsConnector> {
-    let option = |name: &str| settings.truststore.expose().get(&format!("ssl.truststore.{name}"));
-    let store = match option("location") {
-        Some(path) => {
-            Some(std::fs::read(path).map_err(|error| format!("the trust store cannot be read: {error}"))?)
-        }
-        None => option("certificates").map(|pem| pem.clone().into_bytes()),
-    };
-    http_client::connector(store, option("password").map_or("", String::as_str))
+/// The login module's options. The listener's protocols and cipher suites apply unless the module has its own.
+fn tls(listener: &str, settings: &JwksSettings, statics: &StaticConfig) -> Vec<(String, String)> {
+    let inherited = RESTRICTIONS.into_iter().filter_map(|key| {
+        let value = statics.get(&listener_key(listener, None, key)).or(statics.get(key))?;
+        Some((key.to_owned(), value.to_owned()))
+    });
+    inherited.chain(settings.truststore.expose().clone()).collect()
 }
 
 /// Reads just enough of an oversized file for [`KeySet::parse`] to refuse it.
 async fn read(path: String) -> Fetched<Vec<u8>> {
     spawn_blocking(move || {
         let mut document = Vec::new();
-        std::fs::File::open(path)?.take(JWKS_BYTES_MAX as u64 + 1).read_to_end(&mut document)?;
+        TextReader::new(std::fs::File::open(path)?)
+            .take(JWKS_BYTES_MAX as u64 + 1)
+            .read_to_end(&mut document)?;
         Ok(document)
     })
     .await?
 }
 
-async fn download(url: &Uri, tls: Option<&TlsConnector>) -> Fetched<Vec<u8>> {
+async fn download(url: &Uri, connector: &dyn Connector) -> Fetched<Vec<u8>> {
     let request = Request::get(url)
         .header(ACCEPT, "application/jwk-set+json, application/json")
         .header(USER_AGENT, "fencepost")
         .body(bytes::Bytes::new())?;
-    let response = http_client::send(request, tls, JWKS_BYTES_MAX).await?;
+    let response = http_client::send(request, connector, JWKS_BYTES_MAX).await?;
     if response.status() != StatusCode::OK {
         return Err(format!("the provider responded with {}", response.status()).into());
     }

@@ -95,10 +95,12 @@ impl Server {
         let is_metered = http.metrics_address().is_some() || options.tracer.is_some();
         let meters = is_metered.then(|| Meters::new(options.tracer));
         let edge = Arc::new(RealEdge::new(health.clone(), hooks.clone(), meters.clone())?);
+        let statics = settings.broker.statics.clone();
         let broker = load(settings, disk, Arc::clone(&listeners), Arc::clone(&edge), clock.clone()).await?;
         health.begin(Step::LoginKeys);
         // A clean stop spares the next start a recovery.
-        let jwks = jwks::start(&broker).await.inspect_err(|_| drop(broker.stop(&|| clock.now())))?;
+        let jwks =
+            jwks::start(&broker, &statics).await.inspect_err(|_| drop(broker.stop(&|| clock.now())))?;
         let is_joining = broker.state() != BrokerState::Running;
         health.begin(if is_joining { Step::Registration } else { Step::Listeners });
         let threads = Threads::start(&broker, &edge, &clock)?;

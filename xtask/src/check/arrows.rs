@@ -19,6 +19,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-metadata", &["types", "config", "records", "coordinator", "security"]),
     ("fencepost-storage", &["types", "records", "partition"]),
     ("fencepost-layout", &["types"]),
+    ("fencepost-input", &["types", "config", "security"]),
     ("fencepost-keystore", &["types", "security"]),
     ("fencepost-dump", &["types", "layout", "records", "partition", "storage"]),
     ("fencepost-engine", &["types", "records", "coordinator", "partition", "storage", "events"]),
@@ -47,19 +48,19 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "fencepost-server",
         &[
             "broker", "engine", "peers", "client", "dump", "keystore", "storage", "protocol", "records",
-            "config", "security", "types",
+            "config", "security", "types", "input",
         ],
     ),
     ("fencepost-client", &["types", "protocol", "records", "security", "keystore", "layout"]),
     ("fencepost-inspect", &["types", "records", "client", "events"]),
     ("fencepost-console", &["client", "inspect", "server", "testkit"]),
     ("fencepost-top", &["client", "inspect", "testkit"]),
-    ("fencepost-cli", &["events", "config", "client", "inspect", "top"]),
+    ("fencepost-cli", &["events", "config", "input", "client", "inspect", "top"]),
     (
         "fencepost-testkit",
         &["config", "security", "records", "storage", "engine", "broker", "server", "client"],
     ),
-    ("fencepost", &["config", "server", "client", "inspect", "console", "cli", "testkit"]),
+    ("fencepost", &["config", "input", "server", "client", "inspect", "console", "cli", "testkit"]),
     ("xtask", &[]),
 ];
 

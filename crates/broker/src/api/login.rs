@@ -3,6 +3,8 @@
 //! A login's frames are answered here, on the thread that read them. They make no `Exchange`, so they reach no handler, quota
 //! or worker thread, and do not wait for the connection's earlier requests (decision 47).
 
+use std::fmt::Display;
+
 use bytes::Bytes;
 use fencepost_engine::{Cx, Lane, Lock};
 use fencepost_protocol::messages::{ApiVersionsResponse, SaslAuthenticateResponse, SaslHandshakeResponse};
@@ -42,6 +44,7 @@ pub(super) fn step(
     let Some(settings) = logins.of(listener) else { return respond(Outcome::Close) };
     let accounts = ImageAccounts { logins, image: node.cluster.image(), listener, edge: &*cx.kernel.edge };
     let mut login = login.lock();
+    let api_key = frame.first_chunk().and_then(|code| ApiKey::from_code(i16::from_be_bytes(*code)));
     let message = match frame.len() {
         bytes if bytes > settings.frame_bytes_max => Message::Unreadable,
         _ if login.expects_bare_token() => Message::Bare(frame),
@@ -53,7 +56,9 @@ pub(super) fn step(
     drop(login);
 
     if let Step::Object(_, Failure { user, reason }) | Step::Fail(_, Some(Failure { user, reason })) = &step {
-        node.audit.login(cx.now, connection, mechanism, audit::Login::Refused { user, reason });
+        let sent = (*reason == Reason::OutOfOrder).then(|| out_of_order(api_key, !mechanism.is_empty()));
+        let why = sent.as_ref().map_or(reason as &dyn Display, |sent| sent);
+        node.audit.login(cx.now, connection, mechanism, audit::Login::Refused { user, reason: why });
         if let (Reason::UnknownKey, Some(source)) = (reason, logins.jwks.get(listener)) {
             source.report_miss();
         }
@@ -74,6 +79,25 @@ pub(super) fn step(
         }
     };
     respond(reply.map_or(Outcome::Close, Outcome::Frame));
+}
+
+/// Says what came in place of the next step. Most clients show only a closed connection, so people look for the cause in the log.
+fn out_of_order(api_key: Option<ApiKey>, has_begun: bool) -> String {
+    let Some(api_key) = api_key else {
+        return "the client sent bytes that are not a Kafka request".to_owned();
+    };
+    let name = api_key.name();
+    let article = if name.starts_with(['A', 'E', 'I', 'O', 'U']) { "an" } else { "a" };
+    let fault = if has_begun {
+        "that is not the next step of its login"
+    } else if api_key == ApiKey::SaslAuthenticate {
+        "without a SaslHandshake"
+    } else if matches!(api_key, ApiKey::ApiVersions | ApiKey::SaslHandshake) {
+        "that is malformed or repeated"
+    } else {
+        "without a login; its security.protocol must be SASL_PLAINTEXT or SASL_SSL, like the listener's"
+    };
+    format!("the client sent {article} {name} request {fault}")
 }
 
 fn code_of(step: &Step) -> ErrorCode {

@@ -6,7 +6,7 @@ use fencepost_config::StaticConfig;
 use fencepost_events::{Event, Kind};
 
 /// The keys that count replicas, each with what to do if it is above 1.
-const REPLICA_COUNTS: [(&str, &str); 2] = [
+const REPLICA_COUNTS: [(&str, &str); 3] = [
     (
         "default.replication.factor",
         "set it to 1; topics that use the default cannot be created on one broker",
@@ -14,6 +14,10 @@ const REPLICA_COUNTS: [(&str, &str); 2] = [
     (
         "min.insync.replicas",
         "set it to 1; writes are acknowledged with one copy, because there is one broker",
+    ),
+    (
+        "transaction.state.log.min.isr",
+        "set it to 1; transactions are recorded with one copy, because there is one broker",
     ),
 ];
 

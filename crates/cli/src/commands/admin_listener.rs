@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_client::{Cluster, Config, Connector};
+use fencepost_client::{Cluster, Connector};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -36,7 +36,7 @@ impl<'a> AdminListener<'a> {
                 is_own.then(|| ("enable.ssl.certificate.verification".to_owned(), "false".to_owned())),
             );
         }
-        let connector = Cluster::new(Config::from_properties(&properties)?)?.connector();
+        let connector = Cluster::from_properties(&properties)?.connector();
         Ok(Self { scheme, address, connector })
     }
 

@@ -87,7 +87,7 @@ impl Command for Set {
         let properties = file.contexts.entry(self.name.clone()).or_default();
         for (key, mut value) in given.properties() {
             // A relative path would let the working directory decide whom to trust.
-            if key.ends_with(".location") && !value.is_empty() {
+            if key.ends_with(".location") && !value.is_empty() && !value.starts_with("${") {
                 value = std::path::absolute(&value)?.display().to_string();
             }
             properties.insert(key, value);

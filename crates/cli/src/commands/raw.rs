@@ -1,7 +1,5 @@
 //! `fencepost raw`: any request from JSON, sent exactly once. Source: operator §6.
 
-use std::io::Read;
-
 use clap::Args;
 use clap_complete::ArgValueCandidates;
 use fencepost_client::json::{self, InputError};
@@ -9,6 +7,7 @@ use fencepost_client::protocol::ApiKey;
 use fencepost_client::requests::code;
 use fencepost_client::types::TopicPartition;
 use fencepost_client::{Target, usual_version};
+use fencepost_input::text;
 use serde_json::Value;
 
 use crate::output::printable_json;
@@ -111,11 +110,12 @@ impl Raw {
     }
 
     fn body(&self) -> Result<Value, Failure> {
-        let mut text = self.request.clone();
-        if text == "-" {
-            text = std::io::read_to_string(std::io::stdin().take(INPUT_BYTES_MAX))?;
+        let mut request = self.request.clone();
+        if request == "-" {
+            request = text::read(std::io::stdin(), INPUT_BYTES_MAX)
+                .map_err(|error| Failure::usage(format!("cannot read the request: {error}")))?;
         }
-        serde_json::from_str(&text)
+        serde_json::from_str(&text::plain_json(&request))
             .map_err(|error| Failure::usage(format!("the request is not JSON: {error}")))
     }
 }

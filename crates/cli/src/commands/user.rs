@@ -1,6 +1,6 @@
 //! `fencepost user`: SCRAM credentials. The broker gets only the salted password. Source: KIP-554.
 
-use std::io::{self, BufRead, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 
 use clap::{Args, ValueEnum, value_parser};
 use fencepost_client::Target;
@@ -10,6 +10,7 @@ use fencepost_client::protocol::messages::{
 };
 use fencepost_client::security::sasl::{self, ITERATIONS_MAX, ITERATIONS_MIN, ScramHash};
 use fencepost_client::types::ErrorCode;
+use fencepost_input::text;
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::change::{self, Outcome, listed, misrouted};
@@ -159,8 +160,16 @@ impl Command for Set {
 
 fn read_password() -> Result<String, Failure> {
     if !io::stdin().is_terminal() {
-        let line = io::stdin().lock().take(PASSWORD_BYTES_MAX as u64 + 2).lines().next();
-        return Ok(line.transpose()?.unwrap_or_default());
+        let line = text::read_line(io::stdin(), PASSWORD_BYTES_MAX as u64 + 2)
+            .map_err(|error| Failure::usage(format!("cannot read the password: {error}")))?;
+        // `echo secret | …` in Windows' cmd adds one, and nobody would guess it at the login.
+        if line.trim_matches(text::is_blank) != line {
+            return Err(Failure::usage(
+                "the password in line 1 begins or ends with a blank or an invisible character",
+            )
+            .hint("remove it; if it is meant, use the prompt or --password"));
+        }
+        return Ok(line);
     }
     let terminal = console::Term::stderr();
     let ask = |prompt| terminal.write_str(prompt).and_then(|()| terminal.read_secure_line());

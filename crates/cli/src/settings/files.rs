@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use fencepost_input::text::{self, FILE_BYTES_MAX};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +17,6 @@ use crate::names::similar;
 
 /// The name of a project's file.
 pub(crate) const PROJECT_FILE: &str = ".fencepost.yaml";
-const FILE_BYTES_MAX: u64 = 4 << 20;
 /// Small, because the file is parsed before it is trusted, and YAML's aliases multiply its size.
 const PROJECT_FILE_BYTES_MAX: u64 = 16 << 10;
 
@@ -105,7 +105,8 @@ impl Project {
         let is_loopback = |address: &str| {
             let Some((host, port)) = address.trim().rsplit_once(':') else { return false };
             let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-            port.parse::<u16>().is_ok() && (host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback()))
+            port.parse::<u16>().is_ok()
+                && (matches!(host, "" | "localhost") || ip.is_ok_and(|ip| ip.is_loopback()))
         };
         self.context.is_none()
             && self.properties.iter().all(|(key, value)| key == BROKERS && value.split(',').all(is_loopback))
@@ -113,29 +114,21 @@ impl Project {
 }
 
 /// The properties in a file of Java's format.
-pub(crate) fn properties(path: &Path) -> Result<Vec<(String, String)>, Failure> {
-    fencepost_config::parse_properties(&read(path, FILE_BYTES_MAX)?).map_err(|error| invalid(path, &error))
+pub(crate) fn properties(path: &Path) -> Result<Vec<fencepost_input::Setting>, Failure> {
+    fencepost_input::read_properties(&read(path, FILE_BYTES_MAX)?, &super::is_known)
+        .map_err(|why| invalid(path, &why))
 }
 
 fn yaml<T: DeserializeOwned>(path: &Path, bytes_max: u64) -> Result<T, Failure> {
-    yaml_serde::from_str(&read(path, bytes_max)?).map_err(|error| {
+    yaml_serde::from_str(&text::plain_yaml(&read(path, bytes_max)?)).map_err(|error| {
         // The parser's message may quote a secret.
         let line = error.location().map_or(1, |location| location.line());
         invalid(path, &format_args!("unexpected content in line {line}"))
     })
 }
 
-fn read(path: &Path, bytes_max: u64) -> Result<String, Failure> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(bytes_max + 1).read_to_end(&mut bytes))
-        .map_err(|error| invalid(path, &error))?;
-    if bytes.len() as u64 > bytes_max {
-        return Err(invalid(path, &format_args!("it is larger than {bytes_max} bytes")));
-    }
-    // Java reads properties as Latin-1.
-    Ok(String::from_utf8(bytes)
-        .unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect()))
+pub(crate) fn read(path: &Path, bytes_max: u64) -> Result<String, Failure> {
+    text::read_file(path, bytes_max).map_err(|error| invalid(path, &error))
 }
 
 fn invalid(path: &Path, why: &dyn std::fmt::Display) -> Failure {

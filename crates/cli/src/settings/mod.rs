@@ -3,11 +3,14 @@
 //! Source: operator §6, decision 55.
 
 pub(crate) mod files;
+mod indirect;
 
+use std::path::Path;
 use std::time::Duration;
 
+use fencepost_client::Cluster;
 use fencepost_client::config::{self, canonical};
-use fencepost_client::{Cluster, Config};
+use fencepost_input::{environment, is_provider_key};
 
 use crate::failure::Failure;
 use crate::names::similar;
@@ -16,6 +19,7 @@ use crate::parse;
 use files::{Project, Properties, UserFile};
 
 pub(crate) const BROKERS: &str = "bootstrap.servers";
+const PROTOCOL: &str = "security.protocol";
 /// An unknown key that is this close to a known one is taken for a typo.
 const TYPO_EDITS_MAX: usize = 2;
 const TIMEOUT: &str = "default.api.timeout.ms";
@@ -77,13 +81,33 @@ impl Settings {
             settings.add_checked(key.strip_prefix("kafka.").unwrap_or(key), value, "-X")?;
         }
         if let Some(path) = &flags.command_config {
-            // Such a file is shared with other clients, so keys that we do not read are no mistake.
-            for (key, value) in files::properties(path)?.iter().rev() {
-                settings.add(key, value, &format!("--command-config {}", path.display()));
-            }
+            settings.add_file(path)?;
         }
         settings.add_context(user, flags.context.as_deref(), "--context")?;
         Ok(settings)
+    }
+
+    /// Such a file is shared with other clients, so keys that we do not read are no mistake, unless TLS depends on one.
+    fn add_file(&mut self, path: &Path) -> Result<(), Failure> {
+        let origin = format!("--command-config {}", path.display());
+        let lines = files::properties(path)?;
+        for line in lines.iter().rev() {
+            self.add(&line.key, &line.value, &origin);
+        }
+        for line in &lines {
+            let name = line.key.to_lowercase().replace(['_', '-'], ".");
+            if self.get(PROTOCOL).is_none()
+                && strsim::osa_distance(&name, PROTOCOL) <= TYPO_EDITS_MAX
+                && !line.value.eq_ignore_ascii_case("PLAINTEXT")
+            {
+                let message =
+                    format!("unknown property {} in {} of {}", line.key, line.origin, path.display());
+                return Err(Failure::usage(message).suggest(Some(PROTOCOL.to_owned())));
+            }
+            let remark = line.stray_syntax().filter(|_| is_known(&line.key));
+            self.warnings.extend(remark.map(|remark| format!("{}, {remark}", path.display())));
+        }
+        Ok(())
     }
 
     /// Adds a setting below those that there are.
@@ -139,8 +163,10 @@ impl Settings {
         if !is_trusted && self.get(BROKERS).is_some() {
             return Ok(true);
         }
+        // With SASL, a JAAS file may have them.
         let has_credentials =
-            self.all.iter().any(|it| it.key.starts_with("sasl.") || it.key.starts_with("ssl."));
+            self.all.iter().any(|it| it.key.starts_with("sasl.") || it.key.starts_with("ssl."))
+                || self.get(PROTOCOL).is_some_and(indirect::has_sasl);
         if !is_trusted && (has_credentials || !project.is_local()) {
             // Skipping the file would run the command on another cluster than the user expects.
             return Err(Failure::usage(format!(
@@ -174,8 +200,14 @@ impl Settings {
         self.all.iter().rev().map(|setting| (setting.key.clone(), setting.value.clone())).collect()
     }
 
+    /// The properties with the values that they refer to.
+    pub(crate) fn resolved(&self) -> Result<Vec<(String, String)>, Failure> {
+        indirect::resolve(self.properties(), &environment().collect())
+            .map_err(|why| Failure::usage(why).hint("`fencepost config show --origin` lists the settings"))
+    }
+
     pub(crate) fn cluster(&self) -> Result<Cluster, Failure> {
-        Ok(Cluster::new(Config::from_properties(&self.properties())?)?)
+        Ok(Cluster::from_properties(&self.resolved()?)?)
     }
 
     /// The brokers and who chose them.
@@ -186,12 +218,13 @@ impl Settings {
 }
 
 fn is_known(key: &str) -> bool {
-    config::keys().any(|known| known == key)
+    config::keys().any(|known| known == key) || is_provider_key(key)
 }
 
 /// `value`, unless it is a secret. That of an unknown key may be one.
 pub(crate) fn shown<'a>(key: &str, value: &'a str) -> &'a str {
-    if config::is_secret(key) || !is_known(key) { "[hidden]" } else { value }
+    let is_parameter = is_provider_key(key) && key.contains(".param.");
+    if config::is_secret(key) || !is_known(key) || is_parameter { "[hidden]" } else { value }
 }
 
 /// The environment variable that sets a property.

@@ -9,7 +9,6 @@ use std::time::Duration;
 use fencepost_protocol::{ApiKey, Request};
 use fencepost_types::TopicPartition;
 
-use crate::connector::Tcp;
 use crate::{Apis, ClientError, Config, Connector, Encoded, Link, Reply};
 
 mod pool;
@@ -88,7 +87,14 @@ struct Shared {
 impl Cluster {
     /// A cluster over TCP. Errors: [`ClientError::Config`] if a TLS store is unusable.
     pub fn new(config: Config) -> Result<Self, ClientError> {
-        let connector = Arc::new(Tcp::new(config.tls.as_ref())?);
+        let connector = config.connector()?;
+        Ok(Self::with_connector(config, connector))
+    }
+
+    /// A cluster over TCP, with [`Config::from_properties`] and [`Config::restricted_connector`].
+    pub fn from_properties(properties: &[(String, String)]) -> Result<Self, ClientError> {
+        let config = Config::from_properties(properties)?;
+        let connector = config.restricted_connector(properties)?;
         Ok(Self::with_connector(config, connector))
     }
 

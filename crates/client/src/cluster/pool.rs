@@ -4,17 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout};
 
 use super::{NODES_MAX, lock};
+use crate::race::HEAD_START;
 use crate::{ClientError, Config, Connector, ErrorKind, Link};
-
-/// How long one address gets before the next is tried as well. Source: RFC 8305 §5.
-const HEAD_START: Duration = Duration::from_millis(250);
 
 type Opened = Result<Arc<Link>, ClientError>;
 

@@ -13,8 +13,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
+use crate::race::{first_success, no_address, was_reached};
 use crate::requests::code;
-use crate::{Apis, ClientError, Config, Connector};
+use crate::{Apis, ClientError, Config, Connecting, Connector};
 
 mod login;
 mod pipeline;
@@ -98,7 +99,24 @@ impl Link {
     }
 
     async fn set_up(connector: &dyn Connector, address: &str, config: &Config) -> Result<Self, ClientError> {
-        let stream = connector.connect(address).await.map_err(|cause| ClientError::io(address, cause))?;
+        let streams = connector.attempts(address).await.map_err(|cause| ClientError::io(address, cause))?;
+        let attempts: Vec<_> =
+            streams.into_iter().map(|stream| Self::greet(stream, address, config)).collect();
+        let is_telling =
+            |error: &ClientError| !matches!(error, ClientError::Io { cause, .. } if !was_reached(cause));
+        let greeted = first_success(attempts, is_telling).await;
+        let mut link = greeted.ok_or_else(|| ClientError::io(address, no_address()))??;
+        if let Some(sasl) = &config.sasl
+            && let Ok(session_ms @ 1..) = u64::try_from(link.log_in(sasl).await?)
+        {
+            link.lifetime = Duration::from_millis(session_ms).mul_f64(SESSION_USED_PART);
+        }
+        Ok(link)
+    }
+
+    /// An address counts as reached only when a broker answers: a proxy accepts connections even if nothing is behind it.
+    async fn greet(stream: Connecting<'_>, address: &str, config: &Config) -> Result<Self, ClientError> {
+        let stream = stream.await.map_err(|cause| ClientError::io(address, cause))?;
         let (queue, queued) = mpsc::channel(IN_FLIGHT_MAX);
         let failure = Arc::default();
         let pipeline = Pipeline {
@@ -117,11 +135,6 @@ impl Link {
             lifetime: Duration::MAX,
         };
         link.apis = link.ask_versions().await?;
-        if let Some(sasl) = &config.sasl
-            && let Ok(session_ms @ 1..) = u64::try_from(link.log_in(sasl).await?)
-        {
-            link.lifetime = Duration::from_millis(session_ms).mul_f64(SESSION_USED_PART);
-        }
         Ok(link)
     }
 

@@ -28,11 +28,20 @@ fn java_and_librdkafka_names_mean_the_same() {
 }
 
 #[test]
+fn an_empty_host_is_this_machine() {
+    assert_eq!(
+        read("bootstrap.servers=:1,PLAINTEXT://:2").unwrap().bootstrap,
+        ["localhost:1", "localhost:2"]
+    );
+}
+
+#[test]
 fn later_values_win() {
     let config = read(
         "sasl.username=a|sasl.jaas.config=PlainLoginModule required username=b password=b;|sasl.password=c",
     );
     assert_eq!(config.unwrap().sasl, Sasl::with_password("PLAIN", "b", "c").ok());
+    assert_eq!(read("ssl.enabled.protocols=TLSv1.3").unwrap(), Config::new("localhost"));
     assert_eq!(
         read("sasl.username=a|ssl.ca.location=b|security.protocol=plaintext").unwrap(),
         Config::new("localhost")

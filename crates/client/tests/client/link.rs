@@ -1,8 +1,12 @@
 //! One connection: versions, pipelining, logins, and a hostile broker.
 
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_client::{ClientError, Config, Encoded, ErrorKind, Sasl, Target};
+use fencepost_client::{
+    ClientError, Config, Connecting, Connector, Encoded, ErrorKind, Link, Resolving, Sasl, Stream, Target,
+};
 use fencepost_protocol::messages::{
     EndTxnRequest, EndTxnResponse, ListGroupsRequest, SaslAuthenticateResponse,
 };
@@ -138,4 +142,34 @@ async fn logins_are_repeated_only_for_expiry() {
         assert_eq!(fake.asked(ApiKey::SaslAuthenticate).len(), logins);
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
+}
+
+/// A name whose first addresses refuse, stay silent, close at once, and accept without ever answering.
+struct Unlucky(Arc<dyn Connector>);
+
+impl Connector for Unlucky {
+    fn connect<'a>(&'a self, _: &'a str) -> Connecting<'a> {
+        Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) })
+    }
+
+    fn attempts<'a>(&'a self, address: &'a str) -> Resolving<'a> {
+        let stream = |is_closed: bool| -> Connecting<'a> {
+            let (ours, theirs) = tokio::io::duplex(1_024);
+            if !is_closed {
+                std::mem::forget(theirs);
+            }
+            Box::pin(async { Ok(Box::new(ours) as Box<dyn Stream>) })
+        };
+        let silent = Box::pin(std::future::pending());
+        let attempts =
+            vec![self.connect(address), silent, stream(true), stream(false), self.0.connect(address)];
+        Box::pin(async { Ok(attempts) })
+    }
+}
+
+#[tokio::test]
+async fn the_next_address_of_a_name_is_tried() {
+    let (_fake, cluster) = Fake::start();
+    let config = cluster.config();
+    Link::open(&Unlucky(cluster.connector()), &config.bootstrap[0], config).await.unwrap();
 }

@@ -29,7 +29,7 @@ pub(super) const KEYS: &[Key] = &[
     key("transaction.state.log.load.buffer.size", Int, Some("5242880"), AtLeast(1), ReadOnly,
         "Read size while transaction state is loaded."),
     key("transaction.state.log.min.isr", Int, Some("1"), AtLeast(1), ReadOnly,
-        "In-sync replicas the transaction topic needs.").used().differs_alone("2"),
+        "In-sync replicas the transaction topic needs, up to its replication factor.").used().differs_alone("2"),
     key("transaction.state.log.num.partitions", Int, Some("50"), AtLeast(1), ReadOnly,
         "Partitions of the transaction topic; never to be changed once it exists.").used(),
     key("transaction.state.log.replication.factor", Short, Some("1"), AtLeast(1), ReadOnly,

@@ -276,6 +276,10 @@ impl Key {
     /// Like [`Self::parse`], for a value that is being set: also rejects unsupported values.
     pub fn parse_new(&self, text: &str) -> Result<Value, InvalidValue> {
         let value = self.parse(text)?;
+        // Kafka would resolve it. Taken literally, it would be a password that anyone can guess.
+        if self.is_sensitive() && crate::Placeholder::find(text).is_some() {
+            return Err(InvalidValue::new(text, "it holds a ${provider:…} placeholder that is not resolved"));
+        }
         match &self.only {
             Some(only) if !only.accepts(text) => {
                 Err(InvalidValue::new(text, alloc::format!("it {}", only.because)))

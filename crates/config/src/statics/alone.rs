@@ -13,11 +13,19 @@ pub(crate) fn check(config: &StaticConfig) -> Result<(), ConfigError> {
         check_voters(config)?;
         check_bootstrap_servers(config)?;
     }
-    match config.get("zookeeper.connect") {
-        Some(value) => {
+    check_zookeeper(config)
+}
+
+/// Kafka ignores the address on a KRaft node that is not being migrated. Without roles, the data is ZooKeeper's.
+fn check_zookeeper(config: &StaticConfig) -> Result<(), ConfigError> {
+    let given = |key| config.get(key).map(str::trim).filter(|value| !value.is_empty());
+    let is_migrating =
+        given("zookeeper.metadata.migration.enable").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    match given("zookeeper.connect") {
+        Some(value) if is_migrating || given("process.roles").is_none() => {
             Err(refused("zookeeper.connect", value, "only KRaft is supported; migrate the cluster first"))
         }
-        None => Ok(()),
+        Some(_) | None => Ok(()),
     }
 }
 

@@ -2,23 +2,26 @@
 
 mod routes;
 
+use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use fencepost_cli::prelude::*;
+use fencepost_input::text;
+use fencepost_input::{BrokerInput, environment};
 use fencepost_inspect::shape::Envelope;
 use fencepost_server::{LogFormat, ServerError, Traces, start_logging};
 use fencepost_testkit::{Builder, Error, TestBroker};
 use tokio::task::spawn_blocking;
 
 use crate::lifecycle::{self, SignalAction, Signals};
-use crate::serve::environment;
 
 const DEFAULT_PORT: u16 = 9092;
 const DEFAULT_ADMIN_PORT: u16 = 9644;
 const ADMIN_LISTENER: &str = "fencepost.admin.listener";
+const SEED_BYTES_MAX: u64 = 256 << 20;
 const HELP: &str = "`fencepost dev --help` has examples";
 /// How long a clean shutdown may take. An exit without one is as safe as a crash.
 const STOP_MAX: Duration = Duration::from_millis(850);
@@ -108,9 +111,9 @@ impl Program for Dev {
 
 impl Dev {
     async fn serve(&self, session: &Session) -> Result<(), Failure> {
-        let traces = Traces::from_environment();
-        let options =
-            self.options().map_err(|failure| failure.hint(HELP))?.tracer(traces.as_ref().map(Traces::tracer));
+        let options = self.options().map_err(|failure| failure.hint(HELP))?;
+        let traces = Traces::with_settings(&|key| options.get(key));
+        let options = options.tracer(traces.as_ref().map(Traces::tracer));
         let (builder, signals) = (self.listeners(options), Signals::listen()?);
         let mut end = std::pin::pin!(self.end(signals));
         let starting = builder
@@ -143,11 +146,12 @@ impl Dev {
         let mut builder = TestBroker::builder();
         if let Some(path) = &self.seed {
             let unreadable = |error| Failure::usage(format!("cannot read {}: {error}", path.display()));
-            builder = builder.seed(&std::fs::read_to_string(path).map_err(unreadable)?).map_err(failure)?;
+            let seed =
+                File::open(path).and_then(|file| text::read(file, SEED_BYTES_MAX)).map_err(unreadable)?;
+            builder = builder.seed(&text::plain_yaml(&seed)).map_err(failure)?;
         }
-        let variables = environment()
-            .filter_map(|(name, value)| Some((fencepost_config::key_of_variable(&name)?, value)));
-        for (key, value) in variables.chain(parse::pairs(&self.settings)?) {
+        let input = BrokerInput::read("", &environment().collect(), parse::pairs(&self.settings)?);
+        for (key, value) in input.map_err(Failure::usage)?.pairs() {
             builder = builder.set(key, value);
         }
         for user in &self.users {

@@ -39,7 +39,7 @@ pub async fn run(
     let (signals, runtime) = (Signals::listen()?, Builder::new_multi_thread().enable_all().build()?);
     let mut process = Process { signals, network: runtime.handle().clone(), systemd, health, reread };
     let life = async {
-        let traces = Traces::from_environment();
+        let traces = Traces::with_settings(&|key| settings.broker.statics.get(key));
         let options = StartOptions { tracer: traces.as_ref().map(Traces::tracer), ..options };
         let Some(server) = process.start(settings, options).await? else { return Ok(()) };
         on_ready(&server).await?;

@@ -57,6 +57,8 @@ fn the_nearer_source_wins() {
     assert_eq!(timeout("", variable), "3,FENCEPOST_DEFAULT_API_TIMEOUT_MS");
     assert_eq!(timeout("--context prod", variable), "1,context prod (--context)");
     home.write("project/src/c", "default.api.timeout.ms : 4\nhunter2\n");
+    home.run("config show --command-config c", &[]).fails(2, "line 2 is not a setting");
+    home.write("project/src/c", "default.api.timeout.ms : 4\nother.secret=hunter2\n");
     assert!(timeout("--context prod --command-config c", variable).starts_with("4,"));
     assert!(timeout("-X default.api.timeout.ms=5 --command-config c", variable).starts_with("5,"));
     assert!(home.run("config show --origin", &[]).ok().contains("ORIGIN"));

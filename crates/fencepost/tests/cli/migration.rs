@@ -99,3 +99,59 @@ fn secrets_come_from_files() {
         "{log}"
     );
 }
+
+/// The variables of a service for Bitnami's image, with the escapes of a properties file and with harmless leftovers.
+///
+/// Keys: transaction.state.log.min.isr
+#[test]
+fn the_variables_of_other_images_work() {
+    let users = "org.apache.kafka.common.security.plain.PlainLoginModule required \\\n  user_till=\"DOM\\\\\\\\till\";\n";
+    let mut container = command("entrypoint -- serve --ephemeral");
+    container.envs([
+        ("KAFKA_CFG_LISTENERS", "SASL_PLAINTEXT://127.0.0.1:0"),
+        ("KAFKA_CFG_SASL_ENABLED_MECHANISMS", "PLAIN"),
+        ("KAFKA_CFG_LISTENER_NAME_SASL_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG", users),
+        ("KAFKA_TRANSACTION_STATE_LOG_MIN_ISR", "3"),
+        ("KAFKA_ZOOKEEPER_CONNECT", " "),
+    ]);
+    let broker = Process::start(&mut container);
+    let write = format!("produce t x --transactional-id a -b {} -X sasl.username=till", broker.bootstrap());
+    run(&format!(r"{write} -X 'sasl.password=DOM\till'")).ok();
+    run(&format!(r"{write} -X 'sasl.password=DOM\\till'")).fails(4, "cannot log in");
+    let refused = Ran::of(container.env("KAFKA_CLIENT_USERS", "till"));
+    assert!(refused.code == 1 && refused.stderr.contains("KAFKA_CLIENT_USERS"), "{refused:?}");
+}
+
+/// Testcontainers starts the container, learns its port, and only then copies a script into it.
+#[test]
+fn the_start_scripts_of_testcontainers_work() {
+    let export = "export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://${OUTSIDE}:1234";
+    let launch =
+        ". /etc/confluent/docker/bash-config\n/etc/confluent/docker/configure\n/etc/confluent/docker/launch";
+    let kraft = "sed -i '/KAFKA_ZOOKEEPER_CONNECT/d' /etc/confluent/docker/configure\n\
+                 echo 'kafka-storage format -t \"$(kafka-storage random-uuid)\" -c a' >> /etc/confluent/docker/configure";
+    let zookeeper = "echo 'clientPort=2181' > zookeeper.properties\nzookeeper-server-start zookeeper.properties &\n\
+                     export KAFKA_ZOOKEEPER_CONNECT='localhost:2181'\nexport KAFKA_BROKER_RACK=$(hostname)";
+    for (shell, steps, awaited_line) in [
+        ("", "/etc/kafka/docker/run ".to_owned(), "Transitioning from RECOVERY to RUNNING"),
+        ("sh", format!("{kraft}\n{launch}"), "Kafka Server started"),
+        ("bash", format!("{zookeeper}\n{launch}"), "[KafkaServer id=1] started"),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let script = directory.path().join("start.sh");
+        let mut container = command("entrypoint -- sh -c");
+        container.arg(format!("while [ ! -f {0} ]; do sleep 0.1; done; {shell} {0}", script.display()));
+        container.envs([("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0"), ("OUTSIDE", "outside")]);
+        container.env("KAFKA_LOG_DIRS", directory.path().join("data"));
+        container.envs([
+            ("KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS", "1"),
+            ("KAFKA_TRANSACTION_STATE_LOG_NUM_PARTITIONS", "1"),
+        ]);
+        let starting = std::thread::spawn(move || Process::start(&mut container));
+        std::fs::write(script, format!("#!/bin/bash\n{export}\n{steps}\n")).unwrap();
+        let broker = starting.join().unwrap();
+        let advertised = &broker.connect().call(&MetadataRequest::default()).unwrap().brokers[0];
+        assert_eq!((advertised.host.as_str(), advertised.port), ("outside", 1234));
+        assert!(broker.interrupt().contains(awaited_line));
+    }
+}

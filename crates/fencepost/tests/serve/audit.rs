@@ -17,7 +17,6 @@ use crate::process::{Process, Serve};
 const SECRET: &str = "hunter2";
 const BROKER: i8 = 4;
 const JAAS: &str = "listener.name.in.plain.sasl.jaas.config";
-/// The last two lines are the rest of a key whose backslashes are missing.
 const PROPERTIES: &str = r#"
 listeners=IN://127.0.0.1:0
 listener.security.protocol.map=IN:SASL_PLAINTEXT
@@ -34,8 +33,6 @@ listener.name.in.ssl.key.password=hunter2
 ssl.key.password=hunter2
 my.plugin.token=hunter2
 ssl.keystore.key=hunter2
-MIIEhunter2/+
-AQABhunter2==
 "#;
 
 /// A connection after a PLAIN login, and the error message of that.
@@ -160,6 +157,10 @@ fn no_secret_comes_out() {
         &format!("{JAAS}=hunter2 hunter2 user_a=\"hunter2"),
     ] {
         output += &serve().with(&["-X", wrong]).refused();
+    }
+    for rest_of_a_key in ["MIIEhunter2/+", "AQABhunter2=="] {
+        fs::write(&file, format!("{PROPERTIES}{rest_of_a_key}")).unwrap();
+        output += &serve().refused();
     }
     assert!(output.contains(" TRACE "));
     // As text, as a list of bytes, in hexadecimal and in Base64.

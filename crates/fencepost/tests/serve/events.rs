@@ -51,10 +51,10 @@ fn events_are_structured_and_limited() {
 #[test]
 fn a_setting_that_stops_the_startup_is_an_event() {
     let stderr = Serve::ephemeral()
-        .with(&["--log-format", "logfmt", "-X", "transaction.state.log.min.isr=2"])
+        .with(&["--log-format", "logfmt", "-X", "offsets.topic.replication.factor=2"])
         .refused();
     assert!(
-        stderr.contains("event=config.unmet setting=transaction.state.log.min.isr value=2 fix="),
+        stderr.contains("event=config.unmet setting=offsets.topic.replication.factor value=2 fix="),
         "{stderr}"
     );
 }

@@ -1,9 +1,10 @@
-//! The value of `sasl.jaas.config`: `CLASS FLAG key="value" …;`.
+//! The value of `sasl.jaas.config`, `CLASS FLAG key="value" …;`, and JAAS files, which have named sections of such modules.
 //!
-//! Source: Kafka JaasConfig, java.io.StreamTokenizer.
+//! Source: Kafka JaasConfig, javax.security.auth.login.Configuration, java.io.StreamTokenizer.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use fencepost_types::Secret;
 
@@ -25,11 +26,27 @@ pub struct JaasError {
     position: usize,
 }
 
+impl JaasError {
+    /// What should have come.
+    pub fn expected(&self) -> &'static str {
+        self.expected
+    }
+
+    /// The byte at which it is missing.
+    pub fn position(&self) -> usize {
+        self.position
+    }
+}
+
 impl LoginModule {
     /// Parses exactly one module. If an option occurs twice, the later value wins.
     pub fn parse(text: &str) -> Result<Self, JaasError> {
-        let mut scanner = Scanner(text);
-        scanner.module().map_err(|expected| JaasError { expected, position: text.len() - scanner.0.len() })
+        Scanner::read(text, Scanner::only_module)
+    }
+
+    /// Parses a JAAS file, `NAME { MODULE… };…`, into the modules of each section.
+    pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<Self>>, JaasError> {
+        Scanner::read(text, Scanner::sections)
     }
 
     /// The value of an option.
@@ -46,8 +63,36 @@ impl LoginModule {
 /// The unread text.
 struct Scanner<'a>(&'a str);
 
-impl Scanner<'_> {
-    /// Errors: what was expected.
+impl<'a> Scanner<'a> {
+    /// The error of `rule` is what was expected.
+    fn read<T>(text: &'a str, rule: fn(&mut Self) -> Result<T, &'static str>) -> Result<T, JaasError> {
+        let mut scanner = Self(text);
+        rule(&mut scanner).map_err(|expected| JaasError { expected, position: text.len() - scanner.0.len() })
+    }
+
+    fn sections(&mut self) -> Result<BTreeMap<String, Vec<LoginModule>>, &'static str> {
+        let mut sections = BTreeMap::new();
+        while !self.is_at_end() {
+            let name = self.text().ok_or("the name of a section")?;
+            if sections.contains_key(&name) {
+                return Err("a section name that is used only once");
+            }
+            self.mark('{').ok_or("an opening brace")?;
+            let mut modules = Vec::new();
+            while self.mark('}').is_none() {
+                modules.push(self.module()?);
+            }
+            self.mark(';');
+            sections.insert(name, modules);
+        }
+        Ok(sections)
+    }
+
+    fn only_module(&mut self) -> Result<LoginModule, &'static str> {
+        let module = self.module()?;
+        if self.is_at_end() { Ok(module) } else { Err("the end after one login module") }
+    }
+
     fn module(&mut self) -> Result<LoginModule, &'static str> {
         let class = self.text().ok_or("the class of a login module")?;
         let flag = self.text().filter(|flag| FLAGS.iter().any(|known| known.eq_ignore_ascii_case(flag)));
@@ -56,13 +101,14 @@ impl Scanner<'_> {
         while self.mark(';').is_none() {
             let key = self.text().ok_or("an option or a semicolon")?;
             self.mark('=').ok_or("an equals sign")?;
-            options.insert(key, self.text().ok_or("a value in quotes")?);
-        }
-        self.skip_blanks();
-        if !self.0.is_empty() {
-            return Err("the end after one login module");
+            options.insert(key, self.text().ok_or("a value in straight quotes")?);
         }
         Ok(LoginModule { class, options: Secret::new(options) })
+    }
+
+    fn is_at_end(&mut self) -> bool {
+        self.skip_blanks();
+        self.0.is_empty()
     }
 
     fn mark(&mut self, mark: char) -> Option<()> {
@@ -76,7 +122,9 @@ impl Scanner<'_> {
         if let Some(quote) = ['"', '\''].into_iter().find(|quote| self.mark(*quote).is_some()) {
             return self.quoted(quote);
         }
-        let is_word = |c: char| c.is_ascii_alphanumeric() || !c.is_ascii() || "-_$.*".contains(c);
+        // Differs from Kafka, which takes a no-break space or a word processor's quote for a letter of the password.
+        let is_letter = |c: char| !c.is_ascii() && !c.is_whitespace() && !"“”„‘’".contains(c);
+        let is_word = |c: char| c.is_ascii_alphanumeric() || is_letter(c) || "-_$.*".contains(c);
         let word;
         (word, self.0) = self.0.split_at(self.0.find(|c| !is_word(c)).unwrap_or(self.0.len()));
         (!word.is_empty()).then(|| word.into())
@@ -124,7 +172,7 @@ impl Scanner<'_> {
     /// Skips white space and comments.
     fn skip_blanks(&mut self) {
         loop {
-            self.0 = self.0.trim_start_matches(|c| c <= ' ');
+            self.0 = self.0.trim_start_matches(|c: char| c <= ' ' || c.is_whitespace());
             let comment = match self.0.split_at_checked(2) {
                 Some(("//", rest)) => rest.split_once(['\n', '\r']),
                 Some(("/*", rest)) => rest.split_once("*/"),
@@ -138,7 +186,6 @@ impl Scanner<'_> {
 #[cfg(test)]
 mod tests {
     use alloc::format;
-    use alloc::vec::Vec;
 
     use super::*;
 
@@ -172,6 +219,7 @@ mod tests {
             "M required a=\"hush\n\";",
             "M required a=very hush;",
             "M required a=hush!;",
+            "M required a=“hush”;",
             "M required a=hush /* ;",
             "M required; M required a=hush;",
         ] {

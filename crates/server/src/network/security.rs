@@ -14,8 +14,10 @@ use fencepost_security::sasl::Mechanism;
 use fencepost_types::BrokerId;
 
 /// The settings that mean the same to a broker and to a client.
-const SHARED_KEYS: [&str; 12] = [
+const SHARED_KEYS: [&str; 14] = [
     "socket.connection.setup.timeout.ms",
+    "ssl.cipher.suites",
+    "ssl.enabled.protocols",
     "ssl.endpoint.identification.algorithm",
     "ssl.key.password",
     "ssl.keystore.certificate.chain",
@@ -38,6 +40,7 @@ pub(super) struct Security {
 
 struct Login {
     config: Config,
+    properties: Vec<(String, String)>,
     /// The stores as they were when they were last usable, and whether the files have been unusable since.
     last_usable: Lock<(Arc<dyn Connector>, bool)>,
 }
@@ -73,7 +76,7 @@ impl Security {
 
 impl Login {
     fn connector(&self) -> Arc<dyn Connector> {
-        let read = self.config.connector();
+        let read = self.config.restricted_connector(&self.properties);
         let (connector, is_outdated) = &mut *self.last_usable.lock();
         match read {
             Ok(current) => (*connector, *is_outdated) = (current, false),
@@ -107,6 +110,6 @@ fn login(
         properties.extend([(JAAS.to_owned(), jaas.to_text()), ("sasl.mechanism".to_owned(), name)]);
     }
     let config = Config::from_properties(&properties).map_err(|error| error.to_string())?;
-    let connector = config.connector().map_err(|error| error.to_string())?;
-    Ok(Login { config, last_usable: Lock::new((connector, false)) })
+    let connector = config.restricted_connector(&properties).map_err(|error| error.to_string())?;
+    Ok(Login { config, properties, last_usable: Lock::new((connector, false)) })
 }

@@ -3,23 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fencepost_keystore::{ClientVerifier, parse, parse_all, read_keystore, read_truststore};
+use fencepost_keystore::{ClientVerifier, Offer, parse, parse_all, read_keystore, read_truststore};
 use fencepost_security::Principal;
 use fencepost_security::certificate::{MappingRules, subject_text};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::SingleCertAndKey;
-use rustls::version::{TLS12, TLS13};
-use rustls::{ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use x509_parser::certificate::X509Certificate;
 
 use super::settings::{ClientAuth, Contents, TlsSettings};
-
-const PROTOCOLS: [(&str, &SupportedProtocolVersion); 2] = [("TLSv1.3", &TLS13), ("TLSv1.2", &TLS12)];
-/// Many configurations still list these. Java does not negotiate them either.
-const OBSOLETE_PROTOCOLS: [&str; 4] = ["SSLv2Hello", "SSLv3", "TLSv1", "TLSv1.1"];
 
 /// A listener's certificate, trust store and rules.
 pub(crate) struct TlsContext {
@@ -55,15 +49,11 @@ impl TlsContext {
         let truststore_expiry_s =
             trusted.as_deref().map(parse_all).transpose()?.map(|all| first_expiry_s(&all));
 
-        let Offer { versions, cipher_suites, unsupported } = Offer::new(settings)?;
-        #[expect(deprecated, reason = "ring has no post-quantum key exchange (decision 46)")]
-        let provider = Arc::new(CryptoProvider { cipher_suites, ..ring::default_provider() });
+        let Offer { versions, provider, unsupported, .. } =
+            Offer::new(&settings.protocols, &settings.cipher_suites)?;
         let builder =
             ServerConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(&versions);
-        let builder = builder.map_err(|_| {
-            "ssl.enabled.protocols and ssl.cipher.suites leave nothing to offer; this broker \
-                                           has TLSv1.2 with ECDHE and TLSv1.3, each with AES-GCM or ChaCha20"
-        })?;
+        let builder = builder.map_err(|error| error.to_string())?;
         let verifier: Option<Arc<dyn ClientCertVerifier>> = match (settings.client_auth, trusted) {
             (ClientAuth::None, _) => None,
             // Differs from Kafka, which would let in the customers of every public authority that Java knows.
@@ -135,38 +125,4 @@ fn first_expiry_s(certificates: &[X509Certificate<'_>]) -> i64 {
         .iter()
         .map(|certificate| certificate.validity().not_after.timestamp())
         .fold(i64::MAX, i64::min)
-}
-
-/// What both the settings and rustls allow. An empty list allows everything.
-struct Offer {
-    versions: Vec<&'static SupportedProtocolVersion>,
-    cipher_suites: Vec<SupportedCipherSuite>,
-    unsupported: Vec<String>,
-}
-
-impl Offer {
-    fn new(settings: &TlsSettings) -> Result<Self, String> {
-        let allows =
-            |list: &[String], name: &str| list.is_empty() || list.iter().any(|listed| listed == name);
-        let java_name = |suite: &SupportedCipherSuite| {
-            suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
-        };
-        let mut cipher_suites = ring::ALL_CIPHER_SUITES.to_vec();
-        cipher_suites.retain(|suite| allows(&settings.cipher_suites, &java_name(suite)));
-        let enabled = PROTOCOLS
-            .iter()
-            .filter(|(name, _)| allows(&settings.protocols, name))
-            .map(|(_, version)| *version);
-        let versions =
-            enabled.filter(|version| cipher_suites.iter().any(|suite| suite.version() == *version)).collect();
-
-        let mut unsupported = settings.protocols.clone();
-        unsupported.retain(|name| PROTOCOLS.iter().all(|(known, _)| known != name));
-        if let Some(name) = unsupported.iter().find(|name| !OBSOLETE_PROTOCOLS.contains(&name.as_str())) {
-            return Err(format!("ssl.enabled.protocols has the unknown protocol {name}"));
-        }
-        let is_missing = |name: &&String| cipher_suites.iter().all(|suite| java_name(suite) != **name);
-        unsupported.extend(settings.cipher_suites.iter().filter(is_missing).cloned());
-        Ok(Self { versions, cipher_suites, unsupported })
-    }
 }

@@ -64,7 +64,7 @@ impl TlsSettings {
                 }
                 // The content tells the format, as in Java, where the type JKS also reads PKCS#12.
                 _ if !["JKS", "PEM", "PKCS12"].contains(&kind.as_str()) => {
-                    Err(format!("{type_key}={kind} is not supported; use PEM or PKCS12"))
+                    Err(format!("{type_key}={kind} is not supported; use PEM, PKCS12 or JKS"))
                 }
                 (Some(path), None) => Ok(Some(Store::File(path.into()))),
                 (None, Some(pem)) => Ok(Some(Store::Inline(Secret::new(pem)))),

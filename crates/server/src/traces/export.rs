@@ -1,10 +1,12 @@
 //! Sends batches of spans to the collector. The SDK reads most `OTEL_` variables; those of the connection are read here.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use fencepost_client::Connector;
 use hyper::{Request, Response};
 use opentelemetry::KeyValue;
 use opentelemetry_http::HttpClient;
@@ -12,7 +14,6 @@ use opentelemetry_otlp::{SpanExporter, WithHttpConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
 use opentelemetry_sdk::trace::SdkTracerProvider;
-use tokio_rustls::TlsConnector;
 
 use crate::http_client::{Fetched, connector, parse_url, send};
 
@@ -29,19 +30,17 @@ pub(super) fn endpoint() -> Option<String> {
 }
 
 /// Starts the SDK and its thread.
-pub(super) fn provider(endpoint: &str) -> Fetched<SdkTracerProvider> {
+pub(super) fn provider(endpoint: &str, mut tls: Vec<(String, String)>) -> Fetched<SdkTracerProvider> {
     if otlp_variable("PROTOCOL").is_some_and(|protocol| protocol != "http/protobuf") {
         return Err("the protocol must be http/protobuf".into());
     }
-    let tls = match parse_url(endpoint)?.scheme_str() {
-        Some("http") => None,
-        Some("https") => Some(connector(otlp_variable("CERTIFICATE").map(std::fs::read).transpose()?, "")?),
-        Some(_) | None => return Err("the endpoint must begin with http: or https:".into()),
-    };
+    tls.extend(otlp_variable("CERTIFICATE").map(|path| ("ssl.truststore.location".to_owned(), path)));
+    let connector =
+        connector(&parse_url(endpoint)?, tls)?.ok_or("the endpoint must begin with http: or https:")?;
     let timeout_ms =
         otlp_variable("TIMEOUT").and_then(|ms| ms.parse().ok()).filter(|ms| *ms > 0).unwrap_or(TIMEOUT_MS);
     let collector =
-        Collector { tls, timeout: Duration::from_millis(timeout_ms), failures: AtomicU64::new(0) };
+        Collector { connector, timeout: Duration::from_millis(timeout_ms), failures: AtomicU64::new(0) };
     let exporter = SpanExporter::builder().with_http().with_http_client(collector).build()?;
     // A later value replaces an earlier one.
     let resource = Resource::builder_empty()
@@ -62,7 +61,7 @@ fn variable(name: &str) -> Option<String> {
 }
 
 struct Collector {
-    tls: Option<TlsConnector>,
+    connector: Arc<dyn Connector>,
     timeout: Duration,
     /// Since the last success.
     failures: AtomicU64,
@@ -80,7 +79,7 @@ impl HttpClient for Collector {
     async fn send_bytes(&self, request: Request<Bytes>) -> Fetched<Response<Bytes>> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let sent = runtime.block_on(async {
-            tokio::time::timeout(self.timeout, send(request, self.tls.as_ref(), RESPONSE_BYTES_MAX)).await?
+            tokio::time::timeout(self.timeout, send(request, &*self.connector, RESPONSE_BYTES_MAX)).await?
         });
         match &sent {
             Ok(response) if response.status().is_success() => self.failures.store(0, Ordering::Relaxed),

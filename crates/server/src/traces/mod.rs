@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use opentelemetry::trace::TracerProvider;
 
-use crate::http_client::Fetched;
+use crate::http_client::{Fetched, RESTRICTIONS};
 use assembly::Assembly;
 pub(crate) use tracer::RequestSpan;
 pub use tracer::Tracer;
@@ -34,7 +34,13 @@ pub struct Traces {
 impl Traces {
     /// Starts the export if the `OTEL_` variables ask for it. Wrong ones cause a warning, not a failure.
     pub fn from_environment() -> Option<Self> {
-        let started = Self::start(&export::endpoint()?);
+        Self::with_settings(&|_| None)
+    }
+
+    /// Like [`Self::from_environment`], within the TLS versions and cipher suites of the broker's settings.
+    pub fn with_settings<'a>(setting: &dyn Fn(&str) -> Option<&'a str>) -> Option<Self> {
+        let tls = RESTRICTIONS.into_iter().filter_map(|key| Some((key.to_owned(), setting(key)?.to_owned())));
+        let started = Self::start(&export::endpoint()?, tls.collect());
         started
             .inspect_err(
                 |error| tracing::warn!(%error, "no traces are sent: check the OTEL_EXPORTER_OTLP_ variables"),
@@ -42,9 +48,9 @@ impl Traces {
             .ok()
     }
 
-    fn start(endpoint: &str) -> Fetched<Self> {
+    fn start(endpoint: &str, tls: Vec<(String, String)>) -> Fetched<Self> {
         let (provider, (notes, noted), (flushing, flushed)) =
-            (export::provider(endpoint)?, sync_channel(NOTES_MAX), sync_channel(0));
+            (export::provider(endpoint, tls)?, sync_channel(NOTES_MAX), sync_channel(0));
         std::thread::Builder::new().name("traces".to_owned()).spawn(move || {
             let mut assembly = Assembly::new(provider.tracer("fencepost"));
             while let Ok(Some(note)) = noted.recv() {

@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 
 use fencepost_config::{ConfigView, StaticConfig};
+use fencepost_keystore::{ServerCheck, ServerVerifier};
 use fencepost_kit::PATIENCE;
 use fencepost_peers::{Answer, Channel, Network, Outgoing, Peer, PeerError, Route};
 use fencepost_protocol::messages::{BrokerHeartbeatRequest, MetadataRequest};
 use fencepost_server::{Clock, PeerNetwork};
 use fencepost_types::BrokerId;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::UnixTime;
 
 use crate::pki::{KEYSTORE, Pki};
 use crate::support::TestServer;
@@ -140,4 +143,64 @@ fn controllers_and_brokers_get_the_login_of_their_listener() {
     std::fs::write(pki.fill("@/ca.crt"), "damaged").unwrap();
     let route = route(server.address_of("SSL").port(), Channel::Lifecycle);
     assert_eq!(call(&running, &route, metadata(), NEVER_MS), Ok(9));
+}
+
+#[test]
+fn protocols_and_cipher_suites_restrict_outgoing_connections() {
+    let pki = Pki::new();
+    let server =
+        pki.server(&[KEYSTORE, "ssl.cipher.suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"]).unwrap();
+    let port = server.address_of("SSL").port();
+    let trust = pki.fill("ssl.truststore.location=@/ca.crt|ssl.endpoint.identification.algorithm=");
+    for (restriction, is_met) in [
+        ("ssl.enabled.protocols=TLSv1.2", true),
+        ("ssl.enabled.protocols=TLSv1.3", false),
+        ("ssl.cipher.suites=TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", false),
+    ] {
+        let protocols = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL";
+        let network = network(&format!("{protocols}|{trust}|{restriction}")).unwrap();
+        let called = call(&network, &route(port, Channel::Lifecycle), metadata(), NEVER_MS);
+        assert_eq!(called.is_ok(), is_met, "{restriction}: {called:?}");
+    }
+    // The command line also takes librdkafka's lists.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    for (list, is_met) in
+        [("HIGH:!aNULL", true), ("ECDHE-ECDSA-AES128-GCM-SHA256", true), ("HIGH:!AES128", false)]
+    {
+        let text = format!("{trust}|bootstrap.servers=127.0.0.1:{port}|ssl.cipher.suites={list}");
+        let pairs = text.split('|').filter_map(|pair| pair.split_once('='));
+        let properties: Vec<_> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let cluster = fencepost_client::Cluster::from_properties(&properties).unwrap();
+        assert_eq!(runtime.block_on(cluster.link(&fencepost_client::Target::Any)).is_ok(), is_met, "{list}");
+    }
+}
+
+/// The common name counts if there is no DNS name, and never for an address.
+#[test]
+fn host_names_are_matched_as_by_java() {
+    let pki = Pki::new();
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange (decision 46)")]
+    let provider = rustls::crypto::ring::default_provider();
+    let verifier =
+        ServerVerifier::new(vec![pki.certificate("ca")], &provider, ServerCheck::ChainAndName).unwrap();
+    for (name, alternative, host, is_match) in [
+        ("a.example.com", "IP:10.0.0.1", "A.example.com", true),
+        ("a.example.com", "URI:spiffe://a", "b.example.com", false),
+        ("a.example.com", "DNS:b.example.com", "a.example.com", false),
+        ("10.0.0.2", "IP:10.0.0.1", "10.0.0.2", false),
+        ("*.example.com", "IP:10.0.0.1", "a.example.com", true),
+        ("*.example.com", "IP:10.0.0.1", "a.b.example.com", false),
+        ("*.com", "IP:10.0.0.1", "example.com", false),
+        ("other", "DNS:kafka*.example.com", "kafka1.example.com", true),
+        ("other", "DNS:kafka*.example.com", "web.example.com", false),
+    ] {
+        pki.run(&format!(
+            "openssl req -x509 -config /dev/null -key server.key -subj '/CN={name}' -addext 'subjectAltName={alternative}' \
+             -CA ca.crt -CAkey ca.key -out named.crt"
+        ));
+        let leaf = pki.certificate("named");
+        let verified =
+            verifier.verify_server_cert(&leaf, &[], &host.try_into().unwrap(), &[], UnixTime::now());
+        assert_eq!(verified.is_ok(), is_match, "{name} {alternative} {host}: {verified:?}");
+    }
 }

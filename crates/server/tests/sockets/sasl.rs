@@ -176,3 +176,24 @@ fn a_provider_is_verified() {
     assert!(refusal(&url, &[NO_RETRY, &trust]).contains("at most 1048576 bytes"));
     assert!(accepts(&with_jwks(&url, &[&trust]).unwrap(), "RS256"));
 }
+
+/// A trusted certificate that is its own authority and has only a common name, as plain `openssl req -x509` makes it. The
+/// provider has only TLS 1.2.
+#[test]
+fn a_provider_is_reached_as_by_java() {
+    let pki = Pki::new();
+    pki.issue("localhost", None, &[crate::pki::AUTHORITY]);
+    let key = read_keystore(&std::fs::read(pki.fill("@/localhost.pem")).unwrap(), "", "").unwrap();
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange (decision 46)")]
+    let tls = ServerConfig::builder_with_protocol_versions(&[&rustls::version::TLS12])
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+    let (port, _) = provider(&[JWKS; 2], Some(Arc::new(tls)));
+    let trust = pki.fill(
+        "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=\
+         org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ssl.truststore.location='@/localhost.crt';",
+    );
+    let url = format!("https://localhost:{port}/keys?v=1");
+    assert!(accepts(&with_jwks(&url, &[&trust]).unwrap(), "RS256"));
+    assert!(refusal(&url, &[NO_RETRY, &trust, "ssl.enabled.protocols=TLSv1.3"]).contains("alert"));
+}

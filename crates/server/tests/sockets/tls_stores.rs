@@ -27,6 +27,7 @@ fn files_of_openssl_and_keytool_are_read() {
     };
     for make in [
         "openssl ec -in server.key | cat - server.crt ca.crt > store",
+        "iconv -t utf-16 server.pem > store",
         &pkcs8("-v2 aes256"),
         &pkcs8("-v2 des3"),
         &pkcs8("-v1 PBE-SHA1-3DES"),
@@ -48,6 +49,41 @@ fn files_of_openssl_and_keytool_are_read() {
             "ssl.client.auth=required",
         ]);
         assert_eq!(pki.admits(&server.expect(make), Some("server")), [true; 2], "{make}");
+    }
+}
+
+/// The key has a password of its own, and a trust store needs none.
+#[test]
+fn jks_stores_are_read() {
+    let pki = Pki::new();
+    pki.issue("stranger", None, &[HOST]);
+    pki.run(
+        "openssl pkcs12 -export -in server.pem -certfile ca.crt -name a -passout pass:stored -out p12
+         keytool -J-XX:TieredStopAtLevel=1 -importkeystore -srckeystore p12 -srcstorepass stored -alias a \
+           -destkeystore keys -deststoretype JKS -deststorepass stored -destkeypass locked
+         keytool -J-XX:TieredStopAtLevel=1 -importcert -noprompt -file ca.crt -keystore trust -storetype JKS -storepass trusted",
+    );
+    let with = |line| {
+        let stores =
+            "ssl.keystore.location=@/keys\nssl.truststore.location=@/trust\nssl.client.auth=required";
+        pki.server(&[stores, "ssl.keystore.password=stored", "ssl.key.password=locked", line])
+    };
+    pki.issue("client", Some("ca"), &[HOST]);
+    for (line, admitted) in [
+        ("", [true, true, false]),
+        ("ssl.truststore.password=trusted", [true, true, false]),
+        // A key's own certificate is trusted, and its issuer is not.
+        ("ssl.truststore.location=@/keys", [true, false, false]),
+    ] {
+        let server = with(line).unwrap();
+        assert_eq!(["server", "client", "stranger"].map(|name| pki.admits(&server, Some(name))[1]), admitted);
+    }
+    for (line, expected) in [
+        ("ssl.truststore.password=wrong", "password does not open"),
+        ("ssl.key.password=", "ssl.key.password"),
+        ("ssl.keystore.location=@/trust\nssl.keystore.password=trusted", "no private key"),
+    ] {
+        assert!(with(line).err().unwrap().to_string().contains(expected), "{line}");
     }
 }
 
@@ -80,12 +116,12 @@ fn stores_can_be_text() {
 #[test]
 fn faults_stop_the_start() {
     let pki = Pki::new();
-    pki.run(r"printf '\376\355\376\355' > jks; cat ca.key server.crt > mixed; head -c 400 server.pem > torn; mkfifo pipe");
+    pki.run(r"printf '\376\355\376\355' > jks; printf '\316\316\316\316' > jceks; cat ca.key server.crt > mixed; head -c 400 server.pem > torn; mkfifo pipe");
     pki.run("openssl pkcs12 -export -in server.pem -passout pass:other -out p12");
     pki.run("openssl pkcs8 -topk8 -in server.key -passout pass:other | cat - server.crt > locked");
     for (line, expected) in [
-        ("ssl.keystore.location=@/jks", "keytool -importkeystore"),
-        ("ssl.truststore.location=@/jks", "keytool -importkeystore"),
+        ("ssl.keystore.location=@/jceks", "keytool -importkeystore"),
+        ("ssl.truststore.location=@/jks", "cut short"),
         ("ssl.keystore.location=@/mixed", "does not belong"),
         ("ssl.keystore.location=@/torn", "without an end"),
         ("ssl.keystore.location=@/pipe", "not a regular file"),

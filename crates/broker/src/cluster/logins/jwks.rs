@@ -20,7 +20,7 @@ pub struct JwksSettings {
     pub backoff_ms: i64,
     /// The longest such pause.
     pub backoff_ms_max: i64,
-    /// The `ssl.truststore.…` options of the login module, for `https`.
+    /// The `ssl.…` options of the login module, for `https`.
     pub truststore: Secret<BTreeMap<String, String>>,
 }
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use fencepost_config::ConfigView;
 use fencepost_config::keys::{Value, listener_key};
+use fencepost_config::{ConfigView, Placeholder};
 use fencepost_security::sasl::{JwtRules, LoginModule, Mechanism, Offer, PlainUsers, Verifier};
 use fencepost_types::Secret;
 
@@ -78,8 +78,12 @@ impl LoginSettings {
         let verifier = match mechanism {
             Mechanism::Plain => {
                 keys.names_handler(&["plain.internals.PlainServerCallbackHandler"])?;
-                let missing =
-                    || format!("PLAIN needs its users in {}; JAAS files are not read", keys.name(JAAS));
+                let missing = || {
+                    format!(
+                        "PLAIN needs its users in {}, or in a PlainLoginModule of the JAAS file",
+                        keys.name(JAAS)
+                    )
+                };
                 Verifier::Plain(PlainUsers::of(&keys.module("plain.PlainLoginModule")?.ok_or_else(missing)?))
             }
             Mechanism::Scram(hash) => {
@@ -103,12 +107,13 @@ impl LoginSettings {
 fn jwks(keys: &Keys<'_>, url: String, module: &LoginModule) -> Result<JwksSettings, String> {
     let is_known = |key: &String| {
         matches!(key.strip_prefix("ssl.truststore."), Some("location" | "password" | "type" | "certificates"))
+            || matches!(key.as_str(), "ssl.enabled.protocols" | "ssl.cipher.suites" | "ssl.protocol")
     };
     let tls = module.options().filter(|(key, _)| key.starts_with("ssl."));
     let truststore: BTreeMap<_, _> = tls.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     if !truststore.keys().all(is_known) {
         return Err(format!(
-            "of the ssl options in {}, only those of the trust store are supported",
+            "of the ssl options in {}, only those of the trust store, the protocols and the cipher suites are supported",
             keys.name(JAAS)
         ));
     }
@@ -191,6 +196,12 @@ impl Keys<'_> {
             return Ok(None);
         };
         let name = self.name(JAAS);
+        // Kafka's controllers accept one, and taken literally it would be a password that anyone can guess.
+        if Placeholder::find(&value.to_text()).is_some() {
+            return Err(format!(
+                "{name} holds a placeholder, and those are resolved only in the settings of the start"
+            ));
+        }
         let module = LoginModule::parse(&value.to_text()).map_err(|error| format!("{name}: {error}"))?;
         if module.class.strip_prefix(PACKAGE) != Some(class) {
             return Err(format!("{name} must name {PACKAGE}{class}: this broker cannot run Java classes"));

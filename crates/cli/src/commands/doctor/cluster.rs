@@ -148,7 +148,7 @@ async fn disks(cluster: &Cluster, broker: i32, findings: &mut Vec<Finding>) -> V
 /// A broker's word alone must not make this process write to a directory.
 fn belongs_to(directory: &Path, cluster_id: &str) -> bool {
     let properties = files::properties(&directory.join("meta.properties")).unwrap_or_default();
-    properties.iter().any(|(key, value)| key == "cluster.id" && value == cluster_id)
+    properties.iter().any(|line| line.key == "cluster.id" && line.value == cluster_id)
 }
 
 /// The quorum's leader reports the current time as the time at which it last caught up. Source: KIP-836.

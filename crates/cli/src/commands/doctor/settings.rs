@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use fencepost_config::keys::Scope;
-use fencepost_config::{StaticConfig, is_stray_line, key_of_variable};
+use fencepost_input::text::FILE_BYTES_MAX;
+use fencepost_input::{BrokerInput, environment};
 
 use super::Finding;
 use crate::failure::Failure;
@@ -95,10 +96,12 @@ pub(super) fn check(
 /// Checks a file for `serve`, and returns the data directories that it names.
 pub(super) fn check_file(path: &Path, findings: &mut Vec<Finding>) -> Result<Vec<PathBuf>, Failure> {
     let whose = path.display().to_string();
-    let file = files::properties(path)?.into_iter().filter(|(key, value)| !is_stray_line(key, value));
-    let environment = std::env::vars_os()
-        .filter_map(|(name, value)| Some((key_of_variable(name.to_str()?)?, value.into_string().ok()?)));
-    let config = match StaticConfig::new(file.chain(environment)) {
+    let input = BrokerInput::read(&files::read(path, FILE_BYTES_MAX)?, &environment().collect(), Vec::new());
+    for warning in input.iter().flat_map(BrokerInput::warnings) {
+        findings
+            .push(Finding::ok("settings", format!("{whose}: {warning}")).warn_if(true, "check this setting"));
+    }
+    let config = match input.and_then(|input| input.statics().map_err(|error| error.to_string())) {
         Ok(config) => config,
         Err(error) => {
             findings.push(

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
+use fencepost_client::ClientError;
 use fencepost_client::producer::{self, Delivery, Producer, partition_for_key};
 use fencepost_client::records::{BatchBuilder, Compression, RecordHeader};
-use fencepost_client::types::{Millis, TopicPartition, TransactionResult, TransactionVersion};
+use fencepost_client::types::{ErrorCode, Millis, TopicPartition, TransactionResult, TransactionVersion};
+use fencepost_input::text::TextReader;
 use fencepost_inspect::text::shell_quote;
 use tokio::sync::mpsc;
 
@@ -32,6 +34,9 @@ pub(crate) struct Produce {
     /// The records [default: each line of stdin].
     #[arg(value_name = "RECORD")]
     records: Vec<String>,
+    /// Keep the bytes of stdin: split only at LF, and keep CR, a byte order mark and UTF-16 as they are.
+    #[arg(long)]
+    raw: bool,
     /// The partition [default: by the key, as Java's producer chooses it].
     #[arg(long, short = 'p', value_name = "N")]
     partition: Option<usize>,
@@ -152,6 +157,7 @@ impl Command for Produce {
             batches: BTreeMap::new(),
             pending_bytes: 0,
             has_sent: false,
+            is_in_doubt: false,
             written: BTreeMap::new(),
         };
         match writer.write_input(session).await {
@@ -186,6 +192,8 @@ struct Writer<'a> {
     batches: BTreeMap<TopicPartition, BatchBuilder>,
     pending_bytes: usize,
     has_sent: bool,
+    /// Whether records may be written that were not acknowledged.
+    is_in_doubt: bool,
     written: BTreeMap<i32, Written>,
 }
 
@@ -202,7 +210,7 @@ impl Writer<'_> {
             session.note("Each line is a record. End with Ctrl-D.");
         }
         let mut interrupted = std::pin::pin!(interruption(self.command.transactional_id.is_some())?);
-        let mut blocks = read_stdin();
+        let mut blocks = read_stdin(self.command.raw);
         loop {
             let next = async {
                 let block = blocks.recv().await;
@@ -258,10 +266,21 @@ impl Writer<'_> {
         if self.batches.is_empty() {
             return Ok(());
         }
-        let counts: Vec<i64> = self.batches.values().map(|batch| batch.record_count().into()).collect();
+        let counts: BTreeMap<_, i64> =
+            self.batches.iter().map(|(at, batch)| (at.clone(), batch.record_count().into())).collect();
         (self.pending_bytes, self.has_sent, self.turn) = (0, true, self.turn + 1);
-        let offsets = self.producer.send(std::mem::take(&mut self.batches)).await?;
-        for ((partition, base_offset), count) in offsets.into_iter().zip(counts) {
+        let outcomes = self.producer.send_each(std::mem::take(&mut self.batches)).await?;
+        let mut first_error = None;
+        for (partition, outcome) in outcomes {
+            let base_offset = match outcome {
+                Ok(base_offset) => base_offset,
+                Err(error) => {
+                    self.is_in_doubt |= !is_refused_unwritten(&error);
+                    first_error.get_or_insert(error);
+                    continue;
+                }
+            };
+            let count = counts[&partition];
             let new = Written {
                 partition: partition.partition.0,
                 records: 0,
@@ -272,7 +291,7 @@ impl Writer<'_> {
             written.records += count;
             written.last_offset = base_offset.0.saturating_add(count - 1);
         }
-        Ok(())
+        first_error.map_or(Ok(()), |error| Err(error.into()))
     }
 
     async fn finish(mut self, session: &Session) -> Result<(), Failure> {
@@ -307,7 +326,8 @@ impl Writer<'_> {
     /// Aborts the transaction if that is safe, and says what is left behind.
     async fn give_up(&mut self, failure: &Failure) -> String {
         if !self.is_in_transaction() {
-            return format!("{}; of the last send, any part may be written too", self.summary());
+            let doubt = if self.is_in_doubt { "; of the last send, any part may be written too" } else { "" };
+            return self.summary() + doubt;
         }
         // An unanswered write could arrive after the marker and hang. The timeout's abort raises the epoch instead.
         if failure.exit() != Exit::Unreachable && self.producer.end(TransactionResult::Abort).await.is_ok() {
@@ -330,18 +350,32 @@ impl Writer<'_> {
     }
 }
 
-/// Blocks of whole lines, read by a thread of their own.
-fn read_stdin() -> mpsc::Receiver<io::Result<Vec<u8>>> {
+/// Whether a broker gives this error only for a batch that it has not written.
+fn is_refused_unwritten(error: &ClientError) -> bool {
+    use ErrorCode::{
+        ClusterAuthorizationFailed, InvalidRecord, InvalidTimestamp, InvalidTopicException, MessageTooLarge,
+        RecordListTooLarge, TopicAuthorizationFailed, UnsupportedCompressionType,
+    };
+    let denied = [ClusterAuthorizationFailed, TopicAuthorizationFailed, InvalidTopicException];
+    let invalid =
+        [InvalidRecord, InvalidTimestamp, MessageTooLarge, RecordListTooLarge, UnsupportedCompressionType];
+    error.code().is_some_and(|code| denied.contains(&code) || invalid.contains(&code))
+}
+
+/// Blocks of whole lines, read by a thread of their own. As for Kafka's console producer, CRLF and CR end a line too.
+fn read_stdin(is_raw: bool) -> mpsc::Receiver<io::Result<Vec<u8>>> {
     let (sender, blocks) = mpsc::channel(BLOCKS_MAX);
     std::thread::spawn(move || {
-        let mut input = BufReader::with_capacity(BLOCK_BYTES, io::stdin());
+        let source: Box<dyn Read> =
+            if is_raw { Box::new(io::stdin()) } else { Box::new(TextReader::new(io::stdin())) };
+        let mut input = BufReader::with_capacity(BLOCK_BYTES, source);
         while read_block(&mut input).transpose().is_some_and(|block| sender.blocking_send(block).is_ok()) {}
     });
     blocks
 }
 
 /// Waits for one line, and adds the whole lines that have arrived with it.
-fn read_block(input: &mut BufReader<io::Stdin>) -> io::Result<Option<Vec<u8>>> {
+fn read_block(input: &mut BufReader<impl Read>) -> io::Result<Option<Vec<u8>>> {
     let mut block = Vec::new();
     if input.by_ref().take(LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut block)? > LINE_BYTES_MAX {
         return Err(io::Error::other(format!("a line is longer than {LINE_BYTES_MAX} bytes")));
