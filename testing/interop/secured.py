@@ -4,10 +4,12 @@ import json
 import os
 import pathlib
 import ssl
-import subprocess
 import sys
 import time
 import types
+
+from fencepost_harness import certificates
+from fencepost_harness.certificates import openssl
 
 from process import Node, free_port
 
@@ -25,17 +27,9 @@ CLASSES = 'org.apache.kafka.common.security'
 SCRAM_MODULE, OAUTH_MODULE = f'{CLASSES}.scram.ScramLoginModule required', f'{CLASSES}.oauthbearer.OAuthBearerLoginModule required'
 
 
-def openssl(folder, arguments, data=b''):
-    return subprocess.run(['openssl', *arguments.split()], cwd=folder, input=data, check=True, capture_output=True).stdout
-
-
 def make_certificates(folder):
     """Writes ca.crt, and a PEM keystore each for the broker and the user."""
-    new = 'req -x509 -days 365 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
-    openssl(folder, f'{new} -subj /CN=test-ca -addext keyUsage=keyCertSign -keyout ca.key -out ca.crt')
-    for name in ('broker', USER):
-        openssl(folder, f'{new} -subj /CN={name} -CA ca.crt -CAkey ca.key -keyout {name}.pem -out {name}.pem '
-                        '-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:localhost,IP:127.0.0.1')
+    certificates.make_certificates(folder, 'broker', USER)
 
 
 def base64url(data):

@@ -16,7 +16,7 @@ import sys
 import time
 import uuid
 
-from cluster.release import Release
+from fencepost_harness.release import Release
 
 KAFKA = pathlib.Path(__file__).resolve().parent / 'kafka.sh'
 PATIENCE_S = 60

@@ -1,4 +1,4 @@
-"""The launcher that every Python script uses to run a broker: Fencepost, or Apache Kafka behind the same command line (kafka.sh)."""
+"""One broker as a child process: Fencepost, or Apache Kafka behind the same command line (kafka.sh)."""
 import pathlib
 import random
 import re
@@ -6,21 +6,25 @@ import select
 import signal
 import socket
 import subprocess
-import sys
 import time
+from collections.abc import Callable
+from typing import Any, TypeVar
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
+from .client import Client
+from .waiting import WAIT_S
 
-import kprobe as k  # noqa: E402
-from kprobe import UpdateFeaturesRequest  # noqa: E402
-
-KAFKA = pathlib.Path(__file__).resolve().parent / 'kafka.sh'
-START_S, STOP_S, POLL_S = 180, 60, 0.02
+START_S = 180
+STOP_S = 60
+POLL_S = 0.02
 # Below the ephemeral range, so that no client takes the port while the broker restarts.
 PORTS = range(20_000, 32_000)
 
+Path = str | pathlib.Path
+AnyNode = TypeVar('AnyNode', bound='Node')
+_taken_ports: set[int] = set()
 
-def free_port():
+
+def free_port() -> int:
     """An unused port."""
     for port in random.sample(PORTS, 100):
         with socket.socket() as one:
@@ -30,6 +34,14 @@ def free_port():
             except OSError:
                 continue
     raise AssertionError('no free port')
+
+
+def new_port() -> int:
+    """An unused port that this function has not returned before."""
+    while (port := free_port()) in _taken_ports:
+        pass
+    _taken_ports.add(port)
+    return port
 
 
 class NotStarted(Exception):
@@ -42,101 +54,92 @@ class Node:
     `settings` are `key=value` strings. The broker's stderr is appended to `log`, by default a file beside the directory.
     """
 
-    def __init__(self, executable, data, *settings, port=None, log=None):
-        self.port, self.process, self.began = port or free_port(), None, None
+    def __init__(self, executable: Path, data: Path, *settings: str, port: int | None = None, log: Path | None = None) -> None:
+        self.port = port or free_port()
+        self.process: subprocess.Popen[bytes] | None = None
+        self.began = 0.0
         self.bootstrap = f'127.0.0.1:{self.port}'
         self.configure(executable, data, *settings, log=log)
 
-    def __enter__(self):
+    def __enter__(self: AnyNode) -> AnyNode:
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         self.kill()
 
-    def configure(self, executable, data, *settings, log=None):
+    def configure(self, executable: Path, data: Path, *settings: str, log: Path | None = None) -> None:
         """Sets what the next start runs."""
         self.log = pathlib.Path(log or f'{data}.log')
-        self.command = [executable, 'serve', '--data', data, '--listen', self.bootstrap]
+        self.command: list[Path] = [executable, 'serve', '--data', data, '--listen', self.bootstrap]
         self.command += [part for setting in settings for part in ('-X', setting)]
 
-    def start(self, **options):
-        """Starts the broker and returns a client as soon as the port is open."""
-        self.spawn(**options)
-        self.wait_for_port()
-        return self.probe()
-
-    def spawn(self, stderr=None, **options):
+    def spawn(self, **options: Any) -> None:
         """Starts the process without waiting. The options are those of Popen."""
         self.log.parent.mkdir(parents=True, exist_ok=True)
         with self.log.open('ab') as log:
             self.began = time.monotonic()
-            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr or log, **options)
+            options['stderr'] = options.get('stderr') or log
+            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, **options)
 
-    def wait_until(self, condition, limit_s=START_S, poll_s=POLL_S):
+    def child(self) -> subprocess.Popen[bytes]:
+        assert self.process, 'the broker was never started'
+        return self.process
+
+    def wait_until(self, condition: Callable[[], object], limit_s: float = START_S, poll_s: float = POLL_S) -> float:
         """Polls a condition during startup. Returns the seconds since the process was started."""
         while not condition():
             if not self.alive():
-                raise NotStarted(f'the broker exited with status {self.process.returncode}: {self.tail()}')
+                raise NotStarted(f'the broker exited with status {self.child().returncode}: {self.tail()}')
             if time.monotonic() > self.began + limit_s:
                 raise NotStarted(f'the broker did not start within {limit_s} s: {self.tail()}')
             time.sleep(poll_s)
         return time.monotonic() - self.began
 
-    def wait_for_port(self, limit_s=START_S, poll_s=POLL_S):
+    def wait_for_port(self, limit_s: float = START_S, poll_s: float = POLL_S) -> float:
         """Waits until the port accepts a connection."""
-        def accepts():
+        def accepts() -> bool:
             with socket.socket() as one:
                 one.settimeout(1)
                 return one.connect_ex(('127.0.0.1', self.port)) == 0
         return self.wait_until(accepts, limit_s, poll_s)
 
-    def wait_for_ready_line(self, limit_s=START_S):
+    def wait_for_ready_line(self, limit_s: float = START_S) -> float:
         """Waits for the ready line and takes the address from it, because kafka.sh keeps the port of a directory's first start."""
-        seconds = self.wait_until(lambda: select.select([self.process.stdout], [], [], POLL_S)[0], limit_s, 0)
-        ready = re.match(r'fencepost ready (.*:(\d+))', self.process.stdout.readline().decode())
+        stdout = self.child().stdout
+        assert stdout
+        seconds = self.wait_until(lambda: select.select([stdout], [], [], POLL_S)[0], limit_s, 0)
+        ready = re.match(r'fencepost ready (.*:(\d+))', stdout.readline().decode())
         if not ready:
             raise NotStarted(f'the broker printed no ready line: {self.tail()}')
-        self.bootstrap, self.port = ready[1], int(ready[2])
+        self.bootstrap = ready[1]
+        self.port = int(ready[2])
         return seconds
 
-    def alive(self):
+    def alive(self) -> bool:
         return self.process is not None and self.process.poll() is None
 
-    def output(self):
+    def output(self) -> str:
         """The broker's log without color codes."""
         return re.sub(r'\x1b\[\d*m', '', self.log.read_text(errors='replace'))
 
-    def tail(self):
+    def tail(self) -> str:
         return '\n'.join(self.output().splitlines()[-25:])
 
-    def probe(self):
+    def connect(self, timeout_s: float = WAIT_S) -> Client:
         """A raw client on a new connection."""
-        return k.Probe('127.0.0.1', self.port)
+        return Client(self.port, timeout_s)
 
-    def set_level(self, level):
-        """Raises or lowers `transaction.version`, and waits until the broker shows it."""
-        probe, deadline = self.probe(), time.monotonic() + START_S
-        now = probe.features().get('transaction.version', 0)
-        if now != level:
-            update = UpdateFeaturesRequest.FeatureUpdateKey(feature='transaction.version', max_version_level=level,
-                                                            upgrade_type=1 if level > now else 2)
-            probe.conn.call(UpdateFeaturesRequest[2](timeout_ms=30000, feature_updates=[update], validate_only=False))
-        while (shown := probe.features().get('transaction.version', 0)) != level:
-            if time.monotonic() > deadline:
-                raise AssertionError(f'transaction.version is {shown}, not {level}')
-            time.sleep(POLL_S)
-
-    def end(self, how=signal.SIGKILL, limit_s=STOP_S):
+    def end(self, how: int = signal.SIGKILL, limit_s: float = STOP_S) -> int:
         """Sends a signal and returns the exit status. Raises subprocess.TimeoutExpired if the process does not exit in time."""
-        self.process.send_signal(how)
-        return self.process.wait(limit_s)
+        self.child().send_signal(how)
+        return self.child().wait(limit_s)
 
-    def stop(self):
+    def stop(self) -> None:
         """Shuts the broker down and checks its exit status. A JVM reports the signal even after a clean shutdown."""
         status = self.end(signal.SIGTERM)
         assert status in (0, 128 + signal.SIGTERM, -signal.SIGTERM), f'the broker exited with status {status}: {self.tail()}'
 
-    def kill(self):
+    def kill(self) -> None:
         """Kills the broker if it is running."""
         if self.alive():
             self.end()

@@ -1,58 +1,131 @@
-"""A TCP relay on loopback that can be cut."""
+"""A TCP proxy on loopback for Kafka's protocol in plaintext. It cuts or slows a link, or holds chosen requests or responses."""
 import contextlib
 import socket
+import struct
 import threading
+import time
+from collections.abc import Callable
+
+from .client import api_key, read_frame
+
+# The size, API key, version and correlation id of a request, and the size and correlation id of a response.
+REQUEST = struct.Struct('>ihhi')
+RESPONSE = struct.Struct('>ii')
 
 
-class Relay:
+class Hold:
+    """Keeps matching frames, and whatever follows them on their connections, until `release` or `drop`."""
+
+    def __init__(self, key: int | None, responses: bool, when: Callable[[bytes], bool]) -> None:
+        self.key = key
+        self.responses = responses
+        self.when = when
+        self.caught: list[bytes] = []
+        self._ended = threading.Event()
+        self._is_dropped = False
+
+    def release(self) -> None:
+        """Delivers what was held, even if its sender has gone."""
+        self._ended.set()
+
+    def drop(self) -> None:
+        """Closes the connections instead of delivering what was held."""
+        self._is_dropped = not self._ended.is_set() or self._is_dropped
+        self._ended.set()
+
+    def admits(self, key: int | None, is_response: bool, frame: bytes) -> bool:
+        """Blocks while the frame is held. Returns whether it may go on."""
+        if self._ended.is_set() or self.key not in (None, key) or self.responses != is_response or not self.when(frame):
+            return True
+        self.caught.append(frame)
+        self._ended.wait()
+        return not self._is_dropped
+
+
+class Proxy:
     """Forwards `port` to `target`."""
 
-    def __init__(self, port, target):
-        self.port, self.target, self.is_cut = port, target, False
-        self.listener, self.sockets, self.lock = socket.create_server(('127.0.0.1', port)), set(), threading.Lock()
-        threading.Thread(target=self.accept, daemon=True).start()
+    def __init__(self, port: int, target: int) -> None:
+        self.port = port
+        self.target = target
+        self._is_cut = False
+        self._delay_s = 0.0
+        self._holds: list[Hold] = []
+        self._clients: set[socket.socket] = set()
+        self._lock = threading.Lock()
+        self._listener = socket.create_server(('127.0.0.1', port))
+        threading.Thread(target=self._accept, daemon=True).start()
 
-    def cut(self):
+    def cut(self) -> None:
         """Closes all connections, and every new one until `mend`."""
-        with self.lock:
-            self.is_cut = True
-            for one in self.sockets:
-                shut(one)
+        with self._lock:
+            self._is_cut = True
+            for client in self._clients:
+                _shut(client)
 
-    def mend(self):
-        self.is_cut = False
+    def delay(self, seconds: float) -> None:
+        """Makes every request and every response wait this long, until `mend`."""
+        self._delay_s = seconds
 
-    def close(self):
+    def hold(self, api: str | None = None, responses: bool = False, when: Callable[[bytes], bool] = lambda _: True) -> Hold:
+        """Holds the requests of an API such as `Fetch`, or its responses. Without an API the link goes silent."""
+        hold = Hold(api_key(api) if api else None, responses, when)
+        self._holds = [*self._holds, hold]
+        return hold
+
+    def mend(self) -> None:
+        """Ends the cut and the delay, and releases every hold."""
+        self._is_cut = False
+        self._delay_s = 0
+        for hold in self._holds:
+            hold.release()
+        self._holds = []
+
+    def close(self) -> None:
         self.cut()
-        shut(self.listener)
+        for hold in self._holds:
+            hold.drop()
+        _shut(self._listener)
 
-    def accept(self):
-        with self.listener, contextlib.suppress(OSError):
+    def _accept(self) -> None:
+        with self._listener, contextlib.suppress(OSError):
             while True:
-                threading.Thread(target=self.serve, args=self.listener.accept()[:1], daemon=True).start()
+                client, _ = self._listener.accept()
+                threading.Thread(target=self._serve, args=(client,), daemon=True).start()
 
-    def serve(self, client):
+    def _serve(self, client: socket.socket) -> None:
         with client, contextlib.suppress(OSError), socket.create_connection(('127.0.0.1', self.target)) as server:
-            with self.lock:
-                if self.is_cut:
+            with self._lock:
+                if self._is_cut:
                     return
-                self.sockets.add(client)
-            back = threading.Thread(target=copy, args=(server, client), daemon=True)
+                self._clients.add(client)
+            # A response does not name its API, so the request's is kept by correlation id.
+            keys: dict[int, int] = {}
+            back = threading.Thread(target=self._copy, args=(server, client, keys, True), daemon=True)
             back.start()
-            copy(client, server)
+            self._copy(client, server, keys, False)
             back.join()
-            with self.lock:
-                self.sockets.remove(client)
+            with self._lock:
+                self._clients.remove(client)
+
+    def _copy(self, source: socket.socket, sink: socket.socket, keys: dict[int, int], is_response: bool) -> None:
+        with contextlib.suppress(OSError):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while True:
+                frame = read_frame(source)
+                if is_response:
+                    key = keys.pop(RESPONSE.unpack_from(frame)[1], None)
+                else:
+                    _, key, _, correlation_id = REQUEST.unpack_from(frame)
+                    keys[correlation_id] = key
+                if self._delay_s:
+                    time.sleep(self._delay_s)
+                if not all(hold.admits(key, is_response, frame) for hold in self._holds):
+                    break
+                sink.sendall(frame)
+        _shut(sink)
 
 
-def copy(source, sink):
-    with contextlib.suppress(OSError):
-        sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        while data := source.recv(1 << 16):
-            sink.sendall(data)
-    shut(sink)
-
-
-def shut(one):
+def _shut(one: socket.socket) -> None:
     with contextlib.suppress(OSError):
         one.shutdown(socket.SHUT_RDWR)

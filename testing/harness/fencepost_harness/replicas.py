@@ -1,6 +1,6 @@
 """Compares the segment files of replicas, byte for byte. It shares no code with either broker.
 
-usage: replicas.py START_OFFSET HIGH_WATERMARK DIRECTORY DIRECTORY…
+usage: python -m fencepost_harness.replicas START_OFFSET HIGH_WATERMARK DIRECTORY DIRECTORY…
 
 Replicas may roll their segments at different offsets. They compact independently, so they are comparable only while no cleaner has run
 since they were copied.
@@ -9,12 +9,13 @@ import itertools
 import pathlib
 import struct
 import sys
+from collections.abc import Iterator, Sequence
 
 # Base offset, length of the rest, and last offset delta. The length counts from byte 12.
 HEADER, LENGTH_FROM = struct.Struct('>qi11xi'), 12
 
 
-def batches(directory, start=0, end=sys.maxsize):
+def batches(directory: str | pathlib.Path, start: int = 0, end: int = sys.maxsize) -> Iterator[tuple[int, int, bytes]]:
     """Yields the base offset, end offset and bytes of each whole batch that overlaps the offsets from `start` to before `end`."""
     for path in sorted(pathlib.Path(directory).glob('*.log')):
         with path.open('rb') as segment:
@@ -27,7 +28,7 @@ def batches(directory, start=0, end=sys.maxsize):
                     yield base, base + last_delta + 1, batch
 
 
-def compare(directories, start, high_watermark):
+def compare(directories: Sequence[str | pathlib.Path], start: int, high_watermark: int) -> int:
     """Returns the number of bytes that all replicas share. Raises AssertionError unless they are equal and reach the high watermark."""
     size, reached = 0, start
     for row in itertools.zip_longest(*(batches(directory, start, high_watermark) for directory in directories)):

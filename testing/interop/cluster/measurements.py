@@ -27,7 +27,7 @@ def seconds(action):
 def timeouts(run):
     """With Kafka's default timeouts: a controlled shutdown in 3 s, fencing in 12 s, and an ISR shrink in 30 to 45 s."""
     cluster = run.cluster(brisk=False)
-    java, ours, other = cluster.start(cluster.broker(1, java=True), cluster.broker(11, relayed=True), cluster.broker(12))
+    java, ours, other = cluster.start(cluster.broker(1, java=True), cluster.broker(11, proxied=True), cluster.broker(12))
     cluster.create('handed-over', [[other, java]] * 10)
     equal(other.write('handed-over', b'value'), 'NONE')
     stop_s = seconds(other.stop)
@@ -35,11 +35,11 @@ def timeouts(run):
 
     cluster.create('timed', [[ours, java]], 'min.insync.replicas=2')
     equal(ours.write('timed', b'all'), 'NONE')
-    ours.relay.cut()
+    ours.proxy.cut()
     equal(ours.write('timed', b'one', acks=1), 'NONE')
     shrink_s = seconds(lambda: cluster.await_state('timed', isr=[ours]))
     equal(ours.write('timed', b'refused'), 'NOT_ENOUGH_REPLICAS')
-    ours.relay.mend()
+    ours.proxy.mend()
     cluster.await_in_sync('timed')
 
     ours.kill()

@@ -3,7 +3,8 @@ import json
 import re
 import shutil
 
-import replicas
+from fencepost_harness import replicas
+
 from harness import equal, matches, new_uuid, until
 from load import Load
 

@@ -5,7 +5,8 @@ import time
 
 import confluent_kafka
 
-import replicas
+from fencepost_harness import replicas
+
 from harness import WAIT_S, equal, matches, until
 from load import Load, faults
 from process import k
@@ -69,7 +70,7 @@ def leader(run):
     cluster.await_in_sync('strict')
     equal(ours.write('strict', b'all'), 'NONE')
     # The follower stays unfenced, so only the leader can remove it.
-    ours.relay.cut()
+    ours.proxy.cut()
     equal(ours.write('strict', b'one', acks=1), 'NONE')
     cluster.await_state('strict', leader=ours, isr=[ours])
     equal(ours.write('strict', b'refused'), 'NOT_ENOUGH_REPLICAS')
@@ -79,7 +80,7 @@ def leader(run):
         ours.await_metric(MANAGER + name, lambda count: count >= 1)
     for name in ('fencepost_partition_follower_lag', 'kafka_server_brokertopicmetrics_replicationbytesout_total'):
         ours.await_metric(name, lambda count: count > 0)
-    ours.relay.mend()
+    ours.proxy.mend()
     cluster.await_in_sync('strict')
     until('the high watermark', lambda: equal(ours.values('strict'), [b'all', b'one']))
     ours.await_metric(MANAGER + r'isrexpands\w*', lambda count: count >= 1)
@@ -121,7 +122,7 @@ def divergence(run):
         cluster.create(topic, [[old, new]])
         equal(old.write(topic, b'shared'), 'NONE')
         cluster.compare(topic)
-        old.relay.cut()
+        old.proxy.cut()
         for _ in range(3):
             equal(old.write(topic, b'lost', b'lost too'), 'NONE')
         leave()
@@ -129,7 +130,7 @@ def divergence(run):
         cluster.elect(topic, new, kind='unclean')
         equal(new.write(topic, b'kept'), 'NONE')
         come_back()
-        old.relay.mend()
+        old.proxy.mend()
         cluster.compare(topic)
         cluster.elect(topic, old)
         equal(old.write(topic, b'last'), 'NONE')

@@ -12,13 +12,14 @@ import sys
 import time
 import traceback
 
+from fencepost_harness.release import NEWEST, OLDEST, Release
+
 sys.path.insert(1, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from harness import BRISK, Cluster  # noqa: E402
-from release import Release  # noqa: E402
 from scenarios import SCENARIOS  # noqa: E402
 
-VERSIONS = ['4.4.0', '4.1.2']
+VERSIONS = [NEWEST, OLDEST]
 # These tiers run only on the newest release, unless --kafka names another.
 NEWEST_ONLY = ('newest', 'measured')
 
@@ -46,9 +47,9 @@ class Run:
         """The cluster that consecutive scenarios share, its Java broker, and its two Fencepost brokers. Its topics are deleted after each."""
         if not self.common:
             self.common = self.cluster()
-            self.common.broker(1, java=True, relayed=True)
-            self.common.broker(11, relayed=True)
-            self.common.broker(12, 'fencepost.durability=fsync', relayed=True)
+            self.common.broker(1, java=True, proxied=True)
+            self.common.broker(11, proxied=True)
+            self.common.broker(12, 'fencepost.durability=fsync', proxied=True)
         self.clusters, brokers = [self.common], self.common.brokers[:3]
         if not java and brokers[0].alive():
             brokers[0].stop()

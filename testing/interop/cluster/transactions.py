@@ -96,13 +96,13 @@ def coordinators(run):
 def owed_markers(run):
     """A coordinator resigns after half of its markers. The other implementation finishes, in both protocol versions."""
     cluster = run.cluster('fencepost.cluster.coordinators=true', 'transaction.state.log.num.partitions=1')
-    java, ours, far = cluster.start(cluster.broker(1, java=True), cluster.broker(11), cluster.broker(12, relayed=True))
+    java, ours, far = cluster.start(cluster.broker(1, java=True), cluster.broker(11), cluster.broker(12, proxied=True))
     cluster.create(STATE, [[ours, java]], 'cleanup.policy=compact', 'min.insync.replicas=2')
     leaders, producer_ids, end = [java, ours, far], set(), 0
     cluster.create('owed', [[node] for node in leaders])
     for first, successor in ((ours, java), (java, ours)):
         decided = {}
-        far.relay.cut()
+        far.proxy.cut()
         for is_version_2, commit in itertools.product((False, True), repeat=2):
             name = f'{first.id}-{is_version_2}-{commit}'
             _, pid, epoch = first.ask('init_pid', name)
@@ -124,7 +124,7 @@ def owed_markers(run):
                 until(f'{name} in {phase}', lambda: equal(successor.ask('describe_txn', name)['state'], phase + result))
         await_all('Prepare')
         equal(far.ask('lso', 'owed', 2), end)
-        far.relay.mend()
+        far.proxy.mend()
         await_all('Complete')
         for index, node in enumerate(leaders):
             end = node.offset('owed', partition=index)

@@ -1,0 +1,1 @@
+"""Runs Fencepost and Apache Kafka for the outside tests. `docs/contributing.md` describes the modules."""
