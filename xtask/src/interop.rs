@@ -15,6 +15,7 @@ mod kafka_tests;
 mod matrix;
 mod monitoring;
 pub mod parts;
+mod pytest;
 mod races;
 mod secure;
 mod streams;
@@ -36,7 +37,7 @@ use crate::{process, python, workspace};
 pub use java::command as java_command;
 use parts::{PARTS, QUICK};
 
-const CLIENT_REQUIREMENTS: &str = "testing/interop/python/requirements.txt";
+pub const CLIENT_REQUIREMENTS: &str = "testing/interop/python/requirements.txt";
 /// Time limit for one part of the quick run.
 const PART_MAX: Duration = Duration::from_secs(240);
 /// Time limit for one round of restarts.
@@ -84,14 +85,18 @@ pub struct Interop {
     methods: Option<String>,
     /// The one scenario of streams, bounce or dev to run, or the cases of hostile (B6, S1); `fencepost` leaves Kafka out of hanging.
     /// For docs, one page such as docs/runbook.md. For cluster, scenarios or tiers separated by commas.
+    /// For exactly-once, an expression for pytest's -k.
     #[arg(long)]
     scenario: Option<String>,
     /// Run every scenario of cluster, not only the quick ones.
     #[arg(long, conflicts_with = "scenario")]
     all: bool,
-    /// Releases of Apache Kafka for cluster; by default the newest and the oldest that are supported.
+    /// Releases of Apache Kafka for cluster; by default the newest and the oldest that are supported. For exactly-once, one release.
     #[arg(long)]
     kafka: Vec<String>,
+    /// Seconds of kills for the pipelines of exactly-once-full; 600 by default.
+    #[arg(long)]
+    seconds: Option<u32>,
     /// Number of swaps: by default 20 if swap is named, otherwise 4.
     #[arg(long)]
     swaps: Option<u32>,

@@ -3,16 +3,19 @@
 use anyhow::{Result, ensure};
 
 use crate::tools::{command, installed, npm, run};
-use crate::{python, workspace};
+use crate::{interop, python, workspace};
 
 const CHECKSTYLE: &str = "10.26.1";
 const OXLINT: &str = "1.99.0";
 
-/// Runs ruff.
+/// Runs ruff on all Python, and mypy on the files that `testing/mypy.ini` lists.
 pub fn python() -> Result<()> {
-    let python = python::environment(&["testing/lint/requirements.txt"])?;
-    run(command(python).args(["-m", "ruff", "check", "--no-cache", "--output-format=concise", "testing"]))
-        .map(drop)
+    // mypy needs the packages that the typed code imports.
+    let python = python::environment(&["testing/lint/requirements.txt", interop::CLIENT_REQUIREMENTS])?;
+    run(command(&python).args(["-m", "ruff", "check", "--no-cache", "--output-format=concise", "testing"]))?;
+    let mut mypy = command(&python);
+    mypy.args(["-m", "mypy", "--config-file", "testing/mypy.ini", "--cache-dir"]);
+    run(mypy.arg(workspace::target_dir().join("xtask/mypy"))).map(drop)
 }
 
 /// Runs gofmt and go vet, which come with Go.

@@ -4,13 +4,13 @@ use anyhow::Result;
 
 use super::hanging::{self, without_alarms};
 use super::{
-    Checks, Interop, bounce, cluster, connections, crash, dump, hostile, kafka_tests, matrix, races, secure,
-    streams, swap, versions,
+    Checks, Interop, bounce, cluster, connections, crash, dump, hostile, kafka_tests, matrix, pytest, races,
+    secure, streams, swap, versions,
 };
 use crate::broker::{Broker, Setup};
 
 /// The parts that run when none is named.
-pub const QUICK: [&str; 9] = [
+pub const QUICK: [&str; 10] = [
     "python",
     "java",
     "tools",
@@ -20,6 +20,7 @@ pub const QUICK: [&str; 9] = [
     "monitoring",
     "docs",
     "cluster",
+    "exactly-once",
 ];
 
 /// One named group of checks.
@@ -103,6 +104,21 @@ pub const PARTS: &[Part] = &[
         name: "cluster-measured",
         about: "Timeouts, ten minutes of kills, and throughput with three replicas, against Kafka",
         run: |setup, options| cluster::run(&setup, options, "measured"),
+    },
+    Part {
+        name: "exactly-once",
+        about: "Transactions across brokers: outages, loads, sick partitions, a failover, and four applications",
+        run: |setup, options| pytest::run(&setup, options, "exactly_once", "quick"),
+    },
+    Part {
+        name: "exactly-once-full",
+        about: "Every failover step, ten minutes of kills, bad links, security, upgrades and damaged followers",
+        run: |setup, options| pytest::run(&setup, options, "exactly_once", "full"),
+    },
+    Part {
+        name: "exactly-once-measured",
+        about: "The pauses in an outage, a large load and a sick partition, against three Java brokers",
+        run: |setup, options| pytest::run(&setup, options, "exactly_once", "measured"),
     },
     Part {
         name: "secure",

@@ -35,6 +35,8 @@ pub const PARTS: &[Part] = &[
     interop("streams", 60).scaled("--rounds", 10),
     interop("matrix", 45),
     interop("cluster-full", 90).scaled("--rounds", 50),
+    interop("exactly-once-measured", 45).alone(),
+    interop("exactly-once-full", 120).scaled("--seconds", 600).alone(),
     interop("scrape", 10).alone(),
     interop("console", 20).alone(),
     interop("hostile", 15).alone(),

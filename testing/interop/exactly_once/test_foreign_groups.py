@@ -1,0 +1,84 @@
+"""The ids of share and streams groups stay taken while Fencepost coordinates, so that Java can load the log again."""
+import struct
+
+import pytest
+from fencepost_harness.client import GROUP, error_name
+from fencepost_harness.cluster import OFFSETS
+from fencepost_harness.session import RETRIABLE, Session
+from fencepost_harness.waiting import equal, until
+
+# kafka-python has no schemas for the three heartbeats, so they are written out here. A zero byte is a null, or an empty section of tags.
+NULL = TAGS = b'\0'
+EMPTY = b'\1'
+REBALANCE_TIMEOUT = struct.pack('>i', 300_000)
+
+
+def text(value):
+    return bytes([len(value) + 1]) + value.encode()
+
+
+def one(item):
+    return b'\2' + item
+
+
+def heartbeat(client, key, version, group, rest):
+    """Joins a group with epoch 0, and returns the name of the error."""
+    request = struct.pack('>hhih', key, version, 0, -1) + TAGS + text(group) + text('AAAAAAAAAAAAAAAAAAAAAg') + struct.pack('>i', 0) + rest + TAGS
+    response = client.exchange(struct.pack('>i', len(request)) + request)
+    # The size, correlation id, tags and throttle time come first.
+    return error_name(struct.unpack_from('>h', response, 13)[0])
+
+
+def join_share_group(client, group):
+    return heartbeat(client, 76, 1, group, NULL + one(text('absent')))
+
+
+def join_streams_group(client, group):
+    subtopology = text('0') + one(text('absent')) + EMPTY * 5 + TAGS
+    topology = b'\1' + struct.pack('>i', 0) + one(subtopology) + TAGS
+    no_endpoint = b'\xff'
+    rest = struct.pack('>i', 0) + NULL * 2 + REBALANCE_TIMEOUT + topology + EMPTY * 3 + text('process') + no_endpoint + NULL * 3 + b'\0'
+    return heartbeat(client, 88, 0, group, rest)
+
+
+def join_consumer_group(client, group):
+    return heartbeat(client, 68, 1, group, NULL * 2 + REBALANCE_TIMEOUT + one(text('absent')) + NULL * 2 + EMPTY)
+
+
+def join_classic_group(client, group):
+    response = client.call('JoinGroup', 3, group_id=group, session_timeout_ms=30_000, rebalance_timeout_ms=1000, member_id='',
+                           protocol_type='consumer', protocols=[{'name': 'range', 'metadata': b''}])
+    return error_name(response.error_code)
+
+
+def attempts(client, group):
+    """The errors of the requests that would take the id, or delete the group."""
+    deletion = error_name(client.call('DeleteGroups', 2, groups_names=[group]).results[0].error_code)
+    errors = {'ConsumerGroupHeartbeat': join_consumer_group(client, group), 'JoinGroup': join_classic_group(client, group), 'DeleteGroups': deletion}
+    assert not RETRIABLE & set(errors.values()), errors
+    return errors
+
+
+@pytest.mark.quick
+def test_java_loads_its_share_and_streams_groups_after_our_turn(rig):
+    cluster = rig.cluster
+    cluster.place(OFFSETS, 2, rig.java, rig.a)
+    topic = rig.topic([rig.a, rig.b])
+    groups = {rig.group(2): 'share', rig.group(2): 'streams'}
+    witness = rig.group(2)
+    with rig.java.connect() as java, rig.a.connect() as ours, Session(cluster) as session:
+        for group, join in zip(groups, (join_share_group, join_streams_group), strict=True):
+            until(f'Java to create {group}', lambda: equal(join(java, group), 'NONE'))
+        expected = {group: until("Java's refusals", lambda: attempts(java, group)) for group in groups}
+
+        cluster.place(OFFSETS, 2, rig.a, rig.java)
+        session.at_coordinator(witness, GROUP, lambda client: client.commit_offset(witness, topic, 1))
+        found = {group: until('our refusals', lambda: attempts(ours, group)) for group in groups}
+        session.at_coordinator(witness, GROUP, lambda client: client.commit_offset(witness, topic, 2))
+        for group in groups:
+            assert found[group].pop('DeleteGroups') != 'NONE'
+            assert found[group].items() <= expected[group].items()
+
+        cluster.place(OFFSETS, 2, rig.java, rig.a)
+        assert session.stable_offset(witness, topic) == 2
+        assert until('the list of groups', java.list_groups).items() >= groups.items()
