@@ -22,13 +22,10 @@ pub struct JavaOptions(BTreeMap<String, String>);
 impl JavaOptions {
     /// Skips all other options.
     pub fn of(variables: &Variables) -> Self {
-        let words =
-            CARRIERS.iter().filter_map(|name| variables.get(*name)).flat_map(|text| text.split_whitespace());
-        let unquoted = |text: &str| text.trim_matches(['"', '\'']).to_owned();
+        let words = CARRIERS.iter().filter_map(|name| variables.get(*name)).flat_map(|text| words(text));
         let options = words.filter_map(|word| {
-            let option = unquoted(word);
-            let (name, value) = option.strip_prefix("-D")?.split_once('=')?;
-            Some((name.to_owned(), unquoted(value)))
+            let (name, value) = word.strip_prefix("-D")?.split_once('=')?;
+            Some((name.to_owned(), value.to_owned()))
         });
         let home = variables.get("HOME").map(|home| ("user.home".to_owned(), home.clone()));
         Self(home.into_iter().chain(options).collect())
@@ -52,4 +49,26 @@ impl JavaOptions {
         }
         Some(expanded + rest)
     }
+}
+
+/// Splits at blanks, and removes quotes. As in `JAVA_TOOL_OPTIONS`, quotes within an option keep its blanks.
+fn words(text: &str) -> Vec<String> {
+    let is_quote = |character| character == '"' || character == '\'';
+    let text = text.trim();
+    // A Compose list or an env file leaves the quotes around all options in the value.
+    let inside = text.strip_prefix(is_quote).and_then(|rest| rest.strip_suffix(is_quote));
+    let text = inside.filter(|inside| inside.contains(" -") && !inside.contains(&text[..1])).unwrap_or(text);
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut quote = None;
+    for character in text.chars() {
+        match quote {
+            Some(open) if open == character => quote = None,
+            None if is_quote(character) => quote = Some(character),
+            None if character.is_whitespace() => words.push(std::mem::take(&mut word)),
+            Some(_) | None => word.push(character),
+        }
+    }
+    words.push(word);
+    words
 }

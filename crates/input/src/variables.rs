@@ -52,6 +52,8 @@ pub(crate) fn read_variables(variables: &Variables) -> Result<Vec<Setting>, Stri
     names.sort_by_key(|name| (*name == "CLUSTER_ID", name.starts_with(BITNAMI_PREFIX)));
     for name in names {
         let value = variables[name].trim_matches(is_blank);
+        // An env file can leave its byte order mark, or the blank before `=`, in a name.
+        let name = name.trim_matches(is_blank);
         let Some(key) = key_of(name) else {
             check_scripted(name, value).map_or(Ok(()), Err)?;
             continue;
@@ -64,7 +66,7 @@ pub(crate) fn read_variables(variables: &Variables) -> Result<Vec<Setting>, Stri
         })?;
         for (at, (own_key, value)) in pairs.into_iter().enumerate() {
             let key = if at == 0 { key.clone() } else { own_key };
-            let setting = Setting { key, value, origin: Origin::Variable(name.clone()) };
+            let setting = Setting { key, value, origin: Origin::Variable(name.to_owned()) };
             if name.starts_with(BITNAMI_PREFIX) {
                 check_agreement(&setting, &settings)?;
             }

@@ -74,7 +74,7 @@ fn ring(path: &str) -> Option<Ring> {
     let mut parts = path.split('/');
     match (parts.next()?, parts.next()?) {
         ("crates", "storage" | "engine" | "peers" | "broker" | "dump" | "layout") => Some(Ring::Engine),
-        ("crates", "server" | "keystore" | "client" | "fencepost") => Some(Ring::Edge),
+        ("crates", "server" | "input" | "keystore" | "client" | "fencepost") => Some(Ring::Edge),
         ("crates", "inspect" | "cli" | "top" | "console" | "testkit") => Some(Ring::Edge),
         ("crates", _) => Some(Ring::Core),
         // The shell of the simulator: arguments, output, one thread for each core.

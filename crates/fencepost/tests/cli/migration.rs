@@ -107,11 +107,11 @@ fn secrets_come_from_files() {
 fn the_variables_of_other_images_work() {
     let users = "org.apache.kafka.common.security.plain.PlainLoginModule required \\\n  user_till=\"DOM\\\\\\\\till\";\n";
     let mut container = command("entrypoint -- serve --ephemeral");
+    container.args(["-X", "transaction.state.log.min.isr=3"]);
     container.envs([
         ("KAFKA_CFG_LISTENERS", "SASL_PLAINTEXT://127.0.0.1:0"),
         ("KAFKA_CFG_SASL_ENABLED_MECHANISMS", "PLAIN"),
         ("KAFKA_CFG_LISTENER_NAME_SASL_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG", users),
-        ("KAFKA_TRANSACTION_STATE_LOG_MIN_ISR", "3"),
         ("KAFKA_ZOOKEEPER_CONNECT", " "),
     ]);
     let broker = Process::start(&mut container);

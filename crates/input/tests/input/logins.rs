@@ -71,3 +71,15 @@ fn a_faulty_file_stops_the_start() {
         "cannot read the JAAS file gone",
     );
 }
+
+#[test]
+fn options_may_be_quoted() {
+    for (text, expected) in [
+        ("-Xmx1g -Da=\"b c\" -Dd=e", "b c"),
+        ("'-Da=b c'", "b c"),
+        ("\"-Xmx1g -Da=b\"", "b"),
+        ("-Da=old\n-Da=b\r\n", "b"),
+    ] {
+        assert_eq!(JavaOptions::of(&variables(&[("KAFKA_OPTS", text)])).get("a"), Some(expected), "{text}");
+    }
+}

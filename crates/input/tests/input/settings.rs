@@ -109,6 +109,7 @@ fn variables_have_the_escapes_of_a_properties_file() {
         let settings = read("", &[("KAFKA_SSL_KEYSTORE_KEY", given)]).unwrap();
         assert_eq!(settings, [format!("ssl.keystore.key={expected}")]);
     }
+    assert_eq!(read("", &[("\u{feff}KAFKA_NUM_PARTITIONS ", " 2")]).unwrap(), ["num.partitions=2"]);
     let two = read("", &[("KAFKA_NUM_PARTITIONS", &format!("2\n{AUTHORIZER}"))]).unwrap();
     assert_eq!(two, [AUTHORIZER, "num.partitions=2"]);
 }
