@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, DeadlineKey, Lane, Lock, LogLimit};
+use fencepost_engine::{Cx, DeadlineKey, Lane, Lock, Outage};
 use fencepost_protocol::messages::{
     AllocateProducerIdsResponse, AlterPartitionResponse, AssignReplicasToDirsResponse,
     BrokerHeartbeatResponse, BrokerRegistrationResponse, CreateTopicsResponse, EnvelopeResponse,
@@ -57,7 +57,7 @@ impl dyn ControllerLink {
 pub struct RemoteController {
     network: Arc<dyn Network>,
     state: Lock<State>,
-    warnings: LogLimit,
+    warnings: Outage,
 }
 
 #[derive(Default)]
@@ -108,7 +108,7 @@ impl ControllerLink for RemoteController {
 impl RemoteController {
     /// A link that knows no controller yet.
     pub fn new(network: Arc<dyn Network>) -> Arc<Self> {
-        Arc::new(Self { network, state: Lock::default(), warnings: LogLimit::default() })
+        Arc::new(Self { network, state: Lock::default(), warnings: Outage::default() })
     }
 
     /// The active controller, if one is known.
@@ -163,7 +163,12 @@ impl RemoteController {
         answer: Result<Answer, PeerError>,
     ) {
         let is_final = match &answer {
-            Ok(answer) => !says_not_controller(api_key, answer),
+            Ok(answer) => {
+                if let Some(allowed) = self.warnings.end() {
+                    tracing::info!(controller = %route.peer, suppressed = allowed.suppressed, "the controller responds again");
+                }
+                !says_not_controller(api_key, answer)
+            }
             Err(PeerError::UnsupportedVersion | PeerError::Malformed(_)) => true,
             Err(error) => {
                 if let Some(allowed) = self.warnings.allow(cx.now.mono) {

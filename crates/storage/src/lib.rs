@@ -67,7 +67,7 @@ pub use file_name::{PartitionDirKind, is_topic_name};
 pub use log::{
     AppendOutcome, Appended, Counted, Cut, FlushScope, FlushTicket, FoundTimestamp, FutureLog, FuturePiece,
     Inspection, Log, LogFault, LogPosition, LogRecords, MarkerAppend, ReadSlice, Recovery, RecoveryReport,
-    RetentionReason, Retired, TimestampSearch, inspect_log,
+    RetentionReason, Retired, SegmentCheck, TimestampSearch, inspect_log,
 };
 pub use log_dir::{Checkpoint, LogDir, LogOffsets, PartitionDir};
 pub use memory_disk::MemoryDisk;

@@ -72,9 +72,9 @@ def damage(cluster, ours, java):
     ours.stop()
     min(ours.replica('spread', 0).glob('*.log')).write_bytes(b'')
     ours.start()
-    until('an offline replica', lambda: any(list(one.offline_replicas) == [ours.id] for one in java.metadata(['spread']).topics[0].partitions))
-    cluster.reassign('spread', [[java]])
-    cluster.reassign('spread', [[ours, java]])
+    ours.await_metric('fencepost_replica_recopies_total', lambda count: count == 1)
+    cluster.await_in_sync('spread')
+    until('a complete replica', lambda: not any(one.offline_replicas for one in java.metadata(['spread']).topics[0].partitions))
 
 
 def arrive(cluster, ours, java, directory):

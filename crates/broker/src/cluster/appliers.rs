@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use fencepost_config::{ResourceType, StaticConfig};
 use fencepost_engine::{Cx, Lane, Lock, Recovering, Replicas, ShardHost, Shards};
-use fencepost_metadata::{Delta, Image, LocalChange, LocalChanges};
+use fencepost_metadata::{Delta, Image, LocalChange, LocalChanges, PartitionDelta};
 use fencepost_storage::{Shortage, StorageError};
 use fencepost_types::TopicPartition;
 
@@ -118,6 +118,23 @@ impl Publisher {
             appliers.iter().for_each(|applier| applier.configure(ChangedConfigs::All));
         }
         Ok(())
+    }
+
+    /// Runs the appliers for a partition that this broker follows, although the metadata has not changed.
+    pub(crate) fn revisit(self: &Arc<Self>, cx: &mut Cx, name: &TopicPartition) {
+        let image = self.view.image();
+        let Some(topic) = image.topic_by_name(&name.topic) else { return };
+        let Some(new) = topic.partitions.get(&name.partition).cloned() else { return };
+        if new.replicas.contains(&self.view.node_id) && new.leader != self.view.node_id {
+            let partition = PartitionDelta {
+                topic: Arc::clone(topic),
+                index: name.partition,
+                old: Some(new.clone()),
+                new,
+            };
+            let followers = vec![LocalChange { partition, elected: false }];
+            self.retry(cx, &LocalChanges { followers, ..LocalChanges::default() });
+        }
     }
 
     /// Drops the appliers. No later image is published.

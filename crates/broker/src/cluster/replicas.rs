@@ -7,8 +7,8 @@ use std::sync::Arc;
 use fencepost_config::{Durability, ResourceType};
 use fencepost_engine::{Cx, NewReplica, PartitionState, Recovering, Replica, ReplicaConfig, Replicas};
 use fencepost_metadata::LocalChange;
-use fencepost_metadata::image::Partition;
-use fencepost_storage::{LogConfig, StorageError};
+use fencepost_metadata::image::{LOST, Partition};
+use fencepost_storage::{LogConfig, Shortage, StorageError};
 use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, TopicPartition};
 
 use super::appliers::{Applier, Change, ChangedConfigs, name_of};
@@ -45,8 +45,9 @@ impl Applier for ReplicaApplier {
         for local in change.local.followers.iter().chain(&change.local.leaders) {
             let new = current(change, local);
             match (self.find(local), self.led(new)) {
-                (Some(replica), Some(partition)) => replica.lead(cx, &partition),
-                (Some(replica), None) => replica.follow(cx, new.leader_epoch),
+                // An incomplete leader would make the others truncate. It is reported as lost, and another is elected.
+                (Some(replica), Some(partition)) if !replica.is_incomplete() => replica.lead(cx, &partition),
+                (Some(replica), _) => replica.follow(cx, new.leader_epoch),
                 (None, _) => unopened.push(local),
             }
         }
@@ -64,7 +65,19 @@ impl Applier for ReplicaApplier {
         for of_topic in unopened.chunk_by(|a, b| a.partition.topic.id == b.partition.topic.id) {
             self.open(cx, of_topic, change)?;
         }
-        if change.is_first { self.replicas.prune_checkpoints(cx) } else { Ok(()) }
+        let damaged: Vec<_> =
+            change.local.followers.iter().filter(|local| self.may_copy_again(change, local)).collect();
+        for local in &damaged {
+            let new = self.new_replica(change, local, &self.configs_of(&local.partition.topic.name));
+            match self.replicas.copy_again(cx, &NewReplica { predates_start: false, ..new }) {
+                // The next change of the partition tries again.
+                Err(error) if error.shortage() == Some(Shortage::Space) => {
+                    self.replicas.chore_failed(cx, &error)
+                }
+                copied => copied?,
+            }
+        }
+        if change.is_first || !damaged.is_empty() { self.replicas.prune_checkpoints(cx) } else { Ok(()) }
     }
 
     /// For a reload. Changes in the metadata have taken effect in [`Self::apply`].
@@ -86,24 +99,31 @@ impl ReplicaApplier {
                 let total = change.local.followers.len() + change.local.leaders.len();
                 cx.kernel.edge.recovering(Recovering::Logs, self.replicas.count(), total);
             }
-            let new = NewReplica {
-                name: name_of(local),
-                topic_id: topic.id,
-                leader_epoch: current(change, local).leader_epoch,
-                leads: self.led(current(change, local)),
-                log_config: configs.log.clone(),
-                config: configs.of(local.partition.index),
-                predates_start: change.is_first,
-                placement: placement(
-                    &self.cluster,
-                    &self.replicas,
-                    &change.image,
-                    &topic.name,
-                    current(change, local),
-                ),
-            };
-            self.replicas.open(cx, &new)
+            self.replicas.open(cx, &self.new_replica(change, local, &configs))
         })
+    }
+
+    fn new_replica(&self, change: &Change, local: &LocalChange, configs: &TopicConfigs) -> NewReplica {
+        let (topic, partition) = (&local.partition.topic, current(change, local));
+        NewReplica {
+            name: name_of(local),
+            topic_id: topic.id,
+            leader_epoch: partition.leader_epoch,
+            leads: self.led(partition),
+            log_config: configs.log.clone(),
+            config: configs.of(local.partition.index),
+            predates_start: change.is_first,
+            placement: placement(&self.cluster, &self.replicas, &change.image, &topic.name, partition),
+        }
+    }
+
+    /// Whether the replica is damaged, cannot be elected, and has a leader with everything that it has acknowledged.
+    fn may_copy_again(&self, change: &Change, local: &LocalChange) -> bool {
+        let (id, partition) = (self.cluster.node_id, current(change, local));
+        partition.directory(id) == Some(LOST)
+            && !partition.isr.contains(&id)
+            && change.image.is_alive(partition.leader)
+            && self.replicas.is_damaged(&name_of(local))
     }
 
     fn find(&self, change: &LocalChange) -> Option<Arc<Replica>> {

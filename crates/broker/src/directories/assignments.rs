@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, Lane, Lock, Replica, Replicas, Task};
+use fencepost_engine::{Cx, Lane, Lock, Outage, Replica, Replicas, Task};
 use fencepost_metadata::Image;
-use fencepost_metadata::image::LOST;
+use fencepost_metadata::image::{LOST, Partition};
 use fencepost_peers::{Channel, ControllerLink};
 use fencepost_protocol::messages::assign_replicas_to_dirs_request::{Directories, Partitions, Topics};
 use fencepost_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
-use fencepost_types::{TopicPartition, Uuid};
+use fencepost_types::{BrokerId, TopicPartition, Uuid};
 
 use crate::cluster::view::ClusterView;
 
@@ -28,6 +28,7 @@ pub(crate) struct Assignments {
     cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
     link: Arc<dyn ControllerLink>,
+    failures: Outage,
     state: Lock<State>,
 }
 
@@ -47,16 +48,17 @@ impl Assignments {
         replicas: Arc<Replicas>,
         link: Arc<dyn ControllerLink>,
     ) -> Arc<Self> {
-        Arc::new(Self { cluster, replicas, link, state: Lock::default() })
+        Arc::new(Self { cluster, replicas, link, failures: Outage::default(), state: Lock::default() })
     }
 
     /// Reports the directory of `name`, unless the metadata has it right.
     pub(super) fn check(self: &Arc<Self>, cx: &mut Cx, name: TopicPartition) {
-        if self
-            .replicas
-            .get(&name)
-            .is_some_and(|replica| self.correction(&self.cluster.image(), &replica).is_some())
-        {
+        let Some(replica) = self.replicas.get(&name) else { return };
+        let image = self.cluster.image();
+        if partition_of(&image, &replica).is_some_and(|partition| self.follows_in_sync(partition)) {
+            replica.seen_in_sync();
+        }
+        if self.correction(&image, &replica).is_some() {
             let mut state = self.state.lock();
             state.due.insert(name);
             if !std::mem::replace(&mut state.is_busy, true) {
@@ -72,22 +74,60 @@ impl Assignments {
         if state.is_busy { state.when_idle = Some(task) } else { cx.push_boxed(task) }
     }
 
-    /// The directory to report for `replica`, if `image` names another.
+    /// The directory to report for `replica`, if the controller must hear of it. The controller takes the leadership and the
+    /// ISR from a replica in an offline directory, and does not elect it.
     fn correction(&self, image: &Image, replica: &Replica) -> Option<Uuid> {
-        let assigned = assigned_directory(&self.cluster, image, replica)?;
+        let partition = partition_of(image, replica)?;
+        let assigned = partition.directory(self.cluster.node_id)?;
         let wanted = match replica.directory() {
             Some(failed) if !failed.is_online() => failed.id(),
-            Some(_) if !replica.is_offline() => replica.directory_to_assign()?.id(),
-            // The controller takes the leadership and the ISR from a replica in an offline directory. One that is there
-            // already keeps the id, and a standalone node has no other replica to elect.
+            Some(_) if !replica.is_offline() => {
+                if replica.is_incomplete() || self.makes_way(image, partition, replica) {
+                    LOST
+                } else if self.awaits_election(image, partition) {
+                    return Some(replica.directory_to_assign()?.id());
+                } else {
+                    replica.directory_to_assign()?.id()
+                }
+            }
+            // One that is in an offline directory already keeps the id, and a standalone node has no other replica to elect.
             Some(_) | None => {
-                let is_trusted = image.broker(self.cluster.node_id)?.has_online(assigned);
+                let is_named = assigned == LOST || image.broker(self.cluster.node_id)?.has_online(assigned);
                 let is_lost =
-                    is_trusted && self.replicas.is_damaged(&replica.name) && !self.cluster.is_standalone();
+                    is_named && self.replicas.is_damaged(&replica.name) && !self.cluster.is_standalone();
                 is_lost.then_some(LOST)?
             }
         };
-        (wanted != assigned).then_some(wanted)
+        // The controller lets a leader add a lost replica to the ISR, and removes it only when it hears of it again.
+        (wanted != assigned || (wanted == LOST && self.follows_in_sync(partition))).then_some(wanted)
+    }
+
+    fn follows_in_sync(&self, partition: &Partition) -> bool {
+        let id = self.cluster.node_id;
+        partition.has_leader() && partition.leader != id && partition.isr.contains(&id)
+    }
+
+    /// Whether the replica's disk is full, and the partition does better without it in the ISR. It is lost only until it is
+    /// out: its log is intact, so it stays eligible to lead.
+    fn makes_way(&self, image: &Image, partition: &Partition, replica: &Replica) -> bool {
+        let id = self.cluster.node_id;
+        if !replica.is_full() {
+            return false;
+        }
+        if partition.leader == id {
+            return partition.isr.iter().any(|other| *other != id && is_eligible(image, *other));
+        }
+        let min_isr = replica.with(|state| state.config.replication.min_isr);
+        self.follows_in_sync(partition) && min_isr.is_ok_and(|min_isr| partition.isr.len() > min_isr)
+    }
+
+    /// Whether the partition has no leader, although this replica could be it. Kafka's controller judges a replica by the
+    /// directory before the request, so the request that takes back `LOST` elects nobody, and a second one must follow.
+    fn awaits_election(&self, image: &Image, partition: &Partition) -> bool {
+        let id = self.cluster.node_id;
+        let candidates =
+            if partition.isr.is_empty() { &partition.eligible_leader_replicas } else { &partition.isr };
+        !partition.has_leader() && candidates.contains(&id) && is_eligible(image, id)
     }
 
     fn send(self: Arc<Self>, cx: &mut Cx) {
@@ -120,6 +160,7 @@ impl Assignments {
                 .and_then(|response| accepted(&response, sent.len()))
             {
                 Ok(()) => {
+                    assignments.failures.end();
                     assignments.state.lock().backoff_ms = 0;
                     assignments.send(cx);
                 }
@@ -130,11 +171,15 @@ impl Assignments {
 
     /// Those that were accepted, and those refused because they are no longer ours, drop out once the image shows it.
     fn retry(self: Arc<Self>, cx: &Cx, sent: Vec<TopicPartition>, error: &str) {
-        tracing::warn!(
-            partitions = sent.len(),
-            error,
-            "reporting the log directories of replicas failed and is retried"
-        );
+        if let Some(allowed) = self.failures.allow(cx.now.mono) {
+            let (partitions, suppressed) = (sent.len(), allowed.suppressed);
+            tracing::warn!(
+                partitions,
+                error,
+                suppressed,
+                "reporting the log directories of replicas failed and is retried"
+            );
+        }
         let mut state = self.state.lock();
         state.due.extend(sent);
         let backoff_ms = (state.backoff_ms * 2).clamp(BACKOFF_MS_MIN, BACKOFF_MS_MAX);
@@ -146,7 +191,15 @@ impl Assignments {
 
 /// The directory that `image` names for `replica`; `None` if it does not have the replica.
 pub(super) fn assigned_directory(cluster: &ClusterView, image: &Image, replica: &Replica) -> Option<Uuid> {
-    image.topic(replica.topic_id)?.partitions.get(&replica.name.partition)?.directory(cluster.node_id)
+    partition_of(image, replica)?.directory(cluster.node_id)
+}
+
+fn partition_of<'a>(image: &'a Image, replica: &Replica) -> Option<&'a Partition> {
+    image.topic(replica.topic_id)?.partitions.get(&replica.name.partition)
+}
+
+fn is_eligible(image: &Image, id: BrokerId) -> bool {
+    image.broker(id).is_some_and(|broker| broker.is_eligible())
 }
 
 fn add(directories: &mut Vec<Directories>, id: Uuid, replica: &Replica) {

@@ -5,15 +5,16 @@
 mod assignments;
 pub(crate) mod startup;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use fencepost_engine::{Cleaner, Cx, Directory, DirectoryWatcher, MoveHost, Mover, Replica, Replicas};
 use fencepost_metadata::MetadataVersion;
+use fencepost_metadata::image::LOST;
 use fencepost_peers::ControllerLink;
 use fencepost_storage::StorageError;
 use fencepost_types::{Nanos, TopicPartition, Uuid};
 
-use crate::cluster::appliers::{Applier, Change, name_of};
+use crate::cluster::appliers::{Applier, Change, Publisher, name_of};
 use crate::cluster::view::ClusterView;
 use crate::replication::fetcher::Fetchers;
 use assignments::{Assignments, assigned_directory};
@@ -22,6 +23,7 @@ use assignments::{Assignments, assigned_directory};
 pub(crate) struct Directories {
     cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
+    publisher: Weak<Publisher>,
     fetchers: Arc<Fetchers>,
     pub(crate) assignments: Arc<Assignments>,
     pub(crate) mover: Arc<Mover>,
@@ -31,6 +33,7 @@ impl Directories {
     pub(crate) fn new(
         cluster: &Arc<ClusterView>,
         replicas: &Arc<Replicas>,
+        publisher: &Arc<Publisher>,
         fetchers: Arc<Fetchers>,
         link: Arc<dyn ControllerLink>,
         cleaner: Arc<Cleaner>,
@@ -38,6 +41,7 @@ impl Directories {
         let directories = Arc::new(Self {
             cluster: Arc::clone(cluster),
             replicas: Arc::clone(replicas),
+            publisher: Arc::downgrade(publisher),
             fetchers,
             assignments: Assignments::new(Arc::clone(cluster), Arc::clone(replicas), link),
             mover: Mover::new(Arc::clone(replicas), cleaner, cluster.clone()),
@@ -75,6 +79,14 @@ impl DirectoryWatcher for Directories {
 
     fn replica_changed(&self, cx: &mut Cx, name: TopicPartition) {
         self.fetchers.drop_if_offline(cx, &name);
+        // A replica that is lost already causes no change of the metadata, which would otherwise have it copied again.
+        let is_lost = |replica: Arc<Replica>| self.cluster.assigned_directory(&replica) == Some(LOST);
+        if self.replicas.is_damaged(&name)
+            && self.replicas.get(&name).is_some_and(is_lost)
+            && let Some(publisher) = self.publisher.upgrade()
+        {
+            publisher.revisit(cx, &name);
+        }
         self.assignments.check(cx, name);
     }
 }

@@ -114,7 +114,7 @@ fn node(
     link: Arc<dyn ControllerLink>,
     cleaner: Arc<Cleaner>,
 ) -> Arc<Node> {
-    let Parts { cluster, replicas, network, versions, authorizer, decorate, .. } = parts;
+    let Parts { cluster, replicas, publisher, network, versions, authorizer, decorate, .. } = parts;
     let controller = match site {
         ControllerSite::Embedded(own) => ControllerClient::Embedded(own.clone()),
         ControllerSite::Remote(_) => ControllerClient::Remote(Forwarder::new(link.clone())),
@@ -141,7 +141,7 @@ fn node(
         audit,
         log_starts,
         alter_partitions: AlterPartitions::new(cluster.clone(), link.clone(), &replicas),
-        directories: Directories::new(&cluster, &replicas, fetchers.clone(), link, cleaner),
+        directories: Directories::new(&cluster, &replicas, &publisher, fetchers.clone(), link, cleaner),
         fetchers,
         fetch_waits: Default::default(),
         fetch_sessions: Arc::new(FetchSessions::new(&cluster.config())),

@@ -47,4 +47,14 @@ impl Broker {
     pub fn damaged_partitions(&self) -> usize {
         self.node.replicas.damaged().len()
     }
+
+    /// The number of damaged replicas that have been set aside since startup, to be copied again.
+    pub fn recopies(&self) -> u64 {
+        self.node.replicas.recopies()
+    }
+
+    /// The number of replicas that are being copied again.
+    pub fn incomplete_replicas(&self) -> usize {
+        self.node.replicas.incomplete_count()
+    }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, IsrHost, Lane, Lock, LogLimit, Replica, Replicas};
+use fencepost_engine::{Cx, Digest, IsrHost, Lane, Lock, Outage, Replica, Replicas};
 use fencepost_partition::{AliveBroker, Brokers, IsrAccepted, IsrProposal};
 use fencepost_peers::{Channel, ControllerLink, PeerError, error_code};
 use fencepost_protocol::messages::alter_partition_request::{NewIsrWithEpochs, Partitions, Topics};
@@ -29,7 +29,10 @@ pub(crate) struct AlterPartitions {
     cluster: Arc<ClusterView>,
     link: Arc<dyn ControllerLink>,
     queue: Lock<Queue>,
-    warnings: LogLimit,
+    failures: Outage,
+    shrinks: Arc<Digest>,
+    expansions: Arc<Digest>,
+    refusals: Arc<Digest>,
 }
 
 #[derive(Default)]
@@ -61,7 +64,15 @@ impl AlterPartitions {
         link: Arc<dyn ControllerLink>,
         replicas: &Replicas,
     ) -> Arc<Self> {
-        let host = Arc::new(Self { cluster, link, queue: Lock::default(), warnings: LogLimit::default() });
+        let host = Arc::new(Self {
+            cluster,
+            link,
+            queue: Lock::default(),
+            failures: Outage::default(),
+            shrinks: Digest::new("the ISR shrank: a follower lags"),
+            expansions: Digest::new("the ISR expanded"),
+            refusals: Digest::new("the controller refused an ISR change"),
+        });
         replicas.set_isr_host(Arc::<Self>::downgrade(&host));
         host
     }
@@ -125,11 +136,14 @@ impl AlterPartitions {
         response: Result<AlterPartitionResponse, PeerError>,
     ) {
         let topics = match response {
-            Ok(response) if response.error_code == 0 => response.topics,
+            Ok(response) if response.error_code == 0 => {
+                self.failures.end();
+                response.topics
+            }
             failed => {
                 let error =
                     failed.map_or_else(|error| error.to_string(), |it| error_code(it.error_code).to_string());
-                if let Some(allowed) = self.warnings.allow(cx.now.mono) {
+                if let Some(allowed) = self.failures.allow(cx.now.mono) {
                     tracing::warn!(
                         error,
                         suppressed = allowed.suppressed,
@@ -173,13 +187,13 @@ impl AlterPartitions {
             (false, _) => self.queue.lock().counts.failures += 1,
         }
         if !code.is_none() {
-            if !is_applied && let Some(allowed) = self.warnings.allow(cx.now.mono) {
-                tracing::info!(%partition, %code, suppressed = allowed.suppressed, "the controller refused an ISR change");
+            if !is_applied {
+                self.refusals.add(cx, partition, format_args!("with {code}"));
             }
             return replica.isr_responded(cx, proposal, &Err(code));
         }
-        let change = if proposal.is_shrink { "shrank: a follower lags" } else { "expanded" };
-        tracing::info!(%partition, isr = ?row.isr, "the ISR {change}");
+        let digest = if proposal.is_shrink { &self.shrinks } else { &self.expansions };
+        digest.add(cx, partition, format_args!("to {:?}", row.isr));
         let accepted = IsrAccepted {
             leader_epoch: LeaderEpoch(row.leader_epoch),
             partition_epoch: row.partition_epoch,

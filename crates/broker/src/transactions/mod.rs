@@ -24,7 +24,7 @@ pub(crate) mod witness;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use fencepost_engine::{Cx, LogLimit, Replicas, ShardCell, ShardHost, ShardLog, Shards, Submission, Task};
+use fencepost_engine::{Cx, Outage, Replicas, ShardCell, ShardHost, ShardLog, Shards, Submission, Task};
 use fencepost_events::{Asker, Event};
 use fencepost_peers::ControllerLink;
 use fencepost_storage::StorageError;
@@ -63,7 +63,7 @@ pub(crate) struct TransactionHost {
     marker_peers: Arc<dyn MarkerPeers>,
     completing: Completing,
     order: RequestOrder,
-    marker_failures: LogLimit,
+    marker_failures: Outage,
 }
 
 impl TransactionHost {
@@ -85,7 +85,7 @@ impl TransactionHost {
             marker_peers,
             completing: Completing::default(),
             order: RequestOrder::default(),
-            marker_failures: LogLimit::default(),
+            marker_failures: Outage::default(),
         }
     }
 

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, DeadlineKey, Lane, Lock, LogLimit};
+use fencepost_engine::{Cx, DeadlineKey, Lane, Lock, Outage};
 use fencepost_peers::{Channel, ControllerLink, PeerError, error_code};
 use fencepost_protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 use fencepost_types::{ErrorCode, ProducerId};
@@ -32,7 +32,7 @@ pub(crate) struct ProducerIds {
     cluster: Arc<ClusterView>,
     link: Arc<dyn ControllerLink>,
     state: Lock<State>,
-    failures: LogLimit,
+    failures: Outage,
 }
 
 #[derive(Default)]
@@ -48,7 +48,7 @@ struct State {
 
 impl ProducerIds {
     pub(super) fn new(cluster: Arc<ClusterView>, link: Arc<dyn ControllerLink>) -> Arc<Self> {
-        Arc::new(Self { cluster, link, state: Lock::default(), failures: LogLimit::default() })
+        Arc::new(Self { cluster, link, state: Lock::default(), failures: Outage::default() })
     }
 
     /// Passes one id to `then`, at once or when the next block arrives.

@@ -58,7 +58,8 @@ fn a_follower_syncs_before_it_acknowledges() {
 /// Covers: cluster/F2
 #[test]
 fn a_follower_acknowledges_only_what_it_holds() {
-    let c = pair(&[], &[]);
+    // Above the minimum, a follower with a full disk would leave the ISR.
+    let c = pair(&[], &[("min.insync.replicas", "2")]);
     assert_eq!(c.produce("t", 0, -1, &["a"]), 0);
     c.disk(2, 0).faults.fail_writes(Some("t-0/"));
     assert_eq!(c.produce("t", 0, -1, &["b"]), TIMED_OUT);

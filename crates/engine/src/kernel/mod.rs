@@ -7,6 +7,7 @@ pub(crate) mod gather;
 pub(crate) mod health;
 pub(crate) mod lock;
 pub(crate) mod log_limit;
+pub(crate) mod outage;
 mod turns;
 
 use std::collections::VecDeque;

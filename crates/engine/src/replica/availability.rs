@@ -63,17 +63,19 @@ impl Replicas {
         first.filter(|_| self.offline_directory_count() == 0 && epochs.all(|epoch| epoch == first))
     }
 
-    /// After [`Self::close`], writes the clean-shutdown files. Writes none if a directory or a replica is offline: the next
+    /// After [`Self::close`], writes the clean-shutdown files. Writes none if a directory or a replica is offline or
+    /// incomplete: the next
     /// startup must check the logs again, and must not claim that this broker has all its records.
     ///
     /// Errors: a disk fails or is full.
     pub fn mark_clean(&self, broker_epoch: i64) -> Result<(), StorageError> {
-        let (partitions, directories) = (self.damaged().len(), self.offline_directory_count());
+        let (partitions, directories) =
+            (self.damaged().len() + self.incomplete_count(), self.offline_directory_count());
         if partitions + directories > 0 {
             tracing::warn!(
                 partitions,
                 directories,
-                "the clean-shutdown file is not written, because logs are damaged or offline"
+                "the clean-shutdown file is not written, because logs are damaged, incomplete or offline"
             );
             return Ok(());
         }

@@ -167,7 +167,7 @@ impl Cleaner {
             return;
         }
         if matches!(error, StorageError::Corrupt { .. }) {
-            self.mark_uncleanable(&replica, error);
+            self.mark_uncleanable(cx, &replica, error);
         } else if error.shortage().is_some() && is_harmless {
             tracing::warn!(partition = %replica.name, %error, "a log cannot be compacted for now");
         } else {
@@ -210,13 +210,16 @@ impl Cleaner {
 
     fn cannot_begin(&self, cx: &mut Cx, replica: &Replica, error: &StorageError) {
         if matches!(error, StorageError::Corrupt { .. }) {
-            self.mark_uncleanable(replica, error);
+            self.mark_uncleanable(cx, replica, error);
         } else {
             replica.chore_failed(cx, error);
         }
     }
 
-    fn mark_uncleanable(&self, replica: &Replica, error: &StorageError) {
+    fn mark_uncleanable(&self, cx: &mut Cx, replica: &Replica, error: &StorageError) {
+        if matches!(error, StorageError::Corrupt { path, .. } if replica.give_up_if_damaged(cx, path)) {
+            return;
+        }
         tracing::warn!(partition = %replica.name, %error, "a log cannot be compacted and is skipped until the next restart");
         self.uncleanable.lock().insert((replica.name.clone(), replica.topic_id));
     }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use fencepost_storage::{DirEntry, FutureLog, LogDir, StorageError};
 use fencepost_types::{TopicPartition, Uuid};
 
+use super::healing::Healing;
 use crate::kernel::Cx;
 use crate::kernel::lock::Lock;
 
@@ -29,7 +30,7 @@ pub trait DirectoryWatcher: Send + Sync {
     /// A directory has failed, and the process continues.
     fn directory_failed(&self, cx: &mut Cx);
 
-    /// A replica is damaged, or its directory is about to change.
+    /// A replica is damaged or full, has caught up after damage, or its directory is about to change.
     fn replica_changed(&self, cx: &mut Cx, name: TopicPartition);
 }
 
@@ -41,6 +42,7 @@ pub(super) struct Home {
     pub(super) moving: Lock<Option<Arc<Move>>>,
     /// Whether the replica is in the mover's queue.
     pub(super) is_queued: AtomicBool,
+    pub(super) healing: Healing,
 }
 
 /// One attempt to move a replica.
@@ -115,11 +117,12 @@ impl Home {
         self.index.load(SeqCst)
     }
 
-    pub(super) fn nowhere() -> Self {
+    pub(super) fn nowhere(healing: Healing) -> Self {
         Self {
             index: AtomicUsize::new(usize::MAX),
             moving: Lock::default(),
             is_queued: AtomicBool::new(false),
+            healing,
         }
     }
 }

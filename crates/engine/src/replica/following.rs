@@ -145,6 +145,9 @@ impl Replica {
         let setback = match state.log.append_as_follower(cx.now, batches) {
             Ok(()) => {
                 self.traffic.add(Flow::ReplicationBytesIn, batches.bytes().len());
+                if !batches.bytes().is_empty() {
+                    self.take_full();
+                }
                 batches.fault().map(Setback::Batch)
             }
             Err(FollowError::Batch(fault)) => return Err(Setback::Batch(fault)),
@@ -157,6 +160,9 @@ impl Replica {
                     self.fail(cx, &error);
                     return Err(Setback::Outdated);
                 };
+                if shortage == Shortage::Space {
+                    self.note_full(cx);
+                }
                 Some(Setback::Shortage(shortage))
             }
         };
@@ -168,6 +174,7 @@ impl Replica {
             self.after_growth(cx, &mut state);
         }
         let lag = high_watermark.0.saturating_sub(end.0).max(0);
+        self.note_caught_up(cx, lag == 0);
         setback.map_or(Ok(Followed { lag, new_log_start: (start > start_before).then_some(start) }), Err)
     }
 
@@ -259,7 +266,7 @@ impl Truncation {
             (&replica.name, state.log.log_end_offset(), state.log.high_watermark());
         let retired = match *target {
             TruncationTarget::LeaderStart(to) | TruncationTarget::BatchStart(to) => {
-                tracing::info!(%partition, %from, %to, "a follower restarts its log at the leader's log start");
+                replica.set.restarts.add(cx, partition, format_args!("from {from} to {to}"));
                 state.log.truncate_fully_and_start_at(to, cx.now)?
             }
             TruncationTarget::Divergence(..) | TruncationTarget::LeaderEnd(_) => {
@@ -270,7 +277,7 @@ impl Truncation {
                         "a follower truncates committed records that its leader lacks, as after an unclean election"
                     );
                 } else if to < from {
-                    tracing::info!(%partition, %from, %to, "a follower truncates records that its leader lacks");
+                    replica.set.truncations.add(cx, partition, format_args!("from {from} to {to}"));
                 }
                 state.log.truncate_to(to, cx.now)?
             }

@@ -83,12 +83,12 @@ impl Replica {
         isr.follower(id).is_some_and(|follower| isr.awaits(self.facts(cx, state), follower))
     }
 
-    /// Goes offline after a read of its log has failed, if an in-sync follower can take over. Otherwise the followers would
-    /// fall behind, and leave this replica alone in the ISR. The last in-sync replica serves what it can still read.
+    /// Goes offline after a read of its log has failed, if it follows or an in-sync follower can take over. Otherwise the
+    /// followers would fall behind, and leave this replica alone in the ISR. The last in-sync replica serves what it can still read.
     pub fn read_failed(self: &Arc<Self>, cx: &mut Cx, state: &ReplicaState, error: &StorageError) {
         let is_lasting = matches!(error, StorageError::Corrupt { .. })
             || matches!(error, StorageError::Disk(error) if error.kind == DiskErrorKind::Io);
-        if is_lasting && state.isr().size() > 1 {
+        if is_lasting && (state.tenure().is_err() || state.isr().size() > 1) {
             let (replica, error) = (Arc::clone(self), error.clone());
             cx.push(move |cx| replica.end_chore(cx, Err(error)));
         }

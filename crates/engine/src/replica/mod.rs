@@ -16,6 +16,7 @@ pub(crate) mod config;
 pub(crate) mod directory;
 pub(crate) mod fetch_wait;
 pub(crate) mod following;
+mod healing;
 pub(crate) mod leading;
 pub(crate) mod log_starts;
 mod markers;
@@ -156,6 +157,7 @@ impl Replica {
         is_leader: bool,
         mut log: Log,
         config: ReplicaConfig,
+        home: directory::Home,
     ) -> Arc<Self> {
         if is_leader {
             log.assign_leader_epoch(leader_epoch);
@@ -183,7 +185,7 @@ impl Replica {
             topic_id,
             traffic: Traffic::default(),
             set: Arc::clone(set),
-            home: directory::Home::nowhere(),
+            home,
             state: Lock::new(state),
         })
     }
@@ -319,6 +321,7 @@ impl Replica {
         };
         if std::mem::take(&mut state.is_short) {
             tracing::info!(partition = %self.name, "appends succeed again");
+            self.take_full();
         }
         if state.log.log_end_offset() > end_before {
             if let Some((header, Some(asker))) = data {
@@ -339,6 +342,9 @@ impl Replica {
         let Some(shortage) = error.shortage() else { return self.fail(cx, error) };
         if !std::mem::replace(&mut self.state.lock().is_short, true) {
             tracing::error!(partition = %self.name, %error, "appends fail: {shortage}");
+        }
+        if shortage == Shortage::Space {
+            self.note_full_as_leader(cx);
         }
     }
 

@@ -13,8 +13,9 @@ use fencepost_types::{ErrorCode, LeaderEpoch, TopicPartition, Uuid};
 
 use super::Replica;
 use super::config::ReplicaConfig;
-use super::directory::Directory;
-use super::placement::Placement;
+use super::directory::{Directory, Home};
+use super::healing::Healing;
+use super::placement::{Located, Placement};
 use super::retention::unlink_in_turns;
 use super::set::Replicas;
 use crate::kernel::Cx;
@@ -24,6 +25,10 @@ use crate::kernel::deadlines::Lane;
 const REMEDY: &str = "the partition is offline and its files are unchanged; restore the damaged file from a backup, or delete \
     the topic; to keep the records before the damage, stop the broker, truncate the file at that byte, delete later segments, and remove \
     the partition from recovery-point-offset-checkpoint and replication-offset-checkpoint, deleting their .tmp copies";
+
+/// What happens to a damaged log in a cluster.
+const REPLICATED_REMEDY: &str = "the replica is offline and its files are unchanged; it is copied again as soon as another \
+    replica leads; if none can, see docs/log-directories.md";
 
 /// What an operator can do about a log that was not found.
 const MISSING_REMEDY: &str =
@@ -63,6 +68,27 @@ impl Replicas {
         } else {
             Ok(self.choose(&new.name, new.placement))
         };
+        if is_again && located.is_err() {
+            return Ok(());
+        }
+        // At startup the controller hears of an emptied replica from the registration.
+        let is_incomplete =
+            is_again && new.placement.is_dispensable && self.emptied.lock().contains(&new.name);
+        let healing = Healing::default();
+        healing.is_incomplete.store(is_incomplete, SeqCst);
+        self.open_in(cx, new, located, healing)?;
+        if is_again && !self.is_damaged(&new.name) { self.prune_checkpoints(cx) } else { Ok(()) }
+    }
+
+    /// Opens a replica in its directory. It takes the place of any other of that name.
+    pub(super) fn open_in(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        new: &NewReplica,
+        located: Located<'_>,
+        healing: Healing,
+    ) -> Result<(), StorageError> {
+        let is_again = self.get(&new.name).is_some();
         let (log, ms) = match &located {
             Ok(directory) => match cx.timed(|| self.open_log(cx, directory, new)) {
                 (Ok(log), ms) => (log, ms),
@@ -71,7 +97,6 @@ impl Replicas {
                     (self.unopened(directory, new, error.to_string()), 0)
                 }
             },
-            Err(_) if is_again => return Ok(()),
             Err(problem) => {
                 tracing::error!(partition = %new.name, error = %problem, "a log is damaged or missing: {MISSING_REMEDY}");
                 (self.unopened(&self.directories[0], new, problem.clone()), 0)
@@ -84,19 +109,29 @@ impl Replicas {
         if let Some((file, error)) = log.unusable_windows() {
             tracing::warn!(partition = %new.name, file, %error, "retries of all but each producer's newest batch will be refused");
         }
-        let replica = Replica::new(self, new.topic_id, new.leader_epoch, false, log, new.config);
+        let replica = Replica::new(
+            self,
+            new.topic_id,
+            new.leader_epoch,
+            false,
+            log,
+            new.config,
+            Home::nowhere(healing),
+        );
         replica.visit(|state| self.producer_budget.recount(state));
         if let Ok(directory) = located {
             replica.set_directory(directory);
             directory.replica_count.fetch_add(1, SeqCst);
         }
         new.leads.iter().for_each(|partition| replica.lead(cx, partition));
-        self.members_mut().by_name.insert(new.name.clone(), Arc::clone(&replica));
-        replica.review_open_txns(cx);
-        if is_again && !replica.is_offline() {
-            self.members_mut().damaged.remove(&new.name);
-            self.prune_checkpoints(cx)?;
+        let is_repaired = is_again && !replica.is_offline();
+        let mut members = self.members_mut();
+        members.by_name.insert(new.name.clone(), Arc::clone(&replica));
+        if is_repaired {
+            members.damaged.remove(&new.name);
         }
+        drop(members);
+        replica.review_open_txns(cx);
         replica.follow_directory(cx);
         if is_unsynced && self.has_several_directories() {
             replica.queue_sync(cx);
@@ -113,7 +148,8 @@ impl Replicas {
         log: Log,
         config: ReplicaConfig,
     ) -> Arc<Replica> {
-        let replica = Replica::new(self, topic_id, leader_epoch, true, log, config);
+        let replica =
+            Replica::new(self, topic_id, leader_epoch, true, log, config, Home::nowhere(Healing::default()));
         replica.set_directory(&self.directories[0]);
         self.members_mut().unlisted.push(Arc::clone(&replica));
         replica
@@ -210,7 +246,7 @@ impl Replicas {
             Err(error @ (StorageError::Corrupt { .. } | StorageError::TopicId { .. })) => error,
             Err(error) => return Err(error),
         };
-        self.note_damage(name, &damage.to_string());
+        self.note_damage(name, log_config.is_replicated, &damage.to_string());
         Ok(self.unopened(directory, new, damage.to_string()))
     }
 
@@ -220,8 +256,9 @@ impl Replicas {
         Log::unopened(disk, new.name.clone(), new.topic_id, new.log_config.clone(), problem)
     }
 
-    fn note_damage(&self, name: &TopicPartition, problem: &str) {
-        tracing::error!(partition = %name, error = %problem, "a log is damaged: {REMEDY}");
+    fn note_damage(&self, name: &TopicPartition, is_replicated: bool, problem: &str) {
+        let remedy = if is_replicated { REPLICATED_REMEDY } else { REMEDY };
+        tracing::error!(partition = %name, error = %problem, "a log is damaged: {remedy}");
         self.members_mut().damaged.insert(name.clone());
     }
 }
@@ -229,7 +266,9 @@ impl Replicas {
 impl Replica {
     /// Takes the replica offline because damage was found in its open log.
     pub(crate) fn mark_damaged(&self, cx: &mut Cx, problem: &str) {
-        self.set.note_damage(&self.name, problem);
+        // An offline replica may have been replaced, and its name is then its successor's.
+        let Ok(is_replicated) = self.with(|state| state.log.config().is_replicated) else { return };
+        self.set.note_damage(&self.name, is_replicated, problem);
         self.take_offline(cx, ErrorCode::KafkaStorageError);
         self.tell_directory_watcher(cx);
     }

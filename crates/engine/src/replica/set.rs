@@ -16,6 +16,7 @@ use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
 use crate::kernel::lock::Lock;
+use crate::kernel::outage::Digest;
 
 /// All replicas of this broker. Each replica refers back to the set, so the owner must call [`Self::clear`] to free them.
 pub struct Replicas {
@@ -35,6 +36,8 @@ pub struct Replicas {
     pub(super) sync_queue: Lock<VecDeque<Arc<Replica>>>,
     /// Whether the checkpoint files still have entries of deleted partitions.
     pub(super) has_stale_checkpoints: Lock<bool>,
+    pub(super) truncations: Arc<Digest>,
+    pub(super) restarts: Arc<Digest>,
     txn_watcher: OnceLock<Weak<dyn TxnWatcher>>,
     isr_host: OnceLock<Weak<dyn IsrHost>>,
     members: RwLock<Members>,
@@ -49,6 +52,8 @@ pub(super) struct Members {
     pub(super) unlisted: Vec<Arc<Replica>>,
     /// The traffic of the replicas that have left `by_name`.
     pub(super) deleted: Traffic,
+    /// How many of those were damaged, and have been replaced to be copied again.
+    pub(super) recopies: u64,
 }
 
 impl Replicas {
@@ -68,6 +73,8 @@ impl Replicas {
             producer_budget,
             sync_queue: Lock::default(),
             has_stale_checkpoints: Lock::default(),
+            truncations: Digest::new("a follower truncates records that its leader lacks"),
+            restarts: Digest::new("a follower restarts its log at the leader's log start"),
             txn_watcher: OnceLock::new(),
             isr_host: OnceLock::new(),
             members: RwLock::default(),
@@ -178,7 +185,7 @@ impl Replicas {
         members.by_name.values().chain(&members.unlisted).cloned().collect()
     }
 
-    fn members(&self) -> RwLockReadGuard<'_, Members> {
+    pub(super) fn members(&self) -> RwLockReadGuard<'_, Members> {
         self.members.read().unwrap_or_else(PoisonError::into_inner)
     }
 

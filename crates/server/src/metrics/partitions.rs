@@ -114,6 +114,12 @@ pub(super) const REPLICATION: &[Metric] = metrics! {
     Gauge kafka_server_replicamanager_offlinereplicacount {}
         "Replicas here whose log or directory is unusable."
         => |it, out| total(it, out, |of| of.standing.is_none());
+    Counter fencepost_replica_recopies_total {}
+        "Damaged replicas that were set aside to be copied from their leaders. Each one is a reason to check the disk."
+        => |it, out| out.one(it.broker.recopies());
+    Gauge fencepost_replicas_incomplete {}
+        "Replicas that are being copied again, and cannot be elected until they are back in the ISR."
+        => |it, out| out.one(it.broker.incomplete_replicas());
     Counter kafka_server_replicamanager_isrshrinks_total {}
         "Removals of lagging followers by this leader. The controller's removals of fenced brokers do not count."
         => |it, out| out.one(it.census.isr_changes.shrinks);

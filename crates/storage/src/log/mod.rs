@@ -18,6 +18,7 @@ mod recovery;
 mod repair;
 mod report;
 mod retire;
+mod segment_check;
 mod snapshots;
 mod sync;
 mod timestamps;
@@ -46,6 +47,7 @@ pub use read::{LogRecords, ReadSlice};
 pub use recovery::Recovery;
 pub use report::{Cut, RecoveryReport};
 pub use retire::{RetentionReason, Retired};
+pub use segment_check::SegmentCheck;
 pub use sync::{FlushScope, FlushTicket};
 pub use timestamps::{FoundTimestamp, TimestampSearch};
 

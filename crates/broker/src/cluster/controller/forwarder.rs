@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fencepost_engine::{Cx, Lock, LogLimit};
+use fencepost_engine::{Cx, Lock, LogLimit, Outage};
 use fencepost_peers::{Channel, ControllerLink, PeerError, error_code};
 use fencepost_protocol::messages::api_versions_response::ApiKeys;
 use fencepost_protocol::messages::{
@@ -49,6 +49,7 @@ pub(crate) struct Sender {
 pub(crate) struct Forwarder {
     link: Arc<dyn ControllerLink>,
     state: Lock<State>,
+    outage: Outage,
     failures: LogLimit,
 }
 
@@ -66,7 +67,12 @@ struct State {
 
 impl Forwarder {
     pub(crate) fn new(link: Arc<dyn ControllerLink>) -> Arc<Self> {
-        Arc::new(Self { link, state: Lock::default(), failures: LogLimit::default() })
+        Arc::new(Self {
+            link,
+            state: Lock::default(),
+            outage: Outage::default(),
+            failures: LogLimit::default(),
+        })
     }
 
     /// Forwards `request`, a header and a body.
@@ -154,7 +160,7 @@ impl Forwarder {
             }
             Err(error) => (ErrorCode::UnknownServerError, error.to_string()),
         };
-        if let Some(allowed) = self.failures.allow(cx.now.mono) {
+        if let Some(allowed) = self.outage.allow(cx.now.mono) {
             tracing::warn!(
                 suppressed = allowed.suppressed,
                 "a request could not be forwarded to the controller: {why}"

@@ -15,13 +15,13 @@ mod wire;
 
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, Lane, Lock, LogLimit};
+use fencepost_engine::{Cx, Lane, Lock, Outage};
 use fencepost_metadata::Image;
 use fencepost_metadata::lifecycle::Rejection;
 use fencepost_metadata::observer::{Observer, Step, lost_since};
 use fencepost_peers::{Channel, Network, Peer, PeerError, RemoteController, Route, Then};
 use fencepost_storage::LogDir;
-use fencepost_types::{ErrorCode, Millis, Now, Offset, Uuid};
+use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Now, Offset, Uuid};
 
 use super::appliers::Publisher;
 use super::snapshots::MetadataSnapshots;
@@ -47,7 +47,9 @@ pub(crate) struct RemoteQuorum {
     directory_id: Uuid,
     copy: Arc<LocalCopy>,
     snapshots: Arc<MetadataSnapshots>,
-    warnings: LogLimit,
+    outage: Outage,
+    /// Another cluster's controller is worth its own line, also during an outage.
+    wrong_cluster: Outage,
     state: Lock<State>,
 }
 
@@ -63,6 +65,8 @@ struct State {
     /// The pause after the last request; 0 unless it failed.
     backoff_ms: i64,
     trouble: Option<Trouble>,
+    /// The epoch of the last line that said whom this broker follows.
+    announced_epoch: Option<LeaderEpoch>,
     is_closed: bool,
 }
 
@@ -99,7 +103,8 @@ impl RemoteQuorum {
             directory_id: log_dir.directory_id(),
             copy,
             snapshots,
-            warnings: LogLimit::default(),
+            outage: Outage::default(),
+            wrong_cluster: Outage::default(),
             state: Lock::new(State {
                 observer: Observer::new(cluster.node_id, found.log),
                 search: Search::new(&cluster.statics()),
@@ -108,6 +113,7 @@ impl RemoteQuorum {
                 routes: Vec::new(),
                 backoff_ms: 0,
                 trouble: None,
+                announced_epoch: None,
                 is_closed: false,
             }),
         }))
@@ -228,7 +234,11 @@ impl RemoteQuorum {
             self.report(cx, state, if is_wrong_cluster { Trouble::WrongClusterId } else { other });
         } else if !is_redirect && !matches!(state.search.last, Some((_, true))) {
             state.trouble = None;
-            tracing::info!(controller = %peer, epoch = %state.observer.epoch(), "following the metadata log");
+            let was_reported = self.outage.end().is_some() | self.wrong_cluster.end().is_some();
+            let epoch = state.observer.epoch();
+            if state.announced_epoch.replace(epoch) != Some(epoch) || was_reported {
+                tracing::info!(controller = %peer, %epoch, "following the metadata log");
+            }
         }
         // A leader refuses the epoch before its own, and is the one to ask again.
         state.search.last = (has_failed || !is_new_epoch).then_some((peer, !has_failed && !is_redirect));
@@ -245,9 +255,9 @@ impl RemoteQuorum {
     }
 
     fn report(&self, cx: &Cx, state: &mut State, trouble: Trouble) {
-        if state.trouble.as_ref() != Some(&trouble)
-            && !cx.kernel.health.is_stopping()
-            && let Some(allowed) = self.warnings.allow(cx.now.mono)
+        let outage = if trouble == Trouble::WrongClusterId { &self.wrong_cluster } else { &self.outage };
+        if !cx.kernel.health.is_stopping()
+            && let Some(allowed) = outage.allow(cx.now.mono)
         {
             tracing::warn!(suppressed = allowed.suppressed, "the metadata log cannot be fetched: {trouble}");
         }

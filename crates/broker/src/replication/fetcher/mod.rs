@@ -15,7 +15,7 @@ mod round;
 
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, Lock, LogLimit, LogStarts, Replica, Replicas};
+use fencepost_engine::{Cx, Digest, Lock, LogLimit, LogStarts, Outage, Replica, Replicas};
 use fencepost_metadata::Image;
 use fencepost_peers::{Network, Peer};
 use fencepost_storage::StorageError;
@@ -42,6 +42,8 @@ struct Shared {
     network: Arc<dyn Network>,
     log_starts: Arc<LogStarts>,
     partition_errors: LogLimit,
+    setbacks: Outage,
+    recoveries: Arc<Digest>,
 }
 
 #[derive(Default)]
@@ -79,7 +81,14 @@ impl Fetchers {
         network: Arc<dyn Network>,
         log_starts: Arc<LogStarts>,
     ) -> Arc<Self> {
-        let shared = Arc::new(Shared { cluster, network, log_starts, partition_errors: LogLimit::default() });
+        let shared = Arc::new(Shared {
+            cluster,
+            network,
+            log_starts,
+            partition_errors: LogLimit::default(),
+            setbacks: Outage::default(),
+            recoveries: Digest::new("a follower appends again"),
+        });
         Arc::new(Self { shared, replicas, running: Lock::default() })
     }
 

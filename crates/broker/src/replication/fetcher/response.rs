@@ -36,6 +36,9 @@ impl Fetcher {
         let keeps_session = match response {
             Ok(response) if response.error_code == 0 => {
                 state.failures = 0;
+                if let Some(allowed) = self.outage.end() {
+                    tracing::info!(leader = %self.leader.id, suppressed = allowed.suppressed, "fetches from a leader succeed again");
+                }
                 let is_all_taken = self.take_all(cx, &mut state.roster, line, response.responses);
                 if line == Line::Main {
                     state.roster.session_id = response.session_id;
@@ -46,11 +49,11 @@ impl Fetcher {
                 if response.error_code == ErrorCode::FetchSessionIdNotFound.code() {
                     state.roster.session_id = 0;
                 }
-                self.request_failed(cx, state, &error_of(response.error_code));
+                self.request_failed(cx, state, &error_of(response.error_code), false);
                 false
             }
             Err(error) => {
-                self.request_failed(cx, state, &error);
+                self.request_failed(cx, state, &error, error == PeerError::TimedOut);
                 false
             }
         };
@@ -62,9 +65,13 @@ impl Fetcher {
         state.main_wait_ms = None;
     }
 
-    fn request_failed(&self, cx: &Cx, state: &mut State, error: &dyn Display) {
-        if state.failures == QUIET_SETBACKS {
-            tracing::warn!(leader = %self.leader.id, address = %self.leader, %error, "fetches from a leader keep failing");
+    fn request_failed(&self, cx: &Cx, state: &mut State, error: &dyn Display, has_timed_out: bool) {
+        // One timeout takes longer than all the quiet setbacks together.
+        if (state.failures >= QUIET_SETBACKS || has_timed_out)
+            && let Some(allowed) = self.outage.allow(cx.now.mono)
+        {
+            let (leader, suppressed) = (self.leader.id, allowed.suppressed);
+            tracing::warn!(%leader, address = %self.leader, %error, suppressed, "fetches from a leader keep failing");
         }
         let then = self.then(|_, _, state, ()| state.backoff = None);
         let delay_ms = self.backoff_ms(state.failures);
@@ -171,9 +178,8 @@ impl Fetcher {
         let followed = entry.replica.append_as_follower(cx, position, &batches, high_watermark, log_start)?;
         aftermath.log_starts.extend(followed.new_log_start.map(|start| (Arc::clone(&entry.replica), start)));
         (entry.lag, entry.setbacks) = (Some(followed.lag), 0);
-        if std::mem::take(&mut entry.has_failed) && self.shared.partition_errors.allow(cx.now.mono).is_some()
-        {
-            tracing::info!(partition = %entry.replica.name, "a follower appends again");
+        if std::mem::take(&mut entry.has_failed) {
+            self.shared.recoveries.add(cx, &entry.replica.name, format_args!("at {}", position.fetch_offset));
         }
         Ok(())
     }
@@ -198,9 +204,9 @@ impl Fetcher {
     /// Leaves one partition out for a while. The others go on.
     pub(super) fn back_off(&self, cx: &Cx, roster: &mut Roster, key: Key, error: &dyn Display) {
         let Some(entry) = roster.get_mut(key) else { return };
-        if entry.setbacks == QUIET_SETBACKS
+        if entry.setbacks >= QUIET_SETBACKS
             && !entry.has_failed
-            && let Some(allowed) = self.shared.partition_errors.allow(cx.now.mono)
+            && let Some(allowed) = self.shared.setbacks.allow(cx.now.mono)
         {
             let (partition, leader, suppressed) = (&entry.replica.name, self.leader.id, allowed.suppressed);
             tracing::warn!(%partition, %leader, %error, suppressed, "a follower's fetches keep failing");

@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, Weak};
 
-use fencepost_engine::{Cx, DeadlineKey, FetchPosition, Lane, Lock, Readiness, Task};
+use fencepost_engine::{Cx, DeadlineKey, FetchPosition, Lane, Lock, Outage, Readiness, Task};
 use fencepost_peers::{Channel, Peer, Route};
 use fencepost_protocol::messages::{FetchRequest, fetch_request};
 
@@ -16,6 +16,9 @@ use super::{Assignment, Shared};
 const BRIEF_WAIT_MS: i32 = 25;
 /// The pause after the second setback in a row. It doubles up to `replica.fetch.backoff.ms`.
 const BACKOFF_FIRST_MS: i64 = 5;
+/// How long a leader that has handed over for its full disk waits before it fetches. At the log end it would be back in the
+/// ISR at once, just in time to hold up the producers' retries.
+const FULL_PAUSE_MS: i64 = 5_000;
 /// The most record bytes that a Fetch asks for. A connection refuses a frame above 100 MiB, and would refuse each retry.
 const RESPONSE_BYTES_MAX: i32 = 64 << 20;
 
@@ -25,6 +28,7 @@ pub(super) struct Fetcher {
     pub(super) leader: Peer,
     /// Held while a response is appended. It is taken after the publisher's lock, and before a replica's.
     pub(super) state: Lock<State>,
+    pub(super) outage: Outage,
     stripe: u16,
     this: Weak<Self>,
 }
@@ -45,7 +49,14 @@ pub(super) struct State {
 impl Fetcher {
     pub(super) fn new(shared: Arc<Shared>, first: &Assignment) -> Arc<Self> {
         let (leader, stripe) = (first.leader.clone(), first.stripe);
-        Arc::new_cyclic(|this| Self { shared, leader, state: Lock::default(), stripe, this: this.clone() })
+        Arc::new_cyclic(|this| Self {
+            shared,
+            leader,
+            state: Lock::default(),
+            outage: Outage::default(),
+            stripe,
+            this: this.clone(),
+        })
     }
 
     pub(super) fn serves(&self, assignment: &Assignment) -> bool {
@@ -58,9 +69,13 @@ impl Fetcher {
         let (mut others, mut has_grown) = (Vec::new(), false);
         for (key, assignment) in assignments {
             match assignment.as_ref().filter(|assignment| self.serves(assignment)) {
-                Some(own) => {
-                    has_grown |= state.roster.add(*key, &own.replica, own.leader_epoch, own.is_in_sync)
+                Some(own) if state.roster.add(*key, &own.replica, own.leader_epoch, own.is_in_sync) => {
+                    has_grown = true;
+                    if own.replica.take_full() && !own.is_in_sync {
+                        self.resume_after(cx, state.roster.pause(*key), FULL_PAUSE_MS);
+                    }
                 }
+                Some(_) => {}
                 None => others.push(*key),
             }
         }

@@ -2,10 +2,11 @@
 //!
 //! Source: Kafka InterBrokerSendThread.
 
+use std::collections::BTreeMap;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, Lock, LogLimit};
+use fencepost_engine::{Cx, Lock, Outage};
 use fencepost_peers::{Answer, Channel, Network, Outgoing, PeerError, Route};
 use fencepost_storage::StorageError;
 use fencepost_transaction::TransactionalId;
@@ -48,7 +49,8 @@ pub(crate) struct Outbox<E> {
     network: Arc<dyn Network>,
     /// One for each route that has a request in flight.
     queues: Lock<Vec<Queue<E>>>,
-    failures: LogLimit,
+    /// One for each broker to which a request has ever failed.
+    outages: Lock<BTreeMap<BrokerId, Outage>>,
 }
 
 struct Queue<E> {
@@ -59,7 +61,7 @@ struct Queue<E> {
 
 impl<E: Entry> Outbox<E> {
     pub(super) fn new(cluster: Arc<ClusterView>, network: Arc<dyn Network>) -> Arc<Self> {
-        Arc::new(Self { cluster, network, queues: Lock::new(Vec::new()), failures: LogLimit::default() })
+        Arc::new(Self { cluster, network, queues: Lock::new(Vec::new()), outages: Lock::default() })
     }
 
     /// Sends `entry` to `broker`, now or with the next request.
@@ -123,6 +125,10 @@ impl<E: Entry> Outbox<E> {
         answer: Result<Answer, PeerError>,
     ) {
         let Err(error) = answer else {
+            if let Some(allowed) = self.outages.lock().get(&route.peer.id).and_then(Outage::end) {
+                let (broker, channel, suppressed) = (route.peer.id, E::CHANNEL, allowed.suppressed);
+                tracing::info!(%broker, ?channel, suppressed, "another broker responds again");
+            }
             self.send_next(cx, route);
             return E::end(cx, entries, answer);
         };
@@ -135,7 +141,7 @@ impl<E: Entry> Outbox<E> {
     }
 
     fn fail(&self, cx: &mut Cx, broker: BrokerId, entries: Vec<E>, error: PeerError) {
-        if let Some(allowed) = self.failures.allow(cx.now.mono) {
+        if let Some(allowed) = self.outages.lock().entry(broker).or_default().allow(cx.now.mono) {
             let (channel, suppressed) = (E::CHANNEL, allowed.suppressed);
             tracing::warn!(%broker, ?channel, suppressed, "a request to another broker failed: {error}");
         }

@@ -142,25 +142,27 @@ fn the_last_leader_waits_for_another() {
     assert_eq!(cluster.values("t", 0), ["one"]);
 }
 
-/// A damaged replica is reported as lost, and both documented ways bring it back.
+/// A damaged replica is copied again into the directory that held it.
 #[test]
 fn a_damaged_replica_is_copied_again() {
-    for is_by_hand in [true, false] {
-        let cluster = cluster();
-        cluster.stop(1);
-        cluster.disk(1, 1).put("t-0/00000000000000000000.log", b"");
-        cluster.start(1);
-        assert_eq!(cluster.partition("t", 0).directory(BrokerId(1)), Some(LOST));
-        if is_by_hand {
-            cluster.stop(1);
-            remove_partition(&cluster.disk(1, 1));
-            cluster.start(1);
-        } else {
-            assert_eq!((cluster.reassign("t", 0, &[2]), cluster.reassign("t", 0, &[1, 2])), (0, 0));
-        }
-        rejoins(&cluster);
-        assert_ne!(cluster.partition("t", 0).directory(BrokerId(1)), Some(LOST));
-    }
+    let cluster = cluster();
+    cluster.stop(1);
+    cluster.disk(1, 1).put("t-0/00000000000000000000.log", b"");
+    cluster.start(1);
+    rejoins(&cluster);
+    cluster.run_until(|| cluster.partition("t", 0).directory(BrokerId(1)) != Some(LOST));
+    assert_eq!(places(&cluster.client(1), "t"), ["/b"]);
+    assert!(has(&cluster.disk(1, 1), "-stray"));
+}
+
+/// A replica whose directory was removed by hand is copied again.
+#[test]
+fn a_removed_replica_is_copied_again() {
+    let cluster = cluster();
+    cluster.stop(1);
+    remove_partition(&cluster.disk(1, 1));
+    cluster.start(1);
+    rejoins(&cluster);
 }
 
 /// A topic that was deleted and created again while the broker was down is not damage.

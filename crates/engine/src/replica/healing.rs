@@ -1,0 +1,157 @@
+//! How a replica gets over a damaged log or a full disk without an operator (decision 70).
+//!
+//! ```text
+//! damaged ─► reported as lost ─► out of the ISR ─► set aside ─► incomplete ─► in the ISR again ─► complete
+//! ```
+//!
+//! The broker decides each step from the metadata. This file holds the replica's side.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
+
+use fencepost_storage::{DiskErrorKind, StorageError};
+use fencepost_types::Nanos;
+
+use super::Replica;
+use super::opening::NewReplica;
+use super::set::Replicas;
+use crate::kernel::Cx;
+use crate::kernel::lock::Lock;
+
+/// How often one process copies a replica again. Each time keeps a damaged copy, and more point to a bad disk.
+const RECOPIES_MAX: u32 = 3;
+/// The least time between two handovers of one leader. If all disks are full, no leader does better.
+const HANDOVER_INTERVAL_MS: i64 = 60_000;
+
+/// What a replica knows of its own repair.
+#[derive(Default)]
+pub(super) struct Healing {
+    /// Whether it may lack records that it has acknowledged.
+    pub(super) is_incomplete: AtomicBool,
+    /// Whether it reached the high watermark of its leader's last response.
+    has_caught_up: AtomicBool,
+    /// How often this process has copied the partition again.
+    recopies: AtomicU32,
+    /// Whether its last append lacked disk space.
+    is_full: AtomicBool,
+    next_handover: Lock<Nanos>,
+}
+
+impl Replicas {
+    /// Renames the directory of a damaged replica to `-stray`, and replaces the replica with an
+    /// [incomplete](Replica::is_incomplete) one. The controller must have taken it out of the ISR, and another broker must lead.
+    /// [`Self::prune_checkpoints`] must follow before it fetches.
+    ///
+    /// Errors: as for [`Self::in_each_directory`].
+    pub fn copy_again(self: &Arc<Self>, cx: &mut Cx, new: &NewReplica) -> Result<(), StorageError> {
+        let partition = &new.name;
+        let Some(old) = self.get(partition).filter(|_| self.is_damaged(partition)) else { return Ok(()) };
+        let Some(directory) = old.directory().filter(|directory| directory.is_online()) else {
+            return Ok(());
+        };
+        let recopies = old.home.healing.recopies.load(SeqCst);
+        if recopies == RECOPIES_MAX {
+            tracing::error!(%partition, recopies, "a replica keeps getting damaged, and stays offline until the next restart; check the disk");
+            old.home.healing.recopies.store(recopies + 1, SeqCst);
+        }
+        if recopies >= RECOPIES_MAX {
+            return Ok(());
+        }
+        let kept_as = match directory.log_dir.set_aside(partition, cx.random()) {
+            Ok(name) => Some(format!("{}/{name}", directory.path)),
+            // An earlier attempt has come this far.
+            Err(StorageError::Disk(error)) if error.kind == DiskErrorKind::NotFound => None,
+            Err(error) => return self.contain(cx, directory, error),
+        };
+        tracing::warn!(%partition, kept_as, "a damaged replica is copied again from its leader; delete the old files when it is complete");
+        directory.log_dir.forget(partition);
+        *self.has_stale_checkpoints.lock() = true;
+        let healing =
+            Healing { is_incomplete: true.into(), recopies: (recopies + 1).into(), ..Healing::default() };
+        self.open_in(cx, new, Ok(directory), healing)?;
+        directory.replica_count.fetch_sub(1, SeqCst);
+        self.producer_budget.set_count(&mut old.state.lock().producers, 0);
+        let mut members = self.members_mut();
+        members.deleted.add_all(&old.traffic);
+        members.recopies += 1;
+        Ok(())
+    }
+
+    /// The number of damaged replicas that [`Self::copy_again`] has replaced.
+    pub fn recopies(&self) -> u64 {
+        self.members().recopies
+    }
+
+    /// The number of [incomplete](Replica::is_incomplete) replicas.
+    pub fn incomplete_count(&self) -> usize {
+        self.members().by_name.values().filter(|replica| replica.is_incomplete()).count()
+    }
+}
+
+impl Replica {
+    /// Whether it has replaced a damaged or lost log, and has not been in the ISR since. It must not be elected.
+    pub fn is_incomplete(&self) -> bool {
+        self.home.healing.is_incomplete.load(SeqCst)
+    }
+
+    /// Notes that the metadata has this follower in the ISR. That alone does not make it complete: a Fetch from before the damage
+    /// may have reached the leader late.
+    pub fn seen_in_sync(&self) {
+        let healing = &self.home.healing;
+        if healing.has_caught_up.load(SeqCst)
+            && !self.is_offline()
+            && healing.is_incomplete.swap(false, SeqCst)
+        {
+            tracing::info!(partition = %self.name, "a replica is complete again");
+        }
+    }
+
+    /// Whether it should make way for other replicas, because its last append lacked disk space.
+    pub fn is_full(&self) -> bool {
+        self.home.healing.is_full.load(SeqCst)
+    }
+
+    /// Clears [`Self::is_full`] until the next append fails, and returns what it was.
+    pub fn take_full(&self) -> bool {
+        self.is_full() && self.home.healing.is_full.swap(false, SeqCst)
+    }
+
+    /// Takes the result of a leader's response.
+    pub(super) fn note_caught_up(&self, cx: &mut Cx, has_caught_up: bool) {
+        if self.is_incomplete()
+            && !self.home.healing.has_caught_up.swap(has_caught_up, SeqCst)
+            && has_caught_up
+        {
+            self.tell_directory_watcher(cx);
+        }
+    }
+
+    /// An append has lacked disk space.
+    pub(super) fn note_full(&self, cx: &mut Cx) {
+        if !self.home.healing.is_full.swap(true, SeqCst) {
+            self.tell_directory_watcher(cx);
+        }
+    }
+
+    /// [`Self::note_full`] for a leader.
+    pub(super) fn note_full_as_leader(&self, cx: &mut Cx) {
+        let mut next_handover = self.home.healing.next_handover.lock();
+        if cx.now.mono >= *next_handover {
+            *next_handover = cx.now.mono.plus_ms(HANDOVER_INTERVAL_MS);
+            self.note_full(cx);
+        }
+    }
+
+    /// Takes the replica offline if the segment at `path` fails its checksums, and another replica can take its place.
+    /// Returns whether it did. What else keeps a cleaner from reading a segment is the same on every replica.
+    pub(super) fn give_up_if_damaged(&self, cx: &mut Cx, path: &str) -> bool {
+        let check = self.with(|state| {
+            let is_dispensable = state.tenure().is_err() || state.isr().size() > 1;
+            state.log.segment_check(path).filter(|_| is_dispensable)
+        });
+        let Ok(Some(check)) = check else { return false };
+        let Err(error @ StorageError::Corrupt { .. }) = check.run() else { return false };
+        self.mark_damaged(cx, &error.to_string());
+        true
+    }
+}
