@@ -51,6 +51,7 @@ mod leader_epochs;
 mod log;
 mod log_dir;
 mod memory_disk;
+mod old_message;
 mod scan;
 mod segment;
 mod text_file;

@@ -7,6 +7,7 @@ use fencepost_types::Offset;
 
 use crate::disk::{DiskFile, DiskResult};
 use crate::file_name::OFFSET_MAX;
+use crate::old_message::{self, OLD_HEAD_BYTES};
 
 /// Bytes read at a time on a long walk.
 const WALK_BUFFER_BYTES: usize = 64 * 1024;
@@ -22,7 +23,7 @@ const CHECKSUMMED_FROM: u64 = 21;
 pub(crate) struct PlacedBatch {
     pub(crate) position: u64,
     pub(crate) header: BatchHeader,
-    /// The magic byte as stored: 2, unless it is corrupt.
+    /// The magic byte as stored: 2, unless it is corrupt. An [old message](old_message) has 2 too, as it needs no repair.
     pub(crate) magic: u8,
 }
 
@@ -93,17 +94,8 @@ impl<'a> Scan<'a> {
     /// The next batch header. Returns `None` at the end, or at an invalid batch, in which case [`Self::position`] is
     /// below the end. As in Kafka, a magic byte above 2 is read as 2; the checksum does not cover it.
     pub(crate) fn next(&mut self) -> DiskResult<Option<PlacedBatch>> {
-        if self.end.saturating_sub(self.position) < HEADER_BYTES as u64 {
-            return Ok(None);
-        }
-        let Some(bytes) = self.bytes_at(self.position, HEADER_BYTES)? else { return Ok(None) };
-        let mut bytes: [u8; HEADER_BYTES] = *bytes.first_chunk().expect("as many bytes as asked for");
-        let magic = bytes[MAGIC_AT];
-        if (magic as i8) > MAGIC {
-            bytes[MAGIC_AT] = MAGIC as u8;
-        }
-        let Ok(header) = BatchHeader::parse(&bytes) else { return Ok(None) };
-        let batch = PlacedBatch { position: self.position, header, magic };
+        let Some(batch) = self.unchecked_next()? else { return Ok(None) };
+        let header = batch.header;
         let is_possible = (0..=OFFSET_MAX).contains(&header.base_offset.0) && header.last_offset_delta >= 0;
         if batch.end() > self.end || !is_possible {
             return Ok(None);
@@ -116,6 +108,51 @@ impl<'a> Scan<'a> {
         }
         self.position = batch.end();
         Ok(Some(batch))
+    }
+
+    fn unchecked_next(&mut self) -> DiskResult<Option<PlacedBatch>> {
+        let position = self.position;
+        if let Some(mut bytes) = self.header_at(position, self.end)? {
+            let magic = bytes[MAGIC_AT];
+            if (magic as i8) > MAGIC {
+                bytes[MAGIC_AT] = MAGIC as u8;
+            }
+            if let Ok(header) = BatchHeader::parse(&bytes) {
+                return Ok(Some(PlacedBatch { position, header, magic }));
+            }
+        }
+        let old = self.old_message_at(position, self.end)?;
+        Ok(old.map(|header| PlacedBatch { position, header, magic: MAGIC as u8 }))
+    }
+
+    /// The message of format 0 or 1 at `at`, if its header ends at or before `end`. Its checksum is verified, because a batch
+    /// with a flipped bit in its magic byte begins like one.
+    pub(crate) fn old_message_at(&mut self, at: u64, end: u64) -> DiskResult<Option<BatchHeader>> {
+        if end.saturating_sub(at) < OLD_HEAD_BYTES as u64 {
+            return Ok(None);
+        }
+        let Some(head) = self.bytes_at(at, OLD_HEAD_BYTES)? else { return Ok(None) };
+        let Some(header) = old_message::header(head) else { return Ok(None) };
+        let mut field_at = at + old_message::key_at(head[MAGIC_AT]) as u64;
+        let total = header.total_bytes();
+        // The lengths of key and value rule out nearly all garbage before a checksum is computed.
+        for _ in 0..2 {
+            if field_at + 4 > (at + total as u64).min(self.end) {
+                return Ok(None);
+            }
+            let length = self.bytes_at(field_at, 4)?.and_then(|field| old_message::int(field, 0));
+            field_at += 4 + length.unwrap_or(0).max(0) as u64;
+        }
+        if field_at != at + total as u64 || field_at > self.end {
+            return Ok(None);
+        }
+        let is_intact =
+            |message: &[u8]| message.len() == total && old_message::checksum(message) == header.crc;
+        let is_valid = match total <= self.buffer_bytes {
+            true => self.bytes_at(at, total)?.is_some_and(is_intact),
+            false => is_intact(&self.file.read(at, total)?),
+        };
+        Ok(is_valid.then_some(header))
     }
 
     /// Continues the scan at `position`.
@@ -139,7 +176,7 @@ impl<'a> Scan<'a> {
             crc = crc32c::crc32c_append(crc, chunk);
             at += chunk.len() as u64;
         }
-        Ok(crc == batch.header.crc)
+        Ok(crc == batch.header.crc || self.old_message_at(batch.position, batch.end())? == Some(batch.header))
     }
 
     /// Reads the whole batch, including its records.

@@ -3,14 +3,14 @@
 //! Source: cluster §11.2, Kafka UnifiedLog.appendAsFollower.
 
 use bytes::Bytes;
-use fencepost_records::{Batch, BatchHeader, Batches, MAGIC};
+use fencepost_records::{BatchHeader, MAGIC};
 use fencepost_types::{LeaderEpoch, Millis, Now, Offset};
 
 use super::Log;
 use super::order::SEGMENT_OFFSETS_MAX;
 use crate::error::{FollowError, StorageError};
-use crate::fetched::{FetchedBatches, check_order};
-use crate::scan::{PlacedBatch, facts_of};
+use crate::fetched::{Entry, FetchedBatches, check_order, entries};
+use crate::scan::PlacedBatch;
 
 impl Log {
     /// Appends a leader's batches, with one write for all of an epoch that fit the active segment.
@@ -26,7 +26,7 @@ impl Log {
             let mut position = self.write_at_end(&[&run])?;
             for batch in batches(run) {
                 let placed = PlacedBatch { position, header: *batch.header(), magic: MAGIC as u8 };
-                self.take_in(&placed, now.wall, &facts_of(&batch));
+                self.take_in(&placed, now.wall, &batch.facts());
                 position = placed.end();
             }
             self.try_to_write_indexes();
@@ -68,10 +68,10 @@ impl Log {
         self.epochs.epoch_for(self.log_end_offset.plus(-1))
     }
 
-    fn check_next(&self, batch: &Batch) -> Result<(), FollowError> {
-        let end = self.log_end_offset;
-        if self.log_start_offset == end && batch.base_offset() < end && end <= batch.last_offset() {
-            return Err(FollowError::StartsInside(batch.base_offset()));
+    fn check_next(&self, batch: &Entry) -> Result<(), FollowError> {
+        let (end, header) = (self.log_end_offset, batch.header());
+        if self.log_start_offset == end && header.base_offset < end && end <= header.last_offset() {
+            return Err(FollowError::StartsInside(header.base_offset));
         }
         Ok(check_order(batch, end, self.last_batch_epoch().unwrap_or(LeaderEpoch::NONE))?)
     }
@@ -126,6 +126,6 @@ impl Log {
     }
 }
 
-fn batches(checked: Bytes) -> impl Iterator<Item = Batch> {
-    Batches::new(checked).map_while(Result::ok)
+fn batches(checked: Bytes) -> impl Iterator<Item = Entry> {
+    entries(checked).map_while(Result::ok)
 }

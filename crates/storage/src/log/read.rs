@@ -309,10 +309,16 @@ fn whole_batches(
     let end_position = wanted.position + wanted.available as u64;
     let mut slice = ReadSlice::empty(0, wanted.offset, segment.base_offset, end_position);
     let mut previous = None::<BatchHeader>;
-    while let Some(bytes) = header_at(slice.records)? {
+    let mut old_messages = segment.search_from(wanted.position);
+    loop {
         let (whole, position) = (slice.records, wanted.position + slice.records as u64);
-        let Ok(header) = BatchHeader::parse(&bytes) else {
-            return Err(damaged(segment, position).into());
+        let header = match header_at(whole)?.map(|bytes| BatchHeader::parse(&bytes)) {
+            Some(Ok(header)) => header,
+            unparsed => match old_messages.old_message_at(position, end_position)? {
+                Some(header) => header,
+                None if unparsed.is_none() => break,
+                None => return Err(damaged(segment, position).into()),
+            },
         };
         // The checksum does not cover the base offset, so a client could not detect this corruption.
         let goes_on = previous.is_none_or(|previous| header.base_offset == previous.next_offset())

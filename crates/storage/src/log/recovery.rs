@@ -364,7 +364,9 @@ impl Log {
         let (disk, interval_bytes) = (self.disk.clone(), self.config.index_interval_bytes);
         let gaps = self.gaps_of(at, durable_end);
         let segment = &mut self.segments[at];
-        refuse_old_format(segment)?;
+        if !self.config.is_replicated {
+            refuse_old_format(segment)?;
+        }
         segment.clear_indexes(&*disk)?;
         if self.config.is_replicated {
             // The file may still list an epoch that a leader's batches have replaced.

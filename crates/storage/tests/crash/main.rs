@@ -5,6 +5,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 mod follower;
+mod old_formats;
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
