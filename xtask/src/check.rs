@@ -42,6 +42,7 @@ const STEPS: &[Step] = &[
     ("format", format),
     ("generated", generated_code),
     ("clippy", clippy),
+    ("consumer", consumer),
     ("docs", documentation),
     ("pages", reference_pages),
 ];
@@ -123,6 +124,17 @@ fn cargo(arguments: &[&str], environment: &[(&str, &str)]) -> Result<()> {
 
 fn format() -> Result<()> {
     cargo(&["fmt", "--all", "--check"], &[])
+}
+
+/// Compiles a user's program and the public names of every release, outside the workspace. With the workspace's lock file and
+/// build directory, most dependencies are checked already.
+fn consumer() -> Result<()> {
+    fs::copy(workspace::root().join("Cargo.lock"), workspace::root().join("testing/consumer/Cargo.lock"))?;
+    let target = workspace::target_dir().display().to_string();
+    cargo(
+        &["check", "--quiet", "--offline", "--manifest-path", "testing/consumer/Cargo.toml"],
+        &[("CARGO_TARGET_DIR", target.as_str())],
+    )
 }
 
 fn clippy() -> Result<()> {

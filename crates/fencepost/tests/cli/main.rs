@@ -9,6 +9,7 @@ mod dev;
 mod dump_log;
 mod explain;
 mod migration;
+mod releases;
 mod saved;
 mod support;
 mod time_search;

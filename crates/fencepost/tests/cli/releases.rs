@@ -1,0 +1,31 @@
+//! The two promises: what was written for an older release keeps working, and its data keeps opening. `testing/releases` has
+//! the recordings.
+
+use std::process::Command;
+
+use crate::support::Ran;
+
+// `cargo xtask check consumer` compiles it outside the workspace. Running it here saves a second build of the broker.
+#[path = "../../../../testing/consumer/src/main.rs"]
+mod consumer;
+
+fn check(what: &str) {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/releases/releases.py");
+    let ran = Ran::of(Command::new("python3").args([script, what, env!("CARGO_BIN_EXE_fencepost")]));
+    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+}
+
+#[test]
+fn all_that_a_release_has_offered_is_still_there() {
+    check("check-offers");
+}
+
+#[test]
+fn the_directories_of_every_release_open_whole() {
+    check("check-data");
+}
+
+#[test]
+fn a_users_program_still_runs() {
+    consumer::main().unwrap();
+}

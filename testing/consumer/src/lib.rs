@@ -1,0 +1,7 @@
+//! Imports every public name of every release. This compiles only while none of them is gone.
+#![allow(unused_imports)]
+
+#[path = "../../releases/0.1.0/names.rs"]
+mod release_0_1_0;
+#[path = "../../releases/0.1.0-preview/names.rs"]
+mod release_0_1_0_preview;

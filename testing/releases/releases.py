@@ -1,0 +1,81 @@
+"""Records what a release offers and the data that it writes, and holds a later binary to all recordings. See README.md."""
+
+import argparse
+import sys
+from pathlib import Path
+
+import crate_names
+import directories
+import offer
+from running import Broken
+
+HERE = Path(__file__).parent
+
+
+def record(version: str, binary: Path, client: Path, source: Path) -> None:
+    folder = HERE / version
+    folder.mkdir(exist_ok=True)
+    # What depends on timing, such as a metric that has not appeared yet, is not the same in three runs.
+    offered, *others = [offer.of(binary, client) for _ in range(3)]
+    for subject, items in offered.items():
+        items.intersection_update(*(other[subject] for other in others))
+    offer.save(offered, folder / "offer.txt")
+    directories.record(binary, client, "acl/create" in offered["commands"], folder)
+    (folder / "names.rs").write_text(crate_names.imports(source, withdrawn(folder)))
+
+
+def check_offers(binary: Path) -> list[str]:
+    today = offer.of(binary, binary)
+    broken = []
+    for file in recordings("offer.txt"):
+        broken += [f"{file.parent.name} had the {gone}" for gone in offer.missing(offer.load(file), today, withdrawn(file.parent))]
+    return broken
+
+
+def check_data(binary: Path) -> list[str]:
+    broken = []
+    for archive in recordings("*.tar.xz"):
+        try:
+            directories.check(binary, archive)
+        except Broken as error:
+            broken.append(f"{archive.relative_to(HERE)}: {error}")
+    return broken
+
+
+def withdrawn(folder: Path) -> offer.Offer:
+    file = folder / "withdrawn.txt"
+    return offer.load(file) if file.exists() else offer.Offer(set)
+
+
+def recordings(pattern: str) -> list[Path]:
+    found = sorted(HERE.glob(f"*/{pattern}"))
+    if not found:
+        raise Broken(f"no release has a file {pattern}")
+    return found
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    commands = parser.add_subparsers(dest="command", required=True)
+    recording = commands.add_parser("record", help="record a release")
+    recording.add_argument("version")
+    recording.add_argument("binary", type=Path)
+    recording.add_argument("--client", type=Path, help="the binary that sends the requests; by default the release's own")
+    recording.add_argument("--source", type=Path, default=HERE.parent.parent, help="the release's source tree; by default this one")
+    for name, purpose in [("check-offers", "offers all that was recorded"), ("check-data", "opens every recorded directory")]:
+        commands.add_parser(name, help=f"check that a binary {purpose}").add_argument("binary", type=Path)
+    arguments = parser.parse_args()
+    binary = arguments.binary.resolve()
+    try:
+        if arguments.command == "record":
+            record(arguments.version, binary, (arguments.client or binary).resolve(), arguments.source)
+            return 0
+        broken = check_offers(binary) if arguments.command == "check-offers" else check_data(binary)
+    except Broken as error:
+        broken = [str(error)]
+    print("\n".join(broken) or "every promise holds")
+    return 1 if broken else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
