@@ -48,14 +48,14 @@ def test_a_small_shard_and_a_producer_overtake_a_large_load(lab, rig):
     assert was_overtaken, 'the small shard or the producer waited for the large load'
 
 
-def clean_stop(rig):
-    """Three partitions of a million offsets move to one broker."""
+def clean_stop(rig, size):
+    """Three partitions of `size` offsets move to one broker."""
     cluster = rig.cluster
     topic = rig.topic([rig.a, rig.b, rig.c], [rig.b, rig.c, rig.a])
     groups = [rig.group(partition) for partition in range(3)]
     for partition, group in enumerate(groups):
         cluster.place(OFFSETS, partition, rig.a, rig.b, rig.c)
-        fill(rig, group, topic, partition, 1_000_000)
+        fill(rig, group, topic, partition, size)
     with Steady(cluster, topic, 0) as moving, Steady(cluster, topic, 1) as staying, Session(cluster) as session:
         rig.a.stop()
         assert [session.stable_offset(group, topic) for group in groups] == [7] * 3
@@ -65,4 +65,4 @@ def clean_stop(rig):
 
 @pytest.mark.measured
 def test_loads_pause_producers_no_longer_than_on_kafka(lab):
-    beside_kafka(lab, clean_stop)
+    beside_kafka(lab, lambda rig: clean_stop(rig, 1_000_000))

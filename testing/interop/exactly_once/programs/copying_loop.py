@@ -4,20 +4,22 @@ import sys
 import threading
 from collections.abc import Callable
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
 ABORT_EVERY = 5
 BATCH_MAX = 100
 POLL_S = 0.2
+# librdkafka 2.16 can stall for good after its coordinator was killed. After the transaction timeout, the program starts new clients.
+CALL_S = 60
 
 
-def retrying(action: Callable[[], object]) -> None:
+def retrying(action: Callable[[float], object]) -> None:
     while True:
         try:
-            action()
+            action(CALL_S)
             return
         except KafkaException as failure:
-            if not failure.args[0].retriable():
+            if not failure.args[0].retriable() or failure.args[0].code() == KafkaError._TIMED_OUT:
                 raise
 
 
@@ -65,7 +67,7 @@ class Loop:
                 print(failure, file=sys.stderr)
                 return False
         try:
-            retrying(lambda: self.producer.send_offsets_to_transaction(list(offsets.values()), self.consumer.consumer_group_metadata()))
+            retrying(lambda limit_s: self.producer.send_offsets_to_transaction(list(offsets.values()), self.consumer.consumer_group_metadata(), limit_s))
             retrying(self.producer.commit_transaction if commit else self.producer.flush)
             return commit
         except KafkaException as failure:
