@@ -31,8 +31,7 @@ format() {
   for n in 1 2 3; do voters+=",100$n@127.0.0.1:$((port + 2 + n)):$(new_uuid)"; done
   for n in 1 2 3; do
     node=$dir/broker-$n
-    # Without a Java broker, groups and transactions need Fencepost's coordinators, which are experimental in a cluster.
-    configure "$node" broker "$n" PLAINTEXT $((port - 1 + n)) fencepost.cluster.coordinators=true "$@"
+    configure "$node" broker "$n" PLAINTEXT $((port - 1 + n)) "$@"
     "$fencepost" format --config "$node/server.properties" --cluster-id "$id" >> "$node/server.log"
     node=$dir/controller-$n
     configure "$node" controller "100$n" CONTROLLER $((port + 2 + n))

@@ -48,8 +48,8 @@ def java_coordinator(run):
 
 
 def coordinators(run):
-    """Fencepost refuses to coordinate by default. With fencepost.cluster.coordinators it takes turns with a Java broker."""
-    cluster = run.cluster()
+    """With fencepost.cluster.coordinators=false Fencepost refuses to coordinate. By default it takes turns with a Java broker."""
+    cluster = run.cluster('fencepost.cluster.coordinators=false')
     java, ours, other = cluster.start(cluster.broker(1, java=True), cluster.broker(11), cluster.broker(12))
     for topic in (STATE, OFFSETS):
         cluster.create(topic, [[ours, java, other]] * PARTITIONS, 'cleanup.policy=compact', 'min.insync.replicas=2')
@@ -64,7 +64,7 @@ def coordinators(run):
     pipeline(other.bootstrap)
     other.stop()
     for node in (ours, other):
-        node.set('fencepost.cluster.coordinators=true')
+        del node.settings['fencepost.cluster.coordinators']
     cluster.start(ours, other)
 
     def coordinate():
@@ -95,7 +95,7 @@ def coordinators(run):
 
 def owed_markers(run):
     """A coordinator resigns after half of its markers. The other implementation finishes, in both protocol versions."""
-    cluster = run.cluster('fencepost.cluster.coordinators=true', 'transaction.state.log.num.partitions=1')
+    cluster = run.cluster('transaction.state.log.num.partitions=1')
     java, ours, far = cluster.start(cluster.broker(1, java=True), cluster.broker(11), cluster.broker(12, proxied=True))
     cluster.create(STATE, [[ours, java]], 'cleanup.policy=compact', 'min.insync.replicas=2')
     leaders, producer_ids, end = [java, ours, far], set(), 0

@@ -6,7 +6,6 @@ from harness import FIRST_CONTROLLER, WAIT_S, equal, matches, until
 from membership import METADATA, await_observer, quorum_status, refused, snapshot_end
 from process import Node, k
 
-COORDINATORS = 'fencepost.cluster.coordinators=true'
 ONE_REPLICA = ('offsets.topic.replication.factor=1', 'transaction.state.log.replication.factor=1', 'transaction.state.log.min.isr=1')
 
 
@@ -99,7 +98,7 @@ def combined(run):
 
 def upgrade(run):
     """A standalone node becomes a broker of a cluster. A transaction that it began is committed by another broker."""
-    cluster = run.cluster(COORDINATORS, controllers=0)
+    cluster = run.cluster(controllers=0)
     bridge, controller = cluster.controller(1), cluster.controller(FIRST_CONTROLLER)
     cluster.settings.append(f'controller.quorum.bootstrap.servers={bridge.bootstrap},{controller.bootstrap}')
     old = cluster.broker(1, formatted=False)
@@ -152,7 +151,7 @@ def replace_voter(cluster, bridge, controller):
 
 def upgrade_static(run):
     """With kraft.version 0, a controller of another id continues the standalone log directly."""
-    cluster = run.cluster(COORDINATORS, controllers=0)
+    cluster = run.cluster(controllers=0)
     controller = cluster.controller(FIRST_CONTROLLER)
     cluster.settings.append(f'controller.quorum.voters={controller.id}@{controller.bootstrap}')
     old = cluster.broker(1, formatted=False)
