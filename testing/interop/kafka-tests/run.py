@@ -1,18 +1,23 @@
 #!/usr/bin/env python3
-"""Runs Apache Kafka's unmodified integration tests on one broker and compares the results with the expected list.
+"""Runs Apache Kafka's unmodified integration tests on a standalone node and on clusters, and compares the results with the expected lists.
 
-  run.py --executable PATH --work DIR [--quick] [--jobs N] [--first-port N] [--scratch DIR] [--methods REGEX] [--write] [CLASS…]
+  run.py --executable PATH --work DIR [--on standalone|cluster] [--quick] [--jobs N] [--first-port N] [--scratch DIR] [--methods REGEX]
+         [--unlisted] [--write] [CLASS…]
 
-The tests come from Kafka's published jars (pom.xml). The adapter in `java` replaces in-JVM brokers with processes. Each class runs
-in its own JVM. CLASS is a name from `classes.tsv`, with or without its package, and the default is all of them.
-Most classes mainly wait, so `--jobs` of them run at once. `--scratch` is where the brokers keep their data.
+The tests come from Kafka's published jars (pom.xml). The adapter in `java` replaces in-JVM brokers with processes: all of them with one
+standalone node, or each with a broker under Kafka's controllers. Each class runs in its own JVM. CLASS is a name from `classes.tsv`, with or
+without its package, and the default is all of them. Most classes mainly wait, so `--jobs` of them run at once. `--scratch` is where the
+brokers keep their data.
+
+A method runs on a cluster if `expected-cluster.tsv` lists it, and standalone unless only that file does. `--unlisted` runs it regardless.
 
 Many tests are timing-sensitive, so an unexpected failure is retried in a new JVM. Exits with 1 if it fails again. Unexpected passes are
-reported. `--write` updates the list.
+reported. `--write` updates the lists.
 """
 import argparse
 import collections
 import concurrent.futures
+import dataclasses
 import os
 import pathlib
 import queue
@@ -24,11 +29,10 @@ import tempfile
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
-EXPECTED = HERE / 'expected.tsv'
 CLASS_S = 1800
 PORTS_PER_JOB = 100
 # Reasons of listed failures for which the runner does not wait long.
-HOPELESS = ('needs cluster', 'documented: no streams or share groups')
+HOPELESS = 'documented: no streams or share groups'
 # One short test of each of Kafka's two kits. The classes that they load are archived, so that later JVMs start faster.
 TRAINING = ['^(testSimpleProduceRequest|test(Async|Classic)AssignAndConsume)$',
             'kafka.server.ProduceRequestTest', 'org.apache.kafka.clients.consumer.PlaintextConsumerAssignTest']
@@ -39,6 +43,22 @@ JAVA = ['-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1', '-Xmx1300m', '-Djava.net.
 
 Test = collections.namedtuple('Test', 'type method case')
 Outcome = collections.namedtuple('Outcome', 'verdict reason')
+
+
+@dataclasses.dataclass(frozen=True)
+class Shape:
+    """What stands in for the brokers of a test."""
+
+    name: str
+    expected: pathlib.Path
+    # The class that patches Kafka's test kits, and the adapter's JUnit extensions.
+    patches: str
+    extensions: tuple[str, ...]
+
+
+STANDALONE = Shape('standalone', HERE / 'expected.tsv', 'Patches', ('OneType', 'Excluded'))
+CLUSTER = Shape('cluster', HERE / 'expected-cluster.tsv', 'ClusterPatches', ('OneType', 'Excluded', 'Crashes'))
+SHAPES = {shape.name: shape for shape in (STANDALONE, CLUSTER)}
 
 
 def classes():
@@ -61,16 +81,26 @@ def chosen(names, quick):
     return found
 
 
-def expected():
+def expected(shape):
     """Reads the expected results."""
-    rows = [line.split('\t') for line in EXPECTED.read_text().splitlines()[1:]]
+    rows = [line.split('\t') for line in shape.expected.read_text().splitlines()[1:]]
     return {Test(*row[:3]): Outcome(row[3], row[4]) for row in rows}
 
 
-def keep(listed):
+def keep(shape, listed):
     """Writes the expected results."""
     rows = ['\t'.join([*test, *outcome]) for test, outcome in sorted(listed.items())]
-    EXPECTED.write_text('\n'.join(['class\tmethod\tcase\toutcome\treason', *rows]) + '\n')
+    shape.expected.write_text('\n'.join(['class\tmethod\tcase\toutcome\treason', *rows]) + '\n')
+
+
+def selected(shape: Shape, name: str, lists: dict[Shape, dict[Test, Outcome]]) -> str | None:
+    """A pattern for the start of the names of the class's methods that run on `shape`, or None if there are none."""
+    on = {one: sorted({test.method for test in listed if test.type == name}) for one, listed in lists.items()}
+    if shape is CLUSTER:
+        return '^(?=(%s)$)' % '|'.join(on[CLUSTER]) if on[CLUSTER] else None
+    if on[CLUSTER] and not on[STANDALONE]:
+        return None
+    return '^(?!(%s)$)' % '|'.join(method for method in on[CLUSTER] if method not in on[STANDALONE])
 
 
 def holds(mark, text):
@@ -79,9 +109,9 @@ def holds(mark, text):
 
 
 def prepare(arguments):
-    """Fetches the jars, builds the adapter and archives the loaded classes, unless they are up to date."""
+    """Fetches the jars and compiles the adapter, unless they are up to date."""
     work = arguments.work
-    jars, built, patched = work / 'jars', work / 'classes', work / 'patched'
+    jars, built = work / 'jars', work / 'classes'
     pom, sources = (HERE / 'pom.xml').read_text(), sorted((HERE / 'java').rglob('*.java'))
     everything = pom + ''.join(file.read_text() for file in sources)
     if not holds(work / 'fetched', pom):
@@ -91,29 +121,41 @@ def prepare(arguments):
         (work / 'fetched').write_text(pom)
     if holds(work / 'built', everything):
         return
-    for folder in (built, patched):
+    for folder in (built, *(work / name for name in SHAPES)):
         shutil.rmtree(folder, ignore_errors=True)
-    services = built / 'META-INF' / 'services'
-    services.mkdir(parents=True)
-    (services / 'org.junit.jupiter.api.extension.Extension').write_text('org.fencepost.apache.OneType\norg.fencepost.apache.Excluded\n')
     subprocess.run(['javac', '-J-XX:TieredStopAtLevel=1', '-nowarn', '-proc:none', '-cp', jars / '*', '-d', built, *sources], check=True)
-    subprocess.run(['java', *JAVA, '-cp', '%s:%s/*' % (built, jars), 'org.fencepost.apache.Patches', patched], check=True)
-    shutil.copytree(patched, built, dirs_exist_ok=True)
-    subprocess.run(['jar', 'cf', work / 'adapter.jar', '-C', built, '.'], check=True)
-    launch(arguments, 'training', ['-XX:ArchiveClassesAtExit=%s' % (work / 'classes.jsa')], TRAINING)
     (work / 'built').write_text(everything)
 
 
-def launch(arguments, title, options, selection):
-    """Runs a JVM with ports of its own and returns each test's result. The output of the JVM and its brokers goes to `logs/TITLE`."""
-    work, logs = arguments.work, arguments.work / 'logs' / title
+def assemble(arguments: argparse.Namespace, shape: Shape) -> None:
+    """Makes the adapter's jar for a shape and archives the loaded classes, unless that is done."""
+    work = arguments.work
+    folder = work / shape.name
+    if (folder / 'classes.jsa').exists():
+        return
+    content = folder / 'content'
+    shutil.rmtree(folder, ignore_errors=True)
+    # The adapter's class in Kafka's package shadows the one that starts a cluster.
+    shutil.copytree(work / 'classes', content, ignore=shutil.ignore_patterns('kafka') if shape is CLUSTER else None)
+    services = content / 'META-INF' / 'services'
+    services.mkdir(parents=True)
+    (services / 'org.junit.jupiter.api.extension.Extension').write_text(''.join('org.fencepost.apache.%s\n' % name for name in shape.extensions))
+    subprocess.run(['java', *JAVA, '-cp', '%s:%s/*' % (work / 'classes', work / 'jars'), 'org.fencepost.apache.' + shape.patches, content], check=True)
+    subprocess.run(['jar', 'cf', folder / 'adapter.jar', '-C', content, '.'], check=True)
+    launch(arguments, shape, 'training', ['-XX:ArchiveClassesAtExit=%s' % (folder / 'classes.jsa')], TRAINING)
+
+
+def launch(arguments, shape, title, options, selection):
+    """Runs a JVM with ports of its own and returns each test's result. The output of the JVM and its brokers goes to `logs/SHAPE/TITLE`."""
+    work, logs = arguments.work, arguments.work / 'logs' / shape.name / title
     shutil.rmtree(logs, ignore_errors=True)
     logs.mkdir(parents=True)
     out, port = logs / 'results.tsv', arguments.ports.get()
     with tempfile.TemporaryDirectory(dir=arguments.scratch) as scratch, open(logs / 'jvm.log', 'wb') as said:
         command = ['java', *JAVA, *options, '-Djava.io.tmpdir=%s' % scratch, '-Dfencepost.bin=%s' % arguments.executable, '-Dfencepost.logs=%s' % logs,
                    '-Dfencepost.ports.first=%d' % port, '-Dfencepost.ports.count=%d' % PORTS_PER_JOB,
-                   '-cp', '%s:%s/*' % (work / 'adapter.jar', work / 'jars'), 'org.fencepost.apache.Runner', out, logs / 'traces.log', *selection]
+                   '-cp', '%s:%s/*' % (work / shape.name / 'adapter.jar', work / 'jars'),
+                   'org.fencepost.apache.Runner', out, logs / 'traces.log', *selection]
         # Some tests write files relative to the working directory.
         with subprocess.Popen(command, cwd=scratch, stdin=subprocess.DEVNULL, stdout=said, stderr=subprocess.STDOUT) as jvm:
             try:
@@ -141,17 +183,17 @@ def read(path):
     return found
 
 
-def examine(arguments, name, listed):
+def examine(arguments, shape, name, methods, listed):
     """Runs a class and retries each unexpected failure. Returns the results, the tests that should pass, the retried methods and the seconds."""
     began = time.monotonic()
-    own = {test: outcome for test, outcome in listed.items() if test.type == name and re.search(arguments.methods, test.method)}
+    own = {test: outcome for test, outcome in listed.items() if test.type == name and re.search(methods, test.method)}
     wanted = {test for test, outcome in own.items() if outcome.verdict == 'pass'}
     hopeless = {test.method for test, outcome in own.items() if outcome.reason.startswith(HOPELESS)} - {test.method for test in wanted}
-    options = ['-XX:SharedArchiveFile=%s' % (arguments.work / 'classes.jsa'), '-Dhopeless=%s' % ','.join(hopeless)]
-    results = launch(arguments, name, options, [arguments.methods, name])
+    options = ['-XX:SharedArchiveFile=%s' % (arguments.work / shape.name / 'classes.jsa'), '-Dhopeless=%s' % ','.join(hopeless)]
+    results = launch(arguments, shape, name, options, [methods, name])
     again = sorted({test.method for test in wanted if results.get(test, Outcome('', '')).verdict != 'pass'})
     if again:
-        alone = launch(arguments, name + '/again', options, ['^(%s)$' % '|'.join(again), name])
+        alone = launch(arguments, shape, name + '/again', options, ['^(%s)$' % '|'.join(again), name])
         results.update((test, outcome) for test, outcome in alone.items() if results.get(test, outcome).verdict != 'pass' or outcome.verdict == 'pass')
     return results, wanted, again, time.monotonic() - began
 
@@ -179,11 +221,38 @@ def report(name, examined, listed):
     return bool(results) and not missing
 
 
+def run_on(arguments: argparse.Namespace, shape: Shape) -> list[bool]:
+    """Runs the chosen classes on a shape, and returns for each whether it gave the expected results."""
+    lists = {one: expected(one) for one in SHAPES.values()}
+    listed = lists[shape]
+    starts = {name: '' if arguments.unlisted else selected(shape, name, lists) for name in chosen(arguments.classes, arguments.quick)}
+    patterns = {name: '%s.*(%s)' % (start, arguments.methods) for name, start in starts.items() if start is not None}
+    # A class has nothing to run here if `--methods` matches only what the other shape runs.
+    for name, pattern in list(patterns.items()):
+        matching = [test.method for tests in lists.values() for test in tests if test.type == name and re.search(arguments.methods, test.method)]
+        if matching and not any(re.search(pattern, method) for method in matching):
+            del patterns[name]
+    if not patterns:
+        return []
+    assemble(arguments, shape)
+    pool = concurrent.futures.ThreadPoolExecutor(arguments.jobs)
+    try:
+        runs = {pool.submit(examine, arguments, shape, name, pattern, dict(listed)): name for name, pattern in patterns.items()}
+        good = [report('%s (%s)' % (runs[done], shape.name), done.result(), listed) for done in concurrent.futures.as_completed(runs)]
+    finally:
+        pool.shutdown(cancel_futures=True)
+    if arguments.write:
+        keep(shape, listed)
+    return good
+
+
 def main():
     """Reads the arguments and runs what they name."""
     parser = argparse.ArgumentParser()
     parser.add_argument('--executable', type=pathlib.Path, required=True)
     parser.add_argument('--work', type=pathlib.Path, required=True)
+    parser.add_argument('--on', choices=SHAPES)
+    parser.add_argument('--unlisted', action='store_true')
     parser.add_argument('--quick', action='store_true')
     parser.add_argument('--jobs', type=int, default=3)
     parser.add_argument('--first-port', type=int, default=26000)
@@ -200,17 +269,9 @@ def main():
     for job in range(arguments.jobs):
         arguments.ports.put(arguments.first_port + job * PORTS_PER_JOB)
     prepare(arguments)
-    listed = expected()
-    pool = concurrent.futures.ThreadPoolExecutor(arguments.jobs)
-    try:
-        runs = {pool.submit(examine, arguments, name, dict(listed)): name for name in chosen(arguments.classes, arguments.quick)}
-        good = [report(runs[done], done.result(), listed) for done in concurrent.futures.as_completed(runs)]
-    finally:
-        pool.shutdown(cancel_futures=True)
-    if arguments.write:
-        keep(listed)
+    good = [one for shape in SHAPES.values() if arguments.on in (None, shape.name) for one in run_on(arguments, shape)]
     print('%d of %d classes as wanted' % (sum(good), len(good)))
-    return 0 if all(good) else 1
+    return 0 if good and all(good) else 1
 
 
 if __name__ == '__main__':

@@ -14,9 +14,9 @@ import org.apache.kafka.common.security.auth.KafkaPrincipalBuilder;
 import org.apache.kafka.common.security.auth.SecurityProtocol;
 import org.apache.kafka.common.utils.Utils;
 
-/** Gives a test's listeners their ports. Adds the controller's listener and, to a secured broker, one on which the adapter is a super user. */
+/** Gives a test's listeners their ports. A standalone node also gets the controller's, and a secured broker one on which the adapter is a super user. */
 final class Listeners implements AutoCloseable {
-    static final String ADAPTER = "ADAPTER";
+    static final String ADAPTER = "ADAPTER", USER = "adapter", PASSWORD = "test";
     private static final String BUILDER = "principal.builder.class";
     private static final int FIRST_PORT = Integer.getInteger("fencepost.ports.first"), PORTS = Integer.getInteger("fencepost.ports.count");
     private static int portsUsed;
@@ -28,9 +28,10 @@ final class Listeners implements AutoCloseable {
     private final List<LoginProxy> proxies = new ArrayList<>();
     private final Map<String, Object> client = new HashMap<>(Map.of("client.id", "adapter"));
     private final String controller;
+    private final boolean secured;
 
     /** Rewrites the listener settings in `properties`. */
-    Listeners(Map<String, String> properties) {
+    Listeners(Map<String, String> properties, boolean standalone) {
         Map<String, String> protocols = Utils.parseMap(properties.get("listener.security.protocol.map"), ":", ",");
         controller = properties.get("controller.listener.names").split(",")[0];
         for (String address : properties.get("listeners").split(",")) {
@@ -38,14 +39,17 @@ final class Listeners implements AutoCloseable {
             if (!name.equals(controller)) add(name, SecurityProtocol.forName(protocols.get(name)), properties);
         }
         properties.remove(BUILDER);
-        add(controller, SecurityProtocol.forName(protocols.get(controller)), properties);
-        boolean secured = Security.hasAuthorizer(properties) || all.get(0).protocol != SecurityProtocol.PLAINTEXT;
+        SecurityProtocol toController = SecurityProtocol.forName(protocols.get(controller));
+        if (standalone) add(controller, toController, properties);
+        else if (toController.name.startsWith("SASL")) Security.copyJaas(new ListenerName(controller), properties);
+        secured = Security.hasAuthorizer(properties) || all.get(0).protocol != SecurityProtocol.PLAINTEXT;
         if (secured) addAdapter(properties);
-        client.put("bootstrap.servers", "localhost:" + (secured ? port(ADAPTER) : firstPort()));
+        client.put("bootstrap.servers", "localhost:" + adapterPort());
         properties.put("controller.listener.names", controller);
         properties.put("listeners", join(one -> one.name + "://127.0.0.1:" + one.bound));
         properties.put("advertised.listeners", join(one -> one.name + "://localhost:" + one.advertised));
-        properties.put("listener.security.protocol.map", join(one -> one.name + ":" + one.protocol));
+        String unbound = standalone ? "" : "," + controller + ":" + toController;
+        properties.put("listener.security.protocol.map", join(one -> one.name + ":" + one.protocol) + unbound);
     }
 
     private void add(String name, SecurityProtocol protocol, Map<String, String> properties) {
@@ -67,20 +71,20 @@ final class Listeners implements AutoCloseable {
     private void addAdapter(Map<String, String> properties) {
         String prefix = new ListenerName(ADAPTER).configPrefix();
         properties.put(prefix + "sasl.enabled.mechanisms", "PLAIN");
-        properties.put(prefix + "plain.sasl.jaas.config", Security.jaas(Security.PLAIN, Map.of("user_adapter", "test")));
+        properties.put(prefix + "plain.sasl.jaas.config", Security.jaas(Security.PLAIN, Map.of("user_" + USER, PASSWORD)));
         properties.put(prefix + "plain.connections.max.reauth.ms", "0");
-        if (Security.hasAuthorizer(properties)) properties.merge("super.users", "User:adapter", (theirs, ours) -> theirs + ";" + ours);
+        if (Security.hasAuthorizer(properties)) properties.merge("super.users", "User:" + USER, (theirs, ours) -> theirs + ";" + ours);
         add(ADAPTER, SecurityProtocol.SASL_PLAINTEXT, properties);
         client.put("security.protocol", "SASL_PLAINTEXT");
         client.put("sasl.mechanism", "PLAIN");
-        client.put("sasl.jaas.config", Security.jaas(Security.PLAIN, Map.of("username", "adapter", "password", "test")));
+        client.put("sasl.jaas.config", Security.jaas(Security.PLAIN, Map.of("username", USER, "password", PASSWORD)));
     }
 
     private String join(Function<Listener, String> text) {
         return all.stream().map(text).collect(Collectors.joining(","));
     }
 
-    private static synchronized int freePort() {
+    static synchronized int freePort() {
         for (int i = 0; i < PORTS; i++) {
             try (ServerSocket probe = new ServerSocket(FIRST_PORT + portsUsed++ % PORTS, 1, InetAddress.getLoopbackAddress())) {
                 return probe.getLocalPort();
@@ -97,6 +101,15 @@ final class Listeners implements AutoCloseable {
 
     int firstPort() {
         return all.get(0).advertised;
+    }
+
+    /** Whether the adapter must log in at its port. */
+    boolean secured() {
+        return secured;
+    }
+
+    int adapterPort() {
+        return secured ? port(ADAPTER) : firstPort();
     }
 
     int controllerPort() {
