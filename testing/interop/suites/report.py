@@ -5,6 +5,7 @@ import pathlib
 HERE = pathlib.Path(__file__).resolve().parent
 PAGE = HERE.parents[2] / 'docs' / 'clients.md'
 BEGIN, END = '<!-- suites: begin -->', '<!-- suites: end -->'
+CLUSTER = 'franz-go-cluster'
 
 
 def path(suite, program):
@@ -56,6 +57,8 @@ def section(suites):
         'The counts include named subtests. They cover the `kgo` tests of franz-go that use a broker, the functional tests of sarama, and all',
         "librdkafka tests except the manual ones. sarama's tests connect through `proxy.py`, a small replacement for",
         'toxiproxy. librdkafka runs in full mode with its test timeouts tripled.', '',
+        "A fourth suite, `%s`, runs franz-go's tests with `KGO_TEST_RF=3` on three brokers under a controller of Apache Kafka 4.4.0." % CLUSTER,
+        'It leaves out the tests of share groups. On Fencepost, %d pass.' % len(kept(CLUSTER, 'fencepost')), '',
         'Differences:' if told else 'There is no difference.', '', *told, *([''] if told else []),
         'Tests excluded on both brokers, with what they require:', '', *neither, '', END])
 

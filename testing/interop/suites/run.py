@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the test suites of franz-go, sarama and librdkafka against one broker.
+"""Runs the test suites of franz-go, sarama and librdkafka against one broker, and that of franz-go against three (`franz-go-cluster`).
 
   run.py --against fencepost|kafka --executable PATH --work DIR [--write] [--only TEST…] [SUITE…]
 
@@ -21,6 +21,7 @@ import report
 import suites
 
 SUITES = {'franz-go': suites.FranzGo, 'sarama': suites.Sarama, 'librdkafka': suites.Librdkafka}
+ALL_SUITES = {**SUITES, report.CLUSTER: suites.FranzGoCluster}
 TRIES_ALONE = 2
 
 
@@ -43,7 +44,7 @@ def one_suite(name, arguments):
     shutil.rmtree(scratch, ignore_errors=True)
     scratch.mkdir(parents=True)
     program, only = broker.Program(arguments.against, arguments.executable, scratch), set(arguments.only)
-    suite = SUITES[name](program, arguments.work / 'sources', scratch)
+    suite = ALL_SUITES[name](program, arguments.work / 'sources', scratch)
     listed = report.kept(name, arguments.against)
     wanted = set() if arguments.write else {n for n in listed if not only or n.split('/')[0] in only}
     results = examine(suite, wanted, only)
@@ -74,10 +75,10 @@ def main():
     if arguments.document:
         report.document(SUITES)
         return 0
-    if unknown := set(arguments.suites) - set(SUITES):
+    if unknown := set(arguments.suites) - set(ALL_SUITES):
         parser.error('no suite named %s' % ', '.join(unknown))
     arguments.work = arguments.work.resolve()
-    good = [one_suite(name, arguments) for name in arguments.suites or SUITES]
+    good = [one_suite(name, arguments) for name in arguments.suites or ALL_SUITES]
     return 0 if all(good) else 1
 
 

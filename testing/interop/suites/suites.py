@@ -9,6 +9,7 @@ import subprocess
 import proxy
 import report
 import sources
+import three_brokers
 
 KAFKA = pathlib.Path(__file__).resolve().parents[1] / 'kafka.sh'
 # Time limits for franz-go's whole parallel run and for a single test.
@@ -83,10 +84,27 @@ class FranzGo(Suite):
         """One process on a new broker."""
         settings = self.settings if self.program.name == 'kafka' else {}
         with self.program.serve(**settings) as port:
-            said = output([str(self.folder / 'suite.test'), '-test.v', '-test.timeout=%ds' % limit, '-test.run=^(%s)$' % '|'.join(names)],
-                          self.folder / 'pkg/kgo', self.log(log), limit, KGO_SEEDS='127.0.0.1:%d' % port, KGO_TEST_RF='1',
-                          KGO_TEST_STABLE_FETCH='true', KGO_LOG_LEVEL='none')
+            return self.process_on('127.0.0.1:%d' % port, 1, names, log, limit)
+
+    def process_on(self, seeds: str, replicas: int, names: list[str], log: str, limit: int) -> dict[str, str]:
+        """One process on running brokers."""
+        said = output([str(self.folder / 'suite.test'), '-test.v', '-test.timeout=%ds' % limit, '-test.run=^(%s)$' % '|'.join(names)],
+                      self.folder / 'pkg/kgo', self.log(log), limit, KGO_SEEDS=seeds, KGO_TEST_RF=str(replicas),
+                      KGO_TEST_STABLE_FETCH='true', KGO_LOG_LEVEL='none')
         return go_results(names, said)
+
+
+class FranzGoCluster(FranzGo):
+    """The same tests on three brokers, with three replicas of every topic."""
+
+    def known(self) -> list[str]:
+        """Leaves out the tests of share groups, which the cluster has turned off."""
+        return [name for name in super().known() if not report.reason(self.name, name)]
+
+    def process(self, names: list[str], log: str, limit: int) -> dict[str, str]:
+        """One process on a new cluster."""
+        with three_brokers.serve(self.program.executable, self.scratch / log) as seeds:
+            return self.process_on(seeds, three_brokers.BROKERS, names, log, limit)
 
 
 class Sarama(Suite):
