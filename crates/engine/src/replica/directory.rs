@@ -1,12 +1,11 @@
 //! A log directory, and a replica's place in one.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::SeqCst};
 
 use fencepost_storage::{DirEntry, FutureLog, LogDir, StorageError};
-use fencepost_types::{TopicPartition, Uuid};
+use fencepost_types::{Nanos, TopicPartition, Uuid};
 
-use super::healing::Healing;
 use crate::kernel::Cx;
 use crate::kernel::lock::Lock;
 
@@ -43,6 +42,20 @@ pub(super) struct Home {
     /// Whether the replica is in the mover's queue.
     pub(super) is_queued: AtomicBool,
     pub(super) healing: Healing,
+}
+
+/// What a replica knows of its own repair.
+#[derive(Default)]
+pub(super) struct Healing {
+    /// Whether it may lack records that it has acknowledged.
+    pub(super) is_incomplete: AtomicBool,
+    /// Whether it reached the high watermark of its leader's last response.
+    pub(super) has_caught_up: AtomicBool,
+    /// How often this process has copied the partition again.
+    pub(super) recopies: AtomicU32,
+    /// Whether its last append lacked disk space.
+    pub(super) is_full: AtomicBool,
+    pub(super) next_handover: Lock<Nanos>,
 }
 
 /// One attempt to move a replica.

@@ -7,35 +7,20 @@
 //! The broker decides each step from the metadata. This file holds the replica's side.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_storage::{DiskErrorKind, StorageError};
-use fencepost_types::Nanos;
 
 use super::Replica;
+use super::directory::Healing;
 use super::opening::NewReplica;
 use super::set::Replicas;
 use crate::kernel::Cx;
-use crate::kernel::lock::Lock;
 
 /// How often one process copies a replica again. Each time keeps a damaged copy, and more point to a bad disk.
 const RECOPIES_MAX: u32 = 3;
 /// The least time between two handovers of one leader. If all disks are full, no leader does better.
 const HANDOVER_INTERVAL_MS: i64 = 60_000;
-
-/// What a replica knows of its own repair.
-#[derive(Default)]
-pub(super) struct Healing {
-    /// Whether it may lack records that it has acknowledged.
-    pub(super) is_incomplete: AtomicBool,
-    /// Whether it reached the high watermark of its leader's last response.
-    has_caught_up: AtomicBool,
-    /// How often this process has copied the partition again.
-    recopies: AtomicU32,
-    /// Whether its last append lacked disk space.
-    is_full: AtomicBool,
-    next_handover: Lock<Nanos>,
-}
 
 impl Replicas {
     /// Renames the directory of a damaged replica to `-stray`, and replaces the replica with an

@@ -13,8 +13,7 @@ use fencepost_types::{ErrorCode, LeaderEpoch, TopicPartition, Uuid};
 
 use super::Replica;
 use super::config::ReplicaConfig;
-use super::directory::{Directory, Home};
-use super::healing::Healing;
+use super::directory::{Directory, Healing, Home};
 use super::placement::{Located, Placement};
 use super::retention::unlink_in_turns;
 use super::set::Replicas;
