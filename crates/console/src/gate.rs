@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use axum::http::{HeaderValue, StatusCode};
 use base64::Engine;
@@ -151,11 +151,13 @@ async fn log_in(
     Err(refused())
 }
 
-/// The connector to the broker in this process. Its connections end with it, and so with the HTTP request.
+/// The connector to the broker in this process, and to the others of its cluster. Its connections end with it, and so with the
+/// HTTP request.
 struct OwnBroker {
     admission: Admission,
     address: String,
     connections: Mutex<JoinSet<()>>,
+    others: OnceLock<Result<Arc<dyn Connector>, String>>,
 }
 
 impl OwnBroker {
@@ -165,7 +167,8 @@ impl OwnBroker {
         let config =
             Config { client_id: CLIENT_ID.to_owned(), api_timeout: CALL_TIME_MAX, ..Config::new(&address) };
         let arguments = vec!["-b".to_owned(), address.clone()];
-        let connector = Arc::new(Self { admission, address, connections: Mutex::default() });
+        let connector =
+            Arc::new(Self { admission, address, connections: Mutex::default(), others: OnceLock::new() });
         Inspector::new(Cluster::with_connector(config, connector)).with_arguments(arguments)
     }
 }
@@ -174,11 +177,14 @@ impl Connector for OwnBroker {
     fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a> {
         Box::pin(async move {
             if address != self.address {
-                // Any other kind would be retried, as for a broker that is down.
-                return Err(io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    "a broker's console reaches only that broker; use `fencepost console`",
-                ));
+                return match self.others.get_or_init(|| self.admission.to_other_brokers()) {
+                    Ok(others) => others.connect(address).await,
+                    // Any other kind would be retried, as for a broker that is down.
+                    Err(why) => Err(io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        format!("{why}; use `fencepost console`"),
+                    )),
+                };
             }
             let (stream, serving) = self.admission.connect();
             self.connections.lock().unwrap_or_else(PoisonError::into_inner).spawn(serving);

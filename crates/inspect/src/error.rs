@@ -62,6 +62,12 @@ impl Omissions {
         self.add(what, error.to_string(), error.code());
     }
 
+    /// Whether a broker has not responded, or a partition is without a leader or too few replicas.
+    pub fn has_outage(&self) -> bool {
+        let passes = |code| ErrorCode::from_code(code).is_some_and(ErrorCode::is_retriable);
+        self.0.iter().any(|it| it.error_code.is_none_or(passes))
+    }
+
     pub fn partition(&mut self, partition: &TopicPartition, error: &ClientError) {
         self.failed(format!("partition {}/{}", partition.topic, partition.partition), error);
     }

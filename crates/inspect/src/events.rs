@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use fencepost_client::protocol::messages::list_transactions_request::EventFilter;
 use fencepost_client::protocol::messages::{ListTransactionsRequest, list_transactions_response};
 use fencepost_events::Kind;
+use fencepost_types::ErrorCode;
 
 use crate::error::{InspectError, Omissions, Result};
 use crate::inspector::Inspector;
@@ -38,7 +39,13 @@ impl Inspector {
             ListTransactionsRequest { state_filters, event_filter: Some(filter), ..Default::default() };
         let mut omissions = Omissions::default();
         let (mut events, mut has_log) = (Vec::new(), false);
-        for (broker, response) in omissions.responses("events", self.list(&request).await?)? {
+        for broker in self.fenced_brokers().await {
+            omissions.add(format!("events of broker {broker}"), "it is stopped or fenced".into(), None);
+        }
+        let results = self.after(&omissions).list(&request).await?;
+        let responses = omissions.responses("events", results)?;
+        let has_all_brokers = omissions.0.is_empty();
+        for (broker, response) in responses {
             has_log |= response.event_log.is_some();
             match response.event_log {
                 Some(log) => events.extend(log.events.into_iter().map(event)),
@@ -47,12 +54,17 @@ impl Inspector {
                 }
             }
         }
-        if !has_log {
+        if !has_log && has_all_brokers {
             return Err(InspectError::NotFencepost("history of transactions"));
         }
         if let Some(id) = id.filter(|_| events.is_empty()) {
             // An id that is misspelled or hidden must not look like one to which nothing happened.
-            self.transaction(id).await?;
+            match self.after(&omissions).transaction(id).await {
+                Err(InspectError::Client(error)) if error.code().is_none_or(ErrorCode::is_retriable) => {
+                    omissions.failed(format!("transactional id {id}"), &error);
+                }
+                found => drop(found?),
+            }
         }
         events.sort_by_key(|it| it.at_ms);
         events.drain(..events.len().saturating_sub(limit));

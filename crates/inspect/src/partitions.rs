@@ -92,8 +92,10 @@ impl Inspector {
         leaders: &Leaders,
         omissions: &mut Omissions,
     ) -> BTreeMap<TopicPartition, Ends> {
-        let stable = successes(self.offsets(&keys(leaders), Bound::LastStable).await, omissions);
-        let high = successes(self.offsets(&keys(&stable), Bound::HighWatermark).await, omissions);
+        let stable =
+            successes(self.after(omissions).offsets(&keys(leaders), Bound::LastStable).await, omissions);
+        let high =
+            successes(self.after(omissions).offsets(&keys(&stable), Bound::HighWatermark).await, omissions);
         let ends = high.into_iter().filter_map(|(partition, high)| {
             let high_watermark = high.0.max(0);
             let last_stable_offset = stable.get(&partition)?.0.clamp(0, high_watermark);

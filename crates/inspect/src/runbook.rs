@@ -4,6 +4,8 @@ use crate::inspector::Inspector;
 use crate::limits::COMMAND_ID_BYTES_MAX;
 use crate::view::{OpenTransaction, Step, Verdict};
 
+const HEAL: &str = "fencepost.hanging.transactions=heal";
+
 impl Inspector {
     /// What to do about a transaction, with the commands filled in.
     pub fn next_step(&self, it: &OpenTransaction) -> Step {
@@ -32,11 +34,24 @@ impl Inspector {
                 "The transaction is decided. Do not abort it. Find out why the partition does not take the marker.",
                 vec![on_id("describe"), Some(self.command_on(&["topic", "describe"], &it.topic, &[]))],
             ),
+            Verdict::Hanging if it.is_committed() => step(
+                "lost-commit-marker",
+                "Lost commit marker",
+                "The records were committed, but the partition lacks the marker. Do not abort them. Let the broker write it.",
+                vec![records, Some(self.command(&["config", "set", "--cluster", HEAL]))],
+            ),
             Verdict::Hanging if it.may_be_committed() || it.is_listed => step(
                 "possible-commit",
                 "Possible commit",
-                "The records may belong to a transaction that commits, and an abort would lose them. Examine them first.",
+                "The outcome is unknown. The records may belong to a commit, and an abort would lose them. Examine them first.",
                 vec![records, on_id("history")],
+            ),
+            // A coordinator shows only its latest state, and Apache Kafka 4.4.0 can drop the marker of a commit.
+            Verdict::Hanging if it.hanging_remedy.is_none() => step(
+                "hanging-transaction",
+                "Hanging transaction",
+                "No coordinator will end it, and its outcome is unknown. Ask the application whether it committed the records.",
+                vec![records, on_id("describe")],
             ),
             Verdict::Hanging => step(
                 "hanging-transaction",

@@ -7,7 +7,7 @@ use fencepost_types::TopicPartition;
 use futures_util::future::join;
 
 use crate::error::{Omissions, Result};
-use crate::groups::staged_groups;
+use crate::groups::{OFFSETS_TOPIC, staged_groups};
 use crate::inspector::Inspector;
 use crate::partitions::{Bound, Ends, Leaders, keys, successes, unsorted_leaders};
 use crate::producers::Keep;
@@ -27,8 +27,10 @@ impl Inspector {
         let leaders = self.searched(scope, &mut omissions).await?;
         let total = leaders.len();
         let remaining = self.sift(leaders, scope.broker_id).await;
-        let entries =
-            successes(self.entries(&remaining, scope.broker_id, Keep::InTransaction).await, &mut omissions);
+        let entries = successes(
+            self.after(&omissions).entries(&remaining, scope.broker_id, Keep::InTransaction).await,
+            &mut omissions,
+        );
         let partitions_examined = total - remaining.len() + entries.len();
         let mut open = unjudged(entries);
         open.retain(|it| it.is_idle_for(idle_for_ms));
@@ -43,22 +45,38 @@ impl Inspector {
 
     /// The `limit` partitions that have been held back longest, each with its holder and the groups behind it. Needs
     /// the rights of [`hanging`](Self::hanging). Shows only the groups that the user may describe.
+    ///
+    /// A scope with topics also gets the partitions of `__consumer_offsets` in which an offset of theirs is staged.
     pub async fn stuck(&self, scope: &Scope, limit: usize) -> Result<Stuck> {
         let mut omissions = Omissions::default();
         let leaders = self.searched(scope, &mut omissions).await?;
         // Offsets come first because their size, unlike that of the producers, is fixed.
-        let mut ends = self.ends(&Leaders::from_iter(leaders), &mut omissions).await;
+        let leaders = Leaders::from_iter(leaders);
+        let mut ends = self.ends(&leaders, &mut omissions).await;
         let partitions_examined = ends.len();
         ends.retain(|_, it| it.last_stable_offset < it.high_watermark);
-        let entries = successes(self.entries(&keys(&ends), None, Keep::InTransaction).await, &mut omissions);
+        let entries = successes(
+            self.after(&omissions).entries(&keys(&ends), None, Keep::InTransaction).await,
+            &mut omissions,
+        );
         ends.retain(|partition, _| entries.contains_key(partition));
         let staged = staged_groups(&entries);
         let mut open = unjudged(entries);
         self.judge(&mut open, &mut omissions).await;
         self.check_unexplained(&open, ends.clone(), &mut omissions).await;
-        let (partitions_held, mut partitions) = self.longest_held(&open, &ends, limit);
+        let (mut partitions_held, mut partitions) = self.longest_held(&open, &ends, limit);
         if let Err(error) = self.add_waiting_groups(&mut partitions, &staged, &mut omissions).await {
             omissions.failed("waiting groups".into(), &error);
+        }
+        if !scope.topics.is_empty() && !scope.topics.iter().any(|topic| topic == OFFSETS_TOPIC) {
+            match self.held_by_staged_offsets(&keys(&leaders), &mut omissions).await {
+                Ok(staged) => {
+                    partitions_held += staged.len();
+                    partitions.extend(staged);
+                    partitions.truncate(limit);
+                }
+                Err(error) => omissions.add("staged offsets".into(), error.to_string(), error.code()),
+            }
         }
         Ok(Stuck {
             at_ms: now_ms(),
@@ -95,7 +113,8 @@ impl Inspector {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(wait_ms)).await;
-            let stable = successes(self.offsets(&keys(&gaps), Bound::LastStable).await, omissions);
+            let stable =
+                successes(self.after(omissions).offsets(&keys(&gaps), Bound::LastStable).await, omissions);
             gaps.retain(|partition, then| {
                 stable.get(partition).is_some_and(|now| now.0 == then.last_stable_offset)
             });
@@ -107,7 +126,7 @@ impl Inspector {
     }
 
     /// How many partitions are held, and the first `limit` of them.
-    fn longest_held(
+    pub(crate) fn longest_held(
         &self,
         open: &[OpenTransaction],
         ends: &BTreeMap<TopicPartition, Ends>,

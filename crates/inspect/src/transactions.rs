@@ -48,7 +48,7 @@ impl Inspector {
         let left_out = idle.len() - idle_wanted;
         let ids: Vec<String> = open.into_iter().chain(idle.into_iter().take(idle_wanted)).collect();
         let mut transactions = Vec::new();
-        for (id, result) in self.describe(&ids).await {
+        for (id, result) in self.after(&omissions).describe(&ids).await {
             match result {
                 Ok(found) => transactions.extend(found.filter(|it| still_matches(it, filter))),
                 Err(error) => omissions.failed(format!("transactional id {id}"), &error),
@@ -80,7 +80,7 @@ impl Inspector {
         }
         let producer_id_filters = producer_ids.iter().copied().collect();
         let request = ListTransactionsRequest { producer_id_filters, ..Default::default() };
-        match self.list(&request).await {
+        match self.after(omissions).list(&request).await {
             Ok(results) => {
                 owners.is_complete = !results.is_empty() && results.iter().all(|(_, result)| result.is_ok());
                 let responses = omissions.responses("transactional ids", results).unwrap_or_default();
@@ -145,7 +145,9 @@ impl Inspector {
             ..Default::default()
         };
         let (mut open, mut idle) = (BTreeSet::new(), BTreeSet::new());
-        for (_, response) in omissions.responses("transactional ids", self.list(&request).await?)? {
+        self.note_missing_coordinators(Coordinator::Transaction, omissions).await;
+        let results = self.after(omissions).list(&request).await?;
+        for (_, response) in omissions.responses("transactional ids", results)? {
             if let Some(state) = response.unknown_state_filters.iter().find(|it| filter.states.contains(it)) {
                 return Err(InspectError::Invalid(format!("the cluster knows no state named {state}")));
             }

@@ -8,14 +8,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fencepost_types::{ErrorCode, TopicPartition};
+use fencepost_client::Coordinator;
+use fencepost_types::TopicPartition;
 
-use crate::error::{InspectError, Omissions};
+use crate::error::Omissions;
 use crate::inspector::{Inspector, known};
 use crate::partitions::successes;
 use crate::producers::{Entry, Keep};
 use crate::text::{duration, now_ms};
-use crate::view::{Client, MarkerState, OpenTransaction, Scope, SharedId, Transaction, Verdict};
+use crate::view::{Client, MarkerState, OpenTransaction, SharedId, Transaction, Verdict};
 use crate::visibility::Listing;
 
 /// Kafka's default `transaction.max.timeout.ms`. A follower that lacks a marker for longer is not merely behind.
@@ -38,6 +39,11 @@ impl Inspector {
             }
             if let Some(reason) = it.hanging_reason.as_ref().filter(|_| it.verdict != Verdict::Hanging) {
                 it.rule(Verdict::Hanging, format!("hanging: the broker reports {reason}"));
+            }
+            if it.is_committed() {
+                it.opinion += "; the records were committed";
+            } else if it.may_be_committed() {
+                it.opinion += "; the outcome is unknown";
             }
             it.open_since_ms = it.open_since_ms.or(it.last_write_at_ms);
             it.age_ms = it.open_since_ms.map(|since| (now_ms - since).max(0));
@@ -68,7 +74,7 @@ impl Inspector {
         if owners.is_complete
             && open.iter().any(|it| it.hanging_reason.is_none() && unowned.contains(&it.producer_id))
             && self.sees_all(Listing::TransactionalIds, omissions).await
-            && self.has_all_coordinators(omissions).await
+            && self.has_all_coordinators(Coordinator::Transaction, omissions).await
         {
             // An id whose coordinator was moving may have been missed by both its old and its new broker.
             let again = self.owners(&unowned, omissions).await;
@@ -77,7 +83,7 @@ impl Inspector {
             owners.ids.extend(again.ids);
         }
         let ids: Vec<String> = owners.ids.values().cloned().collect();
-        let described = self.describe(&ids).await;
+        let described = self.after(omissions).describe(&ids).await;
         for (producer_id, id) in owners.ids {
             match described.get(&id) {
                 Some(Ok(transaction)) => {
@@ -90,26 +96,14 @@ impl Inspector {
         opinions
     }
 
-    /// A broker that is down vanishes from the metadata, and its ids from the listing, without any error.
-    async fn has_all_coordinators(&self, omissions: &mut Omissions) -> bool {
-        let scope = Scope::topic("__transaction_state");
-        let mut offline = Omissions::default();
-        let (why, code): (String, Option<ErrorCode>) = match self.leaders(&scope, &mut offline).await {
-            Ok(_) if offline.0.is_empty() => return true,
-            Err(InspectError::NotFound { .. }) => return true,
-            Ok(_) => ("a partition of __transaction_state has no leader".into(), None),
-            Err(error) => (format!("__transaction_state cannot be described: {error}"), error.code()),
-        };
-        omissions.add("transaction coordinators".into(), why, code);
-        false
-    }
-
     /// The second reading of I1, always from the leader.
     async fn confirm(&self, open: &mut Vec<OpenTransaction>, omissions: &mut Omissions) {
         let suspects: BTreeSet<_> =
             open.iter().filter(|it| it.verdict == Verdict::Hanging).map(OpenTransaction::key).collect();
-        let again =
-            successes(self.entries(&Vec::from_iter(suspects), None, Keep::InTransaction).await, omissions);
+        let again = successes(
+            self.after(omissions).entries(&Vec::from_iter(suspects), None, Keep::InTransaction).await,
+            omissions,
+        );
         let mut still_open = BTreeSet::new();
         for (partition, entries) in &again {
             still_open
@@ -210,6 +204,11 @@ impl OpenTransaction {
     /// Whether the broker has found that the producer could still add the partition and commit.
     pub(crate) fn needs_fencing(&self) -> bool {
         self.hanging_remedy.as_deref() == Some("fence_and_abort")
+    }
+
+    /// Whether the broker has proof that a commit holds the records.
+    pub fn is_committed(&self) -> bool {
+        self.hanging_remedy.as_deref() == Some("commit")
     }
 
     /// Whether the broker has judged it, and found no proof that an abort is right.

@@ -60,6 +60,13 @@ pub enum Channel {
 }
 
 impl Channel {
+    /// A leader's questions about its open transactions. No fetcher has this stripe.
+    pub const REVIEWS: Self = Self::SideFetcher(u16::MAX);
+    /// Its reads of a coordinator's log, which are too large to go before a question.
+    pub const LOG_SEARCH: Self = Self::Fetcher(u16::MAX);
+    /// What a broker asks to report the lag of groups.
+    pub const LAG: Self = Self::Fetcher(u16::MAX - 1);
+
     /// Whether its peers are controllers. That decides the security protocol.
     pub fn is_to_controller(self) -> bool {
         !matches!(self, Self::Fetcher(_) | Self::SideFetcher(_) | Self::Markers | Self::Verification)
@@ -74,6 +81,8 @@ impl Channel {
             | Self::Directories
             | Self::Internal
             | Self::Forwarding => node.to_string(),
+            Self::REVIEWS | Self::LOG_SEARCH => format!("broker-{node}-txn-reviewer"),
+            Self::LAG => format!("broker-{node}-lag-reporter"),
             Self::Fetcher(stripe) | Self::SideFetcher(stripe) => format!("broker-{node}-fetcher-{stripe}"),
             Self::Markers => format!("broker-{node}-txn-marker-sender"),
             Self::Verification => format!("AddPartitionsManager-client-{node}"),

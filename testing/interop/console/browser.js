@@ -92,7 +92,7 @@ async function everyPage(page) {
 async function oneClick(page) {
   await page.goto(base);
   await page.getByRole('link', { name: 'orders/0' }).click();
-  for (const text of ['importer-7', 'Runbook: Hanging transaction', 'fencepost txn abort orders/0 --start-offset']) await says(page, text);
+  for (const text of ['importer-7', 'Runbook: Hanging transaction', 'fencepost txn records orders/0 --from']) await says(page, text);
   await page.screenshot({ path: `${output}/phone.png`, fullPage: true });
   assert.deepEqual((await page.evaluate(audit)).faults, []);
   console.log('OK one click to the holder and its runbook step, on a phone and without JavaScript');

@@ -100,39 +100,44 @@ impl PartitionLag {
 }
 
 impl Broker {
-    /// The lag of `group`, or of every group that has offsets. Blocks on file reads.
+    /// The lag of `group`, or of every group that has offsets, as far as this broker alone knows it. Blocks on file reads.
     pub fn lag(&self, group: Option<&str>, limits: LagLimits) -> LagReport {
         let mut query = Query { node: &self.node, limits, is_complete: true };
-        let mut groups = Vec::new();
-        match group {
-            Some(group) => groups.extend(query.group(group)),
-            None => {
-                for cell in self.node.groups.all() {
-                    let names = cell.read(|shard| {
-                        shard.durable().offsets.groups().take(limits.rows).cloned().collect::<Vec<_>>()
-                    });
-                    groups.extend(names.iter().filter_map(|name| query.group(name)));
-                }
-            }
-        }
-        LagReport { groups, is_complete: query.is_complete }
+        LagReport { groups: query.own_groups(group), is_complete: query.is_complete }
     }
 }
 
+/// A partition, a group's committed offset in it, and the number of pending ones.
+pub(super) type Row = (TopicPartition, Option<Offset>, usize);
+
 /// One query, with what remains of its limits.
-struct Query<'a> {
-    node: &'a Node,
-    limits: LagLimits,
-    is_complete: bool,
+pub(super) struct Query<'a> {
+    pub(super) node: &'a Node,
+    pub(super) limits: LagLimits,
+    pub(super) is_complete: bool,
 }
 
 impl Query<'_> {
+    /// The lag of `group` or of all, among those that this broker coordinates.
+    pub(super) fn own_groups(&mut self, group: Option<&str>) -> Vec<GroupLag> {
+        if let Some(group) = group {
+            return Vec::from_iter(self.group(group));
+        }
+        let (mut groups, rows_max) = (Vec::new(), self.limits.rows);
+        for cell in self.node.groups.all() {
+            let names = cell
+                .read(|shard| shard.durable().offsets.groups().take(rows_max).cloned().collect::<Vec<_>>());
+            groups.extend(names.iter().filter_map(|name| self.group(name)));
+        }
+        groups
+    }
+
     /// The lag of a group; `None` if it has no offsets or the row limit is used up.
     fn group(&mut self, group: &str) -> Option<GroupLag> {
         let cell = self.node.groups.cell_for(group).ok()?;
         let rows_max = self.limits.rows;
         let topics = self.node.cluster.topic_facts();
-        let mut rows = cell.read(|shard| {
+        let rows = cell.read(|shard| {
             let offsets = shard.durable().offsets.of_group(group).take(rows_max.saturating_add(1));
             let row = offsets.map(|(partition, offsets)| {
                 let committed = offsets.committed_in(&topics).map(|committed| committed.value.offset);
@@ -140,8 +145,13 @@ impl Query<'_> {
             });
             row.collect::<Vec<_>>()
         });
-        if rows.len() > rows_max {
-            rows.truncate(rows_max);
+        self.lag_of(group, rows)
+    }
+
+    /// `None` without rows, or if the row limit is used up.
+    pub(super) fn lag_of(&mut self, group: &str, mut rows: Vec<Row>) -> Option<GroupLag> {
+        if rows.len() > self.limits.rows {
+            rows.truncate(self.limits.rows);
             self.is_complete = false;
         }
         self.limits.rows -= rows.len();
@@ -149,10 +159,7 @@ impl Query<'_> {
         (!partitions.is_empty()).then(|| GroupLag { group: group.to_owned(), partitions })
     }
 
-    fn partition(
-        &mut self,
-        (name, committed, pending): (TopicPartition, Option<Offset>, usize),
-    ) -> PartitionLag {
+    fn partition(&mut self, (name, committed, pending): Row) -> PartitionLag {
         let found = self.in_sync_replica(&name).and_then(|replica| Ok((standing(&replica)?, replica)));
         let records = match (&found, committed) {
             (Err(code), _) => RecordsLeft::Unreadable(*code),

@@ -1,6 +1,7 @@
 //! Inspecting a running broker: metrics, lag, a report for operators, and checks for tests.
 
 pub(crate) mod census;
+pub(crate) mod cluster_lag;
 pub(crate) mod lag;
 pub(crate) mod readings;
 pub(crate) mod recovery;

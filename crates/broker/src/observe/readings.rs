@@ -21,7 +21,7 @@ pub struct Standing {
     pub high_watermark: Offset,
     /// The offset after the last record.
     pub log_end_offset: Offset,
-    /// The number of open transactions.
+    /// The number of open transactions. Of another broker's partition, only whether there are any.
     pub open_transactions: usize,
     /// When the oldest of them began.
     pub pinned_since: Option<Millis>,
@@ -76,6 +76,11 @@ impl Broker {
     /// The use of one kind of quota.
     pub fn quota_report(&self, now: Now, kind: QuotaKind) -> QuotaReport {
         self.node.quotas.report(now.mono, kind)
+    }
+
+    /// Whether any ACL applies only to some addresses.
+    pub fn has_acls_by_host(&self) -> bool {
+        self.node.cluster.image().acls().iter().any(|(_, acl)| acl.host != "*")
     }
 
     /// The counts of each kind of audit event.

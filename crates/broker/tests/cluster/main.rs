@@ -8,6 +8,7 @@ mod fetchers;
 mod following;
 mod forwarding;
 mod healing;
+mod lag;
 mod leader;
 mod lifecycle;
 mod observer;

@@ -63,8 +63,13 @@ impl Command for Describe {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let view = show(session, std::slice::from_ref(&self.group)).await?;
-        let mut offsets = view.groups.iter().flat_map(|group| &group.offsets);
-        if let Some(held) = offsets.find(|it| it.last_stable_offset < it.high_watermark) {
+        let offsets = || view.groups.iter().flat_map(|group| &group.offsets);
+        if let Some(staged) = offsets().find(|it| it.unstable) {
+            let command = session.inspector().await?.command(&["txn", "who-holds", &staged.topic]);
+            session.hint(format!(
+                "a consumer cannot start until the transaction that staged an offset ends; see `{command}`"
+            ));
+        } else if let Some(held) = offsets().find(|it| it.last_stable_offset < it.high_watermark) {
             let command = session.inspector().await?.command(&["txn", "who-holds", &held.topic]);
             session.hint(format!("an open transaction holds back read_committed readers; see `{command}`"));
         }

@@ -125,6 +125,11 @@ impl Cluster {
         Self { timeout, ..self.clone() }
     }
 
+    /// After how long the calls of this handle give up.
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
     /// Its settings.
     pub fn config(&self) -> &Config {
         &self.shared.pool.config

@@ -75,6 +75,9 @@ pub(super) async fn partition(visit: &Visit) -> Result<Reply> {
     let body = html! {
         (omissions(&view.omissions))
         @if let Some(it) = view.partitions.first() {
+            @if it.topic != partition.topic {
+                p { "Its records are not held back, but a group waits for an offset that is staged in " (partition_link(&it.topic, it.partition)) "." }
+            }
             (held(visit, it, view.at_ms))
             (behind(visit, it, view.at_ms))
         } @else if view.omissions.is_empty() {
@@ -145,7 +148,7 @@ fn behind(visit: &Visit, it: &HeldPartition, now_ms: i64) -> Markup {
 
 fn abort_button(visit: &Visit, it: &OpenTransaction) -> Markup {
     let url = Url::of_partition("abort", &it.topic, it.partition).with("start_offset", &it.start_offset);
-    html! { @if visit.may_change { a.button href=(url) { "Abort in this partition…" } } }
+    html! { @if visit.may_change && !it.is_committed() { a.button href=(url) { "Abort in this partition…" } } }
 }
 
 fn all_clear() -> Markup {

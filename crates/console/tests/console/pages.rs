@@ -30,13 +30,9 @@ fn one_click_leads_to_the_holder_and_its_runbook_step() {
         "127.0.0.1:",
         "Ongoing",
     ]);
-    let abort = format!("fencepost txn abort orders/0 --start-offset 0 -b {}", site.0.bootstrap());
-    site.page(&first.link("orders/0").unwrap()).has(&[
-        &hung.transactional_id,
-        "Runbook: Hanging transaction",
-        &abort,
-        "billing",
-    ]);
+    site.page(&first.link("orders/0").unwrap())
+        .has(&[&hung.transactional_id, "Runbook: Hanging transaction", "outcome is unknown", "billing"])
+        .lacks("txn abort");
     site.page(&first.link("orders/1").unwrap())
         .has(&["Runbook: Live transaction", "txn fence live"])
         .lacks("txn abort");
@@ -51,7 +47,12 @@ fn the_brokers_own_finding_reaches_the_console() {
     site.0.hang_partition("orders", 0).unwrap();
     site.0.advance(Duration::from_secs(1)).unwrap();
     site.0.wait_for_event("txn.hanging_detected", Duration::from_secs(60)).unwrap();
-    site.page("partition?topic=orders&partition=0").has(&["Hanging", "The broker's finding: <code>ended"]);
+    let abort = format!("fencepost txn abort orders/0 --start-offset 0 -b {}", site.0.bootstrap());
+    site.page("partition?topic=orders&partition=0").has(&[
+        "Hanging",
+        "The broker's finding: <code>ended",
+        &abort,
+    ]);
 }
 
 #[test]

@@ -5,18 +5,18 @@ mod members;
 mod offsets;
 mod waiting;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use fencepost_client::protocol::ApiKey;
-use fencepost_client::protocol::messages::ListGroupsRequest;
-use fencepost_client::{ClientError, Coordinator};
+use fencepost_client::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
+use fencepost_client::{ClientError, Coordinator, Target};
+use futures_util::future::join_all;
 
 use crate::error::{InspectError, Omissions, Result};
 use crate::inspector::Inspector;
-use crate::partitions::only;
 use crate::text::now_ms;
 use crate::view::{Group, Groups};
 
+pub(crate) use offsets::OFFSETS_TOPIC;
 pub(crate) use waiting::staged_groups;
 
 impl Inspector {
@@ -24,14 +24,12 @@ impl Inspector {
     /// topics. Notes on markers need READ on the topics, and staged offsets READ on `__consumer_offsets`.
     pub async fn groups(&self, ids: &[String], limit: usize) -> Result<Groups> {
         let mut omissions = Omissions::default();
-        let mut listed = self.listed_groups(&mut omissions).await?;
-        for id in ids.iter().filter(|id| !listed.contains_key(*id)).collect::<Vec<_>>() {
-            // This tells a group that is hidden or has no coordinator from one that does not exist.
-            let coordinators = self.cluster.coordinators(Coordinator::Group, std::slice::from_ref(id)).await;
-            only(coordinators, ApiKey::FindCoordinator)?;
-            if omissions.0.is_empty() {
-                return Err(InspectError::not_found("group", id));
-            }
+        let mut listed = match ids {
+            [] => self.listed_groups(&mut omissions).await?,
+            ids => self.groups_beside(ids, &mut omissions).await?,
+        };
+        if let Some(id) = ids.iter().find(|id| !listed.contains_key(*id) && omissions.0.is_empty()) {
+            return Err(InspectError::not_found("group", id));
         }
         listed.retain(|id, _| ids.is_empty() || ids.contains(id));
         self.describe_groups(listed, limit, omissions).await
@@ -53,9 +51,10 @@ impl Inspector {
     ) -> Result<Groups> {
         let total = listed.len();
         let mut groups: Vec<Group> = listed.into_values().take(limit).collect();
-        self.add_members(&mut groups, &mut omissions).await;
+        self.after(&omissions).add_members(&mut groups, &mut omissions).await;
         self.add_offsets(&mut groups, &mut omissions).await?;
         self.add_lag(&mut groups, &mut omissions).await?;
+        groups.iter_mut().flat_map(|it| &mut it.offsets).for_each(offsets::note_staged);
         Ok(Groups { at_ms: now_ms(), total, groups, omissions: omissions.0 })
     }
 
@@ -64,20 +63,55 @@ impl Inspector {
         Ok(self.listed_groups(&mut Omissions::default()).await?.into_keys().collect())
     }
 
-    async fn listed_groups(&self, omissions: &mut Omissions) -> Result<BTreeMap<String, Group>, ClientError> {
-        let results = self.cluster.to_brokers(&ListGroupsRequest::default(), |it| it.error_code).await?;
-        let mut groups = BTreeMap::new();
-        for (coordinator, response) in omissions.responses("groups", results)? {
-            for it in response.groups {
-                let group_type =
-                    if it.group_type.is_empty() { "classic".into() } else { it.group_type.to_lowercase() };
-                let (group_id, state) = (it.group_id.clone(), it.group_state);
-                groups.insert(
-                    it.group_id,
-                    Group { group_id, coordinator, group_type, state, ..Group::default() },
-                );
-            }
-        }
-        Ok(groups)
+    pub(crate) async fn listed_groups(
+        &self,
+        omissions: &mut Omissions,
+    ) -> Result<BTreeMap<String, Group>, ClientError> {
+        self.note_missing_coordinators(Coordinator::Group, omissions).await;
+        let cluster = self.after(omissions).cluster;
+        groups_in(cluster.to_brokers(&ListGroupsRequest::default(), |it| it.error_code).await?, omissions)
     }
+
+    /// The groups on the coordinators of `ids`, so that no other broker need respond. The lookup tells a group that is hidden or
+    /// has no coordinator from one that does not exist.
+    async fn groups_beside(
+        &self,
+        ids: &[String],
+        omissions: &mut Omissions,
+    ) -> Result<BTreeMap<String, Group>, ClientError> {
+        let cluster = &self.after(omissions).cluster;
+        let coordinators = cluster.coordinators(Coordinator::Group, ids).await.into_values();
+        let list = |id| async move {
+            (
+                id,
+                cluster
+                    .call_checked(&Target::Node(id), &ListGroupsRequest::default(), |it| it.error_code)
+                    .await,
+            )
+        };
+        let brokers = coordinators.collect::<Result<BTreeSet<i32>, _>>()?;
+        let listed = groups_in(join_all(brokers.into_iter().map(list)).await, &mut Omissions::default());
+        match listed {
+            Ok(groups) if ids.iter().all(|id| groups.contains_key(id)) => Ok(groups),
+            // A coordinator may have moved since the lookup.
+            Ok(_) | Err(_) => self.listed_groups(omissions).await,
+        }
+    }
+}
+
+fn groups_in(
+    results: Vec<(i32, Result<ListGroupsResponse, ClientError>)>,
+    omissions: &mut Omissions,
+) -> Result<BTreeMap<String, Group>, ClientError> {
+    let mut groups = BTreeMap::new();
+    for (coordinator, response) in omissions.responses("groups", results)? {
+        for it in response.groups {
+            let group_type =
+                if it.group_type.is_empty() { "classic".into() } else { it.group_type.to_lowercase() };
+            let (group_id, state) = (it.group_id.clone(), it.group_state);
+            groups
+                .insert(it.group_id, Group { group_id, coordinator, group_type, state, ..Group::default() });
+        }
+    }
+    Ok(groups)
 }

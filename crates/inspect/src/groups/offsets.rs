@@ -10,10 +10,11 @@ use futures_util::future::join_all;
 
 use crate::error::Omissions;
 use crate::inspector::{Inspector, known};
+use crate::limits::COMMAND_ID_BYTES_MAX;
 use crate::producers::Keep;
 use crate::view::{Group, GroupOffset, SharedId, StagedOffset};
 
-pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The first OffsetFetch version with several groups. Source: KIP-709.
 const BATCHED_VERSION: i16 = 8;
 
@@ -26,6 +27,14 @@ pub(super) enum Wanted<'a> {
     Of(&'a [TopicPartition]),
     /// The partitions with a committed offset that an open transaction would replace.
     Unstable,
+    /// Those of these sorted partitions for which an open transaction has staged an offset, even the first.
+    UnstableOf(&'a [TopicPartition]),
+}
+
+impl Wanted<'_> {
+    fn requires_stable(self) -> bool {
+        matches!(self, Self::Unstable | Self::UnstableOf(_))
+    }
 }
 
 type Offsets = Vec<(TopicPartition, i64)>;
@@ -42,7 +51,7 @@ impl Inspector {
         let mut committed = self.group_offsets(&ids, Wanted::All, omissions).await?;
         let ids: Vec<String> = committed.keys().cloned().collect();
         let mut unstable = self.group_offsets(&ids, Wanted::Unstable, omissions).await?;
-        let mut staged = self.staged_offsets(&ids).await?;
+        let mut staged = self.after(omissions).staged_offsets(&ids).await?;
         for group in groups {
             let mut rows = Rows::new();
             for (partition, offset) in committed.remove(&group.group_id).unwrap_or_default() {
@@ -84,7 +93,8 @@ impl Inspector {
                 groups.collect()
             };
             Vec::from_iter(
-                self.cluster
+                self.after(omissions)
+                    .cluster
                     .to_coordinators(Coordinator::Group, ids, |ids| request(ids, wanted), split)
                     .await,
             )
@@ -106,13 +116,13 @@ impl Inspector {
     }
 
     /// The number of partitions of the offsets topic, if the user may describe it.
-    pub(super) async fn offsets_partition_count(&self) -> Result<Option<i32>, ClientError> {
+    pub(crate) async fn offsets_partition_count(&self) -> Result<Option<i32>, ClientError> {
         let metadata = self.cluster.metadata(Some(&[OFFSETS_TOPIC.to_owned()])).await?;
         Ok(metadata.topics.first().map(|it| it.partitions.len() as i32).filter(|count| *count > 0))
     }
 
     async fn offsets_of_one(&self, id: &str, wanted: Wanted<'_>) -> Result<Offsets, ClientError> {
-        let require_stable = matches!(wanted, Wanted::Unstable);
+        let require_stable = wanted.requires_stable();
         let request =
             OffsetFetchRequest { group_id: id.to_owned(), topics: None, require_stable, groups: Vec::new() };
         let cluster = self.cluster.at_versions(2..=BATCHED_VERSION - 1);
@@ -146,6 +156,23 @@ impl Inspector {
     }
 }
 
+/// Says in the row's note that a consumer cannot start there, and who has staged the offset if that is known.
+pub(super) fn note_staged(row: &mut GroupOffset) {
+    if !row.unstable {
+        return;
+    }
+    let staged = match row.staged.first() {
+        Some(StagedOffset { offset, transactional_id: Some(id), .. }) if id.len() <= COMMAND_ID_BYTES_MAX => {
+            format!("offset {offset} staged by {id}")
+        }
+        Some(StagedOffset { offset, producer_id, .. }) => {
+            format!("offset {offset} staged by producer {producer_id}")
+        }
+        None => "an offset is staged by an open transaction".to_owned(),
+    };
+    row.note = Some(row.note.take().map_or(staged.clone(), |note| format!("{note}; {staged}")));
+}
+
 fn row(rows: &mut Rows, partition: TopicPartition) -> &mut GroupOffset {
     rows.entry(partition).or_insert_with_key(|it| GroupOffset {
         topic: it.topic.to_string(),
@@ -157,12 +184,14 @@ fn row(rows: &mut Rows, partition: TopicPartition) -> &mut GroupOffset {
 fn request(ids: &[String], wanted: Wanted) -> OffsetFetchRequest {
     let topic = |(name, partition_indexes)| GroupsTopics { name, partition_indexes, ..Default::default() };
     let topics: Option<Vec<_>> = match wanted {
-        Wanted::Of(partitions) => Some(by_topic(partitions).map(topic).collect()),
+        Wanted::Of(partitions) | Wanted::UnstableOf(partitions) => {
+            Some(by_topic(partitions).map(topic).collect())
+        }
         Wanted::All | Wanted::Unstable => None,
     };
     let groups =
         ids.iter().map(|id| Groups { group_id: id.clone(), topics: topics.clone(), ..Default::default() });
-    let require_stable = matches!(wanted, Wanted::Unstable);
+    let require_stable = wanted.requires_stable();
     OffsetFetchRequest { groups: groups.collect(), require_stable, ..Default::default() }
 }
 
@@ -170,7 +199,7 @@ fn offsets(topic: String, partitions: Vec<offset_fetch_response::Partitions>, wa
     let topic = TopicName::from(topic);
     let kept = partitions.into_iter().filter(|it| match wanted {
         Wanted::All | Wanted::Of(_) => known(it.committed_offset).is_some(),
-        Wanted::Unstable => it.error_code == ErrorCode::UnstableOffsetCommit.code(),
+        Wanted::Unstable | Wanted::UnstableOf(_) => it.error_code == ErrorCode::UnstableOffsetCommit.code(),
     });
     kept.map(|it| (TopicPartition::new(topic.clone(), it.partition_index), it.committed_offset)).collect()
 }

@@ -30,15 +30,7 @@ impl Inspector {
         let has_offsets_topic = held.iter().any(|it| it.topic == OFFSETS_TOPIC);
         let mut rows = BTreeMap::new();
         rows.extend(held.iter_mut().map(|it| (it.holder.key(), it)));
-        let mut ids: Vec<String> = self.listed_groups(omissions).await?.into_keys().collect();
-        if ids.len() > WAITING_GROUPS_MAX {
-            omissions.add(
-                "waiting groups".into(),
-                format!("only {WAITING_GROUPS_MAX} groups were searched"),
-                None,
-            );
-            ids.truncate(WAITING_GROUPS_MAX);
-        }
+        let mut ids = self.searched_groups(omissions).await?;
         let partitions = keys(&rows);
         let wanted = if partitions.len() * ids.len() <= NAMED_ROWS_MAX {
             Wanted::Of(&partitions)
@@ -67,6 +59,38 @@ impl Inspector {
             }
         }
         Ok(())
+    }
+
+    /// The groups among those that pass `is_candidate` for which an open transaction has staged an offset of one of the sorted
+    /// `partitions`.
+    pub(crate) async fn unstable_groups(
+        &self,
+        partitions: &[TopicPartition],
+        is_candidate: impl Fn(&str) -> bool,
+        omissions: &mut Omissions,
+    ) -> Result<Vec<String>, ClientError> {
+        let mut ids = self.searched_groups(omissions).await?;
+        ids.retain(|id| is_candidate(id));
+        let wanted = match partitions.len() * ids.len() {
+            0..=NAMED_ROWS_MAX => Wanted::UnstableOf(partitions),
+            _ => Wanted::Unstable,
+        };
+        let mut unstable = self.group_offsets(&ids, wanted, omissions).await?;
+        unstable.retain(|_, rows| rows.iter().any(|(it, _)| partitions.binary_search(it).is_ok()));
+        Ok(unstable.into_keys().collect())
+    }
+
+    async fn searched_groups(&self, omissions: &mut Omissions) -> Result<Vec<String>, ClientError> {
+        let mut ids: Vec<String> = self.listed_groups(omissions).await?.into_keys().collect();
+        if ids.len() > WAITING_GROUPS_MAX {
+            omissions.add(
+                "waiting groups".into(),
+                format!("only {WAITING_GROUPS_MAX} groups were searched"),
+                None,
+            );
+            ids.truncate(WAITING_GROUPS_MAX);
+        }
+        Ok(ids)
     }
 }
 

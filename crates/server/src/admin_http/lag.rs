@@ -1,11 +1,15 @@
 //! `GET /lag`, `GET /lag?group=NAME`: how far groups are behind, as JSON.
 
-use fencepost_broker::{GroupLag, LagReport, PartitionLag, RecordsLeft};
+use fencepost_broker::{ClusterLag, GroupLag, PartitionLag, RecordsLeft};
 use serde_json::{Value, json};
 
-pub(super) fn json_of(report: &LagReport) -> Value {
+pub(super) fn json_of(ClusterLag { report, missing }: &ClusterLag) -> Value {
     let groups: Vec<_> = report.groups.iter().map(group_json).collect();
-    json!({ "groups": groups, "complete": report.is_complete })
+    if missing.is_empty() {
+        json!({ "groups": groups, "complete": report.is_complete })
+    } else {
+        json!({ "groups": groups, "complete": false, "missing": missing })
+    }
 }
 
 fn group_json(group: &GroupLag) -> Value {

@@ -8,7 +8,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use fencepost_broker::LagLimits;
+use fencepost_broker::{LagGroups, LagLimits};
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use serde_json::json;
@@ -114,8 +114,8 @@ async fn lag_page(State(site): State<Arc<Site>>, Query(query): Query<Vec<(String
         _ => return (StatusCode::BAD_REQUEST, "ask /lag or /lag?group=NAME\n").into_response(),
     };
     let page = move |site: &Site| {
-        let report =
-            site.started.get()?.metrics.broker.upgrade()?.lag(group.as_deref(), LagLimits::default());
+        let groups = group.as_deref().map_or(LagGroups::All, LagGroups::Named);
+        let report = site.started.get()?.metrics.lag(groups, LagLimits::default())?;
         Some(lag::json_of(&report).to_string())
     };
     site.compute("application/json", Box::new(page)).await.unwrap_or_else(not_running)

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, Weak};
 
 use fencepost_broker::{Broker, Connection, ConnectionId, Listener, Outcome};
+use fencepost_client::{Config, Connector};
 use fencepost_config::BrokerConfig;
 use fencepost_config::keys::ConsoleAccess;
 use fencepost_security::Principal;
@@ -67,6 +68,7 @@ pub struct Admission {
     /// From the client's certificate, on a listener without SASL.
     pub principal: Option<Principal>,
     peer: SocketAddr,
+    open: Arc<OpenListener>,
     process: Arc<InProcess>,
 }
 
@@ -126,13 +128,13 @@ impl InProcess {
             })?;
             principal.iter().for_each(|principal| broker.audit_login(now, peer, &listener.name, Ok(principal)));
             let mechanisms = listener.protocol.has_sasl().then(|| broker.sasl_mechanisms(&listener.name));
-            Ok(Admission { listener, mechanisms, principal, peer, process: Arc::clone(self) })
+            Ok(Admission { listener, mechanisms, principal, peer, open: Arc::clone(open), process: Arc::clone(self) })
         });
         admitted.unwrap_or(Err(NotAdmitted::Stopped))
     }
 
     /// The first listener that authenticates, so that an open one beside it does not open the console.
-    fn strictest(&self) -> &OpenListener {
+    fn strictest(&self) -> &Arc<OpenListener> {
         let laxity = |open: &&Arc<OpenListener>| {
             let authenticates = open.advertised.protocol.has_sasl()
                 || open.tls.as_ref().is_some_and(|tls| tls.requires_certificate());
@@ -203,6 +205,34 @@ impl Admission {
         let connected = Connected(Arc::clone(&self.process), connection);
         let (client, server) = tokio::io::duplex(PIPE_BYTES_MAX);
         (client, connected.serve(server))
+    }
+
+    /// The way to the same listener on the other brokers, where the visitor logs in again. May read the listener's stores.
+    ///
+    /// Errors: why those brokers could not tell the visitor's rights from this broker's.
+    pub fn to_other_brokers(&self) -> Result<Arc<dyn Connector>, String> {
+        let protocol = self.listener.protocol;
+        if self.process.listeners.outgoing.is_none() {
+            return Err("a standalone node has no other brokers".to_owned());
+        }
+        if self.principal.as_ref().is_some_and(|principal| *principal != Principal::anonymous()) {
+            return Err("a broker's console cannot show your client certificate to another broker".to_owned());
+        }
+        if self.process.with_broker(|broker, _| broker.has_acls_by_host()) != Some(false) {
+            return Err(
+                "ACLs depend on the client's address, and another broker would see this broker's".to_owned()
+            );
+        }
+        let mut properties = self.open.stores.lock().clone();
+        // Without SASL, this broker's certificate would be a login.
+        properties.retain(|(key, _)| protocol.has_sasl() || !key.starts_with("ssl.key"));
+        properties.push((
+            "security.protocol".to_owned(),
+            if protocol.has_tls() { "SSL" } else { "PLAINTEXT" }.to_owned(),
+        ));
+        Config::from_properties(&properties)
+            .and_then(|config| config.restricted_connector(&properties))
+            .map_err(|error| error.to_string())
     }
 }
 

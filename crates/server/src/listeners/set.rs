@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use fencepost_broker::{BrokerSettings, Listener, Listeners, LogLimit, Reconfigurable, SecurityProtocol};
+use fencepost_broker::{
+    BrokerSettings, Listener, Listeners, Lock, LogLimit, Reconfigurable, SecurityProtocol,
+};
 use fencepost_config::keys::listener_key;
 use fencepost_config::{ConfigError, ConfigView, StaticConfig};
 use tokio::sync::watch;
@@ -12,7 +14,7 @@ use tokio::sync::watch;
 use super::bind::Bound;
 use super::limits::Limits;
 use crate::clock::Clock;
-use crate::network::PeerNetwork;
+use crate::network::{PeerNetwork, shared_properties};
 use crate::pending_logins::PendingLogins;
 use crate::tls::{TlsListener, TlsSettings};
 
@@ -34,6 +36,8 @@ pub(crate) struct OpenListener {
     /// Whether it is the inter-broker listener and clients have another. The broker's quota then does not hold it back.
     pub(super) is_protected: bool,
     pub(crate) tls: Option<Arc<TlsListener>>,
+    /// Its settings of TLS, as a client's. The console reaches other brokers with them.
+    pub(super) stores: Lock<Vec<(String, String)>>,
     pub(crate) connections: AtomicUsize,
     pub(crate) accepted: AtomicU64,
     pub(crate) dropped: [(AtomicU64, LogLimit); Dropped::ALL.len()],
@@ -102,6 +106,7 @@ impl ListenerSet {
                 echoes_host: host.is_none() && statics.is_standalone(),
                 is_protected: has_several && !configured.is_controller && *name == inter_broker,
                 tls: protocol.has_tls().then(|| TlsListener::new(name, clock.clone())),
+                stores: Lock::default(),
                 connections: AtomicUsize::new(0),
                 accepted: AtomicU64::new(0),
                 dropped: Default::default(),
@@ -225,6 +230,9 @@ impl Reconfigurable for ListenerSet {
     fn reconfigure(&self, current: ConfigView<'_>) -> Result<(), String> {
         let limited = self.limits(current).map(|limits| self.limits.send_replace(Arc::new(limits)));
         let outgoing = self.outgoing.as_ref().map_or(Ok(()), |network| network.reconfigure(current));
+        for open in &self.all {
+            *open.stores.lock() = shared_properties(current, &open.advertised.name);
+        }
         limited.and(outgoing).and(self.each_tls(current, |_, tls, settings| tls.configure(settings)))
     }
 }

@@ -59,7 +59,10 @@ pub(super) const PARTITIONS: &[Metric] = metrics! {
         });
     Gauge fencepost_group_lag_truncated {}
         "1 if the groups have more offsets than one scrape reads."
-        => |it, out| out.one(!it.lag.is_complete);
+        => |it, out| out.one(!it.lag.report.is_complete);
+    Gauge fencepost_group_lag_incomplete {}
+        "1 if some lag of this broker's groups is absent, because a coordinator or a leader cannot tell. /lag says which."
+        => |it, out| out.one(!it.lag.missing.is_empty());
 };
 
 pub(super) const TOPICS: &[Metric] = metrics! {
@@ -276,7 +279,7 @@ fn lags(
     value: fn(&PartitionLag) -> Option<i64>,
 ) {
     let is_per_partition = scrape.census.is_per_partition;
-    for group in &scrape.lag.groups {
+    for group in &scrape.lag.report.groups {
         let rows: Vec<_> = group
             .partitions
             .iter()

@@ -3,7 +3,9 @@
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Instant;
 
-use fencepost_broker::{Broker, Census, LagLimits, LagReport, QuotaKind, QuotaReport, TopicCensus};
+use fencepost_broker::{
+    Broker, Census, ClusterLag, LagGroups, LagLimits, QuotaKind, QuotaReport, TopicCensus,
+};
 use fencepost_types::Now;
 use tokio::runtime::Handle;
 
@@ -15,6 +17,8 @@ use crate::load::Held;
 use crate::meters::{Meters, Tables, Window};
 use crate::tls::TlsListener;
 
+/// How long another broker can delay a report of lag. Prometheus waits 10 s for a scrape.
+const LAG_CALL_MS: i64 = 2_000;
 /// What the lag of groups may cost one scrape.
 const LAG_LIMITS: LagLimits = LagLimits { batches_per_partition: 1_000, batches: 20_000, rows: 20_000 };
 
@@ -56,6 +60,15 @@ pub(crate) struct Metrics {
     pub(crate) rates: Mutex<[Option<Window<f64>>; 3]>,
 }
 
+impl Metrics {
+    /// `None` if the broker is gone. Blocks while other brokers are asked.
+    pub(crate) fn lag(&self, groups: LagGroups<'_>, limits: LagLimits) -> Option<ClusterLag> {
+        let network = self.listeners.outgoing.as_ref();
+        let calls = |calls| network.map(|network| network.call_all(calls, LAG_CALL_MS)).unwrap_or_default();
+        Some(self.broker.upgrade()?.cluster_lag(groups, limits, &calls))
+    }
+}
+
 /// The counters that Kafka shows as rates.
 #[derive(Clone, Copy)]
 pub(super) enum Rate {
@@ -71,7 +84,7 @@ pub(super) struct Scrape<'a> {
     pub(super) meters: &'a Meters,
     pub(super) now: Now,
     pub(super) census: Census,
-    pub(super) lag: LagReport,
+    pub(super) lag: ClusterLag,
     pub(super) tables: Tables,
     pub(super) quotas: Vec<(QuotaKind, QuotaReport)>,
 }
@@ -84,7 +97,8 @@ impl<'a> Scrape<'a> {
         let census = broker.census(now);
         let tables = meters.events.read(&|name| topic(&census, name).is_some());
         let quotas = QuotaKind::ALL.into_iter().map(|kind| (kind, broker.quota_report(now, kind))).collect();
-        Some(Self { lag: broker.lag(None, LAG_LIMITS), server, broker, meters, now, census, tables, quotas })
+        let lag = server.lag(LagGroups::Own, LAG_LIMITS)?;
+        Some(Self { lag, server, broker, meters, now, census, tables, quotas })
     }
 
     pub(super) fn topic(&self, name: &str) -> Option<&TopicCensus> {

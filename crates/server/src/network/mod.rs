@@ -13,13 +13,14 @@ use std::time::Duration;
 
 use fencepost_broker::Lock;
 use fencepost_config::ConfigView;
-use fencepost_peers::{Done, Network, Outgoing, PeerError, Route};
+use fencepost_peers::{Answer, Done, Network, Outgoing, PeerError, Route};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use crate::clock::Clock;
 use caller::{Call, Caller};
 use security::Security;
+pub(crate) use security::shared_properties;
 
 /// The most outgoing connections, and so the most threads.
 const ROUTES_MAX: usize = 1024;
@@ -61,6 +62,21 @@ impl PeerNetwork {
         let routes = self.routes.lock().take().unwrap_or_default();
         let threads: Vec<_> = routes.into_values().map(|open| open.thread).collect();
         threads.into_iter().for_each(|thread| drop(thread.join()));
+    }
+
+    /// Sends all requests at once, and blocks until each has ended.
+    pub(crate) fn call_all(
+        &self,
+        calls: Vec<(Route, Outgoing)>,
+        timeout_ms: i64,
+    ) -> Vec<Result<Answer, PeerError>> {
+        let send = |(route, request): (Route, Outgoing)| {
+            let (sender, ended) = std::sync::mpsc::channel();
+            self.send(&route, request, timeout_ms, Box::new(move |_, answer| drop(sender.send(answer))))
+                .map(|()| ended)
+        };
+        let sent: Vec<_> = calls.into_iter().map(send).collect();
+        sent.into_iter().map(|ended| ended?.recv().unwrap_or(Err(PeerError::Disconnected))).collect()
     }
 
     fn open(&self, route: &Route) -> std::io::Result<OpenRoute> {

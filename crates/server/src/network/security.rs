@@ -90,14 +90,19 @@ impl Login {
     }
 }
 
+/// The settings of `listener` that a client of it takes over.
+pub(crate) fn shared_properties(view: ConfigView<'_>, listener: &str) -> Vec<(String, String)> {
+    let property = |key: &str| Some((key.to_owned(), view.listener_value(listener, None, key)?.to_text()));
+    SHARED_KEYS.into_iter().filter_map(property).collect()
+}
+
 fn login(
     view: ConfigView<'_>,
     listener: &str,
     protocol: SecurityProtocol,
     mechanism_key: &str,
 ) -> Result<Login, String> {
-    let property = |key: &str| Some((key.to_owned(), view.listener_value(listener, None, key)?.to_text()));
-    let mut properties: Vec<_> = SHARED_KEYS.into_iter().filter_map(property).collect();
+    let mut properties = shared_properties(view, listener);
     properties.push(("security.protocol".to_owned(), protocol.name().to_owned()));
     if protocol.has_sasl() {
         let name = view.unprefixed_value(mechanism_key).map(|value| value.to_text()).unwrap_or_default();

@@ -1,9 +1,11 @@
 //! The commands that start from the partitions.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use fencepost_inspect::view::{self, Omission, OpenTransaction, Step, Verdict};
+use fencepost_inspect::Inspector;
+use fencepost_inspect::view::{self, Omission, OpenTransaction, Verdict};
 
 use super::arguments::{Place, Replicas, is_table, millis};
 use crate::prelude::*;
@@ -64,8 +66,10 @@ impl Command for WhoHolds {
         let bad: Vec<_> = (view.partitions.iter().chain(&hidden))
             .filter_map(|held| std::iter::once(&held.holder).chain(&held.others).find(|it| is_bad(it)))
             .collect();
-        if let Some(first) = bad.first().copied().or(view.partitions.first().map(|it| &it.holder)) {
-            advise(session, first, &inspector.next_step(first));
+        if !bad.is_empty() {
+            advise(session, &inspector, bad.iter().copied());
+        } else if let Some(first) = view.partitions.first() {
+            advise(session, &inspector, [&first.holder]);
         } else if view.omissions.is_empty() && view.partitions_held == 0 && is_table(session) {
             session.note(format!(
                 "No transaction holds readers back in {}.",
@@ -110,8 +114,8 @@ impl Command for Hanging {
         let view = inspector.hanging(&scope, i64::from(self.max_transaction_timeout) * 60_000).await?;
         drop(progress);
         session.print(&view)?;
-        if let Some(first) = view.transactions.first().or(view.unverified.first()) {
-            advise(session, first, &inspector.next_step(first));
+        if !view.transactions.is_empty() || !view.unverified.is_empty() {
+            advise(session, &inspector, view.transactions.iter().chain(&view.unverified));
         } else if view.omissions.is_empty() && is_table(session) {
             session
                 .note(format!("No hanging transaction in {}.", count(view.partitions_examined, "partition")));
@@ -188,10 +192,19 @@ impl Command for DescribeProducers {
     }
 }
 
-fn advise(session: &Session, it: &OpenTransaction, step: &Step) {
-    if is_table(session) {
-        session.note(format!("{} in {}/{}. {}", step.title, it.topic, it.partition, step.advice));
-        step.commands.iter().for_each(|command| session.note(format!("  {command}")));
+/// Shows each kind of step once, so that the advice to abort one transaction is not taken for all.
+fn advise<'a>(
+    session: &Session,
+    inspector: &Inspector,
+    found: impl IntoIterator<Item = &'a OpenTransaction>,
+) {
+    let mut shown = BTreeSet::new();
+    for it in found.into_iter().filter(|_| is_table(session)) {
+        let step = inspector.next_step(it);
+        if shown.insert(step.advice) {
+            session.note(format!("{} in {}/{}. {}", step.title, it.topic, it.partition, step.advice));
+            step.commands.iter().for_each(|command| session.note(format!("  {command}")));
+        }
     }
 }
 

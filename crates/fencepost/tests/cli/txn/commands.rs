@@ -123,7 +123,13 @@ fn an_abort_that_would_lose_a_commit_needs_force() {
     broker.inject(Fault::LoseMarkers { partition: None, count: 1 }).unwrap();
     end(&broker, &mut begin(&broker, "app", 0), Commit);
     broker.wait_for_event("txn.hanging_detected", PATIENCE).unwrap();
-    broker.run("txn who-holds").fails(1, "Possible commit in orders/0");
+    let is_searching = || broker.run("txn hanging -o wide").stdout.contains("read_log");
+    assert!((0..1_000).any(|_| !is_searching()));
+    let ran = broker.run("txn who-holds").fails(1, "Lost commit marker in orders/0");
+    assert!(
+        ran.stdout.contains("the records were committed") && !ran.stderr.contains("txn abort"),
+        "{ran:?}"
+    );
     broker.run("txn abort orders/0 --start-offset 0 --yes").fails(1, "may lose a commit");
 }
 

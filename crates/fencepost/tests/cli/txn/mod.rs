@@ -1,6 +1,8 @@
 //! The `txn` commands, and the views of `fencepost-inspect` behind them.
 
 mod commands;
+mod outages;
 mod stage;
+mod staged;
 mod verdicts;
 mod views;

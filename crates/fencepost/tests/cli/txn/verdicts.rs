@@ -46,9 +46,15 @@ async fn each_state_has_its_verdict_and_step() {
         held.iter().map(|it| (it.holder.verdict, it.others.len(), it.undecided_records)).collect();
     assert_eq!(found, [(Verdict::Hanging, 1, 2), (Verdict::Ongoing, 0, 1), (Verdict::Completing, 0, 1)]);
     assert_eq!(held[2].holder.opinion, "PrepareCommit, marker missing");
-    assert_eq!(held[0].next_step.commands[1], "fencepost txn abort orders/0 --start-offset 0");
-    let mut holders: Vec<_> = [0, 0, 0, 1, 2].map(|at| held[at].holder.clone()).into();
-    (holders[0].verdict, holders[1].hanging_remedy) = (Verdict::Unknown, Some("commit".into()));
+    let mut holders: Vec<_> = [0, 0, 0, 0, 0, 1, 2].map(|at| held[at].holder.clone()).into();
+    holders[0].verdict = Verdict::Unknown;
+    for (holder, remedy) in holders[1..].iter_mut().zip(["abort", "commit", "may_be_committed"]) {
+        holder.hanging_remedy = Some(remedy.into());
+    }
+    let abort = "fencepost txn abort orders/0 --start-offset 0".to_owned();
+    let advises_abort: Vec<_> =
+        holders.iter().map(|it| kafka.next_step(it).commands.contains(&abort)).collect();
+    assert_eq!(advises_abort, [false, true, false, false, false, false, false]);
     for step in holders.iter().map(|it| kafka.next_step(it)) {
         assert!(include_str!("../../../../../docs/runbook.md").contains(&format!("\n## {}\n", step.title)));
         assert_eq!(step.anchor, step.title.to_lowercase().replace(' ', "-"));
