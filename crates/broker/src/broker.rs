@@ -250,6 +250,7 @@ impl Drop for Broker {
             self.node.transactions.host.producer_ids.clear();
             self.node.outboxes.markers.clear();
             self.node.outboxes.verifications.clear();
+            self.node.hanging.clear();
             self.node.transactions.resign_all(cx);
             self.node.groups.resign_all(cx);
             self.node.replicas.clear(cx);

@@ -136,6 +136,15 @@ impl Arrivals {
         self.remember(producer_id, Seen { transactional_id, producer_epoch, newest, older: Vec::new() });
     }
 
+    /// Notes that the producer's transaction has ended, on a broker that does not see its EndTxn.
+    pub fn end(&mut self, producer_id: ProducerId) {
+        for generation in [&mut self.recent, &mut self.before] {
+            if let Some(seen) = generation.get_mut(&producer_id) {
+                seen.forget_batches();
+            }
+        }
+    }
+
     fn remember(&mut self, id: ProducerId, seen: Seen) {
         if self.recent.len() >= PRODUCERS_MIN && !self.recent.contains_key(&id) {
             self.before = core::mem::take(&mut self.recent);

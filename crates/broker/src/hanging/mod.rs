@@ -10,6 +10,7 @@
 mod look_back;
 mod report;
 mod review;
+mod schedule;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -18,17 +19,20 @@ use std::sync::{Arc, Weak};
 use fencepost_config::TRANSACTION_STATE_TOPIC;
 use fencepost_config::keys::HangingMode;
 use fencepost_engine::{Cx, Kernel, Lane, Lock, OpenTxn, Replica, Replicas, Tenure, TxnWatcher};
+use fencepost_peers::Network;
 use fencepost_storage::StorageError;
-use fencepost_transaction::{History, OngoingAt};
+use fencepost_transaction::{CoordinatorView, History, OngoingAt, Remedy};
 use fencepost_types::{Nanos, ProducerId};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::markers::LocalMarkers;
+use crate::transactions::remote::witness::ClusterWitness;
 use crate::transactions::witness::{Suspect, TxnWitness};
 pub use report::{HangingCounts, HangingTransaction};
 use review::Review;
+use schedule::Schedule;
 
 /// The leader's side of detection and healing.
 pub(crate) struct Detector {
@@ -38,11 +42,12 @@ pub(crate) struct Detector {
     witness: Arc<dyn TxnWitness>,
     /// At most one for each producer entry or refused marker. Locked before a replica.
     cases: Lock<BTreeMap<Suspect, Case>>,
+    schedule: Schedule,
     detected: AtomicU64,
     healed: AtomicU64,
 }
 
-/// A hanging transaction that has been reported, with what its reviews have learned.
+/// A hanging transaction with what its reviews have learned.
 struct Case {
     report: HangingTransaction,
     replica: Arc<Replica>,
@@ -51,11 +56,23 @@ struct Case {
     open: Option<OpenTxn>,
     /// See [`fencepost_transaction::OpenRecords`]. It holds only as long as `open` does.
     written_during: Option<OngoingAt>,
-    /// The result of a search, with the transaction that it was made for.
-    history: Option<(OpenTxn, History)>,
+    /// The coordinator's view at the last review.
+    view: Option<CoordinatorView>,
+    searched: Option<Searched>,
+    /// The remedy in the last `txn.hanging_detected`; `None` before the first.
+    announced: Option<Remedy>,
     /// Whether a step of the remedy is under way. A review follows it.
     is_busy: bool,
     is_healed: bool,
+}
+
+/// The result of a search, with what it was made for.
+struct Searched {
+    history: History,
+    open: OpenTxn,
+    view: Option<CoordinatorView>,
+    /// Whether the writer could no longer commit the records when the search began.
+    is_final: bool,
 }
 
 impl Detector {
@@ -65,6 +82,7 @@ impl Detector {
         replicas: Arc<Replicas>,
         markers: Arc<LocalMarkers>,
         coordinator: Arc<TransactionCoordinator>,
+        network: Arc<dyn Network>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| {
             replicas.watch_transactions(this.clone());
@@ -75,8 +93,13 @@ impl Detector {
                 }
             };
             coordinator.host.watches.on_refusal.get_or_init(|| Box::new(on_refusal));
-            let (cases, detected, healed) = Default::default();
-            Self { cluster, replicas, markers, witness: coordinator, cases, detected, healed }
+            let witness: Arc<dyn TxnWitness> = if cluster.is_standalone() {
+                coordinator
+            } else {
+                Arc::new(ClusterWitness::new(coordinator, network))
+            };
+            let (cases, schedule, detected, healed) = Default::default();
+            Self { cluster, replicas, markers, witness, cases, schedule, detected, healed }
         })
     }
 
@@ -84,6 +107,11 @@ impl Detector {
     pub(crate) fn applier(self: &Arc<Self>, kernel: &Arc<Kernel>) -> Arc<dyn Applier> {
         let settings = Lock::new(self.settings());
         Arc::new(DetectorApplier { detector: Arc::clone(self), kernel: Arc::downgrade(kernel), settings })
+    }
+
+    /// Drops the reviews that wait for other brokers, because they keep this detector alive.
+    pub(crate) fn clear(&self) {
+        self.witness.clear();
     }
 
     fn mode(&self) -> HangingMode {
@@ -116,6 +144,13 @@ impl TxnWatcher for Detector {
         }
     }
 
+    /// A coordinator on another broker does not tell that it has given up.
+    fn refused(self: Arc<Self>, cx: &mut Cx, replica: Arc<Replica>, producer_id: ProducerId) {
+        if !self.cluster.is_standalone() {
+            self.review(cx, replica, producer_id);
+        }
+    }
+
     fn pinned_long_ms(&self) -> i64 {
         self.cluster.config().lso_pinned_long_ms
     }
@@ -134,6 +169,7 @@ struct DetectorApplier {
 impl Applier for DetectorApplier {
     fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
         let detector = Arc::clone(&self.detector);
+        detector.witness.follow(&change.delta);
         if !change.local.deleted.is_empty() || !change.local.followers.is_empty() {
             detector.cases.lock().retain(|_, case| case.replica.tenure() == Ok(case.tenure));
         }

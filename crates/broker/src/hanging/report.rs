@@ -3,13 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use fencepost_engine::{Cx, OpenTxn, Replica};
+use fencepost_engine::{Cx, Lane, OpenTxn, Replica};
 use fencepost_events::{Event, Kind};
-use fencepost_transaction::{CoordinatorView, Finding, HangingReason, Remedy};
+use fencepost_transaction::{CoordinatorView, Finding, HangingReason, Remedy, TransactionalId};
 use fencepost_types::{ErrorCode, Millis, Offset, ProducerEpoch, ProducerId, TopicPartition};
 
-use super::Detector;
+use super::{Case, Detector};
 use crate::transactions::witness::{Suspect, TxnWitness};
+
+/// How long `txn.hanging_detected` waits for a search in a cluster.
+const SEARCH_WAIT_MS: i64 = 400;
 
 /// A transaction that no coordinator will end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,16 +106,38 @@ impl Detector {
         }
     }
 
-    pub(super) fn report_detected(
-        &self,
-        cx: &Cx,
-        replica: &Replica,
-        txn: &HangingTransaction,
-        view: Option<&CoordinatorView>,
-    ) {
-        self.detected.fetch_add(1, Ordering::Relaxed);
+    /// Emits `txn.hanging_detected` for a new case. In a cluster every case begins with a search, so the event waits a moment
+    /// for its result, and is repeated if a longer search finds a commit.
+    pub(super) fn announce(self: &Arc<Self>, cx: &Cx, suspect: &Suspect, case: &mut Case) {
+        let (remedy, is_clustered) = (case.report.remedy, !self.cluster.is_standalone());
+        match case.announced {
+            None if is_clustered && remedy == Remedy::ReadLog => {
+                let (detector, suspect) = (Arc::downgrade(self), suspect.clone());
+                cx.after(Lane::Prompt, SEARCH_WAIT_MS, move |cx| {
+                    if let Some(detector) = detector.upgrade()
+                        && let Some(case) = detector.cases.lock().get_mut(&suspect)
+                        && case.announced.is_none()
+                    {
+                        detector.report_detected(cx, case);
+                    }
+                });
+            }
+            None => self.report_detected(cx, case),
+            Some(said) if is_clustered && remedy == Remedy::Commit && said != remedy => {
+                self.report_detected(cx, case)
+            }
+            Some(_) => {}
+        }
+    }
+
+    fn report_detected(&self, cx: &Cx, case: &mut Case) {
+        let Case { report: txn, replica, view, announced, .. } = case;
+        if announced.replace(txn.remedy).is_none() {
+            self.detected.fetch_add(1, Ordering::Relaxed);
+        }
         let event = txn.event(cx, Kind::TxnHangingDetected, replica).with("remedy", txn.remedy.name());
-        let (state, stored_epoch) = view.map(|view| (view.state.name(), view.producer_epoch)).unzip();
+        let (state, stored_epoch) =
+            view.as_ref().map(|view| (view.state.name(), view.producer_epoch)).unzip();
         cx.emit(event.with("state", state).with("stored_epoch", stored_epoch));
     }
 
@@ -142,12 +167,12 @@ pub(super) fn pinned(
             .with("seconds", cx.now.wall.since(holder.since).max(0) / 1_000)
     });
     let Ok(event) = event else { return };
-    let emit = |cx: &mut Cx, view: Result<Option<CoordinatorView>, ErrorCode>| {
+    let emit = |cx: &mut Cx, owner: Result<Option<TransactionalId>, ErrorCode>| {
         // Without a coordinator to ask, the event keeps the id that the writer claimed.
-        cx.emit(match view {
-            Ok(view) => Event { transactional_id: None, ..event }.id(view.map(|view| view.transactional_id)),
+        cx.emit(match owner {
+            Ok(id) => Event { transactional_id: None, ..event }.id(id),
             Err(_) => event,
         });
     };
-    witness.view(cx, &(replica.name.clone(), holder.producer_id), Box::new(emit));
+    witness.owner(cx, &(replica.name.clone(), holder.producer_id), Box::new(emit));
 }

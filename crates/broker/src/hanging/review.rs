@@ -5,17 +5,16 @@ use std::sync::Arc;
 use fencepost_config::keys::HangingMode;
 use fencepost_engine::{Cx, Lane, OpenTxn, Replica, Tenure, TxnWatcher};
 use fencepost_storage::MarkerAppend;
-use fencepost_transaction::{CoordinatorView, Finding, HistorySearch, OpenRecords, Remedy, judge};
+use fencepost_transaction::{
+    CoordinatorView, Finding, History, HistorySearch, Listing, OpenRecords, Remedy, judge,
+};
 use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset, ProducerId, TransactionResult};
 
 use super::look_back::look_back;
-use super::{Case, Detector, HangingTransaction};
+use super::{Case, Detector, HangingTransaction, Searched};
 use crate::transactions::asks::Then;
 use crate::transactions::marker_origin::MarkerOrigin;
-use crate::transactions::witness::Suspect;
-
-/// The pause after a step that failed, or that found the transaction changed.
-const RETRY_MS: i64 = 250;
+use crate::transactions::witness::{Evidence, Suspect, Testimony};
 
 /// What the partition held before the coordinator was asked, and what the coordinator replied.
 pub(super) struct Review {
@@ -35,19 +34,67 @@ impl Review {
         replica: Arc<Replica>,
         producer_id: ProducerId,
     ) {
-        let read = replica.with(|state| (state.tenure(), state.read_open_txn(producer_id)));
-        let Ok((Ok(tenure), open)) = read else { return };
-        let (witness, suspect) = (Arc::clone(&detector.witness), (replica.name.clone(), producer_id));
-        let review = Self { detector, replica, tenure, suspect: suspect.clone(), open, view: None };
-        let then: Then<Result<Option<CoordinatorView>, ErrorCode>> = Box::new(move |cx, view| match view {
-            Ok(view) => Self { view, ..review }.conclude(cx),
-            // Without the coordinator nothing is known. Its next load has everything reviewed.
-            Err(_) => drop(review.detector.cases.lock().remove(&review.suspect)),
+        let suspect = (replica.name.clone(), producer_id);
+        let found_id =
+            detector.cases.lock().get(&suspect).and_then(|case| case.report.transactional_id.clone());
+        if !detector.schedule.begin(&suspect) {
+            return;
+        }
+        let read = replica.with(|state| {
+            let open = state.read_open_txn(producer_id);
+            let entry = state.log.producer_states().producer(producer_id);
+            let evidence = Evidence {
+                suspect: suspect.clone(),
+                likely_id: found_id.or_else(|| state.last_write(producer_id)?.transactional_id.clone()),
+                open_epoch: open.map(|open| open.producer_epoch),
+                stored_epochs: entry.map(|entry| (entry.producer_epoch, entry.coordinator_epoch)),
+            };
+            (state.tenure(), open, evidence)
         });
-        witness.view(cx, &suspect, then);
+        let Ok((Ok(tenure), open, evidence)) = read else { return detector.end_review(cx, &suspect) };
+        let witness = Arc::clone(&detector.witness);
+        let review = Self { detector, replica, tenure, suspect, open, view: None };
+        let then = move |cx: &mut Cx, view: Testimony| match view {
+            Ok(view) => Self { view, ..review }.confirm(cx),
+            Err(code) => review.end(cx, Err(code)),
+        };
+        witness.view(cx, evidence, Box::new(then));
     }
 
-    /// Step 2: judges, provided that the same transaction is still open. Had the coordinator ended it, it would not be.
+    /// Step 2, before a finding in a cluster: makes sure that this broker still leads. A successor may have the marker.
+    fn confirm(self, cx: &mut Cx) {
+        let may_hang = judge(self.records(None).as_ref(), self.view.as_ref()).is_some();
+        if self.detector.cluster.is_standalone() || !may_hang || !self.is_current(false) {
+            return self.end(cx, Ok(()));
+        }
+        let (witness, partition) = (Arc::clone(&self.detector.witness), self.suspect.0.clone());
+        witness.confirm_leader(cx, &partition, Box::new(move |cx, led| self.end(cx, led)));
+    }
+
+    fn end(self, cx: &mut Cx, asked: Result<(), ErrorCode>) {
+        let (detector, suspect) = (Arc::clone(&self.detector), self.suspect.clone());
+        match asked {
+            Ok(()) => self.conclude(cx),
+            Err(code) => self.postpone(cx, code),
+        }
+        detector.end_review(cx, &suspect);
+    }
+
+    /// Without the coordinator nothing new is known. A case outlasts a failover, so that it is reported only once.
+    fn postpone(self, cx: &Cx, code: ErrorCode) {
+        let Self { detector, suspect, open, .. } = self;
+        let is_over = detector.cluster.is_standalone()
+            || (open.is_none() && code == ErrorCode::TransactionalIdNotFound);
+        let mut cases = detector.cases.lock();
+        if is_over || cases.get(&suspect).is_some_and(|case| start_of(case.open) != start_of(open)) {
+            cases.remove(&suspect);
+        }
+        if open.is_some() || cases.contains_key(&suspect) {
+            detector.review_later(cx, suspect, code);
+        }
+    }
+
+    /// Step 3: judges, provided that the same transaction is still open. Had the coordinator ended it, it would not be.
     fn conclude(self, cx: &mut Cx) {
         let mut cases = self.detector.cases.lock();
         let continues = |case: &Case| self.open.is_none() || start_of(case.open) == start_of(self.open);
@@ -55,8 +102,13 @@ impl Review {
         let mode = self.detector.mode();
         let finding = judge(records.as_ref(), self.view.as_ref()).filter(|_| mode != HangingMode::Off);
         if !self.is_current(finding.is_some()) {
-            drop(cases);
-            return cx.push(move |cx| self.detector.review(cx, self.replica, self.suspect.1));
+            // Otherwise a healthy transaction has ended, and the next one has a review of its own.
+            if self.open.is_none() || cases.contains_key(&self.suspect) || self.is_refused() {
+                let (detector, replica) = (Arc::clone(&self.detector), Arc::clone(&self.replica));
+                let producer_id = self.suspect.1;
+                cx.push(move |cx| detector.review(cx, replica, producer_id));
+            }
+            return;
         }
         let known = cases.remove(&self.suspect).filter(continues);
         let mut step = None;
@@ -64,18 +116,22 @@ impl Review {
             let mut case = self.case(cx, known, finding);
             let awaited = self.view.as_ref().filter(|_| finding.remedy == Remedy::AwaitEnd);
             let ongoing = awaited.and_then(CoordinatorView::ongoing);
-            case.written_during = records.and_then(|records| records.written_during).or(ongoing);
-            if has_step(finding.remedy, mode) && !std::mem::replace(&mut case.is_busy, true) {
+            case.written_during = records.as_ref().and_then(|records| records.written_during).or(ongoing);
+            if self.has_step(finding.remedy) && !std::mem::replace(&mut case.is_busy, true) {
                 step = Some(case.report.clone());
             }
             cases.insert(self.suspect.clone(), case);
         }
         drop(cases);
         match step {
-            Some(report) => self.act(cx, report),
+            Some(report) => self.act(cx, report, records),
             None if finding.is_some() || self.open.is_some() => self.watch(cx),
             None => {}
         }
+    }
+
+    fn is_refused(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| view.listing == Listing::Refused)
     }
 
     fn records(&self, case: Option<&Case>) -> Option<OpenRecords> {
@@ -83,15 +139,39 @@ impl Review {
         let is_of_these = |txn: &OpenTxn| {
             (txn.first_offset, txn.producer_epoch) == (open.first_offset, open.producer_epoch)
         };
-        let searched = case.and_then(|case| case.history).filter(|(txn, _)| is_of_these(txn));
-        Some(OpenRecords {
+        let searched = case.and_then(|case| case.searched.as_ref()).filter(|it| is_of_these(&it.open));
+        let mut records = OpenRecords {
             producer_id: open.producer_id,
             epochs: open.first_epoch..=open.producer_epoch,
             last_timestamp: open.last_timestamp,
             may_lack_marker: !open.is_unverified || self.detector.witness.may_lose_markers(),
-            history: searched.map(|(_, history)| history),
+            history: searched.map(|searched| searched.history),
             written_during: case.filter(|case| case.open == self.open).and_then(|case| case.written_during),
-        })
+        };
+        if searched.is_some_and(|searched| self.is_outdated(searched, &records)) {
+            records.history = None;
+        }
+        Some(records)
+    }
+
+    /// Whether an abort would rest on a search since which the writer may have committed, and lost its marker.
+    fn is_outdated(&self, searched: &Searched, records: &OpenRecords) -> bool {
+        let remedy = judge(Some(records), self.view.as_ref()).map(|finding| finding.remedy);
+        let is_exposed =
+            remedy == Some(Remedy::FenceAndAbort) || (remedy == Some(Remedy::Abort) && !searched.is_final);
+        is_exposed && searched.view != self.view && self.detector.witness.may_lose_markers()
+    }
+
+    /// Whether the broker does something about `remedy`. A search changes nothing, and tells the operator whether an abort is safe.
+    fn has_step(&self, remedy: Remedy) -> bool {
+        let heals = self.detector.mode() == HangingMode::Heal;
+        match remedy {
+            Remedy::ReadLog => true,
+            Remedy::Abort | Remedy::FenceAndAbort | Remedy::Commit => heals,
+            // Kafka's protocol has no request that makes another broker complete a transaction.
+            Remedy::Complete => heals && self.view.as_ref().is_some_and(|view| view.offset != Offset::NONE),
+            Remedy::AwaitEnd | Remedy::MayBeCommitted | Remedy::LogCompacted | Remedy::MixedEpochs => false,
+        }
     }
 
     /// Whether the partition is as in step 1, apart from further batches. If so and it `hangs`, its end will be reviewed.
@@ -113,36 +193,35 @@ impl Review {
         let Self { open, tenure, .. } = *self;
         let since = known.as_ref().map_or(cx.now.wall, |known| known.report.since);
         let mut report = HangingTransaction::new(&self.suspect, open, self.view.as_ref(), since, finding);
-        if let Some(known) =
-            known.as_ref().filter(|known| has_step(known.report.remedy, self.detector.mode()))
-        {
+        let before = known.as_ref().map(|known| (known.report.reason, known.report.remedy));
+        if let Some((reason, _)) = before.filter(|(_, remedy)| self.has_step(*remedy)) {
             // Our own fence does not change why the transaction hangs.
-            report.reason = known.report.reason;
+            report.reason = reason;
         }
-        if known.is_none() {
-            self.detector.report_detected(cx, &self.replica, &report, self.view.as_ref());
-        }
-        if finding.remedy.is_unproven()
-            && known.as_ref().is_none_or(|known| known.report.remedy != finding.remedy)
-        {
-            report.report_unproven(cx, &self.replica);
-        }
-        match known {
-            Some(known) => Case { report, open, ..known },
+        let view = self.view.clone();
+        let mut case = match known {
+            Some(known) => Case { report, open, view, ..known },
             None => Case {
                 report,
                 replica: Arc::clone(&self.replica),
                 tenure,
                 open,
+                view,
                 written_during: None,
-                history: None,
+                searched: None,
+                announced: None,
                 is_busy: false,
                 is_healed: false,
             },
+        };
+        self.detector.announce(cx, &self.suspect, &mut case);
+        if finding.remedy.is_unproven() && before.is_none_or(|(_, remedy)| remedy != finding.remedy) {
+            case.report.report_unproven(cx, &self.replica);
         }
+        case
     }
 
-    /// Step 3, if there is nothing to do now: waits for news from the coordinator.
+    /// Step 4, if there is nothing to do now: waits for news from the coordinator.
     fn watch(self, cx: &mut Cx) {
         let Some(view) = &self.view else { return };
         let (detector, replica) = (Arc::downgrade(&self.detector), Arc::downgrade(&self.replica));
@@ -158,10 +237,10 @@ impl Review {
         self.detector.witness.watch(cx, &self.suspect, view, Box::new(on_change));
     }
 
-    /// Step 3 otherwise: takes the next step of the remedy.
-    fn act(self, cx: &mut Cx, report: HangingTransaction) {
+    /// Step 4 otherwise: takes the next step of the remedy.
+    fn act(self, cx: &mut Cx, report: HangingTransaction, records: Option<OpenRecords>) {
         match (report.remedy, self.open, &self.view) {
-            (Remedy::ReadLog, Some(open), _) => self.search(cx, open),
+            (Remedy::ReadLog, Some(open), _) => self.search(cx, open, records),
             (Remedy::Abort, Some(open), _) => self.write_marker(cx, open, TransactionResult::Abort, report),
             (Remedy::Commit, Some(open), _) => self.write_marker(cx, open, TransactionResult::Commit, report),
             (Remedy::FenceAndAbort, _, Some(view)) => {
@@ -172,18 +251,28 @@ impl Review {
         }
     }
 
-    fn search(&self, cx: &mut Cx, open: OpenTxn) {
-        let (detector, suspect, done) =
-            (Arc::downgrade(&self.detector), self.suspect.clone(), self.after_step());
-        let search =
-            HistorySearch::new(open.producer_id, suspect.0.clone(), open.first_epoch..=open.producer_epoch);
-        let found = move |cx: &mut Cx, history| {
-            let Some(detector) = detector.upgrade() else { return };
-            detector.cases.lock().entry(suspect).and_modify(|case| case.history = Some((open, history)));
-            done(cx, Ok(()));
+    fn search(&self, cx: &mut Cx, open: OpenTxn, records: Option<OpenRecords>) {
+        let without_past = records.map(|records| OpenRecords { may_lack_marker: false, ..records });
+        let is_final =
+            judge(without_past.as_ref(), self.view.as_ref()).is_some_and(|it| it.remedy == Remedy::Abort);
+        let (detector, suspect, view) =
+            (Arc::downgrade(&self.detector), self.suspect.clone(), self.view.clone());
+        let (replica, done) = (Arc::clone(&self.replica), self.after_step());
+        let searched = move |cx: &mut Cx, history: Result<History, ErrorCode>| {
+            let history = match history {
+                Ok(history) => history,
+                Err(code) => return done(cx, Err(code)),
+            };
+            let found = move |cx: &mut Cx, history| {
+                let Some(detector) = detector.upgrade() else { return };
+                let searched = Searched { history, open, view, is_final };
+                detector.cases.lock().entry(suspect).and_modify(|case| case.searched = Some(searched));
+                done(cx, Ok(()));
+            };
+            look_back(cx, replica, open, history, Box::new(found));
         };
-        let replica = Arc::clone(&self.replica);
-        let searched = move |cx: &mut Cx, history| look_back(cx, replica, open, history, Box::new(found));
+        let epochs = open.first_epoch..=open.producer_epoch;
+        let search = HistorySearch::new(open.producer_id, self.suspect.0.clone(), epochs);
         let id = self.view.as_ref().map(|view| &*view.transactional_id);
         self.detector.witness.search(cx, id, search, Box::new(searched));
     }
@@ -244,31 +333,21 @@ impl Review {
         });
     }
 
-    /// Step 4: reviews again, at once or after a pause if the step has failed.
+    /// Step 5: reviews again, at once or after a pause if the step has failed.
     fn after_step(&self) -> Then<Result<(), ErrorCode>> {
         let (detector, suspect) = (Arc::downgrade(&self.detector), self.suspect.clone());
+        let waiter = detector.clone();
         let resume = move |cx: &mut Cx| {
             let Some(detector) = detector.upgrade() else { return };
             detector.cases.lock().entry(suspect.clone()).and_modify(|case| case.is_busy = false);
             detector.review_suspect(cx, &suspect);
         };
-        Box::new(|cx, result| match result {
-            Ok(()) => cx.push(resume),
-            Err(_) => {
-                cx.after(Lane::Prompt, RETRY_MS, resume);
+        Box::new(move |cx, result| match (result, waiter.upgrade()) {
+            (Err(code), Some(detector)) => {
+                cx.after(Lane::Prompt, detector.schedule.pause_ms(cx, code), resume);
             }
+            (Ok(()), _) | (_, None) => cx.push(resume),
         })
-    }
-}
-
-/// Whether the broker does something about `remedy`. A search changes nothing, and tells the operator whether an abort is safe.
-fn has_step(remedy: Remedy, mode: HangingMode) -> bool {
-    match remedy {
-        Remedy::ReadLog => true,
-        Remedy::Abort | Remedy::FenceAndAbort | Remedy::Commit | Remedy::Complete => {
-            mode == HangingMode::Heal
-        }
-        Remedy::AwaitEnd | Remedy::MayBeCommitted | Remedy::LogCompacted | Remedy::MixedEpochs => false,
     }
 }
 

@@ -128,11 +128,18 @@ fn node(
         TransactionHost::new(cluster.clone(), replicas.clone(), link.clone(), decorate(leaders.clone()));
     let transactions = Shards::new(TRANSACTION_STATE_TOPIC, host);
     let coordinators = Coordinators::new(cluster.clone(), network.clone(), transactions.clone());
+    let hanging = Detector::new(
+        cluster.clone(),
+        replicas.clone(),
+        markers.clone(),
+        transactions.clone(),
+        network.clone(),
+    );
     let audit: Arc<Audit> = Arc::default();
     let log_starts = LogStarts::new(replicas.clone());
     let fetchers = Fetchers::new(cluster.clone(), replicas.clone(), network, log_starts.clone());
     Arc::new(Node {
-        hanging: Detector::new(cluster.clone(), replicas.clone(), markers.clone(), transactions.clone()),
+        hanging,
         outboxes: Outboxes { markers: leaders.outbox.clone(), verifications: coordinators.outbox.clone() },
         txn_peers: coordinators,
         quotas: Quotas::new(&cluster.config()),

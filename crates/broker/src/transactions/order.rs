@@ -2,9 +2,14 @@
 
 use fencepost_engine::{ConnectionId, Lock};
 use fencepost_transaction::{Arrival, Arrivals, ConnectionNumber, ProducerName, Step};
+use fencepost_types::{ProducerId, TopicPartition};
+
+use super::TransactionHost;
 
 /// The number of locks that the producers are spread over, so that batches of different producers rarely contend.
 const STRIPES: usize = 64;
+/// The longest transactional id that is remembered without a coordinator's word for it.
+const CLAIMED_ID_BYTES_MAX: usize = 1_024;
 
 /// The order in which the requests of producers below transaction version 2 have arrived.
 pub(super) struct RequestOrder([Lock<Arrivals>; STRIPES]);
@@ -27,7 +32,7 @@ impl RequestOrder {
         is_current: impl FnOnce() -> bool,
     ) -> bool {
         let number = ConnectionNumber(connection.0);
-        let stripe = &self.0[(producer.producer_id.0 as u64 % STRIPES as u64) as usize];
+        let stripe = self.stripe(producer.producer_id);
         let arrival = stripe.lock().arrive(producer, number, step);
         match arrival {
             Some(Arrival::InOrder) => false,
@@ -39,5 +44,41 @@ impl RequestOrder {
                 false
             }
         }
+    }
+
+    fn stripe(&self, producer_id: ProducerId) -> &Lock<Arrivals> {
+        &self.0[(producer_id.0 as u64 % STRIPES as u64) as usize]
+    }
+}
+
+impl TransactionHost {
+    /// [`RequestOrder::is_doubtful`] for a write whose coordinator is another broker. Only this broker's connections carry
+    /// its writes, so their order is known here. In place of the coordinator, the partition tells an old epoch.
+    pub(super) fn is_doubtful_write(
+        &self,
+        connection: ConnectionId,
+        producer: ProducerName<'_>,
+        step: &Step,
+    ) -> bool {
+        let is_current = || match step {
+            Step::Produce(name, _) => !self.is_overtaken(name, producer),
+            Step::CommitOffsets => true,
+            Step::Add | Step::End => false,
+        };
+        self.cluster.config().transaction_partition_verification_enable
+            && producer.transactional_id.len() <= CLAIMED_ID_BYTES_MAX
+            && self.order.is_doubtful(connection, producer, step, is_current)
+    }
+
+    /// Takes a marker from another broker for the EndTxn that this one does not see.
+    pub(crate) fn note_marker(&self, producer_id: ProducerId) {
+        self.order.stripe(producer_id).lock().end(producer_id);
+    }
+
+    fn is_overtaken(&self, name: &TopicPartition, producer: ProducerName<'_>) -> bool {
+        let Some(replica) = self.replicas.get(name) else { return false };
+        let stored = replica
+            .with(|state| Some(state.log.producer_states().producer(producer.producer_id)?.producer_epoch));
+        stored.ok().flatten() > Some(producer.producer_epoch)
     }
 }

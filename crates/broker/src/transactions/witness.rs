@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use fencepost_engine::{Cx, Gather, Lane, Lock, Task};
+use fencepost_metadata::Delta;
 use fencepost_transaction::{
     CoordinatorView, FenceIdle, History, HistorySearch, Listing, Markers, TransactionRecord, TransactionalId,
 };
-use fencepost_types::{ErrorCode, ProducerId, TopicPartition};
+use fencepost_types::{CoordinatorEpoch, ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
 
 use super::asks::{MarkerReport, Then};
+use super::log_search::OwnLog;
 use super::{TransactionCell, TransactionCoordinator};
 
 /// The number of locks that the shards' watches are spread over.
@@ -22,17 +24,40 @@ const UNWATCHED_MS: i64 = 10_000;
 /// One producer in one partition.
 pub(crate) type Suspect = (TopicPartition, ProducerId);
 
+/// What a leader has read about a suspect before it asks.
+pub(crate) struct Evidence {
+    pub(crate) suspect: Suspect,
+    /// The id that the writer claimed, or that an earlier review has found.
+    pub(crate) likely_id: Option<TransactionalId>,
+    /// The epoch of the last open batch.
+    pub(crate) open_epoch: Option<ProducerEpoch>,
+    /// The partition refuses a marker that is below either of these.
+    pub(crate) stored_epochs: Option<(ProducerEpoch, CoordinatorEpoch)>,
+}
+
+/// A coordinator's view; `None` if no coordinator knows the producer id.
+pub(crate) type Testimony = Result<Option<CoordinatorView>, ErrorCode>;
+
 /// How a partition leader reaches the coordinators about its open transactions, wherever they run.
 pub(crate) trait TxnWitness: Send + Sync {
-    /// The current coordinator's view; `None` if no shard knows the producer id. Unless it lists the partition, the view is
-    /// durable. Errors: a shard that may know the producer id does not serve, or cannot be relied on.
-    fn view(&self, cx: &mut Cx, suspect: &Suspect, then: Then<Result<Option<CoordinatorView>, ErrorCode>>);
+    /// The coordinator's view. Unless it lists the partition, it is durable and no older than this call.
+    /// Errors: a shard that may know the producer id does not serve, or cannot be relied on.
+    fn view(&self, cx: &mut Cx, evidence: Evidence, then: Then<Testimony>);
+
+    /// The suspect's transactional id, without a request to another broker. Errors: it is not known here.
+    fn owner(&self, cx: &mut Cx, suspect: &Suspect, then: Then<Result<Option<TransactionalId>, ErrorCode>>);
 
     /// Runs `task` once the id has changed from `seen` in a way that concerns the suspect. Replaces the suspect's last watch.
     fn watch(&self, cx: &mut Cx, suspect: &Suspect, seen: &CoordinatorView, task: Task);
 
-    /// Runs `search` over the log of `id`, or over all logs.
-    fn search(&self, cx: &mut Cx, id: Option<&str>, search: HistorySearch, then: Then<History>);
+    /// Runs `search` over the log of `id`, or over all logs. Errors: one of them cannot be reached now.
+    fn search(
+        &self,
+        cx: &mut Cx,
+        id: Option<&str>,
+        search: HistorySearch,
+        then: Then<Result<History, ErrorCode>>,
+    );
 
     /// Fences the id's producer, unless the id has changed from `seen`.
     fn fence(&self, cx: &mut Cx, seen: &CoordinatorView, then: Then<Result<(), ErrorCode>>);
@@ -51,12 +76,23 @@ pub(crate) trait TxnWitness: Send + Sync {
 
     /// Whether a running coordinator may have completed a commit without one of its markers.
     fn may_lose_markers(&self) -> bool;
+
+    /// Succeeds if no other broker had taken over `partition` before this call.
+    fn confirm_leader(&self, cx: &mut Cx, _partition: &TopicPartition, then: Then<Result<(), ErrorCode>>) {
+        then(cx, Ok(()));
+    }
+
+    /// The metadata has changed by `delta`.
+    fn follow(&self, _delta: &Delta) {}
+
+    /// Drops the questions that wait for other brokers, as the end of the process would.
+    fn clear(&self) {}
 }
 
-/// The coordinators of this process, as far as they are certain to be current. Nothing is known about other ids (decision 62).
+/// The coordinators of a standalone node, which have no successors.
 impl TxnWitness for TransactionCoordinator {
-    fn view(&self, cx: &mut Cx, suspect: &Suspect, then: Then<Result<Option<CoordinatorView>, ErrorCode>>) {
-        let cells = certain_shards(self);
+    fn view(&self, cx: &mut Cx, Evidence { suspect, .. }: Evidence, then: Then<Testimony>) {
+        let cells = self.all();
         for cell in &cells {
             let Some(view) = cell.read(|shard| shard.view_of(suspect.1, &suspect.0)) else { continue };
             if view.listing == Listing::Listed {
@@ -79,6 +115,14 @@ impl TxnWitness for TransactionCoordinator {
         }
     }
 
+    fn owner(&self, cx: &mut Cx, suspect: &Suspect, then: Then<Result<Option<TransactionalId>, ErrorCode>>) {
+        let evidence =
+            Evidence { suspect: suspect.clone(), likely_id: None, open_epoch: None, stored_epochs: None };
+        let found =
+            |cx: &mut Cx, view: Testimony| then(cx, view.map(|view| view.map(|it| it.transactional_id)));
+        self.view(cx, evidence, Box::new(found));
+    }
+
     fn watch(&self, cx: &mut Cx, suspect: &Suspect, seen: &CoordinatorView, task: Task) {
         // The next load of the shard has every transaction reviewed.
         let Ok(cell) = self.cell_for(&seen.transactional_id) else { return };
@@ -91,17 +135,22 @@ impl TxnWitness for TransactionCoordinator {
         });
     }
 
-    fn search(&self, cx: &mut Cx, id: Option<&str>, mut search: HistorySearch, then: Then<History>) {
+    fn search(
+        &self,
+        cx: &mut Cx,
+        id: Option<&str>,
+        search: HistorySearch,
+        then: Then<Result<History, ErrorCode>>,
+    ) {
         let cells = match id {
             Some(id) => self.cell_for(id).ok().map(|cell| vec![cell]),
-            None => Some(certain_shards(self)).filter(|cells| has_all_shards(self, cells)),
+            None => Some(self.all()).filter(|cells| has_all_shards(self, cells)),
         };
         match cells {
-            Some(cells) => self.host.searches.add(cx, &cells, search, then),
-            None => {
-                search.end_log(super::log_search::NOTHING_INTACT);
-                then(cx, search.history());
+            Some(cells) => {
+                self.host.searches.add(cx, cells.iter().map(|cell| OwnLog::of(cell)).collect(), search, then)
             }
+            None => then(cx, Err(ErrorCode::CoordinatorNotAvailable)),
         }
     }
 
@@ -139,23 +188,8 @@ impl TxnWitness for TransactionCoordinator {
     }
 
     fn may_lose_markers(&self) -> bool {
-        // In a cluster, the commit may have been another broker's.
-        !self.host.cluster.is_standalone() || self.host.marker_peers.has_lost_markers()
+        self.host.marker_peers.has_lost_markers()
     }
-}
-
-/// The shards whose logs have no other replica. Any other shard may have been replaced without knowing it yet, and would then
-/// deny the transactions of its successor.
-fn certain_shards(coordinator: &TransactionCoordinator) -> Vec<Arc<TransactionCell>> {
-    let (cluster, mut cells) = (&coordinator.host.cluster, coordinator.all());
-    if !cluster.is_standalone() {
-        let image = cluster.image();
-        cells.retain(|cell| {
-            let log = image.partition(&coordinator.topic, cell.replica.name.partition);
-            log.is_some_and(|log| log.replicas == [cluster.node_id])
-        });
-    }
-    cells
 }
 
 fn has_all_shards(coordinator: &TransactionCoordinator, cells: &[Arc<TransactionCell>]) -> bool {

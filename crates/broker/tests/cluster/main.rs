@@ -7,6 +7,7 @@ mod failover;
 mod fetchers;
 mod following;
 mod forwarding;
+mod hanging;
 mod healing;
 mod lag;
 mod leader;

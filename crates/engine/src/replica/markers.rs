@@ -37,6 +37,9 @@ impl Replica {
             self.track_marker(cx, state, producer_id);
             Ok(Some(offset))
         });
+        if let Err(code) = appended {
+            self.track_refusal(cx, producer_id, code);
+        }
         appended?.ok_or(ErrorCode::InvalidTxnState)
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fencepost_records::BatchHeader;
-use fencepost_types::{Millis, Nanos, Offset, ProducerEpoch, ProducerId};
+use fencepost_types::{ErrorCode, Millis, Nanos, Offset, ProducerEpoch, ProducerId};
 
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
@@ -21,6 +21,9 @@ const REVIEWS_AT_ONCE_MAX: usize = 256;
 pub trait TxnWatcher: Send + Sync {
     /// The producer's transaction is due for its review, or it was flagged and has ended.
     fn review(self: Arc<Self>, cx: &mut Cx, replica: Arc<Replica>, producer_id: ProducerId);
+
+    /// The replica has refused a marker of the producer, with a code after which a coordinator gives up.
+    fn refused(self: Arc<Self>, _cx: &mut Cx, _replica: Arc<Replica>, _producer_id: ProducerId) {}
 
     /// The age at which the oldest open transaction is reported.
     fn pinned_long_ms(&self) -> i64;
@@ -203,6 +206,16 @@ impl Replica {
                 }
             });
         });
+    }
+
+    /// Notes a marker that has failed with `code`.
+    pub(super) fn track_refusal(self: &Arc<Self>, cx: &mut Cx, producer_id: ProducerId, code: ErrorCode) {
+        let is_final =
+            matches!(code, ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced);
+        if is_final && let Some(watcher) = self.set.watcher() {
+            let replica = Arc::clone(self);
+            cx.push(move |cx| watcher.refused(cx, replica, producer_id));
+        }
     }
 
     /// Makes sure that [`Self::wake`] runs by `at`.

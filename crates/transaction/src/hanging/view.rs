@@ -3,6 +3,7 @@
 use fencepost_types::{Millis, Offset, ProducerEpoch, ProducerId, TopicPartition};
 
 use crate::markers::Listing;
+use crate::request::TransactionDescription;
 use crate::shard::TransactionShard;
 use crate::state::{TransactionState, TransactionalId, TxnMetadata};
 
@@ -11,7 +12,7 @@ use crate::state::{TransactionState, TransactionalId, TxnMetadata};
 pub struct CoordinatorView {
     /// The id.
     pub transactional_id: TransactionalId,
-    /// The offset of its newest record.
+    /// The offset of its newest record; [`Offset::NONE`] in a view that is [described](Self::described).
     pub offset: Offset,
     /// Its state.
     pub state: TransactionState,
@@ -35,6 +36,38 @@ pub struct OngoingAt {
 }
 
 impl CoordinatorView {
+    /// The view that another broker's DescribeTransactions gives, for open records whose last epoch is `open_epoch`. Having
+    /// no offset, such views must be judged in the order in which they were read.
+    ///
+    /// The response does not say whether a decision has bumped the epoch. That is assumed only for records of the epoch
+    /// before, so that a healing marker never passes the epoch of a live producer.
+    pub fn described(
+        txn: &TransactionDescription,
+        listing: Listing,
+        open_epoch: Option<ProducerEpoch>,
+    ) -> Self {
+        let is_decided = !matches!(txn.state, TransactionState::Empty | TransactionState::Ongoing);
+        let before_bump = open_epoch.filter(|epoch| is_decided && epoch.next() == Some(txn.producer_epoch));
+        Self {
+            transactional_id: txn.transactional_id.clone(),
+            offset: Offset::NONE,
+            state: txn.state,
+            producer_id: txn.producer_id,
+            producer_epoch: txn.producer_epoch,
+            listing,
+            next_producer_id: ProducerId::NONE,
+            start: txn.start,
+            data_epoch: before_bump.unwrap_or(txn.producer_epoch),
+            undecided_from: i32::from(txn.producer_epoch.0) + 1,
+        }
+    }
+
+    /// Whether `txn` has the producer, the state and the transaction of this view.
+    pub fn matches(&self, txn: &TransactionDescription) -> bool {
+        (self.producer_id, self.producer_epoch, self.state, self.start)
+            == (txn.producer_id, txn.producer_epoch, txn.state, txn.start)
+    }
+
     /// The transaction, if it is ongoing.
     pub fn ongoing(&self) -> Option<OngoingAt> {
         (self.state == TransactionState::Ongoing)
@@ -57,7 +90,8 @@ impl CoordinatorView {
 
     /// Whether `seen` has been decided. Views can reach a leader out of order.
     pub(super) fn is_after(&self, seen: OngoingAt) -> bool {
-        self.offset > seen.offset && self.ongoing().is_none_or(|now| now.start != seen.start)
+        let is_later = self.offset == Offset::NONE || self.offset > seen.offset;
+        is_later && self.ongoing().is_none_or(|now| now.start != seen.start)
     }
 }
 

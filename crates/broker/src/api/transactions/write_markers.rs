@@ -48,6 +48,7 @@ pub(crate) fn write_txn_markers(
         return refuse(exchange, request, marker_code(code));
     }
     let named: Vec<_> = marker_appends(&request).map(|(name, marker)| (marker.producer_id, name)).collect();
+    request.markers.iter().for_each(|it| node.transactions.host.note_marker(ProducerId(it.producer_id)));
     let is_admin = !(claims_coordinator && rights.allows(Right::Cluster(Operation::ClusterAction), CLUSTER));
     let asker = exchange.asker(None);
     let aborts = marker_appends(&request)

@@ -12,6 +12,7 @@
 pub(crate) mod markers;
 mod outbox;
 pub(crate) mod verification;
+pub(crate) mod witness;
 
 use std::sync::Arc;
 

@@ -98,9 +98,11 @@ impl TxnPeers for Coordinators {
         verification.send(cx);
     }
 
-    /// Only a broker that sees all requests of a producer can tell, so this is false if the coordinator is elsewhere.
     fn is_doubtful(&self, connection: ConnectionId, producer: ProducerName<'_>, step: &Step) -> bool {
-        self.local.is_doubtful(connection, producer, step)
+        match self.remote(producer.transactional_id) {
+            Some(_) => self.local.host.is_doubtful_write(connection, producer, step),
+            None => self.local.is_doubtful(connection, producer, step),
+        }
     }
 }
 

@@ -100,7 +100,7 @@ fn who_holds_fails_for_any_hanging_transaction() {
     begin(&broker, "oldest", 0);
     begin(&broker, "live", 1);
     broker.hang_partition("orders", 1).unwrap();
-    broker.run("txn who-holds orders/1").fails(1, "txn abort orders/1 --start-offset 1");
+    broker.run("txn who-holds orders/1").fails(1, "txn records orders/1 --from 1");
     broker.run("txn who-holds --limit 1").fails(1, "Showing 1 of 2");
     broker.run("txn hanging --exit-code").fails(1, "found 1");
     broker.ok("txn who-holds orders/0 --limit 5");
