@@ -15,6 +15,7 @@ sys.path[:0] = [str(CONFORMANCE), str(CONFORMANCE / 'scenarios')]
 
 import kprobe as k  # noqa: E402
 from _ask import ask, topic_id  # noqa: E402
+from _produce import poll  # noqa: E402
 
 COME_AGAIN = {'CONCURRENT_TRANSACTIONS', 'COORDINATOR_LOAD_IN_PROGRESS', 'COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR', 'NOT_ENOUGH_REPLICAS',
               'NOT_LEADER_OR_FOLLOWER'}
@@ -77,6 +78,10 @@ class Side:
         error = probe.create_topic(self.topic, partitions)
         assert error == 'NONE' and probe.wait_topic(self.topic, partitions), (self.name, error)
         self.topic_id = topic_id(probe, self.topic)
+        # Kafka 4.4 takes any first sequence on a partition that has never held a record, and Fencepost does not (KAFKA-15591).
+        for index in range(partitions):
+            error = poll(lambda index=index: probe.produce(self.topic, k.batch([b'first']), index)[0], lambda error: error == 'NONE')
+            assert error == 'NONE', (self.name, error)
 
     def close(self):
         for probe in self.probes:

@@ -17,17 +17,17 @@ pub(crate) enum Expected {
     Exactly(Sequence),
 }
 
-/// The expected base sequence for a batch with `epoch`, which must be at least the entry's epoch.
+/// The expected base sequence for a batch with `epoch`, which must be at least the entry's epoch. With
+/// `begins_at_0`, an unknown producer cannot have written here before.
 ///
 /// Source: Kafka ProducerAppendInfo.checkSequence.
 pub(crate) fn expected_sequence(
     entry: Option<&ProducerEntry>,
     epoch: ProducerEpoch,
-    supports_epoch_bump: bool,
+    begins_at_0: bool,
 ) -> Expected {
     let Some(entry) = entry.filter(|entry| entry.producer_epoch != ProducerEpoch::NONE) else {
-        // Under transaction version 2 every transaction starts at 0, so anything else is a gap (KAFKA-18202).
-        return if supports_epoch_bump { Expected::Exactly(Sequence(0)) } else { Expected::Any };
+        return if begins_at_0 { Expected::Exactly(Sequence(0)) } else { Expected::Any };
     };
     match entry.batches.last() {
         Some(batch) if entry.producer_epoch == epoch => Expected::Exactly(batch.last_sequence.next()),

@@ -169,8 +169,11 @@ impl ProducerStates {
         facts: &BatchFacts,
     ) -> Result<(), ProduceRefusal> {
         let verification = self.verification(facts.producer_id);
+        // Under transaction version 2 every transaction starts at 0, so anything else is a gap (KAFKA-18202).
         let bumps = verification.is_some_and(|entry| entry.supports_epoch_bump);
-        let expected = expected_sequence(entry, facts.producer_epoch, bumps);
+        // A partition that has never held a record has forgotten no producer (KAFKA-15591, Kafka 4.5).
+        let is_new = self.map_end_offset == Offset(0);
+        let expected = expected_sequence(entry, facts.producer_epoch, bumps || is_new);
         match refused_sequence(expected, verification, facts.base_sequence) {
             Some(expected) => {
                 Err(ProduceRefusal::OutOfOrderSequence { expected, found: facts.base_sequence })

@@ -71,6 +71,16 @@ impl Replica {
         }
     }
 
+    /// A replica whose first record has been deleted, so that it ends at offset 1 and knows no producer.
+    pub(crate) fn emptied() -> Self {
+        Self {
+            states: ProducerStates::new(Offset(1)),
+            end: Offset(1),
+            high_watermark: Offset(1),
+            ..Self::new()
+        }
+    }
+
     /// Appends as Produce ≤ 11 does. Any verification that the batch needs succeeds.
     pub(crate) fn produce(&mut self, facts: BatchFacts) -> Result<i64, ErrorCode> {
         let guard = self.verify(&facts, false)?;

@@ -9,7 +9,7 @@ use crate::testing::{Replica, START, abort, txn};
 #[test]
 fn every_producer_has_a_row() {
     let mut replica = Replica::new();
-    replica.produce(txn(1, 2, 5, 2)).unwrap();
+    replica.produce(txn(1, 2, 0, 7)).unwrap();
     replica.mark(abort(2, 7, 3), Some(2)).unwrap();
     let rows: Vec<_> = replica.states.describe_producers().collect();
     let open = DescribedProducer {

@@ -6,18 +6,30 @@ use crate::testing::{Replica, abort, commit, data, txn};
 const MAX: i32 = i32::MAX;
 const OUT_OF_ORDER: Result<i64, ErrorCode> = Err(ErrorCode::OutOfOrderSequenceNumber);
 
-/// An unknown producer may start at any sequence; UNKNOWN_PRODUCER_ID is never returned (KIP-360,
-/// producer-state trap 12).
+/// Once a partition has held a record, an unknown producer may start at any sequence. UNKNOWN_PRODUCER_ID is never returned
+/// (KIP-360, producer-state trap 12).
 /// Covers: producer-state trap 12
 #[test]
 fn an_unknown_producer_begins_anywhere() {
-    let mut replica = Replica::new();
-    assert_eq!(replica.produce(data(1, 4, 17, 3)), Ok(0));
+    let mut replica = Replica::emptied();
+    assert_eq!(replica.produce(data(1, 4, 17, 3)), Ok(1));
     assert_eq!(replica.produce(data(1, 4, 19, 1)), OUT_OF_ORDER);
     assert_eq!(replica.produce(data(1, 4, 16, 1)), OUT_OF_ORDER);
     assert_eq!(replica.produce(data(1, 4, 21, 1)), OUT_OF_ORDER);
-    assert_eq!(replica.produce(data(1, 4, 20, 1)), Ok(3));
-    assert_eq!(replica.produce(txn(2, 0, 9, 1)), Ok(4));
+    assert_eq!(replica.produce(data(1, 4, 20, 1)), Ok(4));
+    assert_eq!(replica.produce(txn(2, 0, 9, 1)), Ok(5));
+}
+
+/// A later batch cannot overtake the first one on a partition that has never held a record (KAFKA-15591).
+/// Covers: producer-state trap 12
+#[test]
+fn a_new_partition_begins_at_sequence_0() {
+    for batch in [data, txn] {
+        let mut replica = Replica::new();
+        assert_eq!(replica.produce(batch(1, 0, 5, 1)), OUT_OF_ORDER);
+        assert_eq!(replica.produce(batch(1, 0, 0, 5)), Ok(0));
+        assert_eq!(replica.produce(batch(1, 0, 5, 1)), Ok(5));
+    }
 }
 
 /// Under transaction version 2, an unknown producer's transaction must start at sequence 0 (KAFKA-18202,
@@ -25,10 +37,10 @@ fn an_unknown_producer_begins_anywhere() {
 /// Covers: producer-state trap 12
 #[test]
 fn under_version_2_an_unknown_producer_begins_at_0() {
-    let mut replica = Replica::new();
+    let mut replica = Replica::emptied();
     assert_eq!(replica.produce_v2(txn(1, 0, 3, 1)), OUT_OF_ORDER);
-    assert_eq!(replica.produce_v2(txn(1, 0, 0, 1)), Ok(0));
-    assert_eq!(replica.produce_v2(txn(1, 0, 1, 1)), Ok(1));
+    assert_eq!(replica.produce_v2(txn(1, 0, 0, 1)), Ok(1));
+    assert_eq!(replica.produce_v2(txn(1, 0, 1, 1)), Ok(2));
 }
 
 /// A bumped epoch must start at sequence 0.
@@ -46,13 +58,13 @@ fn a_bumped_epoch_begins_at_0() {
 /// Covers: producer-state trap 15
 #[test]
 fn sequences_wrap() {
-    let mut replica = Replica::new();
-    assert_eq!(replica.produce(data(1, 0, MAX, 1)), Ok(0));
-    assert_eq!(replica.produce(data(1, 0, 0, 1)), Ok(1));
-    assert_eq!(replica.produce(data(2, 0, MAX - 1, 4)), Ok(2));
-    assert_eq!(replica.produce(data(2, 0, MAX - 1, 4)), Ok(2));
-    assert_eq!(replica.produce(data(2, 0, 2, 1)), Ok(6));
-    assert_eq!(replica.produce(data(3, 0, MAX - 1, 1)), Ok(7));
+    let mut replica = Replica::emptied();
+    assert_eq!(replica.produce(data(1, 0, MAX, 1)), Ok(1));
+    assert_eq!(replica.produce(data(1, 0, 0, 1)), Ok(2));
+    assert_eq!(replica.produce(data(2, 0, MAX - 1, 4)), Ok(3));
+    assert_eq!(replica.produce(data(2, 0, MAX - 1, 4)), Ok(3));
+    assert_eq!(replica.produce(data(2, 0, 2, 1)), Ok(7));
+    assert_eq!(replica.produce(data(3, 0, MAX - 1, 1)), Ok(8));
     assert_eq!(replica.produce(data(3, 0, 0, 1)), OUT_OF_ORDER);
 }
 
@@ -85,12 +97,12 @@ fn an_empty_window_expects_0() {
 /// Covers: producer-state trap 20
 #[test]
 fn the_lowest_sequence_comes_first() {
-    let mut replica = Replica::new();
+    let mut replica = Replica::emptied();
     replica.verify(&txn(1, 0, 5, 2), false).unwrap();
     replica.verify(&txn(1, 0, 4, 1), false).unwrap();
     assert_eq!(replica.produce(txn(1, 0, 5, 2)), OUT_OF_ORDER);
-    assert_eq!(replica.produce(txn(1, 0, 4, 1)), Ok(0));
-    assert_eq!(replica.produce(txn(1, 0, 5, 2)), Ok(1));
+    assert_eq!(replica.produce(txn(1, 0, 4, 1)), Ok(1));
+    assert_eq!(replica.produce(txn(1, 0, 5, 2)), Ok(2));
 }
 
 /// The lowest sequence accounts for wraparound: 2147483647 comes before 0. Differs from Kafka, where neither is ever
@@ -98,7 +110,7 @@ fn the_lowest_sequence_comes_first() {
 /// Covers: producer-state trap 20
 #[test]
 fn the_lowest_sequence_is_found_across_the_wrap() {
-    let mut replica = Replica::new();
+    let mut replica = Replica::emptied();
     replica.produce(data(1, 0, MAX - 1, 1)).unwrap();
     for producer_id in [1, 2] {
         replica.verify(&txn(producer_id, 0, MAX, 1), false).unwrap();
@@ -137,16 +149,16 @@ fn a_rejected_sequence_does_not_block_others() {
 /// A sequence under verification stops blocking others once a non-transactional batch has written it.
 #[test]
 fn a_sequence_written_meanwhile_does_not_block_others() {
-    let mut replica = Replica::new();
+    let mut replica = Replica::emptied();
     replica.verify(&txn(1, 0, 5, 1), false).unwrap();
     replica.produce(data(1, 0, 5, 1)).unwrap();
-    assert_eq!(replica.produce(txn(1, 0, 6, 1)), Ok(1));
+    assert_eq!(replica.produce(txn(1, 0, 6, 1)), Ok(2));
 }
 
 /// A higher epoch resets the lowest sequence (producer-state §6.2).
 #[test]
 fn a_higher_epoch_brings_its_own_lowest_sequence() {
-    let mut replica = Replica::new();
+    let mut replica = Replica::emptied();
     replica.verify(&txn(1, 0, 2, 1), false).unwrap();
     replica.verify(&txn(1, 1, 7, 1), false).unwrap();
     let entry = replica.states.verification(fencepost_types::ProducerId(1)).unwrap();
@@ -154,7 +166,7 @@ fn a_higher_epoch_brings_its_own_lowest_sequence() {
     replica.verify(&txn(1, 0, 1, 1), false).unwrap();
     let entry = replica.states.verification(fencepost_types::ProducerId(1)).unwrap();
     assert_eq!((entry.producer_epoch, entry.lowest_sequence), (ProducerEpoch(1), Some(Sequence(7))));
-    assert_eq!(replica.produce(txn(1, 1, 7, 1)), Ok(0));
+    assert_eq!(replica.produce(txn(1, 1, 7, 1)), Ok(1));
 }
 
 /// A sequence comes after another if it is less than half the sequence space ahead.

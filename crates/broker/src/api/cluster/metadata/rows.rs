@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_config::is_internal;
+use fencepost_engine::Replicas;
 use fencepost_metadata::Image;
 use fencepost_metadata::image::{Partition, Topic};
 use fencepost_protocol::messages::metadata_response::{Partitions, Topics};
@@ -25,6 +26,8 @@ pub(super) struct ClientView<'a> {
     listener: &'a str,
     /// This broker's replicas that are offline, whether or not the image says so.
     damaged: BTreeSet<TopicPartition>,
+    /// The replicas of a standalone node.
+    alone: Option<Arc<Replicas>>,
 }
 
 /// What a client is told about a partition's brokers.
@@ -34,12 +37,15 @@ pub(super) struct PartitionFacts {
     pub(super) offline_replicas: Vec<i32>,
     /// Whether the image names this broker as the leader, but its log is damaged.
     pub(super) is_leader_damaged: bool,
+    /// Whether the image names this standalone node as the leader, but it has yet to open the log.
+    is_leader_opening: bool,
 }
 
 impl<'a> ClientView<'a> {
     pub(super) fn new(node: &Node, listener: &'a Listener) -> Self {
         let (image, node_id) = (node.cluster.image(), node.cluster.node_id);
-        Self { image, node_id, listener: &listener.name, damaged: node.replicas.damaged() }
+        let alone = node.cluster.is_standalone().then(|| Arc::clone(&node.replicas));
+        Self { image, node_id, listener: &listener.name, damaged: node.replicas.damaged(), alone }
     }
 
     /// A damaged replica counts as one in an offline log directory.
@@ -59,11 +65,13 @@ impl<'a> ClientView<'a> {
             !has_directory || !self.reaches(**id) || is_damaged(**id)
         });
         let is_leader_damaged = is_damaged(partition.leader);
-        let is_led = self.reaches(partition.leader) && !is_leader_damaged;
+        let is_leader_opening = partition.leader == self.node_id && self.is_opening(topic, index);
+        let is_led = self.reaches(partition.leader) && !is_leader_damaged && !is_leader_opening;
         PartitionFacts {
             leader_id: if is_led { partition.leader.0 } else { BrokerId::NONE.0 },
             offline_replicas: offline.map(|(id, _)| id.0).collect(),
             is_leader_damaged,
+            is_leader_opening,
         }
     }
 
@@ -75,7 +83,9 @@ impl<'a> ClientView<'a> {
         };
         let partitions = topic.partitions.iter().map(|(index, partition)| {
             let (facts, replica_nodes) = (self.facts(topic, *index, partition), listed(&partition.replicas));
-            let lacks_listener = || self.image.is_alive(partition.leader) && !facts.is_leader_damaged;
+            let lacks_listener = || {
+                self.image.is_alive(partition.leader) && !facts.is_leader_damaged && !facts.is_leader_opening
+            };
             let error = match BrokerId(facts.leader_id) {
                 BrokerId::NONE if version >= LISTENER_NOT_FOUND_FROM && lacks_listener() => {
                     ErrorCode::ListenerNotFound
@@ -104,6 +114,15 @@ impl<'a> ClientView<'a> {
         }
     }
 
+    /// An image is visible before its replicas are open. A producer that learned the leader meanwhile could have its first
+    /// batch refused and its second written. A replica joins the set only once it leads.
+    fn is_opening(&self, topic: &Topic, index: PartitionIndex) -> bool {
+        self.alone.as_ref().is_some_and(|replicas| {
+            let name = TopicPartition { topic: topic.name.clone(), partition: index };
+            replicas.get(&name).is_none_or(|replica| replica.topic_id != topic.id)
+        })
+    }
+
     /// Whether a broker is alive and has the client's listener.
     fn reaches(&self, id: BrokerId) -> bool {
         let alive = self.image.broker(id).filter(|broker| broker.is_alive());
@@ -122,4 +141,27 @@ pub(crate) fn controller_id(addresses: &[BrokerAddress], random: impl FnOnce() -
     let count = alive.clone().count();
     let at = if count > 1 { random() as usize % count } else { 0 };
     alive.nth(at).map_or(BrokerId::NONE.0, |address| address.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{NOW, broker, create_topic};
+
+    /// A standalone node names no leader for a partition that is in its image but would refuse a write.
+    #[test]
+    fn a_leader_is_named_once_it_takes_writes() {
+        let broker = broker();
+        let replica = create_topic(&broker, "t");
+        let listener = Listener::plaintext("localhost", 9092);
+        let row = || {
+            let view = ClientView::new(&broker.node, &listener);
+            view.topic_row(12, view.image.topic_by_name("t").unwrap(), 0).partitions.remove(0)
+        };
+        assert_eq!((row().error_code, row().leader_id), (0, broker.node.cluster.node_id.0));
+        let unopened = [(replica.name.clone(), replica.topic_id, 0)];
+        broker.kernel.enter(NOW, |cx| broker.node.replicas.delete(cx, &unopened));
+        assert_eq!((row().error_code, row().leader_id), (ErrorCode::LeaderNotAvailable.code(), -1));
+        assert!(row().offline_replicas.is_empty());
+    }
 }
