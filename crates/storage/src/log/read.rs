@@ -14,6 +14,10 @@ use crate::error::{ReadError, StorageError};
 use crate::scan::{PlacedBatch, Scan};
 use crate::segment::Segment;
 
+/// The most reads of emptied batches that one Fetch of a partition skips, and their most bytes. The next Fetch goes on.
+const SKIPPED_READS_MAX: usize = 4_096;
+const SKIPPED_BYTES_MAX: usize = 16 * 1024 * 1024;
+
 /// Batches in their on-disk form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogRecords {
@@ -46,16 +50,25 @@ pub struct ReadSlice<R = Bytes> {
     segment_base: Offset,
     /// The byte position where the read stopped. It can be inside a batch that did not fit and is not in `records`.
     end_position: u64,
+    /// Whether any of the batches has a record. A cleaner leaves some without.
+    has_records: bool,
 }
 
 impl<R> ReadSlice<R> {
     fn empty(records: R, offset: Offset, segment_base: Offset, end_position: u64) -> Self {
-        Self { records, base_offset: None, next_offset: offset, segment_base, end_position }
+        Self {
+            records,
+            base_offset: None,
+            next_offset: offset,
+            segment_base,
+            end_position,
+            has_records: false,
+        }
     }
 
     fn with<T>(self, records: impl FnOnce(R) -> T) -> ReadSlice<T> {
-        let Self { records: all, base_offset, next_offset, segment_base, end_position } = self;
-        ReadSlice { records: records(all), base_offset, next_offset, segment_base, end_position }
+        let Self { records: all, base_offset, next_offset, segment_base, end_position, has_records } = self;
+        ReadSlice { records: records(all), base_offset, next_offset, segment_base, end_position, has_records }
     }
 }
 
@@ -94,9 +107,8 @@ impl Log {
         held_bytes_max: usize,
     ) -> Result<ReadSlice<LogRecords>, ReadError> {
         self.check_range(offset)?;
-        let nothing = || ReadSlice::empty(LogRecords::Held(Bytes::new()), offset, self.floor_base(offset), 0);
         if offset >= end_bound {
-            return Ok(nothing());
+            return Ok(self.nothing_at(offset));
         }
         for segment in self.segments_from(offset) {
             if let Some(first) = find_batch(segment, offset)? {
@@ -113,7 +125,43 @@ impl Log {
                 };
             }
         }
-        Ok(nothing())
+        Ok(self.nothing_at(offset))
+    }
+
+    /// Like [`Log::find`], but skips reads that hold only emptied batches, unless nothing follows them below `end_bound`.
+    /// librdkafka takes a response without a record for a batch that did not fit, and gives up after ten of them. A follower
+    /// needs those batches, and must use [`Log::find`].
+    ///
+    /// Errors: as [`Log::read`].
+    pub fn find_for_consumer(
+        &self,
+        offset: Offset,
+        bytes_max: usize,
+        end_bound: Offset,
+        min_one_message: bool,
+        held_bytes_max: usize,
+    ) -> Result<ReadSlice<LogRecords>, ReadError> {
+        let mut slice = self.find(offset, bytes_max, end_bound, min_one_message, held_bytes_max)?;
+        let mut skipped_bytes = 0;
+        for _ in 0..SKIPPED_READS_MAX {
+            skipped_bytes += slice.records.bytes();
+            if slice.has_records || slice.base_offset.is_none() || skipped_bytes > SKIPPED_BYTES_MAX {
+                break;
+            }
+            let later = self.find(slice.next_offset, bytes_max, end_bound, true, held_bytes_max)?;
+            if later.base_offset.is_none() {
+                break;
+            }
+            if !min_one_message && later.records.bytes() > bytes_max {
+                return Ok(self.nothing_at(offset));
+            }
+            slice = later;
+        }
+        Ok(slice)
+    }
+
+    fn nothing_at(&self, offset: Offset) -> ReadSlice<LogRecords> {
+        ReadSlice::empty(LogRecords::Held(Bytes::new()), offset, self.floor_base(offset), 0)
     }
 
     /// The I/O error of a range that [`Log::find`] has left in its file, if one could not be read since the last truncation.
@@ -338,6 +386,7 @@ fn whole_batches(
         slice.base_offset.get_or_insert(header.base_offset);
         slice.next_offset = slice.next_offset.max(header.next_offset());
         slice.records += header.total_bytes();
+        slice.has_records |= header.record_count != 0;
     }
     Ok(slice)
 }

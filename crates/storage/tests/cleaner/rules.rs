@@ -49,6 +49,37 @@ fn the_newest_record_of_a_key_stays() {
     assert_eq!(slice.base_offset, Some(Offset(4)), "a read steps over what is gone");
 }
 
+/// Each cleaned segment keeps an emptied batch (C4). A consumer's read skips those, unless its position could then not advance.
+#[test]
+fn a_consumer_reads_past_emptied_segments() {
+    let mut writer = writer();
+    for _ in 0..24 {
+        writer.plain(&[("roll", Some("old"))]);
+        writer.roll();
+    }
+    let newest = writer.plain(&[("roll", Some("new"))]);
+    writer.roll();
+    writer.log.update_config(LogConfig { segment_bytes: 120, ..compacted() });
+    writer.clean();
+    let (log, end) = (&writer.log, writer.log.log_end_offset());
+    assert_eq!(
+        log.find(Offset(0), 1 << 20, end, true, 0).unwrap().records.bytes(),
+        61,
+        "a follower gets them"
+    );
+    for (bytes_max, min_one_message) in [(1 << 20, true), (1 << 20, false), (1, true)] {
+        let slice = log.find_for_consumer(Offset(0), bytes_max, end, min_one_message, 0).unwrap();
+        assert_eq!(slice.base_offset, Some(newest));
+    }
+    assert_eq!(
+        log.find_for_consumer(Offset(0), 61, end, false, 0).unwrap().base_offset,
+        None,
+        "no record fits"
+    );
+    let bound = Offset(21);
+    assert_eq!(log.find_for_consumer(Offset(0), 1 << 20, bound, true, 0).unwrap().next_offset, bound);
+}
+
 /// Keyless records, written before the topic was compacted, are removed.
 #[test]
 fn records_without_a_key_are_removed() {

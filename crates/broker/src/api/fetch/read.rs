@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fencepost_engine::{Cx, FetchIsolation, Flow, Replica, ReplicaState};
 use fencepost_partition::AbortedTxn;
-use fencepost_storage::{LogRecords, ReadError};
+use fencepost_storage::{Log, LogRecords, ReadError};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
 use super::session::{FetchKey, FetchParams};
@@ -206,7 +206,8 @@ fn read_one(
 ) -> Result<(LogRecords, Option<Vec<AbortedTxn>>), ReadError> {
     let bytes_max = (params.bytes_max.max(0) as usize).min(limits.bytes_max);
     let at_least_one = is_first && params.bytes_max >= 0;
-    let slice = log.find(params.offset, bytes_max, end, at_least_one, limits.held_bytes_max)?;
+    let find = if reading.follower.is_some() { Log::find } else { Log::find_for_consumer };
+    let slice = find(log, params.offset, bytes_max, end, at_least_one, limits.held_bytes_max)?;
     let aborted = (reading.isolation == FetchIsolation::TxnCommitted).then(|| {
         if slice.records.bytes() == 0 { Vec::new() } else { log.aborted_transactions(params.offset, &slice) }
     });
