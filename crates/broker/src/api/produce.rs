@@ -64,8 +64,8 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
         job.results.all(ErrorCode::NotLeaderOrFollower);
         return job.wait(cx);
     }
-    let parts = job.resolve(node, &rights, request.topic_data);
-    job.verify(cx, &node.txn_peers, parts);
+    job.resolve(node, &rights, request.topic_data);
+    job.verify(cx, &node.txn_peers);
 }
 
 /// One Produce request on its way into the logs. A partition that fails gets its result at once and takes no further step.
@@ -75,7 +75,7 @@ struct ProduceJob {
     acks: i16,
     timeout_ms: i64,
     results: Results,
-    /// The parts that may be appended.
+    /// The parts that have passed the steps so far. A request can name very many, so all steps share this one queue.
     ready: VecDeque<Part>,
     appended: Vec<Appended>,
 }
@@ -105,8 +105,9 @@ struct Appended {
 
 impl ProduceJob {
     /// Step 1: finds the replica of each partition that the client may write to.
-    fn resolve(&mut self, node: &Node, rights: &Rights, topics: Vec<TopicData>) -> Vec<Part> {
-        let (mut parts, mut slots) = (Vec::new(), 0..);
+    fn resolve(&mut self, node: &Node, rights: &Rights, topics: Vec<TopicData>) {
+        self.ready.reserve_exact(topics.iter().map(|topic| topic.partition_data.len()).sum());
+        let mut slots = 0..;
         for topic in topics {
             let id = (self.exchange.version() >= TopicData::TOPIC_ID_FROM).then_some(topic.topic_id);
             let allowed = rights.require_topic(Write, &topic.name, id);
@@ -117,19 +118,21 @@ impl ProduceJob {
                 });
                 let (transactional, records) = (transactional_producer(data.records.as_ref()), data.records);
                 match found {
-                    Ok(replica) => parts.push(Part { slot, replica, records, transactional, guard: None }),
+                    Ok(replica) => {
+                        self.ready.push_back(Part { slot, replica, records, transactional, guard: None })
+                    }
                     Err(code) => self.results.put(slot, PartitionResult::refused(code)),
                 }
             }
         }
-        parts
     }
 
     /// Step 2: asks the coordinator about the partitions in which the producer's transaction is not yet open.
-    fn verify(mut self, cx: &mut Cx, peers: &Arc<dyn TxnPeers>, parts: Vec<Part>) {
+    fn verify(mut self, cx: &mut Cx, peers: &Arc<dyn TxnPeers>) {
         let version = self.exchange.version();
         let mut guarded = Vec::new();
-        for part in parts {
+        for _ in 0..self.ready.len() {
+            let Some(part) = self.ready.pop_front() else { break };
             match part.start_verification(cx, &self.asker) {
                 Err(code) => self.results.put(part.slot, PartitionResult::refused(code)),
                 Ok(None) => self.verified(cx, &**peers, part, Ok(())),
@@ -229,7 +232,8 @@ impl ProduceJob {
 
     /// Step 5: lets the connection's next Produce start, and responds when every appended part is acknowledged.
     fn wait(self, cx: &mut Cx) {
-        let Self { mut exchange, acks, timeout_ms, mut results, appended, .. } = self;
+        let Self { mut exchange, acks, timeout_ms, mut results, ready, appended, .. } = self;
+        drop(ready);
         exchange.pass_turn(cx);
         if acks == 0 {
             // There is no response, but as in Kafka the connection's next request must see these records.
