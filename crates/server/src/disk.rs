@@ -1,7 +1,8 @@
 //! The real disk: a log directory on the file system, accessed through `std` and `rustix`.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, IoSlice};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use fencepost_storage::{
     DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace,
 };
 use fencepost_types::Millis;
-use rustix::fs::{FlockOperation, fcntl_lock, statvfs};
+use rustix::fs::statvfs;
 
 use crate::file_modes::create_private_directory;
 use crate::handles::{CachedFile, HandleLimits, Handles, is_out_of_handles};
@@ -123,19 +124,12 @@ impl Disk for RealDisk {
         let failed = |error: io::Error| disk_error("lock", path, &error);
         let options = OpenOptions::new().read(true).write(true).create(true).truncate(false).clone();
         let file = self.handles.with_room(|| options.open(self.at(path))).map_err(failed)?;
-        let held = || DiskError::new(DiskErrorKind::Locked, "lock", path, "held by another process");
-        // `flock` and `fcntl` locks are independent, so take both. `flock` also excludes a second holder in
-        // this process.
-        match file.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(held()),
-            Err(TryLockError::Error(error)) => return Err(failed(error)),
-        }
-        // The `fcntl` lock excludes a Java process, such as Kafka.
-        match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
+        match set_lock(&file, libc::F_WRLCK as libc::c_short) {
             Ok(()) => Ok(Box::new(RealLock(file))),
-            Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => Err(held()),
-            Err(error) => Err(failed(error.into())),
+            Err(error) if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::EACCES)) => {
+                Err(DiskError::new(DiskErrorKind::Locked, "lock", path, "held by another process"))
+            }
+            Err(error) => Err(failed(error)),
         }
     }
 
@@ -152,11 +146,24 @@ struct RealLock(File);
 impl Drop for RealLock {
     /// Closing the file is not enough while a test spawns a process, which has a copy of the handle until its `exec`.
     fn drop(&mut self) {
-        drop(self.0.unlock());
+        drop(set_lock(&self.0, libc::F_UNLCK as libc::c_short));
     }
 }
 
 impl DiskLock for RealLock {}
+
+/// Sets or releases an open file description lock on the whole file. It excludes the classic `fcntl` lock that Kafka takes.
+/// Unlike that one, it also excludes a second broker in this process, and outlasts the close of another handle to the file.
+/// An `flock` beside it would conflict with it on NFS and SMB.
+#[allow(unsafe_code, reason = "neither std nor rustix has these locks")]
+fn set_lock(file: &File, kind: libc::c_short) -> io::Result<()> {
+    // SAFETY: the struct consists of integers. Zeros stand for the whole file, and for the pid that this call requires.
+    let mut lock: libc::flock = unsafe { std::mem::zeroed() };
+    lock.l_type = kind;
+    // SAFETY: the descriptor is open, and the call only reads the struct, which outlives it.
+    let result = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_OFD_SETLK, &raw const lock) };
+    if result == -1 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
 
 #[derive(Debug)]
 struct RealFile {
@@ -254,6 +261,7 @@ mod tests {
 
     use fencepost_storage::{Checkpoint, LogDir, MetaProperties};
     use fencepost_types::{BrokerId, Offset, TopicPartition, Uuid};
+    use rustix::fs::{FlockOperation, fcntl_lock};
 
     use super::*;
 
@@ -327,6 +335,28 @@ mod tests {
         assert_eq!(disk.lock(".lock").unwrap_err().kind, DiskErrorKind::Locked);
         drop(held);
         disk.lock(".lock").unwrap();
+    }
+
+    /// The lock excludes Kafka's in both directions, also after a second broker in this process has tried and closed its
+    /// handle. It is no `flock`, which NFS and SMB would turn into a second, conflicting lock.
+    #[test]
+    fn one_lock_excludes_kafka() {
+        let (_directory, disk) = disk();
+        let lock_as_kafka = || {
+            let file = OpenOptions::new().write(true).open(disk.at(".lock")).unwrap();
+            fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).map(|()| file)
+        };
+        let held = disk.lock(".lock").unwrap();
+        assert_eq!(disk.lock(".lock").unwrap_err().kind, DiskErrorKind::Locked);
+        lock_as_kafka().unwrap_err();
+        if cfg!(target_os = "linux") {
+            let other = File::open(disk.at(".lock")).unwrap();
+            other.try_lock().unwrap();
+            other.unlock().unwrap();
+        }
+        drop(held);
+        let _kafka = lock_as_kafka().unwrap();
+        assert_eq!(disk.lock(".lock").unwrap_err().kind, DiskErrorKind::Locked);
     }
 
     /// The cleaner, housekeeping and topic deletion write checkpoints from different threads. Concurrent
