@@ -10,6 +10,7 @@ use fencepost_kit::Rng;
 use fencepost_records::{AppendOrigin, AppendRules, Batch, BatchBuilder, Batches, validate};
 use fencepost_storage::{
     CleanupPolicy, Disk, Log, LogConfig, MarkerAppend, MemoryDisk, ReadError, Recovery, StorageError,
+    TimestampSearch,
 };
 use fencepost_types::{
     CoordinatorEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence, TransactionResult,
@@ -240,6 +241,57 @@ fn producer_state_is_not_rebuilt_from_a_damaged_batch() {
     let last = ProducerId(TRANSACTIONS - 1);
     flip_in_batch(&disk, PRODUCER_ID_MIDDLE_BYTE, |batch| batch.header().producer_id == last);
     assert!(matches!(reopen(&disk, end_of(&batches), &config()), Err(StorageError::Corrupt { .. })));
+}
+
+/// Without the transaction index, an abort marker that reads as a commit would leave no trace of the abort.
+#[test]
+fn a_lost_transaction_index_is_not_confirmed_by_a_damaged_marker() {
+    const MARKER_TYPE_LOW_BYTE: usize = 69;
+    let (disk, batches) = stopped(true);
+    let first_index = names(&disk, NAME).into_iter().find(|name| name.ends_with(".txnindex")).unwrap();
+    let segment = format!("{NAME}/{}", first_index.replace(".txnindex", ".log"));
+    let is_abort = |batch: &Batch| batch.header().is_control() && batch.header().producer_id.0 % 3 == 2;
+    for abort in batches_of(&disk, &segment).into_iter().filter(is_abort) {
+        flip_in_batch(&disk, MARKER_TYPE_LOW_BYTE, |batch| batch.base_offset() == abort.base_offset());
+    }
+    disk.remove(&format!("{NAME}/{first_index}")).unwrap();
+    assert!(matches!(reopen(&disk, end_of(&batches), &config()), Err(StorageError::Corrupt { .. })));
+}
+
+/// The checksum leaves out the magic byte. A marker with a wrong one still ends its transaction in a replay.
+#[test]
+fn a_marker_with_a_wrong_magic_byte_is_replayed() {
+    const MAGIC_BYTE: usize = 16;
+    let (disk, batches) = stopped(true);
+    for name in names(&disk, NAME).iter().filter(|name| name.ends_with(".snapshot")) {
+        disk.remove(&format!("{NAME}/{name}")).unwrap();
+    }
+    flip_in_batch(&disk, MAGIC_BYTE, |batch| batch.header().is_control());
+    let log = reopen(&disk, end_of(&batches), &config()).unwrap();
+    assert_eq!(log.producer_states().open_transaction_count(), 0);
+}
+
+/// Leader epochs are not rebuilt from a batch whose checksum is wrong.
+#[test]
+fn leader_epochs_are_not_rebuilt_from_a_damaged_batch() {
+    const VALUE_BYTE: usize = 80;
+    let (disk, batches) = stopped(false);
+    disk.remove(&format!("{NAME}/leader-epoch-checkpoint")).unwrap();
+    flip_in_batch(&disk, VALUE_BYTE, |_| true);
+    assert!(matches!(reopen(&disk, end_of(&batches), &config()), Err(StorageError::Corrupt { .. })));
+}
+
+/// A search by time needs the log only to copy a batch. It looks into the records afterwards, and only if they are intact.
+#[test]
+fn a_search_by_time_checks_records_without_the_log() {
+    const VALUE_BYTE: usize = 80;
+    let (disk, batches) = stopped(false);
+    flip_in_batch(&disk, VALUE_BYTE, |_| true);
+    let log = reopen(&disk, end_of(&batches), &config()).unwrap();
+    let mut search = TimestampSearch::first(&log, Millis(T));
+    let batch = search.next_batch(&log).unwrap().unwrap();
+    drop(log);
+    assert!(matches!(search.visit(&batch), Err(StorageError::Corrupt { .. })));
 }
 
 /// A decreasing leader epoch is damage in the part of a closed log that startup reads, which begins at the last index

@@ -103,14 +103,18 @@ fn verify_producers(replica: &Replica, windows: KnownWindows, some_evicted: bool
                 };
                 assert_eq!(known(live), known(&replayed), "live and replayed producers of {name}");
             }
-            let lowest =
-                if is_whole { replayed.last_stable_offset(log.high_watermark(), start) } else { start };
-            // As in Kafka, a snapshot forgets which markers are not yet replicated. Their transactions are decided all the same.
-            replayed.on_high_watermark(log.newest_snapshot().unwrap_or(start));
-            let (stable, highest) =
-                (log.last_stable_offset(), replayed.last_stable_offset(log.high_watermark(), start));
-            assert!((lowest..=highest).contains(&stable), "the last stable offset of {name}");
-            assert!(highest <= log.high_watermark(), "{name}");
+            // As in Kafka, a loaded snapshot has forgotten which markers are not yet replicated. Their transactions are decided
+            // all the same.
+            replayed.on_high_watermark(log.replayed_from());
+            let began_in_deleted =
+                !is_whole && live.first_unstable_offset().is_some_and(|first| first < start);
+            let expected = if began_in_deleted {
+                start
+            } else {
+                replayed.last_stable_offset(log.high_watermark(), start)
+            };
+            assert_eq!(log.last_stable_offset(), expected, "the last stable offset of {name}");
+            assert!(expected <= log.high_watermark(), "{name}");
             assert!(log.high_watermark() <= log.log_end_offset(), "{name}");
         })
     });
@@ -165,4 +169,42 @@ fn facts(batch: &Batch) -> Result<BatchFacts, ErrorCode> {
     let marker =
         marker.map(|EndTxnMarker { result, coordinator_epoch }| Marker { result, coordinator_epoch });
     Ok(batch_facts(batch.header(), marker))
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost_kit::batch;
+    use fencepost_records::{AppendOrigin, AppendRules, validate};
+    use fencepost_storage::MarkerAppend;
+    use fencepost_types::{ProducerEpoch, ProducerId, TransactionResult};
+
+    use super::*;
+    use crate::testing::{NOW, broker, create_topic};
+
+    /// A snapshot that was only written excuses nothing: the marker below it is still unreplicated.
+    #[test]
+    #[should_panic(expected = "the last stable offset of t-0")]
+    fn a_last_stable_offset_beyond_an_unreplicated_marker_is_found() {
+        let broker = broker();
+        let replica = create_topic(&broker, "t");
+        let records = batch((7, 0), 0, true, NOW.wall, &["v"]);
+        let origin = AppendOrigin::Client { produce_version: 12 };
+        let records = validate(Some(records), &AppendRules::default(), origin, NOW.wall).unwrap();
+        let marker = MarkerAppend {
+            producer_id: ProducerId(7),
+            producer_epoch: ProducerEpoch(0),
+            result: TransactionResult::Commit,
+            coordinator_epoch: CoordinatorEpoch(0),
+            transaction_version: None,
+        };
+        let written = replica.with(|state| {
+            state.log.append_as_leader(NOW, &records, state.leader_epoch, None, false).unwrap();
+            state.log.append_marker(NOW, marker, state.leader_epoch).unwrap();
+            state.log.begin_segment(NOW).unwrap();
+            state.log.update_high_watermark(Offset(1));
+            state.log.producer_states_mut().on_high_watermark(Offset(2));
+        });
+        written.unwrap();
+        broker.verify_replay(KnownWindows::Whole);
+    }
 }

@@ -16,6 +16,7 @@ mod position;
 mod read;
 mod recovery;
 mod repair;
+mod replay;
 mod report;
 mod retire;
 mod segment_check;
@@ -84,6 +85,8 @@ pub struct Log {
     epochs_changed: bool,
     /// Offsets of the `.snapshot` files.
     snapshots: BTreeSet<Offset>,
+    /// Where the last replay of producer state began.
+    replayed_from: Offset,
     /// A file of producer windows that could not be used when state was last loaded from its snapshot.
     unusable_windows: Option<(String, WindowError)>,
     sync: SyncState,
@@ -131,6 +134,7 @@ impl Log {
             epochs: LeaderEpochs::default(),
             epochs_changed: false,
             snapshots: BTreeSet::new(),
+            replayed_from: offset,
             unusable_windows: None,
             sync: SyncState::new(offset),
             cleaner_checkpoint: None,
@@ -289,6 +293,12 @@ impl Log {
     /// The offset of the newest producer snapshot.
     pub fn newest_snapshot(&self) -> Option<Offset> {
         self.snapshots.last().copied()
+    }
+
+    /// Where the last replay of producer state began: at the snapshot that was loaded, or else at the start of the log. A
+    /// snapshot does not say which of the markers below it are unreplicated.
+    pub fn replayed_from(&self) -> Offset {
+        self.replayed_from
     }
 
     /// Whether this is a placeholder from [`Self::unopened`].

@@ -6,24 +6,23 @@
 
 use std::sync::Arc;
 
-use fencepost_partition::AbortedTxn;
 use fencepost_types::{Millis, Now, Offset, TopicPartition, Uuid};
 
 use super::BatchOrder;
 use super::leftovers::{LiveFiles, settle};
 use super::old_format::refuse_old_format;
-use super::read::{damaged, find_batch, missing};
-use super::repair::verify_checksums;
+use super::read::{damaged, missing};
+use super::replay::{Verified, repair_magic};
 use super::report::Cut;
 use super::sync::SyncStep;
 use super::torn::is_torn_tail;
 use super::{EPOCH_FILE, Log, METADATA_FILE, segment_files};
 use crate::config::LogConfig;
-use crate::disk::{Disk, DiskErrorKind, DiskFile, DiskResult, read_whole, remove_if_there};
+use crate::disk::{Disk, DiskErrorKind, DiskResult, read_whole, remove_if_there};
 use crate::error::StorageError;
 use crate::file_name::OFFSET_MAX;
 use crate::leader_epochs::LeaderEpochs;
-use crate::scan::{PlacedBatch, Scan};
+use crate::scan::Scan;
 use crate::segment::{IndexFaults, Segment};
 use crate::text_file::{TEXT_FILE_BYTES_MAX, parse_epochs, parse_partition_metadata};
 
@@ -278,8 +277,7 @@ impl Log {
             if at >= first_recovered {
                 self.recover_segment(at, recovery.durable_end())?;
             } else {
-                verify_checksums(&self.segments[at], from)?;
-                self.replay_segment(at, from)?;
+                self.replay_segment(at, from, Verified::All)?;
             }
             at += 1;
             if at > first_recovered && at < self.segments.len() {
@@ -332,26 +330,6 @@ impl Log {
             self.drop_segments_after(at - 1, cut)?;
         }
         Ok(())
-    }
-
-    /// Replays the batches of a trusted segment from `from` on.
-    pub(super) fn replay_segment(
-        &mut self,
-        at: usize,
-        from: Offset,
-    ) -> Result<Vec<AbortedTxn>, StorageError> {
-        let segment = &self.segments[at];
-        let mut aborted = Vec::new();
-        let Some(first) = find_batch(segment, from)? else { return Ok(aborted) };
-        let mut walk = segment.ordered_walk_from(first.position);
-        while let Some(batch) = walk.next()? {
-            let completed = self.producers.replay(None, &walk.facts(&batch)?);
-            aborted.extend(completed.and_then(|completed| self.producers.aborted_txn(&completed)));
-        }
-        if walk.position() < segment.bytes {
-            return Err(damaged(segment, walk.position()));
-        }
-        Ok(aborted)
     }
 
     /// Validates an untrusted segment, rebuilds its indexes and truncates a torn tail. Later segments are removed
@@ -474,24 +452,4 @@ impl Log {
         self.segments.iter_mut().take(count.saturating_sub(1)).for_each(Segment::close_indexes);
         Ok(())
     }
-
-    /// Rebuilds producer state after a truncation.
-    pub(super) fn rebuild_producers(&mut self, now: Millis) -> Result<(), StorageError> {
-        let from = self.load_snapshot_below(self.log_end_offset, now)?;
-        for at in self.floor_index(from).unwrap_or(0)..self.segments.len() {
-            verify_checksums(&self.segments[at], from)?;
-            self.replay_segment(at, from)?;
-        }
-        self.producers.advance_map_end_offset(self.log_end_offset);
-        self.producers.on_high_watermark(self.high_watermark);
-        Ok(())
-    }
-}
-
-/// Resets a corrupt magic byte, which the checksum does not cover. No format above 2 exists, so an otherwise valid
-/// batch is format 2 with a flipped bit. Kafka leaves such a batch unreadable for clients.
-fn repair_magic(log: &dyn DiskFile, batch: &PlacedBatch) -> DiskResult<()> {
-    const MAGIC_AT: u64 = 16;
-    let magic = fencepost_records::MAGIC as u8;
-    if batch.magic == magic { Ok(()) } else { log.write_at(batch.position + MAGIC_AT, &[&[magic]]) }
 }

@@ -3,7 +3,8 @@
 use fencepost_partition::AbortedTxn;
 use fencepost_types::{LeaderEpoch, Millis, Offset};
 
-use super::read::{damaged, find_batch};
+use super::read::damaged;
+use super::replay::Verified;
 use super::{BatchOrder, EPOCH_FILE, Log, segment_files};
 use crate::error::StorageError;
 use crate::leader_epochs::LeaderEpochs;
@@ -124,7 +125,7 @@ impl Log {
         if from < base {
             return Ok(true);
         }
-        let aborted = self.replay_segment(at, base)?;
+        let aborted = self.replay_segment(at, base, Verified::Markers)?;
         let entries = self.segments[at].txn_index.entries();
         let agrees = |(entry, found): (&AbortedTxn, &AbortedTxn)| {
             entry == found || entry.first_offset.min(found.first_offset) < first
@@ -135,18 +136,10 @@ impl Log {
     /// Rebuilds the `.txnindex` of a trusted segment from the producer state at its base offset. Overwrites the
     /// producer state, which recovery rebuilds afterwards.
     fn rebuild_aborts(&mut self, at: usize, now: Millis) -> Result<(), StorageError> {
-        let base = self.segments[at].base_offset;
-        let from = self.load_snapshot_below(base, now)?;
-        for before in self.floor_index(from).unwrap_or(0)..at {
-            self.replay_segment(before, from)?;
-        }
-        let aborted = self.replay_segment(at, from.max(base))?;
+        let aborted = self.replay_aborts(at, now, Verified::Markers)?;
         if self.segments[at].txn_index.entries() != aborted {
-            // The fault may be in a batch instead. An index built from a damaged marker would expose aborted records.
-            let first_replayed = self.floor_index(from).unwrap_or(0).min(at);
-            self.segments[first_replayed..=at]
-                .iter()
-                .try_for_each(|segment| verify_checksums(segment, from))?;
+            // The fault may be in a batch instead. An index built from a damaged one would expose aborted records.
+            self.replay_aborts(at, now, Verified::All)?;
             self.report.rebuilt.push(self.segments[at].txn_index.path().to_owned());
         }
         let (disk, segment) = (self.disk.clone(), &mut self.segments[at]);
@@ -158,6 +151,21 @@ impl Log {
         Ok(())
     }
 
+    /// The transactions that are aborted in the segment at `at`.
+    fn replay_aborts(
+        &mut self,
+        at: usize,
+        now: Millis,
+        verified: Verified,
+    ) -> Result<Vec<AbortedTxn>, StorageError> {
+        let base = self.segments[at].base_offset;
+        let from = self.load_snapshot_below(base, now)?;
+        for before in self.floor_index(from).unwrap_or(0)..at {
+            self.replay_segment(before, from, verified)?;
+        }
+        self.replay_segment(at, from.max(base), verified)
+    }
+
     /// Rebuilds the leader epochs from the batches. Kafka does so only for the segments it recovers, and loses the
     /// rest.
     pub(super) fn rebuild_epochs(&mut self) -> Result<(), StorageError> {
@@ -167,7 +175,9 @@ impl Log {
             while let Some(batch) = walk.next()? {
                 let epoch = batch.header.leader_epoch;
                 // The checksum does not cover the epoch. If it decreases, this batch or an earlier one is corrupt.
-                if epochs.latest().is_some_and(|latest| (LeaderEpoch(0)..latest).contains(&epoch)) {
+                let decreases =
+                    epochs.latest().is_some_and(|latest| (LeaderEpoch(0)..latest).contains(&epoch));
+                if decreases || !walk.is_intact(&batch)? {
                     return Err(damaged(segment, batch.position));
                 }
                 epochs.assign(epoch, batch.header.base_offset);
@@ -181,16 +191,4 @@ impl Log {
         self.report.rebuilt.push(self.path(EPOCH_FILE));
         Ok(())
     }
-}
-
-/// Verifies the batches from `from` on, before state that outlives them is derived from their headers.
-pub(super) fn verify_checksums(segment: &Segment, from: Offset) -> Result<(), StorageError> {
-    let Some(first) = find_batch(segment, from)? else { return Ok(()) };
-    let mut walk = Scan::walk(&*segment.log, first.position, segment.bytes);
-    while let Some(batch) = walk.next()? {
-        if !walk.is_intact(&batch)? {
-            return Err(damaged(segment, batch.position));
-        }
-    }
-    Ok(())
 }

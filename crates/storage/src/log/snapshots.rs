@@ -52,6 +52,7 @@ impl Log {
             });
             if let Some(content) = loaded {
                 self.load_windows(candidate, &content)?;
+                self.replayed_from = candidate;
                 return Ok(candidate);
             }
             self.report.rebuilt.push(path);
@@ -59,6 +60,7 @@ impl Log {
         }
         let start = self.segments.first().map_or(self.log_start_offset, |segment| segment.base_offset);
         self.producers.clear(start);
+        self.replayed_from = start;
         Ok(start)
     }
 

@@ -87,9 +87,14 @@ impl TimestampSearch {
 
     /// Looks through the records of the batch that [`Self::next_batch`] returned.
     ///
-    /// Errors: [`StorageError::Corrupt`] if they cannot be decoded.
+    /// Errors: [`StorageError::Corrupt`] if they are damaged or cannot be decoded.
     pub fn visit(&mut self, batch: &Batch) -> Result<(), StorageError> {
         let header = batch.header();
+        let corrupt = |problem| StorageError::Corrupt {
+            path: format!("the batch at offset {}", header.base_offset),
+            problem,
+        };
+        batch.verify_crc().map_err(|error| corrupt(error.to_string()))?;
         let walked = batch.walk_records(|record| {
             let offset = header.record_offset(record.offset_delta);
             let timestamp = header.record_timestamp(record.timestamp_delta);
@@ -102,10 +107,7 @@ impl TimestampSearch {
             }
         });
         self.from = header.next_offset();
-        walked.map_err(|error| StorageError::Corrupt {
-            path: format!("the batch at offset {}", header.base_offset),
-            problem: error.to_string(),
-        })
+        walked.map_err(|error| corrupt(error.to_string()))
     }
 
     /// The result, once the search is over.

@@ -84,6 +84,7 @@ impl Log {
             (log.log_start_offset, log.high_watermark, log.log_end_offset) = (offset, offset, offset);
             log.cleaner_checkpoint = None;
             log.producers.clear(offset);
+            log.replayed_from = offset;
             log.epochs_changed |= log.epochs.truncate_from_end(Offset(0));
             log.sync.truncate(offset);
             log.sync.settle(offset);
