@@ -50,7 +50,7 @@ class Run(Sequence):
         self.past, self.trace, self.known = [], [], []
         self.restarted, self.over, self.failed, self.stuck = False, False, False, False
         for side in self.sides:
-            side.make_topic(PARTITIONS)
+            side.make_topic(PARTITIONS, self.clock)
             for name in self.names:
                 side.probes[0].find_coordinator(name)
                 if self.exhausted:

@@ -73,14 +73,15 @@ class Side:
         """Reopens the connections."""
         self.probes = [self.node.probe() for _ in range(2)]
 
-    def make_topic(self, partitions):
+    def make_topic(self, partitions, timestamp):
         probe = self.probes[0]
         error = probe.create_topic(self.topic, partitions)
         assert error == 'NONE' and probe.wait_topic(self.topic, partitions), (self.name, error)
         self.topic_id = topic_id(probe, self.topic)
         # Kafka 4.4 takes any first sequence on a partition that has never held a record, and Fencepost does not (KAFKA-15591).
+        first = k.batch([b'first'], timestamp=timestamp)
         for index in range(partitions):
-            error = poll(lambda index=index: probe.produce(self.topic, k.batch([b'first']), index)[0], lambda error: error == 'NONE')
+            error = poll(lambda index=index: probe.produce(self.topic, first, index)[0], lambda error: error == 'NONE')
             assert error == 'NONE', (self.name, error)
 
     def close(self):
