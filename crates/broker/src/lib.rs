@@ -60,13 +60,14 @@ pub use cluster::source::{QuorumReading, Trouble};
 pub use directories::startup::{Disks, LogDisk};
 pub use fencepost_config::{Durability, SecurityProtocol};
 pub use fencepost_engine::{
-    Allowed, ConnectionId, Edge, EventCount, Flow, Lane, Lock, LogLimit, Recovering, ShardCounts, Span,
-    SyncRound, Work, events, log_event,
+    Allowed, ConnectionId, Edge, EventCount, Flow, Lane, Lock, LogLimit, Recovering, ShardCounts, Space,
+    Span, SyncRound, Work, events, log_event,
 };
 pub use fencepost_metadata::lifecycle::{BrokerState, FENCE_WAIT_MS, Rejection};
 pub use fencepost_transaction::{HangingReason, Remedy};
 pub use hanging::{HangingCounts, HangingTransaction};
 pub use life::reload::Reloaded;
+pub use life::repair::{DamagedLog, Repair};
 pub use observe::census::{Census, DirectoryCensus, PartitionCensus, TopicCensus, TransactionCensus};
 pub use observe::cluster_lag::{ClusterLag, LagGroups, PeerCalls};
 pub use observe::lag::{GroupLag, LagLimits, LagReport, PartitionLag, RecordsLeft};

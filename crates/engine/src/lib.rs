@@ -57,6 +57,7 @@ pub use replica::placement::Placement;
 pub use replica::producer_budget::ProducerBudget;
 pub use replica::role::Tenure;
 pub use replica::set::Replicas;
+pub use replica::space::Space;
 pub use replica::traffic::{Flow, Traffic};
 pub use replica::waits::{Mark, WaitKey};
 pub use replica::writers::LastWrite;

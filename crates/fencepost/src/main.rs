@@ -21,6 +21,7 @@ mod entrypoint;
 mod format;
 mod lifecycle;
 mod memory;
+mod repair;
 mod serve;
 
 use fencepost_cli::{Entry, entry, program};
@@ -33,6 +34,7 @@ const COMMANDS: &[Entry] = &[
     entry::<console::Console>(),
     program::<format::FormatArguments>(),
     program::<dump_log::DumpLogArguments>(),
+    program::<repair::RepairArguments>(),
     program::<config_doc::ConfigDoc>(),
 ];
 

@@ -70,6 +70,7 @@ pub use log::{
     Inspection, Log, LogFault, LogPosition, LogRecords, MarkerAppend, ReadSlice, Recovery, RecoveryReport,
     RetentionReason, Retired, SegmentCheck, TimestampSearch, inspect_log,
 };
+pub use log::{CutTxn, ExpectedLog, Losses, Salvage, for_each_intact_batch};
 pub use log_dir::{Checkpoint, LogDir, LogOffsets, PartitionDir};
 pub use memory_disk::MemoryDisk;
 pub use scan::batch_facts;

@@ -1,5 +1,7 @@
 //! A log directory: its owner, its partitions and their checkpoints.
 
+mod salvage;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -325,19 +327,23 @@ impl LogDir {
         config: LogConfig,
         now: Now,
     ) -> Result<Log, StorageError> {
-        let remembered = |checkpoint| self.offset(checkpoint, &partition).unwrap_or(Offset(0));
-        let recovery = Recovery {
+        let recovery = self.recovery_of(&partition);
+        let mut log = Log::open(self.disk.clone(), partition, topic_id, config, recovery, now)?;
+        log.cleaner_entries = self.cleaner_entries.clone();
+        log.update_high_watermark(recovery.high_watermark);
+        Ok(log)
+    }
+
+    fn recovery_of(&self, partition: &TopicPartition) -> Recovery {
+        let remembered = |checkpoint| self.offset(checkpoint, partition).unwrap_or(Offset(0));
+        Recovery {
             // The metadata log is always recovered from its recovery point (storage-formats §10).
             clean: self.was_clean() && &*partition.topic != METADATA_TOPIC,
             recovery_point: remembered(Checkpoint::RecoveryPoint),
             log_start_offset: remembered(Checkpoint::LogStart),
             high_watermark: remembered(Checkpoint::HighWatermark),
-            cleaner_checkpoint: self.offset(Checkpoint::Cleaner, &partition),
-        };
-        let mut log = Log::open(self.disk.clone(), partition, topic_id, config, recovery, now)?;
-        log.cleaner_entries = self.cleaner_entries.clone();
-        log.update_high_watermark(recovery.high_watermark);
-        Ok(log)
+            cleaner_checkpoint: self.offset(Checkpoint::Cleaner, partition),
+        }
     }
 
     /// A partition's checkpointed offset as read at startup.

@@ -4,6 +4,7 @@ mod chores;
 mod controller_only;
 mod join;
 pub(crate) mod reload;
+pub(crate) mod repair;
 mod standalone;
 mod start;
 mod stop;

@@ -1,6 +1,6 @@
 //! What startup has found, and what it could not bring back.
 
-use fencepost_engine::ShardCounts;
+use fencepost_engine::{ShardCounts, Space};
 
 use crate::broker::Broker;
 
@@ -31,6 +31,12 @@ impl Broker {
             (false, false) => "unclean",
         };
         Recovered { last_shutdown, partitions: replicas.len(), truncated_bytes: cuts.sum() }
+    }
+
+    /// The room in each online directory, including that of the metadata log.
+    pub fn spaces(&self) -> Vec<Space> {
+        let online = self.node.replicas.directories.iter().filter(|directory| directory.is_online());
+        online.map(|directory| directory.space().clone()).collect()
     }
 
     /// The shards of the group coordinator.

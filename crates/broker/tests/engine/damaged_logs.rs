@@ -209,13 +209,9 @@ fn truncation_is_reported() {
     let mut changed = content.clone();
     changed[2 * batch_bytes - 4] ^= 1;
     let [line] = &said(&changed)[..] else { panic!("one line") };
-    for word in [
-        "ERROR",
-        LOG,
-        &format!("byte {batch_bytes}"),
-        "restore the damaged file",
-        "truncate the file at that byte",
-    ] {
+    for word in
+        ["ERROR", LOG, &format!("byte {batch_bytes}"), "restore the damaged file", "`fencepost repair`"]
+    {
         assert!(line.contains(word), "{line:?} does not contain {word:?}");
     }
     world.disk.restore(&whole);

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
-use fencepost_storage::StorageError;
+use fencepost_storage::{Shortage, StorageError};
 use fencepost_types::{ErrorCode, Uuid};
 
 use super::Replica;
@@ -185,6 +185,13 @@ impl Replica {
     /// [`Self::fail`], except that a lack of disk space or file handles only postpones the chore to its next run.
     pub fn chore_failed(&self, cx: &mut Cx, error: &StorageError) {
         if error.shortage().is_some() { self.set.chore_failed(cx, error) } else { self.fail(cx, error) }
+    }
+
+    /// Marks this replica's directory as full if `error` says so.
+    pub(super) fn note_if_full(&self, error: &StorageError) {
+        if let Some(directory) = self.directory().filter(|_| error.shortage() == Some(Shortage::Space)) {
+            directory.space().note_full();
+        }
     }
 
     /// Goes offline if its directory has failed.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::SeqCst};
 use fencepost_storage::{DirEntry, FutureLog, LogDir, StorageError};
 use fencepost_types::{Nanos, TopicPartition, Uuid};
 
+use super::space::Space;
 use crate::kernel::Cx;
 use crate::kernel::lock::Lock;
 
@@ -19,6 +20,7 @@ pub struct Directory {
     pub log_dir: Arc<LogDir>,
     pub(super) has_failed: AtomicBool,
     is_cordoned: AtomicBool,
+    space: Space,
     pub(super) replica_count: AtomicUsize,
     /// Its entries, kept while replicas are being looked for.
     pub(super) listing: Lock<Option<Arc<[DirEntry]>>>,
@@ -83,6 +85,7 @@ impl Directory {
         Self {
             path,
             position,
+            space: Space::new(Arc::clone(log_dir.disk())),
             log_dir: Arc::new(log_dir),
             has_failed: AtomicBool::new(false),
             is_cordoned: AtomicBool::new(false),
@@ -99,6 +102,11 @@ impl Directory {
     /// Whether it has not failed.
     pub fn is_online(&self) -> bool {
         !self.has_failed.load(SeqCst)
+    }
+
+    /// Whether it has room.
+    pub fn space(&self) -> &Space {
+        &self.space
     }
 
     /// Whether it should get no new replicas.

@@ -155,6 +155,7 @@ impl Replica {
                 return Err(Setback::Truncate(TruncationTarget::BatchStart(base)));
             }
             Err(FollowError::Storage(error)) => {
+                self.note_if_full(&error);
                 let Some(shortage) = error.shortage() else {
                     drop(state);
                     self.fail(cx, &error);

@@ -29,6 +29,7 @@ mod retention;
 pub(crate) mod role;
 mod scan;
 pub(crate) mod set;
+pub(crate) mod space;
 pub(crate) mod traffic;
 pub(crate) mod waits;
 pub(crate) mod writers;
@@ -338,6 +339,7 @@ impl Replica {
 
     fn append_failed(&self, cx: &mut Cx, error: &AppendError) {
         let AppendError::Storage(error) = error else { return };
+        self.note_if_full(error);
         // A shortage leaves the log unchanged, and appends succeed again once it has passed.
         let Some(shortage) = error.shortage() else { return self.fail(cx, error) };
         if !std::mem::replace(&mut self.state.lock().is_short, true) {

@@ -22,16 +22,15 @@ use crate::kernel::deadlines::Lane;
 
 /// What an operator can do about a damaged log.
 const REMEDY: &str = "the partition is offline and its files are unchanged; restore the damaged file from a backup, or delete \
-    the topic; to keep the records before the damage, stop the broker, truncate the file at that byte, delete later segments, and remove \
-    the partition from recovery-point-offset-checkpoint and replication-offset-checkpoint, deleting their .tmp copies";
+    the topic; to keep the records before the damage, stop the broker and run `fencepost repair` with its settings";
 
 /// What happens to a damaged log in a cluster.
 const REPLICATED_REMEDY: &str = "the replica is offline and its files are unchanged; it is copied again as soon as another \
-    replica leads; if none can, see docs/log-directories.md";
+    replica leads; if none can, `fencepost repair` keeps the records before the damage; see docs/log-directories.md";
 
 /// What an operator can do about a log that was not found.
-const MISSING_REMEDY: &str =
-    "the replica is offline; restore its files and restart, or see docs/log-directories.md";
+const MISSING_REMEDY: &str = "the replica is offline; restore its files and restart, or give up its records with \
+    `fencepost repair`; see docs/log-directories.md";
 
 /// A replica to open.
 #[derive(Clone, Debug)]

@@ -10,6 +10,7 @@ mod dump_log;
 mod explain;
 mod migration;
 mod releases;
+mod repair;
 mod saved;
 mod support;
 mod time_search;

@@ -74,7 +74,7 @@ impl Site {
         let missing = checkup
             .missing
             .iter()
-            .map(|it| json!({ "what": it.step.name(), "done": it.done, "total": it.total }));
+            .map(|it| json!({ "what": checkup.name_of(it.step), "done": it.done, "total": it.total }));
         let stalled = checkup
             .stalled
             .iter()

@@ -1,9 +1,10 @@
-//! Whether the server has started, is ready, and is alive. Asking waits for no disk, replica or shard, and nothing runs
-//! between two questions.
+//! Whether the server has started, is ready, and is alive. Asking waits for no replica or shard, and only briefly for
+//! a disk. Nothing runs between two questions.
 //!
 //! Source: operator §10.
 
 mod pulse;
+mod space;
 
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
@@ -14,6 +15,7 @@ use fencepost_config::OFFSETS_TOPIC;
 use crate::clock::Clock;
 use pulse::NetworkThreads;
 pub(crate) use pulse::{Pulse, Pulses};
+use space::Gauge;
 
 /// The health of one server. It exists before the server, so that it can be asked during startup.
 #[derive(Clone, Default)]
@@ -33,6 +35,7 @@ struct Running {
     clock: Clock,
     stall: Duration,
     network: NetworkThreads,
+    gauge: Gauge,
 }
 
 /// Where a server is in its life.
@@ -68,7 +71,7 @@ pub enum Step {
     Metadata,
     /// In a cluster: catching up with the controllers, and registering.
     Registration,
-    /// Opening and recovering the partitions.
+    /// Opening and recovering the partitions. Once the server runs: room for them in every log directory.
     Logs,
     /// Loading `__consumer_offsets`.
     GroupCoordinator,
@@ -139,6 +142,11 @@ pub struct Checkup {
 }
 
 impl Checkup {
+    /// The name of `step` in the probes' JSON.
+    pub(crate) fn name_of(&self, step: Step) -> &'static str {
+        if step == Step::Logs && self.has_started() { "disk_space" } else { step.name() }
+    }
+
     /// Whether startup has finished.
     pub fn has_started(&self) -> bool {
         matches!(self.phase, Phase::Running | Phase::Stopping)
@@ -176,6 +184,7 @@ impl Health {
         }
         checkup.stalled.retain(|(_, in_step)| *in_step > running.stall);
         let (broker, now) = (running.broker.clone(), running.clock.now());
+        let gauge = running.gauge.clone();
         drop(life);
         if checkup.phase == Phase::Stopping {
             checkup.missing.push(not_begun(Step::Listeners));
@@ -189,6 +198,10 @@ impl Health {
             }
             checkup.missing.extend((!broker.has_session(now)).then(|| not_begun(Step::Unfencing)));
             checkup.offline_partitions = broker.damaged_partitions();
+            let spaces = broker.spaces();
+            drop(broker);
+            let (done, total) = (gauge.count_with_room(&spaces), spaces.len());
+            checkup.missing.splice(..0, (done < total).then_some(Missing { step: Step::Logs, done, total }));
         }
         checkup
     }
@@ -222,7 +235,8 @@ impl Health {
     /// Ends startup. The current runtime is the one that serves the clients.
     pub(crate) fn run(&self, broker: &Arc<Broker>, clock: &Clock, stall: Duration) {
         let (broker, clock, network) = (Arc::downgrade(broker), clock.clone(), NetworkThreads::current());
-        self.life().running = Some(Running { since: Instant::now(), broker, clock, stall, network });
+        self.life().running =
+            Some(Running { since: Instant::now(), broker, clock, stall, network, gauge: Gauge::default() });
         self.enter(Phase::Running);
     }
 

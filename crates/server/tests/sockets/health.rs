@@ -2,15 +2,16 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Condvar, Mutex};
 
 use axum::{Extension, Router};
 use fencepost_broker::{Broker, Listener, MarkerPeers, Respond, SyncRound};
-use fencepost_kit::{PATIENCE, SocketClient, requests};
+use fencepost_kit::{PATIENCE, SocketClient, TestDisk, requests};
 use fencepost_protocol::messages::EndTxnRequest;
 use fencepost_server::{Clock, Harness, Hooks, HttpPeer, Server, StartOptions, Storage, settings_from};
-use fencepost_storage::{DirEntry, Disk, DiskFile, DiskLock, DiskResult, MemoryDisk};
-use fencepost_types::Millis;
+use fencepost_storage::{DirEntry, Disk, DiskFile, DiskLock, DiskResult, DiskSpace, MemoryDisk};
+use fencepost_types::{ErrorCode, Millis};
 use rustls::version::TLS13;
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
@@ -27,6 +28,7 @@ struct Gate {
     disk: MemoryDisk,
     closed_at: Mutex<Option<&'static str>>,
     moved: Condvar,
+    usable_bytes: AtomicU64,
 }
 
 impl Gate {
@@ -58,6 +60,10 @@ impl Disk for Gate {
 
     fn rename(&self, from: &str, to: &str) -> DiskResult<()> {
         self.disk.rename(from, to)
+    }
+
+    fn space(&self) -> DiskResult<Option<DiskSpace>> {
+        Ok(Some(DiskSpace { total_bytes: 1 << 30, usable_bytes: self.usable_bytes.load(SeqCst) }))
     }
 }
 
@@ -105,18 +111,25 @@ fn status(address: SocketAddr, path: &str) -> u16 {
 
 impl Stage {
     fn new(host: &str) -> Self {
-        let gate =
-            Arc::new(Gate { disk: MemoryDisk::new(), closed_at: Mutex::new(None), moved: Condvar::new() });
+        let gate = Arc::new(Gate {
+            disk: MemoryDisk::new(),
+            closed_at: Mutex::new(None),
+            moved: Condvar::new(),
+            usable_bytes: AtomicU64::new(1 << 30),
+        });
         let [kafka, admin] = free_ports(host);
         Self { runtime: two_threads(), gate, kafka, admin }
     }
 
     fn start(&self, setting: &str) -> JoinHandle<Server> {
+        self.start_on(setting, self.gate.clone())
+    }
+
+    fn start_on(&self, setting: &str, disk: Arc<dyn Disk>) -> JoinHandle<Server> {
         let file = format!("fencepost.admin.listener={}\n{setting}", self.admin);
         let settings =
             settings_from(&file, [], Vec::new(), None, Storage::Ephemeral, Some(self.kafka.to_string()));
-        let harness =
-            Some(Harness { clock: Clock::start(), disk: self.gate.clone(), hooks: self.gate.clone() });
+        let harness = Some(Harness { clock: Clock::start(), disk, hooks: self.gate.clone() });
         let starting = Server::start_with(settings.unwrap(), StartOptions { harness, ..Default::default() });
         self.runtime.spawn(async { starting.await.unwrap() })
     }
@@ -205,6 +218,33 @@ fn a_stuck_loop_fails_liveness() {
             std::thread::sleep(std::time::Duration::from_millis(60));
             stage.probes() == [200; 3]
         });
+    }
+}
+
+/// A full disk fails readiness until there is room again, which takes no traffic to find out.
+#[test]
+fn a_full_disk_fails_readiness() {
+    let (stage, disk) = (Stage::new("127.0.57.4"), TestDisk::new());
+    let _server = stage.runtime.block_on(stage.start_on("", Arc::new(disk.clone()))).unwrap();
+    let mut client = SocketClient::connect(stage.kafka);
+    assert_eq!((client.create_topic("t", 1), stage.probes()), (0, [200; 3]));
+    disk.faults.set_free_bytes(Some(0));
+    assert_eq!(client.write("t", 0, batch(b"v")), ErrorCode::KafkaStorageError.code());
+    assert_eq!(stage.probes(), [200, 503, 200]);
+    assert_eq!(stage.body()["missing"], json!([{"what": "disk_space", "done": 0, "total": 1}]));
+    disk.faults.set_free_bytes(None);
+    eventually(|| stage.probes() == [200; 3]);
+    assert_eq!(client.write("t", 0, batch(b"v")), 0);
+}
+
+/// A disk that reports hardly any free space fails readiness before a write is refused.
+#[test]
+fn a_full_disk_is_found_without_traffic() {
+    let stage = Stage::new("127.0.57.5");
+    let _server = stage.runtime.block_on(stage.start("")).unwrap();
+    for (usable_bytes, ready) in [(4_096, 503), (1 << 30, 200)] {
+        stage.gate.usable_bytes.store(usable_bytes, SeqCst);
+        eventually(|| stage.probes() == [200, ready, 200]);
     }
 }
 

@@ -100,7 +100,7 @@ fn finish_swaps(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
 }
 
 /// The end offset of a log file. Fails unless the whole file is valid.
-fn end_of_log(disk: &dyn Disk, path: &str, base: Offset) -> Result<Offset, StorageError> {
+pub(super) fn end_of_log(disk: &dyn Disk, path: &str, base: Offset) -> Result<Offset, StorageError> {
     let log = disk.open(path)?;
     let bytes = log.bytes()?;
     let mut walk = Scan::walk(&*log, 0, bytes).within(base, base.plus(SEGMENT_OFFSETS_MAX));

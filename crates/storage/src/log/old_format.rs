@@ -1,5 +1,6 @@
 //! Distinguishes logs written by Kafka before 0.11 from torn logs.
 
+use crate::disk::DiskFile;
 use crate::error::StorageError;
 use crate::segment::Segment;
 
@@ -8,8 +9,13 @@ const OLD_MESSAGE_BYTES_MAX: u32 = 16 * 1024 * 1024;
 
 /// Rejects a segment that begins with a valid message of format 0 or 1. Treating it as torn would destroy its data.
 pub(super) fn refuse_old_format(segment: &Segment) -> Result<(), StorageError> {
+    refuse_old_file(&*segment.log, segment.log_path())
+}
+
+/// [`refuse_old_format`] for a segment that is not open.
+pub(super) fn refuse_old_file(log: &dyn DiskFile, path: &str) -> Result<(), StorageError> {
     const CHECKSUMMED_FROM: usize = 16;
-    let start = segment.log.read(0, CHECKSUMMED_FROM + 1)?;
+    let start = log.read(0, CHECKSUMMED_FROM + 1)?;
     let Some(fields) = start.first_chunk::<{ CHECKSUMMED_FROM + 1 }>() else { return Ok(()) };
     let field = |at: usize| u32::from_be_bytes([fields[at], fields[at + 1], fields[at + 2], fields[at + 3]]);
     let (length, stored, format) = (field(8), field(12), fields[16]);
@@ -17,10 +23,10 @@ pub(super) fn refuse_old_format(segment: &Segment) -> Result<(), StorageError> {
     if !may_be_old {
         return Ok(());
     }
-    let message = segment.log.read(CHECKSUMMED_FROM as u64, length as usize - 4)?;
+    let message = log.read(CHECKSUMMED_FROM as u64, length as usize - 4)?;
     if message.len() == length as usize - 4 && crc32(&message) == stored {
         let problem = format!("message format {format} cannot be read, only format 2");
-        return Err(StorageError::Corrupt { path: segment.log_path().to_owned(), problem });
+        return Err(StorageError::Corrupt { path: path.to_owned(), problem });
     }
     Ok(())
 }

@@ -89,10 +89,15 @@ impl Log {
     /// everything below it was durable, because a crash can otherwise bring back a truncated segment. In the last
     /// segment no gap may extend past `durable_end`: such a jump means a corrupt base offset, unless a leader sent it.
     pub(super) fn gaps_of(&self, at: usize, durable_end: Offset) -> Gaps {
-        let (base, next) = (self.segments[at].base_offset, self.segments.get(at + 1));
+        let next = self.segments.get(at + 1).map(|next| next.base_offset);
+        self.gaps_between(self.segments[at].base_offset, next, durable_end)
+    }
+
+    /// [`Self::gaps_of`] a segment with this base offset, and that of the next.
+    pub(super) fn gaps_between(&self, base: Offset, next: Option<Offset>, durable_end: Offset) -> Gaps {
         let cleaned_end = self.cleaned_end();
         let is_active = next.is_none() && base < durable_end && !self.config.is_replicated;
-        let next_base = next.map(|next| next.base_offset).filter(|next| *next <= durable_end);
+        let next_base = next.filter(|next| *next <= durable_end);
         Gaps {
             cleaned_end: if is_active { cleaned_end.map(|end| end.min(durable_end)) } else { cleaned_end },
             end_bound: next_base.unwrap_or(Offset(base.0.saturating_add(SEGMENT_OFFSETS_MAX))),

@@ -181,7 +181,7 @@ impl Log {
     }
 
     /// Whether a cleaner may have left a gap that ends at `base`.
-    fn may_be_cleaned(&self, base: Offset) -> bool {
+    pub(super) fn may_be_cleaned(&self, base: Offset) -> bool {
         self.cleaner_checkpoint.map_or(self.config.cleanup_policy.compact, |clean_end| base <= clean_end)
     }
 

@@ -13,6 +13,8 @@ mod found;
 mod search;
 mod wire;
 
+pub(crate) use found::last_image;
+
 use std::sync::Arc;
 
 use fencepost_engine::{Cx, Lane, Lock, Outage};

@@ -1,0 +1,254 @@
+//! `fencepost repair`: finds and cuts the damage in the logs of a stopped broker (decision 72).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use fencepost_config::{BrokerConfig, ConfigView, TRANSACTION_STATE_TOPIC, TopicConfig};
+use fencepost_coordinator::Record;
+use fencepost_metadata::Image;
+use fencepost_records::Batch;
+use fencepost_storage::{
+    ExpectedLog, LogConfig, LogDir, Losses, Salvage, StorageError, for_each_intact_batch,
+};
+use fencepost_transaction::TransactionRecord;
+use fencepost_types::{Now, ProducerId, TopicPartition};
+
+use crate::cluster::metadata_log::{CheckedLog, format};
+use crate::cluster::observer::last_image;
+use crate::directories::startup::{Disks, LogDisk};
+use crate::settings::{BrokerSettings, log_config};
+use crate::start_error::StartError;
+
+/// The most transactional ids that are listed for a cut in `__transaction_state`.
+const REVERTED_IDS_LISTED_MAX: usize = 1_000;
+
+/// The damaged logs of a broker. Its directories stay locked until this is dropped.
+pub struct Repair {
+    /// The logs that [`Self::run`] repairs, ordered by name.
+    pub damaged: Vec<DamagedLog>,
+    /// The logs and directories that could not be checked, each with the reason.
+    pub unchecked: Vec<String>,
+    /// The number of logs that were checked.
+    pub checked: usize,
+    /// The transactional ids of the producers that a cut touches, as far as this broker has them.
+    pub transactional_ids: BTreeMap<ProducerId, Arc<str>>,
+    directories: Vec<Directory>,
+}
+
+/// A damaged log.
+pub struct DamagedLog {
+    /// The path of its log directory.
+    pub directory: String,
+    /// For `__transaction_state`: the transactional ids whose newest readable state is cut.
+    pub reverted_ids: BTreeSet<Arc<str>>,
+    /// Where the removed files are after [`Repair::run`], if there are any.
+    pub kept_in: Option<String>,
+    salvage: Salvage,
+}
+
+struct Directory {
+    path: String,
+    log_dir: LogDir,
+    partitions: BTreeSet<TopicPartition>,
+}
+
+impl DamagedLog {
+    /// Topic and partition.
+    pub fn partition(&self) -> &TopicPartition {
+        &self.salvage.expected.partition
+    }
+
+    /// The first thing that is wrong, with its file.
+    pub fn problem(&self) -> &str {
+        &self.salvage.problem
+    }
+
+    /// What it loses.
+    pub fn losses(&self) -> &Losses {
+        &self.salvage.losses
+    }
+}
+
+impl Repair {
+    /// Locks the directories and reads the logs in `only`, or all if that is empty. It changes none of them.
+    ///
+    /// Errors: a directory is locked or belongs to another node; the metadata log is damaged; this broker has no replica of
+    /// a partition in `only`.
+    pub fn plan(
+        disks: &Disks,
+        settings: &BrokerSettings,
+        only: &[TopicPartition],
+        random: &dyn Fn() -> u128,
+    ) -> Result<Self, StartError> {
+        let (node_id, is_standalone) = (settings.node_id, settings.statics.is_standalone());
+        let first =
+            format::look(Arc::clone(&disks.metadata), settings.cluster_id.as_deref(), node_id, random)?;
+        let image = if is_standalone {
+            CheckedLog::of(&first, settings)?.image().clone()
+        } else {
+            last_image(&first, node_id)?
+        };
+        let mut repair = Self::lock(disks, settings, first, random)?;
+        let has_every_directory = repair.unchecked.is_empty();
+        let mut names: BTreeSet<TopicPartition> = only.iter().cloned().collect();
+        if only.is_empty() {
+            for Directory { log_dir, partitions, .. } in &repair.directories {
+                names.extend(partitions.iter().chain(log_dir.remembered()).cloned());
+            }
+        }
+        for name in names {
+            match expected(&image, settings, &name) {
+                Some(expected) => repair.check(expected, has_every_directory),
+                // Startup sets such a directory aside.
+                None if only.is_empty() => {}
+                None => return Err(StartError::Setting(format!("this broker has no replica of {name}"))),
+            }
+        }
+        repair.find_transactional_ids();
+        Ok(repair)
+    }
+
+    /// Repairs the damaged logs. Their directories lose the clean-shutdown file, so that in a cluster this broker does not
+    /// claim to have all its records.
+    ///
+    /// Errors: a disk fails or is full. Nothing is lost then, and a new plan continues the work.
+    pub fn run(&mut self, now: Now, random: &dyn Fn() -> u128) -> Result<(), StartError> {
+        for Directory { path, log_dir, .. } in &mut self.directories {
+            let failed = |error: StorageError| StartError::Directory {
+                path: path.clone(),
+                problem: error.to_string(),
+            };
+            let mut own = self.damaged.iter_mut().filter(|log| log.directory == *path).peekable();
+            if own.peek().is_some() {
+                log_dir.take_over().map_err(failed)?;
+            }
+            for log in own {
+                let kept_in = log_dir.salvage(&log.salvage, random(), now).map_err(failed)?;
+                log.kept_in = kept_in.map(|kept_in| format!("{path}/{kept_in}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn lock(
+        disks: &Disks,
+        settings: &BrokerSettings,
+        first: LogDir,
+        random: &dyn Fn() -> u128,
+    ) -> Result<Self, StartError> {
+        let cluster_id = first.meta().cluster_id.clone();
+        let mut directories = vec![Directory::new(&settings.log_dir_path, first)?];
+        let mut unchecked = Vec::new();
+        for entry in &disks.log_dirs {
+            let LogDisk::Own(path, disk) = entry else { continue };
+            let disk = disk.clone().map_err(StorageError::from);
+            match disk.and_then(|disk| format::look(disk, Some(&cluster_id), settings.node_id, random)) {
+                Ok(log_dir) if log_dir.is_new() => {
+                    unchecked.push(format!("{path}: it has no meta.properties"))
+                }
+                Ok(log_dir) => directories.push(Directory::new(path, log_dir)?),
+                Err(error) => unchecked.push(format!("{path}: {error}")),
+            }
+        }
+        Ok(Self {
+            damaged: Vec::new(),
+            unchecked,
+            checked: 0,
+            transactional_ids: BTreeMap::new(),
+            directories,
+        })
+    }
+
+    fn check(&mut self, expected: ExpectedLog, has_every_directory: bool) {
+        let name = expected.partition.clone();
+        let mut homes = self.directories.iter().filter(|it| it.partitions.contains(&name));
+        let home = match (homes.next(), homes.next()) {
+            (Some(one), Some(other)) => {
+                let (one, other) = (&one.path, &other.path);
+                return self
+                    .unchecked
+                    .push(format!("{name}: both {one} and {other} have it; remove the outdated copy"));
+            }
+            (Some(only), None) => Some(only),
+            (None, _) if !has_every_directory => {
+                return self
+                    .unchecked
+                    .push(format!("{name}: it may be in a log directory that cannot be read"));
+            }
+            (None, _) => self.directories.iter().find(|it| it.log_dir.remembers_data(&name)),
+        };
+        let mut reverted_ids = BTreeSet::new();
+        let mut visit_cut = |batch: &Batch| {
+            if &*name.topic == TRANSACTION_STATE_TOPIC {
+                let room = REVERTED_IDS_LISTED_MAX.saturating_sub(reverted_ids.len());
+                reverted_ids
+                    .extend(transaction_records(batch).map(|record| record.transactional_id).take(room));
+            }
+        };
+        if let Some(home) = home {
+            match home.log_dir.plan_salvage(expected, &mut visit_cut) {
+                Ok(None) => {}
+                Ok(Some(salvage)) => {
+                    self.damaged.push(DamagedLog {
+                        directory: home.path.clone(),
+                        reverted_ids,
+                        kept_in: None,
+                        salvage,
+                    });
+                }
+                Err(error) => return self.unchecked.push(format!("{name}: {error}")),
+            }
+        }
+        self.checked += 1;
+    }
+
+    fn find_transactional_ids(&mut self) {
+        let touched = self.damaged.iter().flat_map(|log| &log.losses().transactions);
+        let wanted: BTreeSet<ProducerId> = touched.map(|txn| txn.producer_id).collect();
+        let mut visit = |batch: &Batch| {
+            for TransactionRecord { transactional_id, value } in transaction_records(batch) {
+                if let Some(producer_id) = value.map(|it| it.txn.producer_id).filter(|id| wanted.contains(id))
+                {
+                    self.transactional_ids.insert(producer_id, transactional_id);
+                }
+            }
+        };
+        for Directory { log_dir, partitions, .. } in self.directories.iter().filter(|_| !wanted.is_empty()) {
+            for name in partitions.iter().filter(|name| &*name.topic == TRANSACTION_STATE_TOPIC) {
+                // The ids only label the producers, so a log that cannot be read must not stop the repair of another.
+                let _unnamed = for_each_intact_batch(&**log_dir.disk(), name, &mut visit);
+            }
+        }
+    }
+}
+
+impl Directory {
+    fn new(path: &str, log_dir: LogDir) -> Result<Self, StorageError> {
+        let partitions = log_dir.partitions()?.into_iter().map(|found| found.partition).collect();
+        Ok(Self { path: path.to_owned(), log_dir, partitions })
+    }
+}
+
+/// `None` unless `image` assigns the partition to this broker.
+fn expected(image: &Image, settings: &BrokerSettings, name: &TopicPartition) -> Option<ExpectedLog> {
+    let topic = image.topic_by_name(&name.topic)?;
+    let partition =
+        topic.partitions.get(&name.partition).filter(|it| it.replicas.contains(&settings.node_id))?;
+    let view = ConfigView { statics: &settings.statics, configs: image.configs(), node_id: settings.node_id };
+    let expiration_ms = BrokerConfig::resolve(view).producer_id_expiration_ms.into();
+    let is_replicated = !settings.statics.is_standalone();
+    Some(ExpectedLog {
+        partition: name.clone(),
+        topic_id: topic.id,
+        leader_epoch: (!is_replicated).then_some(partition.leader_epoch),
+        config: LogConfig {
+            is_replicated,
+            ..log_config(&TopicConfig::resolve(view, &name.topic), expiration_ms)
+        },
+    })
+}
+
+fn transaction_records(batch: &Batch) -> impl Iterator<Item = TransactionRecord> {
+    let records = batch.records().into_iter().flatten().map_while(Result::ok);
+    records.filter_map(|record| TransactionRecord::decode(record.key.as_ref(), record.value.as_ref()).ok()?)
+}

@@ -1,0 +1,59 @@
+//! `fencepost repair` on the directory of a stopped broker.
+
+use std::fs;
+
+use fencepost_testkit::TestBroker;
+use serde_json::json;
+
+use crate::support::{Broker, column, run};
+
+/// An offline partition is back after one command, which says beforehand what goes and keeps it.
+/// Covers: damage/repair
+#[test]
+fn an_offline_partition_is_served_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = Broker(TestBroker::builder().data(directory.path()).topic("orders", 1).start().unwrap());
+    let repair = |arguments: &str| run(&format!("repair --data {:?} -o json {arguments}", directory.path()));
+    broker.ok("produce orders kept");
+    broker.ok("produce orders first --transactional-id till-1");
+    broker.ok("produce orders damaged");
+    broker.ok("produce orders second --transactional-id till-2 --end abort");
+    broker.ok("wait lso orders/0");
+    repair("--yes").fails(1, "held by another process");
+    broker.stop().unwrap();
+    assert_eq!(repair("").data()["partitions"], json!([]));
+
+    let log = directory.path().join("orders-0/00000000000000000000.log");
+    let mut bytes = fs::read(&log).unwrap();
+    let position = bytes.windows(7).position(|window| window == b"damaged").unwrap();
+    bytes[position] ^= 1;
+    fs::write(&log, &bytes).unwrap();
+    broker.restart().unwrap();
+    assert_eq!(broker.json("health")["offline_partitions"], 1);
+    broker.stop().unwrap();
+
+    repair("payments/0").fails(1, "no replica of payments-0");
+    repair("").fails(2, "orders/0 loses offsets 3 to 5");
+    let planned = repair("--dry-run").data();
+    let cut = &planned["partitions"][0];
+    assert_eq!(json!([planned["repaired"], cut["first_offset"], cut["last_offset"]]), json!([false, 3, 5]));
+    assert_eq!(column(&planned["transactions"], "transactional_id"), json!(["till-2"]));
+    assert_eq!(column(&planned["transactions"], "marker_cut"), json!(["abort"]));
+    assert_eq!(fs::read(&log).unwrap(), bytes);
+
+    let repaired = repair("orders/0 --yes").data();
+    let kept_in = repaired["partitions"][0]["kept_in"].as_str().unwrap();
+    assert_eq!(fs::read(format!("{kept_in}/00000000000000000000.log")).unwrap(), bytes);
+    broker.restart().unwrap();
+    broker.ok("produce orders next");
+    assert_eq!(broker.ok("consume orders --exit"), "kept\nfirst\nnext\n");
+}
+
+/// A wrong path is an error, and is not created.
+#[test]
+fn a_missing_directory_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let missing = directory.path().join("data");
+    run(&format!("repair --data {missing:?} --dry-run")).fails(1, "no meta.properties");
+    assert!(!missing.exists());
+}

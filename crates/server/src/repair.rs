@@ -1,0 +1,30 @@
+//! Repairing the logs of a stopped broker on the real disk.
+
+use fencepost_broker::{Edge, Repair};
+use fencepost_types::TopicPartition;
+
+use crate::clock::Clock;
+use crate::configuration::{ServerSettings, Storage};
+use crate::directories::open_disks;
+use crate::edge::RealEdge;
+use crate::error::ServerError;
+use crate::health::Health;
+
+/// Runs [`Repair::plan`] on the directories of `settings`, for the partitions given by topic and index or else for all.
+pub fn plan_repair(settings: &ServerSettings, only: &[(String, i32)]) -> Result<Repair, ServerError> {
+    // Opening a disk would create the directory.
+    if !matches!(&settings.storage, Storage::Directory(path) if path.join("meta.properties").exists()) {
+        let path = settings.broker.log_dir_path.clone();
+        return Err(ServerError::Data { path, text: "it has no meta.properties".to_owned() });
+    }
+    let only: Vec<_> =
+        only.iter().map(|(topic, index)| TopicPartition::new(topic.as_str(), *index)).collect();
+    let edge = RealEdge::new(Health::default(), None, None)?;
+    Ok(Repair::plan(&open_disks(settings, false)?, &settings.broker, &only, &|| edge.random())?)
+}
+
+/// Runs [`Repair::run`].
+pub fn run_repair(repair: &mut Repair) -> Result<(), ServerError> {
+    let edge = RealEdge::new(Health::default(), None, None)?;
+    Ok(repair.run(Clock::start().now(), &|| edge.random())?)
+}

@@ -1,0 +1,148 @@
+//! The offsets and transactions that a cut removes.
+
+use std::collections::BTreeMap;
+
+use fencepost_partition::BatchContent;
+use fencepost_records::Batch;
+use fencepost_types::{Offset, ProducerId, TransactionResult};
+
+use super::sources::Sources;
+use super::survey::Survey;
+use crate::disk::DiskResult;
+use crate::file_name::{FileKind, FileStage};
+use crate::log::{Log, Recovery, read_snapshot};
+use crate::scan::facts_of;
+
+/// The most transactions that are listed although they go entirely. One that begins before the cut is always listed.
+const REMOVED_TXNS_LISTED_MAX: usize = 1_000;
+
+/// What a cut removes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Losses {
+    /// The first offset that goes, which the next record gets.
+    pub first_offset: Offset,
+    /// The offset after the last one that goes, as far as checkpoints and intact batches tell.
+    pub end_offset: Offset,
+    /// The bytes of batches that go.
+    pub bytes: u64,
+    /// The transactions that are open at the cut or begin after it, by first offset.
+    pub transactions: Vec<CutTxn>,
+    /// How many more go entirely.
+    pub unlisted_transactions: u64,
+}
+
+/// A transaction that a cut touches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CutTxn {
+    /// Its producer.
+    pub producer_id: ProducerId,
+    /// Its first offset. If that is below the cut, the transaction is open afterwards.
+    pub first_offset: Offset,
+    /// Its readable records that go.
+    pub records: u64,
+    /// Its producer's next readable marker. A damaged one may precede that.
+    pub marker: Option<TransactionResult>,
+}
+
+impl Losses {
+    pub(super) fn of(
+        log: &Log,
+        sources: &Sources,
+        survey: &Survey,
+        recovery: Recovery,
+        visit_cut: &mut dyn FnMut(&Batch),
+    ) -> DiskResult<Self> {
+        let first_offset = survey.end_offset;
+        let mut losses = Self { first_offset, end_offset: first_offset, ..Self::default() };
+        if !survey.is_cut {
+            return Ok(losses);
+        }
+        let cut = survey.last.map_or((survey.first, 0), |last| (last.segment, last.batch.end()));
+        let (from, mut open) = open_at_snapshot(log, sources, first_offset)?;
+        let mut read_end = first_offset;
+        let segments = sources.segments.iter().enumerate().skip(survey.first);
+        let before_snapshot =
+            |at: usize| sources.segments.get(at + 1).is_some_and(|next| next.base_offset <= from);
+        for (at, source) in segments.filter(|(at, _)| *at >= cut.0 || !before_snapshot(*at)) {
+            if at >= cut.0 {
+                losses.bytes += source.bytes - if at == cut.0 { cut.1 } else { 0 };
+                read_end = read_end.max(source.base_offset);
+            }
+            source.for_each_intact(&mut |position, batch| {
+                let (header, is_cut) = (batch.header(), (at, position) >= cut);
+                if is_cut {
+                    // The damage may be the base offset of the first batch that goes.
+                    let base_offset = if (at, position) == cut { first_offset } else { header.base_offset };
+                    read_end = base_offset.plus(i64::from(header.last_offset_delta) + 1);
+                    visit_cut(batch);
+                    losses.take(&mut open, batch, Some(base_offset.max(first_offset)));
+                } else if header.base_offset >= from {
+                    losses.take(&mut open, batch, None);
+                }
+            })?;
+        }
+        open.into_values().for_each(|txn| losses.list(txn));
+        losses.transactions.sort_by_key(|txn| txn.first_offset);
+        losses.end_offset =
+            first_offset.max(read_end).max(recovery.recovery_point).max(recovery.high_watermark);
+        Ok(losses)
+    }
+
+    /// Follows the transactions through one batch. `cut_at` is its offset if it goes.
+    fn take(&mut self, open: &mut BTreeMap<ProducerId, CutTxn>, batch: &Batch, cut_at: Option<Offset>) {
+        let facts = facts_of(batch);
+        match facts.content {
+            BatchContent::Data if facts.is_transactional => {
+                let begun = CutTxn::begun(facts.producer_id, cut_at.unwrap_or(facts.base_offset));
+                let txn = open.entry(facts.producer_id).or_insert(begun);
+                txn.records += cut_at.map_or(0, |_| batch.header().record_count.max(0) as u64);
+            }
+            BatchContent::Marker(marker) => {
+                let ended = open.remove(&facts.producer_id);
+                // Without readable records, the marker is all that shows a transaction in the damaged bytes.
+                if let Some(offset) = cut_at {
+                    let txn = ended.unwrap_or(CutTxn::begun(facts.producer_id, offset));
+                    self.list(CutTxn { marker: Some(marker.result), ..txn });
+                }
+            }
+            BatchContent::Data | BatchContent::OtherControl => {}
+        }
+    }
+
+    fn list(&mut self, txn: CutTxn) {
+        if txn.first_offset < self.first_offset || self.transactions.len() < REMOVED_TXNS_LISTED_MAX {
+            self.transactions.push(txn);
+        } else {
+            self.unlisted_transactions += 1;
+        }
+    }
+}
+
+impl CutTxn {
+    fn begun(producer_id: ProducerId, first_offset: Offset) -> Self {
+        Self { producer_id, first_offset, records: 0, marker: None }
+    }
+}
+
+/// The offset of the newest readable snapshot up to `end`, and the transactions that are open in it.
+fn open_at_snapshot(
+    log: &Log,
+    sources: &Sources,
+    end: Offset,
+) -> DiskResult<(Offset, BTreeMap<ProducerId, CutTxn>)> {
+    for (_, file) in sources.files.iter().rev() {
+        if file.kind == FileKind::Snapshot
+            && file.stage == FileStage::Live
+            && file.offset <= end
+            && let Some(snapshot) = read_snapshot(&*log.disk, &log.directory, file.offset)?
+        {
+            let open = snapshot.entries.iter().filter(|entry| entry.current_txn_first_offset >= Offset(0));
+            let open =
+                open.map(|it| (it.producer_id, CutTxn::begun(it.producer_id, it.current_txn_first_offset)));
+            return Ok((file.offset, open.collect()));
+        }
+    }
+    Ok((Offset(0), BTreeMap::new()))
+}

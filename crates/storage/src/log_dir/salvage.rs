@@ -1,0 +1,45 @@
+//! The log directory's part in a [`Salvage`]: the checkpoints before it and after it.
+
+use fencepost_records::Batch;
+use fencepost_types::Now;
+
+use super::{Checkpoint, LogDir, LogOffsets};
+use crate::error::StorageError;
+use crate::log::{ExpectedLog, Salvage};
+
+impl LogDir {
+    /// Checks every batch of a log without changing a file; `None` if it has no damage. Each intact batch that would be cut
+    /// is passed to `visit_cut`.
+    ///
+    /// Errors: a read fails, or the log is in a format that cannot be checked.
+    pub fn plan_salvage(
+        &self,
+        expected: ExpectedLog,
+        visit_cut: &mut dyn FnMut(&Batch),
+    ) -> Result<Option<Salvage>, StorageError> {
+        let recovery = self.recovery_of(&expected.partition);
+        Salvage::plan(&self.disk, expected, recovery, visit_cut)
+    }
+
+    /// Carries out a plan, after [`Self::take_over`]. Returns the directory that keeps what was cut, if anything was.
+    /// `unique` is 128 random bits.
+    ///
+    /// Errors: the disk fails or is full. Nothing is lost then, and a new plan continues the work.
+    pub fn salvage(
+        &mut self,
+        salvage: &Salvage,
+        unique: u128,
+        now: Now,
+    ) -> Result<Option<String>, StorageError> {
+        let (log, kept_in) = salvage.run(&self.disk, unique, now)?;
+        let mut offsets = LogOffsets::default();
+        offsets.add(&log);
+        for (checkpoint, entries) in &mut self.checkpoints {
+            entries.remove(log.partition());
+            entries.append(offsets.of_mut(*checkpoint));
+            offsets.of_mut(*checkpoint).clone_from(entries);
+        }
+        self.write_checkpoints(&Checkpoint::ALL, || Ok(offsets))?;
+        Ok(kept_in)
+    }
+}
