@@ -8,8 +8,8 @@ use common::*;
 use fencepost_kit::{Rng, TestDisk};
 use fencepost_records::{AppendOrigin, AppendRules, Batch, validate};
 use fencepost_storage::{
-    Checkpoint, Disk, ExpectedLog, Log, LogConfig, LogDir, LogOffsets, Losses, MarkerAppend, MetaProperties,
-    Salvage, StorageError,
+    Checkpoint, DirEntry, Disk, DiskFile, DiskLock, DiskResult, ExpectedLog, Log, LogConfig, LogDir,
+    LogOffsets, Losses, MarkerAppend, MetaProperties, Salvage, StorageError,
 };
 use fencepost_types::{
     BrokerId, CoordinatorEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TransactionResult,
@@ -72,7 +72,7 @@ impl Stopped {
 
     fn look(&self) -> Result<LogDir, StorageError> {
         let meta = MetaProperties::new("AAAAAAAAAAAAAAAAAAAAAQ", BrokerId(1), Uuid::from_u128(1));
-        LogDir::look(Arc::new(self.disk.clone()), meta)
+        LogDir::look(Arc::new(Moving(self.disk.clone())), meta)
     }
 
     fn open(&self) -> Result<(LogDir, Log), StorageError> {
@@ -137,6 +137,34 @@ impl Stopped {
         let before = &self.written[(offset - offset % 5) as usize..offset as usize];
         let position: usize = before.iter().map(|batch| batch.bytes().len()).sum();
         self.disk.flip_bits(&segment(offset - offset % 5), position + byte, mask);
+    }
+}
+
+/// A test disk renames only within a directory. This one moves a file so that a crash keeps at least one of its names.
+#[derive(Debug)]
+struct Moving(TestDisk);
+
+macro_rules! passed_on {
+    ($($name:ident -> $result:ty),*) => {
+        $(fn $name(&self, path: &str) -> DiskResult<$result> {
+            self.0.$name(path)
+        })*
+    };
+}
+
+impl Disk for Moving {
+    passed_on!(open -> Arc<dyn DiskFile>, create -> Arc<dyn DiskFile>, list -> Vec<DirEntry>);
+    passed_on!(remove -> (), remove_dir -> (), create_dir -> (), sync_dir -> (), lock -> Box<dyn DiskLock>);
+
+    fn rename(&self, from: &str, to: &str) -> DiskResult<()> {
+        let Some((directory, _)) = to.rsplit_once('/').filter(|(it, _)| !from.starts_with(it)) else {
+            return self.0.rename(from, to);
+        };
+        let moved = self.0.create(to)?;
+        moved.write_at(0, &[&self.0.content(from)])?;
+        moved.sync()?;
+        self.0.sync_dir(directory)?;
+        self.0.remove(from)
     }
 }
 
@@ -277,7 +305,7 @@ fn an_interrupted_repair_can_be_repeated() {
         let stopped = Stopped::new();
         stopped.flip(12, RECORD_BYTE, 1);
         let logs = stopped.contents(".log");
-        stopped.disk.faults.power_off_at(stopped.disk.faults.calls() + calls, calls % 2 == 0);
+        stopped.disk.faults.power_off_at(calls + 1, calls % 2 == 0);
         let is_done = stopped.try_repair(1).is_ok();
         stopped.disk.crash(calls);
         stopped.disk.faults.power_on();
