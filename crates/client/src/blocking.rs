@@ -8,9 +8,8 @@ use fencepost_protocol::Request;
 use fencepost_types::{Millis, Offset, TopicPartition, TransactionResult, TransactionVersion};
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use crate::committed::{CommittedRecord, committed, partition_answer};
 use crate::producer::{self, Delivery, Producer};
-use crate::requests::{FETCH_VERSION, Identity, fetch_committed};
+use crate::requests::Identity;
 use crate::{Apis, ClientError, Cluster, Config, Encoded, Link, Target};
 
 /// How to connect.
@@ -136,26 +135,6 @@ impl TransactionalProducer {
     /// See [`Producer::end`].
     pub fn end(&mut self, result: TransactionResult) -> Result<(), ClientError> {
         self.connection.driver.wait(self.producer.end(result))
-    }
-}
-
-/// Reads a partition from `from` to the current last stable offset. Returns the records and the next fetch
-/// offset.
-pub fn read_committed(
-    connection: &mut Connection,
-    partition: &TopicPartition,
-    from: Offset,
-) -> Result<(Vec<CommittedRecord>, Offset), ClientError> {
-    let (mut records, mut at) = (Vec::new(), from);
-    loop {
-        let response = connection.call_up_to(FETCH_VERSION, &fetch_committed(partition, at, 0))?;
-        let answer = partition_answer(&response)?;
-        let next = committed(answer, at, &mut records)
-            .map_err(|source| ClientError::Records { partition: partition.to_string(), source })?;
-        if next == at {
-            return Ok((records, at));
-        }
-        at = next;
     }
 }
 

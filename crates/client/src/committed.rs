@@ -9,11 +9,10 @@ use fencepost_protocol::ApiKey;
 use fencepost_protocol::messages::FetchResponse;
 use fencepost_protocol::messages::fetch_response::Partitions;
 use fencepost_records::{Batch, BatchError, BatchHeader, Batches, EndTxnMarker, Record, RecordError};
-use fencepost_types::{Millis, Offset};
+use fencepost_types::{Millis, Offset, TopicPartition};
 
-use crate::ClientError;
-pub use crate::blocking::read_committed;
-use crate::requests::code;
+use crate::requests::{FETCH_VERSION, code, fetch_committed};
+use crate::{ClientError, Connection};
 
 /// The most headers of one record. A header can take two bytes in a batch, but hundreds as JSON.
 const HEADERS_MAX: usize = 100_000;
@@ -27,6 +26,26 @@ pub struct CommittedRecord {
     pub key: Option<Bytes>,
     /// `None` is null.
     pub value: Option<Bytes>,
+}
+
+/// Reads a partition from `from` to the current last stable offset. Returns the records and the next fetch
+/// offset.
+pub fn read_committed(
+    connection: &mut Connection,
+    partition: &TopicPartition,
+    from: Offset,
+) -> Result<(Vec<CommittedRecord>, Offset), ClientError> {
+    let (mut records, mut at) = (Vec::new(), from);
+    loop {
+        let response = connection.call_up_to(FETCH_VERSION, &fetch_committed(partition, at, 0))?;
+        let answer = partition_answer(&response)?;
+        let next = committed(answer, at, &mut records)
+            .map_err(|source| ClientError::Records { partition: partition.to_string(), source })?;
+        if next == at {
+            return Ok((records, at));
+        }
+        at = next;
+    }
 }
 
 /// The only partition in a Fetch response. Errors: the top-level or the partition's error code.

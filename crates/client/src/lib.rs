@@ -36,9 +36,9 @@ pub mod requests;
 mod time_search;
 
 pub use apis::{Apis, usual_version};
-pub use blocking::{Connection, Options, TransactionalProducer, read_committed};
+pub use blocking::{Connection, Options, TransactionalProducer};
 pub use cluster::{Cluster, Coordinator, Node, Target};
-pub use committed::CommittedRecord;
+pub use committed::{CommittedRecord, read_committed};
 pub use config::{Config, Sasl, TlsConfig};
 pub use connector::{Connecting, Connector, Resolving, Stream};
 pub use error::{ClientError, ErrorKind};
