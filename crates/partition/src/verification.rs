@@ -125,13 +125,16 @@ impl ProducerStates {
     /// Removes the verification entry when transactional data or a marker is appended. The exception is a version 2
     /// marker with the entry's own epoch, which belongs to the previous transaction (KAFKA-18654,
     /// producer-state trap 19).
+    ///
+    /// Differs from Kafka: a repeated marker of an even earlier transaction leaves the entry too. Otherwise the producer
+    /// would get a fatal error for it.
     pub(crate) fn end_verification(&mut self, facts: &BatchFacts) {
         let is_marker = match facts.content {
             BatchContent::Marker(_) => true,
             BatchContent::Data | BatchContent::OtherControl => false,
         };
         let is_for_next = self.verifications.get(&facts.producer_id).is_some_and(|entry| {
-            is_marker && entry.supports_epoch_bump && entry.producer_epoch == facts.producer_epoch
+            is_marker && entry.supports_epoch_bump && entry.producer_epoch >= facts.producer_epoch
         });
         if !is_for_next {
             self.verifications.remove(&facts.producer_id);

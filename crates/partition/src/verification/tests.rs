@@ -141,3 +141,12 @@ fn a_plain_batch_spares_the_verification() {
     replica.produce(crate::testing::data(1, 0, 0, 1)).unwrap();
     assert_eq!(replica.produce_with(txn(1, 0, 1, 1), guard), Ok(1));
 }
+
+/// A repeated marker of an earlier version 2 transaction ends nothing, so it does not fail the batch that is being verified.
+#[test]
+fn an_old_marker_spares_the_verification() {
+    let mut replica = Replica::new();
+    let guard = replica.verify(&txn(1, 5, 0, 1), true).unwrap();
+    replica.mark(commit(1, 3, 0), Some(2)).unwrap();
+    assert_eq!(replica.produce_with(txn(1, 5, 0, 1), guard), Ok(1));
+}
