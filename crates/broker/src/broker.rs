@@ -23,6 +23,7 @@ use crate::cluster::appliers::Publisher;
 use crate::cluster::controller::embedded::EmbeddedController;
 use crate::cluster::logins::jwks::JwksSource;
 use crate::cluster::membership::Membership;
+use crate::cluster::session::Lease;
 use crate::cluster::source::MetadataSource;
 use crate::probe::{RequestProbe, TxnProbe};
 use crate::quotas::QuotaKind;
@@ -231,10 +232,18 @@ impl Broker {
         self.membership.rejection()
     }
 
-    /// Whether this broker is unfenced, and has heard from the controller recently enough to take writes.
+    /// Whether this broker is unfenced, and has heard from the controller or from followers recently enough to take writes.
     pub fn has_session(&self, now: Now) -> bool {
         let cluster = &self.node.cluster;
-        cluster.session.accepts_writes(now.mono, 1) && cluster.borrow_image().is_alive(cluster.node_id)
+        let is_followed = |replica: &Arc<fencepost_engine::Replica>| {
+            replica.with(|state| state.is_followed(now.mono, cluster.followed_for_ms())) == Ok(true)
+        };
+        let takes_writes = match cluster.session.lease(now.mono, 1) {
+            Lease::Valid => true,
+            Lease::Lapsed => self.node.replicas.all().iter().any(is_followed),
+            Lease::Revoked => false,
+        };
+        takes_writes && cluster.borrow_image().is_alive(cluster.node_id)
     }
 }
 

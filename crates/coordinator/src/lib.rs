@@ -22,10 +22,14 @@
 
 extern crate alloc;
 
+mod unacknowledged;
+
 use alloc::vec::Vec;
 use bytes::Bytes;
 use fencepost_types::wire::DecodeError;
 use fencepost_types::{Deadline, ErrorCode, Now, Offset, ProducerEpoch, ProducerId, TransactionResult};
+
+pub use unacknowledged::Unacknowledged;
 
 /// Identifies a parked request within a shard. The engine assigns tokens and maps them to the waiting callers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -64,6 +68,17 @@ pub trait Shard {
     /// records ignore it.
     fn replay_marker(&mut self, at: LogPosition, result: TransactionResult) {
         let _ = (at, result);
+    }
+
+    /// Called before the [`Shard::replay`] of a record that a successor may lack. Reads must not show the record until the
+    /// high watermark has reached `end_offset`, the end of its batch.
+    fn hold_back(&mut self, end_offset: Offset, record: &Self::Record) {
+        let _ = (end_offset, record);
+    }
+
+    /// Lets reads show the records that were [held back](Shard::hold_back) and are below `high_watermark`.
+    fn acknowledged(&mut self, high_watermark: Offset) {
+        let _ = high_watermark;
     }
 
     /// Applies a change to the soft state, after the decision's records have been appended and replayed.

@@ -16,7 +16,8 @@
 //! - E1: no lock is held over a wait or a continuation. Code under a lock pushes a task to the [`Cx`], and may notify
 //!   the [`Edge`]. A sync round holds no lock; only rare operations, such as truncating a failed write or closing a
 //!   log, sync under the replica's lock.
-//! - E2: a reply waits until the high watermark has passed everything that it depends on.
+//! - E2: a reply waits until the high watermark has passed everything that it depends on. A read shows only what it has
+//!   passed. A final answer that wrote nothing also waits until the followers have confirmed the leadership.
 //! - E3: a wait ends with its [`Tenure`], and a shard appends only in the tenure in which it was loaded.
 //! - E4: nothing polls or sleeps. Conditions wake tasks, and deadlines sit in the queue of their [`Lane`].
 //! - E5: a shard's lock, or a log directory's checkpoint lock and then a future log's, is taken before a replica's. The
@@ -33,6 +34,7 @@ pub use fencepost_partition::PartitionState;
 pub use hosting::ask::{Ask, AskError, OnReply, Submission};
 pub use hosting::cell::{ShardCell, ShardHost};
 pub use hosting::load::{ShardLog, load};
+pub use hosting::reads::Freshness;
 pub use hosting::shards::{ShardCounts, Shards};
 pub use kernel::deadlines::{DeadlineKey, Lane};
 pub use kernel::edge::{ConnectionId, Edge, Recovering, Span, Work};

@@ -3,7 +3,7 @@
 use alloc::borrow::Cow;
 
 use fencepost_coordinator::{Decision, LogPosition, Refusal, Shard, Token};
-use fencepost_types::{Deadline, Now, TransactionResult};
+use fencepost_types::{Deadline, Now, Offset, TransactionResult};
 
 use crate::classic::draft::{Decided, Draft, GroupDecision, forget};
 use crate::classic::heartbeat::heartbeat;
@@ -50,6 +50,14 @@ impl Shard for GroupShard {
 
     fn replay_marker(&mut self, at: LogPosition, result: TransactionResult) {
         self.durable.replay_marker(at, result);
+    }
+
+    fn hold_back(&mut self, end_offset: Offset, record: &GroupRecord) {
+        self.keep_before(end_offset, record);
+    }
+
+    fn acknowledged(&mut self, high_watermark: Offset) {
+        self.held_back.acknowledge(high_watermark);
     }
 
     fn absorb(&mut self, now: Now, soft: Soft) {

@@ -30,6 +30,7 @@
 
 extern crate alloc;
 
+mod acknowledged;
 mod admin;
 mod classic;
 mod codec;

@@ -98,6 +98,24 @@ pub enum GroupRecord {
     },
 }
 
+impl GroupRecord {
+    /// The group that it is about.
+    pub(crate) fn group(&self) -> &GroupId {
+        match self {
+            Self::OffsetCommit { group, .. }
+            | Self::GroupMetadata { group, .. }
+            | Self::ConsumerGroupMetadata { group, .. }
+            | Self::ConsumerGroupPartitionMetadata { group, .. }
+            | Self::ConsumerGroupMember { group, .. }
+            | Self::TargetAssignmentMetadata { group, .. }
+            | Self::TargetAssignmentMember { group, .. }
+            | Self::CurrentAssignment { group, .. }
+            | Self::RegularExpression { group, .. }
+            | Self::Unserved { group, .. } => group,
+        }
+    }
+}
+
 /// Partitions by topic id, each topic's in order.
 pub type Assignment = BTreeMap<Uuid, BTreeSet<PartitionIndex>>;
 /// Partitions by topic id, with the member epoch at which each was assigned.

@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 
 use fencepost_types::Now;
 
+use crate::acknowledged::HeldBack;
 use crate::classic::draft::Draft;
 use crate::state::classic_group::ClassicGroup;
 use crate::state::consumer_group::ConsumerGroup;
@@ -22,6 +23,7 @@ pub struct GroupShard {
     /// The share and streams groups. Like `durable`, they change by replay alone.
     pub(crate) unserved: BTreeMap<GroupId, UnservedGroup>,
     pub(crate) volatile: Volatile,
+    pub(crate) held_back: HeldBack,
 }
 
 /// The result of looking up a group. It lives on the stack only for the duration of a decision.
@@ -40,7 +42,13 @@ pub(crate) enum Found<'a> {
 impl GroupShard {
     /// A coordinator without groups, before its log is replayed.
     pub fn new(config: Arc<GroupConfig>) -> Self {
-        Self { config, durable: Durable::default(), unserved: BTreeMap::new(), volatile: Volatile::default() }
+        Self {
+            config,
+            durable: Durable::default(),
+            unserved: BTreeMap::new(),
+            volatile: Volatile::default(),
+            held_back: HeldBack::default(),
+        }
     }
 
     /// Replaces the configuration. Running timers keep their deadlines.

@@ -339,7 +339,8 @@ impl Isr {
         true
     }
 
-    fn is_maximal(&self, follower: &Follower) -> bool {
+    /// Whether `follower` is in the ISR, or has been proposed for it.
+    pub fn is_maximal(&self, follower: &Follower) -> bool {
         let mut proposed = self.pending.iter().flat_map(|pending| &pending.followers);
         follower.is_in_sync || proposed.any(|(id, _)| *id == follower.id)
     }

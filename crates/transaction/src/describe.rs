@@ -15,7 +15,7 @@ impl TransactionShard {
         if transactional_id.is_empty() {
             return Err(Refusal::InvalidRequest);
         }
-        let entry = self.entries.get(transactional_id).ok_or(Refusal::NothingToDescribe)?;
+        let entry = self.shown(transactional_id).ok_or(Refusal::NothingToDescribe)?;
         let Entry { txn, .. } = entry;
         let partitions = self.partitions_lacking(transactional_id, entry);
         let description = TransactionDescription {
@@ -34,8 +34,14 @@ impl TransactionShard {
     }
 
     pub(crate) fn decide_list(&self, now: Now, token: Token, filter: &ListFilter) -> Outcome {
-        let rows = self
-            .transactions()
+        let expiring = self.unacknowledged.keys().filter(|id| !self.entries.contains_key(*id));
+        let current = self.entries.iter().filter_map(|(id, entry)| match self.unacknowledged.get(id) {
+            Some(before) => Some((id, before.as_ref()?)),
+            None => Some((id, entry)),
+        });
+        let rows = current
+            .chain(expiring.filter_map(|id| Some((id, self.shown(id)?))))
+            .map(|(id, entry)| (id, &entry.txn))
             .filter(|(_, txn)| {
                 (filter.producer_ids.is_empty() || filter.producer_ids.contains(&txn.producer_id))
                     && filter.states.lets(txn.state)
@@ -48,6 +54,13 @@ impl TransactionShard {
             })
             .collect();
         Ok(Decision::answer(token, Reply::Listed(rows)))
+    }
+
+    /// The entry of an id without the records that a successor may lack.
+    fn shown(&self, transactional_id: &str) -> Option<&Entry> {
+        self.unacknowledged
+            .get(transactional_id)
+            .map_or_else(|| self.entries.get(transactional_id), Option::as_ref)
     }
 }
 

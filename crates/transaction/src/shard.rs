@@ -3,7 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
+use fencepost_coordinator::{Decision, LogPosition, Shard, Token, Unacknowledged};
 use fencepost_types::{Deadline, Millis, Nanos, Now, Offset, ProducerEpoch, ProducerId, TransactionVersion};
 
 use crate::errors::Refusal;
@@ -74,6 +74,8 @@ pub struct TransactionShard {
     pub(crate) progress: BTreeMap<TransactionalId, Progress>,
     /// Deadlines of open transactions. Not persisted; the log has only their wall-clock start times.
     pub(crate) timeouts: Timeouts,
+    /// What descriptions and listings show of the ids whose newest records a successor may lack.
+    pub(crate) unacknowledged: Unacknowledged<TransactionalId, Option<Entry>>,
 }
 
 /// The newest record of one id.
@@ -96,6 +98,7 @@ impl TransactionShard {
             owners: Owners::default(),
             progress: BTreeMap::new(),
             timeouts: Timeouts::default(),
+            unacknowledged: Unacknowledged::default(),
         }
     }
 
@@ -112,6 +115,11 @@ impl TransactionShard {
     /// The state of `transactional_id`.
     pub fn get(&self, transactional_id: &str) -> Option<&TxnMetadata> {
         self.entries.get(transactional_id).map(|entry| &entry.txn)
+    }
+
+    /// The offset of the record that holds the state of `transactional_id`.
+    pub fn offset_of(&self, transactional_id: &str) -> Option<Offset> {
+        self.entries.get(transactional_id).map(|entry| entry.offset)
     }
 
     /// All transactional ids, sorted.
@@ -260,6 +268,21 @@ impl Shard for TransactionShard {
         }
     }
 
+    fn hold_back(&mut self, end_offset: Offset, record: &TransactionRecord) {
+        // A completion only repeats a decision that was acknowledged, so it is true whether or not its record survives.
+        let is_completion = record.value.as_ref().is_some_and(|new| {
+            matches!(new.txn.state, TransactionState::CompleteCommit | TransactionState::CompleteAbort)
+        });
+        if !is_completion {
+            let id = &record.transactional_id;
+            self.unacknowledged.insert(end_offset, id, self.entries.get(id).cloned());
+        }
+    }
+
+    fn acknowledged(&mut self, high_watermark: Offset) {
+        self.unacknowledged.acknowledge(high_watermark);
+    }
+
     fn absorb(&mut self, now: Now, soft: Soft) {
         match soft {
             Soft::Markers(news) => self.absorb_progress(news),
@@ -268,6 +291,11 @@ impl Shard for TransactionShard {
     }
 
     fn loaded(&mut self, now: Now) {
+        // The predecessor may have acknowledged more than this high watermark shows. Hiding a transaction that it has opened
+        // would make that look like a hanging one, so only the decisions stay hidden.
+        let entries = &self.entries;
+        self.unacknowledged
+            .retain_newest(|id| entries.get(id).is_some_and(|it| it.txn.state.completing().is_some()));
         let open = self.entries.iter().filter(|(_, entry)| entry.txn.state == TransactionState::Ongoing);
         let open: Vec<TransactionalId> = open.map(|(id, _)| id.clone()).collect();
         open.iter().for_each(|id| self.start_timeout(now, id));

@@ -28,6 +28,7 @@ use super::Node;
 use super::exchange::Exchange;
 use super::rights::{Operation::Write, Right, Rights};
 use super::weight::{COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records};
+use crate::cluster::session::Lease;
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 use results::{PartitionResult, Results};
 
@@ -51,6 +52,7 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
         asker: exchange.asker(checked.ok().flatten().map(Arc::from)),
         exchange,
         acks: request.acks,
+        mark: if request.acks == ACKS_ALL { Mark::HighWatermark } else { Mark::OwnEnd },
         timeout_ms: i64::from(request.timeout_ms),
         results: Results::of(Arc::clone(&node.cluster), &request),
         ready: VecDeque::new(),
@@ -60,11 +62,15 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
         job.results.all(code);
         return job.wait(cx);
     }
-    if !node.cluster.session.accepts_writes(cx.now.mono, request.acks) {
+    let lease = node.cluster.session.lease(cx.now.mono, request.acks);
+    if lease == Lease::Revoked {
         job.results.all(ErrorCode::NotLeaderOrFollower);
         return job.wait(cx);
     }
     job.resolve(node, &rights, request.topic_data);
+    if lease == Lease::Lapsed {
+        job.keep_followed(cx, node.cluster.followed_for_ms());
+    }
     job.verify(cx, &node.txn_peers);
 }
 
@@ -73,6 +79,8 @@ struct ProduceJob {
     exchange: Exchange,
     asker: Asker,
     acks: i16,
+    /// What the response waits for.
+    mark: Mark,
     timeout_ms: i64,
     results: Results,
     /// The parts that have passed the steps so far. A request can name very many, so all steps share this one queue.
@@ -124,6 +132,25 @@ impl ProduceJob {
                     Err(code) => self.results.put(slot, PartitionResult::refused(code)),
                 }
             }
+        }
+    }
+
+    /// Step 1 without the controller: keeps the parts that no other broker can be leading. As the followers could turn to a
+    /// successor at any moment, even `acks=1` waits for them, if the high watermark can move at all.
+    fn keep_followed(&mut self, cx: &Cx, span_ms: i64) {
+        let mut is_under_min = false;
+        self.ready.retain(|part| {
+            let is_followed = part.replica.with(|state| {
+                is_under_min |= state.is_under_min_isr();
+                !state.has_followers() || state.is_followed(cx.now.mono, span_ms)
+            });
+            if is_followed == Ok(false) {
+                self.results.put(part.slot, PartitionResult::refused(ErrorCode::NotLeaderOrFollower));
+            }
+            is_followed != Ok(false)
+        });
+        if !is_under_min {
+            self.mark = Mark::HighWatermark;
         }
     }
 
@@ -232,7 +259,7 @@ impl ProduceJob {
 
     /// Step 5: lets the connection's next Produce start, and responds when every appended part is acknowledged.
     fn wait(self, cx: &mut Cx) {
-        let Self { mut exchange, acks, timeout_ms, mut results, ready, appended, .. } = self;
+        let Self { mut exchange, acks, mark, timeout_ms, mut results, ready, appended, .. } = self;
         drop(ready);
         exchange.pass_turn(cx);
         if acks == 0 {
@@ -248,7 +275,6 @@ impl ProduceJob {
             slots.into_iter().zip(waited).for_each(|(slot, result)| results.put(slot, result));
             results.respond(exchange, acks);
         });
-        let mark = if acks == ACKS_ALL { Mark::HighWatermark } else { Mark::OwnEnd };
         let mut for_followers = Vec::new();
         for (at, part) in appended.into_iter().enumerate() {
             let Appended { replica, tenure, end_offset, is_replicated, result, .. } = part;

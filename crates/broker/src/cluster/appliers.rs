@@ -221,6 +221,7 @@ impl Change {
         let is_ours = |change: &&LocalChange| change.partition.topic.name == shards.topic;
         let deleted = self.local.deleted.iter().filter(|(topic, _)| topic.name == shards.topic);
         let followed = self.local.followers.iter().filter(is_ours).map(|change| change.partition.index);
+        let before = shard_count(shards);
         deleted.map(|(_, index)| *index).chain(followed).for_each(|index| shards.resign(cx, index));
         let led: Vec<_> =
             self.local.leaders.iter().filter(is_ours).filter_map(|led| replicas.get(&name_of(led))).collect();
@@ -231,7 +232,16 @@ impl Change {
             }
             shards.elect(cx, replica, empty());
         }
+        let partitions = shard_count(shards);
+        if partitions != before && shards.host.may_fail_over() {
+            tracing::info!(topic = %shards.topic, partitions, before, "this broker coordinates other partitions");
+        }
     }
+}
+
+fn shard_count<H: ShardHost>(shards: &Shards<H>) -> usize {
+    let counts = shards.counts();
+    counts.loading + counts.serving
 }
 
 impl ChangedConfigs<'_> {

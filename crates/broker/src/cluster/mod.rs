@@ -16,7 +16,7 @@ pub(crate) mod metadata_log;
 pub(crate) mod observer;
 pub(crate) mod placement;
 pub(crate) mod replicas;
-mod session;
+pub(crate) mod session;
 pub(crate) mod snapshots;
 pub(crate) mod source;
 pub(crate) mod throttles;

@@ -27,6 +27,17 @@ pub(crate) trait SessionKeeper: Send + Sync {
     fn exit(&self, cx: &Cx, rejection: Rejection);
 }
 
+/// Whether a leader may take writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lease {
+    /// A controller has accepted a heartbeat recently.
+    Valid,
+    /// None has. Either they are away, and have elected nobody, or this broker is cut off. Each partition's followers tell which.
+    Lapsed,
+    /// This broker is fenced, or wants to be.
+    Revoked,
+}
+
 /// A copy of what the keeper knows.
 pub(crate) struct Session {
     epoch: AtomicI64,
@@ -45,11 +56,17 @@ impl Session {
         }
     }
 
-    /// Whether a Produce with `acks` may be appended. Other brokers may lead this broker's partitions by now if it has lost the
-    /// controller, or is fenced. Differs from Kafka, which goes on acknowledging (cluster §9.4).
-    pub(crate) fn accepts_writes(&self, now: Nanos, acks: i16) -> bool {
-        now.0 < self.writes_until.load(Ordering::Relaxed)
-            && (acks == -1 || !self.is_image_outdated.load(Ordering::Relaxed))
+    /// What the controller's last word allows for a Produce with `acks`. Other brokers may lead this broker's partitions by
+    /// now if it has lost the controller, or is fenced. Differs from Kafka, which goes on acknowledging (cluster §9.4).
+    pub(crate) fn lease(&self, now: Nanos, acks: i16) -> Lease {
+        let writes_until = self.writes_until.load(Ordering::Relaxed);
+        if writes_until == 0 || (acks != -1 && self.is_image_outdated.load(Ordering::Relaxed)) {
+            Lease::Revoked
+        } else if now.0 < writes_until {
+            Lease::Valid
+        } else {
+            Lease::Lapsed
+        }
     }
 
     pub(super) fn epoch(&self) -> BrokerEpoch {

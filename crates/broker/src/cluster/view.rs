@@ -156,6 +156,12 @@ impl ClusterView {
         self.is_standalone() || self.config().cluster_coordinators
     }
 
+    /// For how long a follower's Fetch stands in for a [lapsed lease](super::session::Lease::Lapsed).
+    pub(crate) fn followed_for_ms(&self) -> i64 {
+        let config = self.config();
+        i64::from(config.session_timeout_ms).max(2 * i64::from(config.replica_fetch_wait_max_ms))
+    }
+
     /// The leader of a partition; `None` if it has none or does not exist.
     pub(crate) fn leader_of(&self, name: &TopicPartition) -> Option<BrokerId> {
         let image = self.image.load();

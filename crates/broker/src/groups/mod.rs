@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use fencepost_config::ResourceType;
 use fencepost_engine::{Cx, Replicas, ShardCell, ShardHost, ShardLog, Shards};
-use fencepost_group::{GroupShard, Request, TopicsDeleted};
+use fencepost_group::{GroupRefusal, GroupShard, Reply, Request, TopicsDeleted};
 use fencepost_storage::StorageError;
 use fencepost_types::{ErrorCode, Sequence};
 
@@ -63,10 +63,27 @@ impl ShardHost for GroupHost {
         self.cluster.config().offsets_commit_timeout_ms.into()
     }
 
-    /// A crash may have come between the deletion of a topic and the tombstones of its offsets.
+    /// Most refusals make a member give up its partitions, and some end the client.
+    fn is_final(answer: Result<&Reply, &GroupRefusal>) -> bool {
+        match answer {
+            Err(refusal) => *refusal != GroupRefusal::RebalanceInProgress,
+            Ok(Reply::Join(reply)) => !matches!(
+                reply.error,
+                ErrorCode::None | ErrorCode::MemberIdRequired | ErrorCode::RebalanceInProgress
+            ),
+            Ok(reply) => matches!(reply, Reply::Delete(_) | Reply::OffsetDelete(_)),
+        }
+    }
+
+    /// The settings may have changed during the load. A crash may have come between the deletion of a topic and the tombstones of its offsets.
     fn activated(cell: &Arc<GroupCell>, cx: &mut Cx) {
         let cell = Arc::clone(cell);
-        cx.push(move |cx| delete_stale_offsets(cx, cell, TopicsDeleted::default()));
+        cx.push(move |cx| {
+            if cell.host.may_fail_over() {
+                cell.configure(|shard| shard.configure(group_config(&cell.host.cluster)));
+            }
+            delete_stale_offsets(cx, cell, TopicsDeleted::default());
+        });
     }
 
     fn refresh(&self, request: &mut Request) {

@@ -6,9 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, DeadlineKey, Lane, Lock, Submission};
-use fencepost_protocol::ApiKey;
-use fencepost_protocol::messages::AddPartitionsToTxnRequest;
+use fencepost_engine::{Cx, DeadlineKey, Lane, Lock, ShardHost, Submission};
 use fencepost_transaction::{Refusal, TransactionShard, TransactionalId};
 
 use super::TransactionCell;
@@ -17,6 +15,8 @@ use super::TransactionCell;
 const PARKED_MS_MAX: i64 = 1_000;
 /// The same for a request of another broker. That has one request in flight, so its other producers wait as well.
 const PARKED_FOR_BROKER_MS_MAX: i64 = 20;
+/// Such a request is parked only this long after the decision. A transaction that is still completing then may be stuck.
+const FRESH_DECISION_MS: i64 = 50;
 /// The most requests parked for one transactional id. Further ones get that code at once.
 const PARKED_PER_ID_MAX: usize = 64;
 
@@ -50,12 +50,12 @@ impl Completing {
         mut submission: Submission<TransactionShard>,
     ) {
         let refusal = Refusal::Completing { transactional_id: Arc::clone(id), is_given_up: false };
-        let is_batched = submission.append.asker.as_ref().is_some_and(|asker| {
-            asker.request.api == ApiKey::AddPartitionsToTxn.name()
-                && asker.request.api_version >= AddPartitionsToTxnRequest::TRANSACTIONS_FROM
-        });
-        let is_of_broker = is_batched && !cell.host.cluster.is_standalone();
-        let limit_ms = if is_of_broker { PARKED_FOR_BROKER_MS_MAX } else { PARKED_MS_MAX };
+        let limit_ms = if submission.append.asker.as_ref().is_some_and(|asker| cell.host.is_batched(asker)) {
+            let age_ms = cell.read(|shard| shard.get(id).map_or(0, |txn| cx.now.wall.since(txn.last_update)));
+            (FRESH_DECISION_MS - age_ms.clamp(0, FRESH_DECISION_MS)).min(PARKED_FOR_BROKER_MS_MAX)
+        } else {
+            PARKED_MS_MAX
+        };
         let until = *submission.parked_until.get_or_insert(cx.now.mono.plus_ms(limit_ms));
         let mut state = self.0.lock();
         if until <= cx.now.mono || state.parked.range(keys_of(id)).count() >= PARKED_PER_ID_MAX {

@@ -29,6 +29,7 @@ use fencepost_types::{
 
 use super::asks::MarkerReport;
 use super::marker_origin::{BeforeMarker, MarkerOrigin};
+use super::unfinished_markers::UnfinishedMarkers;
 use super::{TransactionCell, TransactionHost};
 use crate::groups::GroupCoordinator;
 use crate::probe::ProbeSlot;
@@ -37,6 +38,8 @@ use crate::probe::ProbeSlot;
 const RETRY_MS_MIN: i64 = 10;
 /// The longest back-off between rounds of markers.
 pub(super) const RETRY_MS_MAX: i64 = 1_000;
+/// The same if a leader is waiting for a follower. The markers are due as soon as that returns or leaves the ISR.
+const TIMED_OUT_RETRY_MS_MAX: i64 = 50;
 
 /// Markers go out once their decision is durable. Parked requests resume as soon as the completion is in the log, because
 /// whatever they write comes after it.
@@ -128,8 +131,11 @@ impl MarkerRound {
     }
 
     /// Step 2: sorts the partitions by what their leaders responded.
-    fn settle(self, cx: &mut Cx, partitions: Vec<TopicPartition>, codes: Vec<ErrorCode>) {
+    fn settle(mut self, cx: &mut Cx, partitions: Vec<TopicPartition>, codes: Vec<ErrorCode>) {
         let Ok(coordinator_epoch) = self.cell.coordinator_epoch() else { return };
+        if codes.iter().all(|code| matches!(code, ErrorCode::None | ErrorCode::RequestTimedOut)) {
+            self.retry_ms = self.retry_ms.min(TIMED_OUT_RETRY_MS_MAX);
+        }
         let (host, id) = (&self.cell.host, &self.transactional_id);
         let mut by_action: BTreeMap<u8, (MarkerAction, Vec<TopicPartition>)> = BTreeMap::new();
         for (partition, code) in partitions.into_iter().zip(codes) {
@@ -138,8 +144,9 @@ impl MarkerRound {
                 // The leader may accept the marker in the new epoch.
                 action = MarkerAction::Retry;
             }
-            // A marker that is rejected for good has its `marker.rejected`.
+            // A final rejection is already reported as `marker.rejected`, and a silent follower by the ISR's change.
             if matches!(action, MarkerAction::Retry | MarkerAction::NothingOwed)
+                && code != ErrorCode::RequestTimedOut
                 && let Some(allowed) = host.marker_failures.allow(cx.now.mono)
             {
                 let suppressed = allowed.suppressed;
@@ -246,6 +253,7 @@ pub(crate) struct LocalMarkers {
     replicas: Arc<Replicas>,
     groups: Arc<GroupCoordinator>,
     written: AtomicU64,
+    unfinished: Arc<UnfinishedMarkers>,
     pub(crate) probe: ProbeSlot,
 }
 
@@ -265,12 +273,7 @@ impl MarkerPeers for LocalMarkers {
     ) {
         let timeout_ms = self.groups.host.cluster.config().request_timeout_ms.into();
         for (slot, (name, marker)) in (first_slot..).zip(marker_appends(request)) {
-            let (codes, timed) = (Arc::clone(codes), self.probe.marker(name.clone(), marker));
-            let end = move |cx: &mut Cx, acknowledged: Result<(), ErrorCode>| {
-                let code = acknowledged.err().unwrap_or(ErrorCode::None);
-                timed(code);
-                codes.put(cx, slot, code);
-            };
+            let end = self.ending(&name, marker, codes, slot);
             match self.append(cx, &name, marker, origin, None) {
                 Err(code) => end(cx, Err(code)),
                 Ok((replica, tenure, offset)) => {
@@ -294,8 +297,58 @@ impl LocalMarkers {
             replicas,
             groups,
             written: AtomicU64::new(0),
+            unfinished: Arc::default(),
             probe: ProbeSlot::default(),
         })
+    }
+
+    /// [`MarkerPeers::write`] for a request of another broker's coordinator, which has more markers waiting. A partition with
+    /// a silent follower fails at once, so that it does not hold them back.
+    pub(crate) fn write_batch(
+        &self,
+        cx: &mut Cx,
+        request: &WriteTxnMarkersRequest,
+        origin: &MarkerOrigin,
+        codes: &Arc<Gather<ErrorCode>>,
+    ) {
+        for (slot, (name, marker)) in marker_appends(request).enumerate() {
+            let end = self.ending(&name, marker, codes, slot);
+            let first_copy = self.unfinished.find(&name, marker);
+            match first_copy.map_or_else(|| self.append(cx, &name, marker, origin, None), Ok) {
+                Err(code) => end(cx, Err(code)),
+                Ok(appended) => {
+                    let (replica, tenure, offset) = appended.clone();
+                    let unfinished = Arc::clone(&self.unfinished);
+                    replica.wait_within(
+                        cx,
+                        offset.next(),
+                        tenure,
+                        replica.patience_ms(cx),
+                        move |cx, waited| {
+                            unfinished.waited(cx, marker, &appended, waited.is_ok());
+                            end(cx, waited);
+                        },
+                    );
+                }
+            }
+        }
+    }
+
+    /// What puts the result of one marker into its slot.
+    fn ending(
+        &self,
+        name: &TopicPartition,
+        marker: MarkerAppend,
+        codes: &Arc<Gather<ErrorCode>>,
+        slot: usize,
+    ) -> impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + use<> {
+        let codes = Arc::clone(codes);
+        let timed = self.probe.marker(name.clone(), marker);
+        move |cx, acknowledged| {
+            let code = acknowledged.err().unwrap_or(ErrorCode::None);
+            timed(code);
+            codes.put(cx, slot, code);
+        }
     }
 
     /// The number of markers appended since startup.

@@ -19,6 +19,7 @@ pub(crate) mod peers;
 mod producer_ids;
 pub(crate) mod remote;
 mod transitions;
+mod unfinished_markers;
 pub(crate) mod witness;
 
 use std::sync::Arc;
@@ -27,11 +28,13 @@ use std::sync::atomic::AtomicUsize;
 use fencepost_engine::{Cx, Outage, Replicas, ShardCell, ShardHost, ShardLog, Shards, Submission, Task};
 use fencepost_events::{Asker, Event};
 use fencepost_peers::ControllerLink;
+use fencepost_protocol::ApiKey;
+use fencepost_protocol::messages::AddPartitionsToTxnRequest;
 use fencepost_storage::StorageError;
 use fencepost_transaction::{
-    Refusal, Request, ShardConfig, TransactionRecord, TransactionShard, TransactionState, append_code,
+    Refusal, Reply, Request, ShardConfig, TransactionRecord, TransactionShard, TransactionState, append_code,
 };
-use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
+use fencepost_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
@@ -158,6 +161,26 @@ impl ShardHost for TransactionHost {
         txn.map_or(i32::MAX, |txn| txn.timeout_ms).min(self.cluster.config().request_timeout_ms).into()
     }
 
+    fn is_batched(&self, asker: &Asker) -> bool {
+        self.may_fail_over()
+            && asker.request.api == ApiKey::AddPartitionsToTxn.name()
+            && asker.request.api_version >= AddPartitionsToTxnRequest::TRANSACTIONS_FROM
+    }
+
+    /// Transactional ids are independent of each other.
+    fn depends_on(shard: &TransactionShard, request: &Request) -> Option<Offset> {
+        shard.offset_of(producer_of(request)?)
+    }
+
+    fn is_final(answer: Result<&Reply, &Refusal>) -> bool {
+        match answer {
+            Err(refusal) => !matches!(refusal, Refusal::Completing { .. } | Refusal::ProducerIdNeeded),
+            Ok(Reply::PartitionsVerified(rows)) => rows.iter().any(|(_, is_member)| !is_member),
+            // Below version 2, the commit of a transaction that only a successor knows looks like a retry.
+            Ok(reply) => matches!(reply, Reply::Ended { .. }),
+        }
+    }
+
     fn describe_load(shard: &TransactionShard, event: Event) -> Event {
         let states = || shard.transactions().map(|(_, txn)| txn.state);
         event
@@ -168,6 +191,9 @@ impl ShardHost for TransactionHost {
     fn activated(cell: &Arc<TransactionCell>, cx: &mut Cx) {
         cell.read(|shard| cell.host.id_budget.set_count(cell, shard.transactions().len()));
         markers::after_load(cx, cell);
+        // The settings may have changed during the load. Once this task runs, the applier finds the shard itself.
+        let cell = Arc::clone(cell);
+        cx.push(move |_| cell.configure(|shard| shard.set_config(cell.host.shard_config())));
     }
 
     fn resigned(cell: &Arc<TransactionCell>, cx: &mut Cx) {

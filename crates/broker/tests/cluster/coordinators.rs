@@ -20,7 +20,7 @@ const NOT_AVAILABLE: i16 = ErrorCode::CoordinatorNotAvailable.code();
 
 /// Broker 1 coordinates everything, and broker 2 is next in line. Broker 3 leads the topic `t`.
 pub(crate) fn coordinated(settings: &[(&str, &str)]) -> Rc<Cluster> {
-    let cluster = Cluster::with(3, &[&[("fencepost.cluster.coordinators", "true")], settings].concat());
+    let cluster = Cluster::with(3, settings);
     for topic in [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC] {
         cluster.create_topic(topic, &[&[1, 2, 3]], &[("min.insync.replicas", "2")]);
     }
@@ -46,7 +46,7 @@ pub(crate) fn emitted(cluster: &Cluster, id: i32, kind: Kind) -> u64 {
     cluster.node(id).broker().event_counts().iter().filter(|it| it.kind == kind).map(|it| it.emitted).sum()
 }
 
-/// A broker without the setting serves neither groups nor transactions, but loses nothing of theirs.
+/// A broker with the setting off serves neither groups nor transactions, but loses nothing of theirs.
 /// Keys: fencepost.cluster.coordinators
 #[test]
 fn coordinating_is_refused_unless_enabled() {

@@ -98,7 +98,7 @@ fn topics_are_created_automatically() {
 /// An internal topic is created on first use, once there are enough brokers for it.
 #[test]
 fn internal_topics_are_created_on_first_use() {
-    let cluster = Cluster::stopped(2, &[("fencepost.cluster.coordinators", "true")]);
+    let cluster = Cluster::stopped(2, &[]);
     cluster.start(1);
     let client = cluster.client(1);
     assert_eq!([(); 2].map(|()| find_coordinator(&client, 1, "x").0), [NOT_AVAILABLE; 2]);

@@ -1,5 +1,6 @@
 //! Brokers in a cluster, on the kit's deterministic network.
 
+mod availability;
 mod coordinators;
 mod directories;
 mod discovery;
@@ -14,4 +15,5 @@ mod leader;
 mod lifecycle;
 mod observer;
 mod outages;
+mod succession;
 mod transactions;

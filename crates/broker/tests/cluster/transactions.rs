@@ -100,7 +100,7 @@ fn verifications_share_requests() {
     assert_eq!(ids, ["a", "bc", "b"]);
 }
 
-/// While the previous transaction completes, the coordinator parks an add for 20 ms, and the leader repeats it.
+/// While the previous transaction completes, the coordinator parks the first add for 20 ms, and the leader repeats it.
 /// Keys: add.partitions.to.txn.retry.backoff.ms, add.partitions.to.txn.retry.backoff.max.ms
 #[test]
 fn an_add_is_repeated_while_the_transaction_completes() {
@@ -116,7 +116,7 @@ fn an_add_is_repeated_while_the_transaction_completes() {
     assert_eq!(write(&cluster, &producer, 12, "next"), ErrorCode::ConcurrentTransactions);
     let times: Vec<_> =
         cluster.seen::<AddPartitionsToTxnRequest>().iter().map(|it| it.at_ms - begun_ms).collect();
-    assert_eq!(times, [0, 100, 200, 300]);
+    assert_eq!(times, [0, 100, 180, 260, 340]);
 }
 
 /// Each partition gets a code that a Java coordinator handles, within the request timeout.
@@ -124,7 +124,7 @@ fn an_add_is_repeated_while_the_transaction_completes() {
 #[test]
 fn markers_get_only_the_codes_that_java_handles() {
     use ErrorCode::*;
-    let cluster = Cluster::with(3, &[("request.timeout.ms", "900")]);
+    let cluster = Cluster::with(3, &[("request.timeout.ms", "200")]);
     cluster.create_topic(
         "t",
         &[&[1, 2], &[2, 3], &[2, 1], &[1, 2], &[1, 3]],
@@ -139,7 +139,7 @@ fn markers_get_only_the_codes_that_java_handles() {
         marker((8, -1), true, 2, &[("t", 0)]),
     ]);
     let call = cluster.client(1).send(2, &request);
-    assert_eq!((cluster.run_until(|| call.is_done()), call.response().markers.len()), (900, 2));
+    assert_eq!((cluster.run_until(|| call.is_done()), call.response().markers.len()), (200, 2));
     let expected = [
         None,
         UnknownTopicOrPartition,

@@ -6,93 +6,32 @@
 //!
 //! The shard's lock is held from `decide` until the wait is registered, and the replica's lock inside it for the append.
 
+mod host;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
-use fencepost_events::{Asker, Event};
 use fencepost_records::Batch;
 use fencepost_storage::MarkerAppend;
 use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset};
 
 use super::arming::Alarm;
 use super::ask::{Ask, AskError, AskResult, OnReply, Submission};
-use super::load::{ShardLog, encode_batch, position};
+use super::load::{encode_batch, position};
 use crate::kernel::lock::Lock;
 use crate::kernel::{Cx, Task};
 use crate::replica::open_txns::OpenTxn;
 use crate::replica::role::Tenure;
 use crate::replica::{CoordinatorAppend, Replica};
+pub use host::ShardHost;
 
 /// The most requests parked in one shard. The next one gets `COORDINATOR_LOAD_IN_PROGRESS`.
 const PARKED_MAX: usize = 100_000;
-/// The default of [`ShardHost::commit_timeout_ms`].
-const COMMIT_TIMEOUT_MS: i64 = 5_000;
-
-/// What a coordinator does around its shards: everything that a pure state machine cannot do itself.
-pub trait ShardHost: ShardLog + Send + Sync + Sized + 'static {
-    /// Whether the partitions that this broker leads get a shard. This must not change while the process runs.
-    fn is_enabled(&self) -> bool {
-        true
-    }
-
-    /// Whether other brokers take turns at leading the logs. A successor may lack what is not acknowledged, so a refusal then
-    /// waits for the high watermark too.
-    fn may_fail_over(&self) -> bool {
-        false
-    }
-
-    /// Called under the shard's lock. How long the replies of a decision wait for the log's followers, if it has any.
-    fn commit_timeout_ms(&self, _shard: &Self::Shard, _request: &<Self::Shard as Shard>::Request) -> i64 {
-        COMMIT_TIMEOUT_MS
-    }
-
-    /// Adds what a load has found to its `coordinator.loaded`.
-    fn describe_load(_shard: &Self::Shard, event: Event) -> Event {
-        event
-    }
-
-    /// Called without a lock when a loaded shard begins to serve. Resumes the work that its state owes.
-    fn activated(_cell: &Arc<ShardCell<Self>>, _cx: &mut Cx) {}
-
-    /// Called without a lock when a shard has stopped serving. Releases what the host has parked for it, by pushing tasks.
-    fn resigned(_cell: &Arc<ShardCell<Self>>, _cx: &mut Cx) {}
-
-    /// Called under the shard's lock before `decide`. Updates the outside facts that the request carries.
-    fn refresh(&self, _request: &mut <Self::Shard as Shard>::Request) {}
-
-    /// Called under the shard's lock once a decision stands: its records, if any, are appended and not yet replayed.
-    fn decided(
-        _cell: &ShardCell<Self>,
-        _cx: &Cx,
-        _shard: &Self::Shard,
-        _request: &<Self::Shard as Shard>::Request,
-        _asker: Option<&Asker>,
-        _records: &[<Self::Shard as Shard>::Record],
-    ) {
-    }
-
-    /// Called under the shard's lock after new records have been replayed. The returned task runs once they are acknowledged,
-    /// before the replies unless these have timed out.
-    fn replayed(
-        _cell: &Arc<ShardCell<Self>>,
-        _cx: &mut Cx,
-        _shard: &Self::Shard,
-        _records: &[<Self::Shard as Shard>::Record],
-    ) -> Option<Task> {
-        None
-    }
-
-    /// Called without a lock when the shard has refused. The host may remove the cause and submit again.
-    fn refused(
-        _cell: &Arc<ShardCell<Self>>,
-        cx: &mut Cx,
-        submission: Submission<Self::Shard>,
-        refusal: <Self::Shard as Shard>::Refusal,
-    ) {
-        submission.refuse(cx, refusal);
-    }
-}
+/// How long to wait for healthy followers where nothing should wait for a silent one.
+pub(super) const GRACE_MS: i64 = 20;
+/// The longest that another broker's request waits for a confirmation. Unlike a record, that does not help its retry.
+const BATCHED_CONFIRMATION_MS: i64 = 2_000;
 
 /// A shard with its log.
 pub struct ShardCell<H: ShardHost> {
@@ -102,6 +41,8 @@ pub struct ShardCell<H: ShardHost> {
     pub replica: Arc<Replica>,
     /// The tenure in which the shard was loaded. Its state may be stale in any other.
     pub tenure: Tenure,
+    /// The end of the log that it was loaded from.
+    pub(super) loaded_end: Offset,
     state: Lock<CellState<H::Shard>>,
 }
 
@@ -112,6 +53,13 @@ struct CellState<S: Shard> {
     /// Requests that the shard has accepted and not yet replied to, such as a JoinGroup during a rebalance.
     parked: BTreeMap<Token, OnReply<S>>,
     alarm: Alarm,
+}
+
+/// How long an answer waits for the followers.
+#[derive(Clone, Copy)]
+struct Limits {
+    records_ms: i64,
+    confirmation_ms: i64,
 }
 
 impl<S, H> ShardCell<H>
@@ -129,7 +77,13 @@ where
             parked: BTreeMap::new(),
             alarm: Alarm::default(),
         };
-        Arc::new(Self { host, replica, tenure, state: Lock::new(state) })
+        Arc::new(Self {
+            host,
+            loaded_end: replica.log_end_offset(),
+            replica,
+            tenure,
+            state: Lock::new(state),
+        })
     }
 
     /// Asks the shard. `then` gets the reply once everything that it depends on is acknowledged, or an error.
@@ -165,9 +119,7 @@ where
             drop(state);
             return submission.fail(cx, code);
         }
-        state.tokens_issued += 1;
-        let token = Token(state.tokens_issued);
-        self.host.refresh(&mut submission.request);
+        let token = self.prepare(&mut state, &mut submission.request);
         let decision = match state.shard.decide(cx.now, token, &submission.request) {
             Ok(decision) => decision,
             Err(refusal) if self.host.may_fail_over() => {
@@ -192,6 +144,32 @@ where
         }
     }
 
+    /// Brings the shard and the request up to date for a decision.
+    fn prepare(&self, state: &mut CellState<S>, request: &mut S::Request) -> Token {
+        if self.host.may_fail_over() {
+            state.shard.acknowledged(self.replica.high_watermark());
+        }
+        self.host.refresh(request);
+        state.tokens_issued += 1;
+        Token(state.tokens_issued)
+    }
+
+    /// Answers a request that changes nothing, without any wait.
+    pub(super) fn decide_read(
+        &self,
+        cx: &Cx,
+        request: &mut S::Request,
+    ) -> Result<S::Reply, AskError<S::Refusal>> {
+        let mut state = self.state.lock();
+        if state.has_resigned {
+            return Err(AskError::Failed(Self::moved()));
+        }
+        let token = self.prepare(&mut state, request);
+        let mut decision = state.shard.decide(cx.now, token, request).map_err(AskError::Refused)?;
+        assert!(decision.records.is_empty() && decision.soft.is_empty(), "a read changes the shard");
+        Ok(decision.replies.pop().expect("a read is answered at once").1)
+    }
+
     fn refuse_when_acknowledged(
         self: &Arc<Self>,
         cx: &mut Cx,
@@ -199,15 +177,15 @@ where
         submission: Submission<S>,
         refusal: S::Refusal,
     ) {
-        let (cell, timeout_ms) = (Arc::clone(self), self.host.commit_timeout_ms(shard, &submission.request));
-        self.replica.queue_owed_sync(cx);
-        let end = self.replica.log_end_offset();
-        self.replica.wait_within(
+        let end = self.end_needed(cx, shard, &submission.request, &submission.append);
+        let limits = self.limits(cx, shard, &submission.request, &submission.append);
+        let cell = Arc::clone(self);
+        self.answer_when_certain(
             cx,
             end,
-            self.tenure,
-            timeout_ms,
-            move |cx, acknowledged| match acknowledged {
+            limits,
+            H::is_final(Err(&refusal)),
+            move |cx, certain| match certain {
                 Ok(()) => H::refused(&cell, cx, submission, refusal),
                 Err(code) => submission.fail(cx, H::append_error(code)),
             },
@@ -226,11 +204,7 @@ where
         let Decision { records, transactional, soft, replies } = decision;
         let (end, on_acknowledged) = if records.is_empty() {
             H::decided(self, cx, &state.shard, request, append.asker.as_ref(), &records);
-            // The reply may depend on earlier records, so it waits for the whole log.
-            if !append.is_unhurried {
-                self.replica.queue_owed_sync(cx);
-            }
-            (self.replica.log_end_offset(), None)
+            (self.end_needed(cx, &state.shard, request, append), None)
         } else {
             let batch = encode_batch::<H>(cx.now.wall, transactional, &records)?;
             let base = self.replica.append_as_coordinator(cx, self.tenure, &batch, append);
@@ -238,6 +212,9 @@ where
             let base = base?;
             H::decided(self, cx, &state.shard, request, append.asker.as_ref(), &records);
             for (delta, record) in (0..).zip(&records) {
+                if self.host.may_fail_over() {
+                    state.shard.hold_back(base.plus(records.len() as i64), record);
+                }
                 state.shard.replay(position(base.plus(delta), &batch), record);
             }
             (base.plus(records.len() as i64), H::replayed(self, cx, &state.shard, &records))
@@ -250,29 +227,77 @@ where
         let unpark = |(token, reply)| Some((state.parked.remove(&token)?, reply));
         let replies: Vec<_> = replies.into_iter().filter_map(unpark).collect();
         if on_acknowledged.is_some() || !replies.is_empty() {
-            let owed = on_acknowledged.map(|task| (task, Arc::clone(&self.replica)));
-            let (tenure, timeout_ms) = (self.tenure, self.host.commit_timeout_ms(&state.shard, request));
-            self.replica.wait_within(cx, end, tenure, timeout_ms, move |cx, acknowledged| {
-                match (acknowledged, owed) {
-                    (Ok(()), Some((task, _))) => task(cx),
-                    // The records stay in the log, and take effect if the followers return.
-                    (Err(ErrorCode::RequestTimedOut), Some((task, replica))) => {
-                        replica.wait(cx, end, tenure, move |cx, late| {
-                            if late.is_ok() {
-                                task(cx);
-                            }
-                        });
-                    }
-                    _ => {}
+            // A record that the followers acknowledge confirms the leadership by itself.
+            let confirms = records.is_empty() && replies.iter().any(|(_, reply)| H::is_final(Ok(reply)));
+            let limits = self.limits(cx, &state.shard, request, append);
+            let cell = Arc::clone(self);
+            self.answer_when_certain(cx, end, limits, confirms, move |cx, certain| {
+                if let Some(task) = on_acknowledged {
+                    cell.run_when_acknowledged(cx, end, certain, task);
                 }
                 for (on_reply, reply) in replies {
-                    let result = acknowledged.map(|()| reply);
+                    let result = certain.map(|()| reply);
                     on_reply(cx, result.map_err(|code| AskError::Failed(H::append_error(code))));
                 }
             });
         }
         self.arm(cx, state);
         Ok(())
+    }
+
+    /// The end of the records that an answer without records of its own may depend on.
+    fn end_needed(&self, cx: &Cx, shard: &S, request: &S::Request, append: &CoordinatorAppend) -> Offset {
+        if !append.is_unhurried {
+            self.replica.queue_owed_sync(cx);
+        }
+        let newest = self.host.may_fail_over().then(|| H::depends_on(shard, request)).flatten();
+        newest.map_or_else(|| self.replica.log_end_offset(), Offset::next)
+    }
+
+    fn limits(&self, cx: &Cx, shard: &S, request: &S::Request, append: &CoordinatorAppend) -> Limits {
+        let timeout_ms = self.host.commit_timeout_ms(shard, request);
+        if append.asker.as_ref().is_some_and(|asker| self.host.is_batched(asker)) {
+            let patience_ms = self.replica.patience_ms(cx);
+            // The followers that still respond may be enough for a confirmation.
+            let confirmation_ms = if patience_ms > 0 { BATCHED_CONFIRMATION_MS } else { GRACE_MS };
+            return Limits { records_ms: timeout_ms.min(patience_ms), confirmation_ms };
+        }
+        Limits { records_ms: timeout_ms, confirmation_ms: timeout_ms }
+    }
+
+    /// Calls `then` once the log is acknowledged up to `end` and, if it `confirms`, once the leadership is confirmed.
+    fn answer_when_certain(
+        &self,
+        cx: &mut Cx,
+        end: Offset,
+        limits: Limits,
+        confirms: bool,
+        then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
+    ) {
+        let tenure = self.tenure;
+        let unconfirmed = (confirms && self.host.may_fail_over()).then(|| Arc::clone(&self.replica));
+        self.replica.wait_within(
+            cx,
+            end,
+            tenure,
+            limits.records_ms,
+            move |cx, acknowledged| match unconfirmed.filter(|_| acknowledged.is_ok()) {
+                Some(replica) => replica.confirm_leadership(cx, tenure, limits.confirmation_ms, then),
+                None => then(cx, acknowledged),
+            },
+        );
+    }
+
+    /// Records whose request has given up stay in the log, and take effect if the followers return.
+    fn run_when_acknowledged(&self, cx: &mut Cx, end: Offset, waited: Result<(), ErrorCode>, task: Task) {
+        if waited.is_ok() {
+            return task(cx);
+        }
+        self.replica.wait(cx, end, self.tenure, move |cx, late| {
+            if late.is_ok() {
+                task(cx);
+            }
+        });
     }
 
     /// Appends a transaction marker to the shard's log and replays it, in one step. Returns its offset.
@@ -306,7 +331,8 @@ where
         H::replay_control(&mut state.shard, &batch)
     }
 
-    /// Reads the state, which may be ahead of the high watermark. Responses to clients go through [`Self::call`].
+    /// Reads the state, which may be ahead of the high watermark. Responses to clients go through [`Self::call`] or
+    /// [`Self::query`].
     pub fn read<T>(&self, read: impl FnOnce(&S) -> T) -> T {
         read(&self.state.lock().shard)
     }

@@ -2,7 +2,9 @@
 
 use fencepost_coordinator::{LogPosition, Record, Shard};
 use fencepost_records::{Batch, BatchBuilder, EndTxnMarker};
-use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence};
+use fencepost_types::{
+    ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition,
+};
 
 use crate::replica::Replica;
 
@@ -39,20 +41,40 @@ pub trait ShardLog {
 ///
 /// Source: Kafka CoordinatorLoaderImpl.
 pub fn load<L: ShardLog>(replica: &Replica, shard: L::Shard, from: Offset) -> Result<L::Shard, ErrorCode> {
-    load_counting::<L>(replica, shard, from, L::SKIPS_UNREADABLE).map(|(shard, _)| shard)
+    let mut replay = Replay::<L>::new(replica, shard, from, L::SKIPS_UNREADABLE);
+    replica.for_each_batch(from, |batch| replay.batch(batch))?;
+    Ok(replay.shard)
 }
 
-/// [`load`] that also returns the number of records.
-pub(super) fn load_counting<L: ShardLog>(
-    replica: &Replica,
-    mut shard: L::Shard,
+/// A shard that takes in the batches of its log.
+pub(super) struct Replay<L: ShardLog> {
+    pub(super) shard: L::Shard,
+    /// How many records it has seen.
+    pub(super) records: u64,
+    /// Set if a successor may lack what is not below it.
+    pub(super) high_watermark: Option<Offset>,
+    partition: TopicPartition,
     from: Offset,
     skips_unreadable: bool,
-) -> Result<(L::Shard, u64), ErrorCode> {
-    let (partition, mut count) = (&replica.name, 0);
-    replica.for_each_batch(from, |batch| {
+}
+
+impl<L: ShardLog> Replay<L> {
+    pub(super) fn new(replica: &Replica, shard: L::Shard, from: Offset, skips_unreadable: bool) -> Self {
+        Self {
+            shard,
+            records: 0,
+            high_watermark: None,
+            partition: replica.name.clone(),
+            from,
+            skips_unreadable,
+        }
+    }
+
+    /// Errors: as for [`load`].
+    pub(super) fn batch(&mut self, batch: &Batch) -> Result<(), ErrorCode> {
+        let Self { shard, partition, from, .. } = self;
         let header = batch.header();
-        if header.base_offset < from {
+        if header.base_offset < *from {
             tracing::error!(%partition, %from, "the load begins inside a batch");
             return Err(ErrorCode::CorruptMessage);
         }
@@ -61,17 +83,24 @@ pub(super) fn load_counting<L: ShardLog>(
             return Err(ErrorCode::CorruptMessage);
         }
         if header.is_control() {
-            return L::replay_control(&mut shard, batch);
+            return L::replay_control(shard, batch);
         }
+        let end_offset = header.last_offset().next();
+        let is_held_back = self.high_watermark.is_some_and(|high_watermark| end_offset > high_watermark);
         let records = batch.records().map_err(|_| ErrorCode::CorruptMessage)?;
         for record in records {
             let record = record.map_err(|_| ErrorCode::CorruptMessage)?;
-            count += 1;
+            self.records += 1;
             let offset = header.base_offset.plus(i64::from(record.offset_delta));
             match Record::decode(record.key.as_ref(), record.value.as_ref()) {
-                Ok(Some(decoded)) => shard.replay(position(offset, batch), &decoded),
+                Ok(Some(decoded)) => {
+                    if is_held_back {
+                        shard.hold_back(end_offset, &decoded);
+                    }
+                    shard.replay(position(offset, batch), &decoded);
+                }
                 Ok(None) => tracing::debug!(%partition, %offset, "skipped a record of an unknown type"),
-                Err(error) if skips_unreadable => {
+                Err(error) if self.skips_unreadable => {
                     tracing::warn!(%partition, %offset, %error, "skipped a record that cannot be read");
                 }
                 Err(error) => {
@@ -81,8 +110,7 @@ pub(super) fn load_counting<L: ShardLog>(
             }
         }
         Ok(())
-    })?;
-    Ok((shard, count))
+    }
 }
 
 /// The position of the record of `batch` at `offset`.

@@ -4,4 +4,6 @@ mod arming;
 pub(crate) mod ask;
 pub(crate) mod cell;
 pub(crate) mod load;
+mod loading;
+pub(crate) mod reads;
 pub(crate) mod shards;

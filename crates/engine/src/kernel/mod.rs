@@ -22,6 +22,9 @@ use events::Events;
 use health::Health;
 use turns::Turns;
 
+/// The owner of the work that no client has caused.
+const NO_CONNECTION: ConnectionId = ConnectionId(u64::MAX);
+
 /// Something to run once no lock is held.
 pub type Task = Box<dyn FnOnce(&mut Cx) + Send>;
 
@@ -107,6 +110,12 @@ impl Cx<'_> {
                 });
             }
         }));
+    }
+
+    /// Hands a short `task` of the broker's own to the worker threads, once all locks are released. These tasks run in
+    /// order, and together get the turns of one connection.
+    pub(crate) fn background(&mut self, task: impl FnOnce(&mut Cx) + Send + 'static) {
+        self.push(|cx| cx.billed_to(None, |cx| cx.work(NO_CONNECTION, Span::Short, task)));
     }
 
     /// Counts `event`, logs it within its rate limit and keeps it in the journal. The caller may hold any lock.

@@ -195,6 +195,14 @@ impl FetchWatches {
         }
     }
 
+    /// Wakes every follower, whether or not there are records for it.
+    pub(super) fn wake_all_followers(&mut self, cx: &mut Cx) {
+        self.followers
+            .iter_mut()
+            .filter_map(|follower| follower.watch.take())
+            .for_each(|watch| watch.wake(cx));
+    }
+
     /// Wakes the consumers that have enough after a change of the offsets of `log`.
     pub(super) fn wake_satisfied(&mut self, cx: &mut Cx, log: &mut Log) {
         self.followers.iter().for_each(|follower| follower.hurry(cx));
@@ -235,7 +243,7 @@ impl Replica {
     pub fn add_follower_fetch(&self, cx: &Cx, id: BrokerId, mut watch: FetchWatch) -> bool {
         let added = self.as_leader(|state| {
             // Another partition may have completed it meanwhile, and then it must not displace its successor.
-            if watch.wait.is_done() || state.ends_wait(&mut watch) {
+            if watch.wait.is_done() || state.ends_wait(&mut watch) || state.leading.contacts.awaits(id) {
                 return true;
             }
             let follower = state.fetches.follower(id);

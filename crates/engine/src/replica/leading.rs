@@ -13,6 +13,7 @@ use fencepost_partition::{Brokers, FollowerPosition, Isr, IsrAccepted, IsrPropos
 use fencepost_storage::{DiskErrorKind, StorageError};
 use fencepost_types::{BrokerId, ErrorCode, Nanos, Offset};
 
+use super::contact::Contacts;
 use super::waits::Mark;
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
@@ -30,6 +31,7 @@ pub(super) struct Leading {
     pub(super) isr: Isr,
     /// The end of what is durable on this broker.
     pub(super) own_end: Offset,
+    pub(super) contacts: Contacts,
     deadline: Option<(Nanos, DeadlineKey)>,
 }
 
@@ -125,6 +127,10 @@ impl Replica {
             state.waits.end_up_to(cx, Mark::HighWatermark, state.log.high_watermark());
             state.wake_satisfied_fetches(cx);
         }
+        if state.is_under_min_isr() {
+            state.waits.fail_bounded(cx, ErrorCode::NotEnoughReplicasAfterAppend);
+        }
+        self.answer_questions(cx, state);
         if state.waits.has(Mark::LowWatermark) {
             let low_watermark = self.low_watermark(state);
             state.waits.end_up_to(cx, Mark::LowWatermark, low_watermark);
@@ -179,12 +185,17 @@ impl ReplicaState {
         !self.isr().followers().is_empty()
     }
 
+    /// Whether the ISR is below its minimum, so that the high watermark stands still.
+    pub fn is_under_min_isr(&self) -> bool {
+        self.isr().is_under_min(self.config.replication.min_isr)
+    }
+
     /// The check before an append with acks=all.
     ///
     /// Errors: `NOT_ENOUGH_REPLICAS` if the ISR is below its minimum, or too many appends already wait for it.
     pub fn check_enough_replicas(&self) -> Result<(), ErrorCode> {
         let is_stalled = self.has_followers() && self.waits.is_full(Mark::HighWatermark);
-        if is_stalled || self.isr().is_under_min(self.config.replication.min_isr) {
+        if is_stalled || self.is_under_min_isr() {
             return Err(ErrorCode::NotEnoughReplicas);
         }
         Ok(())

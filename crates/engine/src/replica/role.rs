@@ -75,6 +75,7 @@ impl Replica {
             state.fetches.wake_all(cx);
             let Role::Follower { last } = state.role else { return self.review(cx, state) };
             state.role = Role::Leader(Tenure(last.0 + 1));
+            state.leading.contacts.since = cx.now.mono;
             // There may be records above the high watermark, synced or not.
             let durable_end = state.log.durable_end();
             self.advance_own_end(cx, state, durable_end);
@@ -161,6 +162,7 @@ impl ReplicaState {
 
     fn end_waits(&mut self, cx: &mut Cx, code: ErrorCode) {
         self.waits.fail(cx, code);
+        self.leading.contacts.fail(cx, code);
         self.leading.end(cx);
         self.fetches.wake_all(cx);
         self.open_txns = Default::default();

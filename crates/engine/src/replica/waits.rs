@@ -2,7 +2,7 @@
 //!
 //! Source: Kafka DelayedProduce, DelayedDeleteRecords.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fencepost_types::{ErrorCode, Offset};
@@ -13,9 +13,9 @@ use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
 
 /// With this many waits for its followers, a leader accepts no more requests that would wait for them.
-const WAITS_MAX: usize = 20_000;
+pub(super) const WAITS_MAX: usize = 20_000;
 
-type Then = Box<dyn FnOnce(&mut Cx, Result<(), ErrorCode>) + Send>;
+pub(super) type Then = Box<dyn FnOnce(&mut Cx, Result<(), ErrorCode>) + Send>;
 
 /// An offset of a leader that requests wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +36,8 @@ pub struct WaitKey(Mark, (Offset, u64));
 #[derive(Default)]
 pub(super) struct Waits {
     by_mark: [BTreeMap<(Offset, u64), Then>; 3],
+    /// The waits for the high watermark that a request with a timeout depends on.
+    bounded: BTreeSet<(Offset, u64)>,
     added: u64,
 }
 
@@ -44,15 +46,26 @@ impl Waits {
     pub(super) fn end_up_to(&mut self, cx: &mut Cx, mark: Mark, reached: Offset) {
         let waits = &mut self.by_mark[mark as usize];
         while let Some(wait) = waits.first_entry().filter(|wait| wait.key().0 <= reached) {
-            let then = wait.remove();
+            let (key, then) = wait.remove_entry();
+            self.bounded.remove(&key);
             cx.push(move |cx| then(cx, Ok(())));
         }
     }
 
     /// Ends every wait with `code`.
     pub(super) fn fail(&mut self, cx: &mut Cx, code: ErrorCode) {
+        self.bounded.clear();
         for waits in &mut self.by_mark {
             for then in std::mem::take(waits).into_values() {
+                cx.push(move |cx| then(cx, Err(code)));
+            }
+        }
+    }
+
+    /// Ends the waits of [`Replica::wait_within`] with `code`.
+    pub(super) fn fail_bounded(&mut self, cx: &mut Cx, code: ErrorCode) {
+        while let Some(key) = self.bounded.pop_first() {
+            if let Some(then) = self.remove(WaitKey(Mark::HighWatermark, key)) {
                 cx.push(move |cx| then(cx, Err(code)));
             }
         }
@@ -76,6 +89,7 @@ impl Waits {
     }
 
     fn remove(&mut self, WaitKey(mark, key): WaitKey) -> Option<Then> {
+        self.bounded.remove(&key);
         self.by_mark[mark as usize].remove(&key)
     }
 }
@@ -115,7 +129,8 @@ impl Replica {
     }
 
     /// [`Self::wait`] that gives the followers `timeout_ms`, and then ends with `REQUEST_TIMED_OUT`; at once if too many
-    /// wait for them. Without followers there is no timeout.
+    /// wait for them. It ends with `NOT_ENOUGH_REPLICAS_AFTER_APPEND` as soon as the ISR is below its minimum. Without
+    /// followers there is no timeout.
     pub fn wait_within(
         self: &Arc<Self>,
         cx: &mut Cx,
@@ -148,6 +163,12 @@ impl Replica {
         if state.waits.is_full(mark) {
             return cx.push(move |cx| then(cx, Err(ErrorCode::RequestTimedOut)));
         }
+        if mark == Mark::HighWatermark {
+            if state.is_under_min_isr() {
+                return cx.push(move |cx| then(cx, Err(ErrorCode::NotEnoughReplicasAfterAppend)));
+            }
+            state.waits.bounded.insert(key.1);
+        }
         let replica = Arc::downgrade(self);
         let deadline = cx.after(Lane::Prompt, timeout_ms, move |cx| {
             if let Some(then) = replica.upgrade().and_then(|replica| replica.take_wait(key)) {
@@ -172,6 +193,7 @@ impl Replica {
         state.fetches.wake_all(cx);
         if state.has_followers() {
             state.waits.fail(cx, ErrorCode::NotLeaderOrFollower);
+            state.leading.contacts.fail(cx, ErrorCode::NotLeaderOrFollower);
         }
     }
 

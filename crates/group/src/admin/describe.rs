@@ -19,9 +19,14 @@ const UNKNOWN_IS_ERROR_FROM: i16 = 6;
 impl GroupShard {
     /// Describes groups.
     pub(crate) fn describe_groups(&self, token: Token, request: &DescribeGroups) -> Decided {
-        let describe = |id: &GroupId| match self.find(id) {
-            Found::Classic(group) => described(&group),
-            Found::Nothing | Found::Consumer(_) | Found::Unserved(_) => dead(id, request.api_version),
+        let describe = |id: &GroupId| match (self.find(id), self.held_back.groups.get(id)) {
+            (Found::Classic(group), None) => described(&group),
+            (Found::Classic(group), Some(Some(before))) => {
+                DescribedGroup { state: before.state, ..described(&group) }
+            }
+            (Found::Classic(_), Some(None)) | (Found::Nothing | Found::Consumer(_) | Found::Unserved(_), _) => {
+                dead(id, request.api_version)
+            }
         };
         Ok(Decision::answer(token, Reply::Describe(request.groups.iter().map(describe).collect())))
     }

@@ -18,8 +18,7 @@ impl GroupShard {
         let is_wanted = |names: &[Arc<str>], name: &str| {
             names.is_empty() || names.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
         };
-        let listed = self.durable.groups.keys().chain(self.unserved_ids()).filter_map(|id| self.listed(id));
-        let wanted = listed.filter(|group| {
+        let wanted = self.shown_groups().filter(|group| {
             // Kafka's filter knows this state of a streams group by another name than its listing.
             let state = if group.state == "NotReady" { "not_ready" } else { group.state };
             is_wanted(&request.states, state) && is_wanted(&request.types, group.group_type)
@@ -28,7 +27,7 @@ impl GroupShard {
         Ok(Decision::answer(token, Reply::List(groups)))
     }
 
-    fn listed(&self, id: &GroupId) -> Option<ListedGroup> {
+    pub(crate) fn listed(&self, id: &GroupId) -> Option<ListedGroup> {
         match self.find(id) {
             Found::Nothing => None,
             Found::Unserved(group) => Some(self.listed_unserved(id, group)),

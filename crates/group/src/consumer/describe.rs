@@ -21,8 +21,10 @@ impl GroupShard {
     pub(crate) fn consumer_describe(&self, token: Token, request: &ConsumerGroupDescribe) -> Decided {
         let describe = |id: &GroupId| match self.find(id) {
             _ if id.is_empty() => DescribedConsumerGroup::error(id.clone(), ErrorCode::InvalidGroupId, None),
-            Found::Consumer(group) => self.described(id, group, &request.topics),
-            Found::Nothing | Found::Classic(_) | Found::Unserved(_) => {
+            Found::Consumer(group) if self.held_back.groups.get(id) != Some(&None) => {
+                self.described(id, group, &request.topics)
+            }
+            Found::Nothing | Found::Classic(_) | Found::Consumer(_) | Found::Unserved(_) => {
                 let message = GroupRefusal::GroupIdNotFound { group: id.clone() }.message();
                 DescribedConsumerGroup::error(id.clone(), ErrorCode::GroupIdNotFound, message)
             }
@@ -32,11 +34,13 @@ impl GroupShard {
 
     fn described(&self, id: &GroupId, group: &ConsumerGroup, topics: &Topics) -> DescribedConsumerGroup {
         let members = group.members.iter().map(|(id, member)| described_member(group, id, member, topics));
+        let before = self.held_back.groups.get(id).and_then(Option::as_ref);
+        let before = before.filter(|before| before.group_type == "consumer");
         DescribedConsumerGroup {
             group: id.clone(),
             error: ErrorCode::None,
             error_message: None,
-            state: group.state().name(),
+            state: before.map_or_else(|| group.state().name(), |before| before.state),
             group_epoch: group.epoch,
             assignment_epoch: group.target_epoch,
             assignor: group.assignor(&self.config).name().into(),

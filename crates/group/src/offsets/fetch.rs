@@ -34,7 +34,7 @@ impl GroupShard {
     fn fetch_topic(&self, request: &OffsetFetch, asked: &TopicPartitions) -> TopicFetched {
         let fetch = |partition: &PartitionIndex| {
             let key = TopicPartition { topic: asked.topic.clone(), partition: *partition };
-            match self.durable.offsets.get(&request.group, &key) {
+            match self.shown_offsets(&request.group, &key) {
                 Some(offsets) => fetched(offsets, *partition, asked.topic_id, request),
                 None => PartitionFetched::nothing(*partition, ErrorCode::None),
             }
@@ -53,7 +53,7 @@ impl GroupShard {
     /// "never committed".
     fn fetch_all(&self, request: &OffsetFetch) -> Vec<TopicFetched> {
         let mut topics: Vec<TopicFetched> = Vec::new();
-        for (key, offsets) in self.durable.offsets.of_group(&request.group) {
+        for (key, offsets) in self.all_shown_offsets(&request.group) {
             let committed = offsets.committed_in(&request.existing);
             let is_unstable = request.require_stable && offsets.is_pending_in(&request.existing);
             if committed.is_none() && !is_unstable {

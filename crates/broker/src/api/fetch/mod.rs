@@ -21,7 +21,7 @@ mod session;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, FetchIsolation, Lock, Replica};
+use fencepost_engine::{ConnectionId, Cx, FetchIsolation, Lock, Replica};
 use fencepost_protocol::messages::{FetchRequest, FetchResponse, fetch_request};
 use fencepost_types::{BrokerId, ErrorCode, Offset, PartitionIndex, TopicName};
 
@@ -64,6 +64,7 @@ pub(crate) struct Reading {
 #[derive(Clone, Copy, Debug)]
 struct Follower {
     id: BrokerId,
+    connection: ConnectionId,
     /// −1 if the request has none.
     broker_epoch: i64,
     /// The epoch of its registration, if it is another broker of this cluster.
@@ -71,13 +72,13 @@ struct Follower {
 }
 
 impl Follower {
-    fn of(node: &Node, request: &FetchRequest) -> Option<Self> {
+    fn of(node: &Node, connection: ConnectionId, request: &FetchRequest) -> Option<Self> {
         // Each version has one of the two fields, and the other is −1.
         let id = BrokerId(request.replica_id.max(request.replica_state.replica_id));
         (id.0 >= 0).then(|| {
             let epoch = node.cluster.borrow_image().broker(id).map(|broker| broker.epoch.0);
             let registered_epoch = epoch.filter(|_| id != node.cluster.node_id);
-            Self { id, broker_epoch: request.replica_state.replica_epoch, registered_epoch }
+            Self { id, connection, broker_epoch: request.replica_state.replica_epoch, registered_epoch }
         })
     }
 
@@ -103,7 +104,7 @@ pub(crate) struct Wanted {
 pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: FetchRequest) {
     let version = exchange.version();
     let (rights, authorized_at) = (node.rights(cx, &exchange), node.cluster.borrow_image().offset());
-    let follower = Follower::of(node, &request);
+    let follower = Follower::of(node, exchange.connection.id, &request);
     let may_replicate = follower.map(|_| require_replication(&rights));
     let is_privileged =
         may_replicate == Some(Ok(())) && follower.is_some_and(|it| it.registered_epoch.is_some());

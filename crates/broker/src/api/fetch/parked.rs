@@ -159,9 +159,10 @@ impl Reading {
             if read::check_params(self, state, params).is_err() {
                 return Look::RespondNow;
             }
-            if let Some(Follower { id, broker_epoch, .. }) = self.follower {
+            if let Some(Follower { id, connection, broker_epoch, .. }) = self.follower {
                 let FetchParams { offset: log_end_offset, log_start_offset, .. } = *params;
                 let position = FollowerPosition { broker_epoch, log_start_offset, log_end_offset };
+                state.note_fetch_from(cx.now.mono, id, connection);
                 replica.follower_fetched(cx, state, id, position);
                 if is_over_rate && read::obeys_throttle(cx, replica, state, id) {
                     return Look::Throttled;

@@ -65,7 +65,7 @@ pub(crate) fn read_all(cx: &mut Cx, throttle: &Throttle, reading: &Reading, want
             let at = check_params(reading, state, &one.params)?;
             let (mut end, mut is_counted) = (reading.isolation.end_offset(&state.log), false);
             if let Some(follower) = reading.follower {
-                state.note_sent_to(follower.id);
+                state.note_response_to(cx.now.mono, follower.id, follower.connection);
                 is_counted = state.config.replication.is_leader_throttled;
                 if obeys_throttle(cx, replica, state, follower.id) && throttle.delay_ms(cx.now.mono) > 0 {
                     end = one.params.offset;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, Gather};
+use fencepost_engine::{Cx, Freshness, Gather};
 use fencepost_group as group;
 use fencepost_protocol::messages::delete_groups_response::Results;
 use fencepost_protocol::messages::describe_groups_response::{Groups, Members};
@@ -44,7 +44,7 @@ pub(crate) fn describe_groups(
         let operations = rights.group_operations(request.include_authorized_operations, &id);
         let ask = group::DescribeGroups { api_version: version, groups: vec![id.as_str().into()] };
         let group_id = id.clone();
-        node.groups.call(cx, &group_id, ask, move |cx, reply| {
+        node.groups.query(cx, &group_id, Freshness::Known, ask, move |cx, reply| {
             let row = match reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply)) {
                 Ok(mut rows) => rows.pop().map(|row| size.count(described(row, operations))),
                 Err(code) => Some(not_described(id, code)),
@@ -127,7 +127,9 @@ pub(crate) fn list_groups(node: &Node, cx: &mut Cx, exchange: Exchange, request:
     });
     for (at, cell) in cells.into_iter().enumerate() {
         let gather = Arc::clone(&gather);
-        cell.call(cx, filter.clone(), move |cx, rows| gather.put(cx, at, rows.map_err(|error| error.code())));
+        cell.query(cx, Freshness::Known, filter.clone(), move |cx, rows| {
+            gather.put(cx, at, rows.map_err(|error| error.code()))
+        });
     }
 }
 

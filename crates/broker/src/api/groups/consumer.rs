@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fencepost_config::keys::GroupProtocol;
-use fencepost_engine::{AskError, Cx, Gather};
+use fencepost_engine::{AskError, Cx, Freshness, Gather};
 use fencepost_group as group;
 use fencepost_metadata::features::GROUP_VERSION;
 use fencepost_protocol::messages::consumer_group_describe_response as described;
@@ -149,7 +149,7 @@ pub(crate) fn describe(
             topics: node.cluster.topic_facts(),
         };
         let group_id = id.clone();
-        node.groups.call(cx, &group_id, ask, move |cx, reply| {
+        node.groups.query(cx, &group_id, Freshness::Known, ask, move |cx, reply| {
             let row = match reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply)) {
                 Ok(mut rows) => rows.pop().map(|row| group_row(row, operations, version)).unwrap_or_default(),
                 Err(code) => failed_row(id, code),

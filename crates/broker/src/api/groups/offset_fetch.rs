@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, Gather};
+use fencepost_engine::{Cx, Freshness, Gather};
 use fencepost_group as group;
 use fencepost_group::{PartitionFetched, TopicFetched};
 use fencepost_protocol::messages::offset_fetch_request as requested;
@@ -21,6 +21,9 @@ use crate::cluster::view::ClusterView;
 pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: OffsetFetchRequest) {
     let version = exchange.version();
     let require_stable = request.require_stable;
+    // A member's epoch is checked too, and a stale coordinator must not reject it.
+    let has_member = request.groups.iter().any(|group| group.member_epoch >= 0);
+    let freshness = if require_stable || has_member { Freshness::Confirmed } else { Freshness::Inherited };
     let mut groups =
         if version >= OffsetFetchRequest::GROUPS_FROM { request.groups } else { vec![single(request)] };
     let mut duplicates = Duplicates::new();
@@ -39,7 +42,7 @@ pub(crate) fn offset_fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request
         }
         let (gather, size) = (Arc::clone(&gather), Arc::clone(&size));
         let (job, ask) = GroupFetch::resolve(&node.cluster, &rights, version, wanted, require_stable);
-        node.groups.call(cx, &Arc::clone(&ask.group), ask, move |cx, reply| {
+        node.groups.query(cx, &Arc::clone(&ask.group), freshness, ask, move |cx, reply| {
             match reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply)) {
                 Ok(topics) => gather.put(cx, at, size.count(job.fetched(topics))),
                 Err(code) => gather.put(cx, at, failed(version, job.wanted, code)),

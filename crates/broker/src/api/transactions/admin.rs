@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, Gather};
+use fencepost_engine::{Cx, Freshness, Gather};
 use fencepost_protocol::messages::describe_producers_response::{ActiveProducers, Partitions, Topics};
 use fencepost_protocol::messages::describe_transactions_response::{
     MarkedTopics, Topics as DescribedTopics, TransactionStates as DescribedStates,
@@ -147,7 +147,7 @@ pub(crate) fn describe_transactions(
             Err(code) => gather.put(cx, at, not_described(id, code)),
             Ok(cell) => {
                 let detailed = request.include_details.then_some(cell.replica.name.partition);
-                cell.call(cx, Describe(id.as_str().into()), move |cx, reply| {
+                cell.query(cx, Freshness::Known, Describe(id.as_str().into()), move |cx, reply| {
                     let reply = reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply));
                     let row = reply.map_or_else(
                         |code| not_described(id, code),
@@ -269,7 +269,9 @@ pub(crate) fn list_transactions(
     });
     for (at, cell) in cells.into_iter().enumerate() {
         let gather = Arc::clone(&gather);
-        cell.call(cx, filter.clone(), move |cx, rows| gather.put(cx, at, rows.map_err(|error| error.code())));
+        cell.query(cx, Freshness::Known, filter.clone(), move |cx, rows| {
+            gather.put(cx, at, rows.map_err(|error| error.code()))
+        });
     }
 }
 

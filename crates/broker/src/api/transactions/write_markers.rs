@@ -65,7 +65,11 @@ pub(crate) fn write_txn_markers(
         let codes = if is_standalone { codes } else { codes.into_iter().map(marker_code).collect() };
         exchange.respond(response(named, codes));
     });
-    node.markers.write(cx, node.cluster.node_id, &request, &origin, &codes, 0);
+    if claims_coordinator || !(is_standalone || is_single) {
+        node.markers.write_batch(cx, &request, &origin, &codes);
+    } else {
+        node.markers.write(cx, node.cluster.node_id, &request, &origin, &codes, 0);
+    }
     let timeout_ms = i64::from(node.cluster.config().request_timeout_ms);
     codes.fill_after(cx, timeout_ms, |_| ErrorCode::RequestTimedOut);
 }

@@ -209,7 +209,7 @@ impl Membership {
                 && std::mem::replace(&mut state.has_warned, is_lost) != is_lost
             {
                 if is_lost {
-                    tracing::warn!("refusing Produce: no heartbeat was accepted for twice broker.session.timeout.ms");
+                    tracing::warn!("no heartbeat was accepted for twice broker.session.timeout.ms: a partition takes writes only while its followers fetch");
                 } else {
                     tracing::info!("the controller accepts heartbeats again");
                 }
