@@ -61,7 +61,13 @@ impl GroupShard {
 
     /// The acknowledged listings of all groups, by id.
     pub(crate) fn shown_groups(&self) -> impl Iterator<Item = ListedGroup> {
-        let mut ids: Vec<_> = self.durable.groups.keys().chain(self.unserved_ids()).chain(self.held_back.groups.keys()).collect();
+        let mut ids: Vec<_> = self
+            .durable
+            .groups
+            .keys()
+            .chain(self.unserved_ids())
+            .chain(self.held_back.groups.keys())
+            .collect();
         ids.sort();
         ids.dedup();
         ids.into_iter()

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use fencepost_types::{ErrorCode, Offset};
 
 use super::cell::ShardHost;
-use super::load::Replay;
+use super::load::{Replay, UNREADABLE_RECORD};
 use crate::kernel::Cx;
 use crate::replica::Replica;
 use crate::replica::role::Tenure;
@@ -42,13 +42,17 @@ pub(super) enum Progress {
 impl<H: ShardHost> Load<H> {
     pub(super) fn new(host: &H, replica: &Arc<Replica>, tenure: Tenure, empty: H::Shard) -> Self {
         let skips_unreadable = H::SKIPS_UNREADABLE && !host.may_fail_over();
+        let mut scan = Scan::new(replica, Offset(0));
+        if host.may_fail_over() {
+            scan.old_format_code = UNREADABLE_RECORD;
+        }
         Self {
             replica: Arc::clone(replica),
             tenure,
             replay: Replay::new(replica, empty, Offset(0), skips_unreadable),
             thread_ns: 0,
             may_fail_over: host.may_fail_over(),
-            scan: Scan::new(replica, Offset(0)),
+            scan,
         }
     }
 

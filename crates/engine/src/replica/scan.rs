@@ -1,6 +1,6 @@
 //! Reading a whole log, to rebuild state from it.
 
-use fencepost_records::{Batch, Batches};
+use fencepost_records::{Batch, BatchError, Batches};
 use fencepost_storage::{Log, ReadSlice};
 use fencepost_types::{ErrorCode, Offset, TopicPartition};
 
@@ -15,6 +15,8 @@ pub(crate) struct Scan {
     at: Offset,
     /// The base and last offset of the batch before `at`.
     previous: Option<(Offset, Offset)>,
+    /// The error for a message of format 0 or 1. Only a follower takes those in, so elsewhere one is damage.
+    pub(crate) old_format_code: ErrorCode,
 }
 
 /// Some consecutive batches.
@@ -26,7 +28,12 @@ pub(crate) struct Piece {
 impl Scan {
     /// Begins at `from`, or at the log start offset if that is higher.
     pub(crate) fn new(replica: &Replica, from: Offset) -> Self {
-        Self { partition: replica.name.clone(), at: from, previous: None }
+        Self {
+            partition: replica.name.clone(),
+            at: from,
+            previous: None,
+            old_format_code: ErrorCode::CorruptMessage,
+        }
     }
 
     /// The next piece; `None` at the log's end. Errors: as for [`Replica::for_each_batch`].
@@ -53,7 +60,13 @@ impl Scan {
     ) -> Result<bool, ErrorCode> {
         let end = piece.log_end_offset;
         for batch in Batches::new(piece.slice.records) {
-            let batch = batch.map_err(|_| ErrorCode::CorruptMessage)?;
+            let batch = batch.map_err(|error| {
+                if matches!(error, BatchError::Magic(0 | 1)) {
+                    self.old_format_code
+                } else {
+                    ErrorCode::CorruptMessage
+                }
+            })?;
             let (base, last) = (batch.header().base_offset, batch.header().last_offset());
             // A duplicate of the previous batch is harmless, and recovery keeps it.
             let is_repeated = self.previous == Some((base, last));

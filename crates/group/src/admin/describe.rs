@@ -24,9 +24,8 @@ impl GroupShard {
             (Found::Classic(group), Some(Some(before))) => {
                 DescribedGroup { state: before.state, ..described(&group) }
             }
-            (Found::Classic(_), Some(None)) | (Found::Nothing | Found::Consumer(_) | Found::Unserved(_), _) => {
-                dead(id, request.api_version)
-            }
+            (Found::Classic(_), Some(None))
+            | (Found::Nothing | Found::Consumer(_) | Found::Unserved(_), _) => dead(id, request.api_version),
         };
         Ok(Decision::answer(token, Reply::Describe(request.groups.iter().map(describe).collect())))
     }
