@@ -86,7 +86,7 @@ def test_a_commit_whose_marker_java_drops_is_never_aborted(rig, version, mode):
     """Kafka 4.4.0 takes a partition without a leader for deleted, and completes the commit without its marker."""
     cluster = rig.cluster
     coordinate(rig, 'java')
-    topic = rig.topic([rig.b], [rig.a, rig.c])
+    topic = rig.topic([rig.b], [rig.a])
     with setting(rig, MODE, mode), Producer(cluster, rig.transactional_id(1), version) as producer:
         for partition in (0, 1):
             producer.write(topic, b'committed', partition)
