@@ -10,6 +10,7 @@ use fencepost_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
     alter_replica_log_dirs_response, describe_log_dirs_request,
 };
+use fencepost_storage::FutureLog;
 use fencepost_storage::is_topic_name;
 use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition};
 
@@ -122,6 +123,10 @@ pub(crate) fn alter_replica_log_dirs(
         let target = destination(node, &dir.path);
         for topic in dir.topics {
             let rows = topic.partitions.iter().map(|index| {
+                // As in Kafka, a name that is too long for a move comes before a wrong destination.
+                let can_name = || FutureLog::can_name(&TopicPartition::new(topic.name.as_str(), *index));
+                let target =
+                    target.map_err(|code| if can_name() { code } else { ErrorCode::InvalidTopicException });
                 let moved = target.and_then(|target| move_replica(node, cx, &topic.name, *index, target));
                 Partitions {
                     partition_index: *index,
