@@ -20,8 +20,21 @@ pub(super) struct PartitionResult {
     pub(super) base_offset: Offset,
     pub(super) log_append_time: Millis,
     pub(super) log_start_offset: Offset,
-    pub(super) record_errors: Vec<(i32, String)>,
-    pub(super) message: Option<String>,
+    /// Boxed, because a request has a result for every partition that it names, and few have any text.
+    pub(super) texts: Option<Box<Texts>>,
+}
+
+/// What explains an error.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Texts {
+    record_errors: Vec<(i32, String)>,
+    message: Option<String>,
+}
+
+impl Texts {
+    fn boxed(self) -> Option<Box<Self>> {
+        (self != Self::default()).then(|| Box::new(self))
+    }
 }
 
 impl PartitionResult {
@@ -32,14 +45,14 @@ impl PartitionResult {
             base_offset: Offset::NONE,
             log_append_time: Millis::NONE,
             log_start_offset: Offset::NONE,
-            record_errors: Vec::new(),
-            message: None,
+            texts: None,
         }
     }
 
     /// An error with a message.
     pub(super) fn explained(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { message: Some(message.into()), ..Self::refused(code) }
+        let texts = Texts { record_errors: Vec::new(), message: Some(message.into()) };
+        Self { texts: texts.boxed(), ..Self::refused(code) }
     }
 
     /// The error for a batch that failed validation for `partition`.
@@ -49,14 +62,17 @@ impl PartitionResult {
         log_start_offset: Offset,
     ) -> Self {
         let records = refusal.record_refusals().iter();
+        let texts = Texts {
+            record_errors: records.map(|record| (record.index, record.message(partition))).collect(),
+            message: refusal.message(partition),
+        };
         Self {
             log_start_offset: if refusal.carries_log_start_offset() {
                 log_start_offset
             } else {
                 Offset::NONE
             },
-            record_errors: records.map(|record| (record.index, record.message(partition))).collect(),
-            message: refusal.message(partition),
+            texts: texts.boxed(),
             ..Self::refused(refusal.code())
         }
     }
@@ -107,7 +123,8 @@ impl Results {
     }
 
     fn take_response(&mut self) -> ProduceResponse {
-        let mut filled = self.filled.drain(..);
+        // Taken, so that its memory is free before the response is encoded.
+        let mut filled = std::mem::take(&mut self.filled).into_iter();
         let topics = self.topics.drain(..);
         let responses = topics
             .map(|(name, topic_id, indexes)| Responses {
@@ -143,7 +160,8 @@ fn name_leaders(response: &mut ProduceResponse, mut hints: LeaderHints<'_>) {
 }
 
 fn partition_response(index: i32, result: PartitionResult) -> PartitionResponses {
-    let record_errors = result.record_errors.into_iter();
+    let texts = result.texts.map(|texts| *texts).unwrap_or_default();
+    let record_errors = texts.record_errors.into_iter();
     PartitionResponses {
         index,
         error_code: result.code.code(),
@@ -156,7 +174,7 @@ fn partition_response(index: i32, result: PartitionResult) -> PartitionResponses
                 batch_index_error_message: Some(message),
             })
             .collect(),
-        error_message: result.message,
+        error_message: texts.message,
         ..Default::default()
     }
 }
