@@ -2,26 +2,10 @@
 
 use alloc::vec::Vec;
 
-use fencepost_coordinator::Unacknowledged;
 use fencepost_types::{Offset, TopicPartition};
 
 use crate::state::offsets::PartitionOffsets;
 use crate::{GroupId, GroupRecord, GroupShard, ListedGroup};
-
-/// Groups and offsets as they were at the high watermark; `None` if they did not exist.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct HeldBack {
-    /// Only the listing is kept. Copying the members for each record would cost too much.
-    pub(crate) groups: Unacknowledged<GroupId, Option<ListedGroup>>,
-    offsets: Unacknowledged<(GroupId, TopicPartition), Option<PartitionOffsets>>,
-}
-
-impl HeldBack {
-    pub(crate) fn acknowledge(&mut self, high_watermark: Offset) {
-        self.groups.acknowledge(high_watermark);
-        self.offsets.acknowledge(high_watermark);
-    }
-}
 
 impl GroupShard {
     /// Keeps what `record` is about to change.

@@ -94,6 +94,7 @@ pub enum GroupRecord {
         /// The member, if the key of that type has one.
         member: Option<MemberId>,
         /// The value as it is in the log.
+        // allow(kept): `UnservedGroup::apply` copies it
         value: Option<Bytes>,
     },
 }

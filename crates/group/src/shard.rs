@@ -4,16 +4,17 @@ use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
-use fencepost_types::Now;
+use fencepost_coordinator::Unacknowledged;
+use fencepost_types::{Now, Offset, TopicPartition};
 
-use crate::acknowledged::HeldBack;
 use crate::classic::draft::Draft;
 use crate::state::classic_group::ClassicGroup;
 use crate::state::consumer_group::ConsumerGroup;
 use crate::state::durable::{Durable, Group};
+use crate::state::offsets::PartitionOffsets;
 use crate::state::soft::Volatile;
 use crate::state::unserved_group::UnservedGroup;
-use crate::{ClassicMetadata, GroupConfig, GroupId, GroupRecord};
+use crate::{ClassicMetadata, GroupConfig, GroupId, GroupRecord, ListedGroup};
 
 /// The groups of one partition of `__consumer_offsets`. See the crate documentation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -24,6 +25,21 @@ pub struct GroupShard {
     pub(crate) unserved: BTreeMap<GroupId, UnservedGroup>,
     pub(crate) volatile: Volatile,
     pub(crate) held_back: HeldBack,
+}
+
+/// Groups and offsets as they were at the high watermark; `None` if they did not exist.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct HeldBack {
+    /// Only the listing is kept. Copying the members for each record would cost too much.
+    pub(crate) groups: Unacknowledged<GroupId, Option<ListedGroup>>,
+    pub(crate) offsets: Unacknowledged<(GroupId, TopicPartition), Option<PartitionOffsets>>,
+}
+
+impl HeldBack {
+    pub(crate) fn acknowledge(&mut self, high_watermark: Offset) {
+        self.groups.acknowledge(high_watermark);
+        self.offsets.acknowledge(high_watermark);
+    }
 }
 
 /// The result of looking up a group. It lives on the stack only for the duration of a decision.

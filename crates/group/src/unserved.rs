@@ -4,7 +4,7 @@
 //! refused, or its group is deleted first, exactly where Kafka does so.
 //!
 //! Source: KIP-932, KIP-1071, Kafka GroupMetadataManager.classicGroupJoin, StreamsGroup and ShareGroup
-//! (validateOffsetCommit, validateOffsetFetch, validateDeleteGroup); streams-groups §11, §12.
+//! (validateOffsetCommit, validateOffsetFetch, validateDeleteGroup); KIP-932, KIP-1071.
 //!
 //! Differs from Kafka: members cannot send heartbeats here, so each counts for one session after the load, and its
 //! records stay until the group is deleted. Neither these groups nor their offsets expire.

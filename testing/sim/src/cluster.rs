@@ -265,7 +265,6 @@ fn settings(rng: &mut Rng, promise: Promise) -> Vec<(&'static str, &'static str)
     let syncs = promise == Promise::AnyPowerCut || (promise == Promise::Convergence && rng.one_in(3));
     vec![
         ("fencepost.durability", if syncs { "fsync" } else { "page-cache" }),
-        ("fencepost.cluster.coordinators", "true"),
         ("fencepost.hanging.transactions", "heal"),
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),

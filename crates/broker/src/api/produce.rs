@@ -52,7 +52,7 @@ pub(crate) fn produce(node: &Node, cx: &mut Cx, exchange: Exchange, request: Pro
         asker: exchange.asker(checked.ok().flatten().map(Arc::from)),
         exchange,
         acks: request.acks,
-        mark: if request.acks == ACKS_ALL { Mark::HighWatermark } else { Mark::OwnEnd },
+        has_lease: true,
         timeout_ms: i64::from(request.timeout_ms),
         results: Results::of(Arc::clone(&node.cluster), &request),
         ready: VecDeque::new(),
@@ -79,8 +79,7 @@ struct ProduceJob {
     exchange: Exchange,
     asker: Asker,
     acks: i16,
-    /// What the response waits for.
-    mark: Mark,
+    has_lease: bool,
     timeout_ms: i64,
     results: Results,
     /// The parts that have passed the steps so far. A request can name very many, so all steps share this one queue.
@@ -138,20 +137,15 @@ impl ProduceJob {
     /// Step 1 without the controller: keeps the parts that no other broker can be leading. As the followers could turn to a
     /// successor at any moment, even `acks=1` waits for them, if the high watermark can move at all.
     fn keep_followed(&mut self, cx: &Cx, span_ms: i64) {
-        let mut is_under_min = false;
+        self.has_lease = false;
         self.ready.retain(|part| {
-            let is_followed = part.replica.with(|state| {
-                is_under_min |= state.is_under_min_isr();
-                !state.has_followers() || state.is_followed(cx.now.mono, span_ms)
-            });
+            let is_followed =
+                part.replica.with(|state| !state.has_followers() || state.is_followed(cx.now.mono, span_ms));
             if is_followed == Ok(false) {
                 self.results.put(part.slot, PartitionResult::refused(ErrorCode::NotLeaderOrFollower));
             }
             is_followed != Ok(false)
         });
-        if !is_under_min {
-            self.mark = Mark::HighWatermark;
-        }
     }
 
     /// Step 2: asks the coordinator about the partitions in which the producer's transaction is not yet open.
@@ -259,7 +253,7 @@ impl ProduceJob {
 
     /// Step 5: lets the connection's next Produce start, and responds when every appended part is acknowledged.
     fn wait(self, cx: &mut Cx) {
-        let Self { mut exchange, acks, mark, timeout_ms, mut results, ready, appended, .. } = self;
+        let Self { mut exchange, acks, has_lease, timeout_ms, mut results, ready, appended, .. } = self;
         drop(ready);
         exchange.pass_turn(cx);
         if acks == 0 {
@@ -279,6 +273,9 @@ impl ProduceJob {
         for (at, part) in appended.into_iter().enumerate() {
             let Appended { replica, tenure, end_offset, is_replicated, result, .. } = part;
             let (gather, leader) = (Arc::clone(&gather), is_replicated.then(|| Arc::clone(&replica)));
+            let is_for_all = acks == ACKS_ALL
+                || (!has_lease && replica.with(|state| state.is_under_min_isr()) == Ok(false));
+            let mark = if is_for_all { Mark::HighWatermark } else { Mark::OwnEnd };
             let key = replica.wait_for(cx, mark, end_offset, tenure, move |cx, acknowledged| {
                 let acknowledged =
                     acknowledged.and_then(|()| leader.as_deref().map_or(Ok(()), check_after_append));

@@ -70,7 +70,7 @@ impl Applier for ReplicaApplier {
         for local in &damaged {
             let new = self.new_replica(change, local, &self.configs_of(&local.partition.topic.name));
             match self.replicas.copy_again(cx, &NewReplica { predates_start: false, ..new }) {
-                // The next change of the partition tries again.
+                // It is tried again later.
                 Err(error) if error.shortage() == Some(Shortage::Space) => {
                     self.replicas.chore_failed(cx, &error)
                 }

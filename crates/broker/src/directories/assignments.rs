@@ -55,7 +55,9 @@ impl Assignments {
     pub(super) fn check(self: &Arc<Self>, cx: &mut Cx, name: TopicPartition) {
         let Some(replica) = self.replicas.get(&name) else { return };
         let image = self.cluster.image();
-        if partition_of(&image, &replica).is_some_and(|partition| self.follows_in_sync(partition)) {
+        // The leader that has added it to the ISR may be gone already. Then this replica is the one to elect.
+        let id = self.cluster.node_id;
+        if partition_of(&image, &replica).is_some_and(|it| it.leader != id && it.isr.contains(&id)) {
             replica.seen_in_sync();
         }
         if self.correction(&image, &replica).is_some() {
@@ -115,7 +117,8 @@ impl Assignments {
             return false;
         }
         if partition.leader == id {
-            return partition.isr.iter().any(|other| *other != id && is_eligible(image, *other));
+            let may_lead = |other| is_eligible(image, other) && partition.directory(other) != Some(LOST);
+            return partition.isr.iter().any(|other| *other != id && may_lead(*other));
         }
         let min_isr = replica.with(|state| state.config.replication.min_isr);
         self.follows_in_sync(partition) && min_isr.is_ok_and(|min_isr| partition.isr.len() > min_isr)

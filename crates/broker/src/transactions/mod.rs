@@ -175,9 +175,9 @@ impl ShardHost for TransactionHost {
     fn is_final(answer: Result<&Reply, &Refusal>) -> bool {
         match answer {
             Err(refusal) => !matches!(refusal, Refusal::Completing { .. } | Refusal::ProducerIdNeeded),
-            Ok(Reply::PartitionsVerified(rows)) => rows.iter().any(|(_, is_member)| !is_member),
-            // Below version 2, the commit of a transaction that only a successor knows looks like a retry.
-            Ok(reply) => matches!(reply, Reply::Ended { .. }),
+            // Below version 2, the commit of a transaction that only a successor knows looks like a retry, and a batch that
+            // is verified for a transaction which a successor has ended would hang.
+            Ok(reply) => matches!(reply, Reply::Ended { .. } | Reply::PartitionsVerified(_)),
         }
     }
 

@@ -1,7 +1,9 @@
 //! A coordinator's successor loads its log, and the deposed one says nothing final.
 
 use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
-use fencepost_kit::requests::{commit_offset, committed_offset, committed_values, init, transaction_state};
+use fencepost_kit::requests::{
+    add_batch, batch_entry, commit_offset, committed_offset, committed_values, init, transaction_state,
+};
 use fencepost_kit::{Cluster, Producer, QUORUM, Verdict};
 use fencepost_protocol::messages::*;
 use fencepost_types::ErrorCode;
@@ -44,6 +46,20 @@ fn a_deposed_coordinator_confirms_no_commit() {
     cluster.client(2).call(3, &producer.add_request("t", 0));
     cluster.resume(1);
     assert_eq!(cluster.client(1).call(3, &producer.end_request(true)).error_code, NOT_AVAILABLE);
+}
+
+/// A batch that it verified for a transaction which the successor has ended would hang.
+#[test]
+fn a_deposed_coordinator_verifies_nothing() {
+    let cluster = coordinated(&[]);
+    let producer = Producer::start(cluster.client(1), "x");
+    producer.add_partition("t", 0);
+    depose(&cluster);
+    assert_eq!(cluster.client(2).call(3, &producer.end_request(false)).error_code, 0);
+    cluster.resume(1);
+    let verify = add_batch(vec![batch_entry("x", producer.id.get(), true, &[("t", 0)])]);
+    let result = cluster.client(1).call(5, &verify).results_by_transaction.remove(0);
+    assert_eq!(result.topic_results[0].results_by_partition[0].partition_error_code, NOT_AVAILABLE);
 }
 
 /// Only a read that does not require stable offsets gets the old one.

@@ -87,9 +87,12 @@ impl<L: ShardLog> Replay<L> {
         }
         let end_offset = header.last_offset().next();
         let is_held_back = self.high_watermark.is_some_and(|high_watermark| end_offset > high_watermark);
-        let records = batch.records().map_err(|_| ErrorCode::CorruptMessage)?;
+        // The checksum is right, so every replica has this batch, and copying it again would not help.
+        let malformed =
+            if self.high_watermark.is_some() { UNREADABLE_RECORD } else { ErrorCode::CorruptMessage };
+        let records = batch.records().map_err(|_| malformed)?;
         for record in records {
-            let record = record.map_err(|_| ErrorCode::CorruptMessage)?;
+            let record = record.map_err(|_| malformed)?;
             self.records += 1;
             let offset = header.base_offset.plus(i64::from(record.offset_delta));
             match Record::decode(record.key.as_ref(), record.value.as_ref()) {

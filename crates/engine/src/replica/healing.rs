@@ -9,14 +9,17 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
-use fencepost_storage::{DiskErrorKind, StorageError};
+use fencepost_storage::{DiskErrorKind, Shortage, StorageError};
 
 use super::Replica;
 use super::directory::Healing;
 use super::opening::NewReplica;
 use super::set::Replicas;
 use crate::kernel::Cx;
+use crate::kernel::deadlines::Lane;
 
+/// The pause before a copy that lacked disk space is tried again.
+const RECOPY_RETRY_MS: i64 = 30_000;
 /// How often one process copies a replica again. Each time keeps a damaged copy, and more point to a bad disk.
 const RECOPIES_MAX: u32 = 3;
 /// The least time between two handovers of one leader. If all disks are full, no leader does better.
@@ -29,6 +32,17 @@ impl Replicas {
     ///
     /// Errors: as for [`Self::in_each_directory`].
     pub fn copy_again(self: &Arc<Self>, cx: &mut Cx, new: &NewReplica) -> Result<(), StorageError> {
+        let copied = self.replace_damaged(cx, new);
+        if copied.as_ref().is_err_and(|error| error.shortage() == Some(Shortage::Space))
+            && let Some(old) = self.get(&new.name)
+        {
+            // The replica is out of the ISR already, so no change of the metadata would bring the next attempt.
+            cx.after(Lane::Chores, RECOPY_RETRY_MS, move |cx| old.tell_directory_watcher(cx));
+        }
+        copied
+    }
+
+    fn replace_damaged(self: &Arc<Self>, cx: &mut Cx, new: &NewReplica) -> Result<(), StorageError> {
         let partition = &new.name;
         let Some(old) = self.get(partition).filter(|_| self.is_damaged(partition)) else { return Ok(()) };
         let Some(directory) = old.directory().filter(|directory| directory.is_online()) else {

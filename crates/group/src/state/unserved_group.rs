@@ -76,6 +76,7 @@ impl Kind {
 pub struct UnservedGroup {
     /// The kind of its newest record.
     pub kind: &'static Kind,
+    // allow(kept): `apply` copies each value
     values: BTreeMap<(i16, Option<MemberId>), Bytes>,
 }
 

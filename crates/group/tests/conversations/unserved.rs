@@ -336,7 +336,7 @@ fn a_share_group_that_has_read_a_topic_is_not_deleted() {
     assert_eq!(coordinator.written, []);
 }
 
-/// streams-groups §11, in every rotation of the records, because compaction can leave them in any order.
+/// The same in every rotation of the records, because compaction can leave them in any order.
 #[test]
 fn the_offsets_of_a_streams_group_are_fenced() {
     let mut log = [streams(), vec![offset()]].concat();
@@ -365,7 +365,7 @@ fn the_offsets_of_a_streams_group_are_fenced() {
     }
 }
 
-/// streams-groups §12.4, §13: the tombstones come first, in the order that Kafka's loader demands.
+/// The tombstones come first, in the order that Kafka's loader demands.
 #[test]
 fn an_empty_streams_group_becomes_classic_or_is_deleted() {
     let emptied = || {
@@ -390,7 +390,7 @@ fn an_empty_streams_group_becomes_classic_or_is_deleted() {
     assert_eq!(coordinator.list(&[]), "");
 }
 
-/// streams-groups §12.1.
+/// Source: KIP-1071.
 #[test]
 fn a_streams_group_is_listed_in_its_state() {
     let without = |record_type| Coordinator::load(&[streams(), vec![tombstone(record_type)]].concat());
