@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use fencepost_config::keys::HangingMode;
 use fencepost_config::{ResourceType, unusable_keys};
 use fencepost_engine::{Cx, LogLimit};
 use fencepost_metadata::Image;
 use fencepost_storage::StorageError;
 
-use super::appliers::{Applier, Change, ChangedConfigs};
+use super::appliers::{Applier, Change};
 use super::view::ClusterView;
 
 /// Stops a broker that would let clients bypass the cluster's ACLs, and warns of settings that have no effect here.
@@ -29,13 +28,6 @@ impl Applier for Guard {
     fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
         if let Err(sentence) = check_acls(&self.cluster, &change.image) {
             cx.kernel.edge.stop(sentence);
-        }
-        let has_new_settings =
-            change.is_first || ChangedConfigs::Of(&change.delta).touches(ResourceType::BROKER);
-        if has_new_settings && self.cluster.config().hanging_transactions == HangingMode::Heal {
-            tracing::warn!(
-                "fencepost.hanging.transactions=heal has no effect on transactions whose coordinator is replicated or on another broker"
-            );
         }
         for resource in &change.delta.configs {
             let is_another_broker = resource.kind == ResourceType::BROKER
