@@ -163,8 +163,8 @@ fn groups_are_those_of_kafka() {
             "modern-pattern:consumer:Stable",
             "modern-static:consumer:Reconciling",
             "old-requests:classic:Empty",
-            "standalone:classic:Empty",
             "sharing:share:Stable",
+            "standalone:classic:Empty",
             "streaming:streams:Stable",
         ]
     );

@@ -50,6 +50,8 @@ fn each_refusal_leaves_one_event() {
             write(&producer, version, 1)
         });
     }
+    // A partition that never held a record would take only sequence 0.
+    assert_eq!(idempotent(&world, None, (51, 0), 0), 0);
     (0..2).for_each(|_| assert_eq!(idempotent(&world, None, (50, 1), 5), 0));
     assert_eq!(count(&world, "produce.duplicate"), 1);
     rejected("reason=sequence_gap expected=6 got=8", &|| idempotent(&world, None, (50, 1), 8));
