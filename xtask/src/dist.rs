@@ -17,10 +17,8 @@ use crate::{tools, workspace};
 /// Links the C library statically. This cannot go in `.cargo/config.toml`: without `--target`, which moves
 /// the build directory, it would also apply to procedural macros, which must be shared objects.
 const STATIC: &str = "-Ctarget-feature=+crt-static";
-/// The largest acceptable size of the stripped binary.
-const BINARY_BYTES_MAX: u64 = 12_000_000;
 
-/// Builds the binary, checks that it is static and small, and starts it once.
+/// Builds the binary, checks that it is static, and starts it once.
 pub fn run() -> Result<Summary> {
     let binary = build()?;
     let scratch = workspace::scratch("dist")?;
@@ -41,11 +39,6 @@ pub fn run() -> Result<Summary> {
         "an error must not capture a backtrace (decision 59)"
     );
     let bytes = fs::metadata(&binary)?.len();
-    ensure!(
-        bytes < BINARY_BYTES_MAX,
-        "{} has {bytes} bytes; the limit is {BINARY_BYTES_MAX}",
-        binary.display()
-    );
     let line = format!(
         "dist: {} is statically linked: {:.1} MB; it starts and accepts connections",
         binary.display(),

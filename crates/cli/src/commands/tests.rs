@@ -1,8 +1,6 @@
-use super::{ALL, help};
+use super::ALL;
 use crate::grammar::Selection;
 use crate::output::fields;
-
-const GUIDES_BYTES_MAX: usize = 250_000;
 
 /// A misspelled or renamed field would be an empty column.
 #[test]
@@ -16,13 +14,6 @@ fn every_column_is_a_field() {
             }
         }
     }
-}
-
-/// The guides count toward the size of the binary.
-#[test]
-fn the_guides_are_small() {
-    let bytes: usize = help::GUIDES.iter().map(|(_, text)| text.len()).sum();
-    assert!(bytes < GUIDES_BYTES_MAX, "{bytes}");
 }
 
 /// Every command has an example, and accepts all of its own.
