@@ -15,6 +15,7 @@ const EXEMPT: &[&str] = &[
     "kafka_controller_controllerstats_uncleanleaderelections_total",
     // The scenarios of `interop cluster` move these.
     "fencepost_partition_follower_lag",
+    "fencepost_replica_recopies_total",
     "kafka_log_logmanager_cordonedlogdirectorycount",
     "kafka_log_logmanager_logdirectoryoffline",
     "kafka_server_broker_metadata_metrics_last_applied_record_lag_ms",
@@ -28,6 +29,8 @@ const EXEMPT: &[&str] = &[
     "kafka_server_replicamanager_offlinereplicacount",
     "kafka_server_replicamanager_reassigningpartitions",
     // These need a scripted peer. The broker's cluster tests check the counts behind them.
+    "fencepost_group_lag_incomplete",
+    "fencepost_replicas_incomplete",
     "kafka_server_replicafetchermanager_failedpartitionscount",
     "kafka_server_replicamanager_failedisrupdates_total",
     // The server ends with the failure.
