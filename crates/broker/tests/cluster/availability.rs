@@ -225,6 +225,18 @@ fn transactions_complete_over_slow_links() {
     assert_eq!(cluster.node(3).standing("t", 0).log_end_offset.0, 4);
 }
 
+/// Two first requests of one id wait to take a producer id. The broker cannot tell which of them the client has given up.
+#[test]
+fn an_overtaken_init_does_not_fence_its_retry() {
+    let cluster = coordinated(&[]);
+    Producer::start(cluster.client(1), "other");
+    cluster.delay(2, 1, 100);
+    let calls = ["y", "x", "x"].map(|id| cluster.client(1).send(5, &init(id, 60_000)));
+    cluster.run_until(|| calls.iter().all(Call::is_done));
+    let codes = calls.map(|call| call.response().error_code);
+    assert_eq!(codes, [0, 0, ErrorCode::ConcurrentTransactions.code()]);
+}
+
 /// The producers of transactions that cannot complete are turned away at once, so the one behind them does not wait.
 #[test]
 fn stuck_producers_do_not_slow_a_healthy_one() {
