@@ -1,5 +1,6 @@
 """A read-process-write loop with librdkafka and its default settings. pipelines.py describes the command line."""
 import itertools
+import os
 import sys
 import threading
 from collections.abc import Callable
@@ -9,18 +10,28 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaExcepti
 ABORT_EVERY = 5
 BATCH_MAX = 100
 POLL_S = 0.2
-# librdkafka 2.16 can stall for good after its coordinator was killed. After the transaction timeout, the program starts new clients.
 CALL_S = 60
+OVERDUE_S = 65
+
+
+def start_anew() -> None:
+    """After its group's coordinator was killed, librdkafka 2.16 can stay in send_offsets_to_transaction for good, whatever the timeout."""
+    print('a call did not return after its timeout', flush=True)
+    os.execv(sys.executable, sys.orig_argv)
 
 
 def retrying(action: Callable[[float], object]) -> None:
     while True:
+        watchdog = threading.Timer(OVERDUE_S, start_anew)
+        watchdog.start()
         try:
             action(CALL_S)
             return
         except KafkaException as failure:
             if not failure.args[0].retriable() or failure.args[0].code() == KafkaError._TIMED_OUT:
                 raise
+        finally:
+            watchdog.cancel()
 
 
 class Loop:
