@@ -25,7 +25,6 @@ pub(crate) mod witness;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use fencepost_coordinator::{Shard, Token};
 use fencepost_engine::{Cx, Outage, Replicas, ShardCell, ShardHost, ShardLog, Shards, Submission, Task};
 use fencepost_events::{Asker, Event};
 use fencepost_peers::ControllerLink;
@@ -170,7 +169,10 @@ impl ShardHost for TransactionHost {
 
     /// Transactional ids are independent of each other.
     fn depends_on(shard: &TransactionShard, request: &Request) -> Option<Offset> {
-        shard.offset_of(producer_of(request)?)
+        let offset = shard.offset_of(producer_of(request)?);
+        // A new id must join the queue for producer ids at once. If it waited, its own retry could overtake it, and be
+        // fenced by it afterwards.
+        offset.or(matches!(request, Request::InitProducerId(_)).then_some(Offset::NONE))
     }
 
     fn is_final(answer: Result<&Reply, &Refusal>) -> bool {
@@ -261,9 +263,6 @@ impl NeedsProducerId {
 
     /// Step 2: submits the request again. The budget may have filled up meanwhile.
     fn resubmit(mut self, cx: &mut Cx, fresh: Result<ProducerId, ErrorCode>) {
-        if self.is_overtaken(cx) {
-            return self.submission.fail(cx, ErrorCode::ConcurrentTransactions);
-        }
         match (self.check_budget().and(fresh), producer_id_slot(&mut self.submission.request)) {
             (Err(code), _) => self.submission.fail(cx, code),
             (Ok(fresh), Some(slot @ None)) => {
@@ -273,14 +272,6 @@ impl NeedsProducerId {
             // One id at most, so that a shard that keeps asking cannot loop.
             (Ok(_), Some(Some(_)) | None) => self.submission.refuse(cx, Refusal::ProducerIdNeeded),
         }
-    }
-
-    /// Whether another InitProducerId has brought the producer id meanwhile. That may have been this request's own retry,
-    /// which it must not fence. A client that still waits for this one tries again.
-    fn is_overtaken(&self, cx: &Cx) -> bool {
-        let request = &self.submission.request;
-        matches!(request, Request::InitProducerId(_))
-            && self.cell.read(|shard| shard.decide(cx.now, Token(0), request).is_ok())
     }
 
     fn check_budget(&self) -> Result<(), ErrorCode> {

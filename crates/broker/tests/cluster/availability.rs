@@ -225,16 +225,17 @@ fn transactions_complete_over_slow_links() {
     assert_eq!(cluster.node(3).standing("t", 0).log_end_offset.0, 4);
 }
 
-/// Two first requests of one id wait to take a producer id. The broker cannot tell which of them the client has given up.
+/// The first request of an id is decided on arrival, whatever else waits for the followers, so no retry can overtake it.
 #[test]
-fn an_overtaken_init_does_not_fence_its_retry() {
+fn a_first_init_is_decided_on_arrival() {
     let cluster = coordinated(&[]);
     Producer::start(cluster.client(1), "other");
-    cluster.delay(2, 1, 100);
+    cluster.pause(2);
     let calls = ["y", "x", "x"].map(|id| cluster.client(1).send(5, &init(id, 60_000)));
+    assert_eq!(cluster.node(1).standing(TRANSACTION_STATE_TOPIC, 0).log_end_offset.0, 4);
+    cluster.resume(2);
     cluster.run_until(|| calls.iter().all(Call::is_done));
-    let codes = calls.map(|call| call.response().error_code);
-    assert_eq!(codes, [0, 0, ErrorCode::ConcurrentTransactions.code()]);
+    assert_eq!(calls.map(|call| call.response().producer_epoch), [0, 0, 1]);
 }
 
 /// The producers of transactions that cannot complete are turned away at once, so the one behind them does not wait.
