@@ -32,7 +32,7 @@ pub(crate) trait SessionKeeper: Send + Sync {
 pub(crate) enum Lease {
     /// A controller has accepted a heartbeat recently.
     Valid,
-    /// None has. Either they are away, and have elected nobody, or this broker is cut off. Each partition's followers tell which.
+    /// None has. The controllers are down, or this broker is cut off from them. Followers that still fetch show that it leads.
     Lapsed,
     /// This broker is fenced, or wants to be.
     Revoked,

@@ -125,7 +125,7 @@ impl Assignments {
     }
 
     /// Whether the partition has no leader, although this replica could be it. Kafka's controller judges a replica by the
-    /// directory before the request, so the request that takes back `LOST` elects nobody, and a second one must follow.
+    /// directory before the request, so the request that takes back `LOST` elects no leader, and a second one must follow.
     fn awaits_election(&self, image: &Image, partition: &Partition) -> bool {
         let id = self.cluster.node_id;
         let candidates =

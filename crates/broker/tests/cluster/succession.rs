@@ -112,7 +112,7 @@ fn a_confirmation_does_not_wait_for_a_sleeping_follower() {
     );
 }
 
-/// The successor has a decision that its followers lack. It may yet be truncated, so nobody learns of it (KAFKA-21349).
+/// The successor has a decision that its followers lack. It may yet be truncated, so no marker or description shows it (KAFKA-21349).
 #[test]
 fn no_marker_precedes_the_acknowledgement_of_a_loaded_decision() {
     let cluster = coordinated(&[]);

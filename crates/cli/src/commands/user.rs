@@ -162,7 +162,7 @@ fn read_password() -> Result<String, Failure> {
     if !io::stdin().is_terminal() {
         let line = text::read_line(io::stdin(), PASSWORD_BYTES_MAX as u64 + 2)
             .map_err(|error| Failure::usage(format!("cannot read the password: {error}")))?;
-        // `echo secret | …` in Windows' cmd adds one, and nobody would guess it at the login.
+        // `echo secret | …` in Windows' cmd adds one, and a failed login would not reveal it.
         if line.trim_matches(text::is_blank) != line {
             return Err(Failure::usage(
                 "the password in line 1 begins or ends with a blank or an invisible character",

@@ -47,7 +47,7 @@ pub(super) fn commands(script: &str) -> Vec<Vec<String>> {
             _ => word.get_or_insert_default().push(character),
         }
     }
-    // What an open quote has swallowed makes a command that nobody knows.
+    // An unclosed quote joins the following words into an unknown command.
     commands.extend(word.map(|_| vec!["an unclosed quote".to_owned()]));
     commands.retain(|words| !words.is_empty());
     commands
