@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Makes the twelve kinds of hanging transaction of docs/hanging.md with raw requests, and times their detection.
+"""Makes the twelve kinds of hanging transaction of docs/internals/hanging.md with raw requests, and times their detection.
 
   hanging.py FENCEPOST DIR [--kafka KAFKA] [--rounds N]
 
