@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the shell blocks of each page that has the line `<!-- tested -->`. docs/contributing.md describes the markup."""
+"""Runs the shell blocks of the manual, and finds those that would escape. docs/contributing.md describes the markup."""
 import argparse
 import concurrent.futures
 import contextlib
@@ -14,7 +14,6 @@ import sys
 import tempfile
 import textwrap
 
-from process import KAFKA
 from secured import ISSUER, Issuer, free_ports
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -26,6 +25,11 @@ SPAN = r'\d+(\.\d+)? ?(ms|s|m|h|d)\b'
 # What differs from run to run, and what stands for it in a comparison.
 VARYING = [(r'\d{4}-\d\d-\d\dT[\d:.]+Z|\b\d{13}\b', 'TIME'), (r'(?<=[\w\]]):\d{4,5}\b', ':PORT'), (rf'(?<![\w.]){SPAN}( {SPAN})?', 'SPAN'),
            (r'\(in SPAN\)', '(SPAN ago)'), (r'\s+', ' ')]
+# The benchmarks write this page, and its commands are those benchmarks.
+GENERATED = 'performance.md'
+LANGUAGES = {'sh', 'bash', 'console', 'text', 'properties', 'json', 'yaml', 'java', 'python', 'go', 'rust'}
+# Words of the specification and of the tests, and traces of past runs.
+PRIVATE = re.compile(r'§|\btraps? \d|\bF\d+\b|[Rr]ule id|house rule|conversation|not met\b|\b(?=\d*[a-f])(?=[a-f]*\d)[0-9a-f]{7}\b')
 # A broker that the page starts on the default ports gets the mapped ones.
 WRAPPER = '''#!/bin/sh
 case " $* " in
@@ -86,17 +90,39 @@ def parse(page):
     return steps
 
 
+def manual():
+    """The README, and the pages in the first part of the table of contents."""
+    part = (ROOT / 'docs/SUMMARY.md').read_text().split('\n# Manual\n')[1].split('\n# ')[0]
+    return [ROOT / 'README.md', *(ROOT / 'docs' / name for name in re.findall(r'\]\((.*)\)', part) if name != GENERATED)]
+
+
+def form_faults(page):
+    """One message for each block that is neither run nor excused, and for each word that a user cannot know."""
+    faults = []
+    for block in MARKUP.finditer(page):
+        if block['setup']:
+            continue
+        first = block['body'].partition('\n')[0]
+        if block['skip']:
+            if not re.search(r'not run:\s*\w', block['skip']):
+                faults.append(f'no reason is given for skipping: {first}')
+        elif block['language'] not in LANGUAGES:
+            faults.append(f'a block has no known language: {first}')
+        elif (block['language'] == 'console') != bool(PROMPT.search(block['body'])):
+            faults.append(f'`$ ` lines belong in a console block, which needs one: {first}')
+    prose = MARKUP.sub('block', page)
+    faults += [f'an indented block is not run: {line}' for line in re.findall(r'\n\n(?: {4}|\t)(.*)', prose)]
+    return faults + [f'a private term: {found[0]}' for found in PRIVATE.finditer(prose)]
+
+
 def substitute(text, words):
     return re.sub(rf'\b({"|".join(map(re.escape, words))})\b', lambda found: words[found[0]], text)
 
 
-def install(folder, executable, page, words):
-    """Provides the commands under the names that the page uses."""
-    scripts = {f'kafka-{tool}.sh': f'#!/bin/sh\nexec "{KAFKA}" tool {tool} "$@"\n' for tool in re.findall(r'kafka-([a-z-]+)\.sh', page)}
-    scripts['fencepost'] = substitute(WRAPPER, words) + f'exec "{executable}" "$@"\n'
-    for name, text in scripts.items():
-        (folder / name).write_text(text)
-        (folder / name).chmod(0o755)
+def install(folder, executable, words):
+    """Provides the executable under the name that the pages use."""
+    (folder / 'fencepost').write_text(substitute(WRAPPER, words) + f'exec "{executable}" "$@"\n')
+    (folder / 'fencepost').chmod(0o755)
 
 
 def run(steps, folder, words):
@@ -129,9 +155,9 @@ def check_page(path, ports, options):
     steps, words = parse(page), dict(zip(PORTS, map(str, ports), strict=True))
     if f'{ISSUER}/keys' in page:
         words[f'{ISSUER}/keys'] = Issuer(folder).url
-    install(folder, options.executable, page, words)
+    install(folder, options.executable, words)
     run(steps, folder, words)
-    failures, updates = [] if steps else ['it has no block to run'], []
+    failures, updates = form_faults(page), []
     for index, step in enumerate(steps):
         printed = substitute(read(folder / str(index)), {free: word for word, free in words.items()})
         status = read(folder / f'{index}.status').strip()
@@ -150,6 +176,14 @@ def check_page(path, ports, options):
     return len(steps), failures
 
 
+def check_the_check():
+    """Each way in which a command could go unnoticed is found."""
+    for page in ['```\nls\n```', '```shell\nls\n```', '```text\n$ ls\n```', '```console\nls\n```', 'Run:\n\n    ls\n',
+                 '<!-- not run: -->\n```sh\nls\n```', 'See rule id 5.']:
+        assert len(form_faults(page)) == 1, page
+    assert not form_faults('<!-- not run: It needs root. -->\n```sh\nls\n```')
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     for name, count in (('executable', None), ('folder', None), ('pages', '*')):
@@ -157,14 +191,14 @@ def main():
     parser.add_argument('--record', action='store_true', help='write the output of console commands into the page where it differs')
     options = parser.parse_args()
     options.folder.mkdir(parents=True, exist_ok=True)
-    everything = [ROOT / 'README.md', *sorted(ROOT.glob('docs/**/*.md'))]
-    pages = options.pages or [page for page in everything if '<!-- tested -->' in page.read_text().splitlines()]
+    check_the_check()
+    pages = options.pages or manual()
     ports = free_ports(len(pages) * len(PORTS))
     with concurrent.futures.ThreadPoolExecutor(PAGES_AT_ONCE) as pool:
         results = list(pool.map(lambda at: check_page(pages[at], ports[at::len(pages)], options), range(len(pages))))
     for page, (count, failures) in zip(pages, results, strict=True):
         print('\n'.join(f'FAIL {page.name}: {failure}' for failure in failures) or f'OK {page.name}: {count} steps')
-    return not pages or any(failures for _, failures in results)
+    return not any(count for count, _ in results) or any(failures for _, failures in results)
 
 
 if __name__ == '__main__':

@@ -211,8 +211,6 @@ fn transactions_tool(mut setup: Setup) -> Result<Checks> {
 }
 
 fn docs(setup: &Setup, options: &Interop) -> Result<Checks> {
-    // Some pages call Kafka's tools.
-    Program::Kafka.prepare()?;
     let mut command = python_program(&interpreter()?, "testing/interop/docs.py");
     command.args([&setup.executable, &setup.data]).args(options.scenario.as_deref().map(at));
     Ok(vec![check("docs", command.args(options.record.then_some("--record")))])

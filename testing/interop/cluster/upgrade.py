@@ -1,4 +1,4 @@
-"""Directories that pass between Fencepost and Apache Kafka, and the steps of docs/cluster-upgrade.md."""
+"""Directories that pass between Fencepost and Apache Kafka, and the steps from one node to a cluster in docs/cluster.md."""
 import shutil
 import subprocess
 

@@ -7,7 +7,7 @@ Fetches and builds the pinned sources, and runs each suite on a fresh broker, wi
 with 1 if a test listed in SUITE.PROGRAM.txt does not pass. Many tests are timing-sensitive, so a failure is retried alone up to
 twice.
 
-`--write` rewrites the list, or updates it when combined with `--only`. `--document` only regenerates the section of docs/clients.md
+`--write` rewrites the list, or updates it when combined with `--only`. `--document` only regenerates the section of docs/internals/compatibility.md
 from the lists.
 """
 import argparse

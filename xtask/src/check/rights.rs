@@ -1,5 +1,5 @@
 //! Every API of the schema has a row in the broker's table, and each row lists rights or says `public`. The table in
-//! `docs/security.md` is made from the same rows.
+//! `docs/rights.md` is made from the same rows.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +11,7 @@ use crate::{sections, workspace};
 
 const TABLE: &str = "crates/broker/src/api/dispatch.rs";
 const SCHEMA: &str = "crates/protocol/schema/schema.txt";
-const PAGE: &str = "docs/security.md";
+const PAGE: &str = "docs/rights.md";
 
 /// Fails if a row is missing or incomplete, or if the page is stale.
 pub fn check() -> Result<()> {

@@ -4,51 +4,16 @@ use clap::Args;
 use clap_complete::ArgValueCandidates;
 use clap_complete::env::Shells;
 
+use super::guides;
 use crate::grammar::{self, Selection};
 use crate::prelude::*;
 use crate::{page, reference};
 
-macro_rules! guides {
-    ($($name:literal $(in $file:literal)?),+ $(,)?) => { &[$(($name, guides!(@text $($file)? $name))),+] };
-    (@text $file:literal $($name:literal)?) => { include_str!(concat!("../../../../docs/", $file, ".md")) };
-}
-
-/// The pages of `docs` that an operator may need on a machine without a browser.
-pub(super) const GUIDES: &[(&str, &str)] = guides![
-    "install",
-    "cli",
-    "connecting",
-    "produce-consume",
-    "runbook",
-    "txn",
-    "history",
-    "top",
-    "console",
-    "monitoring",
-    "operations",
-    "security",
-    "upgrade",
-    // `help cluster` is the help of that noun.
-    "clusters" in "cluster",
-    "testing-with-fencepost",
-    "raw",
-    "guarantees",
-    "transactions" in "internals/transactions",
-    "hanging" in "internals/hanging",
-    "groups" in "internals/groups",
-    "storage" in "internals/storage",
-    "glossary" in "internals/glossary",
-    "listeners",
-    "sasl",
-    "quotas",
-    "audit",
-    "limits"
-];
 /// The pages that are made from the code, or that another crate holds.
 const GENERATED: [&str; 5] = ["commands", "configuration", "errors", "events", "metrics"];
 
 fn guide_names() -> impl Iterator<Item = &'static str> {
-    GUIDES.iter().map(|(name, _)| *name).chain(GENERATED)
+    guides::names().chain(GENERATED)
 }
 
 fn guide(session: &Session, name: &str) -> Option<String> {
@@ -67,7 +32,7 @@ fn guide(session: &Session, name: &str) -> Option<String> {
             };
             Some(guide_names().filter_map(line).collect())
         }
-        _ => GUIDES.iter().find(|(known, _)| *known == name).map(|(_, text)| (*text).to_owned()),
+        _ => guides::text(name),
     }
 }
 

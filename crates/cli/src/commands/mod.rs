@@ -10,6 +10,7 @@ mod doctor;
 mod explain;
 pub(crate) mod fault;
 mod group;
+mod guides;
 mod health;
 mod help;
 mod positions;

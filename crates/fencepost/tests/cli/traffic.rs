@@ -21,22 +21,6 @@ fn spawn(broker: &Broker, line: &str) -> Child {
     broker.command(line).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap()
 }
 
-/// Covers: operator/checklist-15
-#[test]
-fn the_transcripts_are_true() {
-    for page in [include_str!("../../../../docs/produce-consume.md"), include_str!("../../../../docs/raw.md")]
-    {
-        let (broker, page) = (Broker::start(), page.replace("\n>", ""));
-        let blocks = page.split("```console").skip(1).map(|rest| rest.split_once("\n```").unwrap().0);
-        let steps: Vec<_> = blocks.flat_map(|block| block.split("\n$ ").skip(1)).collect();
-        assert!(!steps.is_empty());
-        for step in steps {
-            let (line, expected) = step.split_once('\n').unwrap_or((step, ""));
-            assert_eq!(shell(&broker, &format!("exec 2>&1; {line}")).ok().trim_end(), expected, "{line}");
-        }
-    }
-}
-
 /// The input spans several blocks and batches, and its last line has no end.
 #[test]
 fn lines_arrive_once_and_in_order() {
