@@ -1,27 +1,33 @@
 //! Parsers of argument values.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
+
+use fencepost_inspect::units;
 
 use crate::failure::Failure;
 
-/// A hundred years, which can be added to any instant.
-const DURATION_MAX: Duration = Duration::from_hours(100 * 365 * 24);
-
 /// A duration with a unit, such as `500ms` or `1h 30m`.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let duration = humantime::parse_duration(text).ok().filter(|duration| *duration <= DURATION_MAX);
-    duration.ok_or_else(|| "expected a duration with a unit, such as 500ms, 30s or 15m".to_owned())
+    units::parse_duration(text)
 }
 
-/// Milliseconds since 1970, from such a number, a UTC time, or a duration before now.
+/// A number of bytes, such as `4096`, `1.5GiB` or `10MB`.
+pub fn size(text: &str) -> Result<u64, String> {
+    units::parse_size(text)
+}
+
+/// Milliseconds since 1970, from such a number, a date (UTC unless it has a zone), or a duration before now.
 pub fn time_ms(text: &str) -> Result<i64, String> {
-    let absolute = || humantime::parse_rfc3339_weak(text).ok()?.duration_since(UNIX_EPOCH).ok();
-    let relative = || Some(UNIX_EPOCH.elapsed().ok()?.saturating_sub(duration(text).ok()?));
-    let since_1970 = text.parse().ok().map(Duration::from_millis).or_else(absolute).or_else(relative);
-    since_1970.and_then(|time| time.as_millis().try_into().ok()).ok_or_else(|| {
-        "expected a UTC time such as 2026-03-01T12:00:00Z, an age such as 2h, or milliseconds since 1970"
-            .to_owned()
-    })
+    units::parse_time_ms(text)
+}
+
+/// As [`pairs`], with durations and sizes such as `7d` and `1GiB` turned into the numbers that a broker takes.
+pub fn settings(texts: &[String]) -> Result<Vec<(String, String)>, Failure> {
+    let plain = |(key, value): (String, String)| match units::parse_setting(&key, &value) {
+        Ok(value) => Ok((key, value)),
+        Err(why) => Err(Failure::usage(format!("{key}={value}: {why}"))),
+    };
+    pairs(texts)?.into_iter().map(plain).collect()
 }
 
 /// Splits each `KEY=VALUE`. This is not left to clap, whose error would repeat a text that may hold a secret.
@@ -34,4 +40,84 @@ pub fn pairs(texts: &[String]) -> Result<Vec<(String, String)>, Failure> {
         }
     };
     texts.iter().map(pair).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost_inspect::text;
+
+    use super::*;
+
+    #[test]
+    fn dates_are_read_with_and_without_a_zone() {
+        const NOON_MS: i64 = 1_772_366_400_000;
+        for text in [
+            "2026-03-01T12:00:00Z",
+            "2026-03-01 12:00:00",
+            "2026-03-01t12:00",
+            " 2026-03-01 12:00 UTC ",
+            "2026-03-01T14:00:00+02:00",
+            "2026-03-01 17:30:00 +0530",
+            "2026-02-28T23:00-13",
+            "1772366400000",
+        ] {
+            assert_eq!(time_ms(text), Ok(NOON_MS), "{text}");
+        }
+        assert_eq!(time_ms("2026-03-01"), Ok(NOON_MS - 12 * 3_600_000));
+        assert_eq!(time_ms("2026-03-01 12:00:00,250"), Ok(NOON_MS + 250));
+        for text in [
+            "01/03/2026",
+            "2026-02-30",
+            "2026-03-01 12:00 CET",
+            "2026-03-01T12:00+25",
+            "2026-03-01 1:00 PM",
+            "注文注文",
+        ] {
+            assert!(time_ms(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn sizes_are_read_and_shown() {
+        for (text, bytes) in
+            [("0B", 0), ("1023B", 1023), ("1KiB", 1024), ("1.5MiB", 3 << 19), ("1GiB", 1 << 30)]
+        {
+            assert_eq!(size(text), Ok(bytes));
+            assert_eq!(text::size(bytes as i64), text);
+        }
+        for (text, bytes) in [("4096", 4096), ("10 mb", 10_000_000), ("2Gi", 2 << 30), ("1\u{a0}kib", 1024)] {
+            assert_eq!(size(text), Ok(bytes), "{text}");
+        }
+        for text in ["", "GiB", "1G", "1,5GiB", "1.000", "-1", "9000PiB", "1é"] {
+            assert!(size(text).is_err(), "{text}");
+        }
+    }
+
+    /// What is shown can be typed, and means the same number.
+    #[test]
+    fn settings_take_units() {
+        let read = |key, value| settings(&[format!("{key}={value}")]).ok().map(|mut all| all.remove(0).1);
+        for (key, shown, plain) in [
+            ("retention.ms", "7d", "604800000"),
+            ("retention.ms", "90m", "5400000"),
+            ("retention.ms", "-1", "-1"),
+            ("flush.ms", "9223372036854775807", "9223372036854775807"),
+            ("log.retention.hours", "7d", "168"),
+            ("segment.bytes", "1GiB", "1073741824"),
+            ("max.message.bytes", "1048588", "1048588"),
+            ("flush.messages", "1024", "1024"),
+            ("broker.rack", "1d", "1d"),
+        ] {
+            assert_eq!(read(key, shown).as_deref(), Some(plain));
+            assert_eq!(units::show_setting(key, plain), shown);
+        }
+        for (key, value) in [
+            ("retention.ms", "1GiB"),
+            ("retention.ms", "30M"),
+            ("segment.bytes", "7d"),
+            ("log.roll.hours", "90m"),
+        ] {
+            assert_eq!(read(key, value), None, "{key}={value}");
+        }
+    }
 }

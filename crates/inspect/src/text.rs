@@ -1,10 +1,13 @@
-//! Names and times as text for a terminal or a shell.
+//! Names, times and sizes as text for a terminal or a shell.
 
 use std::borrow::Cow;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The last instant of the year 9999, where ISO 8601 ends.
 const TIMESTAMP_MS_MAX: i64 = 253_402_300_799_999;
+/// Largest first.
+pub(crate) const SIZE_UNITS: [(&str, u64); 6] =
+    [("PiB", 1 << 50), ("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
 
 /// This machine's clock, in milliseconds since the Unix epoch.
 pub fn now_ms() -> i64 {
@@ -33,6 +36,16 @@ pub fn duration(ms: i64) -> String {
     match small {
         0 => format!("{sign}{large}{large_unit}"),
         _ => format!("{sign}{large}{large_unit} {small}{small_unit}"),
+    }
+}
+
+/// A size in its largest binary unit, rounded down to a tenth, such as `1.5MiB`. A negative one stays a number.
+pub fn size(bytes: i64) -> String {
+    let Ok(bytes) = u64::try_from(bytes) else { return bytes.to_string() };
+    let (unit, factor) = SIZE_UNITS.into_iter().find(|(_, factor)| bytes >= *factor).unwrap_or(("B", 1));
+    match bytes % factor * 10 / factor {
+        0 => format!("{}{unit}", bytes / factor),
+        tenths => format!("{}.{tenths}{unit}", bytes / factor),
     }
 }
 

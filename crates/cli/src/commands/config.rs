@@ -143,7 +143,7 @@ impl Command for Get {
 
 #[derive(Args)]
 pub(super) struct Set {
-    /// The new values.
+    /// The new values. Durations and sizes may have units, such as 7d and 1GiB.
     #[arg(required = true, value_name = "KEY=VALUE")]
     values: Vec<String>,
     #[command(flatten)]
@@ -152,12 +152,12 @@ pub(super) struct Set {
 
 impl Command for Set {
     const SPEC: Spec = change::spec("config set", "Set keys at run time").examples(&[
-        ("Keep a topic's records for a day", "config set --topic orders retention.ms=86400000"),
-        ("Change all brokers", "config set --cluster producer.id.expiration.ms=3600000"),
+        ("Keep a topic's records for a day", "config set --topic orders retention.ms=1d"),
+        ("Change all brokers", "config set --cluster producer.id.expiration.ms=1h"),
     ]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let changes = parse::pairs(&self.values)?.into_iter().map(|(key, value)| (key, Some(value)));
+        let changes = parse::settings(&self.values)?.into_iter().map(|(key, value)| (key, Some(value)));
         self.whose.alter(session, changes.collect()).await
     }
 }

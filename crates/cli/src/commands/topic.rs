@@ -76,7 +76,7 @@ pub(super) struct Create {
     /// The number of replicas [default: the broker's default.replication.factor].
     #[arg(long, short = 'r', value_name = "N", value_parser = value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// Set a topic configuration key.
+    /// Set a topic configuration key. Durations and sizes may have units, such as 7d and 1GiB.
     #[arg(long, short = 'c', value_name = "KEY=VALUE")]
     config: Vec<String>,
     /// Accept a topic that already exists.
@@ -92,7 +92,7 @@ impl Command for Create {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let config = |(name, value)| create_topics_request::Configs { name, value: Some(value) };
-        let configs: Vec<_> = parse::pairs(&self.config)?.into_iter().map(config).collect();
+        let configs: Vec<_> = parse::settings(&self.config)?.into_iter().map(config).collect();
         let topics = self.topics.iter().map(|name| create_topics_request::Topics {
             name: name.clone(),
             num_partitions: self.partitions.unwrap_or(-1),

@@ -69,14 +69,21 @@ pub(super) fn leaves(shape: &Shape) -> Vec<String> {
 pub(crate) struct Column {
     pub(crate) header: String,
     pub(crate) path: &'static str,
+    /// Whether it shows the number of the values at `path`.
+    pub(crate) is_count: bool,
 }
 
 /// Parses the columns of a [`Table`](crate::spec::Table).
 pub(crate) fn columns(columns: &'static str, is_wide: bool) -> Vec<Column> {
     let column = |text: &'static str| {
         let last = text.rsplit('.').next().unwrap_or(text);
-        let (header, path) = text.split_once('=').unwrap_or((last.trim_end_matches("_ms"), text));
-        Column { header: header.to_uppercase().replace('_', "-"), path }
+        let without_unit = last.trim_end_matches("_ms").trim_end_matches("_bytes");
+        let (header, path) = text.split_once('=').unwrap_or((without_unit, text));
+        Column {
+            header: header.to_uppercase().replace('_', "-"),
+            path: path.trim_start_matches('#'),
+            is_count: path.starts_with('#'),
+        }
     };
     let shown = columns.split_whitespace().filter(|text| is_wide || !text.starts_with('+'));
     shown.map(|text| column(text.trim_start_matches('+'))).collect()

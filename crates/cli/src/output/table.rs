@@ -90,6 +90,9 @@ impl Layout {
 }
 
 fn cell(row: &Value, shape: &'static Shape, column: &Column) -> String {
+    if column.is_count {
+        return fields::rows(row, column.path).len().to_string();
+    }
     let is_free_form = matches!(fields::follow(shape, column.path), Some((Shape::Any, _)));
     let word = |value: &Value| match value.is_mapping() && is_free_form {
         true => compact_json(value),
@@ -108,6 +111,8 @@ fn word(value: &Value, name: &str) -> String {
         Value::Number(number) => match (number.as_i64(), number.as_f64()) {
             (Some(ms), _) if is_time => time_and_age(ms),
             (Some(ms), _) if name.ends_with("_ms") => text::duration(ms),
+            (Some(bytes), _) if name.ends_with("_bytes") => text::size(bytes),
+            (_, Some(rate)) if name.ends_with("_bytes_per_second") => text::size(rate as i64) + "/s",
             (_, Some(ms)) if name.ends_with("_ms") => format!("{ms:.2}ms"),
             (_, Some(fraction)) if number.is_f64() => format!("{fraction:.2}"),
             _ => number.to_string(),

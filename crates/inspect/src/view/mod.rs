@@ -36,6 +36,7 @@ mod cluster;
 mod common;
 mod groups;
 mod log;
+mod sizes;
 mod stuck;
 mod transactions;
 
@@ -43,5 +44,6 @@ pub use cluster::*;
 pub use common::*;
 pub use groups::*;
 pub use log::*;
+pub use sizes::*;
 pub use stuck::*;
 pub use transactions::*;

@@ -1,0 +1,156 @@
+//! Sizes, durations and dates as people type them, such as `1GiB` and `7d`, and the configuration keys that take them.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use crate::text::SIZE_UNITS;
+
+const DECIMAL_UNITS: [(&str, u64); 5] = [
+    ("PB", 1000_u64.pow(5)),
+    ("TB", 1000_u64.pow(4)),
+    ("GB", 1_000_000_000),
+    ("MB", 1_000_000),
+    ("KB", 1000),
+];
+const TIME_UNITS_MS: [(&str, u64); 4] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000)];
+/// The endings of the keys that are durations, with the length of their unit.
+const TIME_ENDINGS_MS: [(&str, u64); 4] =
+    [(".ms", 1), (".seconds", 1000), (".minutes", 60_000), (".hours", 3_600_000)];
+/// The endings of the keys that count bytes without saying so.
+const SIZE_ENDINGS: [&str; 3] = [".buffer.size", ".receive.size", ".throttled.rate"];
+/// More digits after the point could overflow, and name no whole byte.
+const DECIMALS_MAX: usize = 15;
+/// A hundred years, which can be added to any instant.
+const DURATION_MAX: Duration = Duration::from_hours(100 * 365 * 24);
+
+/// What the number of a configuration key counts.
+enum Quantity {
+    Bytes,
+    Time { unit_ms: u64 },
+}
+
+impl Quantity {
+    fn of(key: &str) -> Option<Self> {
+        if let Some((_, unit_ms)) = TIME_ENDINGS_MS.iter().find(|(ending, _)| key.ends_with(ending)) {
+            return Some(Self::Time { unit_ms: *unit_ms });
+        }
+        let counts_bytes = key.split('.').any(|word| word == "bytes");
+        (counts_bytes || SIZE_ENDINGS.iter().any(|ending| key.ends_with(ending))).then_some(Self::Bytes)
+    }
+}
+
+/// The bytes of `4096`, `1.5GiB` or `10MB`; at most `i64::MAX`. `1G` is refused, because it means 2^30 to the JVM and 10^9
+/// to others.
+pub fn parse_size(text: &str) -> Result<u64, String> {
+    let expected = || "expected a size such as 4096, 512KiB, 1.5GiB or 10MB".to_owned();
+    let number = text.trim().trim_end_matches(char::is_alphabetic);
+    let unit = text.trim()[number.len()..].to_uppercase();
+    let number = number.trim_end();
+    let is_unit =
+        |name: &str| name.eq_ignore_ascii_case(&unit) || name.eq_ignore_ascii_case(&format!("{unit}B"));
+    if DECIMAL_UNITS.iter().any(|(name, _)| name[..1] == unit) {
+        return Err(format!("{number}{unit} is ambiguous; write {number}{unit}iB or {number}{unit}B"));
+    }
+    let (_, factor) =
+        SIZE_UNITS.iter().chain(&DECIMAL_UNITS).find(|(name, _)| is_unit(name)).ok_or_else(expected)?;
+    let (whole, decimals) = number.split_once('.').unwrap_or((number, ""));
+    if decimals.len() > DECIMALS_MAX || (*factor == 1 && !decimals.is_empty()) {
+        return Err(expected());
+    }
+    let digits: u64 = format!("{whole}{decimals}").parse().map_err(|_| expected())?;
+    let bytes = u128::from(digits) * u128::from(*factor) / 10_u128.pow(decimals.len() as u32);
+    i64::try_from(bytes).map(i64::unsigned_abs).map_err(|_| "the size is too large".to_owned())
+}
+
+/// A duration with a unit, such as `500ms` or `1h 30m`.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    let duration = humantime::parse_duration(text).ok().filter(|duration| *duration <= DURATION_MAX);
+    duration.ok_or_else(|| "expected a duration with a unit, such as 500ms, 30s or 15m".to_owned())
+}
+
+/// Milliseconds since 1970, from such a number, a date, or a duration before now. As for Kafka's tools, a date without a
+/// time zone is in UTC.
+pub fn parse_time_ms(text: &str) -> Result<i64, String> {
+    let text = text.trim();
+    let age = text.strip_suffix("ago").unwrap_or(text).trim_end();
+    let relative = || Some(UNIX_EPOCH.elapsed().ok()?.saturating_sub(parse_duration(age).ok()?));
+    let since_1970 = text.parse().ok().map(Duration::from_millis).or_else(|| date(text)).or_else(relative);
+    since_1970.and_then(|time| time.as_millis().try_into().ok()).ok_or_else(|| {
+        "expected a date such as 2026-03-01, 2026-03-01T12:00 (UTC) or 2026-03-01T12:00:00+02:00, an age such as 2h, \
+         or milliseconds since 1970"
+            .to_owned()
+    })
+}
+
+/// The time from 1970 to a date of ISO 8601, which may lack the seconds, the time of day or the zone.
+fn date(text: &str) -> Option<Duration> {
+    let text = text.to_uppercase();
+    let (day, rest) = text.split_at_checked("2026-03-01".len())?;
+    let rest = rest.strip_prefix('T').unwrap_or(rest).trim_start();
+    let (time, zone) =
+        rest.split_at(rest.find(|c| !matches!(c, '0'..='9' | ':' | '.' | ',')).unwrap_or(rest.len()));
+    // Java's logs have a comma before the milliseconds.
+    let time = time.replace(',', ".");
+    let omitted = match time.len() {
+        0 => "00:00:00",
+        5 => ":00",
+        _ => "",
+    };
+    let local = humantime::parse_rfc3339(&format!("{day}T{time}{omitted}Z")).ok()?;
+    let local = local.duration_since(UNIX_EPOCH).ok()?;
+    match zone.trim_start() {
+        "" | "Z" | "UTC" | "GMT" => Some(local),
+        zone => match zone.split_at_checked(1)? {
+            ("+", offset) => local.checked_sub(zone_offset(offset)?),
+            ("-", offset) => local.checked_add(zone_offset(offset)?),
+            _ => None,
+        },
+    }
+}
+
+/// `02`, `0200` or `02:00`.
+fn zone_offset(text: &str) -> Option<Duration> {
+    let number = |digits: &str, end: u64| {
+        let is_plain = digits.len() == 2 && digits.bytes().all(|byte| byte.is_ascii_digit());
+        digits.parse().ok().filter(|number| is_plain && *number < end)
+    };
+    let (hours, rest) = text.split_at_checked(2)?;
+    let minutes = if rest.is_empty() { 0 } else { number(rest.strip_prefix(':').unwrap_or(rest), 60)? };
+    Some(Duration::from_mins(number(hours, 24)? * 60 + minutes))
+}
+
+/// The value as a broker takes it: `7d` for `retention.ms` becomes `604800000`. A value without a unit, and that of a
+/// key that is neither a duration nor a size, stays as it is.
+pub fn parse_setting(key: &str, value: &str) -> Result<String, String> {
+    let text = value.trim();
+    let has_unit = text.starts_with(|c: char| c.is_ascii_digit()) && text.ends_with(char::is_alphabetic);
+    match Quantity::of(key).filter(|_| has_unit) {
+        None => Ok(value.to_owned()),
+        Some(Quantity::Bytes) => parse_size(text).map(|bytes| bytes.to_string()),
+        Some(Quantity::Time { .. }) if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") => {
+            Err("M is ambiguous; write m for minutes, or months".to_owned())
+        }
+        Some(Quantity::Time { unit_ms }) => {
+            let duration = humantime::parse_duration(text)
+                .map_err(|_| "expected a number, or a duration such as 30s, 12h or 7d".to_owned())?;
+            let unit_ns = u128::from(unit_ms) * 1_000_000;
+            if !duration.as_nanos().is_multiple_of(unit_ns) {
+                return Err("the duration is not a whole number of the key's unit".to_owned());
+            }
+            Ok((duration.as_nanos() / unit_ns).to_string())
+        }
+    }
+}
+
+/// The value with the largest unit that loses nothing, so that [`parse_setting`] gives it back.
+pub fn show_setting(key: &str, value: &str) -> String {
+    let exact = || {
+        let number = value.parse::<u64>().ok().filter(|number| *number > 0)?;
+        let (amount, units) = match Quantity::of(key)? {
+            Quantity::Bytes => (number, &SIZE_UNITS[..SIZE_UNITS.len() - 1]),
+            Quantity::Time { unit_ms } => (number.checked_mul(unit_ms)?, &TIME_UNITS_MS[..]),
+        };
+        let (name, factor) = units.iter().find(|(_, factor)| amount.is_multiple_of(*factor))?;
+        Some(format!("{}{name}", amount / factor))
+    };
+    exact().unwrap_or_else(|| value.to_owned())
+}
