@@ -1,6 +1,7 @@
 //! `cargo xtask book`: the README and `docs` as a static site with search and a single-page version.
 //!
 //! The site keeps the repository's layout, so links between pages need no change. `docs/SUMMARY.md` gives the order.
+//! The test reports follow at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -10,8 +11,8 @@ use anyhow::{Context, Result};
 use regex::{Captures, Regex};
 
 use crate::summary::Summary;
-use crate::tools;
 use crate::workspace::{self, SourceFile, join};
+use crate::{register, reports, tools};
 
 const MDBOOK_VERSION: &str = "0.5.2";
 const SUMMARY: &str = "docs/SUMMARY.md";
@@ -24,7 +25,13 @@ type Pages = BTreeMap<String, String>;
 /// Builds the site, and checks the links in its HTML.
 pub fn run() -> Result<Summary> {
     let files = workspace::files()?;
-    let (summary, pages) = assemble(&files);
+    let (mut summary, mut pages) = assemble(&files);
+    summary += "\n# Test reports\n\n";
+    for (name, text) in test_reports(&files) {
+        let path = format!("docs/reports-{name}.md");
+        summary += &format!("- [{}]({path})\n", title(&text).unwrap_or(name));
+        pages.insert(path, text);
+    }
     let (root, site) = (workspace::scratch("book")?, workspace::target_dir().join("book"));
     let write = |path: &str, bytes: &[u8]| {
         let path = root.join("src").join(path);
@@ -59,6 +66,18 @@ pub fn violations(files: &[SourceFile]) -> Vec<String> {
         .collect()
 }
 
+/// The register of tests, and the reports of the runs that this build directory has seen.
+fn test_reports(files: &[SourceFile]) -> Vec<(&'static str, String)> {
+    let read = |name| Some((name, fs::read_to_string(reports::path(name)).ok()?));
+    let mut found = vec![("tests", register::page(files))];
+    found.extend(reports::OF_RUNS.into_iter().filter_map(read));
+    found
+}
+
+fn title(page: &str) -> Option<&str> {
+    page.lines().find_map(|line| line.strip_prefix("# "))
+}
+
 /// mdBook's summary and the pages in it. The `README.md` of a directory brings the directory's other pages.
 fn assemble(files: &[SourceFile]) -> (String, Pages) {
     let markdown = files.iter().filter(|file| file.path.ends_with(".md"));
@@ -86,7 +105,7 @@ fn assemble(files: &[SourceFile]) -> (String, Pages) {
             None => (text.to_string(), Vec::new()),
         };
         for (path, text) in &children {
-            let title = text.lines().find_map(|line| line.strip_prefix("# ")).unwrap_or(path);
+            let title = title(text).unwrap_or(path);
             summary += &format!("  - [{title}]({path})\n");
         }
         pages.extend(children.into_iter().chain([(path, text)]));

@@ -22,7 +22,7 @@ use clap::Args;
 
 use crate::broker::{Program, Setup};
 use crate::summary::Summary;
-use crate::{python, workspace};
+use crate::{python, reports, workspace};
 
 use outcome::{Outcome, Scenario, Verdict};
 pub use restart::ask as restart_broker;
@@ -113,13 +113,9 @@ pub fn run(options: &Conformance) -> Result<Summary> {
     })?;
     let verdict = judge(options, &suite, &scenarios, &seen)?;
     if options.names.is_empty() {
-        let page = if options.against == Program::Fencepost {
-            workspace::root().join(format!("docs/{name}.md"))
-        } else {
-            scratch.join("page.md")
-        };
-        fs::write(&page, report::page(options.secure, &scenarios, &seen, &verdict))
-            .with_context(|| page.display().to_string())?;
+        let suffix = if options.against == Program::Kafka { "-kafka" } else { "" };
+        let page = report::page(options.secure, &scenarios, &seen, &verdict);
+        println!("{name}: the report: {}", reports::write(&format!("{name}{suffix}"), &page)?.display());
     }
     if !options.keep {
         (0..lanes).try_for_each(|lane| runner::clear(&scratch.join(format!("lane-{lane}"))))?;

@@ -22,6 +22,7 @@ mod package;
 mod process;
 mod python;
 mod register;
+mod reports;
 mod sections;
 mod sim;
 mod spec;
@@ -48,7 +49,7 @@ enum Task {
     },
     /// The simulator of the whole engine.
     Sim(sim::Sim),
-    /// Every scripted conversation with a broker; writes docs/conformance.md.
+    /// Every scripted conversation with a broker; writes target/reports/conformance.md.
     Conformance(conformance::Conformance),
     /// Unmodified clients and Kafka's own tools against a broker.
     Interop(interop::Interop),
@@ -60,9 +61,9 @@ enum Task {
     Dist,
     /// The container image, the Debian package and `cargo install`, each built and run.
     Package(package::Package),
-    /// The documentation as a static site, in target/book.
+    /// The documentation as a static site, in target/book, with the test reports.
     Book,
-    /// Writes docs/tests.md from the `Covers:` comments beside the tests.
+    /// Writes target/reports/tests.md from the `Covers:` comments beside the tests.
     Register,
     /// Generates the codecs from the schema, and the reference pages from the code.
     Codegen {
@@ -72,7 +73,7 @@ enum Task {
     },
     /// Everything a change must pass: check, test, sim, conformance and the quick interop parts.
     Ci,
-    /// The long runs that `ci` leaves out; writes docs/nightly.md.
+    /// The long runs that `ci` leaves out; writes target/reports/nightly.md.
     Nightly(nightly::Nightly),
     /// Coverage-guided fuzzing of the decoders.
     Fuzz(fuzz::Fuzz),

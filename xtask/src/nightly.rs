@@ -1,6 +1,6 @@
 //! `cargo xtask nightly`: the long runs that `ci` leaves out.
 //!
-//! Each part is another xtask command, run as a child process with a time limit and a log. Its row of `docs/nightly.md` is written
+//! Each part is another xtask command, run as a child process with a time limit and a log. Its row of the report is written
 //! as soon as it ends, so an interrupted run keeps its results.
 
 mod page;
@@ -17,11 +17,9 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::summary::Summary;
-use crate::{dist, process, tools, workspace};
+use crate::{dist, process, reports, tools, workspace};
 use page::Row;
 use parts::{PARTS, Part};
-
-const PAGE: &str = "docs/nightly.md";
 
 /// What to run.
 #[derive(Args, Debug)]
@@ -40,7 +38,7 @@ pub struct Nightly {
     /// Start no further part after this many minutes.
     #[arg(long)]
     minutes: Option<u64>,
-    /// Give this broker to the interop parts instead of building one. The page is then written beside the logs.
+    /// Give this broker to the interop parts instead of building one. The results then get a report of their own.
     #[arg(long)]
     executable: Option<PathBuf>,
 }
@@ -128,12 +126,10 @@ impl Run<'_> {
         let row = Row { part, passed, figures, effort, duration: began.elapsed(), date, commit };
         println!("{row}");
 
-        let page = match self.options.executable {
-            Some(_) => self.logs.join("nightly.md"),
-            None => workspace::root().join(PAGE),
-        };
+        let name = if self.options.executable.is_some() { "nightly-executable" } else { "nightly" };
         let _writing = workspace::lock("nightly-page")?;
-        fs::write(&page, page::updated(&fs::read_to_string(&page).unwrap_or_default(), &row))?;
+        let before = fs::read_to_string(reports::path(name)).unwrap_or_default();
+        println!("the results so far: {}", reports::write(name, &page::updated(&before, &row))?.display());
         Ok(passed == Some(true))
     }
 }

@@ -1,4 +1,4 @@
-//! `docs/nightly.md`: the latest result of each part. The page is also the only place where results are stored.
+//! The nightly report: the latest result of each part. The page is also the only place where results are stored.
 
 use std::fmt;
 use std::time::Duration;

@@ -11,7 +11,7 @@ const MUTATIONS: &str = "testing/mutations/a.txt";
 
 fn repository() -> Vec<SourceFile> {
     let file = |path: &str, text: &str| SourceFile { path: path.into(), bytes: 0, text: Some(text.into()) };
-    let mut files = vec![
+    vec![
         file(SPEC, "## 1. Steps\n7. **Not a trap.**\n## 2. Traps\n1. **Hash.** Text.\n"),
         file(TABLE, "| What | Rule id |\n|---|---|\n| x | `unclean/torn` |\n| y | `a/all` |\n\n| Other |\n"),
         file(
@@ -26,9 +26,7 @@ fn repository() -> Vec<SourceFile> {
         ),
         file(DECISION_ROWS, &format!("6 | row | text | {RUST}: plain\n").repeat(DELEGATED_ROWS)),
         file(CRASH_CASES, r#"{"faults": {"torn": {}, "what_was_done": {}, "note": 1}}"#),
-    ];
-    files.push(file(PAGE, &Register::read(&files).page()));
-    files
+    ]
 }
 
 #[track_caller]
@@ -47,17 +45,12 @@ fn a_consistent_repository_passes() {
 
 #[test]
 fn the_page_lists_the_tests_of_each_rule() {
-    let page = Register::read(&repository()).page();
+    let page = page(&repository());
     let items = page.lines().filter_map(|line| line.strip_prefix("- ").or(line.strip_prefix("    - ")));
     assert_eq!(
         items.collect::<Vec<_>>().join(" "),
         "**coordinator trap 1**: Hash `hash` **unclean/torn** `first` `torn` **a/all** `hash` `first` `second`"
     );
-}
-
-#[test]
-fn a_stale_page_is_found() {
-    assert_found(SCRIPT, "second", "renamed", "is stale");
 }
 
 #[test]
