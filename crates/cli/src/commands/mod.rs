@@ -70,6 +70,7 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<traffic::bench::Produce>(),
     entry::<traffic::bench::Txn>(),
     entry::<traffic::bench::Consume>(),
+    entry::<traffic::bench::load::Load>(),
     entry::<raw::Raw>(),
     entry::<top::Top>(),
     entry::<health::Health>(),

@@ -114,6 +114,12 @@ fn mistakes_and_dry_runs_write_nothing() {
         ("produce orders x -X transactional.id=a", 2, "--transactional-id"),
         ("bench produce orders", 2, "--yes"),
         ("bench produce --size 2000000000", 2, "1 GiB"),
+        ("bench load orders", 2, "--yes"),
+        ("bench load --size 2000000000", 2, "1 GiB"),
+        ("bench load --mode txn --depth 2", 2, "--depth"),
+        ("bench load orders --mode fetch", 1, "orders-0 is empty"),
+        ("bench load missing --mode fetch", 4, "no topic"),
+        ("bench load --pid 4294967295", 1, "process 4294967295"),
         ("raw EndTnx", 2, "did you mean `EndTxn`"),
         ("raw EndTxn@99", 2, "versions 0 to"),
         ("raw EndTxn {", 2, "not JSON"),
@@ -152,4 +158,36 @@ fn a_benchmark_writes_what_it_reports() {
     assert!(run["seconds"].as_f64().unwrap() >= 0.1 && run["p50_us"] != 0, "{run}");
     assert_eq!(broker.ok("consume t/1 -c 5 --timeout 1m -f %x%S"), "committed9".repeat(5));
     assert_eq!(broker.json("bench consume t -d 5m --isolation read_uncommitted")["records"], 10);
+}
+
+#[test]
+fn a_prebuilt_load_writes_what_it_reports() {
+    let broker = Broker(TestBroker::builder().start().unwrap());
+    let load = |line: &str| broker.json(&format!("bench load -y -d 5m --warm-up 0s {line}"));
+    let run = load(&format!("t --mode txn -n 3 --batch 2 -s 9 --pid {}", std::process::id()));
+    assert_eq!([&run["operations"], &run["records"]], [3, 6]);
+    assert!(run["broker_cpu_us"].is_number(), "{run}");
+    assert_eq!(broker.ok("consume t -e -f %x%S"), "committed9".repeat(6));
+
+    // The broker checks the sequence and the checksum of each batch. Three clients share two partitions.
+    assert_eq!(load("p -c 3 --partitions 2 --depth 5 --batch 7 -n 100")["records"], 700);
+    assert!(broker.ok("consume p -e").lines().count() >= 700);
+
+    // Each Fetch gets all of the partition, and the next one starts over.
+    assert_eq!(load("t --mode fetch -n 4")["records"], 24);
+    let idle = load("wide --mode idle --partitions 5 -n 4");
+    assert_eq!([&idle["operations"], &idle["records"]], [4, 0]);
+}
+
+#[test]
+fn a_prebuilt_load_notices_records_that_it_did_not_write() {
+    let broker = Broker(TestBroker::builder().topic("t", 1).start().unwrap());
+    let mut load = broker.command("bench load t -y -d 5m");
+    let load = load.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    broker.ok("consume t -c 1 --timeout 1m");
+    broker.ok("produce t foreign");
+    assert!(Command::new("kill").arg(load.id().to_string()).status().unwrap().success());
+    let output = load.wait_with_output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(1) && said.contains("t-0 ends at offset"), "{said}");
 }

@@ -23,6 +23,8 @@ use super::reader::{Reader, Start};
 use super::{Place, approve, codecs, interruption, isolations, transaction_versions};
 use crate::prelude::*;
 
+pub(crate) mod load;
+
 /// The topic that is written to without a confirmation.
 const TOPIC: &str = "fencepost-bench";
 const CLIENTS_MAX: i64 = 1_000;
@@ -212,14 +214,10 @@ impl Produce {
                 .await?;
             producers.push(Producer::open(cluster, delivery(client)).await?);
         }
-        let (random, words) = (RandomState::new(), 0..=(LETTERS_BYTES + self.size as usize) / 8);
         let run = Arc::new(Run {
             load: self.clone(),
             partitions,
-            letters: words
-                .flat_map(|at| random.hash_one(at).to_ne_bytes())
-                .map(|byte| b'A' + byte % 26)
-                .collect(),
+            letters: letters(LETTERS_BYTES + self.size as usize),
             next: AtomicU64::new(0),
             is_stopped: AtomicBool::new(false),
             meter: Mutex::new(Meter::new(session, records.map(u64::from))),
@@ -237,6 +235,17 @@ impl Produce {
         outcomes.into_iter().collect::<Result<(), _>>()?;
         session.print(&measured)
     }
+}
+
+/// Random capital letters.
+fn letters(count: usize) -> Vec<u8> {
+    let random = RandomState::new();
+    let bytes = (0..).flat_map(|at: u64| random.hash_one(at).to_ne_bytes());
+    bytes.take(count).map(|byte| b'A' + byte % 26).collect()
+}
+
+fn rounded(value: f64) -> f64 {
+    (value * 1e3).round() / 1e3
 }
 
 /// What the clients of one run share.
@@ -341,7 +350,6 @@ impl Meter {
     fn finish(&self) -> Measured {
         let seconds = self.began.elapsed().as_secs_f64();
         self.progress.finish_and_clear();
-        let rounded = |value: f64| (value * 1e3).round() / 1e3;
         let [p50_us, p90_us, p99_us, p999_us, max_us] =
             [0.5, 0.9, 0.99, 0.999, 1.0].map(|quantile| self.latencies_us.value_at_quantile(quantile));
         Measured {
