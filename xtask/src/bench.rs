@@ -2,32 +2,38 @@
 
 mod authorizer;
 mod compaction;
+pub mod counts;
 pub mod machine;
 mod metadata;
 mod page;
 mod security;
 mod start;
+mod table;
 mod txn;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::summary::Summary;
+use crate::{tools, workspace};
 
 /// Where the figures are written.
 pub const PAGE: &str = "docs/performance.md";
+/// How often a named benchmark measures each figure.
+const RUNS: usize = 5;
 
 /// What to measure.
 #[derive(Args, Debug)]
 pub struct Bench {
-    /// The benchmark.
-    #[arg(value_enum, default_value = "start")]
-    name: Name,
-    /// How often each figure is measured; the page has the medians.
-    #[arg(long, default_value_t = 5)]
-    runs: usize,
+    /// A benchmark that prints its own report. Without a name, the table of docs/performance.md is measured.
+    #[arg(value_enum)]
+    name: Option<Name>,
+    /// How often each figure is measured; the reports have the medians [default: 3 for the table, otherwise 5].
+    #[arg(long)]
+    runs: Option<usize>,
     /// Number of transactions to run before measuring memory.
     #[arg(long, default_value_t = 10_000)]
     transactions: u32,
@@ -35,38 +41,57 @@ pub struct Bench {
     /// `metadata` run.
     #[arg(long, default_value_t = 1_000_000)]
     count: u32,
-    /// For `txn` and `security`: use this Fencepost executable instead of building one.
+    /// For the table, `txn`, `security` and `counts`: use this Fencepost executable instead of building one.
     #[arg(long)]
     executable: Option<PathBuf>,
+    /// For `counts`: write new budgets.
+    #[arg(long)]
+    record: bool,
+    #[command(flatten)]
+    table: table::Table,
 }
 
 /// The benchmarks.
-#[derive(Clone, Copy, Debug, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Name {
-    /// Start to first committed transaction, memory, transactions per second; writes docs/performance.md.
+    /// Start to first committed transaction, memory, transactions per second.
     Start,
-    /// Back-to-back transactions of three clients; writes its section of docs/performance.md.
+    /// Back-to-back transactions of three clients.
     Txn,
-    /// Decisions among 100,000 ACLs, beside a naive model; writes its section of docs/performance.md.
+    /// Decisions among 100,000 ACLs, beside a naive model.
     Authorizer,
-    /// Log sizes after a million offset commits and transactions; writes its section of docs/performance.md.
+    /// Log sizes after a million offset commits and transactions.
     Compaction,
-    /// Time and log size for a million metadata changes; writes its section of docs/performance.md.
+    /// Time and log size for a million metadata changes.
     Metadata,
-    /// TLS against plaintext, and ACLs on against off; writes its section of docs/performance.md.
+    /// TLS against plaintext, and ACLs on against off.
     Security,
+    /// Syncs, system calls, allocations and instructions for each operation, against their budgets. Part of `ci`.
+    Counts,
 }
 
 /// Runs the benchmark.
 pub fn run(options: &Bench) -> Result<Summary> {
+    ensure!(!options.record || options.name == Some(Name::Counts), "--record applies only to `counts`");
+    let executable = options.executable.as_deref();
+    let runs = options.runs.unwrap_or(RUNS);
     match options.name {
-        Name::Start => start::run(options.runs, options.transactions),
-        Name::Txn => txn::run(options.runs, options.executable.as_deref()),
-        Name::Authorizer => authorizer::run(),
-        Name::Security => security::run(options.runs, options.executable.as_deref()),
-        Name::Compaction => compaction::run(options.count),
-        Name::Metadata => metadata::run(options.count),
+        None => table::run(&options.table, options.runs, executable),
+        Some(Name::Start) => start::run(runs, options.transactions),
+        Some(Name::Txn) => txn::run(runs, executable),
+        Some(Name::Authorizer) => authorizer::run(),
+        Some(Name::Security) => security::run(runs, executable),
+        Some(Name::Compaction) => compaction::run(options.count),
+        Some(Name::Metadata) => metadata::run(options.count),
+        Some(Name::Counts) => counts::run(executable, options.record),
     }
+}
+
+/// Runs a Python module, which can import the package in `testing/bench`.
+fn module(python: &Path, name: &str) -> Command {
+    let mut command = tools::command(python);
+    command.args(["-B", "-u", "-m", name]).env("PYTHONPATH", workspace::root().join("testing/bench"));
+    command
 }
 
 /// The middle value; the mean of the two middle ones of an even count.

@@ -9,7 +9,7 @@ use std::time::Instant;
 use anyhow::Result;
 
 use crate::summary::Summary;
-use crate::{check, conformance, interop, sim, test, workspace};
+use crate::{bench, check, conformance, interop, sim, test, workspace};
 
 const LOWEST_PRIORITY: i32 = 19;
 
@@ -31,13 +31,14 @@ pub fn run() -> Summary {
         [secure, part("interop", || interop::run(&interop::Interop::default()))]
     });
     let conformance = part("conformance", || conformance::run(&conformance::Conformance::default()));
+    let counts = part("counts", || bench::counts::run(None, false));
     let [secure, interop] = clients.join().expect("a part does not panic");
     let test = part("test", || test::run(None, None));
     let [check, sim] = background.join().expect("a part does not panic");
 
     println!("\nci took {} s; the times below overlap", began.elapsed().as_secs());
     let (mut passed, mut failed) = (0, 0);
-    for summary in [check, test, sim, conformance, secure, interop] {
+    for summary in [check, test, sim, conformance, secure, interop, counts] {
         println!("{}", summary.line);
         passed += summary.passed;
         failed += summary.failed;

@@ -5,7 +5,7 @@
 //! cargo run --release -p fencepost-broker --example compaction [COUNT] [LIVE KEYS]
 //! ```
 //!
-//! Prints one line of JSON per run, which `cargo xtask bench compaction` turns into a page. The engine runs
+//! Prints one line of JSON per run, which `cargo xtask bench compaction` turns into a table. The engine runs
 //! on an in-memory disk, and its clock advances 1 ms per request. Only the printed durations are real time.
 #![allow(clippy::disallowed_methods, reason = "this program measures how long things take")]
 

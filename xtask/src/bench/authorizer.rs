@@ -4,9 +4,9 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{PAGE, machine};
+use super::machine;
 use crate::summary::Summary;
-use crate::{sections, workspace};
+use crate::workspace;
 
 /// The target for a decision.
 const DECISION_US_MAX: f64 = 2.0;
@@ -19,7 +19,7 @@ const SHAPES: [(&str, &str); 5] = [
     ("networks", "one topic and principal, 100,000 networks"),
 ];
 
-/// Measures, and writes the section.
+/// Measures, and prints the report.
 pub fn run() -> Result<Summary> {
     let results = workspace::scratch("bench-authorizer")?;
     let mut bench = workspace::cargo();
@@ -49,7 +49,7 @@ pub fn run() -> Result<Summary> {
         }
         text += "\n";
     }
-    sections::write(PAGE, "authorizer", &text)?;
-    let line = format!("bench: authorizer: {passed} of {} targets met, {PAGE} written", SHAPES.len());
+    println!("{text}");
+    let line = format!("bench: authorizer: {passed} of {} targets met", SHAPES.len());
     Ok(Summary { line, passed, failed: SHAPES.len() - passed })
 }

@@ -7,10 +7,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::PAGE;
 use super::machine;
 use crate::summary::Summary;
-use crate::{process, sections, workspace};
+use crate::{process, workspace};
 
 const RUN_MAX: Duration = Duration::from_secs(1_800);
 const TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
@@ -21,7 +20,7 @@ const SMALLER: u32 = 10;
 /// tail, whose size varies.
 const GROWTH_MAX: f64 = 4.0;
 
-/// Runs the example with a tenth of `count` and with `count`, and writes the section.
+/// Runs the example with a tenth of `count` and with `count`, and prints the report.
 pub fn run(count: u32) -> Result<Summary> {
     let began = Instant::now();
     let arguments =
@@ -37,10 +36,10 @@ pub fn run(count: u32) -> Result<Summary> {
         }
     }
     let scratch = workspace::scratch("bench-compaction")?;
-    sections::write(PAGE, "compaction", &section(&rows, &machine::describe(&scratch)))?;
+    println!("{}", section(&rows, &machine::describe(&scratch)));
     let bounded = TOPICS.iter().enumerate().filter(|(at, _)| growth(&rows, *at) < GROWTH_MAX).count();
     let line = format!(
-        "bench: {bounded} of {} logs bounded by their live keys, {PAGE} written; {} s",
+        "bench: {bounded} of {} logs bounded by their live keys; {} s",
         TOPICS.len(),
         began.elapsed().as_secs()
     );

@@ -7,10 +7,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::PAGE;
 use super::machine;
 use crate::summary::Summary;
-use crate::{process, sections, workspace};
+use crate::{process, workspace};
 
 const RUN_MAX: Duration = Duration::from_secs(3_600);
 /// The topic counts of the two runs.
@@ -24,7 +23,7 @@ const BYTES_MAX: f64 = 200e6;
 /// Maximum startup time, regardless of history.
 const START_MS_MAX: f64 = 1_000.0;
 
-/// Runs the example with `count` changes among few topics and among many, and writes the section.
+/// Runs the example with `count` changes among few topics and among many, and prints the report.
 pub fn run(count: u32) -> Result<Summary> {
     let began = Instant::now();
     let arguments =
@@ -38,12 +37,12 @@ pub fn run(count: u32) -> Result<Summary> {
         rows.push(Row::parse(&line).with_context(|| line.clone())?);
     }
     let scratch = workspace::scratch("bench-metadata")?;
-    sections::write(PAGE, "metadata", &section(&rows, &machine::describe(&scratch)))?;
+    println!("{}", section(&rows, &machine::describe(&scratch)));
     let targets = targets(&rows);
     let failed = targets.iter().filter(|(_, is_met)| !is_met).count();
     let passed = targets.len() - failed;
     let line = format!(
-        "bench: metadata: {passed} of {} targets met, {PAGE} written; {} s",
+        "bench: metadata: {passed} of {} targets met; {} s",
         targets.len(),
         began.elapsed().as_secs()
     );

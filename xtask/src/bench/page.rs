@@ -1,4 +1,4 @@
-//! The first section of `docs/performance.md`.
+//! The report of `cargo xtask bench start`.
 
 use std::fmt::Write;
 

@@ -10,11 +10,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::PAGE;
 use super::{machine, median, page};
 use crate::broker::{Broker, Program, Setup};
 use crate::summary::Summary;
-use crate::{interop, process, sections, workspace};
+use crate::{interop, process, workspace};
 
 const STEP_MAX: Duration = Duration::from_secs(900);
 /// How long a broker is left alone before its idle memory is read.
@@ -51,7 +50,7 @@ pub struct Figures {
     pub p99_ms: f64,
 }
 
-/// Measures all contenders and writes the page.
+/// Measures all contenders and prints the report.
 pub fn run(runs: usize, transactions: u32) -> Result<Summary> {
     let began = Instant::now();
     let scratch = workspace::scratch("bench")?;
@@ -72,13 +71,13 @@ pub fn run(runs: usize, transactions: u32) -> Result<Summary> {
         columns.push((contender.name, figures));
     }
     let text = page::page(&columns, &machine::describe(&scratch), runs, transactions);
-    sections::write(PAGE, "start", &text)?;
+    println!("{text}");
     for entry in fs::read_dir(&scratch)?.flatten().filter(|entry| entry.path().is_dir()) {
         fs::remove_dir_all(entry.path())?;
     }
     let (missed, held) = page::targets(&columns).into_iter().partition::<Vec<_>, _>(|target| !target.met);
     let line = format!(
-        "bench: {} of {} targets met, {PAGE} written; {} s",
+        "bench: {} of {} targets met; {} s",
         held.len(),
         held.len() + missed.len(),
         began.elapsed().as_secs()

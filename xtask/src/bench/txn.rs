@@ -10,12 +10,11 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::PAGE;
 use super::{machine, median};
 use crate::broker::{Broker, End, Program, Setup};
 use crate::process::Guarded;
 use crate::summary::Summary;
-use crate::{interop, process, sections, workspace};
+use crate::{interop, process, workspace};
 
 const STEP_MAX: Duration = Duration::from_secs(120);
 /// Length of one measurement.
@@ -120,7 +119,7 @@ struct Figures {
     p99_ms: f64,
 }
 
-/// Measures every client against every broker and writes the section. The brokers' runs are interleaved, so
+/// Measures every client against every broker and prints the report. The brokers' runs are interleaved, so
 /// that background load affects them equally.
 pub fn run(runs: usize, fencepost: Option<&Path>) -> Result<Summary> {
     let began = Instant::now();
@@ -149,10 +148,9 @@ pub fn run(runs: usize, fencepost: Option<&Path>) -> Result<Summary> {
     }
     let table: Vec<Vec<Figures>> =
         all.into_iter().map(|row| row.into_iter().map(|runs| middle(&runs)).collect()).collect();
-    sections::write(PAGE, "txn", &section(&table, &machine, runs))?;
+    println!("{}", section(&table, &machine, runs));
     let (met, targets) = (targets_met(&table), Client::ALL.len() * DURABILITIES.len());
-    let line =
-        format!("bench: {met} of {targets} targets met, {PAGE} written; {} s", began.elapsed().as_secs());
+    let line = format!("bench: {met} of {targets} targets met; {} s", began.elapsed().as_secs());
     Ok(Summary { line, passed: met, failed: targets - met })
 }
 

@@ -51,7 +51,8 @@ pub const PARTS: &[Part] = &[
     task("properties", "test", 90, "The tests with more cases and crash points")
         .scaled("--cases", 2_000)
         .alone(),
-    // The benchmarks publish their figures in docs/performance.md, so the effort does not shrink them.
+    // The benchmarks publish their figures, so the effort does not shrink them.
+    task("bench", "bench", 60, "The table of docs/performance.md, against Kafka").alone(),
     task("bench-start", "bench start", 45, "Start time and memory, against Kafka").alone(),
     task("bench-txn", "bench txn", 90, "Transactions per second, against Kafka").alone(),
     task("bench-security", "bench security", 45, "The cost of TLS and ACLs, against Kafka").alone(),
@@ -151,7 +152,11 @@ mod tests {
             assert!(QUICK.contains(&part.name) || is_nightly("interop", part.name), "{}", part.name);
         }
         for bench in crate::bench::Name::value_variants() {
-            assert!(is_nightly("bench", bench.to_possible_value().unwrap().get_name()), "{bench:?}");
+            let is_in_ci = *bench == crate::bench::Name::Counts;
+            assert!(
+                is_in_ci || is_nightly("bench", bench.to_possible_value().unwrap().get_name()),
+                "{bench:?}"
+            );
         }
     }
 

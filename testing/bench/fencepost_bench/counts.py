@@ -1,0 +1,226 @@
+"""Counts what an operation costs a real broker, and compares that with budgets.json. `cargo xtask bench counts` runs it.
+
+The broker runs under callgrind, which counts instructions and calls and lists the system calls. A count is the difference between
+a long and a short run of one client, so connecting and the like drop out. Background work can only be told from the operation by
+repeating, so a count over its budget is measured again.
+"""
+import argparse
+import collections
+import concurrent.futures
+import dataclasses
+import json
+import math
+import os
+import pathlib
+import platform
+import re
+import statistics
+import subprocess
+import sys
+from collections.abc import Iterator
+
+from fencepost_harness.process import Node
+from fencepost_harness.waiting import WAIT_S, matches
+
+from .loads import load
+
+BUDGETS = pathlib.Path(__file__).resolve().parents[1] / 'budgets.json'
+SYNCS = 'syncs'
+SYSTEM_CALLS = 'system calls'
+ALLOCATIONS = 'allocations'
+INSTRUCTIONS = 'instructions'
+# A budget exceeds its count by this share, and then by this number.
+MARGINS = {SYNCS: (0, 0.6), SYSTEM_CALLS: (0.1, 0.7), ALLOCATIONS: (0.1, 1), INSTRUCTIONS: (0.2, 0)}
+# Other processors need other numbers of instructions.
+ARCHITECTURE = 'x86_64'
+ATTEMPTS = 5
+RECORDED_ATTEMPTS = 3
+SYNC_CALLS = {'fsync', 'fdatasync', 'sync_file_range', 'syncfs', 'msync'}
+# How often threads wait for and wake each other depends on the scheduler. The clock is a system call only under valgrind.
+UNCOUNTED_CALLS = {'futex', 'sched_yield', 'epoll_wait', 'epoll_pwait', 'clock_nanosleep', 'clock_gettime'}
+# The socket's buffers decide in how many pieces a large frame moves. For such an operation these are left out, and the margins doubled.
+SOCKET_CALLS = {'recvfrom', 'recvmsg', 'sendto', 'sendmsg', 'writev', 'sendfile', 'sendfile64'}
+SYSTEM_CALL = re.compile(r'^SYSCALL\[([\d,]+)\]\( *\d+\) (?:sys_)?(\w*) ?(.*)', re.MULTILINE)
+WOULD_BLOCK = 'Failure(0xb)'
+# The arguments of the write to an eventfd that wakes a network thread.
+WAKE_UP = re.compile(r'\( \d+, \w+, 8 \)')
+ALLOCATION = re.compile(r'^cfn=.*__rust_(?:alloc|alloc_zeroed|realloc)\b.*\ncalls=(\d+)', re.MULTILINE)
+FETCHED = 'fetched'
+IDLE = 'idle'
+IDLE_PARTITIONS = 200
+
+Counts = dict[str, float]
+
+
+@dataclasses.dataclass(frozen=True)
+class Operation:
+    """`arguments` are those of `fencepost bench load`. The long run has `more` operations than the short one."""
+
+    name: str
+    durability: str
+    arguments: str
+    more: int
+    is_large: bool = False
+
+
+OPERATIONS = (
+    Operation('one-record transaction, fsync', 'fsync', 'txn --mode=txn', 30),
+    Operation('small Produce, fsync', 'fsync', 'small', 40),
+    Operation('one-record transaction, page-cache', 'page-cache', 'txn --mode=txn', 30),
+    Operation('small Produce, page-cache', 'page-cache', 'small', 40),
+    Operation('Produce of 900 KiB, page-cache', 'page-cache', 'large --batch=900 --size=1024', 8, is_large=True),
+    Operation('Fetch of 1 MiB in batches of 2 kB', 'page-cache', f'{FETCHED} --mode=fetch', 4, is_large=True),
+    Operation(f'Fetch of an idle session of {IDLE_PARTITIONS} partitions', 'page-cache', f'{IDLE} --mode=idle', 60),
+)
+SHORT = 2
+
+
+class Counted:
+    """A broker under callgrind."""
+
+    def __init__(self, node: Node, client: pathlib.Path, folder: pathlib.Path) -> None:
+        self.node = node
+        self.client = client
+        self.folder = folder
+        self.dumps = 0
+        self.traced_bytes = 0
+
+    def start(self) -> None:
+        options = ['--tool=callgrind', '--instr-atstart=no', '--trace-syscalls=yes', '--compress-strings=no', '--dump-line=no', '--read-inline-info=no',
+                   f'--log-file={self.folder}/trace', f'--callgrind-out-file={self.folder}/profile', f'--vgdb-prefix={self.folder}/vgdb']
+        self.node.command = ['valgrind', *options, *self.node.command]
+        # The log has a limit of lines per second, so its cost would depend on the speed of the machine.
+        self.node.spawn(env=os.environ | {'FENCEPOST_LOG': 'warn', 'TOKIO_WORKER_THREADS': '2'})
+        self.node.wait_for_ready_line()
+        self._command('instrumentation', 'on')
+
+    def measure(self, operation: Operation) -> tuple[Counts, str]:
+        """The counts for one operation, and its system calls by name."""
+        short = self.run(operation, SHORT)
+        long = self.run(operation, SHORT + operation.more)
+        each = {name: max(0, long[name] - short[name]) / operation.more for name in long}
+        calls = ', '.join(f'{name} {count:.1f}' for name, count in sorted(each.items()) if name not in MARGINS and count >= 0.05)
+        return {name: each[name] for name in MARGINS}, calls
+
+    def run(self, operation: Operation, operations: int) -> collections.Counter[str]:
+        """Returns the totals since the previous run."""
+        repeat(self.client, self.node, operation.arguments, operations)
+        self._command('dump')
+        self.dumps += 1
+        with (self.folder / 'trace').open('rb') as file:
+            file.seek(self.traced_bytes)
+            trace = file.read()
+        self.traced_bytes += len(trace)
+        profile = (self.folder / f'profile.{self.dumps}').read_text(errors='replace')
+        return totals(operation, trace.decode(errors='replace'), profile)
+
+    def _command(self, *words: str) -> None:
+        command = ['vgdb', f'--vgdb-prefix={self.folder}/vgdb', f'--pid={self.node.child().pid}', '--max-invoke-ms=10', *words]
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=WAIT_S)
+        assert done.returncode == 0, done
+
+
+def repeat(client: pathlib.Path, node: Node, arguments: str, operations: int) -> None:
+    load(client, node.bootstrap, *arguments.split(), '--warm-up=0s', '--duration=1h', f'--operations={operations}', limit_s=3 * WAIT_S)
+
+
+def system_calls(trace: str) -> Iterator[str]:
+    """The calls whose number does not depend on timing. A call that may block has its result on the next line of its thread."""
+    reading = set()
+    for thread, name, rest in SYSTEM_CALL.findall(trace):
+        if name == 'recvfrom':
+            reading.add(thread)
+        elif thread in reading:
+            reading.remove(thread)
+            # Whether a read finds the socket empty depends on how soon the client sends again.
+            if WOULD_BLOCK not in rest:
+                yield 'recvfrom'
+        elif name and name not in UNCOUNTED_CALLS and not (name == 'write' and WAKE_UP.match(rest)):
+            yield name
+
+
+def totals(operation: Operation, trace: str, profile: str) -> collections.Counter[str]:
+    """The four counts, and each system call under its name."""
+    calls = [name for name in system_calls(trace) if not (operation.is_large and name in SOCKET_CALLS)]
+    found = collections.Counter(calls)
+    found[SYNCS] = sum(found[name] for name in SYNC_CALLS)
+    found[SYSTEM_CALLS] = len(calls)
+    found[ALLOCATIONS] = sum(map(int, ALLOCATION.findall(profile)))
+    found[INSTRUCTIONS] = int(matches(profile, r'^totals: (\d+)')[1])
+    return found
+
+
+def budget(operation: Operation, counts: Counts) -> Counts:
+    width = 2 if operation.is_large else 1
+    wide = {name: counts[name] * (1 + share * width) + more for name, (share, more) in MARGINS.items()}
+    return {name: math.ceil(value) if value > 100 else round(value, 1) for name, value in wide.items()}
+
+
+def faults(operation: Operation, counts: Counts, budgets: dict[str, Counts]) -> list[str]:
+    if operation.name not in budgets:
+        return [f'{operation.name}: there is no budget']
+    limits = budgets[operation.name]
+    checked = [name for name in MARGINS if name != INSTRUCTIONS or platform.machine() == ARCHITECTURE]
+    found = [f'{operation.name}: {counts[name]:,.1f} {name}, over the budget of {limits[name]:,}' for name in checked if counts[name] > limits[name]]
+    # A count that has gone blind would pass every budget.
+    needed = list(MARGINS) if operation.durability == 'fsync' else [ALLOCATIONS, INSTRUCTIONS]
+    return found + [f'{operation.name}: {counts[name]:.1f} {name}, which is too few to be true' for name in needed if counts[name] < 0.9]
+
+
+def count_all(options: argparse.Namespace, durability: str, budgets: dict[str, Counts]) -> dict[Operation, tuple[Counts, str]]:
+    folder = options.scratch / durability
+    operations = [operation for operation in OPERATIONS if operation.durability == durability]
+    found = {}
+    with Node(options.executable, folder / 'data', f'fencepost.durability={durability}') as node:
+        if durability == 'page-cache':
+            # Valgrind would make this slow.
+            node.spawn()
+            node.wait_for_ready_line()
+            repeat(options.client, node, f'{FETCHED} --size=2000 --depth=5', 3200)
+            repeat(options.client, node, f'{IDLE} --mode=idle --partitions={IDLE_PARTITIONS}', 1)
+            node.stop()
+        broker = Counted(node, options.client, folder)
+        broker.start()
+        for operation in operations:
+            broker.run(operation, SHORT)
+            attempts = [broker.measure(operation)]
+            while len(attempts) < (RECORDED_ATTEMPTS if options.record else ATTEMPTS if faults(operation, attempts[-1][0], budgets) else 1):
+                attempts.append(broker.measure(operation))
+            counts, calls = attempts[-1]
+            if options.record or faults(operation, counts, budgets):
+                counts = {name: statistics.median(attempt[name] for attempt, _ in attempts) for name in MARGINS}
+            found[operation] = (counts, calls)
+    return found
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument('--executable', type=pathlib.Path, required=True)
+    parser.add_argument('--client', type=pathlib.Path, help='the executable that runs `bench load`, if the broker is older')
+    parser.add_argument('--scratch', type=pathlib.Path, required=True)
+    parser.add_argument('--record', action='store_true')
+    options = parser.parse_args()
+    options.client = options.client or options.executable
+    budgets: dict[str, Counts] = {} if options.record else json.loads(BUDGETS.read_text())
+    found: dict[Operation, tuple[Counts, str]] = {}
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        for counted in pool.map(lambda durability: count_all(options, durability, budgets), ('fsync', 'page-cache')):
+            found |= counted
+    if options.record:
+        budgets = {operation.name: budget(operation, counts) for operation, (counts, _) in found.items()}
+        BUDGETS.write_text(json.dumps(budgets, indent=2) + '\n')
+    problems = []
+    for operation, (counts, calls) in found.items():
+        limits = budgets.get(operation.name, {})
+        print(f'{operation.name}:', ', '.join(f'{count:,.1f} {name} (budget {limits.get(name, 0):,})' for name, count in counts.items()))
+        print(f'    {calls}')
+        problems += faults(operation, counts, budgets)
+    for problem in problems:
+        print(f'FAIL {problem}')
+    if problems:
+        print('If the cost is intended, `cargo xtask bench counts --record` writes new budgets.')
+    return int(bool(problems))
+
+
+if __name__ == '__main__':
+    sys.exit(main())

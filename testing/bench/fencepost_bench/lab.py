@@ -1,0 +1,153 @@
+"""Starts the brokers that a row needs. A JVM takes long to warm up, so Kafka is kept for as long as its settings fit."""
+import contextlib
+import json
+import pathlib
+import shutil
+import subprocess
+import sys
+import time
+
+from fencepost_harness import paths
+from fencepost_harness.client import check
+from fencepost_harness.cluster import REPLICATED, STATE, Cluster
+from fencepost_harness.process import Node, new_port
+from fencepost_harness.release import Release
+from fencepost_harness.waiting import WAIT_S, equal, until
+
+from . import machine
+from .loads import Brokers, ClientFailed, Loads
+from .results import KAFKA, Sample
+from .rows import BY_NAME, CLUSTER_BROKERS, Row, Setup
+
+SHORT_BACK_OFF = 'add.partitions.to.txn.retry.backoff.ms=1'
+FLUSH = 'log.flush.interval.messages'
+NEVER = 2 ** 63 - 1
+TOPIC_RESOURCE = 2
+# A deleted topic frees its disk space at once.
+PROMPT_DELETION = ('log.segment.delete.delay.ms=50', 'log.initial.task.delay.ms=0')
+IDLE_S = 1
+# The rows that warm Kafka up, each with its share of the time. The back-off hides all else, so that row needs little.
+WARM_UPS = {
+    Setup.PAGE_CACHE: {'txn-64': 0.4, 'small': 0.2, 'bulk': 0.05, 'fetch': 0.1, 'java-txn': 0.15, 'txn-1': 0.1},
+    Setup.DEFAULT_BACK_OFF: {'txn-64': 0.2},
+    Setup.CLUSTER: {'txn-64': 0.6, 'replicated-bulk': 0.05, 'replicated-txn': 0.35},
+}
+
+
+class Lab:
+    """`executables` are by side."""
+
+    def __init__(self, executables: dict[str, pathlib.Path], folder: pathlib.Path, kafka: Release, loads: Loads, kafka_warm_up_s: float) -> None:
+        self.executables = executables
+        self.folder = folder
+        self.kafka = kafka
+        self.loads = loads
+        self.kafka_warm_up_s = kafka_warm_up_s
+        self.running: dict[str, tuple[Setup, Brokers, contextlib.ExitStack]] = {}
+
+    def close(self) -> None:
+        for side in list(self.running):
+            self.end(side)
+
+    def end(self, side: str) -> None:
+        """Kills a side's processes and removes its data."""
+        if side in self.running:
+            self.running.pop(side)[2].close()
+
+    def brokers(self, side: str, row: Row) -> Brokers:
+        is_kafka = side == KAFKA
+        setup = Setup.PAGE_CACHE if is_kafka and row.setup is Setup.FSYNC else row.setup
+        if side in self.running:
+            running, brokers, _ = self.running[side]
+            if running is not setup or not all(node.alive() for node in brokers.nodes):
+                self.end(side)
+        if side not in self.running:
+            with contextlib.ExitStack() as stack:
+                brokers = self._start(side, setup, stack)
+                if is_kafka:
+                    self._warm_up(brokers, setup)
+                self.running[side] = (setup, brokers, stack.pop_all())
+        brokers = self.running[side][1]
+        if is_kafka and setup is Setup.PAGE_CACHE:
+            _set_flush_interval(brokers.nodes[0], 1 if row.setup is Setup.FSYNC else NEVER)
+        return brokers
+
+    def start_up(self, side: str) -> Sample:
+        """The time to the first commit on a new directory, and the memory of an idle broker."""
+        with contextlib.ExitStack() as stack:
+            folder = self._folder(side, stack)
+            where = ['--data', str(folder / 'data'), '--listen', f'127.0.0.1:{new_port()}']
+            if side == KAFKA:
+                subprocess.run([paths.KAFKA, 'format', *where], check=True, timeout=WAIT_S)
+            command = [sys.executable, '-B', str(paths.ROOT / 'testing/bench/first_commit.py'), str(self.executables[side]), 'serve', *where]
+            sample: Sample = json.loads(subprocess.check_output(command, timeout=3 * WAIT_S))
+            return sample
+
+    def idle_mib(self, side: str) -> float:
+        """The resident memory of a broker with default settings, shortly after its start."""
+        with contextlib.ExitStack() as stack:
+            node = self._node(side, self._folder(side, stack), stack)
+            time.sleep(IDLE_S)
+            return machine.memory_mib([node.child().pid], 'VmRSS')
+
+    def _folder(self, side: str, stack: contextlib.ExitStack) -> pathlib.Path:
+        folder = self.folder / side
+        stack.callback(shutil.rmtree, folder, ignore_errors=True)
+        return folder
+
+    def _node(self, side: str, folder: pathlib.Path, stack: contextlib.ExitStack, *settings: str) -> Node:
+        node = stack.enter_context(Node(self.executables[side], folder / 'data', *settings, port=new_port(), log=self.folder / f'{side}.log'))
+        node.spawn()
+        node.wait_for_ready_line()
+
+        def lists_itself() -> bool:
+            with node.connect() as client:
+                return bool(client.metadata([]).brokers)
+        until('the broker to register', lists_itself)
+        return node
+
+    def _start(self, side: str, setup: Setup, stack: contextlib.ExitStack) -> Brokers:
+        folder = self._folder(side, stack)
+        settings = list(PROMPT_DELETION)
+        if side != KAFKA:
+            settings.append(f'fencepost.durability={"fsync" if setup is Setup.FSYNC else "page-cache"}')
+        elif setup is not Setup.DEFAULT_BACK_OFF:
+            settings.append(SHORT_BACK_OFF)
+        if setup is not Setup.CLUSTER:
+            return Brokers([self._node(side, folder, stack, *settings)], folder)
+        cluster = Cluster(self.kafka, self.executables[side], folder, REPLICATED)
+        stack.callback(self._keep_logs, side, cluster)
+        stack.callback(cluster.close)
+        cluster.start_quorum(1)
+        nodes = [cluster.broker(number + 1, *settings) for number in range(CLUSTER_BROKERS)]
+        for node in nodes:
+            node.production = True
+        return Brokers(list(cluster.start(*nodes)), folder)
+
+    def _keep_logs(self, side: str, cluster: Cluster) -> None:
+        for node in cluster.brokers + cluster.controllers:
+            if node.log.exists():
+                shutil.copy(node.log, self.folder / f'{side}-{node.id}.log')
+
+    def _warm_up(self, brokers: Brokers, setup: Setup) -> None:
+        print(f'bench: warming Kafka up for {self.kafka_warm_up_s * sum(WARM_UPS[setup].values()):.0f} s', flush=True)
+        for name, share in WARM_UPS[setup].items():
+            try:
+                self.loads.sample(BY_NAME[name], brokers, share * self.kafka_warm_up_s)
+            except ClientFailed as error:
+                # A cold broker can be too slow to finish one operation. A lasting fault fails the rows.
+                print(f'bench: during the warm-up: {error}', flush=True)
+            brokers.delete_topics()
+
+
+def _set_flush_interval(node: Node, messages: int) -> None:
+    """Changes the setting of a running Kafka, and waits until the transaction log has it."""
+    resource = {'resource_type': TOPIC_RESOURCE, 'resource_name': STATE, 'configuration_keys': ['flush.messages']}
+    with node.connect() as client:
+        client.set_default(FLUSH, str(messages))
+
+        def is_applied() -> bool:
+            result = client.call('DescribeConfigs', 4, resources=[resource]).results[0]
+            check(result.error_code)
+            return equal(result.configs[0].value, str(messages))
+        until(FLUSH, is_applied)

@@ -1,0 +1,181 @@
+"""Writes docs/performance.md, its plot, and the README's figures."""
+import pathlib
+import re
+import statistics
+import textwrap
+
+from . import limits, plot, results
+from .lab import FLUSH, SHORT_BACK_OFF
+from .results import FENCEPOST, KAFKA, LIMITS, SAME_FOR_FENCEPOST, START, Results
+from .rows import BY_NAME, ROWS, WRITTEN_BYTES_MAX, Row
+
+PAGE = 'docs/performance.md'
+PLOT = 'docs/performance.svg'
+README_FIGURES = re.compile(r'(?<=<!-- figures: begin -->\n).*?(?=<!-- figures: end -->)', re.DOTALL)
+# What follows this line is kept.
+RECORDED = '<!-- `cargo xtask bench` writes all above this line. `cargo xtask interop cluster --record` adds its reports below. -->\n'
+LINE_CHARS = 150
+SIDES = (FENCEPOST, KAFKA)
+MISSING = '–'
+LIMIT_NAMES = {'round_trip_us': 'A round trip over loopback, µs', 'sync_us': 'Overwriting a page of a file and syncing it, µs',
+               'socket_mb_s': 'A copy through a loopback socket, MB/s', 'file_mb_s': 'A copy into the page cache, MB/s'}
+START_NAMES = {'port_ms': 'Process start to an open port, ms', 'commit_ms': 'Process start to the first committed transaction, ms',
+               'idle_mib': 'Resident memory when idle, MiB'}
+OTHER_COMMANDS = {
+    '`fencepost bench load`': 'Any of these loads, on your own cluster',
+    '`cargo xtask bench security`': 'The cost of TLS and ACLs',
+    '`cargo xtask bench txn`': 'Transactions of librdkafka, read-process-write, and the limit of each client',
+    '`cargo xtask bench authorizer`': 'A decision among 100,000 ACLs',
+    '`cargo xtask bench compaction`': 'The size of the internal topics after a million commits',
+    '`cargo xtask bench metadata`': 'The cost of a million metadata changes',
+    '`cargo xtask interop cluster-measured`': 'Failover, latency with three replicas, and 3,000 partitions',
+    '`testing/bench/recovery.py`': 'Recovery of a large log after a crash',
+    '`testing/bench/aborted_fetch.py`': 'Reading past 100,000 aborted transactions',
+    '`testing/bench/transactional_ids.py`': 'Memory and start time with a million transactional ids',
+    '`testing/bench/timeouts.py`': 'How late a transaction times out',
+    '`testing/bench/rebalance.py`': 'Rebalances of large groups',
+}
+
+
+def write(found: Results, root: pathlib.Path) -> None:
+    plot.draw(found, root / PLOT)
+    recorded = (root / PAGE).read_text().partition(RECORDED)[2]
+    (root / PAGE).write_text(text(found) + RECORDED + recorded)
+    readme = root / 'README.md'
+    readme.write_text(with_figures(readme.read_text(), found))
+
+
+def number(value: float | None) -> str:
+    """At most three significant digits."""
+    if value is None:
+        return MISSING
+    rounded = float(f'{value:.3g}')
+    return f'{rounded:,.{0 if rounded >= 10 else 1 if rounded >= 1 else 2}f}'
+
+
+def share_of_limit(found: Results, row: Row) -> str:
+    reached = results.median(found, row.name, FENCEPOST, 'operations_per_second')
+    best = _best_limits(found)
+    return f'{reached / limits.operations_per_second(row, best, found["cores"]):.0%}' if reached and best else MISSING
+
+
+def with_figures(readme: str, found: Results) -> str:
+    def both(part: str, figure: str, unit: str = '') -> str:
+        ours = number(results.median(found, part, FENCEPOST, figure))
+        return f'{ours}{unit} (Kafka: {number(results.median(found, part, KAFKA, figure))})'
+    rate = 'operations_per_second'
+    figures = _paragraph(
+        f'On {found["cores"]} cores, beside a warm and tuned Apache Kafka {found["kafka_version"]}: '
+        f'one producer commits {both("txn-1", rate, " transactions a second")}, '
+        f'and 64 producers {both("txn-64", rate)}. '
+        f'With every commit synced to disk, they reach {both("fsync-txn-1", rate)} and {both("fsync-txn-64", rate)}. '
+        f'Large batches are written at {both("bulk", "megabytes_per_second", " MB/s")}. A new broker commits its first transaction after '
+        f'{both(START, "commit_ms", " ms")} and idles in {both(START, "idle_mib", " MiB")}. [Performance]({PAGE}) has the method and all rows.')
+    changed, count = README_FIGURES.subn(lambda _: f'\n{figures}\n\n', readme)
+    assert count == 1, 'README.md needs the lines <!-- figures: begin --> and <!-- figures: end --> once'
+    return changed
+
+
+def text(found: Results) -> str:
+    blocks = [
+        '# Performance',
+        _paragraph(f'Fencepost and Apache Kafka {found["kafka_version"]} took turns on one machine, which also ran the clients: {found["machine"]}. '
+                   'Absolute figures differ between machines, so compare the ratios.'),
+        *_warnings(found),
+        f"![Each row's rate and processor cost, relative to Kafka]({pathlib.Path(PLOT).name})",
+        '## Throughput',
+        _paragraph('A rate is in transactions or requests a second, unless it says MB/s. ± is half the range of the rounds. '
+                   f'The last column is Fencepost\'s share of [the machine\'s limit](#the-machines-limits). {_losses(found)}'),
+        _table(['Row', 'Load', 'Fencepost', 'Kafka', 'Ratio', 'Of the limit'], [_throughput(found, row) for row in ROWS], text_columns=2),
+        '## Latency, processor time and memory',
+        _paragraph("Each cell is Fencepost / Kafka. Latency is that of one operation at full load, so it includes the wait behind the others. Processor time "
+                   'and memory are those of the brokers alone. An operation of `java-bulk` is one record.'),
+        _table(['Row', 'Median, ms', '99th percentile, ms', 'Processor time for an operation, µs', 'Peak memory, MiB'], [_cost(found, row) for row in ROWS]),
+        '## Start',
+        _paragraph("Each broker starts on a new directory with its default settings, which for Fencepost include `fsync`. "
+                   "Formatting Kafka's directory is not counted."),
+        _table(['', 'Fencepost', 'Kafka'],
+               [[about, *(number(results.median(found, START, side, name)) for side in SIDES)] for name, about in START_NAMES.items()]),
+        "## The machine's limits",
+        _table(['On one core, without a broker', 'Best round'], [[about, number(_best_limits(found).get(name))] for name, about in LIMIT_NAMES.items()]),
+        _paragraph("A row's limit is the rate of a client and a broker that do nothing else: a round trip for each request and each follower, a copy through "
+                   'the socket, a copy into the page cache for a write, and in the `fsync` rows a sync for each request, shared by all that are in flight. '
+                   'A transaction is two requests. It is an estimate: a broker that answers several requests in one packet can pass it.'),
+        '## Method',
+        _method(found),
+        '## Other measurements',
+        'These commands print their own figures. Each script starts with its usage.',
+        _table(['Command', 'Measures'], [[command, about] for command, about in OTHER_COMMANDS.items()], text_columns=2),
+    ]
+    return '\n\n'.join(blocks) + '\n\n'
+
+
+def _best_limits(found: Results) -> dict[str, float]:
+    rounds = {name: results.values(found, LIMITS, FENCEPOST, name) for name in LIMIT_NAMES}
+    return {name: min(values) if name.endswith('_us') else max(values) for name, values in rounds.items() if values}
+
+
+def _warnings(found: Results) -> list[str]:
+    warnings = {'Other work disturbed these measurements, so they allow no verdict': results.disturbed(found),
+                'These measurements are incomplete': results.incomplete(found)}
+    return [_paragraph(f'**{warning}:** {_listed(names)}.') for warning, names in warnings.items() if names]
+
+
+def _losses(found: Results) -> str:
+    lost = [row.name for row in ROWS if (results.ratio(found, row.name, results.rate(row)) or 1) < 1]
+    return f'Kafka is faster in {_listed(lost)}.' if lost else ''
+
+
+def _throughput(found: Results, row: Row) -> list[str]:
+    def cell(side: str) -> str:
+        rates = results.values(found, row.name, side, results.rate(row))
+        if not rates:
+            return f'as `{SAME_FOR_FENCEPOST[row.name]}`' if side == FENCEPOST and row.name in SAME_FOR_FENCEPOST else MISSING
+        middle = statistics.median(rates)
+        spread = f' ±{(max(rates) - min(rates)) / 2 / middle:.0%}' if len(rates) > 1 else ''
+        return f'{number(middle)}{" MB/s" if row.is_bulk else ""}{spread}'
+    return [f'`{row.name}`', row.about, *map(cell, SIDES), number(results.ratio(found, row.name, results.rate(row))), share_of_limit(found, row)]
+
+
+def _cost(found: Results, row: Row) -> list[str]:
+    def cell(figure: str, unit: float = 1) -> str:
+        medians = [results.median(found, row.name, side, figure) for side in SIDES]
+        return ' / '.join(number(value and value / unit) for value in medians) if any(medians) else MISSING
+    return [f'`{row.name}`', cell('p50_us', 1000), cell('p99_us', 1000), cell('broker_cpu_us'), cell('peak_mib')]
+
+
+def _method(found: Results) -> str:
+    method = found['method']
+    points = [
+        f'`cargo xtask bench` measures all of this and writes this page. '
+        f'A figure is the median of {method["rounds"]} rounds of {method["seconds"]:g} s, each after '
+        f'a short warm-up. A round ends early once it has written {WRITTEN_BYTES_MAX / 1e9:g} GB, '
+        'so the rows without `fsync` measure the page cache, not the disk.',
+        f'Kafka has a 1 GiB heap and runs these loads for {method["kafka_warm_up_s"]:g} s first. It has `{SHORT_BACK_OFF}`. With the default of 20 ms, '
+        'a transaction often waits that long for the previous one to complete; `default-txn-1` shows the effect, after a shorter warm-up.',
+        f"The `fsync` rows compare `fencepost.durability=fsync`, a standalone broker's default, with Kafka's `{FLUSH}=1`. All others compare "
+        "`fencepost.durability=page-cache` with Kafka's default, which does not wait for the disk either.",
+        'Rows without Java use `fencepost bench load`, which sends prebuilt requests and so leaves most of the processors to the broker. '
+        'Each client has its own '
+        f'connection and partition. Producers are idempotent and use `acks=all`. Outside transactions they have {BY_NAME["bulk"].depth} requests in flight. '
+        f'A record has {BY_NAME["small"].size} bytes, or 1 KiB in the rows in MB/s. '
+        'Transactions use version 2. Consumers read cached data with `read_committed`.',
+        'The Java producer writes to three partitions, with `linger.ms=0` for transactions and `batch.size=131072` otherwise.',
+        'With three replicas, each side has three brokers, `min.insync.replicas=2` and one Apache Kafka controller.',
+        "After each round, the partitions' end offsets must match what was acknowledged.",
+    ]
+    return '\n'.join(_paragraph(point, '- ') for point in points)
+
+
+def _listed(names: list[str]) -> str:
+    return ', '.join(f'`{name}`' for name in names)
+
+
+def _paragraph(words: str, bullet: str = '') -> str:
+    return textwrap.fill(words, LINE_CHARS, initial_indent=bullet, subsequent_indent=' ' * len(bullet), break_long_words=False, break_on_hyphens=False)
+
+
+def _table(head: list[str], rows: list[list[str]], text_columns: int = 1) -> str:
+    rule = '|' + '---|' * text_columns + '---:|' * (len(head) - text_columns)
+    lines = [f'| {" | ".join(cells)} |' for cells in (head, *rows)]
+    return '\n'.join([lines[0], rule, *lines[1:]])

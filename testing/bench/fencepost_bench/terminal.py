@@ -1,0 +1,37 @@
+"""The results as a developer sees them, with the earlier build."""
+from . import results
+from .page import number, share_of_limit
+from .results import EARLIER, FENCEPOST, KAFKA, Results
+from .rows import BY_NAME, ROWS
+
+
+def progress(found: Results, name: str) -> str:
+    part = found['parts'][name]
+    words = [name]
+    for side, samples in part['samples'].items():
+        figures = [results.rate(BY_NAME[name])] if name in BY_NAME else list(samples[0])
+        words += [f'{side} {figure} {" ".join(map(number, results.values(found, name, side, figure)))}' for figure in figures]
+    words += [f'{side} FAILED: {error}' for side, error in part['errors'].items()]
+    if name in results.disturbed(found):
+        words.append(f'TOO BUSY: other work took {part["foreign_share"]:.0%} of the processors')
+    return '; '.join(words)
+
+
+def table(found: Results) -> str:
+    has_earlier = any(EARLIER in part['samples'] for part in found['parts'].values())
+    others = [KAFKA, EARLIER] if has_earlier else [KAFKA]
+    sides = [FENCEPOST, *others]
+    figures = {'CPU us': 'broker_cpu_us', 'p99 us': 'p99_us', 'peak MiB': 'peak_mib'}
+    lines = [['row', *sides, *(f'x {side}' for side in others), 'of limit', *figures, 'load CPU us', 'other work']]
+    for row in ROWS:
+        if row.name in found['parts']:
+            rate = results.rate(row)
+            lines.append([f'{row.name}, {"MB/s" if row.is_bulk else "1/s"}',
+                          *(number(results.median(found, row.name, side, rate)) for side in sides),
+                          *(number(results.ratio(found, row.name, rate, side)) for side in others),
+                          share_of_limit(found, row),
+                          *(' / '.join(number(results.median(found, row.name, side, figure)) for side in sides) for figure in figures.values()),
+                          number(results.median(found, row.name, FENCEPOST, 'own_cpu_us')),
+                          f'{found["parts"][row.name]["foreign_share"]:.0%}'])
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    return '\n'.join('  '.join([line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:])]) for line in lines)

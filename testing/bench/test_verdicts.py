@@ -1,0 +1,88 @@
+"""What the benchmarks make of their measurements. `cargo xtask bench counts` runs these tests."""
+import platform
+
+import pytest
+from fencepost_bench import counts, limits, page, results, terminal
+from fencepost_bench.rows import BY_NAME, ROWS
+
+LIMITS = {'round_trip_us': 10, 'sync_us': 240, 'socket_mb_s': 4000, 'file_mb_s': 2000}
+
+
+def part(**sides):
+    return {'samples': sides, 'errors': {}, 'foreign_share': 0.01}
+
+
+def rounds(*rates):
+    return [{'operations_per_second': rate, 'megabytes_per_second': rate / 10, 'broker_cpu_us': 5, 'peak_mib': 20} for rate in rates]
+
+
+@pytest.fixture
+def found():
+    parts = {row.name: part(fencepost=rounds(3000, 2000, 1000), kafka=rounds(500), earlier=rounds(777)) for row in ROWS}
+    parts['limits'] = part(fencepost=[LIMITS])
+    parts['start'] = part(fencepost=[{'commit_ms': 47}], kafka=[{'commit_ms': 4166}])
+    return {'machine': 'a machine', 'cores': 2, 'kafka_version': '4.4.0', 'method': {'rounds': 3, 'seconds': 2, 'kafka_warm_up_s': 60}, 'parts': parts}
+
+
+def test_the_page_has_medians_ratios_and_losses_but_not_the_earlier_build(found):
+    found['parts']['fetch']['samples']['kafka'] = rounds(4000)
+    text = page.text(found)
+    assert '| 2,000 ±50% | 500 | 4.0 | 4% |' in text
+    assert '| 200 MB/s ±50% | 400 MB/s | 0.50 |' in text
+    assert 'Kafka is faster in `fetch`.' in ' '.join(text.split())
+    assert '777' not in text and '777' in terminal.table(found)
+    assert 'verdict' not in text and 'incomplete' not in text
+
+
+def test_a_busy_machine_and_a_failed_row_are_not_hidden(found):
+    found['parts']['small']['foreign_share'] = 0.3
+    found['parts']['bulk']['errors']['earlier'] = 'too old'
+    found['parts']['fetch']['errors']['kafka'] = 'died'
+    del found['parts']['fetch']['samples']['kafka']
+    del found['parts']['start']
+    assert results.disturbed(found) == ['small']
+    assert results.incomplete(found) == ['start', 'fetch']
+    text = page.text(found)
+    assert 'no verdict:** `small`' in text and 'incomplete:** `start`, `fetch`' in text
+
+
+def test_only_the_marked_paragraph_of_the_readme_changes(found):
+    readme = page.with_figures('a\n<!-- figures: begin -->\nstale\n<!-- figures: end -->\nb\n', found)
+    assert readme.startswith('a\n<!-- figures: begin -->\n\nOn 2 cores') and readme.endswith('\n\n<!-- figures: end -->\nb\n')
+    assert 'stale' not in readme and '47 ms (Kafka: 4,170)' in ' '.join(readme.split())
+    with pytest.raises(AssertionError, match='figures: begin'):
+        page.with_figures('no markers', found)
+
+
+def test_one_durable_producer_waits_for_the_disk_and_many_for_the_processors():
+    assert limits.operations_per_second(BY_NAME['fsync-txn-1'], LIMITS, 2) == pytest.approx(2000, rel=0.01)
+    assert limits.operations_per_second(BY_NAME['fsync-txn-64'], LIMITS, 2) == pytest.approx(100_000, rel=0.01)
+
+
+def test_waiting_and_waking_are_not_counted():
+    trace = '''SYSCALL[9,4](228) sys_clock_gettime( 1, 0x511b2a0 )[sync] --> Success(0x0)
+SYSCALL[9,3](20) sys_writev ( 22, 0x4f26458, 2 ) --> [async] ...
+SYSCALL[9,3](20) ... [async] --> Success(0x45)
+SYSCALL[9,3](45) sys_recvfrom ( 22, 0xc004ac6, 46, 0, 0x0, 0x0 ) --> [async] ...
+SYSCALL[9,4](45) sys_recvfrom ( 23, 0xc004ac6, 46, 0, 0x0, 0x0 ) --> [async] ...
+SYSCALL[9,3](45) ... [async] --> Failure(0xb)
+SYSCALL[9,4](45) ... [async] --> Success(0x2e)
+SYSCALL[9,6](75) sys_fdatasync ( 24 ) --> [async] ...
+SYSCALL[9,3](1) sys_write ( 12, 0x4f1b3f0, 8 ) --> [async] ...
+SYSCALL[9,3](1) sys_write ( 12, 0x4f1b3f0, 88 ) --> [async] ...
+'''
+    profile = 'cfn=__rustc::__rust_alloc\ncalls=3 0\ncfn=__rustc::__rust_dealloc\ncalls=9 0\ncfn=__rustc::__rust_realloc\ncalls=2 0\ntotals: 70\n'
+    totals = counts.totals(counts.OPERATIONS[0], trace, profile)
+    assert [totals[name] for name in counts.MARGINS] == [1, 4, 5, 70]
+
+
+def test_a_failure_names_the_count(monkeypatch):
+    monkeypatch.setattr(platform, 'machine', lambda: counts.ARCHITECTURE)
+    operation = counts.OPERATIONS[0]
+    usual = {'syncs': 2, 'system calls': 10, 'allocations': 50, 'instructions': 1000}
+    budgets = {operation.name: counts.budget(operation, usual)}
+    assert counts.faults(operation, usual, budgets) == []
+    for name, count in usual.items():
+        for wrong in (count * 1.5, 0):
+            [fault] = counts.faults(operation, usual | {name: wrong}, budgets)
+            assert name in fault and operation.name in fault
