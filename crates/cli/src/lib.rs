@@ -17,6 +17,7 @@
 //! - CL4: a command that changes a cluster calls [`Session::approve`] first, so `--dry-run` changes nothing.
 //! - CL5: stored credentials go only to the brokers they are stored with, unless the user names both. A project file
 //!   that the user has not trusted gets no credentials and reaches only this machine.
+//! - CL6: on a terminal, a line of a table is wider than the screen only if it is one word. In a pipe, a row is one line.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod commands;
@@ -35,6 +36,7 @@ mod run;
 mod session;
 mod settings;
 mod spec;
+mod terminal;
 
 /// What a command needs from the frame.
 pub mod prelude {

@@ -12,8 +12,9 @@ use crate::entry::{Code, Entry, Start};
 use crate::failure::{Exit, Failure};
 use crate::grammar::{ROOT, Selection};
 use crate::options::Options;
+use crate::output::wrap;
 use crate::session::Session;
-use crate::{commands, complete, reference};
+use crate::{commands, complete, reference, terminal};
 
 /// Runs the command that the process's arguments name: one of `own`, which the binary defines, or one of this crate's.
 /// `metrics_page` renders the reference of the broker's metrics.
@@ -51,7 +52,9 @@ fn dispatch(entries: &[Entry], arguments: Vec<OsString>, session: &mut Session) 
         Err(help) => return session.write_styled(&help.render()),
     };
     let Some(Entry { declaration, code }) = selection.command.map(|index| entries[index]) else {
-        let _ = writeln!(std::io::stderr(), "{}", parser.render_help());
+        let help =
+            wrap::help(&parser.render_help().to_string(), terminal::stderr_width().unwrap_or(usize::MAX));
+        let _ = writeln!(std::io::stderr(), "{help}");
         return Err(Failure::usage("no command was given").hint("choose one of those above"));
     };
     let spec = declaration.spec;

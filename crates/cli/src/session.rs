@@ -16,10 +16,11 @@ use serde::Serialize;
 use crate::failure::{Exit, Failure};
 use crate::names::{Name, similar};
 use crate::options::{Format, Options};
-use crate::output::Printer;
+use crate::output::{Printer, wrap};
 use crate::plan::{DryRun, Plan};
 use crate::settings::{Settings, TIMEOUT_DEFAULT};
 use crate::spec::{Declaration, Spec};
+use crate::terminal;
 
 /// The surroundings of one run of a command.
 pub struct Session {
@@ -134,8 +135,21 @@ impl Session {
         self.printer.borrow_mut().write(bytes)
     }
 
+    /// Shows the help of a command.
     pub(crate) fn write_styled(&self, text: &StyledStr) -> Result<(), Failure> {
-        self.write(if self.has_color() { text.ansi().to_string() } else { text.to_string() }.as_bytes())
+        let text = if self.has_color() { text.ansi().to_string() } else { text.to_string() };
+        self.page(&terminal::width().map(|screen| wrap::help(&text, screen)).unwrap_or(text))
+    }
+
+    /// Writes help to stdout, through the pager if it is longer than the terminal.
+    pub(crate) fn page(&self, text: &str) -> Result<(), Failure> {
+        if terminal::page(text) { Ok(()) } else { self.write(text.as_bytes()) }
+    }
+
+    /// If stdout is a terminal, what folds a line of a table that a command lays out itself to the terminal's width.
+    pub fn line_folder(&self) -> Option<Box<dyn Fn(&str) -> String>> {
+        let screen = terminal::width()?;
+        Some(Box::new(move |line| wrap::fold(line, screen)))
     }
 
     /// Writes out what is buffered.
@@ -171,8 +185,10 @@ impl Session {
 
     fn aside(&self, label: &str, color: AnsiColor, text: &dyn Display) {
         let has_color = self.options.color.applies(io::stderr().is_terminal());
-        let style = if has_color { color.on_default().bold() } else { Default::default() };
-        let line = format!("{style}{label}{style:#}{}\n", text::escape(&text.to_string()));
+        let style =
+            if has_color && !label.is_empty() { color.on_default().bold() } else { Default::default() };
+        let line = format!("{style}{label}{style:#}{}", text::escape(&text.to_string()));
+        let line = terminal::stderr_width().map(|screen| wrap::message(&line, screen)).unwrap_or(line) + "\n";
         // If stderr is closed, the exit code still reports a failure.
         let _ = io::stderr().write_all(line.as_bytes());
     }

@@ -105,6 +105,7 @@ impl Spec {
 pub struct Table {
     pub(crate) path: &'static str,
     pub(crate) columns: &'static str,
+    pub(crate) block: &'static [(&'static str, &'static str)],
 }
 
 impl Table {
@@ -112,7 +113,13 @@ impl Table {
     /// `columns` are paths from a row, separated by blanks, each written `[+][HEADER=]path`. A `+` marks a column that
     /// only `-o wide` shows, and `HEADER=#path` counts a list.
     pub const fn new(path: &'static str, columns: &'static str) -> Self {
-        Self { path, columns }
+        Self { path, columns, block: &[] }
+    }
+
+    /// Shows each row as a block of these labels and texts where the table is wider than the terminal. The first is the
+    /// title. `{path}` stands for a field, and a line whose fields are all empty is left out.
+    pub(crate) const fn or_blocks(self, block: &'static [(&'static str, &'static str)]) -> Self {
+        Self { block, ..self }
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
 
 use clap::{Args, ValueEnum};
-use fencepost_cli::{Failure, OUTPUT_VERSION, Program, Session, Spec};
+use fencepost_cli::{Failure, OUTPUT_VERSION, Program, Session, Spec, parse};
 use fencepost_inspect::text::escape;
 use fencepost_server::dump::render::{JsonText, KafkaText, NdjsonText, TableText};
 use fencepost_server::dump::{Decoder, DumpOptions, Summary, dump, working_directory};
@@ -55,10 +55,10 @@ pub struct DumpLogArguments {
     #[arg(long, group = "decoder")]
     share_group_state_decoder: bool,
     /// Read at most this many bytes of each log file, in whole batches.
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "BYTES", value_parser = parse::size)]
     max_bytes: Option<u64>,
     /// The largest batch that an index entry may point at.
-    #[arg(long, value_name = "BYTES", default_value_t = DumpOptions::MAX_MESSAGE_SIZE)]
+    #[arg(long, value_name = "BYTES", default_value_t = DumpOptions::MAX_MESSAGE_SIZE, value_parser = parse::size)]
     max_message_size: u64,
 }
 
@@ -94,6 +94,7 @@ fn run(arguments: &DumpLogArguments, session: &Session) -> Result<(), Failure> {
     // Kafka's text has the raw bytes of records, which only a pipe or a file may get. The other formats are escaped already.
     let is_raw = arguments.format() == Format::Kafka;
     let mut out = Text::new(io::stdout().lock(), is_raw && io::stdout().is_terminal());
+    out.fold = session.line_folder().filter(|_| matches!(arguments.format(), Format::Table | Format::Wide));
     let mut aside = Text::new(io::stderr().lock(), is_raw && io::stderr().is_terminal());
     let dumped = match arguments.format() {
         Format::Table | Format::Wide => dump(&paths, &options, &mut TableText::new(&mut out)),
@@ -180,15 +181,28 @@ impl DumpLogArguments {
 struct Text<W: Write> {
     out: BufWriter<W>,
     escapes: bool,
+    /// Fits a line to the terminal.
+    fold: Option<Box<dyn Fn(&str) -> String>>,
+    /// The start of the line that is to be folded.
+    line: String,
     failed: Option<io::Error>,
 }
 
 impl<W: Write> Text<W> {
     fn new(out: W, escapes: bool) -> Self {
-        Self { out: BufWriter::new(out), escapes, failed: None }
+        Self { out: BufWriter::new(out), escapes, fold: None, line: String::new(), failed: None }
     }
 
     fn write(&mut self, text: &str) -> io::Result<()> {
+        if let Some(fold) = &self.fold {
+            for part in text.split_inclusive('\n') {
+                self.line += part;
+                if part.ends_with('\n') {
+                    writeln!(self.out, "{}", fold(std::mem::take(&mut self.line).trim_end()))?;
+                }
+            }
+            return Ok(());
+        }
         if !self.escapes {
             return self.out.write_all(text.as_bytes());
         }
@@ -197,7 +211,7 @@ impl<W: Write> Text<W> {
     }
 
     fn end(mut self) -> io::Result<()> {
-        let flushed = self.out.flush();
+        let flushed = self.out.write_all(self.line.as_bytes()).and_then(|()| self.out.flush());
         self.failed.map_or(flushed, Err)
     }
 }

@@ -24,6 +24,9 @@ pub const IN_IMAGE: &str = "FENCEPOST_IN_IMAGE";
 /// Command-line arguments.
 #[derive(Args)]
 pub struct ServeArguments {
+    /// A Kafka broker properties file, as for --config.
+    #[arg(value_name = "FILE", conflicts_with = "config")]
+    file: Option<PathBuf>,
     #[command(flatten)]
     settings: SettingsArguments,
     /// Keep the data in memory; it is lost when the process exits.
@@ -43,7 +46,7 @@ pub struct ServeArguments {
 impl Program for ServeArguments {
     const SPEC: Spec = Spec::new("serve", "Run the broker")
         .examples(&[
-            ("Run a broker with a Kafka properties file", "serve --config server.properties"),
+            ("Run a broker with a Kafka properties file", "serve server.properties"),
             (
                 "Choose the directory, the address and a setting",
                 "serve --data data --listen 127.0.0.1:9093 -X num.partitions=6",
@@ -52,7 +55,8 @@ impl Program for ServeArguments {
         .offline()
         .own_output();
 
-    fn run(self, _: &Session) -> Result<(), Failure> {
+    fn run(mut self, _: &Session) -> Result<(), Failure> {
+        self.settings.config = self.settings.config.or(self.file.take());
         run(&self).map_err(|error| match error.downcast_ref() {
             Some(ServerError::Rejected(why, message)) => {
                 Failure::new(if why.is_silence() { Exit::Unreachable } else { Exit::Refused }, message)
@@ -60,6 +64,14 @@ impl Program for ServeArguments {
             Some(_) | None => Failure::local(error),
         })
     }
+}
+
+/// The `FILE` among the arguments of `serve`, which begin with that word.
+pub fn file_among<'a>(arguments: &[&'a str]) -> Option<&'a str> {
+    let parser = ServeArguments::augment_args(clap::Command::new("serve")).args_override_self(true);
+    let matches = parser.arg(clap::Arg::new("color").long("color")).try_get_matches_from(arguments).ok()?;
+    let file = matches.get_one::<PathBuf>("file")?;
+    arguments.iter().copied().find(|word| file.as_os_str() == *word)
 }
 
 /// Where the settings come from.

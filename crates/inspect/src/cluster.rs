@@ -17,6 +17,9 @@ use crate::view::{
     Topics,
 };
 
+/// Source: Kafka ConfigResource.Type.
+pub(crate) const TOPIC_RESOURCE: i8 = 2;
+
 impl Inspector {
     /// The topics that the user may describe, internal ones included.
     pub async fn topics(&self) -> Result<Topics> {
@@ -65,7 +68,7 @@ impl Inspector {
         let (resource_type, type_code, resource_name, target) = match resource {
             ConfigResource::Topic(name) => {
                 self.metadata(&Scope::topic(name)).await?;
-                ("topic", 2, name.clone(), Target::Any)
+                ("topic", TOPIC_RESOURCE, name.clone(), Target::Any)
             }
             ConfigResource::Broker(wanted) => {
                 let brokers = self.cluster.brokers().await?;
@@ -135,7 +138,7 @@ fn summary(topic: &metadata_response::Topics) -> TopicSummary {
 }
 
 /// Source: Kafka DescribeConfigsResponse.ConfigSource.
-fn config(it: describe_configs_response::Configs) -> Config {
+pub(crate) fn config(it: describe_configs_response::Configs) -> Config {
     let source = match it.config_source {
         1 => "dynamic_topic",
         2 => "dynamic_broker",

@@ -20,6 +20,7 @@
 
 mod abort;
 mod cluster;
+mod contents;
 mod error;
 mod events;
 mod groups;

@@ -55,7 +55,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-inspect", &["types", "records", "client", "events"]),
     ("fencepost-console", &["client", "inspect", "server", "testkit"]),
     ("fencepost-top", &["client", "inspect", "testkit"]),
-    ("fencepost-cli", &["events", "config", "input", "client", "inspect", "top"]),
+    ("fencepost-cli", &["events", "config", "input", "client", "inspect", "top", "re2"]),
     (
         "fencepost-testkit",
         &["config", "security", "records", "storage", "engine", "broker", "server", "client"],

@@ -1,5 +1,7 @@
 //! `fencepost config`: the configuration of brokers, topics and groups, and of this client.
 
+use std::io::IsTerminal;
+
 use clap::Args;
 use fencepost_client::Target;
 use fencepost_client::protocol::messages::{
@@ -7,6 +9,7 @@ use fencepost_client::protocol::messages::{
 };
 use fencepost_config::keys::Scope;
 use fencepost_config::{ResourceType, redact};
+use fencepost_inspect::units::show_setting;
 use fencepost_inspect::view::{ConfigResource, Configs};
 
 use super::change::{self, Outcome, listed, misrouted};
@@ -137,6 +140,12 @@ impl Command for Get {
         }
         view.configs.retain(|config| self.keys.is_empty() || self.keys.contains(&config.name));
         view.configs.retain(|config| !self.changed || config.source != "default");
+        // Scripts read the numbers from a pipe.
+        if session.format() == Format::Table && std::io::stdout().is_terminal() {
+            for config in &mut view.configs {
+                config.value = config.value.as_deref().map(|value| show_setting(&config.name, value));
+            }
+        }
         session.print(&view)
     }
 }

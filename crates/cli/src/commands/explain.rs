@@ -6,8 +6,8 @@ use fencepost_client::types::ErrorCode;
 use fencepost_events::Kind;
 use fencepost_events::reference::{Page, pages};
 
-use crate::page;
 use crate::prelude::*;
+use crate::{page, terminal};
 
 /// Java's exceptions whose names are not those of their codes, as [`simplified`] returns them.
 const EXCEPTIONS: [(&str, ErrorCode); 8] = [
@@ -74,7 +74,7 @@ impl Program for Explain {
         let found = find(&name).ok_or_else(|| unknown(&name))?;
         if matches!(session.format(), Format::Table | Format::Wide) {
             let markdown = format!("# {}\n\n{}\n", found.name, found.text);
-            return session.write(page::render(&markdown, session.has_color()).as_bytes());
+            return session.page(&page::render_for(&markdown, session.has_color(), terminal::width(), &[]));
         }
         session.print(&vec![explanation(found)])
     }

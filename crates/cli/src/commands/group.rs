@@ -17,14 +17,14 @@ use crate::prelude::*;
 const GROUPS: Table = Table::new(
     "groups",
     "GROUP=group_id state TYPE=group_type LAG-TO-LSO=lag_to_last_stable_offset LAG-TO-HW=lag_to_high_watermark \
-     +coordinator +assignor",
+     +coordinator +assignor MEMBERS=#members",
 );
 
 #[derive(Args)]
 pub(super) struct List {}
 
 impl Command for List {
-    const SPEC: Spec = Spec::new("group list", "List groups with their total lag")
+    const SPEC: Spec = Spec::new("group list", "List groups with their total lag and number of members")
         .aliases(&["ls"])
         .examples(&[("List all groups", "group list")])
         .prints::<Groups>(&[GROUPS])

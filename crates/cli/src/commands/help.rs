@@ -7,7 +7,7 @@ use clap_complete::env::Shells;
 use super::guides;
 use crate::grammar::{self, Selection};
 use crate::prelude::*;
-use crate::{page, reference};
+use crate::{page, reference, terminal};
 
 /// The pages that are made from the code, or that another crate holds.
 const GENERATED: [&str; 5] = ["commands", "configuration", "errors", "events", "metrics"];
@@ -55,9 +55,14 @@ impl Program for Help {
     fn run(self, session: &Session) -> Result<(), Failure> {
         let name = self.topic.join(" ");
         if let Some(text) = guide(session, name.trim_end_matches(".md")) {
-            return session.write(
-                if self.markdown { text } else { page::render(&text, session.has_color()) }.as_bytes(),
-            );
+            if self.markdown {
+                return session.write(text.as_bytes());
+            }
+            if name == "guides" {
+                return session.page(&text);
+            }
+            let guides: Vec<_> = guide_names().collect();
+            return session.page(&page::render_for(&text, session.has_color(), terminal::width(), &guides));
         }
         let words = self.topic.iter().map(Into::into).chain(["--help".into()]);
         let selection = Selection::new(&session.catalog, words.collect());
@@ -94,7 +99,7 @@ impl Program for Cheat {
             .flat_map(|it| it.spec.examples.iter().take(count));
         let texts: Vec<_> =
             examples.map(|(purpose, line)| format!("# {purpose}\nfencepost {line}\n")).collect();
-        session.write(texts.join("\n").as_bytes())
+        session.page(&texts.join("\n"))
     }
 }
 

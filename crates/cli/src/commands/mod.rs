@@ -22,6 +22,7 @@ mod topic;
 mod traffic;
 mod txn;
 mod user;
+mod version;
 mod wait;
 
 use crate::entry::{Entry, entry, program};
@@ -91,5 +92,6 @@ pub(crate) const ALL: &[Entry] = &[
     program::<explain::Explain>(),
     program::<help::Completion>(),
     program::<help::Cheat>(),
+    program::<version::Version>(),
     program::<help::Help>(),
 ];

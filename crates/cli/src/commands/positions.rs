@@ -84,7 +84,11 @@ impl FromStr for Position {
             ("stable", ..) => Ok(Self::Stable),
             (_, Some(time), _) => parse::time_ms(time).map(Self::TimeMs),
             (.., Ok(offset @ 0..)) => Ok(Self::Offset(offset)),
-            _ => Err("expected earliest, latest, stable, an offset, or a time after @".to_owned()),
+            (.., Err(_)) if let Ok(ms) = parse::time_ms(text) => Ok(Self::TimeMs(ms)),
+            _ => Err(
+                "expected earliest, latest, stable, an offset, or a time such as @2h or @2026-03-01T12:00Z"
+                    .to_owned(),
+            ),
         }
     }
 }

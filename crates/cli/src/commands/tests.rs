@@ -12,6 +12,10 @@ fn every_column_is_a_field() {
             for column in fields::columns(table.columns, true) {
                 assert!(fields::follow(row, column.path).is_some(), "{}: {}", spec.path, column.path);
             }
+            let templates = table.block.iter().flat_map(|(label, text)| [*label, *text]);
+            for path in templates.flat_map(fields::placeholders).filter_map(|(_, path)| path) {
+                assert!(fields::follow(row, path).is_some(), "{}: {path}", spec.path);
+            }
         }
     }
 }

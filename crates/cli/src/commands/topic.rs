@@ -10,7 +10,7 @@ use fencepost_client::protocol::messages::{
 use fencepost_client::types::{ErrorCode, TopicPartition};
 use fencepost_client::{Cluster, Target, by_topic};
 use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
-use fencepost_inspect::view::{Topic, Topics};
+use fencepost_inspect::view::{Omission, TopicListing, TopicReport};
 
 use super::change::{self, Outcome, listed, misrouted};
 use super::positions::{self, Offsets, Position, Selector};
@@ -24,19 +24,21 @@ pub(super) struct List {
 }
 
 impl Command for List {
-    const SPEC: Spec = Spec::new("topic list", "List topics")
+    const SPEC: Spec = Spec::new("topic list", "List topics with their sizes and their own settings")
         .aliases(&["ls"])
         .examples(&[("List all topics", "topic list")])
-        .prints::<Topics>(&[Table::new(
+        .prints::<TopicListing>(&[Table::new(
             "topics",
-            "name partitions REPLICAS=replication_factor under_replicated offline +internal +topic_id",
+            "name partitions REPLICAS=replication_factor under_replicated offline +internal +topic_id \
+             records size_bytes +disk_bytes settings",
         )])
         .watchable();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let mut view = session.inspector().await?.topics().await?;
+        let mut view = session.inspector().await?.topic_listing().await?;
         view.topics.retain(|topic| !(self.exclude_internal && topic.internal));
         session.print(&view)?;
+        explain_gaps(session, &view.unavailable);
         session.require_complete(&view.omissions)
     }
 }
@@ -49,19 +51,28 @@ pub(super) struct Describe {
 }
 
 impl Command for Describe {
-    const SPEC: Spec = Spec::new("topic describe", "Show the replicas and offsets of a topic's partitions")
+    const SPEC: Spec = Spec::new("topic describe", "Show a topic's settings, and the replicas, offsets and sizes of its partitions")
         .aliases(&["offsets"])
         .examples(&[("Show leaders, last stable offsets and high watermarks", "topic describe orders")])
-        .prints::<Topic>(&[
-            Table::new("summary", "name partitions REPLICAS=replication_factor +topic_id +internal"),
-            Table::new("partitions", "partition leader +leader_epoch replicas isr START=log_start_offset LSO=last_stable_offset HW=high_watermark"),
+        .prints::<TopicReport>(&[
+            Table::new("summary", "name partitions REPLICAS=replication_factor +topic_id +internal records size_bytes +disk_bytes"),
+            Table::new("partitions", "partition leader +leader_epoch replicas isr START=log_start_offset LSO=last_stable_offset HW=high_watermark records size_bytes"),
+            Table::new("settings", "SETTING=name VALUE=readable source"),
         ])
         .watchable();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let view = session.inspector().await?.topic(&self.topic).await?;
+        let view = session.inspector().await?.topic_report(&self.topic).await?;
         session.print(&view)?;
+        explain_gaps(session, &view.unavailable);
         session.require_complete(&view.omissions)
+    }
+}
+
+/// Missing sizes or settings do not fail a command, because they need rights that most users lack.
+fn explain_gaps(session: &Session, unavailable: &[Omission]) {
+    if matches!(session.format(), Format::Table | Format::Wide) {
+        unavailable.iter().for_each(|it| session.note(format!("note: not shown: {it}")));
     }
 }
 

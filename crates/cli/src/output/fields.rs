@@ -88,3 +88,12 @@ pub(crate) fn columns(columns: &'static str, is_wide: bool) -> Vec<Column> {
     let shown = columns.split_whitespace().filter(|text| is_wide || !text.starts_with('+'));
     shown.map(|text| column(text.trim_start_matches('+'))).collect()
 }
+
+/// The parts of a line of a block: some words, and the path in the braces after them.
+pub(crate) fn placeholders(
+    template: &'static str,
+) -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
+    template
+        .split('}')
+        .map(|part| part.split_once('{').map_or((part, None), |(words, path)| (words, Some(path))))
+}

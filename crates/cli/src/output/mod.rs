@@ -1,9 +1,12 @@
 //! Prints views in every format. A view arrives as JSON text, so this code exists once for all their types.
 
+mod cell;
 pub(crate) mod fields;
+pub(crate) mod grid;
 mod table;
 #[cfg(test)]
 mod tests;
+pub(crate) mod wrap;
 
 use std::io::{self, BufWriter, IsTerminal, Write};
 
@@ -15,6 +18,7 @@ use yaml_serde::Value;
 use crate::failure::{Exit, Failure};
 use crate::options::{Format, Options};
 use crate::spec::Spec;
+use crate::terminal;
 use table::Layout;
 
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
@@ -34,9 +38,11 @@ impl Printer {
     pub(crate) fn new(spec: Spec, options: &Options) -> Self {
         let format = options.output.output.unwrap_or_default();
         let is_terminal = io::stdout().is_terminal();
+        let mut text = Renderer::new(spec, format, options.color.applies(is_terminal));
+        text.layout.screen = terminal::width();
         Self {
             out: BufWriter::new(Box::new(io::stdout())),
-            text: Renderer::new(spec, format, options.color.applies(is_terminal)),
+            text,
             clears_screen: options.watch.watch
                 && is_terminal
                 && matches!(format, Format::Table | Format::Wide),
@@ -50,6 +56,8 @@ impl Printer {
     }
 
     pub(crate) fn view(&mut self, json: serde_json::Result<String>) -> Result<(), Failure> {
+        // The terminal may be resized during a watch.
+        self.text.layout.screen = terminal::width();
         let mut text = self.text.view(&value(json)?)?;
         if self.clears_screen {
             let now = text::timestamp(text::now_ms());

@@ -1,35 +1,31 @@
-//! Tables for people: aligned columns, readable times, escaped text.
+//! Tables for people. On a terminal they fit its width; in a pipe each row is one line.
 
 use clap::builder::styling::Style;
 use fencepost_inspect::shape::Shape;
-use fencepost_inspect::text;
-use unicode_width::UnicodeWidthStr;
 use yaml_serde::Value;
 
-use super::compact_json;
+use super::cell::Cells;
 use super::fields::{self, Column};
+use super::grid::{self, EMPTY, Grid};
+use super::wrap;
 use crate::spec::{Spec, Table};
-
-/// A wider cell shifts the rest of its own row, so that one long name does not pad every row.
-const COLUMN_WIDTH_MAX: usize = 64;
-/// The endings of the names of fields that are times. Other fields that end with `_ms` are durations.
-const TIME_ENDINGS: [&str; 4] = ["at_ms", "since_ms", "timestamp_ms", "_time_ms"];
 
 /// Lays out the tables of one command.
 pub(super) struct Layout {
     pub(super) is_wide: bool,
+    /// The terminal's width.
+    pub(super) screen: Option<usize>,
     header: Style,
-    /// Of the current table. In a stream they grow with the rows.
+    /// Of the current table in a pipe. In a stream they grow with the rows.
     widths: Vec<usize>,
+    /// Of the current table on a terminal.
+    grid: Option<Grid>,
 }
 
 impl Layout {
     pub(super) fn new(is_wide: bool, has_color: bool) -> Self {
-        Self {
-            is_wide,
-            header: if has_color { Style::new().bold() } else { Style::new() },
-            widths: Vec::new(),
-        }
+        let header = if has_color { Style::new().bold() } else { Style::new() };
+        Self { is_wide, screen: None, header, widths: Vec::new(), grid: None }
     }
 
     /// All tables of a view. Only the first is shown without rows.
@@ -53,80 +49,75 @@ impl Layout {
     fn table(&mut self, spec: &Spec, table: &Table, rows: &[&Value], has_header: bool) -> String {
         let found = spec.shape.and_then(|view| fields::follow(view, table.path));
         let (shape, is_list) = found.unwrap_or((&Shape::Any, true));
+        let cells = Cells { shape, is_terminal: self.screen.is_some() };
         let columns = fields::columns(table.columns, self.is_wide);
-        let mut lines: Vec<Vec<String>> = Vec::new();
-        if is_list && !columns.is_empty() {
-            lines.extend(has_header.then(|| columns.iter().map(|column| column.header.clone()).collect()));
-            lines.extend(
-                rows.iter().map(|row| columns.iter().map(|column| cell(row, shape, column)).collect()),
-            );
-        } else if let Some(row) = rows.first() {
-            lines.extend(columns.iter().map(|column| vec![column.header.clone(), cell(row, shape, column)]));
+        let headers: Vec<_> = columns.iter().map(|column| column.header.clone()).collect();
+        let line = |row: &&Value| columns.iter().map(|column| cells.of(row, column)).collect();
+        let lines: Vec<Vec<String>> = rows.iter().map(line).collect();
+        if !is_list || columns.is_empty() {
+            return self
+                .object(headers.into_iter().zip(lines.into_iter().next().unwrap_or_default()).collect());
         }
-        self.align(&lines, &|line, column| if is_list { has_header && line == 0 } else { column == 0 })
+        let Some(screen) = self.screen else {
+            let header = has_header.then(|| headers.iter().map(|header| self.styled(header)).collect());
+            return grid::aligned(&header.into_iter().chain(lines).collect::<Vec<_>>(), &mut self.widths);
+        };
+        if !table.block.is_empty() && !self.is_wide && one_line_width(&headers, &lines) > screen {
+            let blocks = rows.iter().map(|row| self.block(table, &cells, row, screen));
+            return blocks.collect::<Vec<_>>().join("\n");
+        }
+        match self.grid.as_mut().filter(|_| !has_header) {
+            Some(grid) => {
+                grid.widen(&lines);
+                grid.rows(&lines)
+            }
+            None => {
+                let grid = self.grid.insert(Grid::new(headers, &lines, screen, self.header));
+                grid.header() + &grid.rows(&lines)
+            }
+        }
     }
 
-    fn align(&mut self, lines: &[Vec<String>], is_header: &dyn Fn(usize, usize) -> bool) -> String {
-        for cells in lines {
-            self.widths.resize(cells.len(), 0);
-            for (width, cell) in
-                self.widths.iter_mut().zip(cells).filter(|(_, cell)| cell.width() <= COLUMN_WIDTH_MAX)
-            {
-                *width = cell.width().max(*width);
-            }
+    fn object(&mut self, pairs: Vec<(String, String)>) -> String {
+        if let Some(screen) = self.screen {
+            return grid::labelled(&pairs, 0, screen, self.header);
         }
-        let mut text = String::new();
-        for (line, cells) in lines.iter().enumerate() {
-            for (column, cell) in cells.iter().enumerate() {
-                let style = if is_header(line, column) { self.header } else { Style::new() };
-                let is_last = column + 1 == cells.len();
-                let padding = if is_last { 0 } else { self.widths[column].saturating_sub(cell.width()) + 2 };
-                text += &format!("{style}{cell}{style:#}{:padding$}", "");
-            }
-            text.push('\n');
-        }
-        text
+        let lines: Vec<_> =
+            pairs.into_iter().map(|(label, value)| vec![self.styled(&label), value]).collect();
+        grid::aligned(&lines, &mut self.widths)
+    }
+
+    fn block(&self, table: &Table, cells: &Cells, row: &Value, screen: usize) -> String {
+        let line = |(label, value): &(&'static str, &'static str)| {
+            Some((fill(label, cells, row)?.to_uppercase(), fill(value, cells, row)?))
+        };
+        let lines: Vec<_> = table.block.iter().filter_map(line).collect();
+        let (title, rest) = lines.split_at(lines.len().min(1));
+        grid::labelled(title, 0, screen, self.header) + &grid::labelled(rest, 2, screen, Style::new())
+    }
+
+    fn styled(&self, header: &str) -> String {
+        format!("{}{header}{:#}", self.header, self.header)
     }
 }
 
-fn cell(row: &Value, shape: &'static Shape, column: &Column) -> String {
-    if column.is_count {
-        return fields::rows(row, column.path).len().to_string();
+/// The template with the cell of each `{path}`. `None` if all of them are empty.
+fn fill(template: &'static str, cells: &Cells, row: &Value) -> Option<String> {
+    let (mut text, mut has_value) = (String::new(), !template.contains('{'));
+    for (words, path) in fields::placeholders(template) {
+        text += &wrap::prose(words);
+        if let Some(path) = path {
+            let cell = cells.of(row, &Column { header: String::new(), path, is_count: false });
+            has_value |= cell != EMPTY;
+            text += &cell;
+        }
     }
-    let is_free_form = matches!(fields::follow(shape, column.path), Some((Shape::Any, _)));
-    let word = |value: &Value| match value.is_mapping() && is_free_form {
-        true => compact_json(value),
-        false => text::escape(&word(value, column.path)).to_string(),
+    has_value.then_some(text)
+}
+
+fn one_line_width(headers: &[String], lines: &[Vec<String>]) -> usize {
+    let column = |at: usize| {
+        lines.iter().map(|line| &line[at]).chain([&headers[at]]).map(|cell| wrap::width(cell)).max()
     };
-    let cell = fields::rows(row, column.path).into_iter().map(word).collect::<Vec<_>>().join(",");
-    if cell.is_empty() { "-".to_owned() } else { cell }
-}
-
-fn word(value: &Value, name: &str) -> String {
-    let is_time = TIME_ENDINGS.iter().any(|ending| name.ends_with(ending));
-    match value {
-        Value::Null => "-".to_owned(),
-        Value::Bool(flag) => if *flag { "yes" } else { "no" }.to_owned(),
-        Value::String(text) => text.clone(),
-        Value::Number(number) => match (number.as_i64(), number.as_f64()) {
-            (Some(ms), _) if is_time => time_and_age(ms),
-            (Some(ms), _) if name.ends_with("_ms") => text::duration(ms),
-            (Some(bytes), _) if name.ends_with("_bytes") => text::size(bytes),
-            (_, Some(rate)) if name.ends_with("_bytes_per_second") => text::size(rate as i64) + "/s",
-            (_, Some(ms)) if name.ends_with("_ms") => format!("{ms:.2}ms"),
-            (_, Some(fraction)) if number.is_f64() => format!("{fraction:.2}"),
-            _ => number.to_string(),
-        },
-        // A partition becomes `orders/0`.
-        Value::Mapping(fields) => fields.values().map(|field| word(field, "")).collect::<Vec<_>>().join("/"),
-        Value::Sequence(_) | Value::Tagged(_) => compact_json(value),
-    }
-}
-
-fn time_and_age(ms: i64) -> String {
-    match (text::timestamp(ms), text::now_ms().saturating_sub(ms)) {
-        (number, _) if ms < 0 => number,
-        (time, age_ms @ 0..) => format!("{time} ({} ago)", text::duration(age_ms)),
-        (time, age_ms) => format!("{time} (in {})", text::duration(-age_ms)),
-    }
+    (0..headers.len()).filter_map(column).sum::<usize>() + 2 * (headers.len() - 1)
 }

@@ -1,3 +1,5 @@
+use fencepost_inspect::shape::Field;
+
 use super::*;
 use crate::spec::Table;
 
@@ -81,4 +83,79 @@ fn a_stream_equals_its_list() {
         value(Ok(stream(Format::Json) + "]}")).unwrap(),
         value(Ok(render(Format::Json, &rows()))).unwrap()
     );
+}
+
+fn on_screen(screen: usize) -> Renderer {
+    let mut renderer = Renderer::new(SPEC, Format::Table, false);
+    renderer.layout.screen = Some(screen);
+    renderer
+}
+
+/// CL6: a name that does not fit gets its own line, once, and a list wraps in its column.
+#[test]
+fn a_narrow_screen_cuts_no_name() {
+    let long = "注文注文 注文注文注文注文注文注文";
+    let owner = Some(Owner { idle_ms: 0, ids: (1000..1008).collect() });
+    let rows = [named("short"), Row { owner, ..named(long) }, named(long)];
+    let text = on_screen(36).view(&value(serde_json::to_string(&rows)).unwrap()).unwrap();
+    let expected = format!(
+        "NAME   IDS\nshort  -\n{long}\n       1000,1001,1002,1003,1004,\n       1005,1006,1007\n       -\n"
+    );
+    assert_eq!(text, expected);
+    let mut stream = on_screen(36);
+    let items = rows.map(|row| stream.item(value(serde_json::to_string(&row)).unwrap()).unwrap());
+    assert_eq!(items.concat(), expected);
+}
+
+/// A value in which every field is set, with `name` for each text.
+fn sample(shape: &Shape, name: &str) -> Value {
+    match shape {
+        Shape::Text | Shape::Any => name.into(),
+        Shape::Number => 1_772_366_400_123_i64.into(),
+        Shape::Flag => true.into(),
+        Shape::Optional(inner) => sample(inner, name),
+        Shape::List(element) => Value::Sequence(vec![sample(element, name), sample(element, "short")]),
+        Shape::Object(fields) => {
+            // A setting's key and value make one word.
+            let field = |it: &Field| {
+                (it.name.into(), sample(it.shape, if it.name == "readable" { "7d" } else { name }))
+            };
+            Value::Mapping(fields.iter().map(field).collect())
+        }
+    }
+}
+
+/// CL6 for every command, also those that are added later.
+#[test]
+fn every_table_fits_the_screen() {
+    const NAME: &str = "enrichment-KSTREAM-AGGREGATE-STATE-STORE-0000000003-repartition";
+    for spec in crate::commands::ALL.iter().map(|entry| entry.declaration.spec) {
+        let Some(view) = spec.shape.map(|shape| sample(shape, NAME)) else { continue };
+        for format in [Format::Table, Format::Wide] {
+            let piped = Renderer::new(spec, format, false).view(&view).unwrap();
+            for screen in [1, 40, 80, 120] {
+                let mut renderer = Renderer::new(spec, format, true);
+                renderer.layout.screen = Some(screen);
+                let text = renderer.view(&view).unwrap();
+                let fits = text.lines().all(|line| wrap::width(line) <= screen);
+                assert!(fits || screen < 80, "{} at {screen}:\n{text}", spec.path);
+                assert_eq!(text.contains(NAME), piped.contains(NAME), "{}", spec.path);
+                assert_eq!(text.matches("enrichment").count(), text.matches(NAME).count(), "{text}");
+                assert!(!text.contains(wrap::BREAK) && !piped.contains(wrap::BREAK), "{}", spec.path);
+            }
+        }
+    }
+}
+
+#[test]
+fn messages_and_foreign_tables_are_wrapped() {
+    assert_eq!(
+        wrap::message("hint: see `fencepost txn list` for more", 22),
+        "hint: see\n`fencepost txn list`\nfor more"
+    );
+    assert_eq!(
+        wrap::fold("  offsets  records  largest time", 20),
+        "  offsets  records\n        largest time"
+    );
+    assert_eq!(wrap::fold("  0        1        -           x", 20), "  0        1\n        -\n        x");
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fencepost_inspect::view::{ConfigResource, Overview, TopicSummary, TransactionFilter};
+use fencepost_inspect::view::{ConfigResource, Overview, TopicContents, TransactionFilter};
 use maud::{Markup, html};
 
 use crate::html::parts::*;
@@ -16,7 +16,7 @@ const IDS_MAX: usize = 10_000;
 
 pub(super) async fn topics(visit: &Visit) -> Result<Reply> {
     let (url, source) = (&visit.url, visit.source("topic list", None, &[]).at(Url::new("topics")));
-    let mut view = visit.inspector.topics().await?;
+    let mut view = visit.inspector.topic_listing().await?;
     if visit.wants_json() {
         return source.json(&view);
     }
@@ -39,7 +39,7 @@ pub(super) async fn topics(visit: &Visit) -> Result<Reply> {
     visit.page("Topics", "The topics that you may describe.", &source, body)
 }
 
-fn replicas(it: &TopicSummary) -> Markup {
+fn replicas(it: &TopicContents) -> Markup {
     match (it.offline, it.under_replicated) {
         (0, 0) => badge(Tone::Good, "in sync"),
         (0, count) => badge(Tone::Warn, &format!("{count} under-replicated")),
@@ -50,7 +50,7 @@ fn replicas(it: &TopicSummary) -> Markup {
 pub(super) async fn topic(visit: &Visit) -> Result<Reply> {
     let (url, topic) = (&visit.url, visit.url.require("topic")?);
     let (source, view) =
-        (visit.source("topic describe", Some(topic), &[]), visit.inspector.topic(topic).await?);
+        (visit.source("topic describe", Some(topic), &[]), visit.inspector.topic_report(topic).await?);
     if visit.wants_json() {
         return source.json(&view);
     }

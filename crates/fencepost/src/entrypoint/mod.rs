@@ -69,6 +69,11 @@ impl Program for Entrypoint {
 }
 
 fn config_file<'a>(arguments: &[&'a str]) -> Option<&'a str> {
+    if arguments.first() == Some(&"serve")
+        && let Some(file) = crate::serve::file_among(arguments)
+    {
+        return Some(file);
+    }
     let separate =
         arguments.windows(2).rfind(|pair| ["--config", "-c"].contains(&pair[0])).map(|pair| pair[1]);
     separate.or_else(|| {

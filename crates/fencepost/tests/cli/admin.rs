@@ -52,6 +52,30 @@ fn topics_are_created_changed_and_deleted() {
     assert_eq!(column(&broker.json("topic list --exclude-internal")["topics"], "name"), json!(["new"]));
 }
 
+/// A user who may see neither sizes nor settings still gets the rest.
+#[test]
+fn topics_show_their_contents() {
+    let broker = secured();
+    let admin = |line: &str| broker.ok(&format!("{ADMIN} {line}"));
+    admin("topic create logs -p 2 -c retention.ms=7d -c segment.bytes=1GiB");
+    admin(&format!("produce logs/1 a b {}", "c".repeat(2000)));
+    admin("topic delete-records logs/1 --before 1 -y");
+    admin("config set --cluster message.max.bytes=2MiB");
+    let view = broker.json(&format!("{ADMIN} topic describe logs"));
+    assert_eq!(column(&view["partitions"], "records"), json!([0, 2]));
+    assert_eq!(column(&view["partitions"], "size_bytes"), json!([0, 2086]));
+    assert_eq!(column(&view["summary"]["settings"], "value"), json!(["604800000", "1073741824"]));
+    assert_eq!(broker.json(&format!("{ADMIN} topic list --exclude-internal"))["topics"][0], view["summary"]);
+    assert!(admin("topic list").contains("  2        2KiB  retention.ms=7d,segment.bytes=1GiB\n"));
+    assert!(admin("topic describe logs").contains("max.message.bytes  2MiB   dynamic_default_broker\n"));
+    assert!(admin("config get -t logs retention.ms").contains("604800000"));
+
+    let builder = TestBroker::builder().topic("t", 1).user("carol", "c").acl("carol:read:topic:t");
+    let view = Broker(builder.start().unwrap()).json("topic list -X sasl.username=carol -X sasl.password=c");
+    assert_eq!([&view["topics"][0]["records"], &view["topics"][0]["size_bytes"]], [&json!(0), &json!(null)]);
+    assert_eq!(column(&view["unavailable"], "what"), json!(["settings of t", "sizes"]));
+}
+
 /// Offsets move to each kind of position, stay within the log, and show both lags.
 #[test]
 fn offsets_are_moved_and_deleted() {

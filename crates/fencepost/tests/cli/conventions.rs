@@ -26,7 +26,7 @@ fn beside(program: &str) -> Command {
 }
 
 /// Runs a shell line on a terminal, at which the user types `typed`.
-fn on_terminal(broker: &Broker, line: &str, typed: &str) -> Ran {
+pub fn on_terminal(broker: &Broker, line: &str, typed: &str) -> Ran {
     let (reader, mut keyboard) = std::io::pipe().unwrap();
     keyboard.write_all(typed.as_bytes()).unwrap();
     let mut script = beside("script");
@@ -44,7 +44,8 @@ fn every_format_shows_the_view() {
     let row = broker.json("topic list --exclude-internal")["topics"][0].take();
     assert_eq!(
         list("table"),
-        "NAME    PARTITIONS  REPLICAS  UNDER-REPLICATED  OFFLINE\norders  2           1         0                 0\n"
+        "NAME    PARTITIONS  REPLICAS  UNDER-REPLICATED  OFFLINE  RECORDS  SIZE  SETTINGS\n\
+         orders  2           1         0                 0        0        0B    -\n"
     );
     assert!(list("wide").contains(row["topic_id"].as_str().unwrap()));
     assert_eq!(serde_json::from_str::<Value>(&list("ndjson")).unwrap(), row);
@@ -54,7 +55,7 @@ fn every_format_shows_the_view() {
     let csv =
         run(&format!("--bootstrap-server {} topic list --exclude-internal --format=csv", broker.address()))
             .ok();
-    assert!(csv.starts_with("name,topic_id,") && csv.ends_with(",false,2,1,0,0\n"), "{csv}");
+    assert!(csv.starts_with("name,topic_id,") && csv.ends_with(",false,2,1,0,0,0,0,0,[]\n"), "{csv}");
 }
 
 /// Every command has an example, and every client of a cluster that takes `-o` has documented fields.
@@ -81,6 +82,7 @@ fn every_command_is_described() {
         run("help guides").ok().contains("security") && run("help security").ok().contains("ssl.keystore")
     );
     assert!(run("--version").ok().starts_with("fencepost "));
+    assert_eq!(run("version").ok(), run("--version").ok());
 }
 
 /// Each kind of failure has its exit code and a hint, and prints nothing on stdout.

@@ -3,8 +3,10 @@
 mod admin;
 mod checks;
 mod console;
+mod consume;
 mod contexts;
 mod conventions;
+mod copy;
 mod dev;
 mod dump_log;
 mod explain;
@@ -13,6 +15,7 @@ mod releases;
 mod repair;
 mod saved;
 mod support;
+mod terminal;
 mod time_search;
 mod traffic;
 mod txn;

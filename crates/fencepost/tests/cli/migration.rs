@@ -71,6 +71,22 @@ fn a_container_command_for_kafka_works() {
     assert!(refused.code == 1 && refused.stderr.contains("cluster.id first, not second"), "{refused:?}");
 }
 
+/// The file can be named as for kafka-server-start. A container's defaults must not replace what it sets.
+#[test]
+fn serve_takes_its_file_as_an_argument() {
+    let directory = tempfile::tempdir().unwrap();
+    let settings =
+        "node.id=7\nlisteners=PLAINTEXT://127.0.0.1:0\nadvertised.listeners=PLAINTEXT://inside:1234\n";
+    std::fs::write(directory.path().join("own"), settings).unwrap();
+    for line in ["serve own --ephemeral", "entrypoint -- serve --ephemeral own"] {
+        let broker = Process::start(command(line).current_dir(&directory));
+        let node = broker.connect().call(&MetadataRequest::default()).unwrap().brokers.remove(0);
+        assert_eq!((node.node_id, node.host.as_str(), node.port), (7, "inside", 1234), "{line}");
+        broker.interrupt();
+    }
+    run("serve one --config other").fails(2, "cannot be used with");
+}
+
 /// A step is skipped only if nothing is lost by that.
 #[test]
 fn other_container_commands_are_refused() {

@@ -10,14 +10,14 @@ use serde_json::json;
 use crate::support::{Broker, Ran, column};
 
 /// Runs a script that can call `fencepost`.
-fn shell(broker: &Broker, script: &str) -> Ran {
+pub fn shell(broker: &Broker, script: &str) -> Ran {
     let directory = Path::new(env!("CARGO_BIN_EXE_fencepost")).parent().unwrap().display();
     let mut command = Command::new("sh");
     command.args(["-c", script]).env_clear().current_dir("/").env("FENCEPOST_BROKERS", broker.bootstrap());
     Ran::of(command.env("PATH", format!("{directory}:{}", std::env::var("PATH").unwrap())))
 }
 
-fn spawn(broker: &Broker, line: &str) -> Child {
+pub fn spawn(broker: &Broker, line: &str) -> Child {
     broker.command(line).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap()
 }
 

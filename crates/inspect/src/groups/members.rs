@@ -1,9 +1,10 @@
-//! The members of groups under both protocols.
+//! The members of groups under every protocol.
 
 use fencepost_client::Coordinator;
 use fencepost_client::protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
-    DescribeGroupsResponse,
+    DescribeGroupsResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
+    StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, streams_group_describe_response,
 };
 use fencepost_records::persisted::ConsumerProtocolAssignment;
 use fencepost_types::wire::{Decoded, Reader};
@@ -21,11 +22,19 @@ impl Inspector {
             groups.iter().filter(|it| it.group_type == wanted).map(|it| it.group_id.clone()).collect()
         };
         let (old, new) = (of_type("classic"), of_type("consumer"));
+        let (shares, applications) = (of_type("share"), of_type("streams"));
         let build = |ids: &[String]| DescribeGroupsRequest { groups: ids.to_vec(), ..Default::default() };
         let mut described = self.cluster.to_coordinators(Coordinator::Group, &old, build, classic).await;
         let build =
             |ids: &[String]| ConsumerGroupDescribeRequest { group_ids: ids.to_vec(), ..Default::default() };
         described.extend(self.cluster.to_coordinators(Coordinator::Group, &new, build, consumer).await);
+        let build =
+            |ids: &[String]| ShareGroupDescribeRequest { group_ids: ids.to_vec(), ..Default::default() };
+        described.extend(self.cluster.to_coordinators(Coordinator::Group, &shares, build, share).await);
+        let build =
+            |ids: &[String]| StreamsGroupDescribeRequest { group_ids: ids.to_vec(), ..Default::default() };
+        described
+            .extend(self.cluster.to_coordinators(Coordinator::Group, &applications, build, streams).await);
         for group in groups {
             match described.remove(&group.group_id) {
                 Some(Ok(description)) => (group.state, group.assignor, group.members) = description,
@@ -77,6 +86,55 @@ fn consumer(response: ConsumerGroupDescribeResponse) -> Vec<(String, i16, Descri
         (group.group_id, group.error_code, (group.group_state, group.assignor_name, members.collect()))
     });
     groups.collect()
+}
+
+fn share(response: ShareGroupDescribeResponse) -> Vec<(String, i16, Description)> {
+    let groups = response.groups.into_iter().map(|group| {
+        let members = group.members.into_iter().map(|it| Member {
+            member_id: it.member_id,
+            instance_id: None,
+            client_id: it.client_id,
+            client_host: it.client_host,
+            assignment: (it.assignment.topic_partitions.iter())
+                .flat_map(|it| partitions(&it.topic_name, &it.partitions))
+                .collect(),
+        });
+        (group.group_id, group.error_code, (group.group_state, group.assignor_name, members.collect()))
+    });
+    groups.collect()
+}
+
+fn streams(response: StreamsGroupDescribeResponse) -> Vec<(String, i16, Description)> {
+    let groups = response.groups.into_iter().map(|group| {
+        let subtopologies = group.topology.and_then(|it| it.subtopologies).unwrap_or_default();
+        let members = group.members.into_iter().map(|it| Member {
+            member_id: it.member_id,
+            instance_id: it.instance_id,
+            client_id: it.client_id,
+            client_host: it.client_host,
+            assignment: it
+                .assignment
+                .active_tasks
+                .iter()
+                .flat_map(|tasks| inputs(tasks, &subtopologies))
+                .collect(),
+        });
+        let assignor = group.assignor_name.unwrap_or_default();
+        (group.group_id, group.error_code, (group.group_state, assignor, members.collect()))
+    });
+    groups.collect()
+}
+
+/// A task reads the partition with its index in each source topic of its subtopology. Source: KIP-1071.
+fn inputs(
+    tasks: &streams_group_describe_response::ActiveTasks,
+    subtopologies: &[streams_group_describe_response::TopologySubtopologies],
+) -> Vec<Partition> {
+    let Some(it) = subtopologies.iter().find(|it| it.subtopology_id == tasks.subtopology_id) else {
+        return Vec::new();
+    };
+    let topics = it.source_topics.iter().chain(it.repartition_source_topics.iter().map(|it| &it.name));
+    topics.flat_map(|topic| partitions(topic, &tasks.partitions)).collect()
 }
 
 /// Each partition has a copy of the name, so one that is too long for a topic is dropped.

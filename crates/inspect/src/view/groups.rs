@@ -22,7 +22,7 @@ crate::view! {
         pub group_id: String,
         /// The coordinator's broker id.
         pub coordinator: i32,
-        /// `classic` or `consumer`; on Kafka also `share` or `streams`, whose members are not described.
+        /// `classic` or `consumer`; on Kafka also `share` or `streams`.
         pub group_type: String,
         /// Kafka's name of the state.
         pub state: String,

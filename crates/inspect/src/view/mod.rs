@@ -34,6 +34,7 @@ macro_rules! words {
 
 mod cluster;
 mod common;
+mod contents;
 mod groups;
 mod log;
 mod sizes;
@@ -42,6 +43,7 @@ mod transactions;
 
 pub use cluster::*;
 pub use common::*;
+pub use contents::*;
 pub use groups::*;
 pub use log::*;
 pub use sizes::*;

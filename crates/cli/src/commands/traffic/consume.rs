@@ -12,29 +12,17 @@ use fencepost_client::json;
 use fencepost_client::types::TopicPartition;
 use serde_json::Value;
 
+use super::interruption;
+use super::member::Member;
 use super::pattern::{Line, Pattern};
-use super::reader::{Offsets, Reader, Start, name, offsets};
-use super::{Place, interruption, isolations};
+use super::reader::{Offsets, name, offsets};
+use super::subscription::{Source, Subscription};
 use crate::prelude::*;
 
 #[derive(Args)]
 pub(crate) struct Consume {
-    /// What to read.
-    #[arg(value_name = "TOPIC[/PARTITION]", required = true, value_parser = Place::parse, add = complete::topics())]
-    places: Vec<Place>,
-    /// Read only this partition.
-    #[arg(long, short = 'p', value_name = "N")]
-    partition: Option<usize>,
-    /// Where to start in each partition: beginning, end, an offset, -COUNT before the end, or @TIME (UTC, an age such
-    /// as 2h, or milliseconds).
-    #[arg(long, visible_alias = "from", default_value = "beginning", allow_negative_numbers = true, value_parser = Start::parse)]
-    offset: Start,
-    /// The default of --offset, as Kafka's tool spells it.
-    #[arg(long = "from-beginning", conflicts_with = "offset")]
-    _from_beginning: bool,
-    /// Stop at the current end. Otherwise new records are awaited, until --timeout if that is given.
-    #[arg(long, short = 'e')]
-    exit: bool,
+    #[command(flatten)]
+    source: Source,
     /// Stop after this many records.
     #[arg(long, short = 'c', visible_short_alias = 'n', value_name = "N")]
     count: Option<NonZeroU64>,
@@ -45,9 +33,6 @@ pub(crate) struct Consume {
     /// Print null keys and values as NULL.
     #[arg(long, short = 'Z')]
     show_null: bool,
-    /// read_uncommitted also prints aborted and undecided records.
-    #[arg(long, alias = "isolation-level", value_name = "LEVEL", default_value = "read_committed", value_parser = isolations())]
-    isolation: Isolation,
     /// Also print transaction markers, with the value COMMIT or ABORT.
     #[arg(long)]
     show_markers: bool,
@@ -82,55 +67,48 @@ fencepost_inspect::view! {
 }
 
 impl Command for Consume {
-    const SPEC: Spec = Spec::new("consume", "Print the records of topics, without joining a group")
+    const SPEC: Spec = Spec::new("consume", "Print the records of topics, alone or in a group")
         .examples(&[
             ("Print the committed values and stop", "consume orders -e"),
             ("See what transactions hide", "consume orders/0 -e --isolation read_uncommitted --show-markers"),
             ("Follow from the last ten offsets", r"consume orders --offset -10 -f '%p:%o %k=%s\n'"),
+            ("Go on where the group has stopped, in all matching topics", "consume -g audit --regex 'orders-.*'"),
+            ("Print one day", "consume orders --from 2026-03-01 --until 2026-03-02"),
         ])
-        .prints::<Vec<Consumed>>(&[Table::new("", "+topic partition offset +timestamp_ms TXN_STATUS=status producer_id EPOCH=producer_epoch key value +headers")]);
+        .prints::<Vec<Consumed>>(&[Table::new("", "+topic partition offset +timestamp_ms TXN_STATUS=status producer_id EPOCH=producer_epoch key value +headers")])
+        .threaded();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         if self.format_string.is_some() && session.format() != Format::Table {
             return Err(Failure::usage("-f cannot be combined with -o or FENCEPOST_OUTPUT"));
         }
-        let mut partitions = Vec::new();
-        for place in &self.places {
-            partitions.extend(place.partitions(session, self.partition, false).await?);
-        }
-        let mut reader =
-            Reader::new(session.cluster().await?, &partitions, self.offset, self.isolation, !self.exit)
-                .await?;
-        let held_back = self.held_back(session, &partitions, &reader.ends).await?;
-        // A JSON document must be closed after Ctrl-C.
-        let interrupted = interruption(session.format() == Format::Json)?;
-        tokio::select! {
+        let cluster = session.cluster().await?;
+        let mut member = self.source.group.as_ref().map(|id| Member::new(cluster, id));
+        // After Ctrl-C, a JSON document must be closed and a group must be left.
+        let interrupted = interruption(session.format() == Format::Json || member.is_some())?;
+        let done = tokio::select! {
             () = interrupted => Ok(()),
-            done = self.print_all(session, &mut reader, held_back) => done,
-        }
+            done = self.print_all(session, member.as_mut()) => done,
+        };
+        let Some(member) = member else { return done };
+        let left = member.leave(session).await;
+        done.and(left)
     }
 }
 
 impl Consume {
-    async fn print_all(
-        &self,
-        session: &Session,
-        reader: &mut Reader,
-        held_back: Option<String>,
-    ) -> Result<(), Failure> {
+    async fn print_all(&self, session: &Session, member: Option<&mut Member>) -> Result<(), Failure> {
+        let mut subscription = Subscription::open(session, &self.source, member).await?;
+        let held_back = self.held_back(session, &subscription.reader.ends).await?;
         let has_rows = session.is_format_given() || self.show_markers || self.show_aborted;
         let pattern = self.format_string.clone().or(Pattern::parse("%s\n").ok().filter(|_| !has_rows));
-        reader.needs_outcomes = pattern.as_ref().is_none_or(Pattern::shows_status);
         let null: &[u8] = if self.show_null { b"NULL" } else { b"" };
         let mut line = Line { bytes: Vec::new(), is_terminal: io::stdout().is_terminal(), null };
-        let total = reader.offsets_left();
-        let progress = (self.exit && is_stdout_a_file()).then(|| session.progress("offsets", Some(total)));
+        let (total, follows) = (subscription.reader.offsets_left(), self.source.follows());
+        let progress = (!follows && is_stdout_a_file()).then(|| session.progress("offsets", Some(total)));
         let (began, mut left) = (Instant::now(), self.count.map_or(u64::MAX, u64::from));
-        while !reader.is_done() {
-            if !self.exit && session.options.connection.timeout.is_some_and(|limit| began.elapsed() >= limit)
-            {
-                break;
-            }
+        let limit = session.options.connection.timeout.filter(|_| follows);
+        while limit.is_none_or(|limit| began.elapsed() < limit) {
             let mut printed = Ok(());
             let mut visit = |partition: &TopicPartition, record: Classified| {
                 if self.shows(record.status) {
@@ -139,9 +117,17 @@ impl Consume {
                 }
                 if printed.is_err() || left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             };
-            reader.round(&mut visit).await?;
+            let reader = &mut subscription.reader;
+            reader.needs_outcomes = pattern.as_ref().is_none_or(Pattern::shows_status);
+            let round = reader.round(&mut visit).await;
             printed.and_then(|()| session.flush())?;
             progress.iter().for_each(|bar| bar.set_position(total.saturating_sub(reader.offsets_left())));
+            let is_done = left == 0 || (!follows && reader.is_done());
+            subscription.commit(session).await?;
+            if is_done {
+                break;
+            }
+            subscription.renew(session, round).await?;
         }
         drop(progress);
         if let Some(note) = held_back.filter(|_| left > 0) {
@@ -150,7 +136,7 @@ impl Consume {
                 .hint("`fencepost txn who-holds` shows the producer; --isolation read_uncommitted reads on");
         }
         match self.count {
-            Some(count) if !reader.is_done() => {
+            Some(count) if follows && left > 0 => {
                 Err(Failure::found(format!("timed out after {} of {count} records", count.get() - left))
                     .hint("`fencepost txn who-holds` shows whether an open transaction holds them back"))
             }
@@ -159,7 +145,7 @@ impl Consume {
     }
 
     fn shows(&self, status: Status) -> bool {
-        let is_uncommitted = self.isolation == Isolation::ReadUncommitted;
+        let is_uncommitted = self.source.isolation == Isolation::ReadUncommitted;
         match status {
             // Under read_committed the broker sends nothing that is undecided.
             Status::Plain | Status::Committed | Status::Undecided => true,
@@ -169,16 +155,12 @@ impl Consume {
     }
 
     /// A note if `-e` will stop before the high watermark because of an open transaction.
-    async fn held_back(
-        &self,
-        session: &Session,
-        partitions: &[TopicPartition],
-        ends: &Offsets,
-    ) -> Result<Option<String>, Failure> {
-        if !self.exit || self.isolation == Isolation::ReadUncommitted {
+    async fn held_back(&self, session: &Session, ends: &Offsets) -> Result<Option<String>, Failure> {
+        if self.source.follows() || self.source.isolation == Isolation::ReadUncommitted {
             return Ok(None);
         }
         let cluster = session.cluster().await?;
+        let partitions = &Vec::from_iter(ends.keys().cloned());
         let high = offsets(&cluster, partitions, LATEST, Isolation::ReadUncommitted).await?;
         // Read again, because an ordinary write since `ends` has raised both.
         let stable = offsets(&cluster, partitions, LATEST, Isolation::ReadCommitted).await?;

@@ -13,9 +13,12 @@ use crate::prelude::*;
 
 pub(super) mod bench;
 pub(super) mod consume;
+mod member;
+mod ndjson;
 mod pattern;
 pub(super) mod produce;
 mod reader;
+mod subscription;
 
 /// A topic, or one of its partitions.
 #[derive(Clone)]

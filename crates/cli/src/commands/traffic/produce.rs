@@ -14,6 +14,7 @@ use fencepost_input::text::TextReader;
 use fencepost_inspect::text::shell_quote;
 use tokio::sync::mpsc;
 
+use super::ndjson;
 use super::{Place, approve, codecs, interruption, transaction_versions};
 use crate::prelude::*;
 
@@ -34,6 +35,12 @@ pub(crate) struct Produce {
     /// The records [default: each line of stdin].
     #[arg(value_name = "RECORD")]
     records: Vec<String>,
+    /// What a line is: a value, or a record as `consume -o ndjson` prints it, with key, headers and timestamp.
+    #[arg(long, short = 'i', value_name = "FORMAT", default_value = "lines")]
+    input: Input,
+    /// Write each record of --input ndjson to the partition that it names.
+    #[arg(long, conflicts_with = "partition")]
+    keep_partitions: bool,
     /// Keep the bytes of stdin: split only at LF, and keep CR, a byte order mark and UTF-16 as they are.
     #[arg(long)]
     raw: bool,
@@ -52,15 +59,15 @@ pub(crate) struct Produce {
     /// Send empty keys and values as null, which makes tombstones.
     #[arg(long, short = 'Z')]
     empty_as_null: bool,
-    /// The records' timestamp: a UTC time, an age such as 2h, or milliseconds [default: now].
+    /// The records' timestamp: a date (UTC unless it has a zone), an age such as 2h, or milliseconds [default: now].
     #[arg(long, value_name = "TIME", value_parser = parse::time_ms)]
     timestamp: Option<i64>,
     /// Compress the batches.
     #[arg(long, short = 'z', value_name = "CODEC", default_value = "none", value_parser = codecs())]
     compression: Compression,
     /// The most bytes that are sent at once, before compression. A larger record is sent alone.
-    #[arg(long, value_name = "N", default_value = "900000", value_parser = clap::value_parser!(u32).range(..=LINE_BYTES_MAX as i64))]
-    batch_bytes: u32,
+    #[arg(long, value_name = "SIZE", default_value = "900000", value_parser = batch_bytes)]
+    batch_bytes: usize,
     /// Use no producer id; a retry can then write records twice.
     #[arg(long, conflicts_with = "transactional_id")]
     no_idempotence: bool,
@@ -79,6 +86,12 @@ pub(crate) struct Produce {
     /// When the coordinator aborts the transaction.
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse::duration, requires = "transactional_id")]
     transaction_timeout: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+enum Input {
+    Lines,
+    Ndjson,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -102,6 +115,8 @@ fencepost_inspect::view! {
         transaction: Option<&'static str>,
         /// The partitions that were written to.
         partitions: Vec<Written>,
+        /// Whether the topic did not exist before.
+        topic_created: bool,
     }
 
     struct Written {
@@ -122,6 +137,10 @@ impl Command for Produce {
             ("Write two records in a transaction", "produce orders first second --transactional-id demo"),
             ("Write KEY:VALUE lines from stdin, compressed", "produce orders -K : -z zstd"),
             (
+                "Copy a topic from the output of `consume orders -e -o ndjson`",
+                "produce copy --input ndjson < orders.ndjson",
+            ),
+            (
                 "Leave a transaction open, to rehearse the runbook",
                 "produce orders/0 stuck --transactional-id demo --end open",
             ),
@@ -141,6 +160,7 @@ impl Command for Produce {
                 Failure::usage("the property transactional.id is not read").hint("use --transactional-id")
             );
         }
+        self.check_input()?;
         let fence =
             self.transactional_id.as_ref().map(|id| format!(" Fence any running producer of `{id}`."));
         let plan =
@@ -148,10 +168,15 @@ impl Command for Produce {
         if !approve(session, plan, &self.delivery()).await? {
             return Ok(());
         }
+        let (partitions, is_topic_new) = self.partitions(session).await?;
         let mut writer = Writer {
             command: self,
+            session,
             separator: self.key_separator.as_ref().map(|text| text.replace("\\t", "\t")),
-            partitions: self.place.partitions(session, self.partition, true).await?,
+            partitions,
+            is_topic_new,
+            lines: 0,
+            has_warned: false,
             producer: Producer::open(session.cluster().await?, self.delivery()).await?,
             turn: producer::now().0 as usize,
             batches: BTreeMap::new(),
@@ -160,8 +185,8 @@ impl Command for Produce {
             is_in_doubt: false,
             written: BTreeMap::new(),
         };
-        match writer.write_input(session).await {
-            Ok(()) => writer.finish(session).await,
+        match writer.write_input().await {
+            Ok(()) => writer.finish().await,
             Err(failure) => {
                 session.note(writer.give_up(&failure).await);
                 Err(failure)
@@ -171,6 +196,35 @@ impl Command for Produce {
 }
 
 impl Produce {
+    fn check_input(&self) -> Result<(), Failure> {
+        if self.input == Input::Ndjson && self.key_separator.is_some() {
+            return Err(Failure::usage("-K cannot be combined with --input ndjson"));
+        }
+        if self.keep_partitions && (self.input != Input::Ndjson || self.place.partition.is_some()) {
+            return Err(Failure::usage("--keep-partitions needs --input ndjson and a whole topic"));
+        }
+        Ok(())
+    }
+
+    /// Where to write, and whether the topic had to be created.
+    async fn partitions(&self, session: &Session) -> Result<(Vec<TopicPartition>, bool), Failure> {
+        let topic = &self.place.topic;
+        let found = session.cluster().await?.partitions(topic, false).await;
+        let is_new = match found {
+            Err(error) if error.code().is_none() => return Err(error.into()),
+            found => found.is_err_and(|error| error.code() == Some(ErrorCode::UnknownTopicOrPartition)),
+        };
+        if is_new {
+            let whole = Place { topic: topic.clone(), partition: None };
+            let count = whole.partitions(session, None, true).await?.len();
+            session.note(format!(
+                "created the topic {topic} with {count} partition{}",
+                if count == 1 { "" } else { "s" }
+            ));
+        }
+        Ok((self.place.partitions(session, self.partition, true).await?, is_new))
+    }
+
     fn delivery(&self) -> Delivery {
         let timeout_ms = self.transaction_timeout.as_millis().try_into().unwrap_or(i32::MAX);
         match self.transactional_id.clone() {
@@ -181,11 +235,26 @@ impl Produce {
     }
 }
 
+/// A record as the input gives it.
+struct Outgoing<'a> {
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    headers: &'a [RecordHeader],
+    timestamp_ms: Option<i64>,
+    partition: Option<usize>,
+}
+
 /// Collects records into batches, and sends them when they are full or the input pauses.
 struct Writer<'a> {
     command: &'a Produce,
+    session: &'a Session,
     separator: Option<String>,
     partitions: Vec<TopicPartition>,
+    is_topic_new: bool,
+    /// How many have been read.
+    lines: u64,
+    /// Whether the user knows that uncommitted records are being copied.
+    has_warned: bool,
     producer: Producer,
     /// Picks the partition for records without a key. It moves on after each send. Source: KIP-480.
     turn: usize,
@@ -198,7 +267,8 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    async fn write_input(&mut self, session: &Session) -> Result<(), Failure> {
+    async fn write_input(&mut self) -> Result<(), Failure> {
+        let session = self.session;
         if !self.command.records.is_empty() {
             for record in &self.command.records {
                 self.add(record.as_bytes()).await?;
@@ -235,30 +305,85 @@ impl Writer<'_> {
     }
 
     async fn add(&mut self, line: &[u8]) -> Result<(), Failure> {
-        let command = self.command;
+        self.lines += 1;
+        if self.command.input == Input::Ndjson {
+            return self.add_json(line).await;
+        }
+        if self.lines == 1 && ndjson::is_consumed(line) {
+            self.session.warn("each line becomes a value; --input ndjson would restore the records");
+        }
         let split = self.separator.as_ref().and_then(|separator| {
             let at = line.windows(separator.len()).position(|window| window == separator.as_bytes())?;
             Some((Some(&line[..at]), &line[at + separator.len()..]))
         });
-        let (key, value) = split.unwrap_or((command.key.as_ref().map(String::as_bytes), line));
+        let (key, value) = split.unwrap_or((None, line));
+        let headers = &self.command.header;
+        self.append(Outgoing { key, value: Some(value), headers, timestamp_ms: None, partition: None }).await
+    }
+
+    async fn add_json(&mut self, line: &[u8]) -> Result<(), Failure> {
+        let mut record = match self.read_json(line) {
+            Ok(Some(record)) if !record.is_marker() => record,
+            Ok(_) => return Ok(()),
+            Err(failure) => {
+                // All lines before it are written, so that the user knows where to go on.
+                self.send().await?;
+                return Err(failure);
+            }
+        };
+        if record.is_uncommitted() && !std::mem::replace(&mut self.has_warned, true) {
+            self.session.warn("the input has aborted or undecided records, which become visible in the copy");
+        }
+        let mut headers = record.take_headers();
+        headers.extend_from_slice(&self.command.header);
+        let outgoing = Outgoing {
+            key: record.key.0.as_deref(),
+            value: record.value.0.as_deref(),
+            headers: &headers,
+            timestamp_ms: record.timestamp_ms,
+            partition: record.partition.filter(|_| self.command.keep_partitions),
+        };
+        self.append(outgoing).await
+    }
+
+    fn read_json(&self, line: &[u8]) -> Result<Option<ndjson::Record>, Failure> {
+        let invalid = |why: &str| Failure::found(format!("line {}: {why}", self.lines));
+        let record = ndjson::Record::parse(line).map_err(|why| {
+            invalid(&why)
+                .hint(r#"a line looks like {"key":"k","value":"v"}, as `consume -o ndjson` prints it"#)
+        })?;
+        let (topic, count) = (&self.command.place.topic, self.partitions.len());
+        match record.as_ref().filter(|_| self.command.keep_partitions).map(|it| it.partition) {
+            Some(None) => Err(invalid("it names no partition")),
+            Some(Some(index)) if index >= count => Err(invalid(&format!("{topic} has no partition {index}"))
+                .hint("give it as many partitions as the source, or leave out --keep-partitions")),
+            Some(Some(_)) | None => Ok(record),
+        }
+    }
+
+    async fn append(&mut self, record: Outgoing<'_>) -> Result<(), Failure> {
+        let command = self.command;
+        let key = record.key.or(command.key.as_ref().map(String::as_bytes));
         let [key, value] =
-            [key, Some(value)].map(|part| part.filter(|it| !(command.empty_as_null && it.is_empty())));
+            [key, record.value].map(|part| part.filter(|it| !(command.empty_as_null && it.is_empty())));
         let size = |pair: [Option<&[u8]>; 2]| {
             pair.iter().flatten().fold(RECORD_OVERHEAD_BYTES, |sum, it| sum + it.len())
         };
-        let headers = command.header.iter().map(|it| size([Some(&it.key), it.value.as_deref()]));
+        let headers = record.headers.iter().map(|it| size([Some(&it.key), it.value.as_deref()]));
         let bytes = size([key, value]) + headers.sum::<usize>();
-        if self.pending_bytes + bytes > command.batch_bytes as usize {
+        if self.pending_bytes + bytes > command.batch_bytes {
             self.send().await?;
         }
         self.pending_bytes += bytes;
         let count = self.partitions.len();
-        let partition = &self.partitions[key.map_or(self.turn % count, |key| partition_for_key(key, count))];
+        let index =
+            record.partition.or_else(|| Some(partition_for_key(key?, count))).unwrap_or(self.turn % count);
         let batch = self
             .batches
-            .entry(partition.clone())
+            .entry(self.partitions[index].clone())
             .or_insert_with(|| producer::batch().compression(command.compression));
-        batch.append(command.timestamp.map_or_else(producer::now, Millis), key, value, &command.header);
+        let timestamp = command.timestamp.or(record.timestamp_ms).map_or_else(producer::now, Millis);
+        batch.append(timestamp, key, value, record.headers);
         Ok(())
     }
 
@@ -294,7 +419,8 @@ impl Writer<'_> {
         first_error.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    async fn finish(mut self, session: &Session) -> Result<(), Failure> {
+    async fn finish(mut self) -> Result<(), Failure> {
+        let session = self.session;
         let (identity, end) = (self.producer.identity().clone(), self.command.end);
         let id = shell_quote(&identity.transactional_id);
         let transaction = self.is_in_transaction().then_some(match end {
@@ -320,6 +446,7 @@ impl Writer<'_> {
             producer_epoch: identity.producer_epoch.0,
             transaction,
             partitions: self.written.into_values().collect(),
+            topic_created: self.is_topic_new,
         })
     }
 
@@ -384,6 +511,11 @@ fn read_block(input: &mut BufReader<impl Read>) -> io::Result<Option<Vec<u8>>> {
     block.extend_from_slice(&input.buffer()[..whole]);
     input.consume(whole);
     Ok((!block.is_empty()).then_some(block))
+}
+
+fn batch_bytes(text: &str) -> Result<usize, String> {
+    let bytes = usize::try_from(parse::size(text)?).ok().filter(|bytes| *bytes <= LINE_BYTES_MAX);
+    bytes.ok_or_else(|| format!("expected at most {}MiB", LINE_BYTES_MAX >> 20))
 }
 
 fn header(text: &str) -> Result<RecordHeader, std::convert::Infallible> {

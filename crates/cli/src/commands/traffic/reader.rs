@@ -40,7 +40,10 @@ impl Start {
             ("end" | "latest", _) => Ok(Self::BeforeEnd(0)),
             (_, Ok(count)) if text.starts_with('-') => Ok(Self::BeforeEnd(count.saturating_neg())),
             (_, Ok(offset)) => Ok(Self::At(offset)),
-            (_, Err(_)) => Err("expected beginning, end, an offset, -COUNT or @TIME".to_owned()),
+            (_, Err(_)) => parse::time_ms(text).map(Self::Time).map_err(|_| {
+                "expected beginning, end, an offset, -COUNT, or a time such as @2h or @2026-03-01T12:00Z"
+                    .to_owned()
+            }),
         }
     }
 }
@@ -50,6 +53,8 @@ pub(super) struct Reader {
     isolation: Isolation,
     /// The next offset of each partition that is still being read.
     positions: Offsets,
+    /// The same of the other partitions.
+    stopped: Offsets,
     /// How far each partition could be read at the start.
     pub(super) ends: Offsets,
     /// Whether to go on past `ends`.
@@ -78,8 +83,44 @@ impl Reader {
                 Start::Time(_) => position.0,
             };
         }
-        positions.retain(|partition, position| follows || *position < ends[partition]);
-        Ok(Self { cluster, isolation, positions, ends, follows, needs_outcomes: false, is_idle: false })
+        let stopped = Offsets::new();
+        let mut reader = Self {
+            cluster,
+            isolation,
+            positions,
+            stopped,
+            ends,
+            follows,
+            needs_outcomes: false,
+            is_idle: false,
+        };
+        reader.resume(&Offsets::new());
+        Ok(reader)
+    }
+
+    /// Lowers the ends to `limits`. [`Self::resume`] must follow.
+    pub(super) fn end_before(&mut self, limits: &BTreeMap<TopicPartition, i64>) {
+        for (partition, end) in &mut self.ends {
+            end.0 = end.0.min(limits[partition]);
+        }
+    }
+
+    /// Moves the partitions that `offsets` has to those offsets.
+    pub(super) fn resume(&mut self, offsets: &Offsets) {
+        self.positions.append(&mut self.stopped);
+        for (partition, position) in &mut self.positions {
+            *position = *offsets.get(partition).unwrap_or(position);
+        }
+        let has_ended =
+            |partition: &TopicPartition, at: &mut Offset| !self.follows && *at >= self.ends[partition];
+        self.stopped = self.positions.extract_if(.., has_ended).collect();
+    }
+
+    /// The next offset of each partition. One that was given beyond the end is left out, because it may not exist.
+    pub(super) fn reached(&self) -> Offsets {
+        let all = self.positions.iter().chain(&self.stopped);
+        let read = all.filter(|(partition, at)| self.follows || **at <= self.ends[*partition]);
+        read.map(|(partition, at)| (partition.clone(), *at)).collect()
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -135,13 +176,15 @@ impl Reader {
             });
             let next = next
                 .map_err(|why| Failure::found(format!("{} after offset {from}: {why}", name(&partition))))?;
-            if flow.is_break() {
-                self.positions.clear();
-                break;
-            } else if next < end {
+            if next < end {
                 self.positions.insert(partition, next);
             } else {
                 self.positions.remove(&partition);
+                self.stopped.insert(partition, end);
+            }
+            if flow.is_break() {
+                self.stopped.append(&mut self.positions);
+                break;
             }
         }
         Ok(())

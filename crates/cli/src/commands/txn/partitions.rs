@@ -36,11 +36,27 @@ impl Command for WhoHolds {
                  HELD_FOR=holder.age_ms +SINCE=holder.open_since_ms HOLDER=holder.transactional_id \
                  PRODUCER_ID=holder.producer_id +EPOCH=holder.producer_epoch LAST_CLIENT=holder.last_client \
                  WAITING=waiting_groups.group_id COORDINATOR=holder.opinion",
-            ),
+            )
+            .or_blocks(&[
+                ("{holder.verdict}", "{topic}/{partition}"),
+                ("coordinator", "{holder.opinion}"),
+                ("held-for", "{holder.age_ms}, at offset {last_stable_offset} of {high_watermark}"),
+                ("holder", "{holder.transactional_id}"),
+                ("producer-id", "{holder.producer_id}"),
+                ("last-client", "{holder.last_client}"),
+                ("waiting", "{waiting_groups.group_id}"),
+            ]),
             Table::new(
                 "partitions.others",
                 "topic partition ALSO_OPEN_AT=start_offset AGE=age_ms transactional_id producer_id COORDINATOR=opinion",
-            ),
+            )
+            .or_blocks(&[
+                ("{verdict}", "{topic}/{partition}"),
+                ("coordinator", "{opinion}"),
+                ("also-open", "for {age_ms}, from offset {start_offset}"),
+                ("next-holder", "{transactional_id}"),
+                ("producer-id", "{producer_id}"),
+            ]),
         ])
         .watchable();
 

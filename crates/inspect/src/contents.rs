@@ -1,0 +1,159 @@
+//! The sizes, record counts and settings of topics. They need more rights and more brokers than the topics' metadata, so a
+//! view goes on without them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fencepost_client::protocol::ApiKey;
+use fencepost_client::protocol::messages::{DescribeConfigsRequest, describe_configs_request};
+use fencepost_client::requests::code;
+use fencepost_client::{ClientError, Target};
+use fencepost_types::TopicPartition;
+
+use crate::cluster::{TOPIC_RESOURCE, config};
+use crate::error::{Omissions, Result};
+use crate::inspector::Inspector;
+use crate::partitions::{Bound, keys, successes};
+use crate::units::show_setting;
+use crate::view::{
+    Config, PartitionContents, Scope, Setting, Sizes, TopicContents, TopicListing, TopicReport, TopicSummary,
+};
+
+/// How long a broker that does not respond can delay each of these additions.
+const CALL_TIME_MAX: Duration = Duration::from_secs(10);
+/// The topics in one DescribeConfigs, whose response has every key of each.
+const TOPICS_PER_REQUEST_MAX: usize = 1_000;
+
+impl Inspector {
+    /// [`Self::topics`] with their contents.
+    pub async fn topic_listing(&self) -> Result<TopicListing> {
+        let view = self.topics().await?;
+        let (brief, mut unavailable) = (self.brief(), Omissions::default());
+        let names: Vec<_> = view.topics.iter().map(|it| it.name.clone()).collect();
+        let mut settings = brief.settings(&names, &mut unavailable).await;
+        let sizes = brief.sizes_if_any(&Scope::default(), &mut unavailable).await;
+        let leaders = brief.leaders(&Scope::default(), &mut unavailable).await?;
+        let starts = brief.after(&unavailable).offsets(&keys(&leaders), Bound::LogStart).await;
+        let starts = successes(starts, &mut unavailable);
+        let ends = brief.after(&unavailable).offsets(&keys(&starts), Bound::HighWatermark).await;
+        let ends = successes(ends, &mut unavailable);
+        let topics = view.topics.into_iter().map(|topic| {
+            let records = total((0..topic.partitions as i32).map(|index| {
+                let key = TopicPartition::new(topic.name.as_str(), index);
+                Some(records(starts.get(&key)?.0, ends.get(&key)?.0))
+            }));
+            let settings = settings.remove(&topic.name).unwrap_or_default();
+            contents(topic, records, &sizes, &settings)
+        });
+        Ok(TopicListing { topics: topics.collect(), omissions: view.omissions, unavailable: unavailable.0 })
+    }
+
+    /// [`Self::topic`] with its contents.
+    pub async fn topic_report(&self, name: &str) -> Result<TopicReport> {
+        let view = self.topic(name).await?;
+        let (brief, mut unavailable) = (self.brief(), Omissions::default());
+        let settings =
+            brief.settings(&[name.to_owned()], &mut unavailable).await.remove(name).unwrap_or_default();
+        let sizes = brief.sizes_if_any(&Scope::topic(name), &mut unavailable).await;
+        let partitions = view.partitions.into_iter().map(|it| PartitionContents {
+            partition: it.partition,
+            leader: it.leader,
+            leader_epoch: it.leader_epoch,
+            replicas: it.replicas,
+            isr: it.isr,
+            log_start_offset: it.log_start_offset,
+            last_stable_offset: it.last_stable_offset,
+            high_watermark: it.high_watermark,
+            records: it.log_start_offset.zip(it.high_watermark).map(|(start, end)| records(start, end)),
+            size_bytes: sizes.partition_bytes(name, it.partition),
+        });
+        let partitions: Vec<_> = partitions.collect();
+        let summary =
+            contents(view.summary, total(partitions.iter().map(|it| it.records)), &sizes, &settings);
+        Ok(TopicReport {
+            summary,
+            partitions,
+            omissions: view.omissions,
+            settings,
+            unavailable: unavailable.0,
+        })
+    }
+
+    fn brief(&self) -> Self {
+        self.with_cluster(self.cluster.with_timeout(self.cluster.timeout().min(CALL_TIME_MAX)))
+    }
+
+    async fn sizes_if_any(&self, scope: &Scope, unavailable: &mut Omissions) -> Sizes {
+        let sizes = self.sizes(scope).await;
+        let sizes =
+            sizes.inspect_err(|error| unavailable.add("sizes".into(), error.to_string(), error.code()));
+        let mut sizes = sizes.unwrap_or_default();
+        unavailable.0.append(&mut sizes.omissions);
+        sizes
+    }
+
+    /// The keys of each topic that do not have their default, by name.
+    async fn settings(
+        &self,
+        names: &[String],
+        unavailable: &mut Omissions,
+    ) -> BTreeMap<String, Vec<Setting>> {
+        let resource = |name: &String| describe_configs_request::Resources {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: name.clone(),
+            configuration_keys: None,
+        };
+        let mut settings = BTreeMap::new();
+        for names in names.chunks(TOPICS_PER_REQUEST_MAX) {
+            let resources = names.iter().map(resource).collect();
+            let request = DescribeConfigsRequest { resources, ..Default::default() };
+            let response = self.cluster.call(&Target::Any, &request).await;
+            let Ok(response) = response.inspect_err(|error| unavailable.failed("settings".into(), error))
+            else {
+                break;
+            };
+            for result in response.results {
+                if let Err(error) = ClientError::check(ApiKey::DescribeConfigs, code(result.error_code)) {
+                    unavailable.failed(format!("settings of {}", result.resource_name), &error);
+                }
+                let changed = result.configs.into_iter().map(config).filter(|it| it.source != "default");
+                let mut changed: Vec<_> = changed.map(setting).collect();
+                changed.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+                settings.insert(result.resource_name, changed);
+            }
+        }
+        settings
+    }
+}
+
+fn contents(topic: TopicSummary, records: Option<i64>, sizes: &Sizes, settings: &[Setting]) -> TopicContents {
+    TopicContents {
+        records,
+        size_bytes: total(
+            (0..topic.partitions as i32).map(|index| sizes.partition_bytes(&topic.name, index)),
+        ),
+        disk_bytes: sizes.disk_bytes(&topic.name),
+        settings: settings.iter().filter(|it| it.source == "dynamic_topic").cloned().collect(),
+        name: topic.name,
+        topic_id: topic.topic_id,
+        internal: topic.internal,
+        partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        under_replicated: topic.under_replicated,
+        offline: topic.offline,
+    }
+}
+
+fn setting(it: Config) -> Setting {
+    let readable = it.value.as_deref().map(|value| show_setting(&it.name, value));
+    Setting { name: it.name, value: it.value, readable, source: it.source }
+}
+
+fn records(log_start_offset: i64, high_watermark: i64) -> i64 {
+    high_watermark.saturating_sub(log_start_offset).max(0)
+}
+
+/// `None` if a part is unknown, because the sum of the others would pass for the whole.
+fn total(mut parts: impl Iterator<Item = Option<i64>>) -> Option<i64> {
+    parts.try_fold(0, |sum: i64, part| Some(sum.saturating_add(part?)))
+}
