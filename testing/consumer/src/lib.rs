@@ -5,3 +5,5 @@
 mod release_0_1_0;
 #[path = "../../releases/0.1.0-preview/names.rs"]
 mod release_0_1_0_preview;
+#[path = "../../releases/0.2.0/names.rs"]
+mod release_0_2_0;
