@@ -59,10 +59,12 @@ pub use cluster::metadata_log::format::Format;
 pub use cluster::source::{QuorumReading, Trouble};
 pub use directories::startup::{Disks, LogDisk};
 pub use fencepost_config::{Durability, SecurityProtocol};
+pub use fencepost_dump as dump;
 pub use fencepost_engine::{
-    Allowed, ConnectionId, Edge, EventCount, Flow, Lane, Lock, LogLimit, Recovering, ShardCounts, Space,
+    Allowed, ConnectionId, Cx, Edge, EventCount, Flow, Lane, Lock, LogLimit, Recovering, ShardCounts, Space,
     Span, SyncRound, Work, events, log_event,
 };
+pub use fencepost_metadata as metadata;
 pub use fencepost_metadata::lifecycle::{BrokerState, FENCE_WAIT_MS, Rejection};
 pub use fencepost_transaction::{HangingReason, Remedy};
 pub use hanging::{HangingCounts, HangingTransaction};

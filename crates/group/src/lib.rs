@@ -51,6 +51,7 @@ mod unserved;
 use alloc::sync::Arc;
 
 pub use config::{Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy};
+pub use fencepost_re2::{Alphabet, NamePattern};
 pub use fencepost_types::{SharedMap, SharedSet};
 pub use offsets::txn::Membership;
 pub use record::{

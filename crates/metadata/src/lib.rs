@@ -28,6 +28,7 @@
 extern crate alloc;
 
 pub mod bootstrap;
+pub mod config;
 pub mod controller;
 pub mod describe;
 pub mod features;
@@ -45,8 +46,14 @@ mod topic_name;
 pub use controller::{Controller, ControllerRefusal, Reply, Request};
 pub use delta::{Delta, LocalChange, LocalChanges, PartitionDelta};
 pub use describe::ConfigEntry;
+pub use fencepost_config::{
+    BrokerConfig, ConfigSource, ConfigView, Durability, StaticConfig, TopicConfig, keys,
+};
 pub use image::{Image, ImageFold};
 pub use level::MetadataVersion;
-pub use log::{MetadataLogError, QuorumRecord, SnapshotWriter, control_batch, read_snapshot, snapshot_time};
+pub use log::{
+    MetadataLogError, QuorumRecord, SnapshotWriter, control_batch, read_snapshot, snapshot_time,
+    write_snapshot,
+};
 pub use record::{MetadataRecord, RecordError, VersionedRecord};
 pub use topic_name::{TopicNameFault, check as check_topic_name, is_valid_topic_name};

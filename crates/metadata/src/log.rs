@@ -300,6 +300,11 @@ impl Iterator for SnapshotWriter {
     }
 }
 
+/// All batches of a [`SnapshotWriter`] at once.
+pub fn write_snapshot(image: &Image, last_contained_at: Millis) -> Vec<Batch> {
+    SnapshotWriter::new(image.clone(), last_contained_at).collect()
+}
+
 /// The timestamp of the last log record in a snapshot, read from the start of its file. `None` if there is no
 /// snapshot header.
 pub fn snapshot_time(beginning: Bytes) -> Option<Millis> {

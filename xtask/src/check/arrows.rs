@@ -39,6 +39,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "re2",
             "security",
             "storage",
+            "dump",
             "engine",
             "peers",
             "events",

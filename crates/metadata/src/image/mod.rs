@@ -14,7 +14,6 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use fencepost_config::Configs;
 use fencepost_security::acl::Acls;
 use fencepost_types::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, SharedMap, TopicName, TransactionVersion, Uuid,
@@ -22,6 +21,8 @@ use fencepost_types::{
 
 pub use crate::features::LevelRange;
 pub use broker::{Broker, BrokerEpoch, ControllerRegistration, Endpoint, LOST, MIGRATING, UNASSIGNED};
+pub use fencepost_config::{ConfigResource, ConfigValues, Configs, ResourceType};
+pub use fencepost_security::acl::Acl as AccessControlEntry;
 pub use fold::ImageFold;
 #[cfg(test)]
 pub(crate) use recent::RECENT_RECORDS_MAX;
