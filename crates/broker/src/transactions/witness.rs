@@ -38,6 +38,9 @@ pub(crate) struct Evidence {
 /// A coordinator's view; `None` if no coordinator knows the producer id.
 pub(crate) type Testimony = Result<Option<CoordinatorView>, ErrorCode>;
 
+/// The continuation of a question that can fail.
+pub(crate) type ThenResult<T> = Then<Result<T, ErrorCode>>;
+
 /// How a partition leader reaches the coordinators about its open transactions, wherever they run.
 pub(crate) trait TxnWitness: Send + Sync {
     /// The coordinator's view. Unless it lists the partition, it is durable and no older than this call.
@@ -45,31 +48,19 @@ pub(crate) trait TxnWitness: Send + Sync {
     fn view(&self, cx: &mut Cx, evidence: Evidence, then: Then<Testimony>);
 
     /// The suspect's transactional id, without a request to another broker. Errors: it is not known here.
-    fn owner(&self, cx: &mut Cx, suspect: &Suspect, then: Then<Result<Option<TransactionalId>, ErrorCode>>);
+    fn owner(&self, cx: &mut Cx, suspect: &Suspect, then: ThenResult<Option<TransactionalId>>);
 
     /// Runs `task` once the id has changed from `seen` in a way that concerns the suspect. Replaces the suspect's last watch.
     fn watch(&self, cx: &mut Cx, suspect: &Suspect, seen: &CoordinatorView, task: Task);
 
     /// Runs `search` over the log of `id`, or over all logs. Errors: one of them cannot be reached now.
-    fn search(
-        &self,
-        cx: &mut Cx,
-        id: Option<&str>,
-        search: HistorySearch,
-        then: Then<Result<History, ErrorCode>>,
-    );
+    fn search(&self, cx: &mut Cx, id: Option<&str>, search: HistorySearch, then: ThenResult<History>);
 
     /// Fences the id's producer, unless the id has changed from `seen`.
-    fn fence(&self, cx: &mut Cx, seen: &CoordinatorView, then: Then<Result<(), ErrorCode>>);
+    fn fence(&self, cx: &mut Cx, seen: &CoordinatorView, then: ThenResult<()>);
 
     /// Reports that `partition`, which has refused the marker of the decision in `seen`, no longer needs it.
-    fn release(
-        &self,
-        cx: &mut Cx,
-        seen: &CoordinatorView,
-        partition: TopicPartition,
-        then: Then<Result<(), ErrorCode>>,
-    );
+    fn release(&self, cx: &mut Cx, seen: &CoordinatorView, partition: TopicPartition, then: ThenResult<()>);
 
     /// Notifies the leaders again of every marker that was given up.
     fn repeat_refusals(&self, cx: &mut Cx);
@@ -78,7 +69,7 @@ pub(crate) trait TxnWitness: Send + Sync {
     fn may_lose_markers(&self) -> bool;
 
     /// Succeeds if no other broker had taken over `partition` before this call.
-    fn confirm_leader(&self, cx: &mut Cx, _partition: &TopicPartition, then: Then<Result<(), ErrorCode>>) {
+    fn confirm_leader(&self, cx: &mut Cx, _partition: &TopicPartition, then: ThenResult<()>) {
         then(cx, Ok(()));
     }
 
@@ -115,7 +106,7 @@ impl TxnWitness for TransactionCoordinator {
         }
     }
 
-    fn owner(&self, cx: &mut Cx, suspect: &Suspect, then: Then<Result<Option<TransactionalId>, ErrorCode>>) {
+    fn owner(&self, cx: &mut Cx, suspect: &Suspect, then: ThenResult<Option<TransactionalId>>) {
         let evidence =
             Evidence { suspect: suspect.clone(), likely_id: None, open_epoch: None, stored_epochs: None };
         let found =
@@ -135,13 +126,7 @@ impl TxnWitness for TransactionCoordinator {
         });
     }
 
-    fn search(
-        &self,
-        cx: &mut Cx,
-        id: Option<&str>,
-        search: HistorySearch,
-        then: Then<Result<History, ErrorCode>>,
-    ) {
+    fn search(&self, cx: &mut Cx, id: Option<&str>, search: HistorySearch, then: ThenResult<History>) {
         let cells = match id {
             Some(id) => self.cell_for(id).ok().map(|cell| vec![cell]),
             None => Some(self.all()).filter(|cells| has_all_shards(self, cells)),
@@ -154,20 +139,14 @@ impl TxnWitness for TransactionCoordinator {
         }
     }
 
-    fn fence(&self, cx: &mut Cx, seen: &CoordinatorView, then: Then<Result<(), ErrorCode>>) {
+    fn fence(&self, cx: &mut Cx, seen: &CoordinatorView, then: ThenResult<()>) {
         let id = &seen.transactional_id;
         let fence =
             FenceIdle { transactional_id: Arc::clone(id), seen_at: seen.offset, fresh_producer_id: None };
         self.call(cx, id, fence, |cx, fenced| then(cx, fenced.map_err(|error| error.code())));
     }
 
-    fn release(
-        &self,
-        cx: &mut Cx,
-        seen: &CoordinatorView,
-        partition: TopicPartition,
-        then: Then<Result<(), ErrorCode>>,
-    ) {
+    fn release(&self, cx: &mut Cx, seen: &CoordinatorView, partition: TopicPartition, then: ThenResult<()>) {
         let id = &seen.transactional_id;
         let markers = Markers {
             transactional_id: Arc::clone(id),

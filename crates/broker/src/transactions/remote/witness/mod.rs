@@ -27,7 +27,7 @@ use fencepost_types::{ErrorCode, Offset, TopicPartition};
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::asks::Then;
 use crate::transactions::log_search::{CoordinatorLog, OwnLog};
-use crate::transactions::witness::{Evidence, Suspect, Testimony, TxnWitness};
+use crate::transactions::witness::{Evidence, Suspect, Testimony, ThenResult, TxnWitness};
 use absence::Absences;
 use batches::Link;
 use inquiry::Inquiry;
@@ -70,7 +70,7 @@ impl TxnWitness for ClusterWitness {
         Inquiry { seats, absences, evidence, then }.begin(cx);
     }
 
-    fn owner(&self, cx: &mut Cx, suspect: &Suspect, then: Then<Result<Option<TransactionalId>, ErrorCode>>) {
+    fn owner(&self, cx: &mut Cx, suspect: &Suspect, then: ThenResult<Option<TransactionalId>>) {
         let here = || self.seats.view_here(suspect).map(|(_, view)| view.transactional_id);
         then(cx, self.polls.owner(suspect.1).or_else(here).map(Some).ok_or(ErrorCode::NotCoordinator));
     }
@@ -79,13 +79,7 @@ impl TxnWitness for ClusterWitness {
         self.polls.add(cx, suspect, seen, task);
     }
 
-    fn search(
-        &self,
-        cx: &mut Cx,
-        id: Option<&str>,
-        search: HistorySearch,
-        then: Then<Result<History, ErrorCode>>,
-    ) {
+    fn search(&self, cx: &mut Cx, id: Option<&str>, search: HistorySearch, then: ThenResult<History>) {
         match self.logs(id) {
             Ok(logs) => self.seats.local.host.searches.add(cx, logs, search, then),
             Err(code) => then(cx, Err(code)),
@@ -93,7 +87,7 @@ impl TxnWitness for ClusterWitness {
     }
 
     /// Another broker is asked as by a new instance of the producer. A transaction that begins in between is aborted whole.
-    fn fence(&self, cx: &mut Cx, seen: &CoordinatorView, then: Then<Result<(), ErrorCode>>) {
+    fn fence(&self, cx: &mut Cx, seen: &CoordinatorView, then: ThenResult<()>) {
         if seen.offset != Offset::NONE {
             return self.seats.local.fence(cx, seen, then);
         }
@@ -112,13 +106,7 @@ impl TxnWitness for ClusterWitness {
         });
     }
 
-    fn release(
-        &self,
-        cx: &mut Cx,
-        seen: &CoordinatorView,
-        partition: TopicPartition,
-        then: Then<Result<(), ErrorCode>>,
-    ) {
+    fn release(&self, cx: &mut Cx, seen: &CoordinatorView, partition: TopicPartition, then: ThenResult<()>) {
         self.seats.local.release(cx, seen, partition, then);
     }
 
@@ -131,7 +119,7 @@ impl TxnWitness for ClusterWitness {
         true
     }
 
-    fn confirm_leader(&self, cx: &mut Cx, partition: &TopicPartition, then: Then<Result<(), ErrorCode>>) {
+    fn confirm_leader(&self, cx: &mut Cx, partition: &TopicPartition, then: ThenResult<()>) {
         self.seats.confirm_own(cx, partition, then);
     }
 
