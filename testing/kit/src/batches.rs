@@ -71,6 +71,11 @@ pub fn zstd_bomb(zeros: usize) -> Bytes {
     framed(ZSTD, &frame)
 }
 
+/// A batch whose checksum is right, and whose only record cannot be parsed.
+pub fn garbled_batch() -> Bytes {
+    framed(0, &[0xff; 8])
+}
+
 /// The bytes of a record before and after its value.
 fn record_around(value_bytes: usize) -> (Vec<u8>, Vec<u8>) {
     let varint = |value: i64| {

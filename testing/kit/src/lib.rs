@@ -39,7 +39,7 @@ mod wire;
 #[cfg(feature = "world")]
 mod world;
 
-pub use batches::{batch, plain_batch, single_batch, values_of, zstd_bomb};
+pub use batches::{batch, garbled_batch, plain_batch, single_batch, values_of, zstd_bomb};
 pub use disk::{CrashModel, ErrorRates, Faults, TestDisk};
 #[cfg(feature = "edge")]
 pub use edge::TestEdge;

@@ -78,6 +78,21 @@ fn a_leader_that_is_cut_off_acknowledges_nothing() {
     assert!(!cluster.node(3).broker().has_session(cluster.node(3).now()));
 }
 
+/// A partition that is below its minimum ISR does not spare the others of the same request their wait for the followers.
+#[test]
+fn without_a_lease_each_partition_waits_for_its_own_followers() {
+    let cluster = coordinated(&[("broker.session.timeout.ms", "5000")]);
+    cluster.create_topic("short", &[&[3, 1]], &[("min.insync.replicas", "2")]);
+    cluster.stop(1);
+    cluster.ids().into_iter().for_each(|id| cluster.cut(id, QUORUM));
+    cluster.advance_ms(10_000);
+    cluster.isolate(3);
+    let parts = ["short", "t"].map(|topic| (topic, 0, plain_batch(cluster.wall(), &["plain"])));
+    let response = cluster.client(3).call(12, &fencepost_kit::requests::produce(None, 1, parts.to_vec()));
+    let codes: Vec<_> = response.responses.iter().map(|it| it.partition_responses[0].error_code).collect();
+    assert_eq!(codes, [NOT_LEADER, TIMED_OUT]);
+}
+
 /// Alone in the ISR, a leader needs no follower for its high watermark. Another replica could still be elected uncleanly.
 #[test]
 fn the_last_in_sync_replica_refuses_writes_when_it_is_cut_off() {

@@ -7,7 +7,7 @@ use fencepost_events::Kind;
 use fencepost_kit::requests::{
     commit_offset, committed_offset, committed_values, init, produce, transaction_state,
 };
-use fencepost_kit::{Cluster, Producer, QUORUM, Verdict, single_batch};
+use fencepost_kit::{Cluster, Producer, QUORUM, Verdict, garbled_batch, single_batch};
 use fencepost_protocol::encode_request;
 use fencepost_protocol::messages::*;
 use fencepost_records::persisted::transaction_log_value::TransactionLogValue;
@@ -181,6 +181,37 @@ fn an_unreadable_record_is_not_forgotten() {
     }
     cluster.advance_ms(60_000);
     assert_eq!(cluster.isr(TRANSACTION_STATE_TOPIC, 0), [1, 2, 3]);
+}
+
+/// A batch with the right checksum is the same on every replica, so a successor that cannot parse it copies nothing again.
+/// Only a follower takes in such a batch, or a message of format 0.
+#[test]
+fn an_intact_batch_that_cannot_be_parsed_is_no_damage() {
+    // Offset, length, checksum, format and attributes, no key, an empty value.
+    let old_message =
+        [&[0; 8][..], b"\0\0\0\x0e", b"\x79\x57\x48\xe0", &[0; 2], &[0xff; 4], &[0; 4]].concat();
+    let mut garbled = garbled_batch().to_vec();
+    // The leader epoch.
+    garbled[12..16].fill(0);
+    for foreign in [garbled, old_message] {
+        let cluster = coordinated(&[]);
+        cluster.rewrite::<FetchRequest>(move |seen, response| {
+            let parts = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+            for records in parts.filter_map(|part| part.records.as_mut()) {
+                if seen.to == 1 && !records.is_empty() {
+                    *records = bytes::Bytes::from(foreign.clone()).into();
+                }
+            }
+        });
+        assert_eq!(cluster.client(1).call(5, &init("x", 60_000)).error_code, 0);
+        cluster.heal();
+        cluster.move_leader(TRANSACTION_STATE_TOPIC, 0, 2);
+        cluster.advance_ms(5_000);
+        assert_eq!(cluster.client(2).call(5, &init("x", 60_000)).error_code, NOT_AVAILABLE);
+        let broker = cluster.node(2).broker();
+        assert_eq!((broker.damaged_partitions(), broker.recopies()), (0, 0));
+        assert_eq!(cluster.leader(TRANSACTION_STATE_TOPIC, 0), 2);
+    }
 }
 
 /// A broker that has not learned of its successor does not know the successor's transactions. They do not hang.

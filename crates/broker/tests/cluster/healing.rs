@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use fencepost_kit::{Cluster, Verdict, plain_batch, requests, single_batch};
+use fencepost_kit::{Cluster, QUORUM, Verdict, plain_batch, requests, single_batch};
 use fencepost_metadata::image::LOST;
-use fencepost_protocol::messages::{AssignReplicasToDirsRequest, FetchRequest};
+use fencepost_protocol::messages::{AlterPartitionRequest, AssignReplicasToDirsRequest, FetchRequest};
 use fencepost_types::{BrokerId, ErrorCode};
 
 use crate::outages::{count, lines_of};
@@ -203,6 +203,43 @@ fn a_late_fetch_does_not_complete_a_copy() {
     heals(&cluster, 2);
 }
 
+/// The copy hears in one step that it is in the ISR and that its leader has stopped. Nobody else could be elected.
+#[test]
+fn a_complete_copy_is_elected_although_its_leader_is_gone() {
+    let cluster = cluster(2, "1");
+    cluster.advance_ms(1_000);
+    cluster.intercept::<AlterPartitionRequest>(|_| Verdict::Hold);
+    ruin(&cluster, 2);
+    cluster.run_until(|| kept(&cluster, 2).len() == 1);
+    cluster.advance_ms(1_000);
+    cluster.heal();
+    cluster.cut(2, QUORUM);
+    cluster.run_until(|| is_in_sync(&cluster, 2));
+    cluster.begin_stop(1);
+    cluster.run_until(|| cluster.leader("t", 0) == -1);
+    assert_eq!((cluster.isr("t", 0), cluster.node(2).broker().incomplete_replicas()), (vec![2], 1));
+    cluster.heal();
+    cluster.run_until(|| cluster.leader("t", 0) == 2);
+    cluster.advance_ms(1_000);
+    assert_eq!(cluster.values("t", 0), VALUES);
+}
+
+/// The replica has left the ISR by then, so no change of the metadata prompts the second attempt.
+#[test]
+fn a_copy_that_lacked_space_is_tried_again() {
+    let cluster = cluster(2, "1");
+    cluster.advance_ms(1_000);
+    let disk = cluster.disk(2, 0);
+    disk.faults.fail_renames(true);
+    ruin(&cluster, 2);
+    cluster.advance_ms(5_000);
+    assert_eq!((is_in_sync(&cluster, 2), cluster.node(2).broker().recopies()), (false, 0));
+    disk.faults.fail_renames(false);
+    heals(&cluster, 2);
+    cluster.move_leader("t", 0, 2);
+    assert_eq!(cluster.values("t", 0), VALUES);
+}
+
 /// The power fails at each call to the disk, from the damage to the end of the copy.
 #[test]
 fn a_crash_at_any_point_heals() {
@@ -239,7 +276,7 @@ fn a_crash_at_any_point_heals() {
 fn a_replica_is_copied_at_most_three_times() {
     let cluster = cluster(2, "1");
     cluster.advance_ms(1_000);
-    cluster.intercept::<fencepost_protocol::messages::AlterPartitionRequest>(|_| Verdict::Hold);
+    cluster.intercept::<AlterPartitionRequest>(|_| Verdict::Hold);
     for copies in [1, 2, 3, 3] {
         ruin(&cluster, 2);
         cluster.advance_ms(5_000);
@@ -307,6 +344,25 @@ fn a_leader_that_finds_no_successor_leads_again() {
     cluster.advance_ms(2_000);
     assert!(cluster.partition("t", 0).leader_epoch > epoch);
     assert_eq!(cluster.values("t", 0), VALUES);
+}
+
+/// A late Fetch has put an incomplete copy into the ISR. The controller would not elect it.
+#[test]
+fn a_leader_with_a_full_disk_does_not_make_way_for_a_lost_replica() {
+    let cluster = cluster(2, "1");
+    cluster.advance_ms(1_000);
+    cluster.cut(1, 2);
+    ruin(&cluster, 2);
+    cluster.run_until(|| kept(&cluster, 2).len() == 1);
+    cluster.cut(2, QUORUM);
+    let late = FetchRequest { replica_id: 2, ..requests::fetch("t", 0, 3, 0) };
+    cluster.client(1).send(12, &late);
+    cluster.run_until(|| is_in_sync(&cluster, 2));
+    let epoch = cluster.partition("t", 0).leader_epoch;
+    cluster.disk(1, 0).faults.set_free_bytes(Some(0));
+    assert_eq!(cluster.produce("t", 0, -1, &["refused"]), ErrorCode::KafkaStorageError.code());
+    cluster.advance_ms(2_000);
+    assert_eq!((cluster.leader("t", 0), cluster.partition("t", 0).leader_epoch), (1, epoch));
 }
 
 /// Each hands over once a minute at most, however often producers retry.

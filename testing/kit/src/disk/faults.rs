@@ -40,6 +40,7 @@ pub(super) struct Plan {
     breaks_at: Option<u64>,
     free_bytes: Option<u64>,
     full_prefix: Option<String>,
+    fails_renames: bool,
     fails_syncs: bool,
     no_handle_every: usize,
     is_read_only: bool,
@@ -83,6 +84,11 @@ impl Faults {
     /// Makes writes to paths with this prefix fail as on a full disk. `None` turns it off.
     pub fn fail_writes(&self, prefix: Option<&str>) {
         self.plan().full_prefix = prefix.map(str::to_owned);
+    }
+
+    /// Makes renames fail as on a disk that has no room for another directory entry.
+    pub fn fail_renames(&self, fail: bool) {
+        self.plan().fails_renames = fail;
     }
 
     /// Makes every sync of a file fail without effect.
@@ -158,6 +164,9 @@ impl Plan {
         path: &str,
         rng: &mut Rng,
     ) -> DiskResult<()> {
+        if self.fails_renames && operation == "rename" {
+            return Err(DiskError::new(DiskErrorKind::NoSpace, operation, path, "no space left on device"));
+        }
         self.count_call(operation, path)?;
         fail_if(rng.permille(self.rates.write_error_permille), operation, path)
     }
