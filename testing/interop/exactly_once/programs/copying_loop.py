@@ -1,6 +1,5 @@
-"""A read-process-write loop with librdkafka and its default settings. pipelines.py describes the command line."""
+"""A read-process-write loop with librdkafka. pipelines.py describes the command line."""
 import itertools
-import os
 import sys
 import threading
 from collections.abc import Callable
@@ -11,34 +10,27 @@ ABORT_EVERY = 5
 BATCH_MAX = 100
 POLL_S = 0.2
 CALL_S = 60
-OVERDUE_S = 65
-
-
-def start_anew() -> None:
-    """After its group's coordinator was killed, librdkafka 2.16 can stay in send_offsets_to_transaction for good, whatever the timeout."""
-    print('a call did not return after its timeout', flush=True)
-    os.execv(sys.executable, sys.orig_argv)
+# Since 2.10, a producer keeps waiting for its group's coordinator after that broker has left the metadata, whatever the timeout
+# (confluentinc/librdkafka#5511). It looks for the successor only when one of its connections opens or closes, and this setting
+# makes that happen. All other settings are the defaults.
+AGAINST_STALLS = {'connections.max.idle.ms': 5000}
 
 
 def retrying(action: Callable[[float], object]) -> None:
     while True:
-        watchdog = threading.Timer(OVERDUE_S, start_anew)
-        watchdog.start()
         try:
             action(CALL_S)
             return
         except KafkaException as failure:
             if not failure.args[0].retriable() or failure.args[0].code() == KafkaError._TIMED_OUT:
                 raise
-        finally:
-            watchdog.cancel()
 
 
 class Loop:
     def __init__(self, bootstrap: str, source: str, name: str) -> None:
         self.name = name
         self.batch: list[Message] = []
-        self.producer = Producer({'bootstrap.servers': bootstrap, 'transactional.id': name})
+        self.producer = Producer({'bootstrap.servers': bootstrap, 'transactional.id': name, **AGAINST_STALLS})
         self.consumer = Consumer({'bootstrap.servers': bootstrap, 'group.id': name, 'enable.auto.commit': False, 'auto.offset.reset': 'earliest'})
         # After a rebalance the consumer starts again from the committed offsets.
         self.consumer.subscribe([source], on_revoke=lambda *_: self.batch.clear())
