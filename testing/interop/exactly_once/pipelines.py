@@ -26,6 +26,9 @@ NAMES = (STREAMS, 'java', 'librdkafka', 'franz-go')
 PARTITIONS = 3
 KEYS = 8
 RECORDS_PER_S = 20
+# On a busy machine Streams copies only a few records a second, and would never catch up. The input slows down while anyone is this far behind.
+BACKLOG_MAX = 20 * RECORDS_PER_S
+SLOW_RECORDS_PER_S = 1
 # A client that loses its coordinator may wait for a group session and a transaction timeout in a row.
 RECOVERY_MAX_S = 3 * WAIT_S
 
@@ -184,11 +187,15 @@ class Pipelines:
         producer = confluent_kafka.Producer({'bootstrap.servers': self.cluster.bootstrap(), 'enable.idempotence': True, 'message.timeout.ms': 0,
                                              'max.in.flight': 1, 'log_level': 0})
         errors: list[object] = []
-        while not self._stop_feeding.wait(1 / RECORDS_PER_S):
+        while not self._stop_feeding.wait(self._feeding_pause_s()):
             producer.produce(SOURCE, str(self.fed), str(self.fed % KEYS), self.fed % PARTITIONS, on_delivery=lambda error, _: errors.append(error))
             self.fed += 1
             producer.poll(0)
         assert producer.flush(WAIT_S) == 0 and not any(errors), set(map(str, errors))
+
+    def _feeding_pause_s(self) -> float:
+        backlog = self.fed - min(self._follower.newest.values())
+        return 1 / (RECORDS_PER_S if backlog < BACKLOG_MAX else SLOW_RECORDS_PER_S)
 
     def _follow(self) -> None:
         while not self._stop_following.is_set():
