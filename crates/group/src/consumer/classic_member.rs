@@ -115,7 +115,7 @@ impl GroupShard {
         after: &ConsumerGroup,
         request: &JoinGroup,
     ) -> GroupDecision {
-        let mut draft = self.downgraded(now, &request.group, after, Some(&request.topics));
+        let mut draft = self.downgraded(now, &request.group, after, &request.topics);
         draft.records.splice(0..0, before.tombstones(&request.group));
         if after.state() != ConsumerGroupState::Stable {
             draft.prepare_rebalance();
@@ -162,7 +162,7 @@ impl GroupShard {
             error: ErrorCode::None,
             protocol_type: Some(Arc::from(CONSUMER_PROTOCOL_TYPE)),
             protocol_name: Some(name.clone()),
-            assignment: encode_assignment(lists, Some(topics), version),
+            assignment: encode_assignment(lists, topics, version),
         };
         let mut decision = Decision::answer(token, Reply::Sync(reply));
         decision.soft.push(Soft::Disarm(TimerKind::MemberSync(member_id.clone()).of(&request.group)));

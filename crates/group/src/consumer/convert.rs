@@ -93,7 +93,7 @@ impl GroupShard {
         id: &GroupId,
         group: &ConsumerGroup,
         leaving: &BTreeSet<MemberId>,
-        topics: Option<&Topics>,
+        topics: &Topics,
     ) -> GroupDecision {
         let mut stays = group.clone();
         leaving.iter().for_each(|member_id| drop(stays.members.remove(member_id)));
@@ -111,14 +111,13 @@ impl GroupShard {
         now: Now,
         id: &GroupId,
         group: &ConsumerGroup,
-        topics: Option<&Topics>,
+        topics: &Topics,
     ) -> Draft<'_> {
         let mut classic = ClassicGroup::new(id.clone(), now.wall);
         classic.generation = group.epoch;
         let protocol_type = Arc::from(CONSUMER_PROTOCOL_TYPE);
         for (member_id, member) in group.members.iter() {
-            let target = group.targets.get(member_id).map(|target| &**target);
-            let mut member = classic_member(member, target, topics);
+            let mut member = classic_member(member, claimed(group, member_id), topics);
             // Drop an instance id that another member has taken over.
             member.instance_id =
                 member.instance_id.filter(|name| group.static_members.get(name) == Some(member_id));
@@ -193,6 +192,11 @@ fn converted(classic: &ClassicGroup, topics: &Topics) -> Result<Vec<Converted>, 
             subscription.and_then(|bytes| Subscription::decode(bytes).ok()).ok_or(MALFORMED)?;
         let assigned = decode_assignment(&member.assignment, topics).map_err(|_| MALFORMED)?;
         let mut assigned = assigned.ok_or(USER_DATA)?;
+        // The assignments are void until the leader sends new ones, but cooperative members have kept their partitions.
+        if classic.state == ClassicState::CompletingRebalance {
+            let owned = subscription.owned_by_id(topics).into_iter();
+            assigned = owned.map(|(topic, partitions)| (topic, partitions.into_iter().collect())).collect();
+        }
         for (topic, partitions) in &mut assigned {
             partitions.retain(|partition| taken.insert((*topic, *partition)));
         }
@@ -220,17 +224,31 @@ fn converted(classic: &ClassicGroup, topics: &Topics) -> Result<Vec<Converted>, 
     Ok(members)
 }
 
+/// The partitions that a member holds, and those of its target that no other member holds.
+///
+/// Differs from Kafka, which records the target alone. An upgrade before the member has rejoined would then give the
+/// partitions that it has yet to revoke to a second member, and both could commit.
+fn claimed(group: &ConsumerGroup, member_id: &MemberId) -> Assignment {
+    let mut claimed = group.targets.get(member_id).map(|target| (**target).clone()).unwrap_or_default();
+    for (topic, partitions) in &mut claimed {
+        let owner = |partition| group.owners.get(&(*topic, partition));
+        partitions.retain(|partition| !owner(*partition).is_some_and(|owner| group.members.contains_key(owner)));
+    }
+    let current = &group.members[member_id].current;
+    for (topic, partitions) in current.assigned.iter().chain(&current.pending_revocation) {
+        claimed.entry(*topic).or_default().extend(partitions.keys().copied());
+    }
+    claimed.retain(|_, partitions| !partitions.is_empty());
+    claimed
+}
+
 /// Converts a consumer group's classic member for a classic group.
-fn classic_member(
-    member: &ConsumerMember,
-    target: Option<&Assignment>,
-    topics: Option<&Topics>,
-) -> ClassicMember {
+fn classic_member(member: &ConsumerMember, assignment: Assignment, topics: &Topics) -> ClassicMember {
     let metadata = &member.metadata;
     let classic = metadata.classic.as_ref();
     let classic = classic.unwrap_or_else(|| panic!("a member of {} is not classic", metadata.client_id));
     let version = classic.protocols.first().and_then(|(_, bytes)| Subscription::decode(bytes).ok());
-    let lists = target.into_iter().flatten().map(|(id, all)| (*id, all.iter().copied().collect()));
+    let lists = assignment.into_iter().map(|(id, all)| (id, all.into_iter().collect()));
     let version = version.map_or(0, |subscription| subscription.version);
     let assignment = encode_assignment(lists, topics, version);
     ClassicMember {

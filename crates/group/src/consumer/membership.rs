@@ -149,8 +149,9 @@ impl GroupShard {
         topics: Option<&Arc<Topics>>,
     ) -> GroupDecision {
         let topics = topics.or(self.volatile.topics.as_ref());
-        if self.is_downgraded_without(group, leaving) {
-            return self.downgrade(now, id, group, leaving, topics.map(|topics| &**topics));
+        // Classic assignments name their topics, and right after a load the names are unknown. The next JoinGroup downgrades.
+        if let Some(topics) = topics.filter(|_| self.is_downgraded_without(group, leaving)) {
+            return self.downgrade(now, id, group, leaving, topics);
         }
         let mut draft = ConsumerDraft::new(now, &self.config, id.clone(), Cow::Borrowed(group));
         draft.take_out(leaving, topics.map(|topics| &**topics));

@@ -84,11 +84,11 @@ pub fn decode_assignment(bytes: &KeptBytes, topics: &Topics) -> Decoded<Option<A
 /// Writes an assignment, leaving out topics that are gone.
 pub fn encode_assignment<'a>(
     assignment: impl Iterator<Item = (Uuid, Vec<PartitionIndex>)> + 'a,
-    topics: Option<&Topics>,
+    topics: &Topics,
     version: i16,
 ) -> KeptBytes {
     let assigned = assignment.filter_map(|(id, partitions)| {
-        let topic = topics?.name(id)?.to_string();
+        let topic = topics.name(id)?.to_string();
         Some(AssignedPartitions { topic, partitions: partitions.into_iter().map(|one| one.0).collect() })
     });
     let message = ConsumerProtocolAssignment { assigned_partitions: assigned.collect(), user_data: None };
