@@ -313,7 +313,9 @@ impl Session {
             || cached.log_start_offset != status.log_start_offset
             || status.has_records
             || status.must_show;
-        cached.high_watermark = if status.has_error { Offset::NONE } else { status.high_watermark };
+        // A follower must not take the high watermark from the response that tells it to truncate, so it is sent again.
+        let is_usable = !status.has_error && !status.must_show;
+        cached.high_watermark = if is_usable { status.high_watermark } else { Offset::NONE };
         cached.log_start_offset = status.log_start_offset;
         // A full response leaves the order unchanged.
         if status.has_records && !is_full {
