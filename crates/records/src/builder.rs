@@ -10,6 +10,9 @@ use crate::header::{Attributes, BatchHeader, HEADER_BYTES, LENGTH_MIN, LOG_OVERH
 use crate::record::RecordHeader;
 use crate::varint::{put_varint, put_varlong, varint_bytes, varlong_bytes};
 
+/// Room for a marker, or for most batches of a coordinator.
+const FIRST_BYTES: usize = 256;
+
 /// Collects records and makes one batch of them.
 ///
 /// The defaults are no producer, no sequence, CreateTime and no compression. The builder allows any combination,
@@ -41,13 +44,9 @@ impl BatchBuilder {
             base_sequence: Sequence::NONE,
             record_count: 0,
         };
-        Self {
-            header,
-            compression: Compression::NONE,
-            bytes: alloc::vec![0; HEADER_BYTES],
-            base_timestamp: None,
-            next_offset_delta: 0,
-        }
+        let mut bytes = Vec::with_capacity(FIRST_BYTES);
+        bytes.resize(HEADER_BYTES, 0);
+        Self { header, compression: Compression::NONE, bytes, base_timestamp: None, next_offset_delta: 0 }
     }
 
     /// Starts rewriting a batch for compaction; the caller appends the retained records. Keeps the offset range, leader
@@ -178,6 +177,7 @@ impl BatchBuilder {
             + varint_bytes(count(headers.len()))
             + header_bytes;
         let out = &mut self.bytes;
+        out.reserve(varint_bytes(count(length)) + length);
         put_varint(out, count(length));
         out.push(0);
         put_varlong(out, timestamp_delta);

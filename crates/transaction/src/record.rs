@@ -136,36 +136,33 @@ fn by_topic(partitions: &BTreeSet<TopicPartition>) -> Vec<(&TopicName, Vec<Parti
 
 /// Writes the tagged fields in tag order, omitting those that have their default value.
 fn encode_tags(w: &mut Writer, txn: &TxnMetadata) {
-    let mut tags: Vec<(u32, Writer)> = Vec::new();
-    if txn.previous_producer_id != ProducerId::NONE {
-        tags.push((PREVIOUS_PRODUCER_ID_TAG, long(txn.previous_producer_id.0)));
+    let previous_id = txn.previous_producer_id.0.to_be_bytes();
+    let next_id = txn.next_producer_id.0.to_be_bytes();
+    let client_version = txn.client_transaction_version.level().to_be_bytes();
+    let last_epoch = txn.last_producer_epoch.0.to_be_bytes();
+    let replaced_id = txn.replaced_producer_id.0.to_be_bytes();
+    let tags: [(u32, bool, &[u8]); 5] = [
+        (PREVIOUS_PRODUCER_ID_TAG, txn.previous_producer_id != ProducerId::NONE, &previous_id),
+        (NEXT_PRODUCER_ID_TAG, txn.next_producer_id != ProducerId::NONE, &next_id),
+        (
+            CLIENT_TRANSACTION_VERSION_TAG,
+            txn.client_transaction_version != TransactionVersion::V0,
+            &client_version,
+        ),
+        (LAST_PRODUCER_EPOCH_TAG, txn.last_producer_epoch != txn.derived_last_producer_epoch(), &last_epoch),
+        (
+            REPLACED_PRODUCER_ID_TAG,
+            txn.replaced_producer_id != txn.derived_replaced_producer_id(),
+            &replaced_id,
+        ),
+    ];
+    let written = || tags.iter().filter(|(_, is_written, _)| *is_written);
+    w.uvarint(written().count() as u32);
+    for (tag, _, content) in written() {
+        w.uvarint(*tag);
+        w.uvarint(content.len() as u32);
+        w.slice(content);
     }
-    if txn.next_producer_id != ProducerId::NONE {
-        tags.push((NEXT_PRODUCER_ID_TAG, long(txn.next_producer_id.0)));
-    }
-    if txn.client_transaction_version != TransactionVersion::V0 {
-        tags.push((CLIENT_TRANSACTION_VERSION_TAG, short(txn.client_transaction_version.level())));
-    }
-    if txn.last_producer_epoch != txn.derived_last_producer_epoch() {
-        tags.push((LAST_PRODUCER_EPOCH_TAG, short(txn.last_producer_epoch.0)));
-    }
-    if txn.replaced_producer_id != txn.derived_replaced_producer_id() {
-        tags.push((REPLACED_PRODUCER_ID_TAG, long(txn.replaced_producer_id.0)));
-    }
-    w.uvarint(tags.len() as u32);
-    tags.into_iter().for_each(|(tag, content)| w.tagged_field(tag, content));
-}
-
-fn long(number: i64) -> Writer {
-    let mut content = Writer::new();
-    content.i64(number);
-    content
-}
-
-fn short(number: i16) -> Writer {
-    let mut content = Writer::new();
-    content.i16(number);
-    content
 }
 
 fn decode_value(r: &mut Reader, is_flexible: bool) -> Decoded<TxnMetadata> {

@@ -178,8 +178,12 @@ impl Reader {
         if length > STRING_BYTES_MAX {
             return Err(DecodeError::StringTooLong);
         }
-        let bytes = self.take(length)?;
-        Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+        let bytes = self.bytes.get(..length).ok_or(DecodeError::Truncated)?;
+        // The strict check is the faster one.
+        let text =
+            str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into_owned(), String::from);
+        self.bytes.advance(length);
+        Ok(Some(text))
     }
 
     /// A string that must not be null.

@@ -1,7 +1,7 @@
 //! Writing fields into chunks.
 
 use alloc::vec::Vec;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::Uuid;
 use crate::limits::STRING_BYTES_MAX;
@@ -9,13 +9,15 @@ use crate::wire::{Piece, Pieces};
 
 /// Byte fields of at least this size are kept as chunks of their own; smaller ones are copied.
 pub(crate) const CHUNK_BYTES_MIN: usize = 512;
+/// Room for most records of a coordinator, and most responses to a write, so that their buffer never grows.
+const FIRST_BYTES: usize = 112;
 
 /// Collects an encoded message as a list of pieces.
 #[derive(Debug, Default)]
 pub struct Writer {
     done: Vec<Piece>,
     done_bytes: usize,
-    open: BytesMut,
+    open: Vec<u8>,
 }
 
 impl Writer {
@@ -43,12 +45,20 @@ impl Writer {
     /// Joins the pieces into one buffer, copying if there are several. Panics on a [`Piece::Elsewhere`], which occurs
     /// only in the records of a response.
     pub fn into_bytes(self) -> Bytes {
-        self.into_pieces().into_bytes()
+        if self.done.is_empty() { self.open.into() } else { self.into_pieces().into_bytes() }
+    }
+
+    #[inline]
+    fn put(&mut self, bytes: &[u8]) {
+        if self.open.capacity() == 0 {
+            self.open = Vec::with_capacity(bytes.len().max(FIRST_BYTES));
+        }
+        self.open.extend_from_slice(bytes);
     }
 
     fn close_chunk(&mut self) {
         if !self.open.is_empty() {
-            let chunk = self.open.split().freeze();
+            let chunk = Bytes::from(core::mem::take(&mut self.open));
             self.push(Piece::Held(chunk));
         }
     }
@@ -60,13 +70,13 @@ impl Writer {
 
     /// Plain bytes, copied.
     pub fn slice(&mut self, bytes: &[u8]) {
-        self.open.put_slice(bytes);
+        self.put(bytes);
     }
 
     /// Appends bytes, by reference if they are large.
     pub fn chunk(&mut self, bytes: Bytes) {
         if bytes.len() < CHUNK_BYTES_MIN {
-            self.open.put_slice(&bytes);
+            self.put(&bytes);
         } else {
             self.close_chunk();
             self.push(Piece::Held(bytes));
@@ -75,61 +85,61 @@ impl Writer {
 
     /// One byte.
     pub fn u8(&mut self, value: u8) {
-        self.open.put_u8(value);
+        self.put(&[value]);
     }
 
     /// A signed byte.
     pub fn i8(&mut self, value: i8) {
-        self.open.put_i8(value);
+        self.put(&value.to_be_bytes());
     }
 
     /// A boolean: 1 or 0.
     pub fn bool(&mut self, value: bool) {
-        self.open.put_u8(u8::from(value));
+        self.u8(u8::from(value));
     }
 
     /// Two bytes, big-endian.
     pub fn i16(&mut self, value: i16) {
-        self.open.put_i16(value);
+        self.put(&value.to_be_bytes());
     }
 
     /// Two bytes, big-endian, unsigned.
     pub fn u16(&mut self, value: u16) {
-        self.open.put_u16(value);
+        self.put(&value.to_be_bytes());
     }
 
     /// Four bytes, big-endian.
     pub fn i32(&mut self, value: i32) {
-        self.open.put_i32(value);
+        self.put(&value.to_be_bytes());
     }
 
     /// Four bytes, big-endian, unsigned.
     pub fn u32(&mut self, value: u32) {
-        self.open.put_u32(value);
+        self.put(&value.to_be_bytes());
     }
 
     /// Eight bytes, big-endian.
     pub fn i64(&mut self, value: i64) {
-        self.open.put_i64(value);
+        self.put(&value.to_be_bytes());
     }
 
     /// Eight bytes, IEEE 754, big-endian.
     pub fn f64(&mut self, value: f64) {
-        self.open.put_f64(value);
+        self.put(&value.to_be_bytes());
     }
 
     /// Sixteen bytes.
     pub fn uuid(&mut self, value: Uuid) {
-        self.open.put_slice(&value.0);
+        self.put(&value.0);
     }
 
     /// Unsigned LEB128.
     pub fn uvarint(&mut self, mut value: u32) {
         while value >= 0x80 {
-            self.open.put_u8(value as u8 | 0x80);
+            self.u8(value as u8 | 0x80);
             value >>= 7;
         }
-        self.open.put_u8(value as u8);
+        self.u8(value as u8);
     }
 
     /// Zig-zag LEB128 of 32 bits.
@@ -141,10 +151,10 @@ impl Writer {
     pub fn varlong(&mut self, value: i64) {
         let mut raw = ((value << 1) ^ (value >> 63)) as u64;
         while raw >= 0x80 {
-            self.open.put_u8(raw as u8 | 0x80);
+            self.u8(raw as u8 | 0x80);
             raw >>= 7;
         }
-        self.open.put_u8(raw as u8);
+        self.u8(raw as u8);
     }
 
     /// A string; `None` is null. A string longer than 32767 bytes is truncated at a character boundary. Only strings
@@ -211,8 +221,7 @@ impl Writer {
     pub fn tagged_field(&mut self, tag: u32, content: Writer) {
         self.uvarint(tag);
         self.uvarint(content.len() as u32);
-        for piece in content.into_pieces() {
-            self.piece(piece);
-        }
+        content.done.into_iter().for_each(|piece| self.piece(piece));
+        self.put(&content.open);
     }
 }
