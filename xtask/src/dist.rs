@@ -7,8 +7,8 @@ use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail, ensure};
 use object::elf::{FileHeader64, PT_DYNAMIC, PT_INTERP};
-use object::read::elf::{Dyn as _, FileHeader as _, ProgramHeader as _};
-use object::{Endianness, elf};
+use object::read::elf::{Dyn as _, ElfFile64, FileHeader as _, ProgramHeader as _};
+use object::{Endianness, Object as _, elf};
 
 use crate::broker::{Broker, End, Setup};
 use crate::summary::Summary;
@@ -20,7 +20,7 @@ const STATIC: &str = "-Ctarget-feature=+crt-static";
 
 /// Builds the binary, checks that it is static, and starts it once.
 pub fn run() -> Result<Summary> {
-    let binary = build()?;
+    let binary = shipped()?;
     let scratch = workspace::scratch("dist")?;
     let setup = Setup {
         executable: binary.clone(),
@@ -32,23 +32,20 @@ pub fn run() -> Result<Summary> {
     let mut broker = Broker::start(setup)?;
     ensure!(broker.answers(), "{} does not answer", binary.display());
     broker.end(End::Stop)?;
-    let mut failing = Command::new(&binary);
-    failing.args(["serve", "--config"]).arg(scratch.join("missing")).env("RUST_BACKTRACE", "1");
-    ensure!(
-        failing.output()?.status.code() == Some(1),
-        "an error must not capture a backtrace (decision 59)"
-    );
-    let bytes = fs::metadata(&binary)?.len();
+    let content = fs::read(&binary)?;
+    let file = ElfFile64::<Endianness>::parse(&*content)?;
+    let has_section = |name| file.section_by_name(name).is_some();
+    ensure!(has_section(".eh_frame") && has_section(".symtab"), "a panic could not print a backtrace");
     let line = format!(
         "dist: {} is statically linked: {:.1} MB; it starts and accepts connections",
         binary.display(),
-        bytes as f64 / 1e6
+        content.len() as f64 / 1e6
     );
     Ok(Summary { line, passed: 1, failed: 0 })
 }
 
 /// Writes `dist/fencepost` below the build directory, unless it is current. `fencepost.debug` beside it is the same
-/// executable with its symbols, line tables and unwind tables (decision 59).
+/// executable with its line tables (decision 59).
 fn strip(built: &Path) -> Result<PathBuf> {
     let _stripping = workspace::lock("strip")?;
     let directory = workspace::target_dir().join("dist");
@@ -62,10 +59,7 @@ fn strip(built: &Path) -> Result<PathBuf> {
         tools::run(Command::new("objcopy").current_dir(&directory).args(flags).arg(built).arg(output))
     };
     objcopy(&["--compress-debug-sections=zlib"], "fencepost.debug")?;
-    objcopy(
-        &["--strip-all", "--remove-section=.eh_frame*", "--add-gnu-debuglink=fencepost.debug"],
-        "fencepost",
-    )?;
+    objcopy(&["--strip-debug", "--add-gnu-debuglink=fencepost.debug"], "fencepost")?;
     Ok(stripped)
 }
 
@@ -83,23 +77,28 @@ pub fn as_for_tests(binary: &str) -> Result<PathBuf> {
     Ok(workspace::target_dir().join("debug").join(binary))
 }
 
-/// Builds the broker as it is shipped and returns its path, see [`release`].
+/// Builds the broker for tests and benchmarks and returns its path, see [`release`].
 pub fn build() -> Result<PathBuf> {
-    let built = release("fencepost")?;
-    if cfg!(target_os = "linux") && !workspace::is_quick() { strip(&built) } else { Ok(built) }
+    release("fencepost")
+}
+
+/// Builds the broker as it is shipped, which takes much longer, and returns its path.
+pub fn shipped() -> Result<PathBuf> {
+    let built = optimized("dist", "fencepost")?;
+    if cfg!(target_os = "linux") { strip(&built) } else { Ok(built) }
 }
 
 /// Builds the broker, the simulator or `examples/NAME` of the testkit with optimization and returns its path. On Linux it is statically linked.
 /// `cargo xtask ci` has no time for this, and gets the build of the tests.
-///
-/// Both packages are always selected, so that cargo resolves the same features for both and compiles the engine once.
 pub fn release(binary: &str) -> Result<PathBuf> {
-    if workspace::is_quick() {
-        return as_for_tests(binary);
-    }
+    if workspace::is_quick() { as_for_tests(binary) } else { optimized("release", binary) }
+}
+
+/// Both packages are always selected, so that cargo resolves the same features for both and compiles the engine once.
+fn optimized(profile: &str, binary: &str) -> Result<PathBuf> {
     let host = host()?;
     let mut command = workspace::cargo();
-    command.args(["build", "--quiet", "--release", "--locked", "--target", &host]);
+    command.args(["build", "--quiet", "--profile", profile, "--locked", "--target", &host]);
     match binary.strip_prefix("examples/") {
         Some(example) => command.args(["--example", example, "--package", "fencepost-testkit"]),
         None => command.args(["--bin", binary]),
@@ -113,7 +112,7 @@ pub fn release(binary: &str) -> Result<PathBuf> {
         command.status()?.success(),
         "building {binary} failed; its linker needs the static C library (libc.a)"
     );
-    let built = workspace::target_dir().join(&host).join("release").join(binary);
+    let built = workspace::target_dir().join(&host).join(profile).join(binary);
     if linux {
         let content = fs::read(&built).with_context(|| built.display().to_string())?;
         is_whole(&content).with_context(|| built.display().to_string())?;

@@ -30,7 +30,7 @@ pub fn run(options: &Package) -> Result<Summary> {
     let (scratch, output) = (workspace::scratch("package")?, workspace::target_dir().join("dist"));
     let executable = match &options.executable {
         Some(path) => workspace::root().join(path),
-        None => dist::build()?,
+        None => dist::shipped()?,
     };
     // cargo-deb expects this layout. The directory is also the context of the image.
     let staged = scratch.join("release");

@@ -21,6 +21,7 @@ mod entrypoint;
 mod format;
 mod lifecycle;
 mod memory;
+mod panics;
 mod repair;
 mod serve;
 
@@ -39,6 +40,7 @@ const COMMANDS: &[Entry] = &[
 ];
 
 fn main() -> std::process::ExitCode {
+    panics::print_backtraces();
     memory::give_large_buffers_back();
     fencepost_cli::run(COMMANDS, fencepost_server::metrics_page)
 }
