@@ -41,7 +41,7 @@ KINDS = {
     'partition.metadata': ANY + r'partition\.metadata', 'recovery-point-offset-checkpoint': 'recovery-point-offset-checkpoint',
     'replication-offset-checkpoint': 'replication-offset-checkpoint', 'log-start-offset-checkpoint': 'log-start-offset-checkpoint',
     'cleaner-offset-checkpoint': 'cleaner-offset-checkpoint', 'meta.properties': r'meta\.properties',
-    'copy of a checkpoint': r'.*-offset-checkpoint\.tmp',
+    'copy of a checkpoint': r'.*-offset-checkpoint\.tmp', 'journal': r'fencepost\.journal',
     '.kafka_cleanshutdown': r'\.kafka_cleanshutdown', '__consumer_offsets .log': r'__consumer_offsets-\d+/\d+\.log',
     '__transaction_state .log': r'__transaction_state-\d+/\d+\.log', '__cluster_metadata .log': r'__cluster_metadata-0/\d+\.log',
     '__cluster_metadata .checkpoint': r'__cluster_metadata-0/.*\.checkpoint', 'quorum-state': '__cluster_metadata-0/quorum-state',

@@ -25,6 +25,9 @@ pub struct Sim {
     /// Run only this scenario.
     #[arg(long)]
     scenario: Option<String>,
+    /// Run each fresh seed once. The second run only shows that the first can be repeated.
+    #[arg(long)]
+    once: bool,
     /// With --seed: print what happens, line by line.
     #[arg(long)]
     trace: bool,
@@ -32,7 +35,7 @@ pub struct Sim {
 
 impl Default for Sim {
     fn default() -> Self {
-        Sim { seeds: 200, base: 0, seed: None, scenario: None, trace: false }
+        Sim { seeds: 200, base: 0, seed: None, scenario: None, once: false, trace: false }
     }
 }
 
@@ -45,6 +48,9 @@ pub fn run(options: &Sim) -> Result<Summary> {
     };
     if let Some(scenario) = &options.scenario {
         command.args(["--scenario", scenario]);
+    }
+    if options.once {
+        command.arg("--once");
     }
     if options.trace {
         command.arg("--trace");

@@ -157,6 +157,16 @@ impl Broker {
         self.node.replicas.dirty_count() > 0
     }
 
+    /// Whether [`Self::begin_sync`] would find a round now.
+    pub fn can_begin_sync(&self) -> bool {
+        SyncRound::can_begin(&self.node.replicas)
+    }
+
+    /// How many threads can have a round at once.
+    pub fn sync_rounds_max(&self) -> usize {
+        SyncRound::at_once_max(&self.node.replicas)
+    }
+
     /// Runs a whole [`SyncRound`]; `clock` is read after the sync. Returns false if no replica was dirty.
     pub fn sync_next(&self, clock: impl FnOnce() -> Now) -> bool {
         self.begin_sync().map(|round| self.finish_sync(round, clock)).is_some()

@@ -29,6 +29,7 @@ typed_config! {
         high_watermark_checkpoint_interval_ms: i64 = "replica.high.watermark.checkpoint.interval.ms",
         api_versions_max: Vec<String> = "fencepost.api.versions.max",
         durability: Durability = "fencepost.durability",
+        journal_bytes: i64 = "fencepost.journal.bytes",
         metrics_listener: Option<String> = "fencepost.metrics.listener",
         metrics_per_partition: bool = "fencepost.metrics.per.partition",
         admin_listener: Option<String> = "fencepost.admin.listener",

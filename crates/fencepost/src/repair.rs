@@ -18,6 +18,15 @@ fencepost_inspect::view! {
         partitions: Vec<Damaged>,
         /// The transactions that the cuts touch.
         transactions: Vec<Touched>,
+        /// The journals that a crash has left. They are replayed first, except with `--dry-run`.
+        journals: Vec<Journal>,
+    }
+
+    struct Journal {
+        /// Its log directory.
+        directory: String,
+        /// Why only its beginning can be replayed.
+        damage: Option<String>,
     }
 
     struct Damaged {
@@ -89,16 +98,21 @@ impl Program for RepairArguments {
         let hint = "stop the broker, and give this command the same --config, --data and -X as `serve`";
         let settings = read_settings(&self.settings, None, None).map_err(Failure::local)?;
         let only: Vec<_> = self.partitions.into_iter().map(|it| (it.topic, it.partition)).collect();
-        let mut repair = plan_repair(&settings, &only).map_err(|error| Failure::local(error).hint(hint))?;
+        let plan = || plan_repair(&settings, &only).map_err(|error| Failure::local(error).hint(hint));
+        let mut repair = plan()?;
+        let journals = settle_journals(session, &repair)?;
+        if !journals.is_empty() && !session.is_dry_run() {
+            repair.replay_journals().map_err(|error| Failure::local(error).hint(RETRY))?;
+            repair = plan()?;
+        }
         repair.unchecked.iter().for_each(|why| session.warn(format!("not checked: {why}")));
         let repairs = !repair.damaged.is_empty() && !session.is_dry_run();
         if repairs {
             let effects: Vec<String> = repair.damaged.iter().map(effect).collect();
             session.approve(&Plan::dangerous(effects.join(" ")))?;
-            let hint = "nothing is lost; remove the cause and run this command again";
-            run_repair(&mut repair).map_err(|error| Failure::local(error).hint(hint))?;
+            run_repair(&mut repair).map_err(|error| Failure::local(error).hint(RETRY))?;
         }
-        let report = Report::of(&repair, repairs);
+        let report = Report { journals, ..Report::of(&repair, repairs) };
         session.print(&report)?;
         session.flush()?;
         report.explain(session);
@@ -108,6 +122,26 @@ impl Program for RepairArguments {
         Err(Failure::found("some logs could not be checked")
             .hint("`fencepost help storage` explains the repair"))
     }
+}
+
+/// Lists the journals. The replay of a damaged one needs a confirmation.
+fn settle_journals(session: &Session, repair: &Repair) -> Result<Vec<Journal>, Failure> {
+    let mut journals = Vec::new();
+    for (directory, damage) in repair.journals() {
+        if let Some(damage) = damage {
+            let effect = format!(
+                "The journal of {directory} is replayed only in part: {damage}. If the machine has crashed, the last \
+                 acknowledged records may be lost, and a transaction may be torn."
+            );
+            if session.is_dry_run() {
+                session.warn(effect);
+            } else {
+                session.approve(&Plan::dangerous(effect))?;
+            }
+        }
+        journals.push(Journal { directory: directory.to_owned(), damage: damage.map(str::to_owned) });
+    }
+    Ok(journals)
 }
 
 /// What the repair of one log does, for the confirmation.
@@ -151,10 +185,15 @@ impl Report {
             checked: repair.checked,
             partitions: repair.damaged.iter().map(Damaged::of).collect(),
             transactions,
+            journals: Vec::new(),
         }
     }
 
     fn explain(&self, session: &Session) {
+        for Journal { directory, .. } in &self.journals {
+            let verb = if session.is_dry_run() { "would replay" } else { "replayed" };
+            session.note(format!("{verb} the journal of {directory}"));
+        }
         for log in self.partitions.iter().filter(|log| log.unlisted_transactions > 0) {
             session.note(format!(
                 "{}: {} more transactions go entirely",
@@ -176,6 +215,7 @@ impl Report {
     }
 }
 
+const RETRY: &str = "nothing is lost; remove the cause and run this command again";
 const LEFT_OPEN: &str = "left_open";
 
 impl Damaged {

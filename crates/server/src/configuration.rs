@@ -62,7 +62,11 @@ pub fn settings_from(
             .at(&listen)
             .ok_or_else(|| invalid(format!("cannot listen on {listen}: it is not HOST:PORT")))?;
     }
-    let statics = with_directory(statics.with_listeners(&listeners), &log_dirs);
+    let mut statics = with_directory(statics.with_listeners(&listeners), &log_dirs);
+    if storage == Storage::Ephemeral {
+        // In memory, a sync is free.
+        statics = statics.with_value_in_force("fencepost.journal.bytes", "0".to_owned());
+    }
     let path = match &storage {
         Storage::Directory(path) => absolute(path),
         Storage::Ephemeral => "memory".to_owned(),

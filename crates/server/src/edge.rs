@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::Read;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
@@ -15,11 +15,10 @@ use crate::clock::Clock;
 use crate::harness::Hooks;
 use crate::health::{Health, Phase, Pulse};
 use crate::meters::Meters;
+use crate::syncers::Syncers;
 use crate::timer::{Timer, run_timer};
 use crate::workers::{Does, Workers};
 
-/// Number of sync threads. Each syncs a different partition, so that fsyncs overlap.
-const SYNC_THREADS: usize = 2;
 /// Random bytes are read from the system in pieces of this size.
 const RANDOM_POOL_BYTES: usize = 512;
 
@@ -31,19 +30,12 @@ pub(crate) struct RealEdge {
     started: Instant,
     prompt: Timer,
     chores: Timer,
-    sync: Mutex<SyncSignal>,
-    sync_wanted: Condvar,
+    syncers: Syncers,
     workers: Workers,
     random: Mutex<RandomPool>,
     failure: Mutex<Option<String>>,
     failed: Notify,
     state_changed: Notify,
-}
-
-#[derive(Default)]
-struct SyncSignal {
-    wanted: bool,
-    stopping: bool,
 }
 
 struct RandomPool {
@@ -67,8 +59,7 @@ impl RealEdge {
             started: Instant::now(),
             prompt: Timer::default(),
             chores: Timer::default(),
-            sync: Mutex::new(SyncSignal::default()),
-            sync_wanted: Condvar::new(),
+            syncers: Syncers::default(),
             workers: Workers::default(),
             random: Mutex::new(pool),
             failure: Mutex::new(None),
@@ -111,34 +102,6 @@ impl RealEdge {
             Lane::Chores => &self.chores,
         }
     }
-
-    /// [`Broker::sync_next`], unless the harness holds the round back.
-    fn sync_next(&self, broker: &Broker, clock: &Clock) -> bool {
-        let _steady = clock.steady();
-        let Some(round) = broker.begin_sync() else { return false };
-        let round = if let Some(hooks) = &self.hooks { hooks.sync(round) } else { Some(round) };
-        if let Some(round) = round {
-            let (begun, synced) = (Instant::now(), round.run());
-            self.meters.iter().for_each(|meters| meters.sync_times.record_time(begun.elapsed()));
-            broker.end_sync(clock.now(), round, synced);
-        }
-        true
-    }
-
-    fn stop_syncers(&self) {
-        self.sync.lock().expect("no holder of this lock panics").stopping = true;
-        self.sync_wanted.notify_all();
-    }
-
-    /// Waits until a sync is wanted; `false` when the syncers are to stop.
-    fn wait_for_sync(&self) -> bool {
-        let mut signal = self.sync.lock().expect("no holder of this lock panics");
-        while !signal.wanted && !signal.stopping {
-            signal = self.sync_wanted.wait(signal).expect("no holder of this lock panics");
-        }
-        signal.wanted = false;
-        !signal.stopping
-    }
 }
 
 impl Edge for RealEdge {
@@ -151,8 +114,7 @@ impl Edge for RealEdge {
     }
 
     fn sync_needed(&self) {
-        self.sync.lock().expect("no holder of this lock panics").wanted = true;
-        self.sync_wanted.notify_one();
+        self.syncers.wake();
     }
 
     fn work(&self, work: Work) {
@@ -199,6 +161,63 @@ impl Edge for RealEdge {
     }
 }
 
+/// What the sync threads share.
+struct SyncWork {
+    broker: Arc<Broker>,
+    edge: Arc<RealEdge>,
+    clock: Clock,
+}
+
+impl SyncWork {
+    fn keep_thread_free(self: &Arc<Self>) -> std::io::Result<()> {
+        self.edge.syncers.keep_one_free(self.broker.sync_rounds_max(), |number| {
+            let work = Arc::clone(self);
+            spawn(&self.edge, &self.clock, &format!("sync-{number}"), move |edge, _, pulse| {
+                while edge.syncers.wait() {
+                    while pulse.step(|| work.sync_next()) {}
+                }
+            })
+        })
+    }
+
+    /// [`Broker::sync_next`], unless the harness holds the round back.
+    fn sync_next(self: &Arc<Self>) -> bool {
+        let Self { broker, edge, clock } = &**self;
+        let _steady = clock.steady();
+        let Some(round) = broker.begin_sync() else { return false };
+        edge.syncers.occupy(|| {
+            // Without another thread, the next round only waits longer.
+            drop(self.keep_thread_free());
+            if broker.can_begin_sync() {
+                edge.syncers.wake();
+            }
+            let round = if let Some(hooks) = &edge.hooks { hooks.sync(round) } else { Some(round) };
+            if let Some(round) = round {
+                let begun = Instant::now();
+                let synced = round.run();
+                edge.meters.iter().for_each(|meters| meters.sync_times.record_time(begun.elapsed()));
+                broker.end_sync(clock.now(), round, synced);
+            }
+        });
+        true
+    }
+}
+
+fn spawn(
+    edge: &Arc<RealEdge>,
+    clock: &Clock,
+    name: &str,
+    run: impl FnOnce(&RealEdge, &Clock, &Pulse) + Send + 'static,
+) -> std::io::Result<JoinHandle<()>> {
+    let pulse = edge.health.pulses().add(name);
+    let edge = Arc::clone(edge);
+    let clock = clock.clone();
+    std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+        edge.hooks.iter().for_each(|hooks| hooks.thread_started());
+        run(&edge, &clock, &pulse);
+    })
+}
+
 /// The running threads. Dropping this makes them end.
 pub(crate) struct Threads {
     edge: Arc<RealEdge>,
@@ -210,14 +229,8 @@ impl Threads {
     /// Starts the timers, the syncers and the workers.
     pub(crate) fn start(broker: &Arc<Broker>, edge: &Arc<RealEdge>, clock: &Clock) -> std::io::Result<Self> {
         let mut threads = Self { edge: Arc::clone(edge), clock: clock.clone(), running: Vec::new() };
-        for number in 0..SYNC_THREADS {
-            let broker = Arc::clone(broker);
-            threads.spawn(&format!("sync-{number}"), move |edge, clock, pulse| {
-                while edge.wait_for_sync() {
-                    while pulse.step(|| edge.sync_next(&broker, clock)) {}
-                }
-            })?;
-        }
+        Arc::new(SyncWork { broker: Arc::clone(broker), edge: Arc::clone(edge), clock: clock.clone() })
+            .keep_thread_free()?;
         for (lane, name) in [(Lane::Prompt, "timer"), (Lane::Chores, "chores")] {
             let broker = Arc::clone(broker);
             threads.spawn(name, move |edge, clock, pulse| {
@@ -245,24 +258,20 @@ impl Threads {
         name: &str,
         run: impl FnOnce(&RealEdge, &Clock, &Pulse) + Send + 'static,
     ) -> std::io::Result<()> {
-        let (edge, clock, pulse) =
-            (Arc::clone(&self.edge), self.clock.clone(), self.edge.health.pulses().add(name));
-        self.running.push(std::thread::Builder::new().name(name.to_owned()).spawn(move || {
-            edge.hooks.iter().for_each(|hooks| hooks.thread_started());
-            run(&edge, &clock, &pulse);
-        })?);
+        self.running.push(spawn(&self.edge, &self.clock, name, run)?);
         Ok(())
     }
 
     fn signal_stop(&self) {
         Lane::ALL.into_iter().for_each(|lane| self.edge.timer(lane).stop());
-        self.edge.stop_syncers();
+        self.edge.syncers.stop();
         self.edge.workers.stop();
     }
 
     fn join(&mut self) {
         // A thread that panicked has already aborted the process.
         self.running.drain(..).for_each(|thread| drop(thread.join()));
+        self.edge.syncers.join();
     }
 }
 

@@ -46,6 +46,7 @@ mod pending_logins;
 mod repair;
 mod rest;
 mod server;
+mod syncers;
 mod timer;
 mod tls;
 mod traces;

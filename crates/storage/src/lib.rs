@@ -2,7 +2,7 @@
 //! checkpoints, recovery.
 //!
 //! ```text
-//!                     LogDir  .lock  meta.properties  .kafka_cleanshutdown  four offset checkpoints
+//!                     LogDir  .lock  meta.properties  .kafka_cleanshutdown  four offset checkpoints  Journal
 //!                        │ lists, one directory for each partition
 //!                        ▼
 //!  append ─► stage ─► Log ─┬─ Segment  .log .index .timeindex .txnindex      (the last one is active)
@@ -16,15 +16,15 @@
 //!
 //! A [`Log`] corresponds to Kafka's UnifiedLog and has one owner at a time, through the partition's lock. This crate
 //! never sleeps, reads a clock or starts a thread. Reads and successful appends do not sync: that is left to
-//! [`FlushTicket::run`], which needs no lock, and to [`Log::open`] and [`Log::close`]. Only the roll of a
-//! log too young for its checkpoints may sync.
+//! [`FlushTicket::run`], which needs no lock, and to [`Log::open`] and [`Log::close`]. Only a roll may
+//! sync: the journal, or a log too young for its checkpoints.
 //!
 //! Invariants
 //! - L1: the `.log` files are authoritative. Every index, snapshot and leader-epoch file is derived from them, and
 //!   recovery rebuilds the same contents as the live log had.
 //! - L2: an append that fails changes nothing: not the log, not the producer state, not an index.
-//! - L3: an offset is durable only once its file, the directory entries leading to that file, and everything below it
-//!   that recovery would trust are synced. The order is segment, snapshot, recovery point.
+//! - L3: an offset is durable only once its file or its copy in the journal, the directory entries leading to that file, and
+//!   everything below it that recovery would trust are synced. The order is segment, snapshot, recovery point.
 //! - L4: a partition's directory is created with its first batch at the latest, starting with `partition.metadata`. A missing
 //!   directory is an empty log at offset 0.
 //! - L5: a read returns whole batches below its bound, in order, and skips none. An index entry is trusted only after
@@ -47,6 +47,7 @@ mod error;
 mod fetched;
 mod file_name;
 mod index;
+mod journal;
 mod leader_epochs;
 mod log;
 mod log_dir;
@@ -65,6 +66,7 @@ pub use disk::{
 pub use error::{AppendError, FollowError, ReadError, Shortage, StorageError};
 pub use fetched::{BatchFault, FetchedBatches};
 pub use file_name::{PartitionDirKind, is_topic_name};
+pub use journal::{Journal, JournalReplay};
 pub use log::{
     AppendOutcome, Appended, Counted, Cut, FlushScope, FlushTicket, FoundTimestamp, FutureLog, FuturePiece,
     Inspection, Log, LogFault, LogPosition, LogRecords, MarkerAppend, ReadSlice, Recovery, RecoveryReport,

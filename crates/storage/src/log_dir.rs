@@ -1,9 +1,11 @@
 //! A log directory: its owner, its partitions and their checkpoints.
 
+mod journal;
+mod offsets;
 mod salvage;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use fencepost_types::{Now, Offset, TopicPartition, Uuid};
 
@@ -15,11 +17,14 @@ use crate::disk::{
 };
 use crate::error::StorageError;
 use crate::file_name::{PartitionDirKind, retired_dir};
+use crate::journal::Journal;
 use crate::log::{CleanerEntries, Log, METADATA_FILE, Recovery};
 use crate::text_file::{
     MetaProperties, TEXT_FILE_BYTES_MAX, format_clean_shutdown, format_offsets, parse_clean_shutdown,
     parse_offsets, parse_partition_metadata,
 };
+
+pub use offsets::LogOffsets;
 
 const META_PROPERTIES: &str = "meta.properties";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
@@ -64,60 +69,6 @@ pub struct PartitionDir {
     pub topic_id: Option<Uuid>,
 }
 
-/// The offsets of many logs, to be written to the checkpoints.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LogOffsets {
-    recovery_points: BTreeMap<TopicPartition, Offset>,
-    log_starts: BTreeMap<TopicPartition, Offset>,
-    high_watermarks: BTreeMap<TopicPartition, Offset>,
-    cleaner_checkpoints: BTreeMap<TopicPartition, Offset>,
-}
-
-impl LogOffsets {
-    /// Adds one log's offsets.
-    pub fn add(&mut self, log: &Log) {
-        if !log.has_directory() {
-            return;
-        }
-        let (partition, limit) = (log.partition(), log.checkpoint_limit());
-        self.recovery_points.insert(partition.clone(), log.recovery_point().min(limit));
-        self.high_watermarks.insert(partition.clone(), log.high_watermark().min(limit));
-        if let Some(clean_end) = log.cleaner_entry() {
-            self.cleaner_checkpoints.insert(partition.clone(), clean_end.min(limit));
-        }
-        // The first segment implies the log start only once a power loss cannot bring back removed segments.
-        let begins_there = log.log_start_offset() == log.first_segment_base() && log.is_retirement_durable();
-        // After a power loss, a start beyond the end of the log would look like damage.
-        let start = log.log_start_offset().min(log.durable_end()).min(limit);
-        if !begins_there && start > Offset(0) {
-            self.log_starts.insert(partition.clone(), start);
-        }
-    }
-
-    /// Whether this log was added, and has a directory.
-    pub fn has(&self, partition: &TopicPartition) -> bool {
-        self.recovery_points.contains_key(partition)
-    }
-
-    fn of_mut(&mut self, checkpoint: Checkpoint) -> &mut BTreeMap<TopicPartition, Offset> {
-        match checkpoint {
-            Checkpoint::RecoveryPoint => &mut self.recovery_points,
-            Checkpoint::LogStart => &mut self.log_starts,
-            Checkpoint::HighWatermark => &mut self.high_watermarks,
-            Checkpoint::Cleaner => &mut self.cleaner_checkpoints,
-        }
-    }
-
-    fn of(&self, checkpoint: Checkpoint) -> &BTreeMap<TopicPartition, Offset> {
-        match checkpoint {
-            Checkpoint::RecoveryPoint => &self.recovery_points,
-            Checkpoint::LogStart => &self.log_starts,
-            Checkpoint::HighWatermark => &self.high_watermarks,
-            Checkpoint::Cleaner => &self.cleaner_checkpoints,
-        }
-    }
-}
-
 /// An open log directory: locked, and known to be ours. The disk's root is the directory.
 #[derive(Debug)]
 pub struct LogDir {
@@ -136,6 +87,7 @@ pub struct LogDir {
     /// Serializes checkpoint writes. Concurrent writers would share a temporary file, and one could restore an entry
     /// that the other removed.
     turn: Mutex<()>,
+    journal: OnceLock<Arc<Journal>>,
     _lock: Box<dyn DiskLock>,
 }
 
@@ -181,6 +133,7 @@ impl LogDir {
             unreadable: Vec::new(),
             restored: Vec::new(),
             turn: Mutex::new(()),
+            journal: OnceLock::new(),
             _lock: lock,
         };
         log_dir.read_checkpoints()?;
@@ -188,9 +141,10 @@ impl LogDir {
         Ok(log_dir)
     }
 
-    /// Claims the directory before any log is opened. Removes the clean-shutdown file (storage-formats trap 19) and
-    /// unlinks deleted partitions.
+    /// Claims the directory before any log is opened. Replays the journal, removes the clean-shutdown file
+    /// (storage-formats trap 19) and unlinks deleted partitions.
     pub fn take_over(&self) -> Result<(), StorageError> {
+        self.replay_journal()?;
         self.write_meta()?;
         for (file, text) in &self.restored {
             checkpoint_copy::restore(&*self.disk, file, text)?;
@@ -331,6 +285,7 @@ impl LogDir {
         let mut log = Log::open(self.disk.clone(), partition, topic_id, config, recovery, now)?;
         log.cleaner_entries = self.cleaner_entries.clone();
         log.update_high_watermark(recovery.high_watermark);
+        self.share_journal(&mut log);
         Ok(log)
     }
 

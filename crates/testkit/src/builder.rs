@@ -61,7 +61,7 @@ impl TestBroker {
 }
 
 impl Builder {
-    /// Sets a key of `server.properties`. `log.dirs` has no effect; see [`Self::data`].
+    /// Sets a key of `server.properties`. `log.dirs` (see [`Self::data`]) and `fencepost.journal.bytes` have no effect.
     pub fn set(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.seed.settings.insert(key.into(), value.into());
         self
@@ -164,6 +164,8 @@ impl Builder {
 
     fn settings(&self) -> Result<Settings, Error> {
         let mut settings = self.seed.settings.clone();
+        // A paused coordinator's syncs are held back, and a journal would make them everybody's.
+        settings.insert("fencepost.journal.bytes".to_owned(), "0".to_owned());
         let mut default = |key: &str, value: &str| {
             settings.entry(key.to_owned()).or_insert_with(|| value.to_owned());
         };

@@ -75,6 +75,12 @@ impl World {
         Self::on(&TestDisk::default(), settings)
     }
 
+    /// [`Self::with`] a sync for each log, as in a cluster. The steps of a transaction then wait for each other, and a kill keeps
+    /// all that was written.
+    pub fn without_journal(settings: &[(&str, &str)]) -> Rc<Self> {
+        Self::with(&[settings, &[("fencepost.journal.bytes", "0")]].concat())
+    }
+
     /// [`Self::with`] on a copy of a disk.
     pub fn on(disk: &TestDisk, settings: &[(&str, &str)]) -> Rc<Self> {
         Self::with_durability(Durability::Fsync, disk, settings)

@@ -23,6 +23,9 @@ struct Options {
     /// Run only this scenario.
     #[arg(long)]
     scenario: Option<String>,
+    /// Run each fresh seed once. The second run only shows that the first can be repeated.
+    #[arg(long)]
+    once: bool,
     /// With --seed: print what happens, line by line, and what the engine logs.
     #[arg(long)]
     trace: bool,
@@ -59,7 +62,8 @@ fn run(options: &Options) -> Result<ExitCode, String> {
         return Ok(summarise());
     }
     let seeds = options.base..options.base + options.seeds;
-    println!("fresh seeds {} to {}, each twice", seeds.start, seeds.end.saturating_sub(1));
+    let times = if options.once { "once" } else { "twice" };
+    println!("fresh seeds {} to {}, each {times}", seeds.start, seeds.end.saturating_sub(1));
     let step = |scenario: Scenario| if options.scenario.is_some() { 1 } else { scenario.seed_step() };
     let fresh = scenarios
         .iter()
@@ -68,7 +72,7 @@ fn run(options: &Options) -> Result<ExitCode, String> {
     let runs: Vec<Run> =
         fresh.chain(saved.into_iter().filter(|run| scenarios.contains(&run.scenario))).collect();
     RUNS.store(runs.len(), Ordering::Relaxed);
-    play_all(&runs);
+    play_all(&runs, if options.once { Run::passes_once } else { Run::passes });
     Ok(summarise())
 }
 
@@ -87,11 +91,11 @@ fn play_one(run: Run, trace: bool) {
 
 /// Executes the runs in parallel. Each one is single-threaded.
 #[expect(clippy::disallowed_methods, reason = "the threads are outside the simulation")]
-fn play_all(runs: &[Run]) {
+fn play_all(runs: &[Run], passes: fn(Run) -> bool) {
     let next = AtomicUsize::new(0);
     let work = || {
         while let Some(run) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
-            if run.passes() {
+            if passes(*run) {
                 PASSED.fetch_add(1, Ordering::Relaxed);
             }
         }

@@ -48,6 +48,11 @@ impl Run {
     pub fn passes(self) -> bool {
         catch_unwind(AssertUnwindSafe(|| self.play_twice())).is_ok()
     }
+
+    /// [`Self::passes`] without the second run.
+    pub fn passes_once(self) -> bool {
+        catch_unwind(AssertUnwindSafe(|| self.play(false))).is_ok()
+    }
 }
 
 /// This thread's current run.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use fencepost_engine::{Cx, Directory, ProducerBudget, Replicas};
 use fencepost_metadata::Image;
 use fencepost_storage::{
-    Checkpoint, Disk, DiskErrorKind, DiskResult, LogDir, LogOffsets, MetaProperties, StorageError,
+    Checkpoint, Disk, DiskErrorKind, DiskResult, JournalReplay, LogDir, LogOffsets, MetaProperties,
+    StorageError,
 };
 use fencepost_types::{BrokerId, TopicPartition, Uuid};
 
@@ -145,6 +146,7 @@ pub(crate) fn take_over(cx: &mut Cx, replicas: &Replicas) -> Result<(), StorageE
             };
             tracing::warn!(file, directory, "a checkpoint cannot be read and counts as missing: {lost}");
         }
+        log_dir.replay_journal()?.iter().for_each(|replay| report_replay(directory, replay));
         log_dir.take_over()?;
         for file in log_dir.restored_files() {
             tracing::warn!(
@@ -154,6 +156,28 @@ pub(crate) fn take_over(cx: &mut Cx, replicas: &Replicas) -> Result<(), StorageE
             );
         }
         Ok(())
+    })
+}
+
+/// Logs what the replay of a journal has done.
+pub(crate) fn report_replay(directory: &str, replay: &JournalReplay) {
+    tracing::info!(directory, restored_bytes = replay.restored_bytes, "replayed the journal");
+    for (file, bytes) in &replay.cuts {
+        tracing::warn!(directory, file, bytes, "truncated the end of a log, which was never acknowledged");
+    }
+    for (file, reason) in &replay.skipped {
+        tracing::warn!(
+            directory,
+            file,
+            "a segment differs from the journal and is left as it is, because {reason}; acknowledged records may be missing"
+        );
+    }
+}
+
+/// Gives each directory of replicas a journal of `bytes`.
+pub(crate) fn start_journals(cx: &mut Cx, replicas: &Replicas, bytes: u64) -> Result<(), StorageError> {
+    replicas.in_each_directory(cx, &mut |_, directory| {
+        if directory.position.is_some() { directory.log_dir.start_journal(bytes) } else { Ok(()) }
     })
 }
 

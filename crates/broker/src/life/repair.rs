@@ -8,14 +8,14 @@ use fencepost_coordinator::Record;
 use fencepost_metadata::Image;
 use fencepost_records::Batch;
 use fencepost_storage::{
-    ExpectedLog, LogConfig, LogDir, Losses, Salvage, StorageError, for_each_intact_batch,
+    ExpectedLog, JournalReplay, LogConfig, LogDir, Losses, Salvage, StorageError, for_each_intact_batch,
 };
 use fencepost_transaction::TransactionRecord;
 use fencepost_types::{Now, ProducerId, TopicPartition};
 
 use crate::cluster::metadata_log::{CheckedLog, format};
 use crate::cluster::observer::last_image;
-use crate::directories::startup::{Disks, LogDisk};
+use crate::directories::startup::{Disks, LogDisk, report_replay};
 use crate::settings::{BrokerSettings, log_config};
 use crate::start_error::StartError;
 
@@ -50,6 +50,8 @@ struct Directory {
     path: String,
     log_dir: LogDir,
     partitions: BTreeSet<TopicPartition>,
+    /// What a crash has left in its journal.
+    journal: Option<JournalReplay>,
 }
 
 impl DamagedLog {
@@ -90,6 +92,11 @@ impl Repair {
         };
         let mut repair = Self::lock(disks, settings, first, random)?;
         let has_every_directory = repair.unchecked.is_empty();
+        for Directory { path, .. } in repair.directories.iter().filter(|it| it.awaits_replay()) {
+            repair.unchecked.push(format!(
+                "{path}: its journal has records that its logs lack, and must be replayed first"
+            ));
+        }
         let mut names: BTreeSet<TopicPartition> = only.iter().cloned().collect();
         if only.is_empty() {
             for Directory { log_dir, partitions, .. } in &repair.directories {
@@ -106,6 +113,29 @@ impl Repair {
         }
         repair.find_transactional_ids();
         Ok(repair)
+    }
+
+    /// The directories in which a crash has left a journal, each with that journal's damage, if it has any.
+    pub fn journals(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
+        self.directories
+            .iter()
+            .filter_map(|it| Some((it.path.as_str(), it.journal.as_ref()?.damage.as_deref())))
+    }
+
+    /// Replays those journals as far as they are intact, which leaves only Kafka's files. The logs need a new plan afterwards.
+    ///
+    /// Errors: as for [`Self::run`].
+    pub fn replay_journals(self) -> Result<(), StartError> {
+        for Directory { path, log_dir, journal, .. } in self.directories {
+            let Some(mut journal) = journal else { continue };
+            let failed = |error: StorageError| StartError::Directory {
+                path: path.clone(),
+                problem: error.to_string(),
+            };
+            log_dir.replay(&mut journal).map_err(failed)?;
+            report_replay(&path, &journal);
+        }
+        Ok(())
     }
 
     /// Repairs the damaged logs. Their directories lose the clean-shutdown file, so that in a cluster this broker does not
@@ -177,6 +207,9 @@ impl Repair {
             }
             (None, _) => self.directories.iter().find(|it| it.log_dir.remembers_data(&name)),
         };
+        if home.is_some_and(Directory::awaits_replay) {
+            return;
+        }
         let mut reverted_ids = BTreeSet::new();
         let mut visit_cut = |batch: &Batch| {
             if &*name.topic == TRANSACTION_STATE_TOPIC {
@@ -225,7 +258,13 @@ impl Repair {
 impl Directory {
     fn new(path: &str, log_dir: LogDir) -> Result<Self, StorageError> {
         let partitions = log_dir.partitions()?.into_iter().map(|found| found.partition).collect();
-        Ok(Self { path: path.to_owned(), log_dir, partitions })
+        let journal = log_dir.plan_replay()?;
+        Ok(Self { path: path.to_owned(), log_dir, partitions, journal })
+    }
+
+    /// Whether its segments lack acknowledged records until the journal is replayed.
+    fn awaits_replay(&self) -> bool {
+        self.journal.as_ref().is_some_and(|journal| journal.restored_bytes > 0)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fencepost_config::{BrokerConfig, ConfigView, check_dynamic_broker_configs};
+use fencepost_config::{BrokerConfig, ConfigView, Durability, check_dynamic_broker_configs};
 use fencepost_engine::{Cx, Edge, Kernel, ProducerBudget};
 use fencepost_peers::{Network, NoNetwork, RemoteController};
 use fencepost_storage::Disk;
@@ -112,6 +112,10 @@ impl Broker {
         }
         kernel.enter(clock(), |cx| startup::take_over(cx, replicas))?;
         let (is_suspect, is_broker) = (checked.is_suspect(), !settings.is_controller_only);
+        let journal_bytes = cluster.config().journal_bytes.unsigned_abs();
+        if is_broker && settings.durability == Durability::Fsync && journal_bytes > 0 {
+            kernel.enter(clock(), |cx| startup::start_journals(cx, replicas, journal_bytes))?;
+        }
         let log = Arc::new(MetadataLog::open(cluster, replicas, publisher, checked, clock())?);
         let controller = ControllerSite::Embedded(Arc::clone(&log.controller));
         let broker = kernel.enter(clock(), |cx| Self::wire(cx, parts, controller, log.clone()));

@@ -5,6 +5,8 @@
 //!                            ▲─────────────────── retry ───────────┘
 //! ```
 //!
+//! Where a journal keeps the order of the logs, no step waits for the one before it to be durable, and all share one sync.
+//!
 //! Markers are owed by the shard's state, not by the request. After a load, every decided transaction owes all its markers
 //! again, so a restart loses none. A marker always travels as a WriteTxnMarkers request. A leader in this process gets it
 //! unencoded, through the same function as one from the wire.
@@ -30,7 +32,7 @@ use fencepost_types::{
 use super::asks::MarkerReport;
 use super::marker_origin::{BeforeMarker, MarkerOrigin};
 use super::unfinished_markers::UnfinishedMarkers;
-use super::{TransactionCell, TransactionHost};
+use super::{TransactionCell, TransactionHost, precedes_all};
 use crate::groups::GroupCoordinator;
 use crate::probe::ProbeSlot;
 
@@ -41,7 +43,7 @@ pub(super) const RETRY_MS_MAX: i64 = 1_000;
 /// The same if a leader is waiting for a follower. The markers are due as soon as that returns or leaves the ISR.
 const TIMED_OUT_RETRY_MS_MAX: i64 = 50;
 
-/// Markers go out once their decision is durable. Parked requests resume as soon as the completion is in the log, because
+/// Markers go out once their decision is durable, or cannot be lost without them. Parked requests resume as soon as the completion is in the log, because
 /// whatever they write comes after it.
 pub(super) fn after_replay(
     cx: &mut Cx,
@@ -68,12 +70,17 @@ pub(super) fn after_replay(
     if decided.is_empty() {
         return None;
     }
+    let is_ordered = precedes_all(cell, decided.iter().flat_map(|owed| &owed.partitions));
     let cell = Arc::clone(cell);
     let send_markers = move |cx: &mut Cx| {
         for owed in decided {
             MarkerRound::send(cx, &cell, owed, RETRY_MS_MIN);
         }
     };
+    if is_ordered {
+        cx.push(send_markers);
+        return None;
+    }
     Some(Box::new(send_markers))
 }
 
@@ -276,6 +283,7 @@ impl MarkerPeers for LocalMarkers {
             let end = self.ending(&name, marker, codes, slot);
             match self.append(cx, &name, marker, origin, None) {
                 Err(code) => end(cx, Err(code)),
+                Ok((replica, ..)) if self.precedes_completion(&replica, origin) => end(cx, Ok(())),
                 Ok((replica, tenure, offset)) => {
                     replica.wait_within(cx, offset.next(), tenure, timeout_ms, end)
                 }
@@ -332,6 +340,12 @@ impl LocalMarkers {
                 }
             }
         }
+    }
+
+    /// Whether the coordinator may complete the transaction before its marker in `replica` is durable.
+    fn precedes_completion(&self, replica: &Replica, origin: &MarkerOrigin) -> bool {
+        let name = origin.coordinator_log.as_ref().filter(|_| replica.has_journal());
+        name.and_then(|name| self.replicas.get(name)).is_some_and(|log| replica.precedes(&log))
     }
 
     /// What puts the result of one marker into its slot.

@@ -34,7 +34,7 @@ use fencepost_storage::StorageError;
 use fencepost_transaction::{
     Refusal, Reply, Request, ShardConfig, TransactionRecord, TransactionShard, TransactionState, append_code,
 };
-use fencepost_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence};
+use fencepost_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
@@ -102,6 +102,15 @@ impl TransactionHost {
             initial_producer_epoch: ProducerEpoch(config.test_initial_producer_epoch),
         }
     }
+}
+
+/// Whether the log of `cell` [precedes](fencepost_engine::Replica::precedes) each of `partitions`.
+fn precedes_all<'a>(
+    cell: &TransactionCell,
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+) -> bool {
+    let follows = |name| cell.host.replicas.get(name).is_some_and(|replica| cell.replica.precedes(&replica));
+    cell.replica.has_journal() && partitions.into_iter().all(follows)
 }
 
 /// The shard of a transactional id that a request names. Errors: `INVALID_REQUEST` if it is empty; or the shard is not here.
@@ -182,6 +191,13 @@ impl ShardHost for TransactionHost {
             // is verified for a transaction which a successor has ended would hang.
             Ok(reply) => matches!(reply, Reply::Ended { .. } | Reply::PartitionsVerified(_)),
         }
+    }
+
+    /// A partition leader in this process adds a partition in order to append to it, and responds only when that is durable.
+    fn replies_early(cell: &TransactionCell, request: &Request, asker: Option<&Asker>) -> bool {
+        let Request::AddPartitions(add) = request else { return false };
+        let appends = |api| api == ApiKey::Produce.name() || api == ApiKey::TxnOffsetCommit.name();
+        asker.is_some_and(|asker| appends(asker.request.api)) && precedes_all(cell, &add.partitions)
     }
 
     fn describe_load(shard: &TransactionShard, event: Event) -> Event {

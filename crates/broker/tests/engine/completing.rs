@@ -11,7 +11,7 @@ use fencepost_types::ErrorCode;
 const PARKED_MS_MAX: i64 = 1_000;
 
 fn completing_world() -> (std::rc::Rc<World>, Producer) {
-    let world = World::new();
+    let world = World::without_journal(&[]);
     world.create_topic("t", 2);
     let producer = Producer::start(world.client(), "x");
     producer.produce(12, "t", 0, &["a"]);
@@ -115,7 +115,7 @@ fn parking_is_bounded() {
 /// row.
 #[test]
 fn parking_is_bounded_over_several_transactions() {
-    let world = World::new();
+    let world = World::without_journal(&[]);
     world.create_topic("t", 1);
     let producer = Producer::start(world.client(), "x");
     producer.add_partition("t", 0);

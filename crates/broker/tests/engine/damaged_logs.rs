@@ -11,7 +11,7 @@ use fencepost_protocol::messages::{
 use fencepost_types::ErrorCode;
 
 fn world() -> Rc<World> {
-    let world = World::new();
+    let world = World::without_journal(&[]);
     for topic in ["t", "u"] {
         world.create_topic(topic, 1);
         for _ in 0..3 {

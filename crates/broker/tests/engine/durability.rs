@@ -69,11 +69,11 @@ fn a_round_is_shared() {
 }
 
 /// No client waits for the Complete record, so it shares the next transaction's first sync or is synced
-/// shortly afterwards. A transaction therefore needs four sync rounds: the added partition, the batch, the
+/// shortly afterwards. Without a journal, a transaction needs four sync rounds: the added partition, the batch, the
 /// decision and the marker.
 #[test]
 fn the_completion_shares_the_next_sync() {
-    let world = World::new();
+    let world = World::without_journal(&[]);
     world.create_topic("t", 1);
     let producer = Producer::start(world.client(), "x");
     let wanted = || world.edge.syncs_wanted();
@@ -303,7 +303,7 @@ fn a_marker_that_cannot_be_written_is_tried_again() {
 /// A failed append of the Complete record is retried until it succeeds.
 #[test]
 fn a_completion_that_cannot_be_written_is_tried_again() {
-    let world = World::new();
+    let world = World::without_journal(&[]);
     world.create_topic("t", 1);
     let producer = Producer::start(world.client(), "x");
     producer.produce(12, "t", 0, &["a"]);

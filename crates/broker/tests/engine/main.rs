@@ -18,6 +18,7 @@ mod fetch_waits;
 mod group_offsets;
 mod groups;
 mod heavy_work;
+mod journal;
 mod key_effects;
 mod lag;
 mod log_starts;

@@ -11,7 +11,7 @@ use fencepost_types::ErrorCode;
 
 /// A transaction of two partitions under either version, not ended yet.
 fn open_transaction(end_version: i16) -> (std::rc::Rc<World>, Producer) {
-    let world = World::new();
+    let world = World::without_journal(&[]);
     world.create_topic("t", 2);
     let producer = Producer::start(world.client(), "x");
     let produce_version = if end_version >= 5 { 12 } else { 11 };

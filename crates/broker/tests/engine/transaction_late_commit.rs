@@ -21,7 +21,7 @@ enum Abort {
 
 /// A transaction whose abort is decided but not durable yet.
 fn aborted(abort: Abort, initial_epoch: &str, is_version_2: bool) -> (Rc<World>, Producer) {
-    let world = World::with(&[("fencepost.test.initial.producer.epoch", initial_epoch)]);
+    let world = World::without_journal(&[("fencepost.test.initial.producer.epoch", initial_epoch)]);
     world.create_topic("t", 2);
     let producer = Producer::start(world.client(), "x");
     for partition in 0..2 {

@@ -30,7 +30,7 @@ impl End {
 }
 
 fn world_at_the_last_epoch() -> Rc<World> {
-    let world = World::with(&[("fencepost.test.initial.producer.epoch", "32766")]);
+    let world = World::without_journal(&[("fencepost.test.initial.producer.epoch", "32766")]);
     world.create_topic("t", 2);
     world
 }

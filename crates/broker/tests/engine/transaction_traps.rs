@@ -59,7 +59,7 @@ fn every_load_has_a_newer_epoch_and_is_never_undone() {
 /// Covers: coordinator trap 26
 #[test]
 fn a_load_gets_past_control_and_empty_batches() {
-    let world = World::new();
+    let world = World::without_journal(&[]);
     world.create_topic("t", 1);
     let mut producer = Producer::start(world.client(), "x");
     producer.produce(12, "t", 0, &["a"]);

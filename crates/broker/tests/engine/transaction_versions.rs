@@ -8,7 +8,7 @@ use fencepost_protocol::messages::InitProducerIdRequest;
 use fencepost_types::ErrorCode;
 
 fn world_at(level: i16) -> Rc<World> {
-    let world = World::new();
+    let world = World::without_journal(&[]);
     world.create_topic("t", 2);
     world.set_transaction_version(level);
     world

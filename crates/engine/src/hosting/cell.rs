@@ -225,7 +225,10 @@ where
         soft.into_iter().for_each(|change| state.shard.absorb(cx.now, change));
         check_in_debug(&state.shard);
         let unpark = |(token, reply)| Some((state.parked.remove(&token)?, reply));
-        let replies: Vec<_> = replies.into_iter().filter_map(unpark).collect();
+        let mut replies: Vec<_> = replies.into_iter().filter_map(unpark).collect();
+        if H::replies_early(self, request, append.asker.as_ref()) {
+            replies.drain(..).for_each(|(on_reply, reply)| cx.push(move |cx| on_reply(cx, Ok(reply))));
+        }
         if on_acknowledged.is_some() || !replies.is_empty() {
             // A record that the followers acknowledge confirms the leadership by itself.
             let confirms = records.is_empty() && replies.iter().any(|(_, reply)| H::is_final(Ok(reply)));

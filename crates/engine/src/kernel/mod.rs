@@ -10,6 +10,7 @@ pub(crate) mod log_limit;
 pub(crate) mod outage;
 mod turns;
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -46,9 +47,19 @@ pub struct Cx<'k> {
     tasks: VecDeque<Task>,
     /// Who pays for this thread's time, and since which reading of the stopwatch.
     payer: Option<(Arc<dyn Payer>, Nanos)>,
+    needs_sync: Cell<bool>,
 }
 
-impl Cx<'_> {
+impl<'k> Cx<'k> {
+    fn new(kernel: &'k Arc<Kernel>, now: Now) -> Self {
+        Self { now, kernel, tasks: VecDeque::new(), payer: None, needs_sync: Cell::new(false) }
+    }
+
+    /// Asks the edge for a sync when this entry ends, so that all its appends share that sync.
+    pub(crate) fn sync_afterwards(&self) {
+        self.needs_sync.set(true);
+    }
+
     /// Bills the rest of this entry, and the work that it hands to worker threads, to `payer`. The previous payer pays up to
     /// here and is returned. The stopwatch is read only if the payer changes.
     pub fn bill(&mut self, payer: Option<Arc<dyn Payer>>) -> Option<Arc<dyn Payer>> {
@@ -166,12 +177,15 @@ impl Kernel {
 
     /// The only way into the engine: runs `act`, then every task that it wakes, directly or not.
     pub fn enter<T>(self: &Arc<Self>, now: Now, act: impl FnOnce(&mut Cx) -> T) -> T {
-        let mut cx = Cx { now, kernel: self, tasks: VecDeque::new(), payer: None };
+        let mut cx = Cx::new(self, now);
         let result = act(&mut cx);
         while let Some(task) = cx.tasks.pop_front() {
             task(&mut cx);
         }
         cx.bill(None);
+        if cx.needs_sync.get() {
+            self.edge.sync_needed();
+        }
         result
     }
 
@@ -179,7 +193,7 @@ impl Kernel {
     /// sending a response, as the end of the process would.
     pub fn dismantle(self: &Arc<Self>, act: impl FnOnce(&mut Cx)) {
         let now = Now { wall: Millis::NONE, mono: Nanos(0) };
-        act(&mut Cx { now, kernel: self, tasks: VecDeque::new(), payer: None });
+        act(&mut Cx::new(self, now));
     }
 
     /// Runs `task` in `lane` at `at`, unless it is cancelled first.

@@ -116,6 +116,7 @@ impl Replicas {
             closed.unwrap_or(Ok(()))?;
         }
         let offsets = self.complete(directory, offsets)?;
+        directory.log_dir.close_journal()?;
         directory.log_dir.write_checkpoints(&Checkpoint::ALL, || Ok(offsets))
     }
 

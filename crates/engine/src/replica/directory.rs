@@ -7,6 +7,7 @@ use fencepost_storage::{DirEntry, FutureLog, LogDir, StorageError};
 use fencepost_types::{Nanos, TopicPartition, Uuid};
 
 use super::space::Space;
+use super::sync_round::SyncQueue;
 use crate::kernel::Cx;
 use crate::kernel::lock::Lock;
 
@@ -21,6 +22,7 @@ pub struct Directory {
     pub(super) has_failed: AtomicBool,
     is_cordoned: AtomicBool,
     space: Space,
+    pub(super) syncs: SyncQueue,
     pub(super) replica_count: AtomicUsize,
     /// Its entries, kept while replicas are being looked for.
     pub(super) listing: Lock<Option<Arc<[DirEntry]>>>,
@@ -87,6 +89,7 @@ impl Directory {
             position,
             space: Space::new(Arc::clone(log_dir.disk())),
             log_dir: Arc::new(log_dir),
+            syncs: SyncQueue::default(),
             has_failed: AtomicBool::new(false),
             is_cordoned: AtomicBool::new(false),
             replica_count: AtomicUsize::new(0),

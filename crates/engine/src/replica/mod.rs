@@ -6,8 +6,7 @@
 //!    └────► followers fetch ─► their next fetch acknowledges ─────┘
 //! ```
 //!
-//! One lock covers stage, append and replay. A replica is in the sync queue at most once, and all appends that arrive
-//! during a round share the next one (group commit).
+//! One lock covers stage, append and replay.
 
 mod availability;
 mod checkpoints;
@@ -31,6 +30,8 @@ pub(crate) mod role;
 pub(crate) mod scan;
 pub(crate) mod set;
 pub(crate) mod space;
+mod sync;
+pub(crate) mod sync_round;
 pub(crate) mod traffic;
 pub(crate) mod waits;
 pub(crate) mod writers;
@@ -41,17 +42,14 @@ use std::sync::Arc;
 use fencepost_events::Asker;
 use fencepost_partition::VerificationGuard;
 use fencepost_records::{Batch, BatchHeader, ValidatedBatch};
-use fencepost_storage::{
-    AppendError, AppendOutcome, FlushScope, FlushTicket, Log, LogConfig, Shortage, StorageError,
-};
+use fencepost_storage::{AppendError, AppendOutcome, Log, LogConfig, Shortage};
 use fencepost_types::{
     ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition, Uuid,
 };
 
 use crate::kernel::Cx;
-use crate::kernel::deadlines::Lane;
 use crate::kernel::lock::Lock;
-use config::{HighWatermarkRule, ReplicaConfig};
+use config::ReplicaConfig;
 use fetch_wait::FetchWatches;
 use following::Following;
 use leading::Leading;
@@ -59,14 +57,10 @@ use open_txns::OpenTxns;
 use producer_budget::ProducerCount;
 use role::{Role, Tenure};
 use set::Replicas;
+use sync::SyncState;
 use traffic::{Flow, Traffic};
 use waits::Waits;
 use writers::LastWrite;
-
-/// Longest an append that no request waits for may stay unsynced.
-const UNHURRIED_SYNC_MS: i64 = 5;
-/// Delay before a sync that lacked a file handle is retried.
-const SYNC_RETRY_MS: i64 = 50;
 
 /// This broker's copy of one partition: its log, its role, and the requests that wait for it.
 pub struct Replica {
@@ -102,29 +96,6 @@ pub struct ReplicaState {
     is_short: bool,
     /// A log start offset that survives any restart.
     checkpointed_log_start: Offset,
-}
-
-#[derive(Default)]
-struct SyncState {
-    phase: SyncPhase,
-    /// Whether there are unsynced appends that no queued round covers.
-    is_owed: bool,
-    /// Whether a deadline will queue the owed round.
-    has_deadline: bool,
-    /// Whether `flush.messages` or `flush.ms` requires the next round to sync the active segment too.
-    is_flush_due: bool,
-    /// Whether retention continues after the next round.
-    is_retention_waiting: bool,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum SyncPhase {
-    #[default]
-    Idle,
-    Queued,
-    Running,
-    /// A round is running, and there have been appends since it began.
-    RunningAndDirty,
 }
 
 /// Who appends.
@@ -348,141 +319,6 @@ impl Replica {
         }
         if shortage == Shortage::Space {
             self.note_full_as_leader(cx);
-        }
-    }
-
-    /// Applies the [`HighWatermarkRule`] to a log that has grown.
-    fn acknowledge_or_queue(self: &Arc<Self>, cx: &mut Cx, state: &mut ReplicaState, is_unhurried: bool) {
-        match state.config.high_watermark_rule {
-            HighWatermarkRule::OwnDisk if is_unhurried => self.queue_after(cx, state, UNHURRIED_SYNC_MS),
-            HighWatermarkRule::OwnDisk => self.queue(cx, state),
-            HighWatermarkRule::PageCache { flush_messages, flush_ms } => {
-                let end = state.log.log_end_offset();
-                if end.0.saturating_sub(state.log.durable_end().0) >= flush_messages {
-                    state.sync.is_flush_due = true;
-                    return self.queue(cx, state);
-                }
-                self.advance_own_end(cx, state, end);
-                if flush_ms < i64::MAX {
-                    state.sync.is_flush_due = true;
-                    self.queue_after(cx, state, flush_ms);
-                }
-            }
-        }
-    }
-
-    /// Queues a sync, whether or not a request waits for it.
-    pub fn queue_sync(self: &Arc<Self>, cx: &Cx) {
-        self.visit(|state| self.queue(cx, state));
-    }
-
-    /// Queues the sync that an unhurried append has deferred, if there is one.
-    pub(crate) fn queue_owed_sync(self: &Arc<Self>, cx: &Cx) {
-        self.visit(|state| {
-            if state.sync.is_owed {
-                self.queue(cx, state);
-            }
-        });
-    }
-
-    /// Leaves the appends to the next round, and makes sure that one is queued within `delay_ms`.
-    fn queue_after(self: &Arc<Self>, cx: &Cx, state: &mut ReplicaState, delay_ms: i64) {
-        state.sync.is_owed = true;
-        if !std::mem::replace(&mut state.sync.has_deadline, true) {
-            let replica = Arc::clone(self);
-            cx.after(Lane::Prompt, delay_ms, move |cx| {
-                replica.state.lock().sync.has_deadline = false;
-                replica.queue_owed_sync(cx);
-            });
-        }
-    }
-
-    fn queue(self: &Arc<Self>, cx: &Cx, state: &mut ReplicaState) {
-        state.sync.is_owed = false;
-        match state.sync.phase {
-            SyncPhase::Idle => {
-                state.sync.phase = SyncPhase::Queued;
-                self.join_sync_queue(cx);
-            }
-            SyncPhase::Running => state.sync.phase = SyncPhase::RunningAndDirty,
-            SyncPhase::Queued | SyncPhase::RunningAndDirty => {}
-        }
-    }
-
-    fn join_sync_queue(self: &Arc<Self>, cx: &Cx) {
-        self.set.sync_queue.lock().push_back(Arc::clone(self));
-        cx.kernel.edge.sync_needed();
-    }
-}
-
-/// One sync of one replica, in three steps. Several threads may run rounds at once, each for another replica. The
-/// simulator lets other things happen between the steps.
-pub struct SyncRound {
-    replica: Arc<Replica>,
-    ticket: Option<FlushTicket>,
-    /// The index of the directory that it syncs. The replica may move away during the round.
-    directory: usize,
-}
-
-impl SyncRound {
-    /// Takes the next replica off the sync queue, if there is one. It accepts appends throughout the round.
-    pub fn begin(replicas: &Replicas) -> Option<Self> {
-        let replica = replicas.sync_queue.lock().pop_front()?;
-        let mut directory = 0;
-        let ticket = replica.with(|state| {
-            directory = replica.home.index();
-            (state.sync.phase, state.sync.is_owed) = (SyncPhase::Running, false);
-            let is_flush_due = std::mem::take(&mut state.sync.is_flush_due);
-            state.log.dirty(match state.config.high_watermark_rule {
-                // Rolled segments are synced only so that recovery has less to read.
-                HighWatermarkRule::PageCache { .. } if !is_flush_due => FlushScope::RolledSegments,
-                HighWatermarkRule::PageCache { .. } | HighWatermarkRule::OwnDisk => FlushScope::All,
-            })
-        });
-        Some(Self { replica, ticket: ticket.ok().flatten(), directory })
-    }
-
-    /// The partition that it syncs.
-    pub fn partition(&self) -> &TopicPartition {
-        &self.replica.name
-    }
-
-    /// Syncs the files. This is the slow step, and it holds no lock.
-    pub fn run(&self) -> Result<(), StorageError> {
-        self.ticket.as_ref().map_or(Ok(()), |ticket| Ok(ticket.run()?))
-    }
-
-    /// Advances the high watermark after a successful [`Self::run`]. A round that lacked a file handle has lost nothing and is
-    /// retried. Any other failure takes the log directory offline.
-    pub fn end(self, cx: &mut Cx, synced: Result<(), StorageError>) {
-        let Self { replica, ticket, directory } = self;
-        if let Err(error) = synced {
-            if error.shortage() != Some(Shortage::Handles) {
-                replica.set.fail_directory(cx, &replica.set.directories[directory], &error);
-                if replica.is_offline() {
-                    return;
-                }
-            }
-            let sync = &mut replica.state.lock().sync;
-            // The failed round may have been a flush that a request waits for.
-            (sync.phase, sync.is_flush_due) = (SyncPhase::Queued, true);
-            let replica = Arc::clone(&replica);
-            cx.after(Lane::Prompt, SYNC_RETRY_MS, move |cx| replica.join_sync_queue(cx));
-            return;
-        }
-        let mut state = replica.state.lock();
-        if let Some(ticket) = &ticket {
-            let durable_end = state.log.mark_synced(ticket);
-            replica.advance_own_end(cx, &mut state, durable_end);
-        }
-        state.following.wake(cx);
-        if std::mem::take(&mut state.sync.is_retention_waiting) {
-            let replica = Arc::clone(&replica);
-            cx.after(Lane::Chores, 0, move |cx| replica.run_retention(cx));
-        }
-        if std::mem::take(&mut state.sync.phase) == SyncPhase::RunningAndDirty {
-            state.sync.phase = SyncPhase::Queued;
-            replica.join_sync_queue(cx);
         }
     }
 }

@@ -186,6 +186,8 @@ impl Mover {
             return Ok(());
         }
         if current.stage() == Stage::CaughtUp {
+            // The journal may have entries from an earlier stay of the replica, whose files had the same names.
+            target.log_dir.journal().map_or(Ok(()), |journal| journal.checkpoint())?;
             self.replicas.write_checkpoints_of(target, &Checkpoint::ALL)?;
             return self.swap(cx, replica, current);
         }
@@ -231,6 +233,7 @@ impl Mover {
             future.complete(&state.log)?;
             target.check_online()?;
             let replaced = future.replace(&mut state.log);
+            target.log_dir.share_journal(&mut state.log);
             replica.set_directory(target);
             *replica.home.moving.lock() = None;
             source.replica_count.fetch_sub(1, SeqCst);

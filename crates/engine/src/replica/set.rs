@@ -1,6 +1,7 @@
-//! The replicas of a broker, and what they share: the log directories, the sync queue and the producer budget.
+//! The replicas of a broker, and what they share: the log directories and the producer budget.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 
 use fencepost_partition::{AliveBroker, Brokers};
@@ -33,7 +34,8 @@ pub struct Replicas {
     pub(super) directory_watcher: OnceLock<Weak<dyn DirectoryWatcher>>,
     /// The limit on the producer state of all of them.
     pub producer_budget: ProducerBudget,
-    pub(super) sync_queue: Lock<VecDeque<Arc<Replica>>>,
+    /// Which directory the next sync round is looked for in first.
+    pub(super) sync_turn: AtomicUsize,
     /// Whether the checkpoint files still have entries of deleted partitions.
     pub(super) has_stale_checkpoints: Lock<bool>,
     pub(super) truncations: Arc<Digest>,
@@ -71,7 +73,7 @@ impl Replicas {
             emptied: Lock::default(),
             directory_watcher: OnceLock::new(),
             producer_budget,
-            sync_queue: Lock::default(),
+            sync_turn: AtomicUsize::new(0),
             has_stale_checkpoints: Lock::default(),
             truncations: Digest::new("a follower truncates records that its leader lacks"),
             restarts: Digest::new("a follower restarts its log at the leader's log start"),
@@ -135,9 +137,9 @@ impl Replicas {
         self.members().by_name.len()
     }
 
-    /// The number of replicas in the sync queue.
+    /// The number of replicas that wait for a sync.
     pub fn dirty_count(&self) -> usize {
-        self.sync_queue.lock().len()
+        self.directories.iter().map(|directory| directory.syncs.len()).sum()
     }
 
     /// The partitions that are offline because their logs are damaged, missing or in a failed directory.
@@ -156,7 +158,7 @@ impl Replicas {
             replica.take_offline(cx, ErrorCode::NotLeaderOrFollower);
         }
         *self.members_mut() = Members::default();
-        self.sync_queue.lock().clear();
+        self.directories.iter().for_each(|directory| directory.syncs.clear());
     }
 
     /// Fails with a retriable code if the producer budget has no room for `producer_id` in the replica of `state`.

@@ -232,7 +232,8 @@ fn claimed(group: &ConsumerGroup, member_id: &MemberId) -> Assignment {
     let mut claimed = group.targets.get(member_id).map(|target| (**target).clone()).unwrap_or_default();
     for (topic, partitions) in &mut claimed {
         let owner = |partition| group.owners.get(&(*topic, partition));
-        partitions.retain(|partition| !owner(*partition).is_some_and(|owner| group.members.contains_key(owner)));
+        partitions
+            .retain(|partition| !owner(*partition).is_some_and(|owner| group.members.contains_key(owner)));
     }
     let current = &group.members[member_id].current;
     for (topic, partitions) in current.assigned.iter().chain(&current.pending_revocation) {

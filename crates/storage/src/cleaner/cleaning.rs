@@ -304,11 +304,12 @@ impl Cleaning {
         Ok(())
     }
 
-    /// Syncs one file per call, and finally the directory.
+    /// Syncs one file per call, and finally the journal and the directory.
     fn sync_sources(&mut self) -> Result<(), StorageError> {
         match self.plan.unsynced.pop() {
             Some(file) => file.sync()?,
             None => {
+                self.plan.journal.as_ref().map_or(Ok(()), |journal| journal.run())?;
                 self.plan.disk.sync_dir(&self.plan.directory)?;
                 self.stage = Stage::Rewriting;
                 self.at = 0;

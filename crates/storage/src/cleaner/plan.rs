@@ -8,6 +8,7 @@ use fencepost_partition::{AbortedTxn, LastRecord};
 use fencepost_types::{Millis, Offset, ProducerId};
 
 use crate::disk::{Disk, DiskFile, Lease};
+use crate::log::BeforeReplacement;
 
 /// The cleaner's settings for one log, with Kafka's names. Times are in milliseconds, sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -103,6 +104,8 @@ pub(crate) struct Plan {
     /// Files to sync before replacing any segment. Otherwise a crash could lose a record after the older record that it
     /// supersedes was removed.
     pub(crate) unsynced: Vec<Arc<dyn DiskFile>>,
+    /// The same for the journal, if the log has one.
+    pub(crate) journal: Option<BeforeReplacement>,
     /// A truncation ends the cleaning, because it may remove the records that supersede others.
     pub(crate) lease: Lease,
 }

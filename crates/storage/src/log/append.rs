@@ -74,7 +74,9 @@ impl Log {
         let header = self.place(batch.header(), leader_epoch);
         let facts = batch_facts(&header, None);
         match self.producers.stage(AppendOrigin::Client, &facts, guard, verification_enabled)? {
-            Staged::Append => self.append(now, header, batch.payload(), &facts).map(AppendOutcome::Appended),
+            Staged::Append => self
+                .append(now, AppendOrigin::Client, header, batch.payload(), &facts)
+                .map(AppendOutcome::Appended),
             Staged::Duplicate { base_offset, last_offset, timestamp } => {
                 let log_append_time = self.append_time(timestamp);
                 Ok(AppendOutcome::Duplicate { base_offset, last_offset, log_append_time })
@@ -96,7 +98,7 @@ impl Log {
         let header = self.place(batch.header(), leader_epoch);
         let facts = batch_facts(&header, None);
         self.producers.stage(AppendOrigin::Coordinator, &facts, guard, verification_enabled)?;
-        self.append(now, header, &batch.payload(), &facts)
+        self.append(now, AppendOrigin::Coordinator, header, &batch.payload(), &facts)
     }
 
     /// Appends a transaction marker as leader.
@@ -129,7 +131,7 @@ impl Log {
             header.crc = header.compute_crc(&batch.payload());
         }
         let facts = batch_facts(&header, Some(Marker { result, coordinator_epoch }));
-        self.append(now, header, &batch.payload(), &facts)
+        self.append(now, AppendOrigin::Coordinator, header, &batch.payload(), &facts)
     }
 
     fn place(&self, header: &BatchHeader, leader_epoch: LeaderEpoch) -> BatchHeader {
@@ -146,6 +148,7 @@ impl Log {
     fn append(
         &mut self,
         now: Now,
+        origin: AppendOrigin,
         header: BatchHeader,
         payload: &[u8],
         facts: &BatchFacts,
@@ -160,8 +163,15 @@ impl Log {
         self.make_room(now.wall, &header)?;
         self.epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset);
         self.write_epochs()?;
-        let position = self.write_at_end(&[&header.encode(), payload])?;
+        let slices = [&header.encode(), payload];
+        let position = self.write_at_end(&slices)?;
         let completed = self.take_in(&PlacedBatch { position, header, magic: MAGIC as u8 }, now.wall, facts);
+        // Only the steps of a transaction follow each other across logs.
+        self.journal_append(
+            position,
+            &slices,
+            header.is_transactional() || origin == AppendOrigin::Coordinator,
+        );
         self.try_to_write_indexes();
         Ok(Appended {
             base_offset: header.base_offset,
@@ -204,6 +214,7 @@ impl Log {
         if self.active_segment_base() == self.log_end_offset {
             return Ok(());
         }
+        self.commit_journal()?;
         self.sync_before_roll()?;
         let (disk, is_first) = (self.disk.clone(), self.segments.len() == 1);
         let active = self.segments.last_mut().expect("a log with a directory has a segment");
@@ -221,6 +232,7 @@ impl Log {
         let active = self.segments.last_mut().expect("the one that was just finished");
         active.close_indexes();
         self.segments.push(next);
+        self.roll_journaling();
         Ok(())
     }
 

@@ -101,6 +101,7 @@ impl Log {
             snapshots: self.snapshots.clone(),
             last_records: self.producers.last_records(),
             unsynced: unsynced.collect(),
+            journal: self.before_replacement(),
             lease: self.lease.clone(),
         })))
     }

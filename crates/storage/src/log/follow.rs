@@ -18,6 +18,7 @@ impl Log {
     /// Errors: see [`FollowError`]. After a disk error, the log may have grown by some of the batches.
     pub fn append_as_follower(&mut self, now: Now, fetched: &FetchedBatches) -> Result<(), FollowError> {
         self.check_online()?;
+        self.leave_journal().map_err(StorageError::from)?;
         let mut rest = fetched.bytes().clone();
         while let Some(first) = batches(rest.clone()).next() {
             self.check_next(&first)?;

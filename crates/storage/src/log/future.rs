@@ -130,6 +130,7 @@ impl FutureLog {
 
     /// Once the copy has every batch of `source` again, makes it ready for [`Self::replace`].
     pub fn complete(&mut self, source: &Log) -> Result<(), StorageError> {
+        source.commit_journal().map_err(|error| self.unreadable(&error))?;
         self.copy_state(source);
         self.log.write_epochs()?;
         self.sync()

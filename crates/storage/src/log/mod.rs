@@ -9,6 +9,7 @@ mod epoch_check;
 mod follow;
 mod future;
 mod inspect;
+mod journaling;
 mod leftovers;
 mod old_format;
 mod order;
@@ -55,10 +56,12 @@ pub use sync::{FlushScope, FlushTicket};
 pub use timestamps::{FoundTimestamp, TimestampSearch};
 
 use clean::Replacing;
+use journaling::Journaling;
 use position::KnownPositions;
 use sync::{SyncState, SyncStep};
 
 pub(crate) use cleaner_entry::CleanerEntries;
+pub(crate) use journaling::BeforeReplacement;
 pub(crate) use order::{BatchOrder, Gaps};
 pub(crate) use snapshots::read_snapshot;
 
@@ -92,6 +95,7 @@ pub struct Log {
     /// A file of producer windows that could not be used when state was last loaded from its snapshot.
     unusable_windows: Option<(String, WindowError)>,
     sync: SyncState,
+    journaling: Option<Journaling>,
     /// The first dirty offset; `None` if the log was never cleaned.
     cleaner_checkpoint: Option<Offset>,
     /// Whether the cleaner checkpoint on the disk names this log.
@@ -139,6 +143,7 @@ impl Log {
             replayed_from: offset,
             unusable_windows: None,
             sync: SyncState::new(offset),
+            journaling: None,
             cleaner_checkpoint: None,
             cleaner_entries: CleanerEntries::default(),
             unrecorded_gap_end: None,
@@ -372,6 +377,7 @@ impl Log {
     /// Brings the epoch file up to date.
     fn write_epochs(&mut self) -> DiskResult<()> {
         if self.epochs_changed && !self.segments.is_empty() {
+            self.checkpoint_earlier_epoch()?;
             self.replace_file(EPOCH_FILE, format_epochs(self.epochs.entries()).as_bytes())?;
             self.epochs_changed = false;
         }

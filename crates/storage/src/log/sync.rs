@@ -5,7 +5,9 @@ use std::sync::Arc;
 use fencepost_types::Offset;
 
 use super::Log;
+use super::journaling::Journaling;
 use crate::disk::{Disk, DiskErrorKind, DiskFile, DiskResult};
+use crate::journal::Journal;
 
 /// One thing to sync.
 #[derive(Clone, Debug)]
@@ -62,7 +64,11 @@ pub enum FlushScope {
 pub struct FlushTicket {
     disk: Arc<dyn Disk>,
     steps: Vec<SyncStep>,
+    /// The journal, and the last group with an entry of the log.
+    journal: Option<(Arc<Journal>, u64)>,
     end_offset: Offset,
+    /// The base offset of the active segment, and the position of `end_offset` in it.
+    end_position: Option<(Offset, u64)>,
     owed_end: u64,
     truncations: u64,
 }
@@ -81,7 +87,7 @@ impl FlushTicket {
                 },
             }
         }
-        Ok(())
+        self.journal.as_ref().map_or(Ok(()), |(journal, group)| journal.commit_through(*group))
     }
 
     /// The offset below which the log is durable once the ticket has run.
@@ -119,6 +125,16 @@ impl SyncState {
     pub(crate) fn settle(&mut self, log_end: Offset) {
         self.durable_end = log_end;
         self.settled_end = log_end;
+    }
+
+    /// Records that the batches below `end` are durable.
+    pub(crate) fn advance(&mut self, end: Offset) {
+        self.durable_end = self.durable_end.max(end);
+    }
+
+    /// Whether a file other than the active segment, or a directory, has yet to be synced.
+    pub(crate) fn owes_steps(&self) -> bool {
+        !self.owed.is_empty()
     }
 
     /// Queues steps that must run before the durable end advances, but do not hold back the recovery point.
@@ -172,7 +188,8 @@ impl Log {
         if self.sync.owed.is_empty() && self.sync.durable_end >= end_offset {
             return None;
         }
-        let active = active.filter(|_| self.sync.durable_end < end_offset);
+        let end_position = active.map(|segment| (segment.base_offset, segment.bytes));
+        let active = active.filter(|_| self.sync.durable_end < end_offset && !self.is_journaled());
         let mut steps: Vec<SyncStep> = self.sync.owed.iter().map(|owed| owed.step.clone()).collect();
         // Merge consecutive syncs of the same directory.
         steps.dedup_by(|next, step| {
@@ -182,7 +199,9 @@ impl Log {
         Some(FlushTicket {
             disk: self.disk.clone(),
             steps,
+            journal: self.journaling.as_ref().and_then(Journaling::owed),
             end_offset,
+            end_position,
             owed_end: self.sync.done + self.sync.owed.len() as u64,
             truncations: self.sync.truncations,
         })
@@ -214,8 +233,13 @@ impl Log {
         sync.owed.drain(..finished as usize);
         sync.done += finished;
         if ticket.truncations == sync.truncations {
-            sync.durable_end = sync.durable_end.max(ticket.end_offset);
+            sync.advance(ticket.end_offset);
+            if let Some((_, position)) =
+                ticket.end_position.filter(|(base, _)| *base == self.active_segment_base())
+            {
+                self.rejoin_journal(position);
+            }
         }
-        sync.durable_end
+        self.mark_committed()
     }
 }

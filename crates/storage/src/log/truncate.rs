@@ -121,6 +121,7 @@ impl Log {
         first: usize,
         first_snapshot: Offset,
     ) -> Result<Retired, StorageError> {
+        self.leave_journal()?;
         std::mem::take(&mut self.lease).revoke();
         self.end_replacement()?;
         self.unlimit_checkpoints();

@@ -5,6 +5,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 mod follower;
+mod journal;
 mod old_formats;
 
 use std::collections::{BTreeSet, HashSet};

@@ -69,7 +69,7 @@ impl Faults {
         plan.breaks_at = Some(plan.calls + calls);
     }
 
-    /// Limits the bytes that can still be written. A write that does not fit is written in part and fails.
+    /// Limits the bytes by which files can still grow. A write that does not fit is written in part and fails.
     pub fn set_free_bytes(&self, free_bytes: Option<u64>) {
         self.plan().free_bytes = free_bytes;
     }
@@ -171,11 +171,12 @@ impl Plan {
         fail_if(rng.permille(self.rates.write_error_permille), operation, path)
     }
 
-    /// Passes the part of `bytes` that reaches the file to `write`.
+    /// Passes the part of `bytes` that reaches the file to `write`. The first `allocated` of them need no space.
     pub(super) fn write(
         &mut self,
         path: &str,
         mut bytes: Vec<u8>,
+        allocated: u64,
         rng: &mut Rng,
         write: impl FnOnce(Vec<u8>),
     ) -> DiskResult<()> {
@@ -192,11 +193,11 @@ impl Plan {
             bytes.truncate(rng.up_to(bytes.len()));
         }
         if let Some(free) = &mut self.free_bytes {
-            if bytes.len() as u64 > *free {
-                bytes.truncate(*free as usize);
+            if bytes.len() as u64 > *free + allocated {
+                bytes.truncate((*free + allocated) as usize);
                 outcome = no_space();
             }
-            *free -= bytes.len() as u64;
+            *free -= (bytes.len() as u64).saturating_sub(allocated);
         }
         write(bytes);
         outcome

@@ -30,8 +30,9 @@ impl TestFile {
 impl DiskFile for TestFile {
     fn write_at(&self, position: u64, slices: &[&[u8]]) -> DiskResult<()> {
         let Machine { tree, rng, now, .. } = &mut *self.machine("write")?;
+        let allocated = (tree.files[self.file].current().len() as u64).saturating_sub(position);
         let write = |bytes| tree.files[self.file].write(position, bytes, *now);
-        self.disk.faults.plan().write(&self.path, slices.concat(), rng, write)
+        self.disk.faults.plan().write(&self.path, slices.concat(), allocated, rng, write)
     }
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {

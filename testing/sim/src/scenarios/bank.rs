@@ -62,7 +62,7 @@ type SharedLedger = Rc<RefCell<Ledger>>;
 /// Runs the scenario.
 pub fn run(seed: u64, trace: Trace) -> Summary {
     let mut rng = Rng::new(seed);
-    let settings = settings(&mut rng, true);
+    let settings = settings(seed, &mut rng, true);
     let faults = Faults::any(&mut rng, settings.durability);
     let world = World::new(rng.bits(), faults, settings, trace);
     let handle = Handle::new(&world);
@@ -117,8 +117,12 @@ pub fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
     world.summary(ledger.borrow().counts())
 }
 
-pub(super) fn settings(rng: &mut Rng, verifies: bool) -> BrokerSettings {
+/// The sizes of the journal, by seed. The smallest is full most of the time. Seeds that were saved without a journal get none.
+const JOURNAL_BYTES: [&str; 8] = ["16384", "65536", "32768", "1048576", "0", "65536", "131072", "0"];
+
+pub(super) fn settings(seed: u64, rng: &mut Rng, verifies: bool) -> BrokerSettings {
     let pairs = [
+        ("fencepost.journal.bytes", JOURNAL_BYTES[seed as usize % JOURNAL_BYTES.len()]),
         ("fencepost.hanging.transactions", "heal"),
         ("transaction.partition.verification.enable", if verifies { "true" } else { "false" }),
         ("fencepost.durability", rng.pick(&["fsync", "fsync", "page-cache"])),

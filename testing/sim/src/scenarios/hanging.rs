@@ -77,7 +77,7 @@ struct Ledger {
 /// Runs the scenario.
 pub fn run(seed: u64, trace: Trace) -> Summary {
     let mut rng = Rng::new(seed);
-    let settings = settings(&mut rng, false);
+    let settings = settings(seed, &mut rng, false);
     let faults = Faults::any(&mut rng, settings.durability);
     let world = World::new(rng.bits(), faults, settings, trace);
     world.borrow_mut().has_careless_producers = true;

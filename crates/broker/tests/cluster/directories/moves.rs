@@ -169,3 +169,24 @@ fn compaction_waits_for_a_move() {
     world.start();
     assert_eq!((places(&world.client(), "t"), first()), (vec!["/a".to_owned()], "3".to_owned()));
 }
+
+/// The journal of the first directory still names the replica's files when it comes back.
+/// Covers: journal/move
+#[test]
+fn a_replica_that_returns_is_not_cut_by_its_old_entries() {
+    let (world, disks) = node(&[]);
+    let producer = Producer::start(world.client(), "x");
+    for (values, destination) in [(["a", "b"], "/b"), (["c", "d"], "/a")] {
+        values.iter().for_each(|value| producer.produce(12, "t", 0, &[value]));
+        assert_eq!(alter(&world.client(), "t", destination), ErrorCode::None);
+        world.settle();
+        assert_eq!(places(&world.client(), "t"), [destination]);
+    }
+    let ends = world.log_ends("t");
+    world.kill();
+    disks.iter().for_each(|disk| disk.crash(1));
+    disks[1].put("recovery-point-offset-checkpoint", b"0\n0\n");
+    disks[1].put("recovery-point-offset-checkpoint.tmp", b"");
+    world.start();
+    assert_eq!(world.log_ends("t"), ends);
+}

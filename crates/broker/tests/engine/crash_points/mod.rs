@@ -4,7 +4,7 @@
 //! Each scenario first runs once to count its disk calls. It then runs twice per call, crashing just before
 //! and just after it. The crashes alternate between the process and the machine; a machine crash may lose or
 //! tear any unsynced data. Clients retry unanswered requests, and the outcome must be the same as without a
-//! crash.
+//! crash. The scenario then runs again with a journal, and the machine crashes after each call.
 
 mod ends;
 mod fences;
@@ -12,6 +12,8 @@ mod outcome;
 mod run;
 mod surroundings;
 mod two_phase;
+
+use std::rc::Rc;
 
 use outcome::Outcome;
 use run::{Loss, Point, Run};
@@ -22,11 +24,19 @@ use fencepost_kit::{Producer, TestDisk, World};
 const CALLS_MIN: u64 = 8;
 /// Upper bound on the disk calls of a scenario.
 const CALLS_MAX: u64 = 400;
+const NO_JOURNAL: (&str, &str) = ("fencepost.journal.bytes", "0");
 
 /// Runs a scenario with a crash at every point. It starts with topic "t" (two partitions), topic "u" (one)
 /// and the internal topics.
 fn every_point(settings: &[(&str, &str)], scenario: impl Fn(&mut Run) -> Outcome) {
     let disk = beginning(settings);
+    for call in 0..one_run(&disk, settings, None, &scenario) {
+        for round in 0..fencepost_kit::scaled(1) {
+            let point = Point { call, is_made: true, loss: Loss::Machine, seed: round * CALLS_MAX + call };
+            one_run(&disk, settings, Some(point), &scenario);
+        }
+    }
+    let settings = &[settings, &[NO_JOURNAL]].concat();
     let calls = one_run(&disk, settings, None, &scenario);
     assert!((CALLS_MIN..CALLS_MAX).contains(&calls), "{calls} calls");
     let mut points = 0;
@@ -78,6 +88,22 @@ fn beginning(settings: &[(&str, &str)]) -> TestDisk {
     world.disk.copy()
 }
 
+/// Brings the partitions and the groups' logs into the journal, so that the steps of a transaction do not wait for each other.
+fn join_journal(world: &Rc<World>) {
+    let producer = Producer::start(world.client(), "somebody");
+    for (topic, partition) in [("t", 0), ("t", 1), ("u", 0)] {
+        producer.produce(12, topic, partition, &["aborted"]);
+    }
+    for group in ["somebodys", "somebodys2"] {
+        let answer = producer.client.call(5, &producer.offset_request(group, "u", 2));
+        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+    }
+    producer.end(5, false);
+    world.settle();
+    world.advance_ms(5);
+    world.settle();
+}
+
 fn one_run(
     disk: &TestDisk,
     settings: &[(&str, &str)],
@@ -85,6 +111,9 @@ fn one_run(
     scenario: &impl Fn(&mut Run) -> Outcome,
 ) -> u64 {
     let world = World::on(disk, settings);
+    if !settings.contains(&NO_JOURNAL) {
+        join_journal(&world);
+    }
     let mut run = Run::begin(world, point);
     let outcome = scenario(&mut run);
     run.finish();

@@ -49,6 +49,16 @@ pub trait ShardHost: ShardLog + Send + Sync + Sized + 'static {
         false
     }
 
+    /// Called under the shard's lock once a decision's records are appended. Whether its replies need not wait for them,
+    /// because all that their caller does is to append to logs that the shard's [precedes](crate::Replica::precedes).
+    fn replies_early(
+        _cell: &ShardCell<Self>,
+        _request: &<Self::Shard as Shard>::Request,
+        _asker: Option<&Asker>,
+    ) -> bool {
+        false
+    }
+
     /// Adds what a load has found to its `coordinator.loaded`.
     fn describe_load(_shard: &Self::Shard, event: Event) -> Event {
         event
