@@ -338,7 +338,7 @@ impl Log {
         let files = segment_files(active, &*disk)?;
         self.sync.owe(files);
         self.sync.owe([SyncStep::Directory(self.directory.clone())]);
-        self.sync_now()?;
+        self.sync_each_once()?;
         assert_eq!(self.durable_end(), self.log_end_offset, "L3: a closed log is durable to its end");
         self.sync.settle(self.log_end_offset);
         Ok(self.log_end_offset)

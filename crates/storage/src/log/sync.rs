@@ -24,6 +24,14 @@ impl SyncStep {
             Self::Directory(_) => None,
         }
     }
+
+    fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::File(one), Self::File(other)) => Arc::ptr_eq(one, other),
+            (Self::Directory(one), Self::Directory(other)) => one == other,
+            (Self::File(_), Self::Directory(_)) | (Self::Directory(_), Self::File(_)) => false,
+        }
+    }
 }
 
 /// The log's durable end and its pending sync steps.
@@ -213,6 +221,19 @@ impl Log {
             ticket.run()?;
             self.mark_synced(&ticket);
         }
+        Ok(())
+    }
+
+    /// [`Self::sync_now`] that syncs each file and directory only at its last turn. All changes precede the first sync, so a
+    /// crash in between leaves nothing that a crash before it could not have left.
+    pub(super) fn sync_each_once(&mut self) -> DiskResult<()> {
+        let Some(mut ticket) = self.dirty(FlushScope::All) else { return Ok(()) };
+        for step in std::mem::take(&mut ticket.steps) {
+            ticket.steps.retain(|earlier| !earlier.is_same(&step));
+            ticket.steps.push(step);
+        }
+        ticket.run()?;
+        self.mark_synced(&ticket);
         Ok(())
     }
 
