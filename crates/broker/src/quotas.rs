@@ -1,10 +1,10 @@
 //! The quotas in effect and their accounts. They follow the metadata image. An unused kind of quota costs one atomic
-//! load; a client without a quota takes no lock.
+//! load; a client without a quota takes no lock, and one with a quota only its connection's and its account's.
 
 use core::net::IpAddr;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Once};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Once, Weak};
 
 use arc_swap::ArcSwap;
 use fencepost_config::BrokerConfig;
@@ -95,6 +95,19 @@ struct Book {
     table: ArcSwap<QuotaTable>,
     /// Locked before an account.
     ledger: Lock<Ledger<Arc<Entry>>>,
+    /// A copy of the ledger's, written under its lock.
+    generation: AtomicU64,
+}
+
+/// The account of each kind that a connection has last used. Locked before a ledger.
+#[derive(Default)]
+pub(crate) struct LastAccounts(Lock<Vec<LastAccount>>);
+
+struct LastAccount {
+    kind: QuotaKind,
+    key: AccountKey,
+    generation: u64,
+    entry: Weak<Entry>,
 }
 
 struct Entry {
@@ -162,6 +175,7 @@ impl Quotas {
                 is_on: AtomicBool::new(false),
                 table: ArcSwap::default(),
                 ledger: Lock::default(),
+                generation: AtomicU64::new(0),
             }
         });
         Arc::new(Self { books, expiry: Once::new() })
@@ -177,7 +191,13 @@ impl Quotas {
     }
 
     /// The account of a client; `None` if no quota of this kind applies to it.
-    pub(crate) fn meter(&self, kind: QuotaKind, user: &str, client_id: &str) -> Option<Meter> {
+    pub(crate) fn meter(
+        &self,
+        kind: QuotaKind,
+        user: &str,
+        client_id: &str,
+        last: &LastAccounts,
+    ) -> Option<Meter> {
         let book = &self.books[kind as usize];
         let quota = book.table.load().find(user, client_id)?;
         let new = || {
@@ -185,7 +205,19 @@ impl Quotas {
             Arc::new(Entry { user: label(quota.user), client_id: label(quota.client_id), account })
         };
         let key = AccountKey::of(&quota);
-        Some(Meter { bound: quota.bound, entry: Arc::clone(book.ledger.lock().open(key, new)) })
+        let mut last = last.0.lock();
+        let wanted = (kind, key, book.generation.load(Ordering::Acquire));
+        let known = last.iter().find(|it| (it.kind, it.key, it.generation) == wanted);
+        let entry = known.and_then(|known| known.entry.upgrade()).unwrap_or_else(|| {
+            let mut ledger = book.ledger.lock();
+            let entry = Arc::clone(ledger.open(key, new));
+            let generation = ledger.generation();
+            book.generation.store(generation, Ordering::Release);
+            last.retain(|it| it.kind != kind);
+            last.push(LastAccount { kind, key, generation, entry: Arc::downgrade(&entry) });
+            entry
+        });
+        Some(Meter { bound: quota.bound, entry })
     }
 
     /// Counts a new connection, or returns the throttle time in milliseconds.
@@ -193,7 +225,8 @@ impl Quotas {
         if !self.is_on(QuotaKind::Connection) {
             return Ok(());
         }
-        let meter = self.meter(QuotaKind::Connection, &address.to_canonical().to_string(), "");
+        let address = address.to_canonical().to_string();
+        let meter = self.meter(QuotaKind::Connection, &address, "", &LastAccounts::default());
         meter.map_or(Ok(()), |meter| meter.with(now, |account| account.admit(1.0)))
     }
 
@@ -215,9 +248,9 @@ impl Quotas {
 
     fn expire(&self, now: Nanos) {
         for book in &self.books {
-            book.ledger
-                .lock()
-                .expire(|entry| Arc::strong_count(entry) == 1 && entry.account.lock().is_expired(now));
+            let mut ledger = book.ledger.lock();
+            ledger.expire(|entry| Arc::strong_count(entry) == 1 && entry.account.lock().is_expired(now));
+            book.generation.store(ledger.generation(), Ordering::Release);
         }
     }
 }

@@ -44,6 +44,7 @@ pub use kernel::health::Health;
 pub use kernel::lock::Lock;
 pub use kernel::log_limit::{Allowed, LogLimit};
 pub use kernel::outage::{Digest, Outage};
+pub use kernel::schedule::{Schedule, set_schedule};
 pub use kernel::{Cx, Kernel, Payer, Task};
 pub use replica::cleaning::{Cleaner, CleanerPace, CleanerReport};
 pub use replica::config::{HighWatermarkRule, ReplicaConfig, ReplicationConfig};

@@ -105,8 +105,12 @@ impl Event {
 
     /// Sets `partitions` and `partition_count`.
     pub fn partitions<'a>(self, mut names: impl Iterator<Item = &'a TopicPartition>) -> Self {
-        let named: Arc<[_]> = names.by_ref().take(PARTITIONS_NAMED_MAX).cloned().collect();
-        let count = named.len() + names.count();
+        let first: [_; PARTITIONS_NAMED_MAX] = core::array::from_fn(|_| names.next());
+        let known = first.iter().take_while(|name| name.is_some()).count();
+        // An iterator of known length is collected without a vector in between.
+        let named: Arc<[_]> =
+            first[..known].iter().map(|name| name.expect("counted above").clone()).collect();
+        let count = known + names.count();
         self.with("partitions", (count > 0).then_some(Value::Partitions(named)))
             .with("partition_count", count)
     }

@@ -57,6 +57,21 @@ impl LineLimit {
         Some(self.suppressed - core::mem::replace(&mut self.reported, self.suppressed))
     }
 
+    /// When the current window ends. A subject that was refused stays refused until then.
+    pub fn window_end(&self) -> Nanos {
+        self.window_end
+    }
+
+    /// Whether every subject is refused until the window ends.
+    pub fn is_full(&self, kind: Kind) -> bool {
+        self.lines.len() >= limits(kind).1
+    }
+
+    /// Counts lines that the caller has suppressed without asking.
+    pub fn add_suppressed(&mut self, count: u64) {
+        self.suppressed += count;
+    }
+
     /// The number of lines that were ever suppressed.
     pub fn suppressed(&self) -> u64 {
         self.suppressed

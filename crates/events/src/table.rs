@@ -48,12 +48,17 @@ impl Table {
             Class::Transition | Class::Incident => None,
         };
         let oldest = (history.events.len() >= self.events_per_subject_max).then_some(0);
-        if let Some(replaced) = repeated.or(oldest).and_then(|at| history.events.remove(at)) {
+        let mut replaced = repeated.or(oldest).and_then(|at| history.events.remove(at));
+        if let Some(replaced) = &replaced {
             history.bytes -= replaced.bytes();
             event.repeats = repeated.map_or(0, |_| replaced.repeats + 1);
         }
         history.bytes += event.bytes();
-        history.events.push_back(Arc::new(event));
+        match replaced.as_mut().and_then(Arc::get_mut) {
+            Some(unshared) => *unshared = event,
+            None => replaced = Some(Arc::new(event)),
+        }
+        history.events.extend(replaced);
         self.bytes += history.bytes;
         if self.bytes > self.bytes_max {
             self.evict();

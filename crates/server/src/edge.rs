@@ -121,6 +121,20 @@ impl Edge for RealEdge {
         self.workers.push(work);
     }
 
+    fn in_parallel(&self, threads: usize, job: &(dyn Fn() + Sync)) {
+        std::thread::scope(|scope| {
+            for number in 1..threads {
+                let thread = std::thread::Builder::new().name(format!("logs-{number}"));
+                // If the system has no thread to spare, the others do its share.
+                let _ = thread.spawn_scoped(scope, || {
+                    self.hooks.iter().for_each(|hooks| hooks.thread_started());
+                    job();
+                });
+            }
+            job();
+        });
+    }
+
     fn recovering(&self, what: Recovering<'_>, done: usize, total: usize) {
         self.health.recovering(what, done, total);
     }

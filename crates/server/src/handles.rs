@@ -110,6 +110,8 @@ struct Names {
     files: BTreeMap<String, Weak<CachedFile>>,
     /// The open files, in the order in which eviction examines them.
     ring: VecDeque<Weak<CachedFile>>,
+    /// The size of `files` after it was last pruned.
+    pruned_to: usize,
 }
 
 /// A file of the log directory, open or not.
@@ -303,8 +305,9 @@ impl Handles {
 impl Names {
     fn insert(&mut self, name: String, cached: &Arc<CachedFile>) {
         // Prune dead entries each time the map has doubled in size.
-        if self.files.len() > 64 && self.files.len().is_power_of_two() {
+        if self.files.len() > 64.max(2 * self.pruned_to) {
             self.files.retain(|_, entry| entry.strong_count() > 0);
+            self.pruned_to = self.files.len();
         }
         self.files.insert(name, Arc::downgrade(cached));
     }

@@ -1,6 +1,7 @@
 //! A thread that sleeps until a lane's next deadline. A tokio task would be less punctual: its worker may be
 //! blocked in a disk write, and tokio's timers have a resolution of one millisecond.
 
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
@@ -16,37 +17,46 @@ const NEVER: Nanos = Nanos(u64::MAX);
 
 /// Wakes the thread of one lane.
 pub(crate) struct Timer {
+    /// The thread reads the deadlines again by this time. Written under the lock of `signal`.
+    looks_at: AtomicU64,
     signal: Mutex<Signal>,
     changed: Condvar,
     lateness: Histogram,
 }
 
+#[derive(Default)]
 struct Signal {
-    /// The planned wake-up time. [`NEVER`] while the thread is awake or sleeps indefinitely.
-    looks_at: Nanos,
-    look_again: bool,
+    is_asleep: bool,
     stopping: bool,
 }
 
 impl Default for Timer {
     fn default() -> Self {
-        let signal = Signal { looks_at: NEVER, look_again: false, stopping: false };
-        Self { signal: Mutex::new(signal), changed: Condvar::new(), lateness: Histogram::default() }
+        Self {
+            looks_at: AtomicU64::new(NEVER.0),
+            signal: Mutex::default(),
+            changed: Condvar::new(),
+            lateness: Histogram::default(),
+        }
     }
 }
 
 impl Timer {
-    /// Reports that the earliest deadline is now `at`. Wakes the thread only if that is before its planned
-    /// wake-up. This saves a wake-up per transaction when a producer runs them back to back, since each
-    /// timeout is later than the previous one.
+    /// Reports a new deadline. Unless it is before the planned wake-up, this takes no lock and wakes nothing.
+    ///
+    /// The thread keeps to the new time even if the deadline is cancelled. Most are, and each of the next ones would
+    /// otherwise wake it again.
     pub(crate) fn look_again(&self, at: Nanos) {
-        let mut signal = self.signal.lock().expect("no holder of this lock panics");
-        if signal.looks_at <= at || signal.look_again {
+        if self.looks_at.load(SeqCst) <= at.0 {
             return;
         }
-        signal.look_again = true;
+        let mut signal = self.signal.lock().expect("no holder of this lock panics");
+        self.looks_at.fetch_min(at.0, SeqCst);
+        let is_asleep = std::mem::take(&mut signal.is_asleep);
         drop(signal);
-        self.changed.notify_one();
+        if is_asleep {
+            self.changed.notify_one();
+        }
     }
 
     /// Ends the thread.
@@ -67,25 +77,28 @@ impl Timer {
             if signal.stopping {
                 return None;
             }
-            (signal.looks_at, signal.look_again) = (NEVER, false);
+            if clock.until(Nanos(self.looks_at.load(SeqCst))).is_zero() {
+                self.looks_at.store(NEVER.0, SeqCst);
+            }
             drop(signal);
-            // Called without our lock: a thread that changes the deadline queue holds the queue's lock.
             let at = next();
-            let left = at.map(|at| clock.until(at));
-            if left.is_some_and(|left| left.is_zero()) {
+            if at.is_some_and(|at| clock.until(at).is_zero()) {
                 return at;
             }
             signal = self.signal.lock().expect("no holder of this lock panics");
-            if signal.look_again || signal.stopping {
+            let looks_at = at.unwrap_or(NEVER).min(Nanos(self.looks_at.load(SeqCst)));
+            self.looks_at.store(looks_at.0, SeqCst);
+            let left = clock.until(looks_at);
+            if left.is_zero() || signal.stopping {
                 continue;
             }
-            signal.looks_at = at.unwrap_or(NEVER);
-            signal = match left {
-                None => self.changed.wait(signal).expect("no holder of this lock panics"),
-                Some(left) => {
-                    self.changed.wait_timeout(signal, left).expect("no holder of this lock panics").0
-                }
+            signal.is_asleep = true;
+            signal = if looks_at == NEVER {
+                self.changed.wait(signal).expect("no holder of this lock panics")
+            } else {
+                self.changed.wait_timeout(signal, left).expect("no holder of this lock panics").0
             };
+            signal.is_asleep = false;
         }
     }
 }

@@ -21,7 +21,7 @@ use fencepost_types::Nanos;
 use super::frame::Frame;
 use crate::cluster::listeners::Listener;
 use crate::probe::RequestProbe;
-use crate::quotas::ThreadTime;
+use crate::quotas::{LastAccounts, ThreadTime};
 
 /// The most queued pieces of heavy work of one connection: a batch that has its turn, a Produce that is being decoded,
 /// and one other request.
@@ -192,6 +192,7 @@ pub struct Connection {
     principal: OnceLock<Principal>,
     /// `None` on a listener without SASL.
     pub(crate) login: Option<Box<Lock<Login>>>,
+    pub(super) accounts: LastAccounts,
     client: Lock<Option<Arc<Client>>>,
     order: Lock<Order>,
     /// Whether `order.works` is above 0 or the connection is muted, readable without the lock.
@@ -231,8 +232,8 @@ impl Connection {
     pub fn new(id: ConnectionId, peer: SocketAddr, listener: Listener) -> Arc<Self> {
         let (principal, is_at_work) = (OnceLock::new(), AtomicBool::new(false));
         let login = listener.protocol.has_sasl().then(Box::default);
-        let (client, order) = Default::default();
-        Arc::new(Self { id, peer, listener, principal, login, client, order, is_at_work })
+        let (accounts, client, order) = Default::default();
+        Arc::new(Self { id, peer, listener, principal, login, accounts, client, order, is_at_work })
     }
 
     /// On whose behalf its requests are made.

@@ -253,7 +253,7 @@ impl ProduceJob {
 
     /// Step 5: lets the connection's next Produce start, and responds when every appended part is acknowledged.
     fn wait(self, cx: &mut Cx) {
-        let Self { mut exchange, acks, has_lease, timeout_ms, mut results, ready, appended, .. } = self;
+        let Self { mut exchange, acks, has_lease, timeout_ms, mut results, ready, mut appended, .. } = self;
         drop(ready);
         exchange.pass_turn(cx);
         if acks == 0 {
@@ -262,6 +262,20 @@ impl ProduceJob {
                 let release = Arc::clone(&exchange.connection).hold();
                 replica.wait_for(cx, Mark::OwnEnd, end_offset, tenure, |cx, _| release(cx));
             }
+            return results.respond(exchange, acks);
+        }
+        let mark_of = |replica: &Replica| {
+            let is_for_all = acks == ACKS_ALL
+                || (!has_lease && replica.with(|state| state.is_under_min_isr()) == Ok(false));
+            if is_for_all { Mark::HighWatermark } else { Mark::OwnEnd }
+        };
+        // A part that needs neither a sync nor a follower costs no wait and no deadline.
+        let is_acknowledged = |part: &mut Appended| {
+            let Appended { replica, tenure, end_offset, is_replicated, .. } = part;
+            !*is_replicated && replica.reached(cx, mark_of(replica), *end_offset, *tenure) == Some(Ok(()))
+        };
+        appended.extract_if(.., is_acknowledged).for_each(|part| results.put(part.slot, part.result));
+        if appended.is_empty() {
             return results.respond(exchange, acks);
         }
         let slots: Vec<usize> = appended.iter().map(|part| part.slot).collect();
@@ -273,9 +287,7 @@ impl ProduceJob {
         for (at, part) in appended.into_iter().enumerate() {
             let Appended { replica, tenure, end_offset, is_replicated, result, .. } = part;
             let (gather, leader) = (Arc::clone(&gather), is_replicated.then(|| Arc::clone(&replica)));
-            let is_for_all = acks == ACKS_ALL
-                || (!has_lease && replica.with(|state| state.is_under_min_isr()) == Ok(false));
-            let mark = if is_for_all { Mark::HighWatermark } else { Mark::OwnEnd };
+            let mark = mark_of(&replica);
             let key = replica.wait_for(cx, mark, end_offset, tenure, move |cx, acknowledged| {
                 let acknowledged =
                     acknowledged.and_then(|()| leader.as_deref().map_or(Ok(()), check_after_append));

@@ -52,7 +52,7 @@ impl Exchange {
         if !node.quotas.is_on(kind) {
             return None;
         }
-        node.quotas.meter(kind, self.principal().name(), self.client_id())
+        node.quotas.meter(kind, self.principal().name(), self.client_id(), &self.connection.accounts)
     }
 
     /// Who pays for the thread time of this request.

@@ -4,8 +4,9 @@
 
 use std::sync::Arc;
 
+use fencepost_config::keys::{Scope, Value};
 use fencepost_config::{Durability, ResourceType};
-use fencepost_engine::{Cx, NewReplica, PartitionState, Recovering, Replica, ReplicaConfig, Replicas};
+use fencepost_engine::{Cx, NewReplica, PartitionState, Replica, ReplicaConfig, Replicas};
 use fencepost_metadata::LocalChange;
 use fencepost_metadata::image::{LOST, Partition};
 use fencepost_storage::{LogConfig, Shortage, StorageError};
@@ -62,9 +63,7 @@ impl Applier for ReplicaApplier {
         };
         reviewed.iter().filter(is_led).for_each(|replica| replica.review_isr(cx));
         self.replicas.delete(cx, &deleted);
-        for of_topic in unopened.chunk_by(|a, b| a.partition.topic.id == b.partition.topic.id) {
-            self.open(cx, of_topic, change)?;
-        }
+        self.open(cx, &unopened, change)?;
         let damaged: Vec<_> =
             change.local.followers.iter().filter(|local| self.may_copy_again(change, local)).collect();
         for local in &damaged {
@@ -90,17 +89,23 @@ impl Applier for ReplicaApplier {
 }
 
 impl ReplicaApplier {
-    /// Opens replicas of one topic.
-    fn open(&self, cx: &mut Cx, of_topic: &[&LocalChange], change: &Change) -> Result<(), StorageError> {
-        let topic = &of_topic[0].partition.topic;
-        let configs = self.configs_of(&topic.name);
-        of_topic.iter().try_for_each(|local| {
-            if change.is_first {
-                let total = change.local.followers.len() + change.local.leaders.len();
-                cx.kernel.edge.recovering(Recovering::Logs, self.replicas.count(), total);
-            }
-            self.replicas.open(cx, &self.new_replica(change, local, &configs))
-        })
+    fn open(&self, cx: &mut Cx, unopened: &[&LocalChange], change: &Change) -> Result<(), StorageError> {
+        let topics = unopened.chunk_by(|a, b| a.partition.topic.id == b.partition.topic.id);
+        let mut replicas = topics.flat_map(|of_topic| {
+            let configs = self.configs_of(&of_topic[0].partition.topic.name);
+            of_topic.iter().map(move |local| self.new_replica(change, local, &configs))
+        });
+        if change.is_first {
+            return self.replicas.open_all(cx, &replicas.collect::<Vec<_>>(), self.recovery_threads(change));
+        }
+        replicas.try_for_each(|new| self.replicas.open(cx, &new))
+    }
+
+    fn recovery_threads(&self, change: &Change) -> usize {
+        let statics = self.cluster.statics();
+        let key = Scope::Broker.find("num.recovery.threads.per.data.dir");
+        let value = key.and_then(|key| self.cluster.config_view(&statics, &change.image).broker_value(key));
+        if let Some(Value::Number(threads)) = value { threads.unsigned_abs() as usize } else { 1 }
     }
 
     fn new_replica(&self, change: &Change, local: &LocalChange, configs: &TopicConfigs) -> NewReplica {

@@ -8,17 +8,19 @@
 //! application's deadline.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use fencepost_engine::Lock;
 use fencepost_types::{ErrorCode, PartitionIndex};
 
 use super::TransactionCell;
+use super::stripes::Stripes;
 
 /// Counts transactional ids and rejections.
 #[derive(Debug, Default)]
 pub(crate) struct IdBudget {
-    by_shard: Lock<BTreeMap<PartitionIndex, usize>>,
+    by_shard: Stripes<BTreeMap<PartitionIndex, usize>>,
+    /// The sum of `by_shard`. It is written only when an id comes or goes.
+    ids: AtomicUsize,
     refused: AtomicU64,
     /// Whether the last line logged said that there is no room.
     is_announced: AtomicBool,
@@ -27,7 +29,7 @@ pub(crate) struct IdBudget {
 impl IdBudget {
     /// The number of transactional ids in all shards.
     pub(crate) fn ids(&self) -> usize {
-        self.by_shard.lock().values().sum()
+        self.ids.load(Ordering::Relaxed)
     }
 
     /// The number of requests rejected since startup.
@@ -36,7 +38,12 @@ impl IdBudget {
     }
 
     pub(super) fn set_count(&self, cell: &TransactionCell, ids: usize) {
-        self.by_shard.lock().insert(cell.replica.name.partition, ids);
+        let mut counts = self.by_shard.of_shard(cell).lock();
+        let before = counts.insert(cell.replica.name.partition, ids).unwrap_or(0);
+        if ids != before {
+            // The difference may be negative; the addition wraps around as well.
+            self.ids.fetch_add(ids.wrapping_sub(before), Ordering::Relaxed);
+        }
     }
 
     /// Fails if `transactional_id` is new and `ids_max` is reached. Concurrent requests can exceed the limit by one per thread.

@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, DeadlineKey, Lane, Lock, ShardHost, Submission};
+use fencepost_engine::{Cx, DeadlineKey, Lane, ShardHost, Submission};
 use fencepost_transaction::{Refusal, TransactionShard, TransactionalId};
 
 use super::TransactionCell;
+use super::stripes::Stripes;
 
 /// The longest a request stays parked in all. It then gets `CONCURRENT_TRANSACTIONS`.
 const PARKED_MS_MAX: i64 = 1_000;
@@ -20,9 +21,9 @@ const FRESH_DECISION_MS: i64 = 50;
 /// The most requests parked for one transactional id. Further ones get that code at once.
 const PARKED_PER_ID_MAX: usize = 64;
 
-/// The parked requests of all shards.
+/// The parked requests, by shard. Its locks may be taken under a shard's.
 #[derive(Default)]
-pub(super) struct Completing(Lock<State>);
+pub(super) struct Completing(Stripes<State>);
 
 #[derive(Default)]
 struct State {
@@ -57,16 +58,17 @@ impl Completing {
             PARKED_MS_MAX
         };
         let until = *submission.parked_until.get_or_insert(cx.now.mono.plus_ms(limit_ms));
-        let mut state = self.0.lock();
+        let mut state = self.0.of_shard(cell).lock();
         if until <= cx.now.mono || state.parked.range(keys_of(id)).count() >= PARKED_PER_ID_MAX {
             drop(state);
             return submission.refuse(cx, refusal);
         }
         state.added += 1;
         let key = (Arc::clone(id), state.added);
-        let (host, expired) = (Arc::clone(&cell.host), key.clone());
+        let owner = Arc::clone(cell);
+        let expired = key.clone();
         let deadline = cx.kernel.at(Lane::Prompt, until, move |cx| {
-            let parked = host.completing.0.lock().parked.remove(&expired);
+            let parked = owner.host.completing.0.of_shard(&owner).lock().parked.remove(&expired);
             if let Some(parked) = parked {
                 parked.submission.refuse(cx, refusal);
             }
@@ -75,18 +77,21 @@ impl Completing {
         drop(state);
         // Another thread may have completed the transaction, or given it up, since the refusal.
         if !cell.read(|shard| shard.is_completing(id) && !shard.is_given_up(id)) {
-            self.resume(cx, id);
+            self.resume(cx, cell, id);
         }
     }
 
     /// Submits the requests of `id` again, in their order of arrival.
-    pub(super) fn resume(&self, cx: &mut Cx, id: &TransactionalId) {
-        self.0.lock().parked.extract_if(keys_of(id), |_, _| true).for_each(|(_, parked)| parked.resume(cx));
+    pub(super) fn resume(&self, cx: &mut Cx, cell: &TransactionCell, id: &TransactionalId) {
+        let parked = &mut self.0.of_shard(cell).lock().parked;
+        if !parked.is_empty() {
+            parked.extract_if(keys_of(id), |_, _| true).for_each(|(_, parked)| parked.resume(cx));
+        }
     }
 
     /// Submits all requests of `cell` again, so that they learn that it has resigned.
     pub(super) fn resume_all_of(&self, cx: &mut Cx, cell: &Arc<TransactionCell>) {
-        let mut state = self.0.lock();
+        let mut state = self.0.of_shard(cell).lock();
         let of_cell = state.parked.extract_if(.., |_, parked| Arc::ptr_eq(&parked.cell, cell));
         of_cell.for_each(|(_, parked)| parked.resume(cx));
     }

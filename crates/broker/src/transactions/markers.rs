@@ -61,8 +61,7 @@ pub(super) fn after_replay(
                 decided.extend(shard.markers_owed_by(&id));
             }
             TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
-                let host = Arc::clone(&cell.host);
-                cx.push(move |cx| host.completing.resume(cx, &id));
+                cell.host.completing.resume(cx, cell, &id);
             }
             TransactionState::Empty | TransactionState::Ongoing => {}
         }
@@ -182,7 +181,7 @@ impl MarkerRound {
             Ok(()) => {
                 // The transaction completes only by healing or after the next load, so parked requests need not wait for it.
                 if let MarkerReport::GivenUp(markers) = &report {
-                    reporter.host.completing.resume(cx, &markers.transactional_id);
+                    reporter.host.completing.resume(cx, &reporter, &markers.transactional_id);
                     reporter.host.watches.given_up(cx, &reporter, markers);
                 }
             }

@@ -18,6 +18,7 @@ mod order;
 pub(crate) mod peers;
 mod producer_ids;
 pub(crate) mod remote;
+mod stripes;
 mod transitions;
 mod unfinished_markers;
 pub(crate) mod witness;

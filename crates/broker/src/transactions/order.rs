@@ -1,24 +1,18 @@
 //! Detects requests of older clients that may have been delayed since an earlier transaction (KAFKA-17754).
 
-use fencepost_engine::{ConnectionId, Lock};
+use fencepost_engine::ConnectionId;
 use fencepost_transaction::{Arrival, Arrivals, ConnectionNumber, ProducerName, Step};
 use fencepost_types::{ProducerId, TopicPartition};
 
 use super::TransactionHost;
+use super::stripes::Stripes;
 
-/// The number of locks that the producers are spread over, so that batches of different producers rarely contend.
-const STRIPES: usize = 64;
 /// The longest transactional id that is remembered without a coordinator's word for it.
 const CLAIMED_ID_BYTES_MAX: usize = 1_024;
 
 /// The order in which the requests of producers below transaction version 2 have arrived.
-pub(super) struct RequestOrder([Lock<Arrivals>; STRIPES]);
-
-impl Default for RequestOrder {
-    fn default() -> Self {
-        Self(std::array::from_fn(|_| Lock::default()))
-    }
-}
+#[derive(Default)]
+pub(super) struct RequestOrder(Stripes<Arrivals>);
 
 impl RequestOrder {
     /// Records a request, and returns whether it came on a connection that its producer has left for a newer one.
@@ -32,7 +26,7 @@ impl RequestOrder {
         is_current: impl FnOnce() -> bool,
     ) -> bool {
         let number = ConnectionNumber(connection.0);
-        let stripe = self.stripe(producer.producer_id);
+        let stripe = self.0.of_producer(producer.producer_id);
         let arrival = stripe.lock().arrive(producer, number, step);
         match arrival {
             Some(Arrival::InOrder) => false,
@@ -44,10 +38,6 @@ impl RequestOrder {
                 false
             }
         }
-    }
-
-    fn stripe(&self, producer_id: ProducerId) -> &Lock<Arrivals> {
-        &self.0[(producer_id.0 as u64 % STRIPES as u64) as usize]
     }
 }
 
@@ -72,7 +62,7 @@ impl TransactionHost {
 
     /// Takes a marker from another broker for the EndTxn that this one does not see.
     pub(crate) fn note_marker(&self, producer_id: ProducerId) {
-        self.order.stripe(producer_id).lock().end(producer_id);
+        self.order.0.of_producer(producer_id).lock().end(producer_id);
     }
 
     fn is_overtaken(&self, name: &TopicPartition, producer: ProducerName<'_>) -> bool {

@@ -6,9 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use fencepost_engine::{Cx, Lane, Lock, Replica, Tenure};
+use fencepost_engine::{Cx, Lane, Replica, Tenure};
 use fencepost_storage::MarkerAppend;
 use fencepost_types::{Offset, ProducerId, TopicPartition};
+
+use super::stripes::{STRIPES, Stripes};
 
 /// How long a marker is remembered. After that, and above the limit, a retry appends it again, which is harmless.
 const KEPT_MS: i64 = 60_000;
@@ -19,7 +21,7 @@ pub(super) type Appended = (Arc<Replica>, Tenure, Offset);
 
 /// At most one marker for each partition and producer.
 #[derive(Default)]
-pub(super) struct UnfinishedMarkers(Lock<BTreeMap<(TopicPartition, ProducerId), Unfinished>>);
+pub(super) struct UnfinishedMarkers(Stripes<BTreeMap<(TopicPartition, ProducerId), Unfinished>>);
 
 #[derive(Clone)]
 struct Unfinished {
@@ -40,8 +42,8 @@ impl UnfinishedMarkers {
     ) {
         let (replica, tenure, offset) = appended;
         let key = (replica.name.clone(), marker.producer_id);
-        let mut markers = self.0.lock();
-        if is_acknowledged || markers.len() >= MARKERS_MAX {
+        let mut markers = self.0.of_producer(marker.producer_id).lock();
+        if is_acknowledged || markers.len() >= MARKERS_MAX / STRIPES {
             markers.remove(&key);
             return;
         }
@@ -49,14 +51,15 @@ impl UnfinishedMarkers {
             Unfinished { marker, replica: Arc::downgrade(replica), tenure: *tenure, offset: *offset };
         if markers.insert(key.clone(), unfinished).is_none() {
             let this = Arc::clone(self);
-            cx.after(Lane::Chores, KEPT_MS, move |_| drop(this.0.lock().remove(&key)));
+            cx.after(Lane::Chores, KEPT_MS, move |_| drop(this.0.of_producer(key.1).lock().remove(&key)));
         }
     }
 
     /// The first copy of `marker`, if appending another would change nothing. Below transaction version 2 the marker of the
     /// producer's next transaction is the same, and that one must end the transaction and void its verification.
     pub(super) fn find(&self, name: &TopicPartition, marker: MarkerAppend) -> Option<Appended> {
-        let first = self.0.lock().get(&(name.clone(), marker.producer_id)).cloned()?;
+        let key = (name.clone(), marker.producer_id);
+        let first = self.0.of_producer(marker.producer_id).lock().get(&key).cloned()?;
         let replica = first.replica.upgrade().filter(|_| first.marker == marker)?;
         let is_in_effect = replica.with(|state| {
             let producers = state.log.producer_states();

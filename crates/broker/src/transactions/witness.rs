@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use fencepost_engine::{Cx, Gather, Lane, Lock, Task};
+use fencepost_engine::{Cx, Gather, Lane, Task};
 use fencepost_metadata::Delta;
 use fencepost_transaction::{
     CoordinatorView, FenceIdle, History, HistorySearch, Listing, Markers, TransactionRecord, TransactionalId,
@@ -12,10 +12,9 @@ use fencepost_types::{CoordinatorEpoch, ErrorCode, ProducerEpoch, ProducerId, To
 
 use super::asks::{MarkerReport, Then};
 use super::log_search::OwnLog;
+use super::stripes::Stripes;
 use super::{TransactionCell, TransactionCoordinator};
 
-/// The number of locks that the shards' watches are spread over.
-const STRIPES: usize = 64;
 /// The most watches under one lock.
 const WATCHES_MAX: usize = 16_384;
 /// A watch that finds no room ends after this time instead.
@@ -82,8 +81,12 @@ pub(crate) trait TxnWitness: Send + Sync {
 
 /// The coordinators of a standalone node, which have no successors.
 impl TxnWitness for TransactionCoordinator {
-    fn view(&self, cx: &mut Cx, Evidence { suspect, .. }: Evidence, then: Then<Testimony>) {
-        let cells = self.all();
+    fn view(&self, cx: &mut Cx, Evidence { suspect, likely_id, .. }: Evidence, then: Then<Testimony>) {
+        // A producer id has one owner. The writer has usually named it, which spares the locks of all other shards.
+        let is_owner =
+            |cell: &Arc<TransactionCell>| cell.read(|shard| shard.view_of(suspect.1, &suspect.0).is_some());
+        let owner = likely_id.and_then(|id| self.cell_for(&id).ok()).filter(is_owner);
+        let cells = owner.map_or_else(|| self.all(), |cell| vec![cell]);
         for cell in &cells {
             let Some(view) = cell.read(|shard| shard.view_of(suspect.1, &suspect.0)) else { continue };
             if view.listing == Listing::Listed {
@@ -177,8 +180,9 @@ fn has_all_shards(coordinator: &TransactionCoordinator, cells: &[Arc<Transaction
 }
 
 /// The leaders that wait for news of a transactional id.
+#[derive(Default)]
 pub(crate) struct Watches {
-    stripes: [Lock<Stripe>; STRIPES],
+    stripes: Stripes<Stripe>,
     /// Notifies a partition's leader that its marker was given up. Set during startup.
     pub(crate) on_refusal: OnceLock<Box<dyn Fn(&mut Cx, Suspect) + Send + Sync>>,
 }
@@ -187,12 +191,6 @@ pub(crate) struct Watches {
 struct Stripe {
     by_id: BTreeMap<TransactionalId, BTreeMap<Suspect, (Listing, Task)>>,
     count: usize,
-}
-
-impl Default for Watches {
-    fn default() -> Self {
-        Self { stripes: std::array::from_fn(|_| Lock::default()), on_refusal: OnceLock::new() }
-    }
 }
 
 impl Watches {
@@ -221,7 +219,7 @@ impl Watches {
     }
 
     fn add(&self, cx: &Cx, cell: &TransactionCell, suspect: &Suspect, seen: &CoordinatorView, task: Task) {
-        let Stripe { by_id, count } = &mut *self.stripe(cell).lock();
+        let Stripe { by_id, count } = &mut *self.stripes.of_shard(cell).lock();
         if *count >= WATCHES_MAX {
             cx.after(Lane::Chores, UNWATCHED_MS, task);
             return;
@@ -231,7 +229,7 @@ impl Watches {
     }
 
     fn wake(&self, cx: &mut Cx, cell: &TransactionCell, id: &str, lists: &dyn Fn(&TopicPartition) -> bool) {
-        let Stripe { by_id, count } = &mut *self.stripe(cell).lock();
+        let Stripe { by_id, count } = &mut *self.stripes.of_shard(cell).lock();
         let Some(of_id) = by_id.get_mut(id) else { return };
         for (_, (_, task)) in
             of_id.extract_if(.., |(name, _), (seen, _)| *seen != Listing::Listed || !lists(name))
@@ -242,9 +240,5 @@ impl Watches {
         if of_id.is_empty() {
             by_id.remove(id);
         }
-    }
-
-    fn stripe(&self, cell: &TransactionCell) -> &Lock<Stripe> {
-        &self.stripes[cell.replica.name.partition.0.unsigned_abs() as usize % STRIPES]
     }
 }

@@ -25,7 +25,6 @@ pub(super) struct Alarm {
 }
 
 struct Armed {
-    deadline: Deadline,
     at: Nanos,
     key: DeadlineKey,
 }
@@ -38,17 +37,16 @@ impl Alarm {
         deadline: Option<Deadline>,
         tick: impl FnOnce(&mut Cx) + Send + 'static,
     ) {
-        let wanted = deadline.map(|deadline| (deadline, self.time_of(cx, deadline)));
-        // An earlier entry for the same deadline is enough: its tick arms again.
-        if let (Some(armed), Some((deadline, at))) = (&self.armed, wanted)
-            && armed.deadline == deadline
+        let wanted = deadline.map(|deadline| self.time_of(cx, deadline));
+        // An earlier entry is enough, because it arms again when it fires. So a transaction or a heartbeat, which only
+        // moves the deadline back, does not touch the kernel's queue.
+        if let (Some(armed), Some(at)) = (&self.armed, wanted)
             && armed.at <= at
         {
             return;
         }
         self.disarm(cx);
-        self.armed =
-            wanted.map(|(deadline, at)| Armed { deadline, at, key: cx.kernel.at(Lane::Prompt, at, tick) });
+        self.armed = wanted.map(|at| Armed { at, key: cx.kernel.at(Lane::Prompt, at, tick) });
     }
 
     /// The entry has fired. Returns whether the shard, whose deadline is now `deadline`, should tick.

@@ -9,12 +9,14 @@
 //!
 //! Source: cluster §18.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI32, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
+use std::sync::{Arc, Weak};
 
+use arc_swap::{ArcSwap, Guard};
 use fencepost_events::{Event, Kind};
-use fencepost_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition, partition_for};
+use fencepost_types::{
+    ErrorCode, Offset, PartitionIndex, SharedMap, TopicName, TopicPartition, partition_for,
+};
 
 use super::ask::{Ask, AskError, AskResult};
 use super::cell::{ShardCell, ShardHost};
@@ -38,13 +40,14 @@ pub struct Shards<H: ShardHost> {
     pub topic: TopicName,
     /// 0 while the topic does not exist.
     partition_count: AtomicI32,
-    states: RwLock<States<H>>,
+    /// Replaced whole, so that a request finds its shard without a lock.
+    states: ArcSwap<States<H>>,
     /// Held for each change of a state, before any shard's lock. It says whether [`Self::activate`] has ever been called.
     changing: Lock<bool>,
     this: Weak<Self>,
 }
 
-type States<H> = BTreeMap<PartitionIndex, State<H>>;
+type States<H> = SharedMap<PartitionIndex, Arc<State<H>>>;
 
 /// A partition that this broker leads.
 enum State<H: ShardHost> {
@@ -81,7 +84,7 @@ impl<H: ShardHost> Shards<H> {
             host: Arc::new(host),
             topic: topic.into(),
             partition_count: AtomicI32::new(0),
-            states: RwLock::default(),
+            states: ArcSwap::default(),
             changing: Lock::new(false),
             this: Weak::clone(this),
         })
@@ -97,7 +100,11 @@ impl<H: ShardHost> Shards<H> {
 
     /// Marks a partition as loading before it is [elected](Self::elect), so that clients retry.
     pub fn announce(&self, index: PartitionIndex) {
-        self.states_mut().entry(index).or_insert(State::Announced);
+        self.change_states(|states| {
+            if !states.contains_key(&index) {
+                states.insert(index, Arc::new(State::Announced));
+            }
+        });
     }
 
     /// Loads the log of `replica`, which has become leader, into `empty`. A shard or a load of the same tenure stays as it is.
@@ -108,7 +115,7 @@ impl<H: ShardHost> Shards<H> {
         let Ok(tenure) = replica.tenure() else {
             return self.replace(cx, index, replica.is_offline().then_some(State::Failed));
         };
-        let is_elected = match self.states().get(&index) {
+        let is_elected = match self.states().get(&index).map(Arc::as_ref) {
             Some(State::Serving(cell)) => Arc::ptr_eq(&cell.replica, replica) && cell.tenure == tenure,
             Some(State::Loading(loading, begun_in)) => Arc::ptr_eq(loading, replica) && *begun_in == tenure,
             Some(State::Refused { tenure: refused_in, .. }) => *refused_in == tenure,
@@ -155,7 +162,7 @@ impl<H: ShardHost> Shards<H> {
         let is_active = self.changing.lock();
         let index = load.replica.name.partition;
         let is_wanted = matches!(
-            self.states().get(&index),
+            self.states().get(&index).map(Arc::as_ref),
             Some(State::Loading(replica, tenure)) if Arc::ptr_eq(replica, &load.replica) && *tenure == load.tenure
         );
         if !is_wanted {
@@ -220,15 +227,16 @@ impl<H: ShardHost> Shards<H> {
     }
 
     fn replace(&self, cx: &mut Cx, index: PartitionIndex, state: Option<State<H>>) {
-        let before = match state {
-            Some(state) => self.states_mut().insert(index, state),
-            None => self.states_mut().remove(&index),
-        };
-        if let Some(State::Serving(cell)) = before {
+        let state = state.map(Arc::new);
+        let before = self.change_states(|states| match &state {
+            Some(state) => drop(states.insert(index, Arc::clone(state))),
+            None => drop(states.remove(&index)),
+        });
+        if let Some(State::Serving(cell)) = before.get(&index).map(Arc::as_ref) {
             cell.resign(cx);
             cx.emit(self.event(Kind::CoordinatorResigned, &cell.replica, 0));
             if self.host.may_fail_over() {
-                discard(cx, cell);
+                discard(cx, Arc::clone(cell));
             }
         }
     }
@@ -288,7 +296,7 @@ impl<H: ShardHost> Shards<H> {
     /// The shard of a partition. Errors: `COORDINATOR_LOAD_IN_PROGRESS` if it is not yet active, `COORDINATOR_NOT_AVAILABLE` if
     /// it is refused, otherwise `NOT_COORDINATOR`.
     pub fn cell_at(&self, index: PartitionIndex) -> Result<Arc<ShardCell<H>>, ErrorCode> {
-        match self.states().get(&index) {
+        match self.states().get(&index).map(Arc::as_ref) {
             Some(State::Serving(cell)) => Ok(Arc::clone(cell)),
             Some(State::Announced | State::Loading(..) | State::Loaded(_)) => {
                 Err(ErrorCode::CoordinatorLoadInProgress)
@@ -314,14 +322,14 @@ impl<H: ShardHost> Shards<H> {
             State::Refused { is_empty: false, .. } => Some(Err(ErrorCode::CoordinatorNotAvailable)),
             State::Refused { is_empty: true, .. } | State::Failed => None,
         };
-        self.states().values().filter_map(cell).collect()
+        self.states().values().map(Arc::as_ref).filter_map(cell).collect()
     }
 
     /// How many shards are in each state. Waits for none of them.
     pub fn counts(&self) -> ShardCounts {
         let mut counts = ShardCounts::default();
         for state in self.states().values() {
-            match state {
+            match **state {
                 State::Announced | State::Loading(..) | State::Loaded(_) => counts.loading += 1,
                 State::Serving(_) => counts.serving += 1,
                 State::Failed => counts.failed += 1,
@@ -339,15 +347,20 @@ impl<H: ShardHost> Shards<H> {
     }
 
     fn cells(&self, select: fn(&State<H>) -> Option<&Arc<ShardCell<H>>>) -> Vec<Arc<ShardCell<H>>> {
-        self.states().values().filter_map(select).cloned().collect()
+        self.states().values().map(Arc::as_ref).filter_map(select).cloned().collect()
     }
 
-    fn states(&self) -> RwLockReadGuard<'_, States<H>> {
-        self.states.read().unwrap_or_else(PoisonError::into_inner)
+    fn states(&self) -> Guard<Arc<States<H>>> {
+        self.states.load()
     }
 
-    fn states_mut(&self) -> RwLockWriteGuard<'_, States<H>> {
-        self.states.write().unwrap_or_else(PoisonError::into_inner)
+    /// Returns the states before `change`, which runs again if another thread has changed them meanwhile.
+    fn change_states(&self, change: impl Fn(&mut States<H>)) -> Arc<States<H>> {
+        self.states.rcu(|states| {
+            let mut states = States::clone(states);
+            change(&mut states);
+            states
+        })
     }
 }
 

@@ -5,13 +5,14 @@ use std::fmt;
 use fencepost_events::Event;
 use fencepost_types::{Nanos, Now};
 
-/// Hooks that wake the threads around the engine. Except for [`Edge::work`], they may be called under a lock and must not
-/// call back into the engine.
+/// Hooks that wake the threads around the engine. Except for [`Edge::work`] and [`Edge::in_parallel`], they may be called
+/// under a lock and must not call back into the engine.
 pub trait Edge: Send + Sync {
-    /// The earliest deadline of the prompt lane is now `at`.
+    /// The prompt lane has a new deadline at `at`, which may be its earliest. Requests call this, so it should take no
+    /// lock unless `at` is earlier than the edge expects.
     fn deadline_changed(&self, at: Nanos);
 
-    /// The earliest deadline of the chores lane is now `at`.
+    /// The same for the chores lane.
     fn chores_changed(&self, at: Nanos) {
         self.deadline_changed(at);
     }
@@ -24,6 +25,12 @@ pub trait Edge: Send + Sync {
     fn work(&self, work: Work) {
         let now = work.handed_over;
         work.run(now);
+    }
+
+    /// Runs `job` on up to `threads` threads at once, and at least on the calling one. Returns when all have ended. Startup
+    /// and shutdown use this for disk work; the calls of `job` share it out among themselves.
+    fn in_parallel(&self, _threads: usize, job: &(dyn Fn() + Sync)) {
+        job();
     }
 
     /// Startup has recovered `done` of `total` partitions.

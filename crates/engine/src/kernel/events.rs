@@ -4,9 +4,10 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard, OnceLock};
 
-use fencepost_events::{Client, Event, Journal, Kind, Level, LineLimit, Subject, Value};
+use fencepost_events::{Client, Event, Journal, Kind, Level, Subject, Value};
 use fencepost_types::{Millis, Now};
 
+use super::lines::Lines;
 use super::lock::Lock;
 
 /// The number of journals that subjects are spread over, so that different producers rarely contend.
@@ -17,7 +18,7 @@ const TARGET: &str = "fencepost::event";
 /// The events of this process. Its locks are leaves.
 pub struct Events {
     journals: [Lock<Journal>; STRIPES],
-    kinds: [(AtomicU64, Lock<LineLimit>); Kind::ALL.len()],
+    kinds: [(AtomicU64, Lines); Kind::ALL.len()],
     kept: AtomicU64,
     first_at: OnceLock<Millis>,
 }
@@ -48,11 +49,8 @@ impl Events {
         let (emitted, limit) = &self.kinds[event.kind as usize];
         emitted.fetch_add(1, Ordering::Relaxed);
         let subject_hash = hash(&event.subject());
-        let allowed = if is_logged(event.level) {
-            limit.lock().allow(now.mono, event.kind, subject_hash)
-        } else {
-            None
-        };
+        let allowed =
+            if is_logged(event.level) { limit.allow(now.mono, event.kind, subject_hash) } else { None };
         if let Some(suppressed) = allowed {
             log_event(&event, suppressed);
         }
@@ -111,7 +109,7 @@ impl Events {
         let counts = Kind::ALL.iter().zip(&self.kinds).map(|(kind, (emitted, limit))| EventCount {
             kind: *kind,
             emitted: emitted.load(Ordering::Relaxed),
-            suppressed: limit.lock().suppressed(),
+            suppressed: limit.suppressed(),
         });
         counts.collect()
     }

@@ -1,6 +1,8 @@
 //! A mutex whose callers need not handle poisoning.
 
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard, TryLockError};
+
+use super::schedule::{Schedule, schedule};
 
 /// A [`Mutex`] for a process that aborts on a panic, so that no lock is ever poisoned.
 #[derive(Debug, Default)]
@@ -14,6 +16,22 @@ impl<T> Lock<T> {
 
     /// Blocks until the lock is free. Tests unwind after a panic, and their destructors still get the lock.
     pub fn lock(&self) -> MutexGuard<'_, T> {
-        self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        match schedule() {
+            None => self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner),
+            Some(schedule) => self.lock_under(schedule),
+        }
+    }
+
+    /// Never blocks, because the holder runs on the same real thread.
+    fn lock_under(&self, schedule: &dyn Schedule) -> MutexGuard<'_, T> {
+        let mut is_retry = false;
+        loop {
+            schedule.before_lock(std::ptr::from_ref(self).addr(), std::any::type_name::<T>(), is_retry);
+            match self.0.try_lock() {
+                Ok(guard) => return guard,
+                Err(TryLockError::Poisoned(poisoned)) => return poisoned.into_inner(),
+                Err(TryLockError::WouldBlock) => is_retry = true,
+            }
+        }
     }
 }

@@ -5,9 +5,12 @@ pub(crate) mod edge;
 pub(crate) mod events;
 pub(crate) mod gather;
 pub(crate) mod health;
+mod lines;
 pub(crate) mod lock;
 pub(crate) mod log_limit;
 pub(crate) mod outage;
+mod parallel;
+pub(crate) mod schedule;
 mod turns;
 
 use std::cell::Cell;
@@ -198,8 +201,8 @@ impl Kernel {
 
     /// Runs `task` in `lane` at `at`, unless it is cancelled first.
     pub fn at(&self, lane: Lane, at: Nanos, task: impl FnOnce(&mut Cx) + Send + 'static) -> DeadlineKey {
-        let key = self.deadlines.add(lane, at, Box::new(task));
-        if self.deadlines.next(lane) == Some(at) {
+        let (key, may_be_earliest) = self.deadlines.add(lane, at, Box::new(task));
+        if may_be_earliest {
             match lane {
                 Lane::Prompt => self.edge.deadline_changed(at),
                 Lane::Chores => self.edge.chores_changed(at),

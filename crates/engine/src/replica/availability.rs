@@ -204,7 +204,7 @@ impl Replica {
             self.take_offline(cx, ErrorCode::KafkaStorageError);
             self.set.producer_budget.set_count(&mut self.state.lock().producers, 0);
             let mut members = self.set.members_mut();
-            if members.by_name.get(&self.name).is_some_and(|listed| std::ptr::eq(&**listed, self)) {
+            if self.set.by_name().get(&self.name).is_some_and(|listed| std::ptr::eq(&**listed, self)) {
                 members.damaged.insert(self.name.clone());
             }
         }

@@ -1,5 +1,7 @@
 //! The checkpoint files of the log directories, and closing all logs at a clean shutdown.
 
+use std::sync::OnceLock;
+
 use fencepost_storage::{Checkpoint, LogOffsets, StorageError};
 use fencepost_types::ErrorCode;
 
@@ -8,6 +10,10 @@ use super::config::HighWatermarkRule;
 use super::directory::Directory;
 use super::set::Replicas;
 use crate::kernel::Cx;
+use crate::kernel::lock::Lock;
+
+/// The threads that close the logs of one directory. They mostly wait for syncs, which the file system merges if they overlap.
+const CLOSING_THREADS: usize = 32;
 
 impl Replicas {
     /// Writes the checkpoint files named in `which`, in every online directory.
@@ -105,16 +111,20 @@ impl Replicas {
     }
 
     fn close_directory(&self, cx: &mut Cx, directory: &Directory) -> Result<(), StorageError> {
-        let mut offsets = LogOffsets::default();
-        for replica in self.all_with_unlisted().iter().filter(|it| it.directory() == Some(directory)) {
-            let closed = replica.with(|state| -> Result<(), StorageError> {
-                state.log.close()?;
-                offsets.add(&state.log);
-                state.take_offline(cx, ErrorCode::NotLeaderOrFollower);
-                Ok(())
-            });
-            closed.unwrap_or(Ok(()))?;
-        }
+        let mut replicas = self.all_with_unlisted();
+        replicas.retain(|replica| replica.directory() == Some(directory));
+        let Cx { kernel, now, .. } = *cx;
+        let offsets = Lock::new(LogOffsets::default());
+        let failure = OnceLock::new();
+        kernel.map_in_parallel(&replicas, CLOSING_THREADS, |replica| {
+            if failure.get().is_none()
+                && let Err(error) = kernel.enter(now, |cx| replica.close(cx, &offsets))
+            {
+                failure.get_or_init(|| error);
+            }
+        });
+        failure.into_inner().map_or(Ok(()), Err)?;
+        let offsets = std::mem::take(&mut *offsets.lock());
         let offsets = self.complete(directory, offsets)?;
         directory.log_dir.close_journal()?;
         directory.log_dir.write_checkpoints(&Checkpoint::ALL, || Ok(offsets))
@@ -151,6 +161,17 @@ impl Replicas {
 }
 
 impl Replica {
+    /// Closes the log and adds its final offsets to `offsets`, unless the replica is offline.
+    fn close(&self, cx: &mut Cx, offsets: &Lock<LogOffsets>) -> Result<(), StorageError> {
+        let closed = self.with(|state| {
+            state.log.close()?;
+            offsets.lock().add(&state.log);
+            state.take_offline(cx, ErrorCode::NotLeaderOrFollower);
+            Ok(())
+        });
+        closed.unwrap_or(Ok(()))
+    }
+
     /// Writes the checkpoint files named in `which` in this replica's directory. The caller must hold no replica's lock.
     ///
     /// Errors: the disk fails or is full, or the directory has failed before.

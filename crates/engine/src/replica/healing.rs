@@ -67,7 +67,7 @@ impl Replicas {
         *self.has_stale_checkpoints.lock() = true;
         let healing =
             Healing { is_incomplete: true.into(), recopies: (recopies + 1).into(), ..Healing::default() };
-        self.open_in(cx, new, Ok(directory), healing)?;
+        self.open_in(cx, new, Ok(directory), healing, None)?;
         directory.replica_count.fetch_sub(1, SeqCst);
         self.producer_budget.set_count(&mut old.state.lock().producers, 0);
         let mut members = self.members_mut();
@@ -83,7 +83,7 @@ impl Replicas {
 
     /// The number of [incomplete](Replica::is_incomplete) replicas.
     pub fn incomplete_count(&self) -> usize {
-        self.members().by_name.values().filter(|replica| replica.is_incomplete()).count()
+        self.by_name().values().filter(|replica| replica.is_incomplete()).count()
     }
 }
 

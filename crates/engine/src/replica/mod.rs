@@ -25,6 +25,7 @@ pub(crate) mod open_txns;
 pub(crate) mod opening;
 pub(crate) mod placement;
 pub(crate) mod producer_budget;
+mod recovering;
 mod retention;
 pub(crate) mod role;
 pub(crate) mod scan;

@@ -15,6 +15,7 @@ use super::Replica;
 use super::config::ReplicaConfig;
 use super::directory::{Directory, Healing, Home};
 use super::placement::{Located, Placement};
+use super::recovering::Recovered;
 use super::retention::unlink_in_turns;
 use super::set::Replicas;
 use crate::kernel::Cx;
@@ -60,6 +61,16 @@ impl Replicas {
     ///
     /// Errors: as for [`Self::in_each_directory`].
     pub fn open(self: &Arc<Self>, cx: &mut Cx, new: &NewReplica) -> Result<(), StorageError> {
+        self.open_recovered(cx, new, None)
+    }
+
+    /// [`Self::open`] for a log that may have been recovered `ahead`.
+    pub(super) fn open_recovered(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        new: &NewReplica,
+        ahead: Option<Recovered<'_>>,
+    ) -> Result<(), StorageError> {
         let is_again = self.get(&new.name).is_some();
         let located = if new.predates_start || is_again {
             self.locate(cx, &new.name, new.placement)?
@@ -74,7 +85,7 @@ impl Replicas {
             is_again && new.placement.is_dispensable && self.emptied.lock().contains(&new.name);
         let healing = Healing::default();
         healing.is_incomplete.store(is_incomplete, SeqCst);
-        self.open_in(cx, new, located, healing)?;
+        self.open_in(cx, new, located, healing, ahead)?;
         if is_again && !self.is_damaged(&new.name) { self.prune_checkpoints(cx) } else { Ok(()) }
     }
 
@@ -85,11 +96,16 @@ impl Replicas {
         new: &NewReplica,
         located: Located<'_>,
         healing: Healing,
+        ahead: Option<Recovered<'_>>,
     ) -> Result<(), StorageError> {
         let is_again = self.get(&new.name).is_some();
+        // Its directory may have failed since.
+        let ahead =
+            ahead.filter(|ahead| located.as_ref().is_ok_and(|directory| *directory == ahead.directory));
+        let (ahead, ahead_ms) = ahead.map_or((None, 0), |ahead| (Some(ahead.log), ahead.ms));
         let (log, ms) = match &located {
-            Ok(directory) => match cx.timed(|| self.open_log(cx, directory, new)) {
-                (Ok(log), ms) => (log, ms),
+            Ok(directory) => match cx.timed(|| self.open_log(cx, directory, new, ahead)) {
+                (Ok(log), ms) => (log, ahead_ms + ms),
                 (Err(error), _) => {
                     self.contain(cx, directory, error.clone())?;
                     (self.unopened(directory, new, error.to_string()), 0)
@@ -124,7 +140,7 @@ impl Replicas {
         new.leads.iter().for_each(|partition| replica.lead(cx, partition));
         let is_repaired = is_again && !replica.is_offline();
         let mut members = self.members_mut();
-        members.by_name.insert(new.name.clone(), Arc::clone(&replica));
+        self.list(&mut members, &new.name, Some(&replica));
         if is_repaired {
             members.damaged.remove(&new.name);
         }
@@ -180,7 +196,7 @@ impl Replicas {
         let replica = self.get(name).filter(|replica| replica.topic_id == topic_id)?;
         {
             let mut members = self.members_mut();
-            members.by_name.remove(name);
+            self.list(&mut members, name, None);
             members.damaged.remove(name);
             members.deleted.add_all(&replica.traffic);
         }
@@ -219,10 +235,17 @@ impl Replicas {
         }
     }
 
-    fn open_log(&self, cx: &Cx, directory: &Directory, new: &NewReplica) -> Result<Log, StorageError> {
+    fn open_log(
+        &self,
+        cx: &Cx,
+        directory: &Directory,
+        new: &NewReplica,
+        mut ahead: Option<Result<Log, StorageError>>,
+    ) -> Result<Log, StorageError> {
         let (NewReplica { name, topic_id, log_config, .. }, log_dir) = (new, &directory.log_dir);
-        let open = || {
-            let mut log = log_dir.open_log(name.clone(), *topic_id, log_config.clone(), cx.now)?;
+        let mut open = || {
+            let recover = || log_dir.open_log(name.clone(), *topic_id, log_config.clone(), cx.now);
+            let mut log = ahead.take().unwrap_or_else(recover)?;
             // While another directory is offline, only its files show that an empty replica is here.
             if self.has_several_directories() {
                 log.ensure_directory(cx.now).or_else(|error| error.shortage().map(drop).ok_or(error))?;

@@ -94,6 +94,28 @@ impl Replicas {
         })
     }
 
+    /// The directory that [`Self::locate`] will name, if that needs no decision and changes nothing.
+    pub(super) fn only_home(&self, name: &TopicPartition, placement: Placement) -> Option<&Directory> {
+        let file_name = name.to_string();
+        let mut home = None;
+        for directory in self.data_directories().filter(|directory| directory.is_online()) {
+            let listing = directory.listing.lock();
+            if listing.as_ref()?.binary_search_by(|entry| entry.name.cmp(&file_name)).is_ok()
+                && home.replace(directory).is_some()
+            {
+                return None;
+            }
+        }
+        home.filter(|home| self.offline_directory_count() == 0 || placement.directory == Some(home.id()))
+    }
+
+    /// Lists the online directories for [`Self::only_home`]. Errors: as for [`Self::in_each_directory`].
+    pub(super) fn list_directories(&self, cx: &mut Cx) -> Result<(), StorageError> {
+        self.data_directories().filter(|directory| directory.is_online()).try_for_each(|directory| {
+            directory.entries().map(drop).or_else(|error| self.contain(cx, directory, error))
+        })
+    }
+
     /// Decides on a replica that no online directory has. It may never have been written.
     fn place_missing(&self, name: &TopicPartition, placement: Placement, is_removed: bool) -> Located<'_> {
         let is_remembered = self.data_directories().any(|directory| directory.log_dir.remembers_data(name));

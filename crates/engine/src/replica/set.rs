@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 
+use arc_swap::{ArcSwap, Guard};
 use fencepost_partition::{AliveBroker, Brokers};
 use fencepost_storage::LogDir;
-use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition, Uuid};
+use fencepost_types::{
+    BrokerId, ErrorCode, PartitionIndex, ProducerId, SharedMap, TopicName, TopicPartition, Uuid,
+};
 
 use super::directory::{Directory, DirectoryWatcher};
 use super::leading::IsrHost;
@@ -42,12 +45,16 @@ pub struct Replicas {
     pub(super) restarts: Arc<Digest>,
     txn_watcher: OnceLock<Weak<dyn TxnWatcher>>,
     isr_host: OnceLock<Weak<dyn IsrHost>>,
+    /// Requests read it without a lock. It is replaced only under the write lock of `members`.
+    by_name: ArcSwap<ByName>,
     members: RwLock<Members>,
 }
 
+/// A changed copy shares all but one path with the original, so adding a replica takes logarithmic time.
+type ByName = SharedMap<TopicPartition, Arc<Replica>>;
+
 #[derive(Default)]
 pub(super) struct Members {
-    pub(super) by_name: BTreeMap<TopicPartition, Arc<Replica>>,
     /// The names in `by_name` whose logs are damaged, missing or in a failed directory.
     pub(super) damaged: BTreeSet<TopicPartition>,
     /// Replicas that clients, retention and the cleaner do not see.
@@ -79,6 +86,7 @@ impl Replicas {
             restarts: Digest::new("a follower restarts its log at the leader's log start"),
             txn_watcher: OnceLock::new(),
             isr_host: OnceLock::new(),
+            by_name: ArcSwap::default(),
             members: RwLock::default(),
         })
     }
@@ -108,19 +116,19 @@ impl Replicas {
 
     /// The replica of a partition.
     pub fn get(&self, name: &TopicPartition) -> Option<Arc<Replica>> {
-        self.members().by_name.get(name).cloned()
+        self.by_name().get(name).cloned()
     }
 
     /// Every replica, ordered by name.
     pub fn all(&self) -> Vec<Arc<Replica>> {
-        self.members().by_name.values().cloned().collect()
+        self.by_name().values().cloned().collect()
     }
 
     /// The replicas of one topic, ordered by partition.
     pub fn of_topic(&self, topic: &TopicName) -> Vec<Arc<Replica>> {
         let first = TopicPartition { topic: topic.clone(), partition: PartitionIndex(i32::MIN) };
-        let members = self.members();
-        let of_topic = members.by_name.range(first..).take_while(|(name, _)| name.topic == *topic);
+        let by_name = self.by_name();
+        let of_topic = by_name.range(first..).take_while(|(name, _)| name.topic == *topic);
         of_topic.map(|(_, replica)| Arc::clone(replica)).collect()
     }
 
@@ -128,13 +136,13 @@ impl Replicas {
     pub fn traffic(&self) -> Traffic {
         let (members, total) = (self.members(), Traffic::default());
         total.add_all(&members.deleted);
-        members.by_name.values().for_each(|replica| total.add_all(&replica.traffic));
+        self.by_name().values().for_each(|replica| total.add_all(&replica.traffic));
         total
     }
 
     /// The number of replicas.
     pub fn count(&self) -> usize {
-        self.members().by_name.len()
+        self.by_name().len()
     }
 
     /// The number of replicas that wait for a sync.
@@ -157,7 +165,10 @@ impl Replicas {
         for replica in self.all_with_unlisted() {
             replica.take_offline(cx, ErrorCode::NotLeaderOrFollower);
         }
-        *self.members_mut() = Members::default();
+        let mut members = self.members_mut();
+        *members = Members::default();
+        self.by_name.store(Arc::default());
+        drop(members);
         self.directories.iter().for_each(|directory| directory.syncs.clear());
     }
 
@@ -184,7 +195,21 @@ impl Replicas {
 
     pub(super) fn all_with_unlisted(&self) -> Vec<Arc<Replica>> {
         let members = self.members();
-        members.by_name.values().chain(&members.unlisted).cloned().collect()
+        self.by_name().values().chain(&members.unlisted).cloned().collect()
+    }
+
+    pub(super) fn by_name(&self) -> Guard<Arc<ByName>> {
+        self.by_name.load()
+    }
+
+    /// Lists `replica` under `name`, or nothing. The caller shows that it holds the write lock.
+    pub(super) fn list(&self, _locked: &mut Members, name: &TopicPartition, replica: Option<&Arc<Replica>>) {
+        let mut by_name = ByName::clone(&self.by_name());
+        match replica {
+            Some(replica) => by_name.insert(name.clone(), Arc::clone(replica)),
+            None => by_name.remove(name),
+        };
+        self.by_name.store(Arc::new(by_name));
     }
 
     pub(super) fn members(&self) -> RwLockReadGuard<'_, Members> {

@@ -3,7 +3,7 @@
 //! Source: Kafka DelayedProduce, DelayedDeleteRecords.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 
 use fencepost_types::{ErrorCode, Offset};
 
@@ -139,7 +139,11 @@ impl Replica {
         timeout_ms: i64,
         then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
     ) {
-        self.wait_for_within(cx, Mark::HighWatermark, offset, tenure, timeout_ms, Box::new(then));
+        let state = self.state.lock();
+        match self.result_now(cx, &state, Mark::HighWatermark, offset, tenure) {
+            Some(result) => cx.push(move |cx| then(cx, result)),
+            None => self.begin_wait(cx, state, Mark::HighWatermark, offset, timeout_ms, Box::new(then)),
+        }
     }
 
     /// [`Self::wait_within`] for any mark.
@@ -152,10 +156,33 @@ impl Replica {
         timeout_ms: i64,
         then: Then,
     ) {
-        let mut state = self.state.lock();
-        if let Some(result) = self.result_now(cx, &state, mark, offset, tenure) {
-            return cx.push(move |cx| then(cx, result));
+        let state = self.state.lock();
+        match self.result_now(cx, &state, mark, offset, tenure) {
+            Some(result) => cx.push(move |cx| then(cx, result)),
+            None => self.begin_wait(cx, state, mark, offset, timeout_ms, then),
         }
+    }
+
+    /// What [`Self::wait_for`] would end with at once; `None` if it would have to wait.
+    pub fn reached(
+        &self,
+        cx: &Cx,
+        mark: Mark,
+        offset: Offset,
+        tenure: Tenure,
+    ) -> Option<Result<(), ErrorCode>> {
+        self.result_now(cx, &self.state.lock(), mark, offset, tenure)
+    }
+
+    fn begin_wait(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        mut state: MutexGuard<'_, ReplicaState>,
+        mark: Mark,
+        offset: Offset,
+        timeout_ms: i64,
+        then: Then,
+    ) {
         let key = state.waits.next_key(mark, offset);
         if !state.depends_on_followers(mark) {
             return state.waits.insert(key, then);

@@ -32,11 +32,12 @@ pub struct Ledger<T> {
     young: BTreeMap<AccountKey, T>,
     old: BTreeMap<AccountKey, T>,
     evicted: u64,
+    generation: u64,
 }
 
 impl<T> Default for Ledger<T> {
     fn default() -> Self {
-        Self { young: BTreeMap::new(), old: BTreeMap::new(), evicted: 0 }
+        Self { young: BTreeMap::new(), old: BTreeMap::new(), evicted: 0, generation: 0 }
     }
 }
 
@@ -47,6 +48,7 @@ impl<T> Ledger<T> {
         if self.young.len() >= ACCOUNTS_MAX / 2 && !self.young.contains_key(&key) {
             self.evicted += self.old.len() as u64;
             self.old = core::mem::take(&mut self.young);
+            self.generation += 1;
         }
         self.young.entry(key).or_insert_with(|| known.unwrap_or_else(new))
     }
@@ -55,6 +57,12 @@ impl<T> Ledger<T> {
     pub fn expire(&mut self, is_expired: impl Fn(&T) -> bool) {
         self.young.retain(|_, account| !is_expired(account));
         self.old.retain(|_, account| !is_expired(account));
+        self.generation += 1;
+    }
+
+    /// While this stays the same, opening an account a second time changes nothing and gives the same account.
+    pub fn generation(&self) -> u64 {
+        self.generation
     }
 
     /// Every account.

@@ -38,10 +38,7 @@ impl Asleep {
 
     /// Waits until the thread has read the deadline `looks` times and is asleep again or finished.
     fn wait_for(&self, looks: u64) {
-        let is_asleep = || {
-            let signal = self.timer.signal.lock().unwrap();
-            !signal.look_again && signal.looks_at.0 == self.next_ns.load(Ordering::SeqCst)
-        };
+        let is_asleep = || self.timer.signal.lock().unwrap().is_asleep;
         while self.looks.load(Ordering::SeqCst) < looks || !(is_asleep() || self.thread.is_finished()) {
             std::thread::yield_now();
         }
@@ -56,12 +53,24 @@ fn only_an_earlier_deadline_wakes_the_timer() {
     for later in 2..1_000 {
         asleep.due(later * HOUR_NS);
     }
-    assert_eq!(asleep.timer.signal.lock().unwrap().looks_at, Nanos(2 * HOUR_NS));
+    assert_eq!(asleep.timer.looks_at.load(Ordering::SeqCst), 2 * HOUR_NS);
     assert_eq!(asleep.looks.load(Ordering::SeqCst), 1);
     asleep.due(HOUR_NS);
     asleep.wait_for(2);
     asleep.due(0);
     assert_eq!(asleep.thread.join().unwrap(), Some(Nanos(0)));
+}
+
+/// Deadlines that are cancelled before the thread sees them wake it once, not each time.
+#[test]
+fn cancelled_deadlines_wake_the_timer_once() {
+    let asleep = Asleep::until(2 * HOUR_NS);
+    for later_ns in 0..100 {
+        asleep.timer.look_again(Nanos(HOUR_NS + later_ns));
+        asleep.wait_for(2);
+    }
+    asleep.timer.stop();
+    assert_eq!(asleep.thread.join().unwrap(), None);
 }
 
 /// Without a deadline the thread sleeps until one is set or the timer is stopped.

@@ -1,0 +1,5 @@
+//! What only several threads can show.
+#![cfg(debug_assertions)]
+
+mod logs;
+mod sharing;
