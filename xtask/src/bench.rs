@@ -6,6 +6,7 @@ pub mod counts;
 pub mod machine;
 mod metadata;
 mod page;
+mod scale;
 mod security;
 mod start;
 mod table;
@@ -41,7 +42,7 @@ pub struct Bench {
     /// `metadata` run.
     #[arg(long, default_value_t = 1_000_000)]
     count: u32,
-    /// For the table, `txn`, `security` and `counts`: use this Fencepost executable instead of building one.
+    /// For the table, `txn`, `security`, `scale` and `counts`: use this Fencepost executable instead of building one.
     #[arg(long)]
     executable: Option<PathBuf>,
     /// For `counts`: write new budgets.
@@ -66,6 +67,8 @@ pub enum Name {
     Metadata,
     /// TLS against plaintext, and ACLs on against off.
     Security,
+    /// Processor time for a unit of work at 1, 10 and 100 times the usual partitions, connections, groups, ids and log size.
+    Scale,
     /// Syncs, system calls, allocations and instructions for each operation, against their budgets. Part of `ci`.
     Counts,
 }
@@ -81,6 +84,7 @@ pub fn run(options: &Bench) -> Result<Summary> {
         Some(Name::Txn) => txn::run(runs, executable),
         Some(Name::Authorizer) => authorizer::run(),
         Some(Name::Security) => security::run(runs, executable),
+        Some(Name::Scale) => scale::run(executable),
         Some(Name::Compaction) => compaction::run(options.count),
         Some(Name::Metadata) => metadata::run(options.count),
         Some(Name::Counts) => counts::run(executable, options.record),

@@ -131,12 +131,17 @@ class Client:
         self.requests_sent += 1
         return read_frame(self.socket)
 
-    def call(self, api: str, version: int, **fields: object) -> Any:
-        """Sends any request that kafka-python has a schema for. Structs are given as dicts. Error codes are not checked."""
+    @staticmethod
+    def frame(api: str, version: int, correlation_id: int = 0, **fields: object) -> bytes:
+        """The request of `call` with its size, for sending it many times."""
         schema = _message_class(f'{api}Request')
         request = schema[version](**_structs(schema, fields))
-        request.with_header(correlation_id=self.requests_sent, client_id='harness')
-        frame = self.exchange(request.encode(framed=True, header=True))
+        request.with_header(correlation_id=correlation_id, client_id='harness')
+        return bytes(request.encode(framed=True, header=True))
+
+    def call(self, api: str, version: int, **fields: object) -> Any:
+        """Sends any request that kafka-python has a schema for. Structs are given as dicts. Error codes are not checked."""
+        frame = self.exchange(self.frame(api, version, self.requests_sent, **fields))
         return _message_class(f'{api}Response')[version].decode(frame, framed=True, header=True)
 
     def begin(self, action: Callable[['Client'], T]) -> Future[T]:

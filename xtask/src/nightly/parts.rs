@@ -58,6 +58,7 @@ pub const PARTS: &[Part] = &[
     task("bench-security", "bench security", 45, "The cost of TLS and ACLs, against Kafka").alone(),
     task("bench-compaction", "bench compaction", 45, "Disk use after a million commits").alone(),
     task("bench-metadata", "bench metadata", 45, "The cost of a million metadata changes").alone(),
+    task("bench-scale", "bench scale", 45, "The cost of a unit of work at 100 times the usual size").alone(),
     task("bench-authorizer", "bench authorizer", 20, "A decision among 100,000 ACLs").alone(),
     task(
         "cluster-measured",
