@@ -10,6 +10,16 @@ pub const SPANS_MAX: usize = 1_000;
 pub const SAMPLE_RECORDS_MAX: usize = 3;
 /// The bytes shown of a key or value.
 pub const EXCERPT_BYTES_MAX: usize = 256;
+/// The bytes kept of a record that is shown whole.
+pub const RECORD_BYTES_MAX: usize = 8 << 20;
+/// The headers kept of it.
+pub const HEADERS_MAX: usize = 1_000;
+/// The offsets in the window of a search.
+pub const SEARCH_OFFSETS_MAX: usize = 1_000_000;
+/// The matches of a search. The window ends after the last.
+pub const MATCHES_MAX: usize = 50;
+/// The characters shown on each side of a match.
+pub const CONTEXT_CHARS_MAX: usize = 40;
 /// The bytes fetched plus the bytes decompressed for one window. The batch that crosses the limit is the last.
 pub const WINDOW_BYTES_MAX: usize = 16 << 20;
 /// The Fetch requests for one window.

@@ -4,7 +4,7 @@ use clap::{Args, value_parser};
 use fencepost_client::Target;
 use fencepost_client::protocol::ApiKey;
 use fencepost_client::protocol::messages::{UpdateFeaturesRequest, update_features_request};
-use fencepost_inspect::view::{Feature, Overview};
+use fencepost_inspect::view::{Feature, Overview, Replication};
 
 use super::change::{self, Outcome, misrouted};
 use crate::prelude::*;
@@ -30,6 +30,29 @@ impl Command for Describe {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let view = session.inspector().await?.overview().await?;
+        session.print(&view)?;
+        session.require_complete(&view.omissions)
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Replicas {}
+
+impl Command for Replicas {
+    const SPEC: Spec =
+        Spec::new("cluster replicas", "Show each broker's leaders and replicas, and the replicas that lag")
+            .examples(&[("See whether all replicas are in sync", "cluster replicas")])
+            .prints::<Replication>(&[
+                Table::new(
+                    "brokers",
+                    "BROKER=broker_id live leaders preferred replicas lagging SIZE=size_bytes",
+                ),
+                Table::new("lagging", "topic partition BROKER=broker_id leader state lag"),
+            ])
+            .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let view = session.inspector().await?.replication().await?;
         session.print(&view)?;
         session.require_complete(&view.omissions)
     }

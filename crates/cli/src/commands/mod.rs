@@ -13,8 +13,13 @@ mod group;
 mod guides;
 mod health;
 mod help;
+mod leader;
+mod log_dir;
 mod positions;
+mod quota;
 mod raw;
+mod reassign;
+mod record;
 #[cfg(test)]
 mod tests;
 mod top;
@@ -47,6 +52,8 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<topic::Delete>(),
     entry::<topic::AddPartitions>(),
     entry::<topic::DeleteRecords>(),
+    entry::<record::Record>(),
+    entry::<record::Search>(),
     entry::<group::List>(),
     entry::<group::Describe>(),
     entry::<group::Seek>(),
@@ -58,14 +65,28 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<user::List>(),
     entry::<user::Set>(),
     entry::<user::Delete>(),
+    entry::<quota::List>(),
+    entry::<quota::Set>(),
+    entry::<quota::Delete>(),
     entry::<config::Get>(),
     entry::<config::Set>(),
     entry::<config::Unset>(),
     entry::<config::Show>(),
     entry::<cluster::Describe>(),
+    entry::<cluster::Replicas>(),
     entry::<cluster::Features>(),
     entry::<cluster::SetFeature>(),
     entry::<cluster::ApiVersions>(),
+    entry::<reassign::Propose>(),
+    entry::<reassign::Run>(),
+    entry::<reassign::Drain>(),
+    entry::<reassign::Status>(),
+    entry::<reassign::Wait>(),
+    entry::<reassign::Cancel>(),
+    entry::<leader::Elect>(),
+    entry::<log_dir::List>(),
+    entry::<log_dir::Replicas>(),
+    entry::<log_dir::Move>(),
     entry::<traffic::produce::Produce>(),
     entry::<traffic::consume::Consume>(),
     entry::<traffic::bench::Produce>(),

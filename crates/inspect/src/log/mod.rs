@@ -3,6 +3,7 @@
 //! Below the last stable offset, a read_committed Fetch lists the aborted transactions. Above it, a transaction is
 //! either still open, which the partition's producers show, or has a marker further on, which is searched for.
 
+mod contents;
 mod scan;
 
 use std::collections::BTreeSet;
@@ -13,13 +14,18 @@ use fencepost_client::protocol::ApiKey;
 use fencepost_events::Kind;
 use fencepost_types::{Offset, TopicPartition};
 
-use crate::error::{Omissions, Result};
+use crate::error::{InspectError, Omissions, Result};
 use crate::inspector::Inspector;
-use crate::limits::{EVENTS_MAX, FETCH_BYTES_MAX, RECORDS_MAX, TIMELINE_OFFSETS_MAX, WINDOW_FETCHES_MAX};
+use crate::limits::{
+    EVENTS_MAX, FETCH_BYTES_MAX, RECORDS_MAX, SEARCH_OFFSETS_MAX, TIMELINE_OFFSETS_MAX, WINDOW_FETCHES_MAX,
+};
 use crate::partitions::{Bound, only};
 use crate::producers::Keep;
 use crate::text::now_ms;
-use crate::view::{Event, Extent, OpenTransaction, Outcome, Partition, Records, Span, Timeline, Window};
+use crate::view::{
+    Event, Extent, Match, OpenTransaction, Outcome, Partition, Records, Search, Span, Timeline, WholeRecord,
+    Window,
+};
 use scan::{Purpose, Scan};
 
 impl Inspector {
@@ -28,6 +34,54 @@ impl Inspector {
         let extent = self.extent(partition, window.from, window.count.min(RECORDS_MAX)).await?;
         let (extent, records) = self.scan(extent, Purpose::Records).await?.into_records();
         Ok(Records { at_ms: now_ms(), extent, records })
+    }
+
+    /// The record at an offset, with its headers and its outcome. Needs READ on the topic.
+    pub async fn record(&self, partition: &Partition, offset: i64) -> Result<WholeRecord> {
+        let extent = self.extent(partition, Some(offset), 1).await?;
+        let range = extent.log_start_offset..extent.high_watermark;
+        let missing = |why: &str| {
+            InspectError::not_found("record", format!("at offset {offset} of {partition}: {why}"))
+        };
+        if range.is_empty() {
+            return Err(missing("the log is empty"));
+        }
+        if !range.contains(&offset) {
+            return Err(missing(&format!("the log has the offsets {} to {}", range.start, range.end - 1)));
+        }
+        let scan = self.scan(extent, Purpose::Whole).await?;
+        if !scan.has_passed(offset) {
+            return Err(ClientError::Incomplete(ApiKey::Fetch).into());
+        }
+        let (_, mut found) = scan.into_stored();
+        let (record, stored) = found.pop().ok_or_else(|| missing("compaction has removed it"))?;
+        Ok(contents::whole(partition, &record, &stored))
+    }
+
+    /// The records of a window whose key, value or headers contain `text`, whatever their outcome. The crate's limits
+    /// can end the window early. Needs READ on the topic.
+    pub async fn search(&self, partition: &Partition, window: Window, text: &str) -> Result<Search> {
+        if text.is_empty() {
+            return Err(InspectError::Invalid("the text to search for is empty".to_owned()));
+        }
+        let extent = self.extent(partition, window.from, window.count.min(SEARCH_OFFSETS_MAX)).await?;
+        let (extent, found) = self.scan(extent, Purpose::Search(text)).await?.into_stored();
+        let matches = found.into_iter().filter_map(|(record, stored)| {
+            let contents::Hit { found_in, before, after } = contents::find(&stored, text)?;
+            Some(Match { record, found_in, before, after })
+        });
+        Ok(Search { at_ms: now_ms(), extent, matches: matches.collect() })
+    }
+
+    /// The first offset whose record has this time or a later one, or else the high watermark.
+    pub async fn offset_at(&self, partition: &Partition, time_ms: i64) -> Result<i64> {
+        self.leader(partition).await?;
+        let key = [partition.key()];
+        // The end is read first, so that no record that arrives in between is passed over.
+        let end = only(self.offsets(&key, Bound::HighWatermark).await, ApiKey::ListOffsets)?;
+        let found = self.cluster.list_offsets(&key, time_ms.max(0), Isolation::ReadUncommitted).await;
+        let found = only(found, ApiKey::ListOffsets)?;
+        Ok(if found == Offset::NONE { end.0 } else { found.0 })
     }
 
     /// The transactions that have a record or a marker in a window, and those open since before it. Needs READ on the
@@ -72,7 +126,7 @@ impl Inspector {
         })
     }
 
-    async fn scan(&self, extent: Extent, purpose: Purpose) -> Result<Scan, ClientError> {
+    async fn scan<'a>(&self, extent: Extent, purpose: Purpose<'a>) -> Result<Scan<'a>, ClientError> {
         let key = [TopicPartition::new(extent.topic.as_str(), extent.partition)];
         let last_stable_offset = extent.last_stable_offset;
         let mut open = Vec::new();

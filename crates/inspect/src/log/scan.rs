@@ -4,23 +4,30 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fencepost_client::committed::{Classifier, Status};
 use fencepost_client::protocol::messages::fetch_response::Partitions;
-use fencepost_records::{Batch, BatchError, BatchHeader, Batches};
+use fencepost_records::{Batch, BatchError, BatchHeader, Batches, Record as Stored};
 
+use super::contents;
 use crate::inspector::known;
-use crate::limits::{EXCERPT_BYTES_MAX, RECORDS_MAX, SAMPLE_RECORDS_MAX, SPANS_MAX, WINDOW_BYTES_MAX};
+use crate::limits::{
+    EXCERPT_BYTES_MAX, MATCHES_MAX, RECORDS_MAX, SAMPLE_RECORDS_MAX, SPANS_MAX, WINDOW_BYTES_MAX,
+};
 use crate::view::{Excerpt, Extent, OpenTransaction, Outcome, Record, Span};
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Purpose {
+pub(super) enum Purpose<'a> {
     /// Every record, and a marker only where the outcome depends on it.
     Records,
     /// Every marker, and a few records of each transaction.
     Timeline,
+    /// As `Records`, with each record as it is stored.
+    Whole,
+    /// As `Whole`, for the records that contain this text.
+    Search(&'a str),
 }
 
-pub(super) struct Scan {
+pub(super) struct Scan<'a> {
     extent: Extent,
-    purpose: Purpose,
+    purpose: Purpose<'a>,
     /// The next offset to read.
     at: i64,
     spent_bytes: usize,
@@ -33,10 +40,13 @@ pub(super) struct Scan {
     sought: BTreeSet<i64>,
     /// Each with the index of the span that decides its outcome.
     records: Vec<(Option<usize>, Record)>,
+    /// The same records as they are stored, if the purpose needs them. They keep their batches in memory, which
+    /// `spent_bytes` has counted.
+    stored: Vec<Stored>,
 }
 
-impl Scan {
-    pub fn new(extent: Extent, purpose: Purpose, open: Vec<OpenTransaction>) -> Self {
+impl<'a> Scan<'a> {
+    pub fn new(extent: Extent, purpose: Purpose<'a>, open: Vec<OpenTransaction>) -> Self {
         let mut scan = Self {
             at: extent.from_offset,
             extent,
@@ -47,6 +57,7 @@ impl Scan {
             unmarked: BTreeMap::new(),
             sought: BTreeSet::new(),
             records: Vec::new(),
+            stored: Vec::new(),
         };
         scan.open.extend(open.into_iter().map(|it| (it.producer_id, it)));
         scan
@@ -74,6 +85,16 @@ impl Scan {
         Ok(())
     }
 
+    pub fn has_passed(&self, offset: i64) -> bool {
+        self.at > offset
+    }
+
+    pub fn into_stored(mut self) -> (Extent, Vec<(Record, Stored)>) {
+        let stored = std::mem::take(&mut self.stored);
+        let (extent, records) = self.into_records();
+        (extent, records.into_iter().zip(stored).collect())
+    }
+
     pub fn into_records(mut self) -> (Extent, Vec<Record>) {
         self.finish();
         (self.extent, self.records.into_iter().map(|(_, record)| record).collect())
@@ -98,6 +119,13 @@ impl Scan {
             Status::Marker(it) if it.result.is_commit() => (Outcome::CommitMarker, Some(Outcome::Committed)),
             Status::Marker(_) => (Outcome::AbortMarker, Some(Outcome::Aborted)),
         };
+        if matches!(self.purpose, Purpose::Search(_)) && !header.is_control() {
+            return self.search(batch, outcome, of_transaction);
+        }
+        // A search follows only the transactions that have a match, so that the others do not end its window.
+        if matches!(self.purpose, Purpose::Search(_)) && !self.unmarked.contains_key(&header.producer_id.0) {
+            return Ok(());
+        }
         let mut index = of_transaction.and_then(|outcome| self.span_of(header, outcome));
         if let Some((index, outcome)) = index.take_if(|_| header.is_control()).zip(of_transaction) {
             let span = &mut self.spans[index];
@@ -111,7 +139,7 @@ impl Scan {
             return Ok(());
         }
         match (self.purpose, index) {
-            (Purpose::Records, _) => {
+            (Purpose::Records | Purpose::Whole, _) => {
                 let records = self.decode(batch, outcome, RECORDS_MAX - self.records.len())?;
                 self.records.extend(records.into_iter().map(|record| (index, record)));
             }
@@ -121,7 +149,26 @@ impl Scan {
                 self.spans[index].sample.extend(sample);
                 self.spans[index].record_count += i64::from(header.record_count);
             }
-            (Purpose::Timeline, None) => {}
+            (Purpose::Timeline, None) | (Purpose::Search(_), _) => {}
+        }
+        Ok(())
+    }
+
+    fn search(
+        &mut self,
+        batch: &Batch,
+        outcome: Outcome,
+        of_transaction: Option<Outcome>,
+    ) -> Result<(), BatchError> {
+        if batch.header().base_offset.0 >= self.extent.end_offset {
+            return Ok(());
+        }
+        let matches = self.decode(batch, outcome, MATCHES_MAX - self.records.len())?;
+        let Some(last_offset) = matches.last().map(|it| it.offset) else { return Ok(()) };
+        let index = of_transaction.and_then(|outcome| self.span_of(batch.header(), outcome));
+        self.records.extend(matches.into_iter().map(|record| (index, record)));
+        if self.records.len() == MATCHES_MAX {
+            self.extent.end_offset = last_offset + 1;
         }
         Ok(())
     }
@@ -154,7 +201,7 @@ impl Scan {
         Some(self.spans.len() - 1)
     }
 
-    /// The first `count` records of a batch that are in the window.
+    /// The first `count` records of a batch that are in the window and that the purpose wants.
     fn decode(&mut self, batch: &Batch, outcome: Outcome, count: usize) -> Result<Vec<Record>, BatchError> {
         let mut records = Vec::new();
         if count == 0 {
@@ -168,8 +215,16 @@ impl Scan {
             if offset >= self.extent.end_offset || records.len() == count {
                 break;
             }
+            let is_wanted = offset >= self.extent.from_offset
+                && match self.purpose {
+                    Purpose::Search(text) => contents::find(&record, text).is_some(),
+                    Purpose::Records | Purpose::Timeline | Purpose::Whole => true,
+                };
+            if !is_wanted {
+                continue;
+            }
             let excerpt = |bytes: Option<&[u8]>| bytes.filter(|_| !header.is_control()).map(excerpt);
-            records.extend((offset >= self.extent.from_offset).then(|| Record {
+            records.push(Record {
                 offset,
                 timestamp_ms: header.record_timestamp(record.timestamp_delta).0,
                 outcome,
@@ -178,7 +233,10 @@ impl Scan {
                 producer_epoch: header.has_producer_id().then_some(header.producer_epoch.0),
                 key: excerpt(record.key.as_deref()),
                 value: excerpt(record.value.as_deref()),
-            }));
+            });
+            if matches!(self.purpose, Purpose::Whole | Purpose::Search(_)) {
+                self.stored.push(record);
+            }
         }
         Ok(records)
     }

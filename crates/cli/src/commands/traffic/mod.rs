@@ -67,7 +67,7 @@ async fn approve(session: &Session, mut plan: Plan, delivery: &Delivery) -> Resu
 
 /// Ends on SIGINT or SIGTERM. From this call on, they no longer end the process. Unless `is_wanted`, it changes nothing
 /// and never ends.
-fn interruption(is_wanted: bool) -> io::Result<impl Future<Output = ()>> {
+pub(super) fn interruption(is_wanted: bool) -> io::Result<impl Future<Output = ()>> {
     let listen = |kind| is_wanted.then(|| signal(kind)).transpose();
     let signals = listen(SignalKind::interrupt())?.zip(listen(SignalKind::terminate())?);
     Ok(async {

@@ -1,0 +1,269 @@
+//! `fencepost quota`: the limits of users, client ids and addresses. Source: KIP-546, KIP-612.
+
+use clap::Args;
+use fencepost_client::Target;
+use fencepost_client::protocol::messages::{
+    AlterClientQuotasRequest, DescribeClientQuotasRequest, alter_client_quotas_request as alter,
+    describe_client_quotas_request::Components,
+};
+use fencepost_client::types::ErrorCode;
+use fencepost_inspect::text;
+
+use super::change::{self, Outcome, listed, misrouted};
+use crate::prelude::*;
+
+const USER: &str = "user";
+const CLIENT_ID: &str = "client-id";
+const IP: &str = "ip";
+/// Source: Kafka DescribeClientQuotasRequest.
+const MATCH_EXACT: i8 = 0;
+const MATCH_DEFAULT: i8 = 1;
+const BYTE_RATES: [&str; 2] = ["producer_byte_rate", "consumer_byte_rate"];
+const PERCENTAGE: &str = "request_percentage";
+const OTHER_RATES: [&str; 2] = ["controller_mutation_rate", "connection_creation_rate"];
+
+/// The types of an entity, each with a name, or with `None` for the default.
+type Entity = Vec<(String, Option<String>)>;
+
+#[derive(Args)]
+struct Whose {
+    /// A user, without `User:`.
+    #[arg(long, short = 'u', value_name = "NAME")]
+    user: Option<String>,
+    /// Each user that has no quota of its own.
+    #[arg(long, conflicts_with = "user")]
+    default_user: bool,
+    /// A client id. It can be combined with a user.
+    #[arg(long, value_name = "ID")]
+    client_id: Option<String>,
+    /// Each client id that has no quota of its own.
+    #[arg(long, conflicts_with = "client_id")]
+    default_client_id: bool,
+    /// A client's address.
+    #[arg(long, value_name = "ADDRESS")]
+    #[arg(conflicts_with_all = ["user", "default_user", "client_id", "default_client_id"])]
+    ip: Option<String>,
+    /// Each address that has no quota of its own.
+    #[arg(long, conflicts_with_all = ["ip", "user", "default_user", "client_id", "default_client_id"])]
+    default_ip: bool,
+}
+
+impl Whose {
+    fn entity(&self) -> Entity {
+        let all = [
+            (USER, self.user.clone(), self.default_user),
+            (CLIENT_ID, self.client_id.clone(), self.default_client_id),
+            (IP, self.ip.clone(), self.default_ip),
+        ];
+        let given = all.into_iter().filter(|(_, name, is_default)| name.is_some() || *is_default);
+        given.map(|(kind, name, _)| (kind.to_owned(), name)).collect()
+    }
+
+    fn required(&self) -> Result<Entity, Failure> {
+        Some(self.entity()).filter(|entity| !entity.is_empty()).ok_or_else(|| {
+            Failure::usage("choose one of --user, --client-id and --ip, or one of their --default-… forms")
+        })
+    }
+}
+
+/// `user=alice client-id=<default>`.
+fn label(entity: &Entity) -> String {
+    let parts = entity.iter().map(|(kind, name)| match name {
+        Some(name) => format!("{kind}={}", text::shell_quote(name)),
+        None => format!("{kind}=<default>"),
+    });
+    parts.collect::<Vec<_>>().join(" ")
+}
+
+fn limit(key: &str, value: f64) -> String {
+    match key {
+        PERCENTAGE => format!("{value}%"),
+        _ if BYTE_RATES.contains(&key) => format!("{}/s", text::size(value as i64)),
+        _ => format!("{value}/s"),
+    }
+}
+
+/// A key, which may have dashes for its underscores.
+fn key(text: &str) -> Result<&'static str, Failure> {
+    let all = || BYTE_RATES.into_iter().chain([PERCENTAGE]).chain(OTHER_RATES);
+    all().find(|key| *key == text.replace('-', "_")).ok_or_else(|| {
+        let failure = Failure::usage(format!("there is no quota `{text}`"));
+        failure.hint(format!("the quotas are {}", listed(all()))).suggest(similar(text, all()))
+    })
+}
+
+/// A value, which may be written as [`limit`] shows it.
+fn value(key: &str, text: &str) -> Result<f64, Failure> {
+    let number = text.trim().trim_end_matches(if key == PERCENTAGE { "%" } else { "/s" });
+    let (value, example) = match BYTE_RATES.contains(&key) {
+        true => (parse::size(number).ok().map(|bytes| bytes as f64), "a size above 0, such as 10MiB"),
+        false => (number.parse().ok(), "a number above 0"),
+    };
+    let value = value.filter(|value| value.is_finite() && *value > 0.0);
+    value.ok_or_else(|| Failure::usage(format!("{key} must be {example}, but is `{text}`")))
+}
+
+fencepost_inspect::view! {
+    /// One quota of one entity.
+    struct Row {
+        /// Whom it limits, in words.
+        entity: String,
+        /// The user, if the entity names one.
+        user: Option<String>,
+        /// The client id, if the entity names one.
+        client_id: Option<String>,
+        /// The address, if the entity names one.
+        ip: Option<String>,
+        /// Those of `user`, `client-id` and `ip` for which the entity is the default.
+        defaults: Vec<String>,
+        /// The kind of quota, such as `producer_byte_rate`.
+        key: String,
+        /// Its value on each broker.
+        value: f64,
+        /// The value with its unit.
+        limit: String,
+    }
+}
+
+/// The quotas of the entities that include `entity`, or if `strict` of that one alone.
+async fn quotas(session: &Session, entity: Entity, strict: bool) -> Result<Vec<Row>, Failure> {
+    let components = entity.into_iter().map(|(entity_type, name)| Components {
+        entity_type,
+        match_type: if name.is_some() { MATCH_EXACT } else { MATCH_DEFAULT },
+        r#match: name,
+    });
+    let request = DescribeClientQuotasRequest { components: components.collect(), strict };
+    let response = session.cluster().await?.call(&Target::Any, &request).await?;
+    change::check("cannot list quotas", response.error_code, response.error_message.as_deref())?;
+    let mut rows = Vec::new();
+    for entry in response.entries.unwrap_or_default() {
+        let mut entity: Entity =
+            entry.entity.into_iter().map(|it| (it.entity_type, it.entity_name)).collect();
+        entity.sort_by_key(|(kind, _)| kind != USER);
+        let name = |wanted: &str| entity.iter().find(|(kind, _)| kind == wanted)?.1.clone();
+        let defaults = || entity.iter().filter(|(_, name)| name.is_none()).map(|(kind, _)| kind.clone());
+        rows.extend(entry.values.into_iter().map(|it| Row {
+            entity: label(&entity),
+            user: name(USER),
+            client_id: name(CLIENT_ID),
+            ip: name(IP),
+            defaults: defaults().collect(),
+            limit: limit(&it.key, it.value),
+            key: it.key,
+            value: it.value,
+        }));
+    }
+    rows.sort_by(|a, b| (&a.entity, &a.key).cmp(&(&b.entity, &b.key)));
+    Ok(rows)
+}
+
+/// Applies all of `ops` or none. `result` holds if they succeed.
+async fn alter(
+    session: &Session,
+    plan: Plan,
+    entity: Entity,
+    ops: Vec<alter::Ops>,
+    result: &str,
+) -> Result<(), Failure> {
+    let name = label(&entity);
+    let entity =
+        entity.into_iter().map(|(entity_type, entity_name)| alter::Entity { entity_type, entity_name });
+    let entries = vec![alter::Entries { entity: entity.collect(), ops }];
+    let request = AlterClientQuotasRequest { entries, validate_only: false };
+    let sent = change::send(session, plan, &Target::Controller, &request, |it| {
+        misrouted(it.entries.iter().map(|entry| entry.error_code))
+    });
+    let Some(response) = sent.await? else { return Ok(()) };
+    let outcomes =
+        response.entries.into_iter().map(|it| Outcome::new(&name, result, it.error_code, it.error_message));
+    change::report(session, outcomes.collect())
+}
+
+#[derive(Args)]
+pub(super) struct List {
+    #[command(flatten)]
+    whose: Whose,
+}
+
+impl Command for List {
+    const SPEC: Spec = Spec::new("quota list", "List the quotas of users, client ids and addresses")
+        .aliases(&["ls", "describe"])
+        .examples(&[
+            ("List all quotas", "quota list"),
+            ("List those that name a user", "quota list --user alice"),
+        ])
+        .prints::<Vec<Row>>(&[Table::new("", "entity key limit +value")]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        session.print(&quotas(session, self.whose.entity(), false).await?)
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Set {
+    /// Limits on each broker: producer_byte_rate, consumer_byte_rate, request_percentage, controller_mutation_rate, or
+    /// for an address connection_creation_rate.
+    #[arg(required = true, value_name = "KEY=VALUE")]
+    values: Vec<String>,
+    #[command(flatten)]
+    whose: Whose,
+}
+
+impl Command for Set {
+    const SPEC: Spec = change::spec("quota set", "Set quotas").aliases(&["alter"]).examples(&[
+        ("Limit what a user writes to each broker", "quota set --user alice producer_byte_rate=10MiB"),
+        ("Limit the new connections of every address", "quota set --default-ip connection_creation_rate=50"),
+    ]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let entity = self.whose.required()?;
+        if let Some(name) = self.whose.user.as_ref().and_then(|user| user.strip_prefix("User:")) {
+            session.warn(format!("a quota names a user without `User:`; did you mean --user {name}?"));
+        }
+        let mut ops = Vec::new();
+        for (name, text) in parse::pairs(&self.values)? {
+            let key = key(&name)?;
+            ops.push(alter::Ops { key: key.to_owned(), value: value(key, &text)?, remove: false });
+        }
+        let result = listed(ops.iter().map(|it| format!("set {}={}", it.key, limit(&it.key, it.value))));
+        let plan = Plan::new(format!("For {}, {result}.", label(&entity)));
+        alter(session, plan, entity, ops, &result).await
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Delete {
+    /// The quotas to delete [default: all of the entity].
+    #[arg(value_name = "KEY")]
+    keys: Vec<String>,
+    #[command(flatten)]
+    whose: Whose,
+}
+
+impl Command for Delete {
+    const SPEC: Spec = change::spec("quota delete", "Delete quotas").aliases(&["rm", "unset"]).examples(&[
+        ("Delete the quotas of a user", "quota delete --user alice"),
+        ("Delete one quota of a client id", "quota delete --client-id importer consumer_byte_rate"),
+    ]);
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let entity = self.whose.required()?;
+        let keys = self.keys.iter().map(|text| key(text)).collect::<Result<Vec<_>, _>>()?;
+        let mut rows = quotas(session, entity.clone(), true).await?;
+        rows.retain(|row| keys.is_empty() || keys.contains(&row.key.as_str()));
+        let missing = keys.iter().find(|key| rows.iter().all(|row| row.key != **key));
+        if missing.is_some() || rows.is_empty() {
+            let message = format!("It has no {}.", missing.unwrap_or(&"quota"));
+            let failure = Failure::refused(label(&entity), ErrorCode::ResourceNotFound, Some(&message));
+            return Err(failure.hint("`fencepost quota list` shows all"));
+        }
+        let plan = Plan::dangerous(format!(
+            "Delete {} of {}. Its clients then have the default quota, or none.",
+            listed(rows.iter().map(|row| format!("{}={}", row.key, row.limit))),
+            label(&entity)
+        ));
+        let result = format!("deleted {}", listed(rows.iter().map(|row| &row.key)));
+        let ops = rows.into_iter().map(|row| alter::Ops { key: row.key, value: 0.0, remove: true });
+        alter(session, plan, entity, ops.collect(), &result).await
+    }
+}

@@ -1,0 +1,33 @@
+//! `topic record` and `topic search`.
+
+use serde_json::json;
+
+use crate::support::{Broker, column};
+
+#[test]
+fn a_record_is_shown_whole_and_found() {
+    let broker = Broker::start();
+    let long = "é".repeat(300) + "needle";
+    broker.ok("produce orders/0 needle --timestamp 2026-03-01T10:00:00Z");
+    broker.ok(&format!(
+        "produce orders/0 {long} -k 'k\x1b[2J' -H trace=7 -H flag --timestamp 2026-03-01T12:00:00Z"
+    ));
+
+    let record = broker.json("topic record orders/0 --offset 1");
+    assert_eq!(record["value"], json!({"data": long, "size_bytes": 606, "truncated": false}));
+    assert_eq!(column(&column(&record["headers"], "key"), "data"), json!(["trace", "flag"]));
+    assert_eq!(record["headers"][1]["value"], json!(null));
+    let table = broker.ok("topic record orders/0 --offset 1");
+    assert!(table.contains(&long) && table.contains("trace") && !table.contains('\x1b'), "{table}");
+    broker.run("topic record orders/0 --offset 2").fails(4, "the log has the offsets 0 to 1");
+
+    let found = |options: &str| {
+        let matches = broker.json(&format!("topic search orders/0 {options}"))["matches"].take();
+        column(&column(&matches, "record"), "offset")
+    };
+    assert_eq!(found("--text needle"), json!([0, 1]));
+    assert_eq!(found("--text needle --from @2026-03-01T11:00:00Z"), json!([1]));
+    assert_eq!(found("--text needle --from earliest --count 1"), json!([0]));
+    assert_eq!(found("--text flag"), json!([1]));
+    broker.run("topic search orders/0 --text ''").fails(2, "empty");
+}

@@ -1,0 +1,80 @@
+//! What is inside a record: all of it, or the place of a text.
+
+use fencepost_records::Record as Stored;
+
+use crate::limits::{CONTEXT_CHARS_MAX, HEADERS_MAX, RECORD_BYTES_MAX};
+use crate::view::{Content, Data, Header, Outcome, Partition, Record, WholeRecord};
+
+/// Where a record has a text.
+pub(super) struct Hit {
+    pub found_in: &'static str,
+    pub before: String,
+    pub after: String,
+}
+
+/// The first place of `text`.
+pub(super) fn find(stored: &Stored, text: &str) -> Option<Hit> {
+    let within = |found_in, bytes: Option<&[u8]>| {
+        let all = String::from_utf8_lossy(bytes?);
+        let (before, after) = all.split_once(text)?;
+        let start = before.char_indices().rev().nth(CONTEXT_CHARS_MAX - 1).map_or(0, |(at, _)| at);
+        let after = after.chars().take(CONTEXT_CHARS_MAX).collect();
+        Some(Hit { found_in, before: before[start..].to_owned(), after })
+    };
+    let in_headers = || {
+        let mut headers = stored.headers.iter();
+        headers.find_map(|it| {
+            within("header", Some(&it.key[..])).or_else(|| within("header", it.value.as_deref()))
+        })
+    };
+    within("key", stored.key.as_deref())
+        .or_else(|| within("value", stored.value.as_deref()))
+        .or_else(in_headers)
+}
+
+/// `record` with what `stored` holds. The value comes last, so that a huge one does not crowd out the rest.
+pub(super) fn whole(partition: &Partition, record: &Record, stored: &Stored) -> WholeRecord {
+    let is_control =
+        matches!(record.outcome, Outcome::CommitMarker | Outcome::AbortMarker | Outcome::Control);
+    let mut budget = Budget { left_bytes: RECORD_BYTES_MAX };
+    let key = stored.key.as_deref().filter(|_| !is_control).map(|bytes| budget.take(bytes));
+    let headers = stored.headers.iter().take(HEADERS_MAX).map(|it| Header {
+        key: budget.take(&it.key),
+        value: it.value.as_deref().map(|bytes| budget.take(bytes)),
+    });
+    let headers = headers.collect();
+    WholeRecord {
+        topic: partition.topic.clone(),
+        partition: partition.partition,
+        offset: record.offset,
+        timestamp_ms: record.timestamp_ms,
+        outcome: record.outcome,
+        visible: record.visible,
+        producer_id: record.producer_id,
+        producer_epoch: record.producer_epoch,
+        key,
+        value: stored.value.as_deref().filter(|_| !is_control).map(|bytes| budget.take(bytes)),
+        header_count: stored.headers.iter().len(),
+        headers,
+    }
+}
+
+struct Budget {
+    left_bytes: usize,
+}
+
+impl Budget {
+    fn take(&mut self, bytes: &[u8]) -> Content {
+        let mut kept = &bytes[..bytes.len().min(self.left_bytes)];
+        let truncated = kept.len() < bytes.len();
+        // A cut inside a character would turn text into binary data.
+        if let Err(error) = str::from_utf8(kept)
+            && truncated
+            && error.error_len().is_none()
+        {
+            kept = &kept[..error.valid_up_to()];
+        }
+        self.left_bytes -= kept.len();
+        Content { data: Data(kept.to_vec()), size_bytes: bytes.len(), truncated }
+    }
+}

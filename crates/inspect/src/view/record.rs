@@ -1,0 +1,90 @@
+//! Single records: one in full, or those that a search finds.
+
+use super::log::{Extent, Outcome, Record};
+
+/// The bytes of a key or value. In JSON they are a string, or an object with the field `base64` if they are not UTF-8.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Data(pub Vec<u8>);
+
+crate::documented!(Any: Data);
+
+impl serde::Serialize for Data {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        fencepost_client::json::bytes(Some(&self.0)).serialize(serializer)
+    }
+}
+
+crate::view! {
+    /// One record with its headers.
+    #[non_exhaustive]
+    pub struct WholeRecord {
+        /// The topic's name.
+        pub topic: String,
+        /// The partition's index.
+        pub partition: i32,
+        /// Its offset.
+        pub offset: i64,
+        /// Its timestamp.
+        pub timestamp_ms: i64,
+        /// `plain`, `committed`, `aborted`, `undecided`, `unknown`, `commit_marker`, `abort_marker` or `control`.
+        pub outcome: Outcome,
+        /// Whether a read_committed reader gets it now.
+        pub visible: bool,
+        /// The producer id, if the producer was idempotent.
+        pub producer_id: Option<i64>,
+        /// The producer epoch.
+        pub producer_epoch: Option<i16>,
+        /// The key. `None` if it is null, and for a marker.
+        pub key: Option<Content>,
+        /// The value. `None` if it is null, and for a marker.
+        pub value: Option<Content>,
+        /// How many headers it has.
+        pub header_count: usize,
+        /// The first 1,000 of them, in order.
+        pub headers: Vec<Header>,
+    }
+
+    /// A header of a record.
+    #[non_exhaustive]
+    pub struct Header {
+        /// Its name.
+        pub key: Content,
+        /// Its value. `None` if it is null.
+        pub value: Option<Content>,
+    }
+
+    /// A key or a value.
+    #[non_exhaustive]
+    pub struct Content {
+        /// A string, or an object with the field `base64` if it is not UTF-8.
+        pub data: Data,
+        /// The full size.
+        pub size_bytes: usize,
+        /// Whether `data` lacks the end, because the record has more than 8 MiB.
+        pub truncated: bool,
+    }
+
+    /// The records of a window that contain a text.
+    #[non_exhaustive]
+    pub struct Search {
+        /// When it was read.
+        pub at_ms: i64,
+        /// What was searched.
+        pub extent: Extent,
+        /// By offset.
+        pub matches: Vec<Match>,
+    }
+
+    /// A record that contains the text.
+    #[non_exhaustive]
+    pub struct Match {
+        /// The record.
+        pub record: Record,
+        /// The first of `key`, `value` and `header` that has the text.
+        pub found_in: &'static str,
+        /// What stands just before the text.
+        pub before: String,
+        /// What stands just after it.
+        pub after: String,
+    }
+}
