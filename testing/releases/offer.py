@@ -23,6 +23,7 @@ VIEWS = [
     *["stuck", "transactions", "fencing", "groups", "topics", "protocol", "configs", "cluster", "hanging", "lag"],
     *[f"{page}?{PARTITION}" for page in ["partition", "timeline", "records", "producers"]],
     *["transaction?id=open", "history?id=open", "group?id=classic", "topic?topic=orders"],
+    *[f"record?{PARTITION}&offset=0", f"search?{PARTITION}&q=a", "replicas"],
 ]
 METRICS_ROUTES = ["/livez", "/readyz", "/startupz", "/metrics", "/lag", "/lag?group=shipping"]
 ADMIN_ROUTES = ["/", "/fence?id=open", *[f"/{view}" for view in VIEWS], *[f"/v1/{view}" for view in VIEWS]]

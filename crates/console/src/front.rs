@@ -6,7 +6,9 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::to_bytes;
 use axum::extract::{Request, State};
-use axum::http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::header::{
+    ALLOW, AUTHORIZATION, CONTENT_DISPOSITION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE,
+};
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderValue, Method, StatusCode};
@@ -102,6 +104,13 @@ impl Front {
             Reply::Page(text) if text.len() <= PAGE_BYTES_MAX => Ok(Html(text).into_response()),
             Reply::Page(_) => Err(Problem::too_large()),
             Reply::Json(text) => Ok(([(CONTENT_TYPE, JSON)], self.unsent.hold(text)).into_response()),
+            Reply::File { name, bytes } => {
+                // WC4: a browser must never show these bytes as a page of this origin.
+                let disposition = format!("attachment; filename=\"{name}\"");
+                let headers =
+                    [(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, &*disposition)];
+                Ok((headers, self.unsent.hold(bytes)).into_response())
+            }
         }
     }
 

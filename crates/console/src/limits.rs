@@ -29,8 +29,12 @@ pub(crate) const LINKED_BYTES_MAX: usize = 512;
 pub(crate) const PAGE_BYTES_MAX: usize = 180_000;
 /// The rows of a table on one page.
 pub(crate) const ROWS_MAX: usize = 50;
-/// A table ends with the row that crosses this size. A page has at most two that can.
+/// A table ends with the row that crosses this size. A page has at most three that can.
 pub(crate) const TABLE_BYTES_MAX: usize = 48_000;
+/// One part of a key or value that is shown whole, as HTML. Its page has one table.
+pub(crate) const PART_BYTES_MAX: usize = 90_000;
+/// Deeper JSON is indented no further.
+pub(crate) const INDENT_LEVELS_MAX: usize = 32;
 /// The names in one cell.
 pub(crate) const LISTED_MAX: usize = 3;
 /// The characters shown of a name.

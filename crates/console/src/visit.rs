@@ -35,6 +35,11 @@ pub(crate) enum Wants {
 pub(crate) enum Reply {
     Page(String),
     Json(Vec<u8>),
+    /// Bytes for the browser to save. The name has only letters, digits and `._-`.
+    File {
+        name: String,
+        bytes: Vec<u8>,
+    },
 }
 
 /// The command and the JSON that show the same data as a page (WC6).

@@ -3,12 +3,14 @@
 
 const assert = require('node:assert/strict');
 const { execSync } = require('node:child_process');
+const { readFileSync } = require('node:fs');
 const { chromium } = require('playwright-core');
 
 const [base, broker, output] = process.argv.slice(2);
 const FLAGS = ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
 const PAGE_BYTES_MAX = 200_000;
 const ORDERS = 'topic=orders&partition=0';
+const RETURNS = 'topic=returns&partition=0';
 // Each page's address, and something that it must say.
 const PAGES = {
   stuck: ['', 'importer-7'],
@@ -16,17 +18,20 @@ const PAGES = {
   timeline: [`timeline?${ORDERS}&from=0`, broker === 'kafka' ? 'aborted' : 'aborted by timeout'],
   'timeline-by-time': [`timeline?${ORDERS}&from=0&by_time=true`, 'last stable offset'],
   records: [`records?${ORDERS}&from=28&count=24`, 'undecided'],
+  record: [`record?${RETURNS}&offset=1`, 'traceparent'],
+  'record-hex': [`record?${RETURNS}&offset=1&as=Hex`, '00000010'],
+  search: [`search?${ORDERS}&q=order-41`, 'found in the offsets'],
   producers: [`producers?${ORDERS}`, 'open from'],
   transactions: ['transactions', '<img src=x'],
   transaction: ['transaction?id=shipping-4', 'shipments/3'],
   fencing: ['fencing?id=returns-1', broker === 'kafka' ? 'only Fencepost' : 'Why it was fenced'],
   groups: ['groups', 'tracking'],
   group: ['group?id=billing', '1 left: marker only'],
-  topics: ['topics', 'payments'],
+  topics: ['topics', 'KiB'],
   topic: ['topic?topic=orders', 'held back'],
   protocol: ['protocol', 'transaction.version'],
   configs: ['configs?q=transaction', 'transaction.max.timeout.ms'],
-  cluster: ['cluster', 'responds'],
+  cluster: ['cluster', 'Every replica is in sync'],
   abort: ['abort?topic=payments&partition=1&start_offset=0', 'would not learn of the abort'],
 };
 
@@ -98,6 +103,27 @@ async function oneClick(page) {
   console.log('OK one click to the holder and its runbook step, on a phone and without JavaScript');
 }
 
+async function findRecord(page) {
+  await page.goto(`${base}records?${RETURNS}`);
+  await page.getByLabel('From time').fill('2026-03-01 12:00');
+  await page.keyboard.press('Enter');
+  await says(page, '--from 1 ');
+  await page.getByRole('link', { name: 'Search' }).click();
+  await page.getByLabel('Text').fill('<img src');
+  await page.getByRole('button', { name: 'Search' }).click();
+  assert.equal(await page.locator('mark').textContent(), '<img src');
+  assert.deepEqual((await page.evaluate(audit)).faults, []);
+  await page.getByRole('link', { name: '1', exact: true }).click();
+  const shown = await page.locator('pre').textContent();
+  await page.screenshot({ path: `${output}/phone-record.png`, fullPage: true });
+  assert.deepEqual((await page.evaluate(audit)).faults, []);
+  const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('link', { name: 'Download' }).click()]);
+  const stored = readFileSync(await download.path(), 'utf8');
+  assert.ok(stored.length > 256);
+  assert.equal(shown, JSON.stringify(JSON.parse(stored), null, 2));
+  console.log('OK from a time and a search to a whole record and its download, on a phone and without JavaScript');
+}
+
 // Tabs to the control with this text and presses Enter. The focus must be visible all the way.
 async function activate(page, text) {
   await page.waitForLoadState();
@@ -147,7 +173,9 @@ async function main() {
   try {
     const page = await open({ viewport: { width: 1360, height: 800 } });
     await everyPage(page);
-    await oneClick(await open({ viewport: { width: 400, height: 800 }, javaScriptEnabled: false }));
+    const phone = await open({ viewport: { width: 400, height: 800 }, javaScriptEnabled: false });
+    await oneClick(phone);
+    await findRecord(phone);
     await keyboardAlone(page);
     assert.deepEqual(incidents, []);
     console.log('OK no outside request, no script error, no policy violation');

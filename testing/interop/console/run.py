@@ -26,11 +26,12 @@ from process import Node, free_port  # noqa: E402
 PAGE_MS_MAX, PAGE_BYTES_MAX, ROUNDS = 200, 200_000, 5
 PAGES = '''stuck stuck?skip=500 partition?topic=wide&partition=0 timeline?topic=wide&partition=1&from=0&count=100000
     records?topic=wide&partition=1 producers?topic=wide&partition=1 transactions transaction?id=wide-0 fencing groups group?id=wide
-    topics topic?topic=wide protocol configs cluster'''.split()
+    topics topic?topic=wide protocol configs cluster record?topic=wide&partition=1&offset=0 search?topic=wide&partition=1&q=none'''.split()
 
 
 def browse(options, node, url):
     scene.build(node)
+    scene.write_returns(options.fencepost, node)
     output = options.screenshots / options.step
     output.mkdir(parents=True, exist_ok=True)
     subprocess.run(['node', HERE / 'browser.js', url, options.step, output], check=True)

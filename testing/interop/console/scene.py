@@ -1,6 +1,7 @@
 """A shop whose transactions are in every state that the console shows. It works on Fencepost and on Apache Kafka."""
 import collections
 import json
+import subprocess
 import time
 
 import kprobe as k
@@ -80,3 +81,14 @@ def build(node, pause_s=0.1):
     time.sleep(pause_s)
     Producer(node, 'shipping-4', 600_000).write('shipments', 3, 12).stage('tracking', {('shipments', 2): 0})
     Producer(node, HOSTILE).write('orders', 2).end()
+
+
+def write_returns(fencepost, node):
+    """The second record of returns/0 has headers, and JSON that is too long for a list."""
+    ok(node.probe().create_topic('returns', 1))
+    assert node.probe().wait_topic('returns', 1)
+    items = [{'sku': f'TEA-{n}', 'quantity': n, 'price': 4.5 + n} for n in (1, 2, 3)]
+    value = {'order': 4711, 'reason': 'The parcel arrived damaged', 'comment': HOSTILE, 'refunded': False, 'courier': None, 'items': items}
+    headers = ['-H', 'content-type=application/json', '-H', 'traceparent=00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01']
+    for hour, arguments in [(11, ['earlier']), (13, [json.dumps(value), '-k', 'order-4711', *headers])]:
+        subprocess.run([fencepost, 'produce', 'returns/0', *arguments, '--timestamp', f'2026-03-01T{hour}:00:00Z', '-b', node.bootstrap], check=True)

@@ -31,7 +31,7 @@ impl Visit {
         Ok(Reply::Page(document(title, self.section, true, html! { (main) (self.footer()) })))
     }
 
-    /// One of the four pages of a partition.
+    /// One of the pages of a partition.
     pub fn partition_page(
         &self,
         it: &Partition,
@@ -39,13 +39,15 @@ impl Visit {
         source: &Source,
         body: Markup,
     ) -> Result<Reply> {
+        let current = if self.url.page == "record" { "records" } else { self.url.page };
         let tabs = [
             ("Holder", "partition"),
             ("Timeline", "timeline"),
             ("Records", "records"),
+            ("Search", "search"),
             ("Producers", "producers"),
         ]
-        .map(|(text, page)| (text, Url::of_partition(page, &it.topic, it.partition), page == self.url.page));
+        .map(|(text, page)| (text, Url::of_partition(page, &it.topic, it.partition), page == current));
         self.page(
             &it.to_string(),
             about,

@@ -57,6 +57,10 @@ pub(crate) fn duration(ms: Option<i64>) -> Markup {
     or_dash(ms.map(|ms| html! { (text::duration(ms)) }))
 }
 
+pub(crate) fn size(bytes: Option<i64>) -> Markup {
+    or_dash(bytes.map(|bytes| html! { (text::size(bytes)) }))
+}
+
 /// The distance from `now_ms`, above the time in UTC.
 pub(crate) fn when(at_ms: Option<i64>, now_ms: i64) -> Markup {
     or_dash(at_ms.map(|at_ms| {
@@ -176,17 +180,37 @@ pub(crate) fn choices(class: &str, label: &str, all: &[(&str, Url, bool)]) -> Ma
 
 /// A form that sets one parameter of this page and keeps those in `kept`.
 pub(crate) fn search(url: &Url, parameter: &str, label: &str, kept: &[&str]) -> Markup {
+    form(url, kept, field(url, parameter, label, None), "Show")
+}
+
+/// A form that sets the parameters in `fields` and keeps those in `kept`.
+pub(crate) fn form(url: &Url, kept: &[&str], fields: Markup, action: &str) -> Markup {
     html! {
         form role="search" action=(url.page) {
             @for name in kept { @if let Some(value) = url.get(name) { input type="hidden" name=(name) value=(value); } }
-            label {
-                (label)
-                input type="search" name=(parameter) value=[url.get(parameter)] maxlength=(LINKED_BYTES_MAX)
-                    spellcheck="false" autocomplete="off";
-            }
-            button { "Show" }
+            (fields)
+            button { (action) }
         }
     }
+}
+
+pub(crate) fn field(url: &Url, parameter: &str, label: &str, placeholder: Option<&str>) -> Markup {
+    html! {
+        label {
+            (label)
+            input type="search" name=(parameter) value=[url.get(parameter)] placeholder=[placeholder]
+                maxlength=(LINKED_BYTES_MAX) spellcheck="false" autocomplete="off";
+        }
+    }
+}
+
+/// What a read_committed reader does with a record.
+pub(crate) fn fate(outcome: Outcome, is_visible: bool) -> Markup {
+    plain(&match outcome {
+        _ if is_visible => "delivered",
+        Outcome::Plain | Outcome::Committed | Outcome::Undecided | Outcome::Unknown => "held back",
+        Outcome::Aborted | Outcome::CommitMarker | Outcome::AbortMarker | Outcome::Control => "skipped",
+    })
 }
 
 pub(crate) fn verdict(verdict: Verdict) -> (Tone, &'static str) {

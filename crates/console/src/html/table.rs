@@ -30,6 +30,11 @@ impl<'a> Table<'a> {
         Self { parameter: "skip2", ..self }
     }
 
+    /// Makes it the third.
+    pub fn third(self) -> Self {
+        Self { parameter: "skip3", ..self }
+    }
+
     /// Sets the number of all rows, if only the first of them were read.
     pub fn of(self, total: usize) -> Self {
         Self { total, ..self }

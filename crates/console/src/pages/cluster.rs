@@ -2,14 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use fencepost_inspect::view::{ConfigResource, Overview, TopicContents, TransactionFilter};
+use fencepost_inspect::text;
+use fencepost_inspect::view::{
+    ConfigResource, Omission, Overview, ReplicaState, Replication, TopicContents, TransactionFilter,
+};
 use maud::{Markup, html};
 
-use crate::html::parts::*;
+use crate::html::parts::{self, *};
 use crate::html::table::Table;
 use crate::problem::Result;
 use crate::url::Url;
-use crate::visit::{Reply, Visit};
+use crate::visit::{Reply, Source, Visit};
 
 /// The transactional ids that the protocol page describes.
 const IDS_MAX: usize = 10_000;
@@ -23,7 +26,7 @@ pub(super) async fn topics(visit: &Visit) -> Result<Reply> {
     view.topics.retain(|it| url.matches(&it.name));
     let table = Table::new(
         "Topics",
-        "Topic|#Partitions|#Replication factor|Replicas|Topic id",
+        "Topic|#Partitions|#Replication factor|#Records|#Size|#All replicas|Replicas|Topic id",
         "No topic was found.",
     );
     let table = table.show(url, &view.topics, |it| {
@@ -31,12 +34,26 @@ pub(super) async fn topics(visit: &Visit) -> Result<Reply> {
             html! { (link("topic", "topic", &it.name)) @if it.internal { " " (badge(Tone::Quiet, "internal")) } },
             plain(&it.partitions),
             plain(&it.replication_factor),
+            number(it.records),
+            size(it.size_bytes),
+            size(it.disk_bytes),
             replicas(it),
             html! { code.dim { (name(&it.topic_id)) } },
         ]
     });
-    let body = html! { (omissions(&view.omissions)) div.tools { (search(url, "q", "Part of a name", &[])) } (table) };
+    let body = html! {
+        (omissions(&view.omissions))
+        div.tools { (search(url, "q", "Part of a name", &[])) }
+        (table)
+        (unavailable(&view.unavailable))
+    };
     visit.page("Topics", "The topics that you may describe.", &source, body)
+}
+
+/// Why some figures are dashes. Most users lack the right to sizes, so this is no warning.
+fn unavailable(all: &[Omission]) -> Markup {
+    let mut lines = all.iter().map(|it| html! { small { "Not shown: " (clip(&it.to_string(), 300)) } });
+    html! { @if !all.is_empty() { div.tools { div { (few(&mut lines)) } } } }
 }
 
 fn replicas(it: &TopicContents) -> Markup {
@@ -56,7 +73,7 @@ pub(super) async fn topic(visit: &Visit) -> Result<Reply> {
     }
     let brokers = |ids: &[i32]| name(format!("{ids:?}").trim_matches(['[', ']']));
     let columns =
-        "Partition|#Leader|#Replicas|#In sync|#Log start|#Last stable offset|#High watermark|Undecided";
+        "Partition|#Leader|#Replicas|#In sync|#Log start|#Last stable offset|#High watermark|#Size|Undecided";
     let table =
         Table::new("Partitions", columns, "No partition was found.").show(url, &view.partitions, |it| {
             let undecided = it
@@ -71,6 +88,7 @@ pub(super) async fn topic(visit: &Visit) -> Result<Reply> {
                 number(it.log_start_offset),
                 number(it.last_stable_offset),
                 number(it.high_watermark),
+                size(it.size_bytes),
                 or_dash(
                     undecided
                         .filter(|count| *count > 0)
@@ -83,6 +101,7 @@ pub(super) async fn topic(visit: &Visit) -> Result<Reply> {
         (figures(&[
             ("Partitions", &view.summary.partitions),
             ("Replication factor", &view.summary.replication_factor),
+            ("Size", &view.summary.size_bytes.map_or_else(|| "–".to_owned(), text::size)),
             ("Under-replicated", &view.summary.under_replicated),
             ("Offline", &view.summary.offline),
         ]))
@@ -92,6 +111,7 @@ pub(super) async fn topic(visit: &Visit) -> Result<Reply> {
             a.button href=(Url::new("configs").with("topic", &topic)) { "Its configs" }
         }
         (table)
+        (unavailable(&view.unavailable))
     };
     visit.page(topic, "A topic's partitions.", &source, body)
 }
@@ -144,25 +164,78 @@ pub(super) async fn overview(visit: &Visit) -> Result<Reply> {
     if visit.wants_json() {
         return source.json(&view);
     }
-    let brokers = Table::new("Brokers", "Broker|Address|Rack|State", "No broker was found.").show(&visit.url, &view.brokers, |it| {
-        vec![
-            html! { a href=(Url::new("configs").with("broker", &it.broker_id)) { "broker " (it.broker_id) } },
-            html! { (name(&it.host)) ":" (it.port) },
-            or_dash(it.rack.as_deref().map(name)),
-            if it.reachable { badge(Tone::Good, "responds") } else { badge(Tone::Bad, "unreachable") },
-        ]
-    });
+    let replication = visit.inspector.replication().await?;
     let body = html! {
-        (omissions(&view.omissions))
+        (omissions(&[&view.omissions[..], &replication.omissions].concat()))
         (figures(&[
             ("Cluster id", &view.cluster_id.as_deref().unwrap_or("–")),
             ("Brokers", &view.brokers.len()),
             ("Controller", &view.controller),
+            ("Partitions", &replication.partitions),
+            ("Without a leader", &replication.offline),
+            ("Not led by their first replica", &replication.not_preferred),
         ]))
-        (brokers)
+        (brokers(&visit.url, &view, &replication))
+        div.title { h2 { "Replicas that lag" } (parts::source(&replication_source(visit))) }
+        (lagging(&visit.url, &replication))
         h2 { "Finalized features" } (features(&visit.url, &view))
     };
-    visit.page("Cluster", "Its brokers and features.", &source, body)
+    visit.page("Cluster", "Its brokers, their leaders and replicas, and its features.", &source, body)
+}
+
+pub(super) async fn replication(visit: &Visit) -> Result<Reply> {
+    replication_source(visit).json(&visit.inspector.replication().await?)
+}
+
+fn replication_source(visit: &Visit) -> Source {
+    visit.source("cluster replicas", None, &[]).at(Url::new("replicas"))
+}
+
+/// The metadata lists only live brokers, so one that is down is known only by its replicas.
+fn brokers(url: &Url, view: &Overview, replication: &Replication) -> Markup {
+    let columns = "Broker|Address|Rack|State|#Leaders|#Preferred leaders|#Replicas|#Lagging|#Size";
+    Table::new("Brokers", columns, "No broker was found.").show(url, &replication.brokers, |it| {
+        let known = view.brokers.iter().find(|broker| broker.broker_id == it.broker_id);
+        vec![
+            html! {
+                @if it.live { a href=(Url::new("configs").with("broker", &it.broker_id)) { "broker " (it.broker_id) } }
+                @else { "broker " (it.broker_id) }
+            },
+            or_dash(known.map(|broker| html! { (name(&broker.host)) ":" (broker.port) })),
+            or_dash(known.and_then(|broker| broker.rack.as_deref()).map(name)),
+            match known.map(|broker| broker.reachable) {
+                Some(true) => badge(Tone::Good, "responds"),
+                Some(false) => badge(Tone::Bad, "unreachable"),
+                None => badge(Tone::Bad, "down"),
+            },
+            plain(&it.leaders),
+            plain(&it.preferred),
+            plain(&it.replicas),
+            plain(&it.lagging),
+            size(it.size_bytes),
+        ]
+    })
+}
+
+fn lagging(url: &Url, view: &Replication) -> Markup {
+    let columns = "Partition|#Broker|#Leader|State|#Offsets behind";
+    Table::new("Replicas that lag", columns, "Every replica is in sync.").third().show(
+        url,
+        &view.lagging,
+        |it| {
+            vec![
+                partition_link(&it.topic, it.partition),
+                plain(&it.broker_id),
+                it.leader.map_or_else(|| badge(Tone::Bad, "none"), |leader| plain(&leader)),
+                match it.state {
+                    ReplicaState::Behind => badge(Tone::Warn, "behind"),
+                    ReplicaState::Offline => badge(Tone::Bad, "disk offline"),
+                    ReplicaState::BrokerDown => badge(Tone::Bad, "broker down"),
+                },
+                number(it.lag),
+            ]
+        },
+    )
 }
 
 pub(super) async fn protocol(visit: &Visit) -> Result<Reply> {

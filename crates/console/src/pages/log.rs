@@ -1,26 +1,31 @@
 //! What a partition holds: its transactions, records and producers.
 
-use fencepost_inspect::limits::TIMELINE_OFFSETS_MAX;
-use fencepost_inspect::view::{Excerpt, Extent, Outcome, Partition, Producer, Scope, Timeline, Window};
+use fencepost_inspect::limits::{MATCHES_MAX, TIMELINE_OFFSETS_MAX, WINDOW_BYTES_MAX};
+use fencepost_inspect::text::{self, timestamp};
+use fencepost_inspect::units;
+use fencepost_inspect::view::{Excerpt, Extent, Partition, Producer, Scope, Search, Timeline, Window};
 use maud::{Markup, html};
 
 use crate::html::chart;
 use crate::html::parts::*;
 use crate::html::table::Table;
 use crate::limits::ROWS_MAX;
-use crate::problem::Result;
+use crate::problem::{Problem, Result};
 use crate::url::Url;
 use crate::visit::{Reply, Source, Visit};
 
 /// The offsets in a timeline before any zoom.
 const TIMELINE_OFFSETS: usize = 100;
+/// The offsets that a search covers unless it is told otherwise.
+const SEARCH_OFFSETS: usize = 10_000;
+const TIME_EXAMPLE: &str = "2026-03-01 12:00 or 2h";
 /// The factor of one step of zoom, and the fewest offsets that it leads to.
 const ZOOM: i64 = 4;
 /// The batches that a partition remembers of a producer.
 const BATCHES_MAX: usize = 5;
 
 pub(super) async fn timeline(visit: &Visit) -> Result<Reply> {
-    let (partition, window, source) = asked(visit, "txn timeline", TIMELINE_OFFSETS, &[])?;
+    let (partition, window, source) = asked(visit, "txn timeline", TIMELINE_OFFSETS, &[]).await?;
     let (url, view) = (&visit.url, visit.inspector.timeline(&partition, window).await?);
     if visit.wants_json() {
         return source.json(&view);
@@ -42,7 +47,7 @@ pub(super) async fn timeline(visit: &Visit) -> Result<Reply> {
     });
     let body = html! {
         div.tools {
-            (search(url, "from", "From offset", &["topic", "partition", "count", "by_time"]))
+            (jump(url, "by_time"))
             (switch(url, "by_time", "By offset", "By time"))
             (zoom(url, &view))
             (pan(url, extent, window))
@@ -56,7 +61,7 @@ pub(super) async fn timeline(visit: &Visit) -> Result<Reply> {
 pub(super) async fn records(visit: &Visit) -> Result<Reply> {
     let (url, only_visible) = (&visit.url, visit.url.is("visible"));
     let (partition, window, source) =
-        asked(visit, "txn records", ROWS_MAX, only_visible.then_some("--visible").as_slice())?;
+        asked(visit, "txn records", ROWS_MAX, only_visible.then_some("--visible").as_slice()).await?;
     let mut view = visit.inspector.records(&partition, window).await?;
     view.records.retain(|it| it.visible || !only_visible);
     if visit.wants_json() {
@@ -67,31 +72,89 @@ pub(super) async fn records(visit: &Visit) -> Result<Reply> {
     let table =
         Table::new("Records", "#Offset|Outcome|read_committed|Key|Value|#Producer|#Epoch|Timestamp", empty);
     let table = table.show(url, &view.records, |it| {
-        let fate = match it.outcome {
-            _ if it.visible => "delivered",
-            Outcome::Plain | Outcome::Committed | Outcome::Undecided | Outcome::Unknown => "held back",
-            Outcome::Aborted | Outcome::CommitMarker | Outcome::AbortMarker | Outcome::Control => "skipped",
-        };
         vec![
-            html! { (it.offset) @if it.offset == view.extent.last_stable_offset { small { "last stable" } } },
+            html! { (record_link(&partition, it.offset)) @if it.offset == view.extent.last_stable_offset { small { "last stable" } } },
             outcome(it.outcome),
-            plain(&fate),
+            fate(it.outcome, it.visible),
             excerpt(it.key.as_ref()),
             excerpt(it.value.as_ref()),
             number(it.producer_id),
             number(it.producer_epoch.map(i64::from)),
-            html! { time.dim { (fencepost_inspect::text::timestamp(it.timestamp_ms)) } },
+            html! { time.dim { (timestamp(it.timestamp_ms)) } },
         ]
     });
     let body = html! {
         div.tools {
-            (search(url, "from", "From offset", &["topic", "partition", "count", "visible"]))
+            (jump(url, "visible"))
             (switch(url, "visible", "Everything", "What read_committed sees"))
             (pan(url, &view.extent, window))
         }
         (table)
     };
     visit.partition_page(&partition, &about(&view.extent), &source, body)
+}
+
+pub(super) async fn search_records(visit: &Visit) -> Result<Reply> {
+    let url = &visit.url;
+    let wanted = if visit.wants_json() { Some(url.require("q")?) } else { url.get("q") };
+    // With `=`, the text cannot pass for an option.
+    let option = format!("--text={}", wanted.unwrap_or("TEXT"));
+    let (partition, window, source) = asked(visit, "topic search", SEARCH_OFFSETS, &[&option]).await?;
+    let fields = html! {
+        (field(url, "q", "Text", None))
+        (field(url, "from", "From offset", None))
+        (field(url, "at", "or time (UTC)", Some(TIME_EXAMPLE)))
+        (field(url, "count", "Offsets", Some(&SEARCH_OFFSETS.to_string())))
+    };
+    let tools = html! { div.tools { (form(url, &["topic", "partition"], fields, "Search")) } };
+    let Some(wanted) = wanted else {
+        visit.inspector.lag(&Scope::from(&partition)).await?;
+        let help =
+            "Finds a text in keys, values and headers, by default in the newest offsets. Case matters.";
+        let source = source.at(url.with("q", &"TEXT"));
+        let body = html! { (tools) p.empty { (help) } };
+        return visit.partition_page(&partition, "A search in a range of offsets.", &source, body);
+    };
+    let view = visit.inspector.search(&partition, window, wanted).await?;
+    if visit.wants_json() {
+        return source.json(&view);
+    }
+    let table = Table::new(
+        "Matches",
+        "#Offset|Outcome|Key|Found in|Match|Timestamp",
+        "None of these offsets has the text.",
+    );
+    let table = table.show(url, &view.matches, |it| {
+        vec![
+            record_link(&partition, it.record.offset),
+            outcome(it.record.outcome),
+            or_dash(it.record.key.as_ref().map(|key| html! { code { (name(&key.text)) } })),
+            plain(&it.found_in),
+            html! { code { (name(&it.before)) mark { (name(wanted)) } (name(&it.after)) } },
+            html! { time.dim { (timestamp(it.record.timestamp_ms)) } },
+        ]
+    });
+    let body = html! {
+        (tools)
+        div.tools { span.summary { (coverage(&view, window)) } (pan(url, &view.extent, window)) }
+        (table)
+    };
+    visit.partition_page(&partition, &about(&view.extent), &source, body)
+}
+
+/// What a search has read, and why it read no more.
+fn coverage(view: &Search, window: Window) -> String {
+    let it = &view.extent;
+    if it.end_offset <= it.from_offset {
+        return "There are no offsets to search here.".to_owned();
+    }
+    let is_cut = it.end_offset < it.from_offset.saturating_add(window.count as i64).min(it.high_watermark);
+    let why = match view.matches.len() {
+        _ if !is_cut => String::new(),
+        MATCHES_MAX => format!(" A search ends after {MATCHES_MAX} matches."),
+        _ => format!(" A search ends after {}.", text::size(WINDOW_BYTES_MAX as i64)),
+    };
+    format!("{} found in the offsets {} to {}.{why}", view.matches.len(), it.from_offset, it.end_offset - 1)
 }
 
 pub(super) async fn producers(visit: &Visit) -> Result<Reply> {
@@ -130,22 +193,44 @@ fn batches(producer: &Producer) -> Markup {
 }
 
 /// The stretch of a log that the URL asks for, with `count` offsets unless it says otherwise.
-fn asked(
+async fn asked(
     visit: &Visit,
     command: &'static str,
     count: usize,
     flags: &[&str],
 ) -> Result<(Partition, Window, Source)> {
     let (partition, url) = (visit.partition()?, &visit.url);
-    let window = Window {
-        from: url.number("from")?,
-        count: url.number("count")?.unwrap_or(count).clamp(1, TIMELINE_OFFSETS_MAX),
+    let from = match (url.number("from")?, url.get("at")) {
+        (Some(_), Some(_)) => return Err(Problem::invalid("Give an offset or a time, not both.")),
+        (None, Some(time)) => {
+            let time_ms =
+                units::parse_time_ms(time).map_err(|why| Problem::invalid(format!("the time: {why}")))?;
+            Some(visit.inspector.offset_at(&partition, time_ms).await?)
+        }
+        (from, None) => from,
     };
+    let window = Window { from, count: url.number("count")?.unwrap_or(count).clamp(1, TIMELINE_OFFSETS_MAX) };
     let count = window.count.to_string();
-    let mut options = Vec::from_iter(url.get("from").into_iter().flat_map(|from| ["--from", from]));
+    let from = from.map(|offset| offset.to_string());
+    let mut options = Vec::from_iter(from.iter().flat_map(|from| ["--from", from.as_str()]));
     options.extend(["--count", &count].iter().chain(flags));
     let source = visit.source(command, Some(&partition.to_string()), &options);
     Ok((partition, window, source))
+}
+
+/// The forms that lead to an offset or a time. `view` is the parameter of the page's switch.
+fn jump(url: &Url, view: &str) -> Markup {
+    let kept = ["topic", "partition", "count", view];
+    html! {
+        div.jump {
+            (form(url, &kept, field(url, "from", "From offset", None), "Show"))
+            (form(url, &kept, field(url, "at", "From time (UTC)", Some(TIME_EXAMPLE)), "Show"))
+        }
+    }
+}
+
+fn record_link(partition: &Partition, offset: i64) -> Markup {
+    html! { a href=(Url::of_partition("record", &partition.topic, partition.partition).with("offset", &offset)) { (offset) } }
 }
 
 fn about(it: &Extent) -> String {
@@ -157,7 +242,7 @@ fn about(it: &Extent) -> String {
 
 /// A link to another window, or its place if there is none.
 fn step(text: &str, url: &Url, is_possible: bool) -> Markup {
-    html! { @if is_possible { a.button href=(url.without("skip")) { (text) } } @else { span.button { (text) } } }
+    html! { @if is_possible { a.button href=(url.without("skip").without("at")) { (text) } } @else { span.button { (text) } } }
 }
 
 fn pan(url: &Url, it: &Extent, window: Window) -> Markup {

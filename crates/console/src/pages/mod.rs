@@ -4,6 +4,7 @@ mod changes;
 mod cluster;
 mod groups;
 mod log;
+mod record;
 mod stuck;
 mod transactions;
 
@@ -45,6 +46,8 @@ const ROUTES: &[Route] = routes! {
     "partition" in "topics": View => stuck::partition;
     "timeline" in "topics": View => log::timeline;
     "records" in "topics": View => log::records;
+    "record" in "topics": View => record::one;
+    "search" in "topics": View => log::search_records;
     "producers" in "topics": View => log::producers;
     "transactions" in "transactions": View => transactions::all;
     "transaction" in "transactions": View => transactions::one;
@@ -57,6 +60,7 @@ const ROUTES: &[Route] = routes! {
     "protocol" in "protocol": View => cluster::protocol;
     "configs" in "configs": View => cluster::configs;
     "cluster" in "cluster": View => cluster::overview;
+    "replicas" in "cluster": JsonOnly => cluster::replication;
     "abort" in "stuck": Change => changes::abort;
     "fence" in "transactions": Change => changes::fence;
 };

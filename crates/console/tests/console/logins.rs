@@ -22,6 +22,10 @@ fn logins_and_acls_are_the_brokers() {
         .lacks("Nothing is held back");
     site.get("v1/records?topic=secret&partition=0", &[&alice]).is(403).has(&["TOPIC_AUTHORIZATION_FAILED"]);
     site.get("configs", &[&alice]).is(403);
+    for path in ["record?offset=0&download=true", "search?q=x"] {
+        site.get(&format!("{path}&topic=secret&partition=0"), &[&alice]).is(403);
+    }
+    site.get("cluster", &[&alice]).is(200).has(&["Every replica is in sync"]).lacks("incomplete");
     for header in [
         "Accept: */*",
         "Authorization: Basic !",

@@ -2,5 +2,6 @@
 
 mod logins;
 mod pages;
+mod records;
 mod support;
 mod web;

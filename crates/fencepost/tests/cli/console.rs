@@ -65,7 +65,8 @@ fn the_command_on_a_page_prints_its_json() {
     let paths = format!(
         "stuck stuck?topic=t partition?@ timeline?@&from=1&count=9 records?@&visible=true producers?@ \
          transactions?open=true&q=%24(it transaction?{id} history?{id} fencing?{id} groups group?id=g topics \
-         topic?topic=t protocol configs?topic=t configs?broker=1&changed=true cluster"
+         topic?topic=t protocol configs?topic=t configs?broker=1&changed=true cluster \
+         record?@&offset=1 search?@&q=-&count=9 search?@&q=plain&at=1h records?@&at=1h"
     );
     for path in paths.replace('@', "topic=t&partition=0").split(' ') {
         let (status, page) = console.get(path, "");
