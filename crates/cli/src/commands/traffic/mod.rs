@@ -18,6 +18,7 @@ mod ndjson;
 mod pattern;
 pub(super) mod produce;
 mod reader;
+mod stdin;
 mod subscription;
 
 /// A topic, or one of its partitions.

@@ -1,7 +1,7 @@
 //! `fencepost produce`: lines become records.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
@@ -10,20 +10,13 @@ use fencepost_client::ClientError;
 use fencepost_client::producer::{self, Delivery, Producer, partition_for_key};
 use fencepost_client::records::{BatchBuilder, Compression, RecordHeader};
 use fencepost_client::types::{ErrorCode, Millis, TopicPartition, TransactionResult, TransactionVersion};
-use fencepost_input::text::TextReader;
 use fencepost_inspect::text::shell_quote;
-use tokio::sync::mpsc;
 
 use super::ndjson;
+use super::stdin::{LINE_BYTES_MAX, read_stdin};
 use super::{Place, approve, codecs, interruption, transaction_versions};
 use crate::prelude::*;
 
-/// The longest line of input.
-const LINE_BYTES_MAX: usize = 64 << 20;
-/// The input is read in blocks of this size, extended to the end of a line.
-const BLOCK_BYTES: usize = 64 << 10;
-/// The most blocks that are read ahead.
-const BLOCKS_MAX: usize = 16;
 /// The most bytes that a record or a header adds to its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 26;
 
@@ -487,30 +480,6 @@ fn is_refused_unwritten(error: &ClientError) -> bool {
     let invalid =
         [InvalidRecord, InvalidTimestamp, MessageTooLarge, RecordListTooLarge, UnsupportedCompressionType];
     error.code().is_some_and(|code| denied.contains(&code) || invalid.contains(&code))
-}
-
-/// Blocks of whole lines, read by a thread of their own. As for Kafka's console producer, CRLF and CR end a line too.
-fn read_stdin(is_raw: bool) -> mpsc::Receiver<io::Result<Vec<u8>>> {
-    let (sender, blocks) = mpsc::channel(BLOCKS_MAX);
-    std::thread::spawn(move || {
-        let source: Box<dyn Read> =
-            if is_raw { Box::new(io::stdin()) } else { Box::new(TextReader::new(io::stdin())) };
-        let mut input = BufReader::with_capacity(BLOCK_BYTES, source);
-        while read_block(&mut input).transpose().is_some_and(|block| sender.blocking_send(block).is_ok()) {}
-    });
-    blocks
-}
-
-/// Waits for one line, and adds the whole lines that have arrived with it.
-fn read_block(input: &mut BufReader<impl Read>) -> io::Result<Option<Vec<u8>>> {
-    let mut block = Vec::new();
-    if input.by_ref().take(LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut block)? > LINE_BYTES_MAX {
-        return Err(io::Error::other(format!("a line is longer than {LINE_BYTES_MAX} bytes")));
-    }
-    let whole = input.buffer().iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-    block.extend_from_slice(&input.buffer()[..whole]);
-    input.consume(whole);
-    Ok((!block.is_empty()).then_some(block))
 }
 
 fn batch_bytes(text: &str) -> Result<usize, String> {
