@@ -16,6 +16,11 @@ pub fn size(text: &str) -> Result<u64, String> {
     units::parse_size(text)
 }
 
+/// As [`size`], for the size of a record.
+pub(crate) fn small_size(text: &str) -> Result<u32, String> {
+    size(text)?.try_into().map_err(|_| "the size is too large".to_owned())
+}
+
 /// Milliseconds since 1970, from such a number, a date (UTC unless it has a zone), or a duration before now.
 pub fn time_ms(text: &str) -> Result<i64, String> {
     units::parse_time_ms(text)

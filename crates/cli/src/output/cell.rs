@@ -32,7 +32,7 @@ impl Cells {
             return partitions(&values);
         }
         let word = |value: &Value| match value.is_mapping() && is_free_form {
-            true => prose(&compact_json(value)),
+            true => prose(&compact_json(value)).replace("\":", &format!("\":{BREAK}")),
             false => word(value, column.path),
         };
         let cell = values.into_iter().map(word).collect::<Vec<_>>().join(&format!(",{BREAK}"));

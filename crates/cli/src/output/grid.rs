@@ -23,6 +23,8 @@ const GAP: usize = 2;
 const PROSE_WIDTH_MIN: usize = 20;
 /// A column of this width, such as one of numbers, is not narrowed.
 const NARROW_WIDTH: usize = 12;
+/// A column with more cells below their rows goes there as a whole.
+const DISPLACED_PERCENT_MAX: usize = 10;
 /// In a pipe, a wider cell shifts the rest of its own row, so that one long name does not pad every row.
 const ALIGNED_WIDTH_MAX: usize = 64;
 
@@ -63,7 +65,8 @@ impl Grid {
             if let Some((column, width)) = wide.max_by_key(|(_, width)| *width) {
                 let needs = &needs[column];
                 let next = needs.iter().copied().filter(|need| *need < width).fold(floor(column), usize::max);
-                let holds_most = 2 * needs.iter().filter(|need| **need <= next).count() > needs.len();
+                let displaced = needs.iter().filter(|need| **need > next).count();
+                let holds_most = displaced * 100 <= needs.len() * DISPLACED_PERCENT_MAX;
                 grid.widths[column] = (column == 0 || holds_most).then_some(next);
             } else if let Some((last @ 1.., _)) = grid.shown().last() {
                 grid.widths[last] = None;

@@ -43,6 +43,8 @@ fn a_group_goes_on_where_it_stopped() {
         [&json!([]), &json!([5])]
     );
     broker.run("consume t/0 -g g").fails(2, "whole topics");
+    broker.run("consume t -g new --offset 99").fails(4, "OFFSET_OUT_OF_RANGE");
+    assert_eq!(broker.ok("consume t -g new -e"), "e\n");
 }
 
 /// A second member takes over one partition without a repeated record, and gives it back when it is interrupted.

@@ -51,7 +51,8 @@ impl Finding {
     fn of_disk(name: &str, free_bytes: u64, total_bytes: u64) -> Self {
         const ADVICE: &str =
             "free some space or shorten the retention; on a full disk, transactions cannot end";
-        let [free, total] = [free_bytes, total_bytes].map(indicatif::HumanBytes);
+        let [free, total] =
+            [free_bytes, total_bytes].map(|bytes| fencepost_inspect::text::size(bytes as i64));
         let is_low = free_bytes < total_bytes / 100 * FREE_PERCENT_LOW;
         Self::ok("disk", format!("{name} has {free} free of {total}"))
             .warn_if(is_low, ADVICE)

@@ -93,7 +93,7 @@ pub(crate) struct Produce {
     #[arg(long, short = 'c', value_name = "N", default_value = "1", value_parser = value_parser!(u32).range(1..=CLIENTS_MAX))]
     clients: u32,
     /// The bytes of a value, which consists of random capital letters.
-    #[arg(long, short = 's', value_name = "BYTES", default_value = "100")]
+    #[arg(long, short = 's', value_name = "BYTES", default_value = "100", value_parser = parse::small_size)]
     size: u32,
     /// The records of one operation.
     #[arg(long, value_name = "N", default_value = "100")]

@@ -32,6 +32,8 @@ const REBALANCE_TIMEOUT_MS: i32 = 300_000;
 /// How long the coordinator may hold a JoinGroup or a SyncGroup.
 const JOIN_TIME_MAX: Duration = Duration::from_millis(REBALANCE_TIMEOUT_MS as u64 + 5_000);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a coordinator that is down delays the exit.
+const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
 /// How often one join starts again because the group has changed meanwhile.
 const JOINS_MAX: usize = 50;
 /// The last OffsetFetch version for a single group.
@@ -119,7 +121,7 @@ impl Member {
                 member_id: self.member_id.clone(),
             };
             // If it fails, the session times out.
-            let _ = self.cluster.call(&self.coordinator(), &request).await;
+            let _ = self.cluster.with_timeout(LEAVE_TIME_MAX).call(&self.coordinator(), &request).await;
         }
         committed
     }

@@ -55,7 +55,7 @@ pub(super) struct Reader {
     positions: Offsets,
     /// The same of the other partitions.
     stopped: Offsets,
-    /// How far each partition could be read at the start.
+    /// How far each partition could be read at the start, or has been read past that.
     pub(super) ends: Offsets,
     /// Whether to go on past `ends`.
     follows: bool,
@@ -116,10 +116,10 @@ impl Reader {
         self.stopped = self.positions.extract_if(.., has_ended).collect();
     }
 
-    /// The next offset of each partition. One that was given beyond the end is left out, because it may not exist.
+    /// The next offset of each partition. One that was given beyond the end is left out until a broker has accepted it.
     pub(super) fn reached(&self) -> Offsets {
         let all = self.positions.iter().chain(&self.stopped);
-        let read = all.filter(|(partition, at)| self.follows || **at <= self.ends[*partition]);
+        let read = all.filter(|(partition, at)| **at <= self.ends[*partition]);
         read.map(|(partition, at)| (partition.clone(), *at)).collect()
     }
 
@@ -143,7 +143,10 @@ impl Reader {
         }
         self.fetch(&asked, self.isolation, wait_ms, visit).await?;
         self.is_idle = self.positions == before;
-        if self.is_idle && wait_ms > 0 {
+        if before.is_empty() && self.follows {
+            // No broker has held this round. It happens to a member of a group that is given no partition.
+            tokio::time::sleep(Duration::from_millis(IDLE_WAIT_MS as u64)).await;
+        } else if self.is_idle && wait_ms > 0 {
             tokio::time::sleep(IDLE_PAUSE).await;
         }
         Ok(())
@@ -176,6 +179,9 @@ impl Reader {
             });
             let next = next
                 .map_err(|why| Failure::found(format!("{} after offset {from}: {why}", name(&partition))))?;
+            if self.follows {
+                self.ends.entry(partition.clone()).and_modify(|end| *end = next.max(*end));
+            }
             if next < end {
                 self.positions.insert(partition, next);
             } else {

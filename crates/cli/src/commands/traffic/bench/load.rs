@@ -86,7 +86,7 @@ pub(crate) struct Load {
     #[arg(long, value_name = "N", default_value = "1", value_parser = value_parser!(u32).range(1..))]
     batch: u32,
     /// The bytes of a value, which consists of random capital letters.
-    #[arg(long, short = 's', value_name = "BYTES", default_value = "100")]
+    #[arg(long, short = 's', value_name = "BYTES", default_value = "100", value_parser = parse::small_size)]
     size: u32,
     /// The partitions of a topic that is created [default: one for each client].
     #[arg(long, value_name = "N", value_parser = value_parser!(i32).range(1..))]
