@@ -16,7 +16,7 @@ from fencepost_harness.waiting import WAIT_S, equal, until
 
 from . import machine
 from .loads import Brokers, ClientFailed, Loads
-from .results import KAFKA, Sample
+from .results import EARLIER, KAFKA, Sample
 from .rows import BY_NAME, CLUSTER_BROKERS, Row, Setup
 
 SHORT_BACK_OFF = 'add.partitions.to.txn.retry.backoff.ms=1'
@@ -25,6 +25,8 @@ NEVER = 2 ** 63 - 1
 TOPIC_RESOURCE = 2
 # A deleted topic frees its disk space at once.
 PROMPT_DELETION = ('log.segment.delete.delay.ms=50', 'log.initial.task.delay.ms=0')
+# The first releases served transactions in a cluster only with this.
+COORDINATORS = 'fencepost.cluster.coordinators=true'
 IDLE_S = 1
 # The rows that warm Kafka up, each with its share of the time. The back-off hides all else, so that row needs little.
 WARM_UPS = {
@@ -115,6 +117,8 @@ class Lab:
             settings.append(SHORT_BACK_OFF)
         if setup is not Setup.CLUSTER:
             return Brokers([self._node(side, folder, stack, *settings)], folder)
+        if side == EARLIER:
+            settings.append(COORDINATORS)
         cluster = Cluster(self.kafka, self.executables[side], folder, REPLICATED)
         stack.callback(self._keep_logs, side, cluster)
         stack.callback(cluster.close)

@@ -58,7 +58,7 @@ class Run:
             try:
                 return self.lab.loads.sample(row, brokers[side], seconds)
             except ClientFailed as error:
-                if not row.is_java:
+                if not row.is_java or 'TimeoutException' in str(error):
                     raise
                 # The Java client now and then sends EndTxn before its record, and fails.
                 print(f'bench: {row.name}, {side}, once more: {error}', flush=True)
