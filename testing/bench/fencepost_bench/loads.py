@@ -7,6 +7,7 @@ import pathlib
 import queue
 import subprocess
 import threading
+from collections.abc import Iterator
 
 from fencepost_harness.client import TIMEOUT_MS, Client, check
 from fencepost_harness.process import Node
@@ -60,16 +61,26 @@ class Brokers:
         with self.nodes[0].connect() as client:
             check(client.call('CreateTopics', 5, topics=[wanted], timeout_ms=TIMEOUT_MS).topics[0].error_code)
         self.topics.add(topic)
-        until(f'the leaders of {topic}', lambda: self.offsets(topic) == 0)
+
+        # Followers can take a second to start on a new partition, which is longer than the warm-up of a round.
+        def is_written() -> bool:
+            with self._leaders(topic) as leaders:
+                return all(leader.produce(topic, index, b'first') >= 0 for index, leader in enumerate(leaders))
+        until(f'a write to each partition of {topic}', is_written)
 
     def offsets(self, topic: str) -> int:
         """The sum of the last stable offsets."""
+        with self._leaders(topic) as leaders:
+            return sum(leader.list_offset(topic, index, committed=True) for index, leader in enumerate(leaders))
+
+    @contextlib.contextmanager
+    def _leaders(self, topic: str) -> Iterator[list[Client]]:
         with contextlib.ExitStack() as stack:
             client = stack.enter_context(self.nodes[0].connect())
-            leaders = {broker.node_id: stack.enter_context(Client(broker.port)) for broker in client.metadata([]).brokers}
+            clients = {broker.node_id: stack.enter_context(Client(broker.port)) for broker in client.metadata([]).brokers}
             states = client.partitions(topic)[topic]
-            assert all(state.leader in leaders for state in states), states
-            return sum(leaders[state.leader].list_offset(topic, index, committed=True) for index, state in enumerate(states))
+            assert states and all(state.leader in clients for state in states), states
+            yield [clients[state.leader] for state in states]
 
     def delete_topics(self) -> None:
         """Also waits for the files to go, so that the next side does not pay for writing them back."""
@@ -98,6 +109,7 @@ class JavaClient:
         self.process.wait()
 
     def measure(self, row: Row, brokers: Brokers, topic: str, warm_up_s: float, seconds: float) -> Sample:
+        first = brokers.offsets(topic)
         print(row.mode, brokers.bootstrap, topic, row.size, warm_up_s, seconds, row.operations_max, file=self.process.stdin, flush=True)
         equal(self._line(WAIT_S), 'warm')
         before_s = machine.processor_s(brokers.pids)
@@ -105,7 +117,7 @@ class JavaClient:
         sample['broker_cpu_us'] = 1e6 * (machine.processor_s(brokers.pids) - before_s) / sample['operations']
         sample['operations_per_second'] = sample['operations'] / sample['seconds']
         sample['megabytes_per_second'] = sample['operations_per_second'] * row.size / 1e6
-        until('the acknowledged offsets', lambda: equal(brokers.offsets(topic), sample['offsets']))
+        until('the acknowledged offsets', lambda: equal(brokers.offsets(topic) - first, sample['offsets']))
         return sample
 
     def _read(self) -> None:

@@ -66,9 +66,9 @@ def with_figures(readme: str, found: Results) -> str:
     rate = 'operations_per_second'
     figures = _paragraph(
         f'On {found["cores"]} cores, beside a warm and tuned Apache Kafka {found["kafka_version"]}: '
-        f'one producer commits {both("txn-1", rate, " transactions a second")}, '
+        f'with `page-cache`, one producer commits {both("txn-1", rate, " transactions a second")}, '
         f'and 64 producers {both("txn-64", rate)}. '
-        f'With every commit synced to disk, they reach {both("fsync-txn-1", rate)} and {both("fsync-txn-64", rate)}. '
+        f'With `fsync`, and Kafka syncing too, they reach {both("fsync-txn-1", rate)} and {both("fsync-txn-64", rate)}. '
         f'Large batches are written at {both("bulk", "megabytes_per_second", " MB/s")}. A new broker commits its first transaction after '
         f'{both(START, "commit_ms", " ms")} and idles in {both(START, "idle_mib", " MiB")}. [Performance]({PAGE}) has the method and all rows.')
     changed, count = README_FIGURES.subn(lambda _: f'\n{figures}\n\n', readme)
@@ -85,7 +85,7 @@ def text(found: Results) -> str:
         f"![Each row's rate and processor cost, relative to Kafka]({pathlib.Path(PLOT).name})",
         '## Throughput',
         _paragraph('A rate is in transactions or requests a second, unless it says MB/s. ± is half the range of the rounds. '
-                   f'The last column is Fencepost\'s share of [the machine\'s limit](#the-machines-limits). {_losses(found)}'),
+                   f'The last column is Fencepost\'s share of the machine\'s [limit](#the-machines-limits). {_losses(found)}'),
         _table(['Row', 'Load', 'Fencepost', 'Kafka', 'Ratio', 'Of the limit'], [_throughput(found, row) for row in ROWS], text_columns=2),
         '## Latency, processor time and memory',
         _paragraph("Each cell is Fencepost / Kafka. Latency is that of one operation at full load, so it includes the wait behind the others. Processor time "

@@ -16,7 +16,7 @@ def draw(found: Results, path: pathlib.Path) -> None:
 
     rates = {row.name: ratio for row in ROWS if (ratio := results.ratio(found, row.name, results.rate(row)))}
     savings = {name: 1 / ratio for name in rates if (ratio := results.ratio(found, name, 'broker_cpu_us'))}
-    panels = {'Rate, as a multiple of Kafka\'s': rates, 'Work for each processor second, as a multiple of Kafka\'s': savings}
+    panels = {'Rate (Kafka = 1)': rates, 'Operations for each processor second (Kafka = 1)': savings}
     # Text stays text, and the same results give the same file.
     matplotlib.rcParams.update({'svg.fonttype': 'none', 'svg.hashsalt': 'fencepost', 'font.size': 9})
     figure = Figure(figsize=(9, 4.2), layout='constrained')
