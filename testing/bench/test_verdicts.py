@@ -1,4 +1,5 @@
 """What the benchmarks make of their measurements. `cargo xtask bench counts` runs these tests."""
+import collections
 import platform
 
 import pytest
@@ -74,6 +75,12 @@ SYSCALL[9,3](1) sys_write ( 12, 0x4f1b3f0, 88 ) --> [async] ...
     profile = 'cfn=__rustc::__rust_alloc\ncalls=3 0\ncfn=__rustc::__rust_dealloc\ncalls=9 0\ncfn=__rustc::__rust_realloc\ncalls=2 0\ntotals: 70\n'
     totals = counts.totals(counts.OPERATIONS[0], trace, profile)
     assert [totals[name] for name in counts.MARGINS] == [1, 4, 5, 70]
+
+
+def test_background_work_in_either_run_drops_out():
+    short = [collections.Counter(syncs=count) for count in (30, 4)]
+    long = [collections.Counter(syncs=count) for count in (24, 50)]
+    assert counts.difference(short, long, 10) == {'syncs': 2}
 
 
 def test_a_failure_names_the_count(monkeypatch):

@@ -1,20 +1,20 @@
 """Counts what an operation costs a real broker, and compares that with budgets.json. `cargo xtask bench counts` runs it.
 
 The broker runs under callgrind, which counts instructions and calls and lists the system calls. A count is the difference between
-a long and a short run of one client, so connecting and the like drop out. Background work can only be told from the operation by
-repeating, so a count over its budget is measured again.
+a long and a short run of one client, so connecting and the like drop out. Background work only adds to a run, so while a count is over its
+budget both runs are repeated, and the cheapest of each is used.
 """
 import argparse
 import collections
 import concurrent.futures
 import dataclasses
+import itertools
 import json
 import math
 import os
 import pathlib
 import platform
 import re
-import statistics
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -33,7 +33,7 @@ INSTRUCTIONS = 'instructions'
 MARGINS = {SYNCS: (0, 0.6), SYSTEM_CALLS: (0.1, 0.7), ALLOCATIONS: (0.1, 1), INSTRUCTIONS: (0.2, 0)}
 # Other processors need other numbers of instructions.
 ARCHITECTURE = 'x86_64'
-ATTEMPTS = 5
+ATTEMPTS = 8
 RECORDED_ATTEMPTS = 3
 SYNC_CALLS = {'fsync', 'fdatasync', 'sync_file_range', 'syncfs', 'msync'}
 # How often threads wait for and wake each other depends on the scheduler. The clock is a system call only under valgrind.
@@ -69,8 +69,8 @@ OPERATIONS = (
     Operation('one-record transaction, page-cache', 'page-cache', 'txn --mode=txn', 30),
     Operation('small Produce, page-cache', 'page-cache', 'small', 40),
     Operation('Produce of 900 KiB, page-cache', 'page-cache', 'large --batch=900 --size=1024', 8, is_large=True),
-    Operation('Fetch of 1 MiB in batches of 2 kB', 'page-cache', f'{FETCHED} --mode=fetch', 4, is_large=True),
-    Operation(f'Fetch of an idle session of {IDLE_PARTITIONS} partitions', 'page-cache', f'{IDLE} --mode=idle', 60),
+    Operation('Fetch of 1 MiB in batches of 2 kB', 'page-cache', f'{FETCHED} --mode=fetch', 8, is_large=True),
+    Operation(f'Fetch of an idle session of {IDLE_PARTITIONS} partitions', 'page-cache', f'{IDLE} --mode=idle', 150),
 )
 SHORT = 2
 
@@ -94,13 +94,15 @@ class Counted:
         self.node.wait_for_ready_line()
         self._command('instrumentation', 'on')
 
-    def measure(self, operation: Operation) -> tuple[Counts, str]:
-        """The counts for one operation, and its system calls by name."""
-        short = self.run(operation, SHORT)
-        long = self.run(operation, SHORT + operation.more)
-        each = {name: max(0, long[name] - short[name]) / operation.more for name in long}
-        calls = ', '.join(f'{name} {count:.1f}' for name, count in sorted(each.items()) if name not in MARGINS and count >= 0.05)
-        return {name: each[name] for name in MARGINS}, calls
+    def attempts(self, operation: Operation) -> Iterator[Counts]:
+        """Ever better estimates of the counts for one operation, and of each of its system calls."""
+        self.run(operation, SHORT)
+        short = []
+        long = []
+        while True:
+            short.append(self.run(operation, SHORT))
+            long.append(self.run(operation, SHORT + operation.more))
+            yield difference(short, long, operation.more)
 
     def run(self, operation: Operation, operations: int) -> collections.Counter[str]:
         """Returns the totals since the previous run."""
@@ -150,6 +152,10 @@ def totals(operation: Operation, trace: str, profile: str) -> collections.Counte
     return found
 
 
+def difference(short: list[collections.Counter[str]], long: list[collections.Counter[str]], operations: int) -> Counts:
+    return {name: max(0, min(run[name] for run in long) - min(run[name] for run in short)) / operations for name in long[0]}
+
+
 def budget(operation: Operation, counts: Counts) -> Counts:
     width = 2 if operation.is_large else 1
     wide = {name: counts[name] * (1 + share * width) + more for name, (share, more) in MARGINS.items()}
@@ -167,7 +173,7 @@ def faults(operation: Operation, counts: Counts, budgets: dict[str, Counts]) -> 
     return found + [f'{operation.name}: {counts[name]:.1f} {name}, which is too few to be true' for name in needed if counts[name] < 0.9]
 
 
-def count_all(options: argparse.Namespace, durability: str, budgets: dict[str, Counts]) -> dict[Operation, tuple[Counts, str]]:
+def count_all(options: argparse.Namespace, durability: str, budgets: dict[str, Counts]) -> dict[Operation, Counts]:
     folder = options.scratch / durability
     operations = [operation for operation in OPERATIONS if operation.durability == durability]
     found = {}
@@ -176,20 +182,16 @@ def count_all(options: argparse.Namespace, durability: str, budgets: dict[str, C
             # Valgrind would make this slow.
             node.spawn()
             node.wait_for_ready_line()
-            repeat(options.client, node, f'{FETCHED} --size=2000 --depth=5', 3200)
+            repeat(options.client, node, f'{FETCHED} --size=2000 --depth=5', 5300)
             repeat(options.client, node, f'{IDLE} --mode=idle --partitions={IDLE_PARTITIONS}', 1)
             node.stop()
         broker = Counted(node, options.client, folder)
         broker.start()
         for operation in operations:
-            broker.run(operation, SHORT)
-            attempts = [broker.measure(operation)]
-            while len(attempts) < (RECORDED_ATTEMPTS if options.record else ATTEMPTS if faults(operation, attempts[-1][0], budgets) else 1):
-                attempts.append(broker.measure(operation))
-            counts, calls = attempts[-1]
-            if options.record or faults(operation, counts, budgets):
-                counts = {name: statistics.median(attempt[name] for attempt, _ in attempts) for name in MARGINS}
-            found[operation] = (counts, calls)
+            for counts in itertools.islice(broker.attempts(operation), RECORDED_ATTEMPTS if options.record else ATTEMPTS):
+                found[operation] = counts
+                if not options.record and not faults(operation, counts, budgets):
+                    break
     return found
 
 
@@ -202,18 +204,18 @@ def main() -> int:
     options = parser.parse_args()
     options.client = options.client or options.executable
     budgets: dict[str, Counts] = {} if options.record else json.loads(BUDGETS.read_text())
-    found: dict[Operation, tuple[Counts, str]] = {}
+    found: dict[Operation, Counts] = {}
     with concurrent.futures.ThreadPoolExecutor() as pool:
         for counted in pool.map(lambda durability: count_all(options, durability, budgets), ('fsync', 'page-cache')):
             found |= counted
     if options.record:
-        budgets = {operation.name: budget(operation, counts) for operation, (counts, _) in found.items()}
+        budgets = {operation.name: budget(operation, counts) for operation, counts in found.items()}
         BUDGETS.write_text(json.dumps(budgets, indent=2) + '\n')
     problems = []
-    for operation, (counts, calls) in found.items():
+    for operation, counts in found.items():
         limits = budgets.get(operation.name, {})
-        print(f'{operation.name}:', ', '.join(f'{count:,.1f} {name} (budget {limits.get(name, 0):,})' for name, count in counts.items()))
-        print(f'    {calls}')
+        print(f'{operation.name}:', ', '.join(f'{counts[name]:,.1f} {name} (budget {limits.get(name, 0):,})' for name in MARGINS))
+        print('   ', ', '.join(f'{name} {count:.1f}' for name, count in sorted(counts.items()) if name not in MARGINS and count >= 0.05))
         problems += faults(operation, counts, budgets)
     for problem in problems:
         print(f'FAIL {problem}')
