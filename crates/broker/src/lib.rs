@@ -24,7 +24,7 @@
 //! - B3: a response never precedes what it promises. It waits for the high watermark, or for the checkpoint of a log start
 //!   offset.
 //! - B4: the Produce requests of a connection are appended in the order in which they arrived.
-//! - B5: locks are taken in the order publisher, shard or fetcher, replica; hanging cases, replica; table of fetch sessions, session; quota ledger,
+//! - B5: locks are taken in the order publisher, shard or fetcher, replica; hanging cases, replica; table of fetch sessions or a parked Fetch, session; quota ledger,
 //!   account; and login, token credentials. Under any other lock of this crate, at most a deadline is added or cancelled.
 //! - B6: whatever is kept for clients (parked requests, sessions, watches) has a limit and is freed with the response.
 //! - B7: a request that is heavy by its declared sizes runs through [`Edge::work`], never on the thread that read it.

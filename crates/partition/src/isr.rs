@@ -182,6 +182,16 @@ impl Isr {
         follower.position = position;
     }
 
+    /// Records after the fact that a follower repeated `position` at `at`, when that was the leader's log end. It counts only
+    /// if the follower is still in sync and at that position.
+    pub fn repeated(&mut self, at: Nanos, id: BrokerId, position: FollowerPosition) {
+        let is_meant = |it: &&mut Follower| it.id == id && it.is_in_sync && it.position == position;
+        if let Some(follower) = self.followers.iter_mut().find(is_meant) {
+            follower.caught_up_at = follower.caught_up_at.max(Some(at));
+            follower.last_fetch = follower.last_fetch.max(Some((at, position.log_end_offset)));
+        }
+    }
+
     /// Proposes to add `id`, which has just fetched, if it has all that is committed. Returns whether it did. An earlier
     /// leader may have committed anything below the start of this epoch, so the high watermark alone does not show that.
     pub fn expand(&mut self, facts: LeaderFacts<'_>, id: BrokerId, high_watermark: Offset) -> bool {

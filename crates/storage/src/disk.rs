@@ -8,6 +8,7 @@
 //!   after [`Disk::sync_dir`] on their directory. Until then a crash may keep any subset of the changes.
 //! - A handle stays usable after its file was renamed or removed.
 
+use std::any::Any;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -119,6 +120,17 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// Reads into `buffer` at `position`. Returns the number of bytes read, which is short only at the end of the file.
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize>;
 
+    /// [`Self::read_at`] for a thread that must not wait for the device. `None` if the read might wait, which is all that
+    /// the default can tell.
+    fn try_read_at(&self, _position: u64, _buffer: &mut [u8]) -> DiskResult<Option<usize>> {
+        Ok(None)
+    }
+
+    /// The edge's own object for this file, if the edge can send `count` bytes at `position` from it without a copy.
+    fn as_source(&self, _position: u64, _count: usize) -> Option<&dyn Any> {
+        None
+    }
+
     /// Up to `count` bytes from `position` on; fewer only at the end of the file. Allocates `count` bytes, so the
     /// caller must bound it.
     fn read(&self, position: u64, count: usize) -> DiskResult<Bytes> {
@@ -174,12 +186,20 @@ pub struct FilePart {
     position: u64,
     bytes: usize,
     lease: Lease,
+    /// Whether its log is never truncated while it is open.
+    is_final: bool,
 }
 
 impl FilePart {
     /// The range of length `bytes` that starts at `position`.
-    pub(crate) fn new(file: Arc<dyn DiskFile>, position: u64, bytes: usize, lease: Lease) -> Self {
-        Self { file, position, bytes, lease }
+    pub(crate) fn new(
+        file: Arc<dyn DiskFile>,
+        position: u64,
+        bytes: usize,
+        lease: Lease,
+        is_final: bool,
+    ) -> Self {
+        Self { file, position, bytes, lease, is_final }
     }
 
     /// Its length in bytes.
@@ -192,7 +212,28 @@ impl FilePart {
     /// Errors: any read error, the file is too short, or its log was truncated and may have other batches here.
     pub fn read_exact(&self, from: usize, buffer: &mut [u8]) -> DiskResult<()> {
         let position = self.position + from as u64;
-        let read = self.file.read_at(position, buffer).inspect_err(|error| {
+        let read = self.file.read_at(position, buffer);
+        self.check_read(position, buffer.len(), read)
+    }
+
+    /// [`Self::read_exact`], or false if that might wait for the device.
+    pub fn try_read_exact(&self, from: usize, buffer: &mut [u8]) -> DiskResult<bool> {
+        let position = self.position + from as u64;
+        let Some(read) = self.file.try_read_at(position, buffer).transpose() else { return Ok(false) };
+        self.check_read(position, buffer.len(), read).map(|()| true)
+    }
+
+    /// The file's [source](DiskFile::as_source), and the position of the range in it. `None` if the log may be truncated:
+    /// bytes that are sent without a copy can still change until the client has read them.
+    pub fn source(&self) -> Option<(&dyn Any, u64)> {
+        if !self.is_final || self.lease.is_revoked() {
+            return None;
+        }
+        Some((self.file.as_source(self.position, self.bytes)?, self.position))
+    }
+
+    fn check_read(&self, position: u64, wanted: usize, read: DiskResult<usize>) -> DiskResult<()> {
+        let read = read.inspect_err(|error| {
             if error.kind == DiskErrorKind::Io {
                 self.lease.0.failed_read.get_or_init(|| error.clone());
             }
@@ -205,10 +246,10 @@ impl FilePart {
                 "its log was truncated",
             ));
         }
-        if read == buffer.len() {
+        if read == wanted {
             return Ok(());
         }
-        let text = format!("read {read} bytes at {position}, expected {}", buffer.len());
+        let text = format!("read {read} bytes at {position}, expected {wanted}");
         Err(DiskError::new(DiskErrorKind::Io, "read", "a part of a file", text))
     }
 }

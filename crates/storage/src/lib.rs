@@ -38,6 +38,7 @@
 //! - L9: a follower stores its leader's batches unchanged, and no checkpoint is ever above what a truncation keeps.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+mod cached_reads;
 mod checkpoint_copy;
 mod cleaner;
 mod config;
@@ -73,6 +74,7 @@ pub use log::{
     RetentionReason, Retired, SegmentCheck, TimestampSearch, inspect_log,
 };
 pub use log::{CutTxn, ExpectedLog, Losses, Salvage, for_each_intact_batch};
+pub use log::{LogSearch, SearchStep};
 pub use log_dir::{Checkpoint, LogDir, LogOffsets, PartitionDir};
 pub use memory_disk::MemoryDisk;
 pub use scan::batch_facts;

@@ -270,6 +270,10 @@ impl DiskFile for MemoryFile {
         Ok(self.content().read(position, buffer))
     }
 
+    fn try_read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<Option<usize>> {
+        self.read_at(position, buffer).map(Some)
+    }
+
     fn bytes(&self) -> DiskResult<u64> {
         Ok(self.content().bytes)
     }

@@ -9,8 +9,8 @@ use common::*;
 use fencepost_kit::Rng;
 use fencepost_records::{AppendOrigin, AppendRules, Batch, BatchBuilder, Batches, validate};
 use fencepost_storage::{
-    CleanupPolicy, Disk, Log, LogConfig, MarkerAppend, MemoryDisk, ReadError, Recovery, StorageError,
-    TimestampSearch,
+    CleanupPolicy, Disk, Log, LogConfig, LogSearch, MarkerAppend, MemoryDisk, ReadError, Recovery,
+    SearchStep, StorageError, TimestampSearch,
 };
 use fencepost_types::{
     CoordinatorEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sequence, TransactionResult,
@@ -341,5 +341,24 @@ fn gaps_and_repetitions_are_no_damage() {
             }
             position = at_end;
         }
+    }
+}
+
+/// What a search reads around a truncation is discarded, whether it looks like batches or like damage.
+#[test]
+fn a_search_that_meets_a_truncation_is_outdated() {
+    for is_read_first in [false, true] {
+        let (disk, batches) = stopped(false);
+        let mut log = reopen(&disk, end_of(&batches), &config()).unwrap();
+        let mut search = LogSearch::new(Offset(1), 1_000, log.log_end_offset(), true, 0);
+        assert!(matches!(search.advance(&log), Ok(SearchStep::Read)));
+        if is_read_first {
+            search.read();
+        }
+        log.truncate_to(Offset(2), at(T)).unwrap();
+        if !is_read_first {
+            assert!(search.try_read());
+        }
+        assert!(matches!(search.advance(&log), Ok(SearchStep::Outdated)));
     }
 }

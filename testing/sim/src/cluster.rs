@@ -23,7 +23,7 @@ pub(crate) use faults::disturb;
 pub(crate) use stalls::{delay_loads, pause_brokers};
 use watch::Watch;
 
-const BROKERS: [i32; 3] = [1, 2, 3];
+pub(crate) const BROKERS: [i32; 3] = [1, 2, 3];
 /// A phase of a run that takes more simulated time than this counts as hung.
 const PHASE_MS_MAX: i64 = 120_000;
 /// How long the faults last.

@@ -105,6 +105,11 @@ pub struct World {
     events_at_once: u64,
 }
 
+/// With one seed in four, some or all reads of a Fetch miss the page cache. This draws no random number.
+pub(crate) fn cache_miss_every(seed: u64) -> usize {
+    if seed % 4 == 1 { 1 + (seed / 4 % 5) as usize } else { 0 }
+}
+
 impl World {
     /// A world with an empty disk and a broker that has just started on it.
     pub fn new(seed: u64, faults: Faults, settings: BrokerSettings, trace: Trace) -> Rc<RefCell<Self>> {
@@ -112,6 +117,7 @@ impl World {
         let disk = TestDisk::new();
         disk.seed(rng.bits());
         disk.set_now(Millis(0));
+        disk.faults.miss_cache(cache_miss_every(seed));
         let syncers = rng.range(1, SYNCERS_MAX + 1);
         let mut world = Self {
             now: 0,

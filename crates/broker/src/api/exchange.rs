@@ -5,6 +5,7 @@
 //! - Any other request waits while the connection has heavy work, a forwarded request, or batches of acks 0 that are not yet acknowledged.
 
 use core::net::SocketAddr;
+use std::any::Any;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, MutexGuard, OnceLock, Weak};
@@ -194,6 +195,8 @@ pub struct Connection {
     pub(crate) login: Option<Box<Lock<Login>>>,
     pub(super) accounts: LastAccounts,
     client: Lock<Option<Arc<Client>>>,
+    /// The fetch session that it last used, which spares its requests the table of all sessions.
+    pub(super) fetch_session: Lock<Option<Weak<dyn Any + Send + Sync>>>,
     order: Lock<Order>,
     /// Whether `order.works` is above 0 or the connection is muted, readable without the lock.
     is_at_work: AtomicBool,
@@ -232,8 +235,19 @@ impl Connection {
     pub fn new(id: ConnectionId, peer: SocketAddr, listener: Listener) -> Arc<Self> {
         let (principal, is_at_work) = (OnceLock::new(), AtomicBool::new(false));
         let login = listener.protocol.has_sasl().then(Box::default);
-        let (accounts, client, order) = Default::default();
-        Arc::new(Self { id, peer, listener, principal, login, accounts, client, order, is_at_work })
+        let (accounts, client, fetch_session, order) = Default::default();
+        Arc::new(Self {
+            id,
+            peer,
+            listener,
+            principal,
+            login,
+            accounts,
+            client,
+            fetch_session,
+            order,
+            is_at_work,
+        })
     }
 
     /// On whose behalf its requests are made.

@@ -31,6 +31,8 @@ pub(crate) struct ClusterView {
     pub(crate) logins: Logins,
     pub(crate) unclean_elections: AtomicU64,
     pub(crate) throttles: Throttles,
+    /// How often the ACLs have changed. Unlike the image's offset, it stands still in an idle cluster.
+    pub(crate) acl_changes: AtomicU64,
     image: ArcSwap<Image>,
     topic_facts: ArcSwap<Topics>,
     statics: ArcSwap<StaticConfig>,
@@ -66,6 +68,7 @@ impl ClusterView {
             logins,
             unclean_elections: AtomicU64::new(0),
             throttles: Throttles::default(),
+            acl_changes: AtomicU64::new(0),
             image: ArcSwap::default(),
             topic_facts: ArcSwap::default(),
             statics: ArcSwap::from_pointee(settings.statics.clone()),
@@ -204,6 +207,7 @@ impl ClusterView {
         self.topic_facts.store(topic_facts(&self.topic_facts(), version - i64::from(delta.acls), delta));
         self.image.store(image);
         if delta.acls {
+            self.acl_changes.fetch_add(1, Ordering::Release);
             // A new version makes the groups resolve their regular expressions again, now that the new ACLs are visible.
             self.topic_facts.store(Arc::new(self.topic_facts().changed(version, [], [])));
         }

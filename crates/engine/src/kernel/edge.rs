@@ -5,8 +5,8 @@ use std::fmt;
 use fencepost_events::Event;
 use fencepost_types::{Nanos, Now};
 
-/// Hooks that wake the threads around the engine. Except for [`Edge::work`] and [`Edge::in_parallel`], they may be called
-/// under a lock and must not call back into the engine.
+/// Hooks that wake the threads around the engine. Except for [`Edge::work`], [`Edge::disk_work`] and [`Edge::in_parallel`],
+/// they may be called under a lock and must not call back into the engine.
 pub trait Edge: Send + Sync {
     /// The prompt lane has a new deadline at `at`, which may be its earliest. Requests call this, so it should take no
     /// lock unless `at` is earlier than the edge expects.
@@ -25,6 +25,11 @@ pub trait Edge: Send + Sync {
     fn work(&self, work: Work) {
         let now = work.handed_over;
         work.run(now);
+    }
+
+    /// [`Self::work`] for a read that may wait for the device. It should hold up neither connections nor heavy requests.
+    fn disk_work(&self, work: Work) {
+        self.work(work);
     }
 
     /// Runs `job` on up to `threads` threads at once, and at least on the calling one. Returns when all have ended. Startup

@@ -114,16 +114,30 @@ impl<'k> Cx<'k> {
 
     /// Hands `task` to the edge's worker threads. The caller must hold no lock.
     pub fn work(&self, connection: ConnectionId, span: Span, task: impl FnOnce(&mut Cx) + Send + 'static) {
+        self.kernel.edge.work(self.as_work(connection, span, task));
+    }
+
+    /// Hands `task`, which waits for the disk, to the edge's disk threads. The caller must hold no lock.
+    pub fn disk_work(&self, connection: ConnectionId, task: impl FnOnce(&mut Cx) + Send + 'static) {
+        self.kernel.edge.disk_work(self.as_work(connection, Span::Short, task));
+    }
+
+    fn as_work(
+        &self,
+        connection: ConnectionId,
+        span: Span,
+        task: impl FnOnce(&mut Cx) + Send + 'static,
+    ) -> Work {
         let kernel = Arc::downgrade(self.kernel);
         let payer = self.payer.as_ref().map(|(payer, _)| Arc::clone(payer));
-        self.kernel.edge.work(Work::new(connection, span, self.now, move |now| {
+        Work::new(connection, span, self.now, move |now| {
             if let Some(kernel) = kernel.upgrade() {
                 kernel.enter(now, |cx| {
                     cx.bill(payer);
                     task(cx);
                 });
             }
-        }));
+        })
     }
 
     /// Hands a short `task` of the broker's own to the worker threads, once all locks are released. These tasks run in

@@ -12,9 +12,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fencepost_partition::{Brokers, Follower};
+use fencepost_partition::{Brokers, Follower, FollowerPosition, Isr};
 use fencepost_types::{BrokerId, ErrorCode, Nanos};
 
+use super::idle::{IdleSet, IdleWatch, Watch};
 use super::role::Tenure;
 use super::waits::{Then, WAITS_MAX};
 use super::{Replica, ReplicaState};
@@ -44,6 +45,42 @@ struct Contact {
     response: Option<Response>,
     /// The latest question that it has confirmed.
     confirmed: u64,
+    /// While this is set, the follower's session has later times than `fetched_at` and `response`.
+    idle: Option<Idle>,
+}
+
+/// A follower whose requests repeat its position at the log end, without visiting this replica. A question ends that, so such
+/// a request never confirms one.
+struct Idle {
+    watch: Arc<Watch>,
+    position: FollowerPosition,
+    connection: ConnectionId,
+    /// The latest question when it began.
+    asked: u64,
+}
+
+impl Contact {
+    fn fetched_at(&self) -> Nanos {
+        let repeated_at = self.idle.as_ref().map(|idle| idle.watch.latest_fetch().fetched_at);
+        repeated_at.map_or(self.fetched_at, |at| at.max(self.fetched_at))
+    }
+
+    fn responded_at(&self) -> Option<Nanos> {
+        match &self.idle {
+            Some(idle) => idle.watch.latest_fetch().responded_at,
+            None => self.response.as_ref().map(|response| response.at),
+        }
+    }
+
+    /// Records the last of the requests that did not visit this replica, as if it had.
+    fn end_idle(&mut self, id: BrokerId, isr: &mut Isr) {
+        let Some(Idle { watch, position, connection, asked }) = self.idle.take() else { return };
+        watch.end();
+        let latest = watch.latest_fetch();
+        self.fetched_at = self.fetched_at.max(latest.fetched_at);
+        self.response = latest.responded_at.map(|at| Response { at, connection, asked });
+        isr.repeated(latest.fetched_at, id, position);
+    }
 }
 
 struct Response {
@@ -80,7 +117,7 @@ impl Contacts {
     /// Since when the follower `id` owes a Fetch; `None` while its Fetch is here.
     fn owes_since(&self, id: BrokerId) -> Option<Nanos> {
         match self.followers.get(&id) {
-            Some(contact) => contact.response.as_ref().map(|response| response.at),
+            Some(contact) => contact.responded_at(),
             None => Some(self.since),
         }
     }
@@ -130,6 +167,30 @@ impl Replica {
         (SILENT_AFTER_MS - silence_ms as i64).max(0)
     }
 
+    /// [`Self::watch_idle`] for the follower `id`, after [`ReplicaState::note_response_to`] under the same lock. `None` if
+    /// its next Fetch could change something: it is not in sync at the log end, or a question waits for it.
+    pub fn watch_idle_follower(
+        self: &Arc<Self>,
+        state: &mut ReplicaState,
+        id: BrokerId,
+        position: FollowerPosition,
+        set: &Arc<IdleSet>,
+        slot: u64,
+    ) -> Option<IdleWatch> {
+        let follower = state.isr().follower(id)?;
+        let is_at_end =
+            follower.position == position && position.log_end_offset == state.log.log_end_offset();
+        if !follower.is_in_sync || !is_at_end || state.leading.contacts.awaits(id) {
+            return None;
+        }
+        let contact = state.leading.contacts.followers.get_mut(&id)?;
+        let &Response { connection, asked, .. } = contact.response.as_ref()?;
+        let (watch, notifier) = IdleWatch::new(self, set, slot);
+        contact.idle = Some(Idle { watch: Arc::clone(&notifier.0), position, connection, asked });
+        state.fetches.set_idle_follower(id, notifier);
+        Some(watch)
+    }
+
     /// Ends the questions that have an answer by now.
     pub(super) fn answer_questions(&self, cx: &mut Cx, state: &mut ReplicaState) {
         while let Some(number) = state.leading.contacts.questions.keys().next()
@@ -167,6 +228,7 @@ impl Replica {
 impl ReplicaState {
     /// Notes a valid Fetch of the follower `id`. [`Replica::follower_fetched`] must follow under the same lock.
     pub fn note_fetch_from(&mut self, now: Nanos, id: BrokerId, connection: ConnectionId) {
+        self.end_idle(id);
         let contact = self.leading.contacts.followers.entry(id).or_default();
         contact.fetched_at = now;
         if let Some(response) = contact.response.take().filter(|response| response.connection == connection) {
@@ -176,10 +238,32 @@ impl ReplicaState {
 
     /// [`Self::note_sent_to`], and the follower owes its next Fetch from now on.
     pub fn note_response_to(&mut self, now: Nanos, id: BrokerId, connection: ConnectionId) {
+        self.end_idle(id);
         self.note_sent_to(id);
         let Contacts { followers, asked, .. } = &mut self.leading.contacts;
         if let Some(contact) = followers.get_mut(&id) {
             contact.response = Some(Response { at: now, connection, asked: *asked });
+        }
+    }
+
+    fn end_idle(&mut self, id: BrokerId) {
+        if let Some(contact) = self.leading.contacts.followers.get_mut(&id) {
+            contact.end_idle(id, &mut self.leading.isr);
+        }
+    }
+
+    /// Credits the followers that are no longer idle with their requests so far. This precedes every decision about lag.
+    pub(super) fn credit_idle_followers(&mut self, cx: &mut Cx) {
+        let isr = &mut self.leading.isr;
+        for (id, contact) in &mut self.leading.contacts.followers {
+            let Some(Idle { watch, .. }) = &contact.idle else { continue };
+            // Only a Fetch that visits this replica can bring the follower back.
+            if !isr.follower(*id).is_some_and(|follower| follower.is_in_sync) {
+                watch.report(cx);
+            }
+            if watch.has_ended() {
+                contact.end_idle(*id, isr);
+            }
         }
     }
 
@@ -188,7 +272,7 @@ impl ReplicaState {
     pub fn is_followed(&self, now: Nanos, span_ms: i64) -> bool {
         let has_fetched = |follower: &Follower| {
             let contact = self.leading.contacts.followers.get(&follower.id);
-            contact.is_some_and(|contact| now < contact.fetched_at.plus_ms(span_ms))
+            contact.is_some_and(|contact| now < contact.fetched_at().plus_ms(span_ms))
         };
         let followers = self.isr().followers();
         followers.iter().any(has_fetched)

@@ -3,29 +3,15 @@
 use std::sync::Arc;
 
 use fencepost_storage::{Log, LogPosition, ReadError};
-use fencepost_types::{BrokerId, LeaderEpoch, Offset};
+use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
+use super::idle::{IdleSet, IdleWatch, Notifier};
+use super::parked_fetch::FetchWait;
 use super::{Replica, ReplicaState};
 use crate::kernel::Cx;
 
 /// The list of watches is swept when it reaches this length, or twice what the last sweep left.
 const SWEEP_AT_MIN: usize = 64;
-
-/// A fetch that waits on one or more partitions.
-pub trait FetchWait: Send + Sync {
-    /// Adds `more` available bytes from one partition, and returns whether the total is now enough. Called under the
-    /// replica's lock, so it must take no other.
-    fn count(&self, more: u64) -> bool;
-
-    /// Reads the records and responds. Called when there is enough, or no reason to wait any longer.
-    fn wake(self: Arc<Self>, cx: &mut Cx);
-
-    /// Shortens a follower's wait, because it has no records to get but new offsets to learn. Called under the replica's lock.
-    fn hurry(self: Arc<Self>, _cx: &Cx) {}
-
-    /// Whether the fetch has completed, so that its watches can be dropped.
-    fn is_done(&self) -> bool;
-}
 
 /// What a partition has for a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +63,8 @@ pub struct FetchPoint {
 
 impl FetchPoint {
     /// What `log` has for this fetch: the distance between two positions in a segment, capped at `bytes_max`. A fetch
-    /// from an older segment completes at once, because a response never spans segments.
+    /// from an older segment completes at once, because a response never spans segments. Positions whose headers are not in
+    /// memory are taken from the index, so the fetch may then complete a little early.
     ///
     /// Differs from Kafka: a fetch from above the high watermark or last stable offset, but within the log, waits until
     /// that bound passes it. Kafka responds at once, so the client polls.
@@ -98,16 +85,12 @@ impl FetchPoint {
     fn bytes_before_end(&mut self, log: &mut Log, end: Offset) -> Result<Available, ReadError> {
         let start = match self.position {
             Some(start) => start,
-            None => *self.position.insert(log.offset_position(self.offset)?),
+            None => *self.position.insert(log.position_at_most(self.offset)?),
         };
         if self.offset >= end {
             return Ok(Available::Bytes(0));
         }
-        let end = match self.isolation {
-            FetchIsolation::LogEnd => log.offset_position(end)?,
-            FetchIsolation::HighWatermark => log.high_watermark_position()?,
-            FetchIsolation::TxnCommitted => log.last_stable_position()?,
-        };
+        let end = log.position_at_least(end)?;
         if start.segment_base != end.segment_base {
             return Ok(Available::RespondNow);
         }
@@ -153,17 +136,25 @@ pub(super) struct FetchWatches {
     watches: Vec<FetchWatch>,
     left_by_sweep: usize,
     followers: Vec<FollowerWatch>,
+    /// The consumers' sessions in which this replica is idle.
+    idle: Vec<Notifier>,
+    idle_left_by_sweep: usize,
 }
 
 /// The place of one follower, which has one fetch at a time.
 struct FollowerWatch {
     id: BrokerId,
     watch: Option<FetchWatch>,
+    idle: Option<Notifier>,
     /// The high watermark and log start offset of its last response.
     sent: Option<(Offset, Offset)>,
 }
 
 impl FollowerWatch {
+    fn report_change(&mut self, cx: &mut Cx) {
+        self.idle.take().iter().for_each(|idle| idle.0.report(cx));
+    }
+
     fn hurry(&self, cx: &Cx) {
         self.watch.iter().for_each(|watch| Arc::clone(&watch.wait).hurry(cx));
     }
@@ -178,9 +169,22 @@ impl FetchWatches {
         self.watches.push(watch);
     }
 
+    fn add_idle(&mut self, notifier: Notifier) {
+        if self.idle.len() >= (2 * self.idle_left_by_sweep).max(SWEEP_AT_MIN) {
+            self.idle.retain(|idle| !idle.0.has_ended());
+            self.idle_left_by_sweep = self.idle.len();
+        }
+        self.idle.push(notifier);
+    }
+
+    /// Reports the next change to the session of the follower `id`, in place of its earlier session.
+    pub(super) fn set_idle_follower(&mut self, id: BrokerId, notifier: Notifier) {
+        self.follower(id).idle = Some(notifier);
+    }
+
     fn follower(&mut self, id: BrokerId) -> &mut FollowerWatch {
         let at = self.followers.iter().position(|follower| follower.id == id).unwrap_or_else(|| {
-            self.followers.push(FollowerWatch { id, watch: None, sent: None });
+            self.followers.push(FollowerWatch { id, watch: None, idle: None, sent: None });
             self.followers.len() - 1
         });
         &mut self.followers[at]
@@ -189,6 +193,7 @@ impl FetchWatches {
     /// Wakes the followers that have enough after an append to `log`.
     pub(super) fn wake_followers(&mut self, cx: &mut Cx, log: &mut Log) {
         for follower in &mut self.followers {
+            follower.report_change(cx);
             if let Some(watch) = follower.watch.take_if(|watch| watch.is_enough(log)) {
                 watch.wake(cx);
             }
@@ -197,15 +202,19 @@ impl FetchWatches {
 
     /// Wakes every follower, whether or not there are records for it.
     pub(super) fn wake_all_followers(&mut self, cx: &mut Cx) {
-        self.followers
-            .iter_mut()
-            .filter_map(|follower| follower.watch.take())
-            .for_each(|watch| watch.wake(cx));
+        for follower in &mut self.followers {
+            follower.watch.take().iter().for_each(|watch| watch.wake(cx));
+            follower.idle.take().iter().for_each(|idle| idle.0.wake(cx));
+        }
     }
 
     /// Wakes the consumers that have enough after a change of the offsets of `log`.
     pub(super) fn wake_satisfied(&mut self, cx: &mut Cx, log: &mut Log) {
-        self.followers.iter().for_each(|follower| follower.hurry(cx));
+        for follower in &mut self.followers {
+            follower.hurry(cx);
+            follower.report_change(cx);
+        }
+        self.idle.drain(..).for_each(|idle| idle.0.report(cx));
         self.watches.retain_mut(|watch| {
             if watch.wait.is_done() {
                 return false;
@@ -218,14 +227,35 @@ impl FetchWatches {
         });
     }
 
+    /// Leaves `code` with the sessions in which this replica is idle.
+    pub(super) fn note_offline(&self, code: ErrorCode) {
+        for idle in self.idle.iter().chain(self.followers.iter().flat_map(|follower| &follower.idle)) {
+            idle.0.offline.get_or_init(|| code);
+        }
+    }
+
     /// Wakes and forgets every fetch. A fetch owns its replicas, so a remaining watch would keep both alive.
     pub(super) fn wake_all(&mut self, cx: &mut Cx) {
         std::mem::take(&mut self.watches).iter().for_each(|watch| watch.wake(cx));
-        self.followers.drain(..).filter_map(|follower| follower.watch).for_each(|watch| watch.wake(cx));
+        std::mem::take(&mut self.idle).iter().for_each(|idle| idle.0.wake(cx));
+        self.wake_all_followers(cx);
+        self.followers.clear();
     }
 }
 
 impl Replica {
+    /// Reports the next change to a consumer's session, as `slot`. The caller has found nothing to read under this lock.
+    pub fn watch_idle(
+        self: &Arc<Self>,
+        state: &mut ReplicaState,
+        set: &Arc<IdleSet>,
+        slot: u64,
+    ) -> IdleWatch {
+        let (watch, notifier) = IdleWatch::new(self, set, slot);
+        state.fetches.add_idle(notifier);
+        watch
+    }
+
     /// Parks a consumer's fetch here. Returns true instead if it must complete now: it has enough, the leader epoch has
     /// changed, or this replica is offline.
     pub fn add_fetch(&self, mut watch: FetchWatch) -> bool {

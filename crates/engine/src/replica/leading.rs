@@ -120,6 +120,7 @@ impl Replica {
         if state.tenure().is_err() {
             return;
         }
+        state.credit_idle_followers(cx);
         let facts = self.facts(cx, state);
         let allowed = state.leading.isr.high_watermark(facts, state.leading.own_end);
         if let Some(end) = allowed.filter(|end| *end > state.log.high_watermark()) {
@@ -149,6 +150,7 @@ impl Replica {
     fn check_lag(self: &Arc<Self>, cx: &mut Cx) {
         let state = &mut *self.state.lock();
         state.leading.disarm(cx);
+        state.credit_idle_followers(cx);
         let facts = self.facts(cx, state);
         if state.leading.isr.shrink(facts) {
             self.propose(cx);

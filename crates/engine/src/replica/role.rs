@@ -148,6 +148,7 @@ impl ReplicaState {
 
     pub(super) fn take_offline(&mut self, cx: &mut Cx, code: ErrorCode) {
         self.role = Role::Offline(code);
+        self.fetches.note_offline(code);
         self.following.wake(cx);
         self.end_waits(cx, code);
     }

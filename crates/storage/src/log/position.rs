@@ -3,8 +3,11 @@
 use fencepost_types::Offset;
 
 use super::Log;
+use super::extent::{Extent, floor_entry};
 use super::read::find_batch;
+use crate::cached_reads::without_waiting;
 use crate::error::ReadError;
+use crate::segment::Segment;
 
 /// The physical position of an offset: its segment, and the byte at which its batch starts.
 ///
@@ -41,9 +44,64 @@ impl Log {
                 }
             }
         }
+        Ok(self.end_position(offset))
+    }
+
+    /// [`Self::offset_position`] without waiting for the device. If the headers are not in memory, it is the position of the
+    /// index entry before `offset`.
+    pub fn position_at_most(&self, offset: Offset) -> Result<LogPosition, ReadError> {
+        let before =
+            |segment: &Segment| floor_entry(segment, offset).map_or(0, |entry| entry.position as u64);
+        Ok(self.find_position(offset, before)?.0)
+    }
+
+    /// The same with the index entry after `offset`. The high watermark and the last stable offset are cached until they move.
+    pub fn position_at_least(&mut self, offset: Offset) -> Result<LogPosition, ReadError> {
+        let KnownPositions { high_watermark, last_stable_offset } = self.known_positions;
+        if let Some(known) =
+            high_watermark.into_iter().chain(last_stable_offset).find(|it| it.offset == offset)
+        {
+            return Ok(known);
+        }
+        let after = |segment: &Segment| {
+            let entries = segment.offset_index.entries();
+            let relative = offset.0 - segment.base_offset.0;
+            let at = entries.partition_point(|entry| i64::from(entry.relative_offset) < relative);
+            entries.get(at).map_or(segment.bytes, |entry| entry.position as u64)
+        };
+        let (position, is_exact) = self.find_position(offset, after)?;
+        if is_exact && offset == self.high_watermark {
+            self.known_positions.high_watermark = Some(position);
+        } else if is_exact && offset == self.last_stable_offset() {
+            self.known_positions.last_stable_offset = Some(position);
+        }
+        Ok(position)
+    }
+
+    /// The position of `offset` and true, or the `estimate` and false if a read might wait.
+    fn find_position(
+        &self,
+        offset: Offset,
+        estimate: impl Fn(&Segment) -> u64,
+    ) -> Result<(LogPosition, bool), ReadError> {
+        self.check_range(offset)?;
+        for segment in self.segments_from(offset).take_while(|_| offset < self.log_end_offset) {
+            let at = |position| LogPosition { offset, segment_base: segment.base_offset, position };
+            let entry = floor_entry(segment, offset);
+            match without_waiting(&*segment.log, |file| Extent::of(segment).find_batch(file, entry, offset)) {
+                None => return Ok((at(estimate(segment)), false)),
+                Some(Err(fault)) => return Err(fault.in_segment(segment).into()),
+                Some(Ok(Some(batch))) => return Ok((at(batch.position), true)),
+                Some(Ok(None)) => {}
+            }
+        }
+        Ok((self.end_position(offset), true))
+    }
+
+    fn end_position(&self, offset: Offset) -> LogPosition {
         let (segment_base, position) =
             self.segments.last().map_or((offset, 0), |active| (active.base_offset, active.bytes));
-        Ok(LogPosition { offset, segment_base, position })
+        LogPosition { offset, segment_base, position }
     }
 
     /// The position of the high watermark, cached until it moves.

@@ -95,6 +95,10 @@ impl DiskFile for Segment {
         self.file.read_at(position, buffer)
     }
 
+    fn try_read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<Option<usize>> {
+        self.file.try_read_at(position, buffer)
+    }
+
     fn bytes(&self) -> DiskResult<u64> {
         self.file.bytes()
     }

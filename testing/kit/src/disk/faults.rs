@@ -48,6 +48,9 @@ pub(super) struct Plan {
     handle_calls: usize,
     refused_writes: usize,
     read_bytes: usize,
+    reads: usize,
+    miss_every: usize,
+    tried_reads: usize,
 }
 
 impl Faults {
@@ -101,6 +104,11 @@ impl Faults {
         self.plan().no_handle_every = every;
     }
 
+    /// Makes one in `every` reads that must not wait find their bytes missing from the page cache. 0 turns it off.
+    pub fn miss_cache(&self, every: usize) {
+        self.plan().miss_every = every;
+    }
+
     /// Sets the rates of random errors.
     pub fn set_rates(&self, rates: ErrorRates) {
         self.plan().rates = rates;
@@ -125,6 +133,11 @@ impl Faults {
     /// The number of bytes read so far.
     pub fn read_bytes(&self) -> usize {
         self.plan().read_bytes
+    }
+
+    /// The number of reads of files so far.
+    pub fn reads(&self) -> usize {
+        self.plan().reads
     }
 
     /// The number of writes that [`Self::fail_writes`] has refused.
@@ -155,6 +168,12 @@ impl Plan {
             "a read of {buffer_bytes} bytes from a file of {file_bytes}"
         );
         self.read_bytes += read_bytes;
+        self.reads += 1;
+    }
+
+    pub(super) fn misses_cache(&mut self) -> bool {
+        self.tried_reads += 1;
+        self.miss_every > 0 && self.tried_reads.is_multiple_of(self.miss_every)
     }
 
     /// For a change that happens entirely or not at all.

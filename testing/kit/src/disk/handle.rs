@@ -45,6 +45,13 @@ impl DiskFile for TestFile {
         Ok(read)
     }
 
+    fn try_read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<Option<usize>> {
+        if self.disk.faults.plan().misses_cache() {
+            return Ok(None);
+        }
+        self.read_at(position, buffer).map(Some)
+    }
+
     fn bytes(&self) -> DiskResult<u64> {
         Ok(self.machine("stat")?.tree.files[self.file].current().len() as u64)
     }

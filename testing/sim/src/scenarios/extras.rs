@@ -19,6 +19,7 @@ pub(super) struct Extras {
     pub(super) has_pipeline: bool,
     pauses_brokers: bool,
     delays_loads: bool,
+    cache_miss_every: usize,
     /// With few other faults, a pause is more likely to meet clients in the middle of their work.
     is_calm: bool,
     rng: Rng,
@@ -36,6 +37,7 @@ impl Extras {
             has_pipeline: !rng.one_in(5),
             pauses_brokers: is_calm || rng.one_in(2),
             delays_loads: rng.one_in(2),
+            cache_miss_every: crate::world::cache_miss_every(seed),
             is_calm,
             rng,
         }
@@ -54,6 +56,9 @@ impl Extras {
         }
         if self.delays_loads {
             delay_loads(world, self.rng.fork());
+        }
+        for disk in crate::cluster::BROKERS.into_iter().flat_map(|id| world.cluster.disks(id)) {
+            disk.faults.miss_cache(self.cache_miss_every);
         }
         world.run(actors);
         if let Some(pipeline) = pipeline {

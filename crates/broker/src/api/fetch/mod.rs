@@ -1,7 +1,7 @@
 //! Fetch: resolves the session, counts the available bytes, and then reads them or parks until there are enough.
 //!
 //! ```text
-//! request ─► session.rs: which partitions ─► counted: enough? ──► read.rs ─► response.rs
+//! request ─► session.rs: which partitions ─► counted: enough? ──► pending.rs ─► read.rs ─► response.rs
 //!                                              ▲          │ no      ▲
 //!                                              └── more ──┴─ parked ┴ enough, or the deadline
 //! ```
@@ -12,16 +12,20 @@
 mod budget;
 pub(crate) mod list_offsets;
 mod parked;
+mod pending;
 mod quota;
 mod read;
 mod read_replica;
 mod response;
 mod session;
+mod session_table;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use fencepost_engine::{ConnectionId, Cx, FetchIsolation, Lock, Replica};
+use fencepost_partition::FollowerPosition;
 use fencepost_protocol::messages::{FetchRequest, FetchResponse, fetch_request};
 use fencepost_types::{BrokerId, ErrorCode, Offset, PartitionIndex, TopicName};
 
@@ -31,11 +35,13 @@ use super::rights::{CLUSTER, Operation, Right, Rights};
 
 use budget::UNBUDGETED_WAIT_MS_MAX;
 pub(crate) use budget::WaitBudget;
-use parked::{Parked, Pending};
+use parked::Parked;
+use pending::Pending;
 use quota::FetchQuota;
 pub(crate) use read::check_epoch;
-pub(crate) use session::FetchSessions;
-use session::{FetchKey, FetchParams, Plan, Session, SessionClaim};
+use session::{Circumstances, FetchKey, FetchParams, Plan, Session, Visit};
+pub(crate) use session_table::FetchSessions;
+use session_table::SessionClaim;
 
 /// From this version on an error can name the current leader (KIP-951).
 const CURRENT_LEADER_FROM: i16 = FetchResponse::NODE_ENDPOINTS_FROM;
@@ -53,6 +59,8 @@ pub(crate) struct Reading {
     follower: Option<Follower>,
     /// Whether a replica that does not lead refuses it (KIP-392).
     needs_leader: bool,
+    /// Whether a leader may send it to a follower in its rack.
+    may_be_redirected: bool,
     isolation: FetchIsolation,
     bytes_max: usize,
     /// Capped at `bytes_max`, because no response could hold more.
@@ -82,6 +90,12 @@ impl Follower {
         })
     }
 
+    /// What its Fetch says about one of its replicas.
+    fn position(self, params: &FetchParams) -> FollowerPosition {
+        let FetchParams { offset: log_end_offset, log_start_offset, .. } = *params;
+        FollowerPosition { broker_epoch: self.broker_epoch, log_start_offset, log_end_offset }
+    }
+
     /// Whether a later process has registered with its id (KIP-903).
     fn is_replaced(self) -> bool {
         self.broker_epoch >= 0 && self.registered_epoch > Some(self.broker_epoch)
@@ -89,7 +103,10 @@ impl Follower {
 }
 
 /// One partition of a request.
+#[derive(Clone)]
 pub(crate) struct Wanted {
+    /// See [`Visit::turn`].
+    turn: u64,
     key: FetchKey,
     params: FetchParams,
     /// The replica, or the error of its lookup.
@@ -108,22 +125,18 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
     let may_replicate = follower.map(|_| require_replication(&rights));
     let is_privileged =
         may_replicate == Some(Ok(())) && follower.is_some_and(|it| it.registered_epoch.is_some());
-    let (wanted, forgotten) = named(&request);
-    let owner = exchange.principal();
-    let claim = SessionClaim { id: request.session_id, epoch: request.session_epoch, owner, is_privileged };
+    let mut reading = Reading::of(node, &request, version, follower);
     let by_id = version >= fetch_request::Topics::TOPIC_ID_FROM;
-    let random = cx.random();
-    let plan = node.fetch_sessions.plan(cx.now, random, claim, by_id, &wanted, &forgotten);
+    let (wanted, forgotten) = named(&request);
+    let plan = find_session(node, cx, &exchange, &request, is_privileged, by_id, &wanted, &forgotten);
     let mut plan = match plan {
         Ok(plan) => plan,
         Err(code) => {
             return exchange.respond(FetchResponse { error_code: code.code(), ..Default::default() });
         }
     };
-    let partitions = match &plan {
-        Plan::Sessionless => wanted,
-        Plan::Session { session, .. } => session.lock().partitions(),
-    };
+    let (partitions, count) = visits(node, cx, &exchange, &request, &reading, &plan, wanted);
+    let has_idle = partitions.len() < count;
     let mut wanted = find_all(node, &rights, by_id, may_replicate, partitions);
     if let (Plan::Session { session, .. }, true) = (&plan, by_id) {
         name_topics(node, &rights, session, &mut wanted);
@@ -137,14 +150,16 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
         plan = Plan::Sessionless;
     }
     if exchange.throttle_ms > 0 {
+        plan.while_latest(|session| pending::activate(session.idle.note_response(cx.now.mono), session));
         return quota::respond_empty(&node.fetch_sessions, exchange, &plan);
     }
-    let mut reading = Reading::of(node, &request, version, follower);
     let (mut quota, mut permit) = (None, None);
     // A follower needs no permit: it waits only on its own partitions, and once on each.
     if follower.is_none() {
-        read_replica::choose(&node.cluster, exchange.listener(), &request.rack_id, &mut wanted);
-        quota = FetchQuota::of(node, &exchange, wanted.len());
+        if reading.may_be_redirected {
+            read_replica::choose(&node.cluster, exchange.listener(), &request.rack_id, &mut wanted);
+        }
+        quota = FetchQuota::of(node, &exchange, count);
         permit = node.fetch_waits.take(wanted.len()).filter(|_| may_be_kept);
         reading.bytes_max = reading.bytes_max.min(quota.as_ref().map_or(usize::MAX, |quota| quota.bytes_max));
         reading.max_wait_ms = match permit {
@@ -155,8 +170,62 @@ pub(crate) fn fetch(node: &Node, cx: &mut Cx, exchange: Exchange, request: Fetch
     }
     reading.bytes_min = reading.bytes_min.min(reading.bytes_max as u64);
     let wanted = Arc::new(wanted);
-    let pending = Pending { exchange, rights, authorized_at, plan, wanted, quota, _permit: permit };
-    Parked::begin(cx, Arc::clone(&node.cluster), reading, pending);
+    let changed = Vec::new();
+    let pending = Pending { exchange, rights, authorized_at, plan, wanted, changed, quota, _permit: permit };
+    Parked::begin(cx, &node.cluster, reading, pending, has_idle);
+}
+
+/// Applies the request to its session, and has the connection remember that session.
+fn find_session(
+    node: &Node,
+    cx: &Cx,
+    exchange: &Exchange,
+    request: &FetchRequest,
+    is_privileged: bool,
+    by_id: bool,
+    wanted: &[(FetchKey, FetchParams)],
+    forgotten: &[FetchKey],
+) -> Result<Plan, ErrorCode> {
+    let remembered = &exchange.connection.fetch_session;
+    let last_used = remembered.lock().as_ref().and_then(|session| session.upgrade()?.downcast().ok());
+    let claim = SessionClaim {
+        id: request.session_id,
+        epoch: request.session_epoch,
+        owner: exchange.principal(),
+        is_privileged,
+        last_used: last_used.as_ref(),
+    };
+    let plan = node.fetch_sessions.plan(cx.now, || cx.random(), claim, by_id, wanted, forgotten)?;
+    if let Plan::Session { session, .. } = &plan {
+        *remembered.lock() = Some(Arc::<Lock<Session>>::downgrade(session));
+    }
+    Ok(plan)
+}
+
+/// The partitions that the request visits, and the number of all that it fetches, the idle ones included.
+fn visits(
+    node: &Node,
+    cx: &Cx,
+    exchange: &Exchange,
+    request: &FetchRequest,
+    reading: &Reading,
+    plan: &Plan,
+    named: Vec<(FetchKey, FetchParams)>,
+) -> (Vec<Visit>, usize) {
+    let Plan::Session { session, .. } = plan else {
+        let count = named.len();
+        return (named.into_iter().map(|(key, params)| Visit { turn: 0, key, params }).collect(), count);
+    };
+    let circumstances = Circumstances {
+        connection: exchange.connection.id,
+        version: exchange.version(),
+        isolation_level: request.isolation_level,
+        follower: reading.follower.map(|it| (it.id, it.broker_epoch, it.registered_epoch)),
+        may_be_redirected: reading.may_be_redirected,
+        acl_changes: node.cluster.acl_changes.load(Ordering::Acquire),
+    };
+    let mut session = session.lock();
+    (session.begin(cx.now.mono, circumstances), session.len())
 }
 
 impl Reading {
@@ -164,6 +233,7 @@ impl Reading {
         Self {
             follower,
             needs_leader: follower.is_some() || version < FetchRequest::RACK_ID_FROM,
+            may_be_redirected: follower.is_none() && read_replica::applies(&node.cluster, &request.rack_id),
             isolation: match (follower, request.isolation_level) {
                 (Some(_), _) => FetchIsolation::LogEnd,
                 (None, READ_COMMITTED) => FetchIsolation::TxnCommitted,
@@ -236,11 +306,11 @@ fn find_all(
     rights: &Rights,
     by_id: bool,
     may_replicate: Option<Result<(), ErrorCode>>,
-    partitions: Vec<(FetchKey, FetchParams)>,
+    partitions: Vec<Visit>,
 ) -> Vec<Wanted> {
     let mut allowed = may_replicate.unwrap_or(Ok(()));
     let mut wanted: Vec<Wanted> = Vec::with_capacity(partitions.len());
-    for (key, params) in partitions {
+    for Visit { turn, key, params } in partitions {
         let is_other_topic = |last: &Wanted| last.key.topic_id != key.topic_id || last.key.topic != key.topic;
         if may_replicate.is_none() && wanted.last().is_none_or(is_other_topic) {
             allowed = rights.require_topic(Operation::Read, &key.topic, by_id.then_some(key.topic_id));
@@ -249,14 +319,14 @@ fn find_all(
             true => node.replica_by_id(key.topic_id, key.partition),
             false => node.replica_by_name(&key.topic, key.partition),
         });
-        wanted.push(Wanted { key, params, found, read_replica: None });
+        wanted.push(Wanted { turn, key, params, found, read_replica: None });
     }
     wanted
 }
 
 /// Within a session, a topic that was deleted and recreated gets `INCONSISTENT_TOPIC_ID` instead of `UNKNOWN_TOPIC_ID`.
 fn name_topics(node: &Node, rights: &Rights, session: &Arc<Lock<Session>>, wanted: &mut [Wanted]) {
-    let image = node.cluster.image();
+    let image = node.cluster.borrow_image();
     let mut session = session.lock();
     for of_topic in wanted.chunk_by_mut(|a, b| a.key.topic_id == b.key.topic_id) {
         let id = of_topic[0].key.topic_id;

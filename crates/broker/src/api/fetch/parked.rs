@@ -3,16 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use fencepost_engine::{Available, Cx, DeadlineKey, FetchPoint, FetchWait, FetchWatch, Lane, Lock, Replica};
-use fencepost_partition::FollowerPosition;
-use fencepost_types::Offset;
+use fencepost_engine::{
+    Available, Cx, DeadlineKey, FetchPoint, FetchWait, FetchWatch, Lane, Lock, Replica, ReplicaState,
+};
 
-use super::budget::WaitPermit;
-use super::quota::FetchQuota;
-use super::session::{FetchParams, Plan};
-use super::{Follower, READ, Reading, Wanted, read, require_replication, response};
-use crate::api::exchange::Exchange;
-use crate::api::rights::Rights;
+use super::pending::Pending;
+use super::session::FetchParams;
+use super::{Follower, Reading, Wanted, read};
 use crate::cluster::view::ClusterView;
 
 /// How long a new high watermark or log start offset waits for records to carry it to a follower.
@@ -26,22 +23,11 @@ pub(super) struct Parked {
     reading: Reading,
     /// The bytes counted in its partitions since it was parked.
     available: AtomicU64,
+    /// Taken for the response. Idle partitions keep the rest until they next sweep their lists.
     pending: Lock<Option<Pending>>,
     deadline: Lock<Option<DeadlineKey>>,
     /// Whether its wait is already too short to be hurried.
     is_hurried: AtomicBool,
-}
-
-/// What is freed with the response. Idle partitions keep the rest of a [`Parked`] until they next sweep their lists.
-pub(super) struct Pending {
-    pub(super) exchange: Exchange,
-    pub(super) rights: Rights,
-    /// The offset of the metadata when the rights were checked.
-    pub(super) authorized_at: Offset,
-    pub(super) plan: Plan,
-    pub(super) wanted: Arc<Vec<Wanted>>,
-    pub(super) quota: Option<FetchQuota>,
-    pub(super) _permit: Option<WaitPermit>,
 }
 
 /// What the first look at a partition has found.
@@ -54,15 +40,23 @@ enum Look {
 }
 
 impl Parked {
-    /// Responds at once if there is enough data or nothing to wait for. Otherwise parks the request.
-    pub(super) fn begin(cx: &mut Cx, cluster: Arc<ClusterView>, reading: Reading, pending: Pending) {
+    /// Responds at once if there is enough data or nothing to wait for. Otherwise parks the request. `has_idle`
+    /// says whether its session has more partitions than it visits.
+    pub(super) fn begin(
+        cx: &mut Cx,
+        cluster: &Arc<ClusterView>,
+        reading: Reading,
+        pending: Pending,
+        has_idle: bool,
+    ) {
         let (wanted, connection) = (Arc::clone(&pending.wanted), Arc::clone(&pending.exchange.connection));
         let throttle_ms = reading.follower.map_or(0, |_| cluster.throttles.leader.delay_ms(cx.now.mono));
-        let Some((wait_ms, points)) = reading.look_at_all(cx, &wanted, throttle_ms) else {
-            return pending.respond(cx, &cluster, &reading);
+        let Some((wait_ms, points)) = reading.look_at_all(cx, &wanted, has_idle, throttle_ms) else {
+            return pending.respond(cx, cluster, reading);
         };
+        let idle = pending.plan.while_latest(|session| Arc::clone(&session.idle)).filter(|_| has_idle);
         let parked = Arc::new(Self {
-            cluster,
+            cluster: Arc::clone(cluster),
             reading,
             available: AtomicU64::new(0),
             pending: Lock::new(Some(pending)),
@@ -72,18 +66,26 @@ impl Parked {
         let key = parked.respond_after(cx, wait_ms);
         *parked.deadline.lock() = Some(key);
         for (replica, point) in points {
-            let watch = FetchWatch::new(Arc::clone(&parked) as Arc<dyn FetchWait>, point);
-            let respond_now = match reading.follower {
-                Some(follower) => replica.add_follower_fetch(cx, follower.id, watch),
-                None => replica.add_fetch(watch),
-            };
-            if respond_now {
+            if parked.wait_on(cx, replica, point) {
                 return parked.wake(cx);
             }
+        }
+        if let Some(idle) = idle {
+            idle.park(Arc::<Self>::downgrade(&parked));
+            Arc::clone(&parked).look_again(cx);
         }
         // A shutdown or a disconnect wakes only the fetches that are already waiting.
         if cx.kernel.health.is_stopping() || !connection.watch_fetch(Arc::<Self>::downgrade(&parked)) {
             parked.wake(cx);
+        }
+    }
+
+    /// Watches one partition. Returns true instead if the request must complete now.
+    fn wait_on(self: &Arc<Self>, cx: &Cx, replica: &Replica, point: FetchPoint) -> bool {
+        let watch = FetchWatch::new(Arc::clone(self) as Arc<dyn FetchWait>, point);
+        match self.reading.follower {
+            Some(follower) => replica.add_follower_fetch(cx, follower.id, watch),
+            None => replica.add_fetch(watch),
         }
     }
 
@@ -104,7 +106,22 @@ impl FetchWait for Parked {
         if let Some(key) = self.deadline.lock().take() {
             cx.kernel.cancel(key);
         }
-        pending.respond(cx, &self.cluster, &self.reading);
+        pending.respond(cx, &self.cluster, self.reading);
+    }
+
+    /// A follower's position is not recorded here: its request is older than the change.
+    fn look_again(self: Arc<Self>, cx: &mut Cx) {
+        let changed = self.pending.lock().as_mut().map(Pending::take_changed);
+        for Wanted { params, found, .. } in changed.unwrap_or_default() {
+            let Ok(replica) = found else { return self.wake(cx) };
+            let point = replica.with(|state| {
+                read::check_params(&self.reading, state, &params).ok()?;
+                Some(self.reading.point(state, &params))
+            });
+            if point.ok().flatten().is_none_or(|point| self.wait_on(cx, &replica, point)) {
+                return self.wake(cx);
+            }
+        }
     }
 
     fn hurry(self: Arc<Self>, cx: &Cx) {
@@ -127,9 +144,10 @@ impl Reading {
         &self,
         cx: &mut Cx,
         wanted: &'a [Wanted],
+        has_idle: bool,
         throttle_ms: i64,
     ) -> Option<(i64, Vec<(&'a Arc<Replica>, FetchPoint)>)> {
-        let waits = self.bytes_min > 0 && wanted.iter().any(|wanted| wanted.found.is_ok());
+        let waits = self.bytes_min > 0 && (has_idle || wanted.iter().any(|wanted| wanted.found.is_ok()));
         let mut wait_ms = if waits { self.max_wait_ms } else { 0 };
         let (mut available, mut points) = (0, Vec::new());
         for one in wanted {
@@ -159,23 +177,14 @@ impl Reading {
             if read::check_params(self, state, params).is_err() {
                 return Look::RespondNow;
             }
-            if let Some(Follower { id, connection, broker_epoch, .. }) = self.follower {
-                let FetchParams { offset: log_end_offset, log_start_offset, .. } = *params;
-                let position = FollowerPosition { broker_epoch, log_start_offset, log_end_offset };
+            if let Some(follower @ Follower { id, connection, .. }) = self.follower {
                 state.note_fetch_from(cx.now.mono, id, connection);
-                replica.follower_fetched(cx, state, id, position);
+                replica.follower_fetched(cx, state, id, follower.position(params));
                 if is_over_rate && read::obeys_throttle(cx, replica, state, id) {
                     return Look::Throttled;
                 }
             }
-            let mut point = FetchPoint {
-                offset: params.offset,
-                isolation: self.isolation,
-                leader_epoch: state.leader_epoch,
-                bytes_max: params.bytes_max.max(0) as u64,
-                is_any_enough: self.bytes_min <= 1,
-                position: None,
-            };
+            let mut point = self.point(state, params);
             match point.available(&mut state.log) {
                 Available::Bytes(bytes) => Look::Counted(bytes, point),
                 Available::RespondNow => Look::RespondNow,
@@ -183,37 +192,15 @@ impl Reading {
         });
         look.unwrap_or(Look::RespondNow)
     }
-}
 
-impl Pending {
-    /// Reads the available records and responds.
-    fn respond(self, cx: &mut Cx, cluster: &ClusterView, reading: &Reading) {
-        let Self { exchange, rights, authorized_at, plan, wanted, quota, .. } = self;
-        cx.billed_to(exchange.payer(), |cx| {
-            let mut parts = read::read_all(cx, &cluster.throttles.leader, reading, &wanted);
-            if cluster.borrow_image().offset() != authorized_at {
-                withhold_revoked(reading, &rights, &wanted, &mut parts);
-            }
-            let admitted = match quota {
-                Some(quota) => quota.admit(cx, exchange, &plan, &parts),
-                None => Some(exchange),
-            };
-            if let Some(exchange) = admitted {
-                read::count(reading, &wanted, &parts);
-                response::respond(cluster, exchange, plan, parts);
-            }
-        });
-    }
-}
-
-/// Differs from Kafka, where a Fetch that is already waiting returns records written after its right was revoked.
-fn withhold_revoked(reading: &Reading, rights: &Rights, wanted: &[Wanted], parts: &mut [read::Part]) {
-    let may_replicate = reading.follower.map(|_| require_replication(rights));
-    for (wanted, part) in wanted.iter().zip(parts) {
-        if let Ok(replica) = &wanted.found
-            && let Err(code) = may_replicate.unwrap_or_else(|| rights.require(READ, &replica.name.topic))
-        {
-            part.outcome = read::Outcome::Refused { code, by_log: false };
+    fn point(&self, state: &ReplicaState, params: &FetchParams) -> FetchPoint {
+        FetchPoint {
+            offset: params.offset,
+            isolation: self.isolation,
+            leader_epoch: state.leader_epoch,
+            bytes_max: params.bytes_max.max(0) as u64,
+            is_any_enough: self.bytes_min <= 1,
+            position: None,
         }
     }
 }

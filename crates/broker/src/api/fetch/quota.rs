@@ -8,7 +8,8 @@ use fencepost_engine::Cx;
 use fencepost_protocol::messages::FetchResponse;
 
 use super::read::Part;
-use super::session::{FetchSessions, Plan};
+use super::session::Plan;
+use super::session_table::FetchSessions;
 use crate::api::Node;
 use crate::api::exchange::Exchange;
 use crate::quotas::{Meter, QuotaKind};

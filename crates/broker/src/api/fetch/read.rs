@@ -1,10 +1,10 @@
-//! Reading the partitions of a Fetch.
+//! Reading the partitions of a Fetch. A replica is locked to begin and to end a read, but not while its files are read.
 
 use std::sync::Arc;
 
-use fencepost_engine::{Cx, FetchIsolation, Flow, Replica, ReplicaState};
+use fencepost_engine::{Cx, FetchIsolation, Flow, IdleSet, IdleWatch, Replica, ReplicaState};
 use fencepost_partition::AbortedTxn;
-use fencepost_storage::{Log, LogRecords, ReadError};
+use fencepost_storage::{LogRecords, LogSearch, ReadError, SearchStep};
 use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
 use super::session::{FetchKey, FetchParams};
@@ -19,6 +19,8 @@ const HELD_BYTES_MAX: usize = 64 * 1024;
 pub(crate) struct Part {
     pub(crate) key: FetchKey,
     pub(crate) outcome: Outcome,
+    /// Set if the session need not visit the partition until it changes.
+    pub(crate) idle: Option<IdleWatch>,
 }
 
 /// Records, a diverging epoch, or an error.
@@ -54,50 +56,151 @@ impl Part {
     }
 }
 
+/// Which reads a thread may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reads {
+    /// Those that need not wait for the disk.
+    Cached,
+    Any,
+}
+
 /// Reads all partitions in order, within the limits. The first one that has records gives at least one batch, whatever
 /// its size (wire-apis trap 30).
-pub(crate) fn read_all(cx: &mut Cx, throttle: &Throttle, reading: &Reading, wanted: &[Wanted]) -> Vec<Part> {
-    let mut limits = Limits { bytes_max: reading.bytes_max, held_bytes_max: HELD_BYTES_MAX };
-    let mut found_records = false;
-    let mut parts = Vec::with_capacity(wanted.len());
-    for one in wanted {
-        let mut read = |replica: &Arc<Replica>, state: &mut ReplicaState| {
-            let at = check_params(reading, state, &one.params)?;
-            let (mut end, mut is_counted) = (reading.isolation.end_offset(&state.log), false);
-            if let Some(follower) = reading.follower {
-                state.note_response_to(cx.now.mono, follower.id, follower.connection);
-                is_counted = state.config.replication.is_leader_throttled;
-                if obeys_throttle(cx, replica, state, follower.id) && throttle.delay_ms(cx.now.mono) > 0 {
-                    end = one.params.offset;
-                }
-            } else if one.read_replica.is_some() {
-                end = one.params.offset;
-            }
-            if let Some(error) = state.log.failed_read() {
-                replica.read_failed(cx, state, &error.clone().into());
-            }
-            let read = read_one(reading, state, &one.params, end, limits, !found_records);
-            if let Err(ReadError::Storage(error)) = &read {
-                replica.read_failed(cx, state, error);
-            }
-            let (records, aborted) = read.map_err(|error| refused(error.code()))?;
-            if is_counted {
-                throttle.record(cx.now.mono, records.bytes());
-            }
-            Ok(Read { at, records, aborted, read_replica: one.read_replica })
-        };
-        let outcome = match one.found.as_ref().map(|replica| replica.with(|state| read(replica, state))) {
-            Ok(Ok(Ok(read))) => Outcome::Read(read),
-            Ok(Ok(Err(outcome))) => outcome,
-            Ok(Err(code)) => refused(code),
-            Err(&code) => Outcome::Refused { code, by_log: is_by_log(code) },
-        };
-        let part = Part { key: one.key.clone(), outcome };
-        found_records |= part.bytes() > 0;
-        limits.take(&part);
-        parts.push(part);
+pub(super) struct Reader {
+    reading: Reading,
+    wanted: Arc<Vec<Wanted>>,
+    /// That of the session, if there is one.
+    idle: Option<Arc<IdleSet>>,
+    limits: Limits,
+    has_found_records: bool,
+    parts: Vec<Part>,
+    /// The partition after `parts`, while its files are read.
+    current: Option<Current>,
+}
+
+struct Current {
+    search: LogSearch,
+    at: Watermarks,
+    /// Whether its records count toward the leader's throttle.
+    is_counted: bool,
+    idle: Option<IdleWatch>,
+}
+
+impl Reader {
+    pub(super) fn new(reading: Reading, wanted: Arc<Vec<Wanted>>, idle: Option<Arc<IdleSet>>) -> Self {
+        let limits = Limits { bytes_max: reading.bytes_max, held_bytes_max: HELD_BYTES_MAX };
+        let parts = Vec::with_capacity(wanted.len());
+        Self { reading, wanted, idle, limits, has_found_records: false, parts, current: None }
     }
-    parts
+
+    /// Reads the remaining partitions. Returns false if it has stopped at a read that `reads` does not allow.
+    pub(super) fn read_on(&mut self, cx: &mut Cx, throttle: &Throttle, reads: Reads) -> bool {
+        let wanted = Arc::clone(&self.wanted);
+        while let Some(one) = wanted.get(self.parts.len()) {
+            if let Some(Current { search, .. }) = &mut self.current {
+                if reads == Reads::Any {
+                    search.read();
+                } else if !search.try_read() {
+                    return false;
+                }
+            }
+            let outcome = match &one.found {
+                Ok(replica) => {
+                    let step = replica.with(|state| self.step(cx, throttle, one, replica, state));
+                    step.map_err(refused).flatten().map_or_else(Some, |read| read.map(Outcome::Read))
+                }
+                Err(code) => Some(Outcome::Refused { code: *code, by_log: is_by_log(*code) }),
+            };
+            let Some(outcome) = outcome else { continue };
+            let idle = self.current.take().and_then(|current| current.idle);
+            let part = Part { key: one.key.clone(), outcome, idle };
+            self.has_found_records |= part.bytes() > 0;
+            self.limits.take(&part);
+            self.parts.push(part);
+        }
+        true
+    }
+
+    pub(super) fn into_parts(self) -> Vec<Part> {
+        self.parts
+    }
+
+    /// What is done under the replica's lock, before and after its files are read. `None` if another step must follow.
+    fn step(
+        &mut self,
+        cx: &mut Cx,
+        throttle: &Throttle,
+        one: &Wanted,
+        replica: &Arc<Replica>,
+        state: &mut ReplicaState,
+    ) -> Result<Option<Read>, Outcome> {
+        let at = check_params(&self.reading, state, &one.params)?;
+        let current = match self.current.take() {
+            Some(current) => current,
+            None => self.begin(cx, throttle, one, replica, state, at),
+        };
+        let current = self.current.insert(current);
+        let slice = match current.search.advance(&state.log) {
+            Ok(SearchStep::Found(slice)) => slice,
+            Ok(SearchStep::Read) => return Ok(None),
+            Ok(SearchStep::Outdated) => {
+                self.current = None;
+                return Ok(None);
+            }
+            Err(error) => {
+                if let ReadError::Storage(error) = &error {
+                    replica.read_failed(cx, state, error);
+                }
+                return Err(refused(error.code()));
+            }
+        };
+        let bytes = slice.records.bytes();
+        let aborted = (self.reading.isolation == FetchIsolation::TxnCommitted).then(|| {
+            if bytes == 0 { Vec::new() } else { state.log.aborted_transactions(one.params.offset, &slice) }
+        });
+        if current.is_counted {
+            throttle.record(cx.now.mono, bytes);
+        }
+        Ok(Some(Read { at: current.at, records: slice.records, aborted, read_replica: one.read_replica }))
+    }
+
+    fn begin(
+        &self,
+        cx: &mut Cx,
+        throttle: &Throttle,
+        one: &Wanted,
+        replica: &Arc<Replica>,
+        state: &mut ReplicaState,
+        at: Watermarks,
+    ) -> Current {
+        let Wanted { params, .. } = one;
+        let mut end = self.reading.isolation.end_offset(&state.log);
+        let idle_set = self.idle.as_ref().filter(|_| params.offset >= end);
+        let (mut is_counted, mut idle) = (false, None);
+        if let Some(follower) = self.reading.follower {
+            state.note_response_to(cx.now.mono, follower.id, follower.connection);
+            is_counted = state.config.replication.is_leader_throttled;
+            if obeys_throttle(cx, replica, state, follower.id) && throttle.delay_ms(cx.now.mono) > 0 {
+                end = params.offset;
+            }
+            let position = follower.position(params);
+            idle = idle_set
+                .and_then(|set| replica.watch_idle_follower(state, follower.id, position, set, one.turn));
+        } else if one.read_replica.is_some() {
+            end = params.offset;
+        } else if !(self.reading.may_be_redirected && state.has_followers()) {
+            // The choice of a read replica depends on the followers' positions, which report no change.
+            idle = idle_set.map(|set| replica.watch_idle(state, set, one.turn));
+        }
+        if let Some(error) = state.log.failed_read() {
+            replica.read_failed(cx, state, &error.clone().into());
+        }
+        let bytes_max = (params.bytes_max.max(0) as usize).min(self.limits.bytes_max);
+        let at_least_one = !self.has_found_records && params.bytes_max >= 0;
+        let search = LogSearch::new(params.offset, bytes_max, end, at_least_one, self.limits.held_bytes_max);
+        let search = if self.reading.follower.is_some() { search } else { search.for_consumer() };
+        Current { search, at, is_counted, idle }
+    }
 }
 
 /// Whether Kafka finds this error of a lookup only when it reads the log. Such an error ends a consumer's wait.
@@ -193,25 +296,6 @@ pub(crate) fn check_params(
         return Err(refused(ErrorCode::NotLeaderOrFollower));
     }
     Ok(at)
-}
-
-/// The records below `end`, and for read_committed the aborted transactions among them.
-fn read_one(
-    reading: &Reading,
-    ReplicaState { log, .. }: &ReplicaState,
-    params: &FetchParams,
-    end: Offset,
-    limits: Limits,
-    is_first: bool,
-) -> Result<(LogRecords, Option<Vec<AbortedTxn>>), ReadError> {
-    let bytes_max = (params.bytes_max.max(0) as usize).min(limits.bytes_max);
-    let at_least_one = is_first && params.bytes_max >= 0;
-    let find = if reading.follower.is_some() { Log::find } else { Log::find_for_consumer };
-    let slice = find(log, params.offset, bytes_max, end, at_least_one, limits.held_bytes_max)?;
-    let aborted = (reading.isolation == FetchIsolation::TxnCommitted).then(|| {
-        if slice.records.bytes() == 0 { Vec::new() } else { log.aborted_transactions(params.offset, &slice) }
-    });
-    Ok((slice.records, aborted))
 }
 
 /// Fails unless the client's leader epoch is the current one. A negative epoch skips the check.

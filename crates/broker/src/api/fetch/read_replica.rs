@@ -11,16 +11,18 @@ use crate::cluster::view::ClusterView;
 /// The one value of `replica.selector.class` that has an effect.
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// For each partition led here, picks the most advanced in-sync follower in `rack` that has the wanted offset. A leader in
-/// that rack keeps its consumers.
-pub(super) fn choose(cluster: &ClusterView, listener: &Listener, rack: &str, wanted: &mut [Wanted]) {
+/// Whether a consumer in `rack` may be sent to a follower. A leader in that rack keeps its consumers.
+pub(super) fn applies(cluster: &ClusterView, rack: &str) -> bool {
     if rack.is_empty() {
-        return;
+        return false;
     }
-    let (config, image) = (cluster.config(), cluster.borrow_image());
-    if config.replica_selector_class.as_deref() != Some(RACK_AWARE) || config.rack.as_deref() == Some(rack) {
-        return;
-    }
+    let config = cluster.config();
+    config.replica_selector_class.as_deref() == Some(RACK_AWARE) && config.rack.as_deref() != Some(rack)
+}
+
+/// For each partition led here, picks the most advanced in-sync follower in `rack` that has the wanted offset.
+pub(super) fn choose(cluster: &ClusterView, listener: &Listener, rack: &str, wanted: &mut [Wanted]) {
+    let image = cluster.borrow_image();
     for Wanted { params, found, read_replica, .. } in wanted {
         let Ok(replica) = found else { continue };
         let is_suitable = |Follower { id, is_in_sync, position, .. }: &&Follower| {

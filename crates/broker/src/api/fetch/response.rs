@@ -20,12 +20,15 @@ pub(crate) fn respond(cluster: &ClusterView, exchange: Exchange, plan: Plan, par
     let version = exchange.version();
     let mut response = FetchResponse::default();
     let (mut hints, mut files) = (LeaderHints::new(cluster, exchange.listener()), Vec::new());
-    for part in parts {
+    for mut part in parts {
+        let idle = part.idle.take().filter(|_| matches!(part.outcome, Outcome::Read(_)));
         let (key, row, file, status) = row(&mut hints, version, part);
-        if let Plan::Session { session, is_full, id } = &plan {
-            response.session_id = *id;
+        if let Plan::Session { session, is_full, next_epoch, .. } = &plan {
             let mut session = session.lock();
             let must = session.must_include(&key, status, *is_full);
+            if let Some(watch) = idle.filter(|_| session.next_epoch == *next_epoch) {
+                session.leave_idle(&key, watch);
+            }
             if !(must || *is_full) {
                 continue;
             }

@@ -17,6 +17,7 @@ use fencepost_types::ErrorCode::{
 use fencepost_types::{BrokerId, Offset, TopicPartition};
 
 mod clients;
+mod idle;
 mod isr;
 
 const OK: i16 = 0;

@@ -1,9 +1,12 @@
 //! What a user without any right can make the broker hold or do.
 
+use fencepost_broker::Right;
+use fencepost_kit::{plain_batch, requests};
 use fencepost_protocol::messages::describe_producers_request::Topics;
 use fencepost_protocol::messages::{DescribeProducersRequest, FetchRequest, ListGroupsRequest};
+use fencepost_security::acl::Operation;
 
-use super::{secured, user};
+use super::{TOPIC_DENIED, grant, secured, user};
 
 /// An invalid name is part of the error message of each of its partitions.
 #[test]
@@ -32,4 +35,32 @@ fn no_fetch_session_without_a_right() {
     let (world, request) = (secured(&[]), some!(FetchRequest { replica_id: -1, session_epoch: 0 }));
     assert_eq!(user(&world, "bob").call(7, &request).session_id, 0);
     assert_ne!(world.client().call(7, &request).session_id, 0);
+}
+
+/// A session skips its idle partitions, but not the rights on them: neither in a request that is waiting, nor in the next.
+#[test]
+fn a_revoked_right_reaches_an_idle_partition() {
+    let world = secured(&[]);
+    world.create_topic("t", 1);
+    let alice = user(&world, "alice");
+    for is_waiting in [false, true] {
+        grant(&world, &[(Right::Topic(Operation::Read), "t")]);
+        let full = FetchRequest { session_epoch: 0, ..requests::fetch("t", 0, 0, 0) };
+        let session_id = alice.call(12, &full).session_id;
+        let next = FetchRequest {
+            session_id,
+            session_epoch: 1,
+            topics: vec![],
+            ..requests::long_poll("t", 0, 0, 0, 100)
+        };
+        let waiting = is_waiting.then(|| alice.send(12, &next));
+        grant(&world, &[]);
+        let call = waiting.unwrap_or_else(|| alice.send(12, &next));
+        if is_waiting {
+            world
+                .client()
+                .call(9, &requests::produce(None, -1, vec![("t", 0, plain_batch(world.now().wall, &["v"]))]));
+        }
+        assert_eq!(call.response().responses[0].partitions[0].error_code, TOPIC_DENIED);
+    }
 }

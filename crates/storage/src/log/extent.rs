@@ -1,0 +1,246 @@
+//! Finds and checks the batches of a read in a segment's file. It needs no log, and so no lock.
+
+use std::cell::RefCell;
+
+use fencepost_records::{BatchHeader, HEADER_BYTES};
+use fencepost_types::{LeaderEpoch, Offset};
+
+use super::slice::ReadSlice;
+use crate::disk::{DiskError, DiskFile, DiskResult};
+use crate::error::StorageError;
+use crate::index::OffsetEntry;
+use crate::scan::{PlacedBatch, Scan};
+use crate::segment::Segment;
+
+/// Bytes read at a time to check the headers of small batches.
+const WINDOW_BYTES: usize = 256 * 1024;
+/// Batches of this average size get a short read each, which is cheaper than copying their records.
+const LARGE_BATCH_BYTES: usize = 32 * 1024;
+/// That read also covers a few transaction markers and the header behind them.
+const GLIMPSE_BYTES: usize = 512;
+
+thread_local! {
+    /// A buffer of this size would be mapped and zeroed anew for each read.
+    static WINDOW: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+}
+
+/// What a segment held at one moment. Appends do not change those bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Extent {
+    pub(super) base_offset: Offset,
+    end_offset: Offset,
+    pub(super) bytes: u64,
+}
+
+/// Why a segment cannot be read.
+#[derive(Debug)]
+pub(super) enum Fault {
+    Disk(DiskError),
+    NoBatchAt(u64),
+}
+
+impl From<DiskError> for Fault {
+    fn from(error: DiskError) -> Self {
+        Self::Disk(error)
+    }
+}
+
+impl Fault {
+    pub(super) fn in_segment(self, segment: &Segment) -> StorageError {
+        match self {
+            Self::Disk(error) => error.into(),
+            Self::NoBatchAt(position) => StorageError::Corrupt {
+                path: segment.log_path().to_owned(),
+                problem: format!("there is no batch at byte {position}, before the end at {}", segment.bytes),
+            },
+        }
+    }
+}
+
+/// The range to read from a segment.
+pub(super) struct Wanted {
+    pub(super) offset: Offset,
+    pub(super) end_bound: Offset,
+    /// A batch with a higher leader epoch is damaged; the checksum does not cover that field.
+    pub(super) epoch_max: LeaderEpoch,
+    pub(super) first: PlacedBatch,
+    /// The maximum number of bytes to read.
+    pub(super) available: usize,
+}
+
+/// The index entry from which the search for `offset` begins.
+pub(super) fn floor_entry(segment: &Segment, offset: Offset) -> Option<OffsetEntry> {
+    segment.offset_index.floor(offset.0.saturating_sub(segment.base_offset.0))
+}
+
+impl Extent {
+    pub(super) fn of(segment: &Segment) -> Self {
+        Self { base_offset: segment.base_offset, end_offset: segment.end_offset, bytes: segment.bytes }
+    }
+
+    /// The first batch that ends at or after `offset`; `None` if all end before. The index `entry` is trusted only if it
+    /// matches the batch it points to; otherwise the scan begins at the segment's start (L5).
+    pub(super) fn find_batch(
+        &self,
+        file: &dyn DiskFile,
+        entry: Option<OffsetEntry>,
+        offset: Offset,
+    ) -> Result<Option<PlacedBatch>, Fault> {
+        if let Some(entry) = entry {
+            let named = self.base_offset.plus(i64::from(entry.relative_offset));
+            let mut scan = self.ordered_search_from(file, entry.position as u64);
+            if let Some(first) = scan.next()?.filter(|first| first.header.last_offset() == named) {
+                return self.walk_to(scan, Some(first), offset);
+            }
+        }
+        self.walk_to(self.ordered_search_from(file, 0), None, offset)
+    }
+
+    /// Reads the whole batches of the range.
+    pub(super) fn read(&self, file: &dyn DiskFile, wanted: &Wanted) -> Result<ReadSlice, Fault> {
+        let read = file.read(wanted.first.position, wanted.available)?;
+        if read.len() < wanted.available {
+            return Err(Fault::NoBatchAt(wanted.first.position + read.len() as u64));
+        }
+        let header_at = |at| Ok(read.get(at..).and_then(|rest| rest.first_chunk().copied()));
+        Ok(self.whole_batches(file, wanted, header_at)?.with(|whole| read.slice(..whole)))
+    }
+
+    /// Like [`Self::read`], with the same checks, but returns only the number of bytes.
+    pub(super) fn measure(&self, file: &dyn DiskFile, wanted: &Wanted) -> Result<ReadSlice<usize>, Fault> {
+        WINDOW.with_borrow_mut(|buffer| {
+            let mut headers = Headers { file, wanted, buffer, buffer_at: 0, buffered: 0, count: 0 };
+            self.whole_batches(file, wanted, |at| headers.at(at))
+        })
+    }
+
+    fn ordered_search_from<'a>(&self, file: &'a dyn DiskFile, position: u64) -> Scan<'a> {
+        Scan::search(file, position, self.bytes).within(self.base_offset, self.end_offset)
+    }
+
+    /// Scans headers up to the batch for `offset`. Headers are not verified, and the checksum would not cover the base
+    /// offset or length anyway, so a result that skips offsets gets extra checks. The batch before the gap must have a
+    /// valid checksum, and the batch after it must not overlap its successor.
+    fn walk_to(
+        &self,
+        mut scan: Scan<'_>,
+        first: Option<PlacedBatch>,
+        offset: Offset,
+    ) -> Result<Option<PlacedBatch>, Fault> {
+        let is_named = first.is_some();
+        let mut previous: Option<PlacedBatch> = None;
+        let mut next = first.map_or_else(|| scan.next(), |first| Ok(Some(first)))?;
+        while let Some(batch) = next.filter(|batch| batch.header.last_offset() < offset) {
+            previous = Some(batch);
+            next = scan.next()?;
+        }
+        if next.is_none() && scan.position() < self.bytes {
+            return Err(Fault::NoBatchAt(scan.position()));
+        }
+        let begins = next.map_or(self.end_offset, |batch| batch.header.base_offset);
+        if let Some(previous) = previous.filter(|_| offset < begins)
+            && !scan.is_intact(&previous)?
+        {
+            return Err(Fault::NoBatchAt(previous.position));
+        }
+        let Some(batch) = next else { return Ok(None) };
+        let expected = previous.map_or(self.base_offset, |previous| previous.header.next_offset());
+        let is_leap = begins > expected && (previous.is_some() || !is_named);
+        if is_leap && scan.next()?.is_none() && scan.position() < self.bytes {
+            return Err(Fault::NoBatchAt(batch.position));
+        }
+        Ok(Some(batch))
+    }
+
+    /// The number of bytes in the range that form whole batches below the bound. `header_at` returns the header at a
+    /// position relative to the first batch, or `None` if it extends past the range.
+    fn whole_batches(
+        &self,
+        file: &dyn DiskFile,
+        wanted: &Wanted,
+        mut header_at: impl FnMut(usize) -> DiskResult<Option<[u8; HEADER_BYTES]>>,
+    ) -> Result<ReadSlice<usize>, Fault> {
+        let end_position = wanted.first.position + wanted.available as u64;
+        let mut slice = ReadSlice::empty(0, wanted.offset, self.base_offset, end_position);
+        let mut previous = None::<BatchHeader>;
+        let mut old_messages = Scan::search(file, wanted.first.position, self.bytes);
+        // Reads the header after an offset gap, and the one behind that.
+        let mut leaps = Scan::search(file, wanted.first.position, self.bytes);
+        loop {
+            let whole = slice.records;
+            let position = wanted.first.position + whole as u64;
+            let header = match header_at(whole)?.map(|bytes| BatchHeader::parse(&bytes)) {
+                Some(Ok(header)) => header,
+                unparsed => match old_messages.old_message_at(position, end_position)? {
+                    Some(header) => header,
+                    None if unparsed.is_none() => break,
+                    None => return Err(Fault::NoBatchAt(position)),
+                },
+            };
+            // The checksum does not cover the base offset, so a client could not detect this corruption.
+            let goes_on = match previous {
+                None => true,
+                Some(previous) if header.base_offset == previous.next_offset() || previous == header => true,
+                Some(previous) if header.base_offset < previous.next_offset() => false,
+                Some(_) => {
+                    leaps = leaps.within(self.base_offset, self.end_offset);
+                    self.follows_leap(&mut leaps, position)?
+                }
+            };
+            if !goes_on || header.last_offset() >= self.end_offset || header.leader_epoch > wanted.epoch_max {
+                return Err(Fault::NoBatchAt(position));
+            }
+            previous = Some(header);
+            if header.last_offset() >= wanted.end_bound {
+                slice.end_position = position;
+                break;
+            }
+            if header.total_bytes() > wanted.available - whole {
+                break;
+            }
+            slice.base_offset.get_or_insert(header.base_offset);
+            slice.next_offset = slice.next_offset.max(header.next_offset());
+            slice.records += header.total_bytes();
+            slice.has_records |= header.record_count != 0;
+        }
+        Ok(slice)
+    }
+
+    /// Whether the batch at `position`, after an offset gap such as compaction leaves, does not overlap the next one.
+    fn follows_leap(&self, scan: &mut Scan<'_>, position: u64) -> DiskResult<bool> {
+        scan.seek(position);
+        let is_there = scan.next()?.is_some();
+        Ok(is_there && (scan.next()?.is_some() || scan.position() == self.bytes))
+    }
+}
+
+/// Reads the headers of a range in order, with few reads for small batches and few bytes for large ones.
+struct Headers<'a> {
+    file: &'a dyn DiskFile,
+    wanted: &'a Wanted,
+    buffer: &'a mut Vec<u8>,
+    /// Where in the range the buffer begins.
+    buffer_at: usize,
+    buffered: usize,
+    /// The number of headers so far.
+    count: usize,
+}
+
+impl Headers<'_> {
+    fn at(&mut self, at: usize) -> DiskResult<Option<[u8; HEADER_BYTES]>> {
+        let left = self.wanted.available - at;
+        if left < HEADER_BYTES {
+            return Ok(None);
+        }
+        if at + HEADER_BYTES > self.buffer_at + self.buffered {
+            let average = at.checked_div(self.count).unwrap_or(self.wanted.first.header.total_bytes());
+            let bytes = left.min(if average >= LARGE_BATCH_BYTES { GLIMPSE_BYTES } else { WINDOW_BYTES });
+            self.buffer.resize(self.buffer.len().max(bytes), 0);
+            let position = self.wanted.first.position + at as u64;
+            self.buffered = self.file.read_at(position, &mut self.buffer[..bytes])?;
+            self.buffer_at = at;
+        }
+        self.count += 1;
+        Ok(self.buffer[at - self.buffer_at..self.buffered].first_chunk().copied())
+    }
+}
