@@ -1,62 +1,49 @@
-//! Writes a connection's responses in request order.
-//!
-//! Records in files are read only when the socket is writable, piece by piece, into a per-thread buffer.
-//! Bytes that the socket does not accept are read again later, so a stalled client pins no memory for them.
+//! Writes a connection's responses in request order. Those that are ready together share their writes.
 
-use std::cell::RefCell;
-use std::io::{self, IoSlice};
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_broker::{Chunk, Frame, Outcome};
-use fencepost_storage::DiskError;
-use tokio::sync::{mpsc, oneshot};
+use fencepost_broker::Outcome;
 
 use crate::farewell::{LINGER, Stop};
 use crate::load::{Load, Lost, Progress};
-use crate::meters::{Mark, Timing};
+use crate::meters::Mark;
+use crate::outbox::Outbox;
+use crate::outgoing::{Outgoing, Prefixed};
 use crate::transport::Writing;
 
-/// Maximum number of slices in one vectored write.
-const SLICES_MAX: usize = 64;
-/// Maximum bytes read from files at a time. Two such pieces fit in a CPU cache.
-const PIECE_BYTES_MAX: usize = 256 * 1024;
-/// Minimum piece size in bytes, used for a slow socket.
-const PIECE_BYTES_MIN: usize = 16 * 1024;
+/// No further response joins a write of this size. They are all freed only when the last one is written.
+const GATHERED_BYTES_MAX: usize = 64 * 1024;
+/// After this many bytes, a fast reader lets the thread's other connections run.
+const TURN_BYTES: usize = 1024 * 1024;
 
-thread_local! {
-    /// The buffer for file reads, allocated on first use.
-    static PIECE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-}
-
-/// The outcome of a request, and its timing if there are metrics.
-pub(crate) type Answer = (Outcome, Option<Arc<Timing>>);
-
-/// Writes the responses from `queue` until the queue or the connection closes.
-pub(crate) async fn write_answers(
-    mut writing: Writing,
-    mut queue: mpsc::Receiver<oneshot::Receiver<Answer>>,
-    load: Arc<Load>,
-    mut patience: Patience,
-) {
-    while let Some(answer) = queue.recv().await {
-        let Ok((outcome, timing)) = answer.await else { break };
-        timing.iter().for_each(|timing| timing.mark(Mark::Writer));
-        match &outcome {
-            Outcome::Frame(frame) => {
-                if let Err(lost) = write_frame(&mut writing, frame, &mut patience).await {
-                    load.tell(&lost);
-                    return;
+/// Writes the responses from `outbox` until it or the connection closes.
+pub(crate) async fn write_answers(mut writing: Writing, outbox: &Outbox, mut patience: Patience) {
+    let (mut frames, mut timings) = (Vec::new(), Vec::new());
+    let mut is_over = false;
+    while !is_over && let Some(first) = poll_fn(|cx| outbox.poll_next(cx)).await {
+        let (mut next, mut requests, mut bytes) = (Some(first), 0, 0);
+        while let Some((outcome, timing)) = next {
+            requests += 1;
+            timing.iter().for_each(|timing| timing.mark(Mark::Writer));
+            match outcome {
+                Outcome::Frame(frame) => {
+                    is_over = frame.is_last();
+                    bytes += frame.bytes();
+                    frames.push(Prefixed::new(frame));
                 }
-                if frame.is_last() {
-                    break;
-                }
+                Outcome::Nothing => {}
+                Outcome::Close => is_over = true,
             }
-            Outcome::Nothing => {}
-            Outcome::Close => break,
+            timings.extend(timing.filter(|_| !is_over));
+            next = if is_over || bytes >= GATHERED_BYTES_MAX { None } else { outbox.try_next() };
         }
-        timing.iter().for_each(|timing| timing.mark(Mark::Written));
-        load.written(&outcome);
+        if let Err(lost) = write_frames(&mut writing, &frames, &mut patience).await {
+            return outbox.load.tell(&lost);
+        }
+        timings.drain(..).for_each(|timing| timing.mark(Mark::Written));
+        outbox.load.written(requests, frames.drain(..).map(|it| it.frame.held_bytes()).sum());
     }
 }
 
@@ -84,16 +71,20 @@ impl Patience {
     }
 }
 
-/// Writes a frame. Fails if the client stops reading for too long.
-pub(crate) async fn write_frame(
+/// Writes the frames. Fails if the client stops reading for too long.
+pub(crate) async fn write_frames(
     writing: &mut Writing,
-    frame: &Frame,
+    frames: &[Prefixed],
     patience: &mut Patience,
 ) -> Result<(), Lost> {
     patience.progress = Progress::begin();
-    let piece_bytes_max = PIECE_BYTES_MAX.min(writing.write_bytes_max());
-    let (mut rest, mut piece_bytes) = (Rest::new(frame), piece_bytes_max);
-    while !rest.is_empty() || writing.has_unsent() {
+    let mut outgoing = Outgoing::new(frames, writing);
+    let mut turn_bytes = 0;
+    while !outgoing.is_empty() || writing.has_unsent() {
+        if turn_bytes >= TURN_BYTES {
+            turn_bytes = 0;
+            tokio::task::yield_now().await;
+        }
         tokio::select! {
             biased;
             writable = writing.socket.writable() => writable?,
@@ -103,107 +94,14 @@ pub(crate) async fn write_frame(
             writing.try_flush()?;
             continue;
         }
-        match PIECE.with_borrow_mut(|piece| rest.try_write(writing, piece, piece_bytes)) {
-            Ok((0, _)) => return Err(io::Error::from(io::ErrorKind::WriteZero).into()),
-            Ok((written, offered)) => {
-                rest.advance(written);
-                patience.progress.made(written);
-                let is_fast = written == offered.min(writing.write_bytes_max());
-                piece_bytes = if is_fast { piece_bytes * 2 } else { written };
-                piece_bytes = piece_bytes.clamp(PIECE_BYTES_MIN, piece_bytes_max);
-                if is_fast && !rest.is_empty() {
-                    // A fast reader must not monopolize the thread.
-                    tokio::task::yield_now().await;
-                }
-            }
-            Err(Lost::Client(error)) if error.kind() == io::ErrorKind::WouldBlock => {}
-            Err(lost) => return Err(lost),
-        }
+        let written = match outgoing.try_write(writing)? {
+            Some(written) => written,
+            None => patience.progress.excuse(outgoing.write_from_disk(writing)).await?,
+        };
+        patience.progress.made(written);
+        turn_bytes += written;
     }
     Ok(())
-}
-
-/// The unwritten part of a frame.
-struct Rest<'a> {
-    length: [u8; 4],
-    /// How many bytes of the length are written.
-    length_at: usize,
-    chunks: &'a [Chunk],
-    /// How many bytes of the first chunk are written.
-    at: usize,
-}
-
-impl<'a> Rest<'a> {
-    fn new(frame: &'a Frame) -> Self {
-        let length = (frame.bytes() as u32).to_be_bytes();
-        Self { length, length_at: 0, chunks: frame.chunks(), at: 0 }
-    }
-
-    fn is_empty(&self) -> bool {
-        self.length_at == self.length.len() && self.chunks.is_empty()
-    }
-
-    /// Tries one write that includes at most `piece_bytes` from files. Returns the bytes written and the
-    /// bytes offered.
-    fn try_write(
-        &self,
-        writing: &mut Writing,
-        piece: &mut Vec<u8>,
-        piece_bytes: usize,
-    ) -> Result<(usize, usize), Lost> {
-        let mut slices = [IoSlice::new(&[]); SLICES_MAX];
-        let count = self.slices(&mut slices, piece, piece_bytes)?;
-        let offered = slices[..count].iter().map(|slice| slice.len()).sum();
-        Ok((writing.try_write(&slices[..count])?, offered))
-    }
-
-    fn slices<'b>(
-        &'b self,
-        slices: &mut [IoSlice<'b>; SLICES_MAX],
-        piece: &'b mut Vec<u8>,
-        piece_bytes: usize,
-    ) -> Result<usize, DiskError> {
-        slices[0] = IoSlice::new(&self.length[self.length_at..]);
-        let (mut count, mut room, mut at) = (1, &mut [][..], self.at);
-        let chunks = &self.chunks[..self.chunks.len().min(SLICES_MAX - 1)];
-        if chunks.iter().any(|chunk| matches!(chunk, Chunk::File(_))) {
-            piece.resize(PIECE_BYTES_MAX, 0);
-            room = &mut piece[..piece_bytes];
-        }
-        for chunk in chunks {
-            let (slice, is_whole) = match chunk {
-                Chunk::Held(bytes) => (&bytes[at..], true),
-                Chunk::File(part) => {
-                    let wanted = part.bytes() - at;
-                    let (into, behind) = room.split_at_mut(wanted.min(room.len()));
-                    room = behind;
-                    part.read_exact(at, into)?;
-                    (&*into, into.len() == wanted)
-                }
-            };
-            slices[count] = IoSlice::new(slice);
-            (count, at) = (count + 1, 0);
-            if !is_whole {
-                break;
-            }
-        }
-        Ok(count)
-    }
-
-    fn advance(&mut self, mut written: usize) {
-        let of_length = written.min(self.length.len() - self.length_at);
-        self.length_at += of_length;
-        written -= of_length;
-        while let Some((first, behind)) = self.chunks.split_first() {
-            let left = first.bytes() - self.at;
-            if written < left {
-                self.at += written;
-                return;
-            }
-            (self.chunks, self.at) = (behind, 0);
-            written -= left;
-        }
-    }
 }
 
 #[cfg(test)]
@@ -211,6 +109,7 @@ mod tests {
     use std::net::{Ipv4Addr, SocketAddr};
 
     use bytes::Bytes;
+    use fencepost_broker::Frame;
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpStream};
     use tokio::sync::watch;
@@ -223,7 +122,7 @@ mod tests {
     /// A test connection served by [`write_answers`].
     struct Answering {
         client: TcpStream,
-        answers: mpsc::Sender<oneshot::Receiver<Answer>>,
+        outbox: Arc<Outbox>,
         load: Arc<Load>,
         writer: tokio::task::JoinHandle<()>,
         _stop: watch::Sender<bool>,
@@ -235,20 +134,17 @@ mod tests {
             let address: SocketAddr = listener.local_addr().unwrap();
             let (client, accepted) = tokio::join!(TcpStream::connect(address), listener.accept());
             let (_, writing) = crate::transport::split(accepted.unwrap().0);
-            let (answers, queue) = mpsc::channel(4);
             let (stop, told) = watch::channel(false);
             let load = Arc::new(Load::new(all, address));
             let patience = Patience::new(Duration::from_secs(600), Stop::new(told), Arc::clone(&load));
-            let writer = tokio::spawn(write_answers(writing, queue, Arc::clone(&load), patience));
-            Self { client: client.unwrap(), answers, load, writer, _stop: stop }
+            let outbox = Outbox::new(Arc::clone(&load));
+            let shared = Arc::clone(&outbox);
+            let writer = tokio::spawn(async move { write_answers(writing, &shared, patience).await });
+            Self { client: client.unwrap(), outbox, load, writer, _stop: stop }
         }
 
-        async fn answer(&self, frame: Frame) {
-            let (sender, receiver) = oneshot::channel();
-            let outcome = Outcome::Frame(frame);
-            self.load.answered(false, &outcome);
-            assert!(sender.send((outcome, None)).is_ok());
-            self.answers.send(receiver).await.unwrap();
+        fn answer(&self, frame: Frame) {
+            self.outbox.reserve(false, None).fill(Outcome::Frame(frame));
         }
     }
 
@@ -260,6 +156,26 @@ mod tests {
         Frame::from(Bytes::from(vec![7; bytes]))
     }
 
+    /// Responses leave in request order, whichever is ready first. A request that is dropped closes the connection behind the
+    /// earlier responses.
+    #[test]
+    fn responses_keep_the_order_of_their_requests() {
+        run(async {
+            let mut connection = Answering::start(&Held::new(usize::MAX, None, Clock::start())).await;
+            let [mut first, mut silent, mut third, dropped, mut late] =
+                [(); 5].map(|()| connection.outbox.reserve(false, None));
+            late.fill(Outcome::Frame(held(9)));
+            drop(dropped);
+            third.fill(Outcome::Frame(held(2)));
+            silent.fill(Outcome::Nothing);
+            tokio::task::yield_now().await;
+            first.fill(Outcome::Frame(held(1)));
+            let mut received = Vec::new();
+            connection.client.read_to_end(&mut received).await.unwrap();
+            assert_eq!(received, [0, 0, 0, 1, 7, 0, 0, 0, 2, 7, 7]);
+        });
+    }
+
     /// Above the shared memory limit, a stalled connection that holds much memory is closed. Connections that
     /// hold little or keep reading stay open.
     #[test]
@@ -269,11 +185,11 @@ mod tests {
         run(async {
             let all = Held::new(MUCH, None, Clock::start());
             let little = Answering::start(&all).await;
-            little.answer(held(1_000)).await;
+            little.answer(held(1_000));
             let unread = Answering::start(&all).await;
-            unread.answer(held(MUCH)).await;
+            unread.answer(held(MUCH));
             let mut reading = Answering::start(&all).await;
-            reading.answer(held(MUCH)).await;
+            reading.answer(held(MUCH));
             let mut taken = vec![0; MUCH / 40];
             let begun = Instant::now();
             for _ in 0..40 {

@@ -1,5 +1,6 @@
 //! The real disk: a log directory on the file system, accessed through `std` and `rustix`.
 
+use std::any::Any;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, IoSlice};
 use std::os::fd::AsRawFd;
@@ -16,12 +17,14 @@ use rustix::fs::statvfs;
 
 use crate::file_modes::create_private_directory;
 use crate::handles::{CachedFile, HandleLimits, Handles, is_out_of_handles};
+use crate::page_cache::PageCache;
 
 /// A directory on the file system. Clones share the same directory.
 #[derive(Clone, Debug)]
 pub struct RealDisk {
     root: Arc<Path>,
     handles: Arc<Handles>,
+    page_cache: Arc<PageCache>,
 }
 
 impl RealDisk {
@@ -43,7 +46,8 @@ impl RealDisk {
         }
         let root: Arc<Path> = root.into();
         let handles = Handles::new(Arc::clone(&root), open_files_max);
-        Ok(Self { root, handles })
+        let page_cache = Arc::new(PageCache::of(&root));
+        Ok(Self { root, handles, page_cache })
     }
 
     /// The cache of its open files.
@@ -68,7 +72,7 @@ impl RealDisk {
         options: &OpenOptions,
     ) -> DiskResult<Arc<dyn DiskFile>> {
         let file = self.handles.open(path, options).map_err(|error| disk_error(operation, path, &error))?;
-        Ok(Arc::new(RealFile { file }))
+        Ok(Arc::new(RealFile { file, page_cache: Arc::clone(&self.page_cache) }))
     }
 }
 
@@ -166,11 +170,17 @@ fn set_lock(file: &File, kind: libc::c_short) -> io::Result<()> {
 }
 
 #[derive(Debug)]
-struct RealFile {
+pub(crate) struct RealFile {
     file: Arc<CachedFile>,
+    page_cache: Arc<PageCache>,
 }
 
 impl RealFile {
+    /// The open file, if these bytes can be sent from it without waiting for the disk.
+    pub(crate) fn if_cached(&self, position: u64, count: usize) -> Option<Arc<File>> {
+        self.file.held().filter(|file| self.page_cache.holds(file, position, count))
+    }
+
     fn failed(&self, operation: &'static str) -> impl Fn(io::Error) -> DiskError {
         move |error| disk_error(operation, &self.file.name(), &error)
     }
@@ -209,6 +219,9 @@ impl DiskFile for RealFile {
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {
         let file = self.file.get().map_err(self.failed("read"))?;
+        if self.page_cache.probe(&file, position, buffer) {
+            return Ok(buffer.len());
+        }
         let mut read = 0;
         while read < buffer.len() {
             match file.read_at(&mut buffer[read..], position + read as u64) {
@@ -219,6 +232,15 @@ impl DiskFile for RealFile {
             }
         }
         Ok(read)
+    }
+
+    fn try_read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<Option<usize>> {
+        let is_read = self.file.held().is_some_and(|file| self.page_cache.try_read(&file, position, buffer));
+        Ok(is_read.then_some(buffer.len()))
+    }
+
+    fn as_source(&self, _: u64, _: usize) -> Option<&dyn Any> {
+        self.page_cache.is_transparent().then_some(self)
     }
 
     fn bytes(&self) -> DiskResult<u64> {

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::Read;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
@@ -12,6 +12,7 @@ use fencepost_types::Nanos;
 use tokio::sync::Notify;
 
 use crate::clock::Clock;
+use crate::disk_threads::DiskThreads;
 use crate::harness::Hooks;
 use crate::health::{Health, Phase, Pulse};
 use crate::meters::Meters;
@@ -32,6 +33,8 @@ pub(crate) struct RealEdge {
     chores: Timer,
     syncers: Syncers,
     workers: Workers,
+    /// Set when the threads start.
+    disk_threads: OnceLock<DiskThreads>,
     random: Mutex<RandomPool>,
     failure: Mutex<Option<String>>,
     failed: Notify,
@@ -61,6 +64,7 @@ impl RealEdge {
             chores: Timer::default(),
             syncers: Syncers::default(),
             workers: Workers::default(),
+            disk_threads: OnceLock::new(),
             random: Mutex::new(pool),
             failure: Mutex::new(None),
             failed: Notify::new(),
@@ -119,6 +123,13 @@ impl Edge for RealEdge {
 
     fn work(&self, work: Work) {
         self.workers.push(work);
+    }
+
+    fn disk_work(&self, work: Work) {
+        match self.disk_threads.get() {
+            Some(threads) => threads.push(work),
+            None => self.work(work),
+        }
     }
 
     fn in_parallel(&self, threads: usize, job: &(dyn Fn() + Sync)) {
@@ -251,6 +262,7 @@ impl Threads {
                 run_timer(&broker, edge.timer(lane), lane, clock, pulse)
             })?;
         }
+        edge.disk_threads.get_or_init(|| DiskThreads::current(clock));
         for number in 0..Workers::count() {
             let does = if number == 0 { Does::Short } else { Does::Any };
             threads.spawn(&format!("worker-{number}"), move |edge, clock, pulse| {

@@ -10,7 +10,6 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::net::tcp::OwnedReadHalf;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 /// Close reason: the server is shutting down.
@@ -52,7 +51,7 @@ impl Stop {
 
 /// Waits until `writer` has written the last responses, then until the client closes. Each wait has a time
 /// limit.
-pub(crate) async fn say_farewell(reading: &mut OwnedReadHalf, writer: &mut JoinHandle<()>) {
+pub(crate) async fn say_farewell(reading: &mut OwnedReadHalf, writer: impl Future<Output = ()>) {
     let discarded = discard(reading);
     tokio::pin!(discarded);
     let answered = timeout(ANSWERS_GRACE, writer);

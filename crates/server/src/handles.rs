@@ -389,7 +389,8 @@ impl CachedFile {
         self.failed.lock().expect("no holder of this lock panics")
     }
 
-    fn held(&self) -> Option<Arc<File>> {
+    /// The file, if it is open. Opening it may wait for the disk.
+    pub(crate) fn held(&self) -> Option<Arc<File>> {
         let file = self.file.read().expect("no holder of this lock panics").clone()?;
         if !self.is_used.load(Ordering::Relaxed) {
             self.is_used.store(true, Ordering::Relaxed);

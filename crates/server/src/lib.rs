@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! socket ─► listeners/: limits, TLS handshake, login
-//!           connection.rs: frame ─► Broker::handle ─► Outcome ─► answers.rs ─► socket (in the order of the requests)
+//!           connection.rs: incoming.rs ─► Broker::handle ─► outbox.rs ─► answers.rs ─► socket (in request order)
 //!           edge.rs: timer ─► Broker::tick      syncers ─► Broker::sync_next
 //!           meters/: requests, markers and events as they happen ─► metrics/, traces/
 //!           health/, metrics/: what the broker shows of itself ─► admin_http/
@@ -15,6 +15,7 @@
 //! - E3: a connection's responses are sent in request order.
 //! - E4: the memory held for one client is bounded, however much it requests and however slowly it reads.
 //! - E5: clients that have not logged in are bounded in number, memory, threads and time, apart from those that have.
+//! - E6: a Fetch reads on a network thread only what is in the page cache.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod admin_http;
@@ -24,16 +25,19 @@ mod configuration;
 mod connection;
 mod directories;
 mod disk;
+mod disk_threads;
 pub mod dump;
 mod edge;
 mod error;
 mod farewell;
 mod file_modes;
 mod format;
+mod frame_buffers;
 mod handles;
 mod harness;
 mod health;
 mod http_client;
+mod incoming;
 mod joining;
 mod jwks;
 mod listeners;
@@ -42,6 +46,9 @@ mod logging;
 mod meters;
 mod metrics;
 mod network;
+mod outbox;
+mod outgoing;
+mod page_cache;
 mod pending_logins;
 mod repair;
 mod rest;

@@ -21,7 +21,10 @@ use tokio::time::Instant;
 
 use crate::clock::Clock;
 use crate::farewell::STOPPED;
+use crate::frame_buffers::FrameBuffers;
 
+/// Maximum number of in-flight requests per connection, behind the one whose response is next.
+const IN_FLIGHT_MAX: usize = 32;
 /// A connection is not read while its unsent responses exceed this size.
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
 /// The shared limit. Above it, stalled connections are closed.
@@ -47,6 +50,7 @@ pub(crate) struct Held {
     overdraft: Arc<Mutex<()>>,
     /// One permit per byte of `queued.max.request.bytes`, if that is set.
     queued: Option<Arc<Semaphore>>,
+    pub(crate) buffers: Arc<FrameBuffers>,
     clock: Clock,
     lost: LogLimit,
 }
@@ -63,6 +67,7 @@ impl Held {
             // With a spare permit, a single request never exhausts them. One that waits takes all that are left.
             queued: queued_bytes_max
                 .map(|bytes| Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS - 1) + 1))),
+            buffers: Arc::default(),
             clock,
             lost: LogLimit::default(),
         })
@@ -114,6 +119,14 @@ impl Progress {
         }
     }
 
+    /// Runs `wait`, whose time does not count against the client.
+    pub(crate) async fn excuse<T>(&mut self, wait: impl Future<Output = T>) -> T {
+        let begun = Instant::now();
+        let result = wait.await;
+        self.since += begun.elapsed();
+        result
+    }
+
     /// Resolves when the shared limit is exceeded and this connection is stalled and holds much memory.
     pub(crate) async fn is_too_slow(&self, load: &Load) {
         loop {
@@ -135,9 +148,11 @@ pub(crate) struct Load {
     held_bytes: AtomicUsize,
     /// Bytes of unsent responses.
     unsent_bytes: AtomicUsize,
+    /// Requests whose responses are not written yet.
+    in_flight: AtomicUsize,
     /// Fetch requests in flight. Each may scan up to `fetch.max.bytes`.
     fetches: AtomicUsize,
-    /// Notified when `unsent_bytes` or `fetches` decreases.
+    /// Notified when `unsent_bytes`, `in_flight` or `fetches` decreases.
     lighter: Notify,
 }
 
@@ -149,14 +164,17 @@ impl Load {
             peer,
             held_bytes: AtomicUsize::new(0),
             unsent_bytes: AtomicUsize::new(0),
+            in_flight: AtomicUsize::new(0),
             fetches: AtomicUsize::new(0),
             lighter: Notify::new(),
         }
     }
 
-    fn is_light(&self, frame: &Bytes) -> bool {
-        let bytes_max = if *self.all.is_over.borrow() { 0 } else { UNSENT_BYTES_MAX };
-        self.unsent_bytes.load(Ordering::Acquire) <= bytes_max
+    /// Whether `frame` may be passed to the broker.
+    pub(crate) fn is_light(&self, frame: &Bytes) -> bool {
+        let unsent_bytes = self.unsent_bytes.load(Ordering::Acquire);
+        (unsent_bytes == 0 || (unsent_bytes <= UNSENT_BYTES_MAX && self.all.bytes() <= self.all.bytes_max))
+            && self.in_flight.load(Ordering::Acquire) <= IN_FLIGHT_MAX
             && (!is_fetch(frame) || self.fetches.load(Ordering::Acquire) == 0)
     }
 
@@ -201,6 +219,7 @@ impl Load {
 
     /// Records that a request was passed to the broker.
     pub(crate) fn taken_in(&self, is_fetch: bool) {
+        self.in_flight.fetch_add(1, Ordering::AcqRel);
         self.fetches.fetch_add(usize::from(is_fetch), Ordering::AcqRel);
     }
 
@@ -215,9 +234,9 @@ impl Load {
         }
     }
 
-    /// Records that a response was written to the socket.
-    pub(crate) fn written(&self, outcome: &Outcome) {
-        let bytes = held_bytes(outcome);
+    /// Records that the responses to `requests`, which held `bytes`, were written to the socket.
+    pub(crate) fn written(&self, requests: usize, bytes: usize) {
+        self.in_flight.fetch_sub(requests, Ordering::AcqRel);
         self.unsent_bytes.fetch_sub(bytes, Ordering::AcqRel);
         self.let_go(bytes);
         self.lighter.notify_one();
@@ -442,13 +461,14 @@ mod tests {
         let all = Held::new(1_000_000, None, Clock::start());
         let [little, nothing, much] = [HELD_BYTES_FREE, 0, 1_000_000].map(|bytes| {
             let load = Load::new(&all, PEER);
+            load.taken_in(false);
             load.answered(false, &answer(bytes));
             load
         });
         assert!(!little.has_to_go() && !nothing.has_to_go() && much.has_to_go());
         let frame = Bytes::from_static(&[0, 3]);
         assert!(!little.is_light(&frame) && nothing.is_light(&frame) && !much.is_light(&frame));
-        much.written(&answer(1_000_000));
+        much.written(1, 1_000_000);
         assert!(little.is_light(&frame) && !much.has_to_go());
     }
 }

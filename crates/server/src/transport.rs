@@ -3,6 +3,7 @@
 //! TLS is driven here and not through a stream adapter. The writer must know that the socket has room before it reads records from
 //! their files (decision 39), and rustls by itself reads only 4 KiB per system call.
 
+use std::fs::File;
 use std::io::{self, BufRead, ErrorKind, IoSlice, Write};
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -12,7 +13,8 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, BytesMut};
 use rustls::ServerConnection;
 use rustls::pki_types::CertificateDer;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use socket2::SockRef;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
@@ -22,6 +24,11 @@ use crate::pending_logins::PendingLogin;
 const TLS_BUFFER_BYTES_MAX: usize = 64 * 1024;
 /// The least that is asked of a TLS socket, so that a small request takes one system call.
 const TLS_READ_BYTES_MIN: usize = 4 * 1024;
+/// Lets the socket hold back a short write for the bytes that follow.
+#[cfg(target_os = "linux")]
+const MORE_FOLLOWS: i32 = libc::MSG_MORE;
+#[cfg(not(target_os = "linux"))]
+const MORE_FOLLOWS: i32 = 0;
 
 /// An HTTP connection, with or without TLS. As a `dyn` it keeps hyper from being compiled once for each.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -161,9 +168,28 @@ impl Writing {
         self.has_unsent
     }
 
-    /// Takes what it can without waiting, and returns how much. Nothing may be unsent.
-    pub(crate) fn try_write(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        let Some(session) = &self.session else { return self.socket.try_write_vectored(slices) };
+    /// Whether [`Self::try_send_file`] may be used.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.session.is_none()
+    }
+
+    /// Sends what the socket takes of a range of `file`, without a copy.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn try_send_file(&self, file: &File, mut position: u64, count: usize) -> io::Result<usize> {
+        let socket = self.socket.as_ref();
+        socket.try_io(Interest::WRITABLE, || {
+            Ok(rustix::fs::sendfile(socket, file, Some(&mut position), count)?)
+        })
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    pub(crate) fn try_send_file(&self, _: &File, _: u64, _: usize) -> io::Result<usize> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
+    /// Takes what it can without waiting, and returns how much. Nothing may be unsent. `is_continued` promises another write.
+    pub(crate) fn try_write(&mut self, slices: &[IoSlice<'_>], is_continued: bool) -> io::Result<usize> {
+        let Some(session) = &self.session else { return send(self.socket.as_ref(), slices, is_continued) };
         let taken = session.lock().writer().write_vectored(slices)?;
         self.try_flush().map(|()| taken)
     }
@@ -187,6 +213,22 @@ impl Drop for Writing {
             let _ = self.try_flush();
         }
     }
+}
+
+/// A partial write marks the socket as full, so that no records are read for a write that must fail.
+fn send(socket: &TcpStream, slices: &[IoSlice<'_>], is_continued: bool) -> io::Result<usize> {
+    let offered: usize = slices.iter().map(|slice| slice.len()).sum();
+    let flags = libc::MSG_NOSIGNAL | if is_continued { MORE_FOLLOWS } else { 0 };
+    let mut partial = None;
+    let whole = socket.try_io(Interest::WRITABLE, || {
+        let sent = SockRef::from(socket).send_vectored_with_flags(slices, flags)?;
+        if sent == offered {
+            return Ok(sent);
+        }
+        partial = Some(sent);
+        Err(ErrorKind::WouldBlock.into())
+    });
+    partial.map_or(whole, Ok)
 }
 
 /// Writes until nothing is left or the socket is full.

@@ -1,6 +1,6 @@
 //! A connection from its acceptance until the client has logged in: the TLS handshake, then SASL, under one deadline.
 //!
-//! Until then the connection has one request at a time, and neither a writer task nor a buffer to read ahead.
+//! Until then the connection has one request at a time, and no buffer to read ahead.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,9 +15,10 @@ use tokio::sync::Semaphore;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::set::{Dropped, OpenListener};
-use crate::answers::{Patience, write_frame};
+use crate::answers::{Patience, write_frames};
 use crate::connection::{Service, serve};
 use crate::load::Load;
+use crate::outgoing::Prefixed;
 use crate::pending_logins::{Entered, HandshakeThreads};
 use crate::tls::{HandshakeError, handshake};
 use crate::transport::{Reading, Writing, split};
@@ -147,7 +148,8 @@ impl Accepted {
         match outcome.await.ok()? {
             Outcome::Frame(frame) => {
                 let mut patience = Patience::new(*idle, stop.clone(), Arc::new(Load::new(held, self.peer)));
-                write_frame(writing, &frame, &mut patience).await.ok().filter(|()| !frame.is_last())
+                let is_last = frame.is_last();
+                write_frames(writing, &[Prefixed::new(frame)], &mut patience).await.ok().filter(|()| !is_last)
             }
             Outcome::Nothing => Some(()),
             Outcome::Close => None,

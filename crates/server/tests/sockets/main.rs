@@ -14,6 +14,7 @@ mod pki;
 mod quotas;
 mod sasl;
 mod serving;
+mod slow_disk;
 mod stopping;
 mod support;
 mod tls;

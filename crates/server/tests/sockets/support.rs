@@ -10,7 +10,7 @@ use fencepost_protocol::messages::{
     ApiVersionsRequest, FetchRequest, IncrementalAlterConfigsRequest, ProduceRequest,
     incremental_alter_configs_request,
 };
-use fencepost_server::{Server, ServerError, ServerSettings, Storage, settings_from};
+use fencepost_server::{Harness, Server, ServerError, ServerSettings, StartOptions, Storage, settings_from};
 use fencepost_types::{ErrorCode, Millis};
 use tokio::runtime::Runtime;
 
@@ -61,10 +61,24 @@ impl TestServer {
         Self::start_on(1, settings(Storage::Ephemeral, &[])).unwrap()
     }
 
+    /// [`Self::on_one_thread`] in other surroundings.
+    pub fn in_harness(harness: Harness) -> Self {
+        let options = StartOptions { harness: Some(harness), ..StartOptions::default() };
+        Self::start_with(1, settings(Storage::Ephemeral, &[]), options).unwrap()
+    }
+
     fn start_on(threads: usize, settings: ServerSettings) -> Result<Self, ServerError> {
+        Self::start_with(threads, settings, StartOptions::default())
+    }
+
+    fn start_with(
+        threads: usize,
+        settings: ServerSettings,
+        options: StartOptions,
+    ) -> Result<Self, ServerError> {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build().unwrap();
-        let server = runtime.block_on(Server::start(settings))?;
+        let server = runtime.block_on(Server::start_with(settings, options))?;
         Ok(Self { runtime, server: Some(server) })
     }
 

@@ -1,0 +1,166 @@
+//! Reads that do not wait for the device, and what a log directory has shown about them.
+
+use std::fs::File;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::time::{Duration, Instant};
+
+/// A read from memory takes less than this, plus a nanosecond for each byte.
+const FAST_READ_MAX: Duration = Duration::from_micros(300);
+/// The slowness from which no read counts as one from memory. A single slow read may only have been preempted.
+const SLOW_FROM: u8 = 3;
+const SLOWNESS_MAX: u8 = 8;
+
+/// The page cache of one log directory.
+#[derive(Debug, Default)]
+pub(crate) struct PageCache {
+    /// Whether the file system has no device.
+    is_memory: bool,
+    /// Goes up with each slow read that has not reported a miss, and down with each fast one.
+    slowness: AtomicU8,
+    /// Set once the system has refused to tell which pages it has.
+    is_opaque: AtomicBool,
+}
+
+impl PageCache {
+    pub(crate) fn of(directory: &Path) -> Self {
+        Self { is_memory: system::is_memory(directory), ..Self::default() }
+    }
+
+    /// Fills `buffer` without waiting, or returns false. The ordinary read that follows reports errors and the end of the file.
+    pub(crate) fn try_read(&self, file: &File, position: u64, buffer: &mut [u8]) -> bool {
+        !self.is_slow() && self.timed_read(file, position, buffer)
+    }
+
+    /// For a thread that may wait: while reads are slow, tries one to learn whether they still are. Returns whether it has
+    /// filled `buffer`.
+    pub(crate) fn probe(&self, file: &File, position: u64, buffer: &mut [u8]) -> bool {
+        self.is_slow() && self.timed_read(file, position, buffer)
+    }
+
+    /// Whether [`Self::holds`] can be true.
+    pub(crate) fn is_transparent(&self) -> bool {
+        !self.is_slow() && !self.is_opaque.load(Ordering::Relaxed)
+    }
+
+    /// Whether these bytes are in memory. `count` must not be 0.
+    pub(crate) fn holds(&self, file: &File, position: u64, count: usize) -> bool {
+        let Ok(is_cached) = system::is_cached(file, position, count) else {
+            self.is_opaque.store(true, Ordering::Relaxed);
+            return false;
+        };
+        // Pages also count as cached while they are read ahead, which reaches the last one last.
+        is_cached && self.try_read(file, position + count as u64 - 1, &mut [0])
+    }
+
+    fn is_slow(&self) -> bool {
+        self.slowness.load(Ordering::Relaxed) >= SLOW_FROM
+    }
+
+    fn timed_read(&self, file: &File, position: u64, buffer: &mut [u8]) -> bool {
+        let begun = Instant::now();
+        let read = system::read_cached(file, self.is_memory, position, buffer);
+        self.note_read(buffer.len(), begun.elapsed());
+        read == Some(buffer.len())
+    }
+
+    fn note_read(&self, bytes: usize, took: Duration) {
+        let was_slow = took > FAST_READ_MAX + Duration::from_nanos(bytes as u64);
+        let before = self.slowness.load(Ordering::Relaxed);
+        let after = if was_slow { SLOWNESS_MAX.min(before + 1) } else { before.saturating_sub(1) };
+        // All cores read this, so it is written only when it changes. A lost update does no harm.
+        if after != before {
+            self.slowness.store(after, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(target_os = "linux")]
+mod system {
+    use std::fs::File;
+    use std::io::{self, IoSliceMut};
+    use std::os::fd::AsRawFd;
+    use std::path::Path;
+
+    use rustix::io::{ReadWriteFlags, preadv2};
+
+    /// The number of cachestat(2), which Linux has since 6.5.
+    const CACHESTAT: libc::c_long = 451;
+    const TMPFS: rustix::fs::FsWord = 0x0102_1994;
+
+    pub(super) fn is_memory(directory: &Path) -> bool {
+        rustix::fs::statfs(directory).is_ok_and(|system| system.f_type == TMPFS)
+    }
+
+    /// A file system that cannot read without waiting refuses the flag, so all its reads count as misses.
+    pub(super) fn read_cached(
+        file: &File,
+        is_memory: bool,
+        position: u64,
+        buffer: &mut [u8],
+    ) -> Option<usize> {
+        let flags = if is_memory { ReadWriteFlags::empty() } else { ReadWriteFlags::NOWAIT };
+        preadv2(file, &mut [IoSliceMut::new(buffer)], position, flags).ok()
+    }
+
+    #[allow(unsafe_code, reason = "neither std nor rustix has cachestat")]
+    pub(super) fn is_cached(file: &File, position: u64, count: usize) -> io::Result<bool> {
+        let range = [position, count as u64];
+        // The first is the number of cached pages.
+        let mut counts = [0_u64; 5];
+        // SAFETY: the descriptor is open. The arrays have the layouts of `cachestat_range` and `cachestat`, and outlive the call.
+        let result =
+            unsafe { libc::syscall(CACHESTAT, file.as_raw_fd(), range.as_ptr(), counts.as_mut_ptr(), 0) };
+        if result != 0 {
+            return Err(io::Error::last_os_error());
+        }
+        let page_bytes = rustix::param::page_size() as u64;
+        Ok(counts[0] >= (position + count as u64).div_ceil(page_bytes) - position / page_bytes)
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+mod system {
+    use std::fs::File;
+    use std::io;
+    use std::path::Path;
+
+    pub(super) fn is_memory(_: &Path) -> bool {
+        false
+    }
+
+    pub(super) fn read_cached(_: &File, _: bool, _: u64, _: &mut [u8]) -> Option<usize> {
+        None
+    }
+
+    pub(super) fn is_cached(_: &File, _: u64, _: usize) -> io::Result<bool> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    /// Reads that are slow without reporting a miss leave the network threads, and return when they are fast again. One slow
+    /// read changes nothing.
+    #[test]
+    fn slow_reads_count_as_misses() {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(b"cached").unwrap();
+        let cache = PageCache { is_memory: true, ..PageCache::default() };
+        for _ in 0..10 {
+            cache.note_read(100, Duration::from_millis(1));
+            assert!(!cache.is_slow());
+            cache.note_read(100, Duration::from_micros(5));
+        }
+        (0..100).for_each(|_| cache.note_read(256 * 1024, Duration::from_millis(1)));
+        assert!(!cache.try_read(&file, 0, &mut [0; 6]) && !cache.is_transparent());
+        for _ in 0..1_000 {
+            cache.probe(&file, 0, &mut [0; 6]);
+        }
+        assert!(!cache.is_slow());
+    }
+}
