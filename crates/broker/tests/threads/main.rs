@@ -2,4 +2,5 @@
 #![cfg(debug_assertions)]
 
 mod logs;
+mod schedules;
 mod sharing;
