@@ -262,3 +262,24 @@ fn the_report_is_bounded() {
     assert_eq!((report.accounts, report.busiest.len()), (600, 500));
     assert!(report.busiest.iter().all(|account| account.client_id.len() <= 128));
 }
+
+/// A connection remembers its account, and its uses still keep that from being forgotten among many new ones.
+#[test]
+fn an_account_in_use_outlasts_a_flood() {
+    let world = World::new();
+    set(&world, ("client-id", None), "request_percentage", Some(100.0));
+    let send = |client: &Client, id: &str| {
+        client.send_frame(encode_request(0, Some(id), 0, &ApiVersionsRequest::default()).into_bytes())
+    };
+    let (steady, flooding) = (world.client(), world.client());
+    for number in 0..=18_000 {
+        if number % 6_000 == 0 {
+            send(&steady, "steady");
+        }
+        send(&flooding, &number.to_string());
+    }
+    let report = world.broker().quota_report(world.now(), QuotaKind::Request);
+    assert!(report.evicted > 0);
+    assert_eq!(report.busiest[0].client_id, "steady");
+    assert!(report.busiest[0].usage.rate > 3.5 * report.busiest[1].usage.rate);
+}
