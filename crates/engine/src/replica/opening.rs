@@ -15,7 +15,6 @@ use super::Replica;
 use super::config::ReplicaConfig;
 use super::directory::{Directory, Healing, Home};
 use super::placement::{Located, Placement};
-use super::recovering::Recovered;
 use super::retention::unlink_in_turns;
 use super::set::Replicas;
 use crate::kernel::Cx;
@@ -53,6 +52,13 @@ pub struct NewReplica {
     pub predates_start: bool,
     /// What the metadata says about its files.
     pub placement: Placement,
+}
+
+/// A log that was recovered ahead of its replica.
+pub(super) struct Recovered<'a> {
+    pub(super) directory: &'a Directory,
+    pub(super) log: Result<Log, StorageError>,
+    pub(super) ms: u64,
 }
 
 impl Replicas {

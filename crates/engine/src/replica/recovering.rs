@@ -4,10 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
-use fencepost_storage::{Log, StorageError};
+use fencepost_storage::StorageError;
 
-use super::directory::Directory;
-use super::opening::NewReplica;
+use super::opening::{NewReplica, Recovered};
 use super::set::Replicas;
 use crate::kernel::Cx;
 use crate::kernel::edge::Recovering;
@@ -15,13 +14,6 @@ use crate::kernel::edge::Recovering;
 /// The most threads for one directory, whatever the setting.
 const THREADS_MAX: usize = 256;
 const NS_PER_MS: u64 = 1_000_000;
-
-/// A log that was recovered ahead of its replica.
-pub(super) struct Recovered<'a> {
-    pub(super) directory: &'a Directory,
-    pub(super) log: Result<Log, StorageError>,
-    pub(super) ms: u64,
-}
 
 impl Replicas {
     /// [`Self::open`] for each of `replicas`, with `threads_per_directory` threads recovering the logs of each directory.
