@@ -34,6 +34,8 @@ pub(crate) struct Node {
     pub(crate) works_planned: usize,
     /// The sync rounds in progress and their results.
     pub(crate) rounds: BTreeMap<u64, (SyncRound, Result<(), StorageError>)>,
+    /// Whether a round has ended with an injected error, which may be from before the faults ended.
+    pub(crate) has_failed_sync: bool,
     started_at: u64,
 }
 
@@ -87,6 +89,7 @@ impl World {
             syncers_at_work: 0,
             works_planned: 0,
             rounds: BTreeMap::new(),
+            has_failed_sync: false,
             started_at,
         });
         self.note("broker started");
@@ -186,7 +189,8 @@ impl World {
     /// Handles a fatal engine error. The only valid cause is an injected sync failure, which is treated as a
     /// machine crash.
     pub(crate) fn stopped_by_itself(&mut self, sentence: &str) {
-        assert!(self.faults.fail_sync_permille > 0, "the broker stopped by itself: {sentence}");
+        let has_failed_sync = self.node.as_ref().is_some_and(|node| node.has_failed_sync);
+        assert!(self.faults.fail_sync_permille > 0 || has_failed_sync, "the broker stopped by itself: {sentence}");
         self.lose(Accident::MachineCrash);
     }
 

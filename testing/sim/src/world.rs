@@ -292,6 +292,7 @@ impl World {
         let now = self.clock();
         let Some(node) = &mut self.node else { return };
         let (round, synced) = node.rounds.remove(&round).expect("a round ends once");
+        node.has_failed_sync |= synced.as_ref().is_err_and(|error| error.to_string().contains("simulated"));
         node.broker.end_sync(now, round, synced);
     }
 
