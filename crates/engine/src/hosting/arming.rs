@@ -30,23 +30,21 @@ struct Armed {
 }
 
 impl Alarm {
-    /// Ensures that a tick runs by `deadline`; `None` disarms. `tick` is dropped if one is already scheduled in time.
+    /// Ensures that a tick runs by `deadline`, if there is one. `tick` is dropped if one is already scheduled in time.
     pub(super) fn arm(
         &mut self,
         cx: &Cx,
         deadline: Option<Deadline>,
         tick: impl FnOnce(&mut Cx) + Send + 'static,
     ) {
-        let wanted = deadline.map(|deadline| self.time_of(cx, deadline));
+        let Some(at) = deadline.map(|deadline| self.time_of(cx, deadline)) else { return };
         // An earlier entry is enough, because it arms again when it fires. So a transaction or a heartbeat, which only
         // moves the deadline back, does not touch the kernel's queue.
-        if let (Some(armed), Some(at)) = (&self.armed, wanted)
-            && armed.at <= at
-        {
+        if self.armed.as_ref().is_some_and(|armed| armed.at <= at) {
             return;
         }
         self.disarm(cx);
-        self.armed = wanted.map(|at| Armed { at, key: cx.kernel.at(Lane::Prompt, at, tick) });
+        self.armed = Some(Armed { at, key: cx.kernel.at(Lane::Prompt, at, tick) });
     }
 
     /// The entry has fired. Returns whether the shard, whose deadline is now `deadline`, should tick.
@@ -73,7 +71,7 @@ impl Alarm {
         (self.backoff_ms, self.not_before) = (0, Nanos(0));
     }
 
-    fn disarm(&mut self, cx: &Cx) {
+    pub(super) fn disarm(&mut self, cx: &Cx) {
         if let Some(armed) = self.armed.take() {
             cx.kernel.cancel(armed.key);
         }

@@ -378,7 +378,7 @@ where
     pub(super) fn resign(self: &Arc<Self>, cx: &mut Cx) {
         let mut state = self.state.lock();
         state.has_resigned = true;
-        self.arm(cx, &mut state);
+        state.alarm.disarm(cx);
         drop(state);
         self.release_parked(cx);
         H::resigned(self, cx);
