@@ -3,12 +3,13 @@
 //! | Feature | Provides |
 //! |---|---|
 //! | (none) | [`TestDisk`], a disk in memory that crashes, fills up and fails; [`Rng`]; batch builders such as [`batch`] |
+//! | `certificates` | The module `certificates`, which makes keys and certificates for TLS |
 //! | `edge` | [`TestEdge`], which records what the engine asks for and starts no thread |
 //! | `wire` | [`requests`], [`decode_response`], and [`SocketClient`] for a server on a real socket |
 //! | `world` | [`World`], a broker on that disk and edge with a manual clock; its [`Client`] and [`Producer`]; a [`Cluster`] of them |
 //!
-//! A crate enables only what it needs, so the storage tests do not compile the broker. Everything except the socket is
-//! deterministic. Anything unexpected is a panic, which fails the test.
+//! A crate enables only what it needs, so the storage tests do not compile the broker. Everything except the socket and the
+//! certificates is deterministic. Anything unexpected is a panic, which fails the test.
 //!
 //! ```
 //! use fencepost_kit::{Producer, World, requests};
@@ -27,6 +28,8 @@
 //! ```
 
 mod batches;
+#[cfg(feature = "certificates")]
+pub mod certificates;
 mod disk;
 #[cfg(feature = "edge")]
 mod edge;

@@ -1,10 +1,15 @@
 //! WC1: a visitor has the rights that the same person has on the Kafka listener.
 
-use std::path::Path;
-use std::process::Command;
+use std::io::Write;
+use std::net::TcpStream;
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use fencepost_kit::certificates::Identity;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::support::{OWN_ORIGIN, Page, REMOTE, Site, basic, builder};
 
@@ -99,28 +104,44 @@ fn an_address_that_cannot_reach_kafka_gets_no_console() {
     site.page("");
 }
 
-fn shell(directory: &Path, script: &str) -> Page {
-    Page::read(&Command::new("sh").args(["-c", script]).current_dir(directory).output().unwrap().stdout[..])
+/// Asks for the topics over TLS. `shown` is the client's key and certificate.
+fn topics_over_tls(site: &Site, trusted: &str, shown: Option<&[String; 2]>) -> Page {
+    let parse = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+    let mut roots = RootCertStore::empty();
+    roots.add(parse(trusted)).unwrap();
+    #[expect(deprecated, reason = "it picks ring, which the server uses too")]
+    let builder =
+        ClientConfig::builder_with_protocol_versions(rustls::ALL_VERSIONS).with_root_certificates(roots);
+    let config = match shown {
+        Some([key, certificate]) => {
+            let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+            builder.with_client_auth_cert(vec![parse(certificate)], key).unwrap()
+        }
+        None => builder.with_no_client_auth(),
+    };
+    let tls = ClientConnection::new(Arc::new(config), "localhost".try_into().unwrap()).unwrap();
+    let mut stream = StreamOwned::new(tls, TcpStream::connect(site.0.admin_address().unwrap()).unwrap());
+    stream.write_all(b"GET /topics HTTP/1.0\r\n\r\n").unwrap();
+    Page::read(stream)
 }
 
 /// The admin listener trusts a second certificate with alice's name, and the Kafka listener does not.
 #[test]
 fn the_kafka_listener_judges_client_certificates() {
     let directory = tempfile::tempdir().unwrap();
-    shell(
-        directory.path(),
-        "for name in alice bob alice-forged; do openssl req -x509 -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:P-256 \
-         -nodes -subj /CN=${name%-*} -addext subjectAltName=DNS:localhost -keyout key -out $name.crt; cat key $name.crt > $name; done; \
-         cat alice.crt bob.crt > kafka; cat *.crt > admin",
-    );
     let file = |name| directory.path().join(name).display().to_string();
+    let [alice, bob, forged] = ["alice", "bob", "alice"].map(|name| Identity::new(name).self_signed(100));
+    let certificates = [&alice, &bob, &forged].map(|[_, certificate]| certificate.as_str());
+    std::fs::write(file("bob"), bob.concat()).unwrap();
+    std::fs::write(file("kafka"), certificates[..2].concat()).unwrap();
+    std::fs::write(file("admin"), certificates.concat()).unwrap();
     let tls = (builder()
         .set("listeners", "PLAINTEXT://127.0.0.1:0,SSL://0.0.0.0:0")
         .acl("alice:read:topic:orders"))
     .set("ssl.keystore.location", file("bob"))
     .set("ssl.truststore.location", file("kafka"))
     .set("ssl.client.auth", "required")
-    .set("listener.name.ssl.ssl.principal.mapping.rules", "RULE:^CN=(.*)$/$1/");
+    .set("listener.name.ssl.ssl.principal.mapping.rules", "RULE:^CN=(.*),O=Test$/$1/");
     let plain = Site::of(tls.clone());
     plain.get("", &[]).is(403).has(&["needs a client certificate"]);
     plain.get("", &[REMOTE]).is(403).has(&["has TLS"]);
@@ -130,17 +151,9 @@ fn the_kafka_listener_judges_client_certificates() {
             .set("listener.name.admin.ssl.client.auth", "requested")
             .set("listener.name.admin.ssl.truststore.location", file("admin")),
     );
-    let topics = |option: &str| {
-        let address = site.0.admin_address().unwrap();
-        shell(
-            directory.path(),
-            &format!(
-                r"printf 'GET /topics HTTP/1.0\r\n\r\n' | openssl s_client -quiet -connect {address} {option}"
-            ),
-        )
-    };
-    topics("-cert alice").is(200).has(&["orders", "Logged in as alice"]);
-    topics("-cert bob").is(200).lacks("orders");
-    topics("-cert alice-forged").is(403);
-    topics("").is(403);
+    let topics = |shown| topics_over_tls(&site, certificates[1], shown);
+    topics(Some(&alice)).is(200).has(&["orders", "Logged in as alice"]);
+    topics(Some(&bob)).is(200).lacks("orders");
+    topics(Some(&forged)).is(403);
+    topics(None).is(403);
 }

@@ -61,9 +61,8 @@ impl Process {
 
     /// Sends SIGINT, and returns the log.
     pub fn interrupt(self) -> String {
-        assert!(
-            Command::new("kill").args(["-INT", &self.child.id().to_string()]).status().unwrap().success()
-        );
+        let kill = format!("kill -s INT {}", self.child.id());
+        assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
         let ended = self.wait();
         assert_eq!(ended.code, 0, "{ended:?}");
         ended.stderr

@@ -1,7 +1,5 @@
 //! What users of Apache Kafka bring along: a `server.properties`, and the variables and commands of its container images.
 
-use std::process::Command;
-
 use fencepost_client::protocol::messages::MetadataRequest;
 
 use crate::dev::Process;
@@ -102,11 +100,10 @@ fn other_container_commands_are_refused() {
 #[test]
 fn secrets_come_from_files() {
     let directory = tempfile::tempdir().unwrap();
-    let script = "echo hunter2 > password; openssl req -x509 -newkey ed25519 -nodes -subj /CN=x -keyout key -out certificate
-                  openssl pkcs12 -export -inkey key -in certificate -passout file:password -out store";
-    Ran::of(Command::new("sh").args(["-ec", script]).current_dir(&directory)).ok();
+    std::fs::write(directory.path().join("password"), "hunter2\n").unwrap();
+    let store = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/stores/ed25519.p12");
     let mut container = command("entrypoint -- serve --ephemeral -X listeners=SSL://127.0.0.1:0");
-    container.env("KAFKA_SSL_KEYSTORE_FILENAME", directory.path().join("store"));
+    container.env("KAFKA_SSL_KEYSTORE_FILENAME", store);
     let log =
         Process::start(container.env("KAFKA_SSL_KEYSTORE_CREDENTIALS", directory.path().join("password")))
             .interrupt();

@@ -1,22 +1,23 @@
 //! A secured broker as a process: its warnings at startup, file modes, and strangers that take all file handles.
 
+use std::fs;
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Command;
+
+use fencepost_kit::certificates::Identity;
 
 use crate::process::{Serve, create_topic};
 
 /// A broker with a second listener for TLS, whose certificate lasts `days`. Its key and properties files have `mode`.
-fn secured(directory: &Path, days: u32, mode: &str) -> Serve {
-    let script = format!(
-        "openssl req -x509 -newkey ed25519 -nodes -subj /CN=x -days {days} -keyout key -out store; cat key >> store
-         echo ssl.keystore.location=$PWD/store > properties; echo ssl.key.password=unused >> properties
-         chmod {mode} store properties"
-    );
-    assert!(
-        Command::new("sh").args(["-ec", &script]).current_dir(directory).output().unwrap().status.success()
-    );
+fn secured(directory: &Path, days: i32, mode: u32) -> Serve {
+    let store = Identity::new("x").self_signed(days).concat();
+    let properties =
+        format!("ssl.keystore.location={}/store\nssl.key.password=unused\n", directory.display());
+    for (name, text) in [("store", store), ("properties", properties)] {
+        fs::write(directory.join(name), text).unwrap();
+        fs::set_permissions(directory.join(name), fs::Permissions::from_mode(mode)).unwrap();
+    }
     Serve::on(&directory.join("new/data"))
         .with(&["--config", directory.join("properties").to_str().unwrap()])
         .with(&["-X", "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"])
@@ -25,7 +26,7 @@ fn secured(directory: &Path, days: u32, mode: &str) -> Serve {
 /// Each risk gets a warning, and a careful setup gets none. A new data directory is private.
 #[test]
 fn risks_are_logged_at_startup() {
-    for (days, mode, host, is_risky) in [(5, "640", "0.0.0.0", true), (50, "600", "127.0.0.1", false)] {
+    for (days, mode, host, is_risky) in [(5, 0o640, "0.0.0.0", true), (50, 0o600, "127.0.0.1", false)] {
         let directory = tempfile::tempdir().unwrap();
         let metrics = format!("fencepost.metrics.listener={host}:0");
         let log = secured(directory.path(), days, mode).with(&["-X", &metrics]).start().signal("TERM").stderr;
@@ -46,7 +47,7 @@ fn risks_are_logged_at_startup() {
 fn unfinished_logins_give_up_their_handles() {
     let directory = tempfile::tempdir().unwrap();
     let settings = ["-X", "fencepost.login.timeout.ms=600000", "-X", "socket.listen.backlog.size=4096"];
-    let mut process = secured(directory.path(), 50, "600").with(&settings).with_handles("256").start();
+    let mut process = secured(directory.path(), 50, 0o600).with(&settings).with_handles("256").start();
     let log = process.read_log_until("listening listener=SSL protocol=SSL");
     let (_, address) = log.trim().rsplit_once("address=").unwrap();
     let _strangers: Vec<_> = (0..300).map(|_| TcpStream::connect(address).unwrap()).collect();

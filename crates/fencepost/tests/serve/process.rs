@@ -164,8 +164,9 @@ impl Process {
 
     /// Sends a signal by its name.
     pub fn send_signal(&self, name: &str) {
-        let id = self.child.id().to_string();
-        let sent = Command::new("kill").args(["-s", name, &id]).status().unwrap();
+        // The shell's own `kill` is always there, and the program is not.
+        let kill = format!("kill -s {name} {}", self.child.id());
+        let sent = Command::new("sh").args(["-c", &kill]).status().unwrap();
         assert!(sent.success());
     }
 

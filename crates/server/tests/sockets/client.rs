@@ -1,6 +1,7 @@
 //! Our own client against real listeners: TLS in each form, and each SASL mechanism.
 
 use fencepost_client::{ClientError, Cluster, Config, ErrorKind, Target};
+use fencepost_kit::certificates::Extension;
 use fencepost_protocol::Request;
 use fencepost_protocol::messages::{CreateDelegationTokenRequest, MetadataRequest};
 
@@ -31,16 +32,16 @@ fn failure(pki: &Pki, server: &TestServer, properties: &str) -> Option<ErrorKind
 fn the_client_checks_the_brokers_certificate() {
     let pki = Pki::new();
     pki.issue("ca-forged", None, &[AUTHORITY]);
-    pki.issue("limited", Some("ca"), &[AUTHORITY, "nameConstraints=permitted;DNS:example.org"]);
-    let cases: [(&str, &str, &[&str], [bool; 2]); 8] = [
+    pki.issue("limited", Some("ca"), &[AUTHORITY, Extension::OnlyForDomain("example.org")]);
+    let cases: [(&str, &str, &[Extension], [bool; 2]); 8] = [
         ("good", "ca", &[HOST], [true, true]),
         ("localhost-v1", "ca", &[], [true, true]),
         ("other-v1", "ca", &[], [false, true]),
-        ("localhost-elsewhere", "ca", &["subjectAltName=DNS:example.org"], [false, true]),
-        ("localhost-outside", "limited", &["keyUsage=digitalSignature"], [false, true]),
+        ("localhost-elsewhere", "ca", &[Extension::Hosts(&["example.org"])], [false, true]),
+        ("localhost-outside", "limited", &[Extension::OnlySigns], [false, true]),
         ("forged", "ca-forged", &[HOST], [false, false]),
         ("localhost-forged", "ca-forged", &[], [false, false]),
-        ("client", "ca", &[HOST, AUTHORITY, "extendedKeyUsage=clientAuth"], [false, false]),
+        ("client", "ca", &[HOST, AUTHORITY, Extension::OnlyClient], [false, false]),
     ];
     for (name, issuer, extensions, [with_name, without_name]) in cases {
         pki.issue(name, Some(issuer), extensions);
@@ -63,27 +64,22 @@ fn the_client_checks_the_brokers_certificate() {
 
 #[test]
 fn the_client_shows_a_certificate_from_any_store() {
-    let pki = Pki::new();
-    pki.run(
-        "openssl pkcs12 -export -in server.pem -passout pass:a -out key.p12
-         openssl pkcs12 -export -nokeys -in ca.crt -passout pass:b -out ca.p12
-         openssl pkcs8 -topk8 -in server.key -passout pass:c -out locked.key
-         mkdir trusted; cp ca.crt trusted",
-    );
+    let pki = Pki::recorded();
+    pki.run("mkdir trusted; cp ca.crt trusted");
     let server =
         pki.server(&[KEYSTORE, "ssl.truststore.location=@/ca.crt", "ssl.client.auth=required"]).unwrap();
     let [key, chain] =
         ["@/server.key", "@/server.crt"].map(|path| std::fs::read_to_string(pki.fill(path)).unwrap());
     for (properties, expected) in [
         ("ssl.keystore.location=@/server.pem|ssl.ca.location=@/trusted", None),
-        ("ssl.keystore.location=@/key.p12|ssl.keystore.password=a", None),
+        ("ssl.keystore.location=@/server.p12|ssl.keystore.password=stored", None),
         (
-            "ssl.keystore.location=@/server.pem|ssl.truststore.location=@/ca.p12|ssl.truststore.password=b",
+            "ssl.keystore.location=@/server.pem|ssl.truststore.location=@/trust.p12|ssl.truststore.password=trusted",
             None,
         ),
-        ("ssl.key.location=@/locked.key|ssl.key.password=c|ssl.certificate.location=@/server.crt", None),
+        ("ssl.key.location=@/aes256.key|ssl.key.password=locked|ssl.certificate.location=@/server.crt", None),
         (&format!("ssl.keystore.key={key}|ssl.keystore.certificate.chain={chain}"), None),
-        ("ssl.keystore.location=@/key.p12|ssl.keystore.password=wrong", Some(ErrorKind::Config)),
+        ("ssl.keystore.location=@/server.p12|ssl.keystore.password=wrong", Some(ErrorKind::Config)),
         ("ssl.keystore.location=@/server.pem|ssl.ca.location=", Some(ErrorKind::Unreachable)),
         ("", Some(ErrorKind::Unreachable)),
     ] {

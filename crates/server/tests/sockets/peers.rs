@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use fencepost_config::{ConfigView, StaticConfig};
 use fencepost_keystore::{ServerCheck, ServerVerifier};
 use fencepost_kit::PATIENCE;
+use fencepost_kit::certificates::Extension;
 use fencepost_peers::{Answer, Channel, Network, Outgoing, Peer, PeerError, Route};
 use fencepost_protocol::messages::{BrokerHeartbeatRequest, MetadataRequest};
 use fencepost_server::{Clock, PeerNetwork};
@@ -183,24 +184,22 @@ fn host_names_are_matched_as_by_java() {
     let provider = rustls::crypto::ring::default_provider();
     let verifier =
         ServerVerifier::new(vec![pki.certificate("ca")], &provider, ServerCheck::ChainAndName).unwrap();
+    let address = Extension::Address([10, 0, 0, 1].into());
     for (name, alternative, host, is_match) in [
-        ("a.example.com", "IP:10.0.0.1", "A.example.com", true),
-        ("a.example.com", "URI:spiffe://a", "b.example.com", false),
-        ("a.example.com", "DNS:b.example.com", "a.example.com", false),
-        ("10.0.0.2", "IP:10.0.0.1", "10.0.0.2", false),
-        ("*.example.com", "IP:10.0.0.1", "a.example.com", true),
-        ("*.example.com", "IP:10.0.0.1", "a.b.example.com", false),
-        ("*.com", "IP:10.0.0.1", "example.com", false),
-        ("other", "DNS:kafka*.example.com", "kafka1.example.com", true),
-        ("other", "DNS:kafka*.example.com", "web.example.com", false),
+        ("a.example.com", address, "A.example.com", true),
+        ("a.example.com", Extension::Uri("spiffe://a"), "b.example.com", false),
+        ("a.example.com", Extension::Hosts(&["b.example.com"]), "a.example.com", false),
+        ("10.0.0.2", address, "10.0.0.2", false),
+        ("*.example.com", address, "a.example.com", true),
+        ("*.example.com", address, "a.b.example.com", false),
+        ("*.com", address, "example.com", false),
+        ("other", Extension::Hosts(&["kafka*.example.com"]), "kafka1.example.com", true),
+        ("other", Extension::Hosts(&["kafka*.example.com"]), "web.example.com", false),
     ] {
-        pki.run(&format!(
-            "openssl req -x509 -config /dev/null -key server.key -subj '/CN={name}' -addext 'subjectAltName={alternative}' \
-             -CA ca.crt -CAkey ca.key -out named.crt"
-        ));
-        let leaf = pki.certificate("named");
+        pki.issue(name, Some("ca"), &[alternative]);
+        let leaf = pki.certificate(name);
         let verified =
             verifier.verify_server_cert(&leaf, &[], &host.try_into().unwrap(), &[], UnixTime::now());
-        assert_eq!(verified.is_ok(), is_match, "{name} {alternative} {host}: {verified:?}");
+        assert_eq!(verified.is_ok(), is_match, "{name} {alternative:?} {host}: {verified:?}");
     }
 }

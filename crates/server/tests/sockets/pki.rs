@@ -1,10 +1,14 @@
-//! Certificates that `openssl` makes for one test, and a TLS client.
+//! Certificates for one test, and a TLS client.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fs;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 use std::sync::Arc;
 
+use fencepost_kit::certificates::{Extension, Identity};
 use fencepost_kit::decode_response;
 use fencepost_protocol::messages::ApiVersionsRequest;
 use fencepost_protocol::{Request, encode_request};
@@ -18,55 +22,64 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, Support
 use crate::support::TestServer;
 
 /// The extension of an authority.
-pub const AUTHORITY: &str = "basicConstraints=critical,CA:true";
+pub const AUTHORITY: Extension = Extension::Authority;
 /// The extension of an ordinary certificate.
-pub const HOST: &str = "subjectAltName=DNS:localhost";
+pub const HOST: Extension = Extension::Hosts(&["localhost"]);
 /// The setting for the key store that every [`Pki`] has.
 pub const KEYSTORE: &str = "ssl.keystore.location=@/server.pem";
 
 /// A directory with, for each name, `.key`, `.crt`, and both in `.pem`. It starts with `ca` and `server`.
-pub struct Pki(tempfile::TempDir);
+pub struct Pki {
+    directory: tempfile::TempDir,
+    identities: RefCell<BTreeMap<String, Identity>>,
+}
 
 impl Pki {
     pub fn new() -> Self {
-        let pki = Self(tempfile::tempdir().unwrap());
+        let pki = Self { directory: tempfile::tempdir().unwrap(), identities: RefCell::default() };
         pki.issue("ca", None, &[AUTHORITY]);
         pki.issue("server", Some("ca"), &[HOST]);
         pki
     }
 
-    /// Makes a certificate that is valid for 100 days, of version 1 if it has no extensions. Its CN is `name` up to the first dash.
-    pub fn issue(&self, name: &str, issuer: Option<&str>, extensions: &[&str]) {
-        let subject = name.split('-').next().unwrap();
-        let mut command = format!(
-            "openssl req -x509 -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 100 \
-             -subj /O=Test/CN={subject} -keyout {name}.key -out {name}.crt"
-        );
-        command.extend(issuer.map(|issuer| format!(" -CA {issuer}.crt -CAkey {issuer}.key")));
-        command.extend(extensions.iter().map(|extension| format!(" -addext '{extension}'")));
-        if extensions.is_empty() {
-            // OpenSSL 3.2 and later need the flag, and earlier ones reject it.
-            command = format!("({command} -x509v1 || {command})");
+    /// With the files of `testing/stores`, which OpenSSL and keytool have made. Their `ca` issues nothing more.
+    pub fn recorded() -> Self {
+        let pki = Self { directory: tempfile::tempdir().unwrap(), identities: RefCell::default() };
+        for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/stores")).unwrap() {
+            let file = file.unwrap();
+            fs::copy(file.path(), pki.directory.path().join(file.file_name())).unwrap();
         }
-        self.run(&format!("{command} && cat {name}.key {name}.crt > {name}.pem"));
+        pki.run("cat server.key server.crt > server.pem");
+        pki
     }
 
-    /// Has `ca` sign a self-signed certificate. Negative `days` make it expired.
-    pub fn sign(&self, name: &str, days: i32) {
-        self.run(&format!(
-            "openssl x509 -in {name}.crt -CA ca.crt -CAkey ca.key -days {days} -out new; mv new {name}.crt"
-        ));
+    /// Makes a certificate that is valid for 100 days, of version 1 if it has no extensions. Its CN is `name` up to the first dash.
+    pub fn issue(&self, name: &str, issuer: Option<&str>, extensions: &[Extension]) {
+        self.issue_for(100, name, issuer, extensions);
+    }
+
+    /// Like [`Self::issue`]. Negative `days` make it expired.
+    pub fn issue_for(&self, days: i32, name: &str, issuer: Option<&str>, extensions: &[Extension]) {
+        let subject = Identity::new(name.split('-').next().unwrap());
+        let mut identities = self.identities.borrow_mut();
+        let certificate =
+            issuer.map_or(&subject, |issuer| &identities[issuer]).certify(&subject, days, extensions);
+        let both = [subject.key(), &certificate].concat();
+        for (ending, text) in [("key", subject.key()), ("crt", &certificate), ("pem", &both)] {
+            fs::write(self.directory.path().join(format!("{name}.{ending}")), text).unwrap();
+        }
+        identities.insert(name.to_owned(), subject);
     }
 
     /// Runs a shell command in the directory.
     pub fn run(&self, command: &str) {
-        let output = Command::new("sh").args(["-ec", command]).current_dir(&self.0).output().unwrap();
+        let output = Command::new("sh").args(["-ec", command]).current_dir(&self.directory).output().unwrap();
         assert!(output.status.success(), "{command}: {output:?}");
     }
 
     /// Replaces `@` with the directory.
     pub fn fill(&self, text: &str) -> String {
-        text.replace('@', self.0.path().to_str().unwrap())
+        text.replace('@', self.directory.path().to_str().unwrap())
     }
 
     /// A properties file with the listeners PLAINTEXT and SSL.

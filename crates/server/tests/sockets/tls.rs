@@ -2,6 +2,7 @@
 
 use std::io::Read;
 
+use fencepost_kit::certificates::Extension;
 use fencepost_kit::requests;
 use fencepost_protocol::messages::{FetchRequest, ProduceRequest};
 use rustls::CipherSuite;
@@ -60,13 +61,13 @@ fn the_three_forms_of_client_auth() {
 fn which_certificates_are_trusted() {
     let pki = Pki::new();
     pki.issue("ca-forged", None, &[AUTHORITY]);
-    pki.issue("limited", None, &[AUTHORITY, "nameConstraints=permitted;DNS:example.org"]);
-    pki.issue("middle", Some("ca"), &["basicConstraints=CA:true,pathlen:0"]);
+    pki.issue("limited", None, &[AUTHORITY, Extension::OnlyForDomain("example.org")]);
+    pki.issue("middle", Some("ca"), &[Extension::LastAuthority]);
     pki.issue("middle-forged", None, &[AUTHORITY]);
     pki.issue("low", Some("middle"), &[AUTHORITY]);
-    pki.issue("unsigning", Some("ca"), &[AUTHORITY, "keyUsage=digitalSignature"]);
+    pki.issue("unsigning", Some("ca"), &[AUTHORITY, Extension::OnlySigns]);
     // Name, issuer, extensions, further certificates sent, and whether it is admitted.
-    let cases: [(&str, Option<&str>, &[&str], &str, bool); 23] = [
+    let cases: [(&str, Option<&str>, &[Extension], &str, bool); 23] = [
         ("v1", Some("ca"), &[], "", true),
         ("v1-deep", Some("middle"), &[], "middle.crt", true),
         ("v3-deep", Some("middle"), &[HOST], "middle.crt", true),
@@ -83,19 +84,16 @@ fn which_certificates_are_trusted() {
         ("v1-by-pinned", Some("pinned"), &[], "pinned.crt", false),
         ("v3-by-pinned", Some("pinned"), &[HOST], "pinned.crt", false),
         ("outside", Some("limited"), &[AUTHORITY, HOST], "", false),
-        ("critical", Some("ca"), &[AUTHORITY, "1.2.3.4=critical,DER:0500"], "", false),
-        ("serving", Some("ca"), &[AUTHORITY, "extendedKeyUsage=serverAuth"], "", false),
-        ("agreeing", Some("ca"), &["keyUsage=keyAgreement"], "", false),
-        ("expired-v1", None, &[], "", false),
-        ("expired-v3", None, &[HOST], "", false),
-        ("expired-pinned", None, &[HOST], "", false),
+        ("critical", Some("ca"), &[AUTHORITY, Extension::UnknownCritical], "", false),
+        ("serving", Some("ca"), &[AUTHORITY, Extension::OnlyServer], "", false),
+        ("agreeing", Some("ca"), &[Extension::OnlyAgrees], "", false),
+        ("expired-v1", Some("ca"), &[], "", false),
+        ("expired-v3", Some("ca"), &[HOST], "", false),
+        ("expired-pinned", Some("ca"), &[HOST], "", false),
         ("stolen", None, &[], "", false),
     ];
     for (name, issuer, extensions, chain, _) in cases {
-        pki.issue(name, issuer, extensions);
-        if name.starts_with("expired") {
-            pki.sign(name, -1);
-        }
+        pki.issue_for(if name.starts_with("expired") { -1 } else { 100 }, name, issuer, extensions);
         pki.run(&format!("cat {name}.key {name}.crt {chain} > {name}.pem"));
     }
     pki.run(

@@ -1,5 +1,6 @@
 //! Key stores and trust stores: their formats, their faults, and how they are replaced at run time.
 
+use fencepost_kit::certificates::Extension;
 use fencepost_protocol::messages::ApiVersionsRequest;
 use fencepost_server::read_keystore;
 use rustls::version::{TLS12, TLS13};
@@ -13,38 +14,25 @@ const LOCATION: &str = "listener.name.ssl.ssl.keystore.location";
 /// Keys: ssl.keystore.location, ssl.keystore.password, ssl.key.password, ssl.truststore.password
 #[test]
 fn files_of_openssl_and_keytool_are_read() {
-    let pki = Pki::new();
-    pki.run("openssl pkcs12 -export -nokeys -in ca.crt -passout pass:trusted -out trust");
-    let pkcs8 = |cipher| {
-        format!(
-            "openssl pkcs8 -topk8 {cipher} -in server.key -passout pass:locked | cat server.crt - > store"
-        )
-    };
-    let pkcs12 = |cipher| {
-        format!(
-            "openssl pkcs12 -export {cipher} -in server.pem -certfile ca.crt -passout pass:stored -out store"
-        )
-    };
+    let pki = Pki::recorded();
     for make in [
-        "openssl ec -in server.key | cat - server.crt ca.crt > store",
-        "iconv -t utf-16 server.pem > store",
-        &pkcs8("-v2 aes256"),
-        &pkcs8("-v2 des3"),
-        &pkcs8("-v1 PBE-SHA1-3DES"),
-        &pkcs12(""),
-        &pkcs12("-keypbe PBE-SHA1-3DES -certpbe PBE-SHA1-3DES -macalg sha1"),
-        "openssl req -x509 -config /dev/null -newkey rsa:2048 -nodes -keyout rsa -subj /CN=x -CA ca.crt -CAkey ca.key \
-         -addext subjectAltName=DNS:localhost -out store; openssl rsa -traditional -in rsa >> store",
+        "cp sec1.pem store",
+        "cp pkcs1.pem store",
+        "cp utf16.pem store",
+        "cat server.crt aes256.key > store",
+        "cat server.crt des3.key > store",
+        "cat server.crt pbes1.key > store",
+        "cp server.p12 store",
+        "cp legacy.p12 store",
         // Self-signed, so it replaces what the client trusts.
-        "rm store; keytool -J-XX:TieredStopAtLevel=1 -genkeypair -keyalg EC -dname CN=x -ext san=dns:localhost -keystore store \
-         -storepass stored; openssl pkcs12 -in store -passin pass:stored -nokeys -out ca.crt",
+        "cp keytool.p12 store; cp keytool.crt ca.crt",
     ] {
         pki.run(make);
         let server = pki.server(&[
             "ssl.keystore.location=@/store",
             "ssl.keystore.password=stored",
             "ssl.key.password=locked",
-            "ssl.truststore.location=@/trust",
+            "ssl.truststore.location=@/trust.p12",
             "ssl.truststore.password=trusted",
             "ssl.client.auth=required",
         ]);
@@ -55,25 +43,17 @@ fn files_of_openssl_and_keytool_are_read() {
 /// The key has a password of its own, and a trust store needs none.
 #[test]
 fn jks_stores_are_read() {
-    let pki = Pki::new();
+    let pki = Pki::recorded();
     pki.issue("stranger", None, &[HOST]);
-    pki.run(
-        "openssl pkcs12 -export -in server.pem -certfile ca.crt -name a -passout pass:stored -out p12
-         keytool -J-XX:TieredStopAtLevel=1 -importkeystore -srckeystore p12 -srcstorepass stored -alias a \
-           -destkeystore keys -deststoretype JKS -deststorepass stored -destkeypass locked
-         keytool -J-XX:TieredStopAtLevel=1 -importcert -noprompt -file ca.crt -keystore trust -storetype JKS -storepass trusted",
-    );
     let with = |line| {
-        let stores =
-            "ssl.keystore.location=@/keys\nssl.truststore.location=@/trust\nssl.client.auth=required";
+        let stores = "ssl.keystore.location=@/server.jks\nssl.truststore.location=@/trust.jks\nssl.client.auth=required";
         pki.server(&[stores, "ssl.keystore.password=stored", "ssl.key.password=locked", line])
     };
-    pki.issue("client", Some("ca"), &[HOST]);
     for (line, admitted) in [
         ("", [true, true, false]),
         ("ssl.truststore.password=trusted", [true, true, false]),
         // A key's own certificate is trusted, and its issuer is not.
-        ("ssl.truststore.location=@/keys", [true, false, false]),
+        ("ssl.truststore.location=@/server.jks", [true, false, false]),
     ] {
         let server = with(line).unwrap();
         assert_eq!(["server", "client", "stranger"].map(|name| pki.admits(&server, Some(name))[1]), admitted);
@@ -81,7 +61,7 @@ fn jks_stores_are_read() {
     for (line, expected) in [
         ("ssl.truststore.password=wrong", "password does not open"),
         ("ssl.key.password=", "ssl.key.password"),
-        ("ssl.keystore.location=@/trust\nssl.keystore.password=trusted", "no private key"),
+        ("ssl.keystore.location=@/trust.jks\nssl.keystore.password=trusted", "no private key"),
     ] {
         assert!(with(line).err().unwrap().to_string().contains(expected), "{line}");
     }
@@ -115,10 +95,10 @@ fn stores_can_be_text() {
 /// Keys: ssl.keystore.type, ssl.truststore.type
 #[test]
 fn faults_stop_the_start() {
-    let pki = Pki::new();
-    pki.run(r"printf '\376\355\376\355' > jks; printf '\316\316\316\316' > jceks; cat ca.key server.crt > mixed; head -c 400 server.pem > torn; mkfifo pipe");
-    pki.run("openssl pkcs12 -export -in server.pem -passout pass:other -out p12");
-    pki.run("openssl pkcs8 -topk8 -in server.key -passout pass:other | cat - server.crt > locked");
+    let pki = Pki::recorded();
+    pki.issue("stranger", None, &[HOST]);
+    pki.run(r"printf '\376\355\376\355' > jks; printf '\316\316\316\316' > jceks; cat stranger.key server.crt > mixed; head -c 400 server.pem > torn; mkfifo pipe");
+    pki.run("cat aes256.key server.crt > locked");
     for (line, expected) in [
         ("ssl.keystore.location=@/jceks", "keytool -importkeystore"),
         ("ssl.truststore.location=@/jks", "cut short"),
@@ -127,7 +107,7 @@ fn faults_stop_the_start() {
         ("ssl.keystore.location=@/pipe", "not a regular file"),
         ("ssl.keystore.location=@/missing", "cannot be read"),
         ("ssl.keystore.location=@/server.key", "no certificate"),
-        ("ssl.keystore.location=@/p12\nssl.keystore.password=SECRET", "password"),
+        ("ssl.keystore.location=@/server.p12\nssl.keystore.password=SECRET", "password"),
         ("ssl.keystore.location=@/locked\nssl.key.password=SECRET", "ssl.key.password"),
         ("ssl.keystore.key=SECRET", "together"),
         ("ssl.truststore.certificates=SECRET", "neither PEM"),
@@ -154,8 +134,7 @@ fn faults_stop_the_start() {
 #[test]
 fn changed_files_are_read_again() {
     let pki = Pki::new();
-    pki.issue("renewed", None, &[HOST]);
-    pki.sign("renewed", 200);
+    pki.issue_for(200, "renewed", Some("ca"), &[HOST]);
     pki.run("mkdir a b; cp server.pem a/tls; cat renewed.key renewed.crt > b/tls; ln -s a data; ln -s data/tls tls");
     let server =
         pki.server(&["ssl.keystore.location=@/tls", "fencepost.metrics.listener=127.0.0.1:0"]).unwrap();
@@ -209,7 +188,7 @@ fn a_changed_truststore_holds_for_returning_clients() {
 #[test]
 fn a_request_replaces_the_keystore() {
     let pki = Pki::new();
-    pki.issue("server-wider", Some("ca"), &["subjectAltName=DNS:localhost,DNS:more"]);
+    pki.issue("server-wider", Some("ca"), &[Extension::Hosts(&["localhost", "more"])]);
     pki.issue("renamed", Some("ca"), &[HOST]);
     let server = pki.server(&[KEYSTORE, "log.dirs=@/data"]).unwrap();
     let set = |file| set_config(&mut server.client(), LOCATION, &pki.fill(file));
