@@ -18,6 +18,7 @@ import socket
 import struct
 import subprocess
 import sys
+import tempfile
 
 import yaml
 
@@ -64,8 +65,8 @@ class Root:
         return process.returncode == 0
 
 
-def spawn(command, environment=None):
-    return subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+def spawn(command, environment=None, cwd=None):
+    return subprocess.Popen(command, env=environment, cwd=cwd, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
 @contextlib.contextmanager
@@ -133,7 +134,7 @@ def deb(scratch, package):
     parsed = configparser.ConfigParser(strict=False, interpolation=None)
     parsed.read(unit)
     run_unit(tree, scratch / 'host', parsed['Service'])
-    print(f'OK {package.name}: {package.stat().st_size / 1e6:.1f} MB; its unit commits and notifies {rating}')
+    print(f'OK {package.name}: {package.stat().st_size / 1e6:.1f} MB; its unit commits in a root of its own, and notifies {rating}')
 
 
 def run_unit(tree, path, service):
@@ -151,9 +152,13 @@ def run_unit(tree, path, service):
             missing -= set(manager.recv(4096).decode().splitlines())
 
 
-def installed(scratch, executable):
-    with serving(spawn([executable, 'serve', '--data', scratch / 'data'])):
-        print('OK cargo install: the executable commits')
+def installed(_scratch, executable):
+    """The executable runs from an empty directory, with the checkout hidden and no variables."""
+    with tempfile.TemporaryDirectory() as outside:
+        copy = shutil.copy(executable, outside)
+        hidden = ['unshare', '--mount', 'sh', '-ec', 'mount -t tmpfs none "$0"; exec env -i "$@"', REPOSITORY]
+        with serving(spawn([*hidden, copy, 'serve', '--data', 'data'], cwd=outside)):
+            print('OK cargo install --git: the executable commits outside the checkout')
 
 
 def bring_loopback_up():

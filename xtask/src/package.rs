@@ -17,7 +17,7 @@ const CHECKS_MAX: Duration = Duration::from_secs(600);
 /// What to package.
 #[derive(Args)]
 pub struct Package {
-    /// The packages; all by default. `install` compiles the source again with `cargo install`.
+    /// The packages; all by default. `install` compiles the last commit again with `cargo install --git`.
     #[arg(value_parser = ["image", "deb", "install"], default_values = ["image", "deb", "install"])]
     names: Vec<String>,
     /// Package this static executable instead of building one.
@@ -68,11 +68,15 @@ fn deb(scratch: &Path, output: &Path) -> Result<()> {
     check("deb", &[scratch, Path::new(&built)])
 }
 
+/// Installs from a clone that is gone before the check, so the executable can depend on nothing that is not committed, and on no
+/// file beside it.
 fn install(scratch: &Path) -> Result<()> {
+    let clone = scratch.join("clone");
+    tools::run(tools::command("git").args(["clone", "--quiet", "."]).arg(&clone))?;
     let mut command = workspace::cargo();
-    tools::run(
-        command.args(["install", "--quiet", "--locked", "--path", "crates/fencepost", "--root"]).arg(scratch),
-    )?;
+    command.args(["install", "--quiet", "--locked", "--git", &format!("file://{}", clone.display())]);
+    tools::run(command.args(["fencepost", "--root"]).arg(scratch))?;
+    fs::remove_dir_all(clone)?;
     check("installed", &[scratch, &scratch.join("bin/fencepost")])
 }
 
