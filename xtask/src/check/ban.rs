@@ -90,6 +90,13 @@ pub fn violations(files: &[SourceFile]) -> Vec<String> {
     let mut found = Vec::new();
     for file in files.iter().filter(|f| f.path.ends_with(".rs")) {
         let (Some(ring), Some(text)) = (ring(&file.path), &file.text) else { continue };
+        no_std(file, text, ring, &mut found);
+        // Parsing takes most of the time, and few files have a banned word even in their comments.
+        let has_word = rules.iter().any(|(pattern, ban)| ring <= ban.outermost && pattern.is_match(text));
+        let may_keep_bytes = is_state(&file.path) && text.contains("Bytes");
+        if !has_word && !may_keep_bytes {
+            continue;
+        }
         let code = match Code::parse(text) {
             Ok(code) => code,
             Err(error) => {
@@ -113,7 +120,6 @@ pub fn violations(files: &[SourceFile]) -> Vec<String> {
                 }
             }
         }
-        no_std(file, text, ring, &mut found);
         kept(file, text, &code, &mut found);
     }
     found
@@ -135,10 +141,13 @@ fn no_std(file: &SourceFile, text: &str, ring: Ring, found: &mut Vec<String>) {
 /// Crates whose types live as long as the broker, in their folders.
 const STATE_CRATES: [&str; 6] = ["config", "coordinator", "group", "metadata", "partition", "transaction"];
 
+fn is_state(path: &str) -> bool {
+    STATE_CRATES.iter().any(|name| path.starts_with(&format!("crates/{name}/src/")))
+}
+
 /// Long-lived state must not have a `Bytes` field, which would keep the whole frame or file buffer in memory.
 fn kept(file: &SourceFile, text: &str, code: &Code, found: &mut Vec<String>) {
-    let is_state = STATE_CRATES.iter().any(|name| file.path.starts_with(&format!("crates/{name}/src/")));
-    if !is_state || is_test_path(&file.path) {
+    if !is_state(&file.path) || is_test_path(&file.path) {
         return;
     }
     for range in &code.field_types {

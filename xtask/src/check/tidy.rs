@@ -1,6 +1,7 @@
 //! House rules on text: sizes, unfinished work, machine-specific paths, crate pages, names of files in the documents.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use regex::Regex;
 
@@ -56,9 +57,11 @@ fn is_code(path: &str) -> bool {
 
 /// A path that only one machine has. One that is Kafka's own default carries `// allow(path): reason`.
 fn machine_paths(path: &str, text: &str, found: &mut Vec<String>) {
-    let pattern = Regex::new(r"(^|[^A-Za-z0-9_.*])/(work|root|farm|home|tmp)/").expect("a pattern of ours");
+    static PATTERN: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"(^|[^A-Za-z0-9_.*])/(work|root|farm|home|tmp)/").expect("a pattern of ours")
+    });
     for (number, line) in text.lines().enumerate() {
-        if pattern.is_match(line) && !allowed(text, number + 1, "path") {
+        if PATTERN.is_match(line) && !allowed(text, number + 1, "path") {
             found.push(format!("{path}:{}: a machine-specific path", number + 1));
         }
     }
@@ -66,7 +69,7 @@ fn machine_paths(path: &str, text: &str, found: &mut Vec<String>) {
 
 /// Marks of work that is not done, and tests that are switched off.
 fn unfinished(path: &str, text: &str, found: &mut Vec<String>) {
-    let words = concat!(
+    const WORDS: &str = concat!(
         r"\b(TO",
         "DO|FIX",
         "ME|XX",
@@ -76,9 +79,9 @@ fn unfinished(path: &str, text: &str, found: &mut Vec<String>) {
         r"g)!\(|#\[ign",
         "ore"
     );
-    let pattern = super::ascii_words(words);
+    static PATTERN: LazyLock<Regex> = LazyLock::new(|| super::ascii_words(WORDS));
     for (number, line) in text.lines().enumerate() {
-        if let Some(hit) = pattern.find(line) {
+        if let Some(hit) = PATTERN.find(line) {
             found.push(format!("{path}:{}: `{}`: finish it, or file an issue", number + 1, hit.as_str()));
         }
     }
