@@ -10,7 +10,7 @@ use super::{
 use crate::broker::{Broker, Setup};
 
 /// The parts that run when none is named.
-pub const QUICK: [&str; 10] = [
+pub const QUICK: [&str; 11] = [
     "python",
     "java",
     "tools",
@@ -19,6 +19,7 @@ pub const QUICK: [&str; 10] = [
     "quick-secure",
     "monitoring",
     "docs",
+    "examples",
     "cluster",
     "exactly-once",
 ];
@@ -89,6 +90,11 @@ pub const PARTS: &[Part] = &[
         name: "docs",
         about: "The shell blocks of the README, the runbook and the other tested pages",
         run: |setup, options| super::docs(&setup, options),
+    },
+    Part {
+        name: "examples",
+        about: "The applications in examples through kills, and the Kubernetes manifest",
+        run: |setup, options| pytest::run(&setup, options, "examples", "quick"),
     },
     Part {
         name: "cluster",

@@ -1,0 +1,101 @@
+// Shout copies the topic "words" to "shouts" in upper case, exactly once.
+package main
+
+import (
+	"bytes"
+	"context"
+	"log"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+const (
+	batchMax = 500
+	pause    = 500 * time.Millisecond
+)
+
+func transform(value []byte) []byte {
+	if value == nil {
+		return nil
+	}
+	return bytes.ToUpper(value)
+}
+
+func main() {
+	if len(os.Args) != 3 {
+		log.Fatal("usage: shout BROKERS INSTANCE")
+	}
+	if err := run(os.Args[1], os.Args[2]); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(brokers, instance string) error {
+	running, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+
+	session, err := kgo.NewGroupTransactSession(
+		kgo.SeedBrokers(strings.Split(brokers, ",")...),
+		kgo.TransactionalID("shout-"+instance),
+		kgo.ConsumerGroup("shout"),
+		kgo.ConsumeTopics("words"),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.SessionTimeout(10*time.Second),
+		kgo.DefaultProduceTopic("shouts"),
+	)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+	// Fences an earlier process with this name, and ends its transaction. Its pending offsets would hold up the first poll.
+	if _, _, err := session.Client().ProducerID(running); err != nil {
+		return err
+	}
+
+	for {
+		batch := session.PollRecords(running, batchMax)
+		if running.Err() != nil {
+			return nil
+		}
+		// The client retries fetches and rejoins the group by itself.
+		batch.EachError(func(topic string, partition int32, err error) {
+			log.Printf("fetching %s-%d: %v", topic, partition, err)
+		})
+		if batch.NumRecords() == 0 {
+			continue
+		}
+		if err := process(session, batch); err != nil {
+			return err
+		}
+	}
+}
+
+// process runs one transaction. The client has retried what can be retried, so a returned error is fatal.
+func process(session *kgo.GroupTransactSession, batch kgo.Fetches) error {
+	if err := session.Begin(); err != nil {
+		return err
+	}
+	var results []*kgo.Record
+	batch.EachRecord(func(record *kgo.Record) {
+		results = append(results, &kgo.Record{Key: record.Key, Value: transform(record.Value)})
+	})
+	// A signal must not cancel these calls, because that would leave the outcome unknown.
+	ctx := context.Background()
+	outcome := kgo.TryCommit
+	if err := session.ProduceSync(ctx, results...).FirstErr(); err != nil {
+		log.Printf("producing: %v", err)
+		outcome = kgo.TryAbort
+	}
+	// End adds the consumed offsets to the transaction. It aborts after a rebalance, and any abort moves the consumer back.
+	committed, err := session.End(ctx, outcome)
+	if err == nil && !committed {
+		log.Print("aborting: the batch will be read again")
+		time.Sleep(pause)
+	}
+	return err
+}

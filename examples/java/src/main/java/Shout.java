@@ -1,0 +1,112 @@
+import java.time.Duration;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.concurrent.CountDownLatch;
+import org.apache.kafka.clients.consumer.Consumer;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.clients.consumer.ConsumerRecords;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.Producer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.ApplicationRecoverableException;
+import org.apache.kafka.common.errors.InvalidConfigurationException;
+import org.apache.kafka.common.errors.TimeoutException;
+import org.apache.kafka.common.serialization.StringDeserializer;
+import org.apache.kafka.common.serialization.StringSerializer;
+
+/** Copies the topic "words" to "shouts" in upper case, exactly once. */
+public final class Shout {
+    private static final Duration POLL = Duration.ofMillis(100);
+    private static final Duration PAUSE = Duration.ofMillis(500);
+    private static volatile boolean stopping;
+
+    private static String transform(String value) {
+        return value == null ? null : value.toUpperCase(Locale.ROOT);
+    }
+
+    public static void main(String[] arguments) throws InterruptedException {
+        if (arguments.length != 2) {
+            System.err.println("usage: Shout BROKERS INSTANCE");
+            System.exit(1);
+        }
+        Map<String, Object> producing = Map.of(
+            "bootstrap.servers", arguments[0],
+            "transactional.id", "shout-" + arguments[1]);
+        Map<String, Object> consuming = Map.of(
+            "bootstrap.servers", arguments[0],
+            "group.id", "shout",
+            "isolation.level", "read_committed",
+            "enable.auto.commit", false,
+            "auto.offset.reset", "earliest",
+            "session.timeout.ms", 10_000);
+
+        CountDownLatch closed = new CountDownLatch(1);
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> stop(closed)));
+        try (var producer = new KafkaProducer<>(producing, new StringSerializer(), new StringSerializer());
+             var consumer = new KafkaConsumer<>(consuming, new StringDeserializer(), new StringDeserializer())) {
+            // Fences an earlier process with this name, and ends its transaction.
+            retry(producer::initTransactions);
+            consumer.subscribe(List.of("words"));
+            while (!stopping) {
+                ConsumerRecords<String, String> batch = consumer.poll(POLL);
+                if (!batch.isEmpty()) {
+                    process(batch, consumer, producer);
+                }
+            }
+        } finally {
+            closed.countDown();
+        }
+    }
+
+    /** Runs one transaction. An exception that leaves this method is fatal. */
+    private static void process(ConsumerRecords<String, String> batch, Consumer<String, String> consumer, Producer<String, String> producer)
+            throws InterruptedException {
+        producer.beginTransaction();
+        try {
+            for (ConsumerRecord<String, String> record : batch) {
+                // If a send fails, the commit throws.
+                producer.send(new ProducerRecord<>("shouts", record.key(), transform(record.value())));
+            }
+            // The group's metadata lets the broker refuse offsets of partitions that this consumer has lost.
+            retry(() -> producer.sendOffsetsToTransaction(batch.nextOffsets(), consumer.groupMetadata()));
+            retry(producer::commitTransaction);
+        } catch (ApplicationRecoverableException | InvalidConfigurationException fatal) {
+            // The producer is fenced, or lacks a right. It cannot even abort.
+            throw fatal;
+        } catch (KafkaException abortable) {
+            System.err.println("aborting: " + abortable);
+            retry(producer::abortTransaction);
+            // An abort does not move the consumer back.
+            for (TopicPartition partition : batch.partitions()) {
+                consumer.seek(partition, batch.records(partition).get(0).offset());
+            }
+            Thread.sleep(PAUSE.toMillis());
+        }
+    }
+
+    /** After a timeout the outcome is unknown, and only the same call may follow. */
+    private static void retry(Runnable call) {
+        while (true) {
+            try {
+                call.run();
+                return;
+            } catch (TimeoutException timeout) {
+                System.err.println("retrying: " + timeout);
+            }
+        }
+    }
+
+    /** Lets the current transaction end, and the consumer leave its group. */
+    private static void stop(CountDownLatch closed) {
+        stopping = true;
+        try {
+            closed.await();
+        } catch (InterruptedException interrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+}
