@@ -7,12 +7,13 @@ mod citations;
 mod dependencies;
 mod key_tests;
 mod keys;
-mod linters;
+pub mod linters;
 pub mod rights;
 mod rust_text;
 mod tidy;
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
@@ -47,8 +48,20 @@ const STEPS: &[Step] = &[
     ("pages", reference_pages),
 ];
 
+/// This step and those after it hold cargo's lock on the build directory.
+const FIRST_THAT_COMPILES: &str = "clippy";
+
 /// Runs the named steps, or all of them. A failure does not stop the others.
 pub fn run(names: &[String]) -> Result<Summary> {
+    run_steps(names, || ())
+}
+
+/// Runs all steps. Those that compile start when `wait` has returned.
+pub fn run_after(wait: impl Fn()) -> Result<Summary> {
+    run_steps(&[], wait)
+}
+
+fn run_steps(names: &[String], before_compiling: impl Fn()) -> Result<Summary> {
     let known: Vec<&str> = STEPS.iter().map(|(name, _)| *name).collect();
     for name in names {
         ensure!(known.contains(&name.as_str()), "no step named {name}; there are {}", known.join(", "));
@@ -56,6 +69,9 @@ pub fn run(names: &[String]) -> Result<Summary> {
     let (mut passed, mut failed, mut unchecked) = (0, 0, String::new());
     let mut failures = String::new();
     for (name, step) in STEPS.iter().filter(|(name, _)| names.is_empty() || names.iter().any(|n| n == name)) {
+        if *name == FIRST_THAT_COMPILES {
+            before_compiling();
+        }
         let Err(error) = step() else {
             passed += 1;
             continue;
@@ -155,7 +171,13 @@ fn clippy() -> Result<()> {
 }
 
 fn documentation() -> Result<()> {
-    let strict = [("RUSTDOCFLAGS", "-D warnings")];
+    let mut environment = vec![("RUSTDOCFLAGS", "-D warnings")];
+    // Rustdoc needs every crate checked first. With the variables that `cargo clippy` sets, the results of that step are still fresh.
+    let driver = Path::new(env!("CARGO")).with_file_name("clippy-driver");
+    if let Some(driver) = driver.to_str().filter(|_| driver.exists()) {
+        environment.push(("RUSTC_WORKSPACE_WRAPPER", driver));
+        environment.push(("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__"));
+    }
     cargo(
         &[
             "doc",
@@ -166,7 +188,7 @@ fn documentation() -> Result<()> {
             "--keep-going",
             "--document-private-items",
         ],
-        &strict,
+        &environment,
     )
 }
 

@@ -1,44 +1,61 @@
 //! `cargo xtask ci`: everything a change must pass. The last line gives the totals.
 //!
-//! Conformance and interop spend most of their time waiting, so the work that only needs the processor runs beside them at the
-//! lowest priority. The tests run last, beside nothing but that work, because some of them measure time.
+//! Conformance, interop and the tests of the edge watch the clock and spend much of their time waiting. The work that only needs the
+//! processor runs beside them at a low priority. The tests of the edge run last, beside nothing but that work.
 
+use std::sync::OnceLock;
 use std::thread;
 use std::time::Instant;
 
 use anyhow::Result;
 
+use crate::broker::Program;
+use crate::conformance::Conformance;
 use crate::summary::Summary;
-use crate::{bench, check, conformance, interop, sim, test, workspace};
+use crate::test::{self, Suite};
+use crate::{bench, check, conformance, dist, interop, python, sim, workspace};
 
+const LOW_PRIORITY: i32 = 10;
 const LOWEST_PRIORITY: i32 = 19;
 
 /// Runs every part, even after a failure. Conformance failures that are listed as known do not count.
 pub fn run() -> Summary {
     let began = Instant::now();
     workspace::build_quickly();
-    let background = thread::spawn(|| {
-        // On Linux this affects only the calling thread and the processes that it starts.
-        if let Err(error) = rustix::process::nice(LOWEST_PRIORITY) {
-            println!("ci: could not lower the priority of the builds: {error}");
-        }
-        let check = part("check", || check::run(&[]));
-        test::build();
-        [check, part("sim", || sim::run(&sim::Sim::default()))]
+    let suite = OnceLock::new();
+    let summaries = thread::scope(|scope| {
+        let checks = scope.spawn(|| {
+            download();
+            set_priority(LOWEST_PRIORITY);
+            // Cargo runs one build at a time, and the tests have more work waiting behind them.
+            part("check", || check::run_after(|| _ = suite.wait()))
+        });
+        // Built here, at full priority. Each part that needs it reports a failure.
+        let _ = dist::build();
+        let computing = scope.spawn(|| {
+            set_priority(LOW_PRIORITY);
+            let suite = suite.get_or_init(Suite::build);
+            let core = part("test-core", || suite.run_core());
+            set_priority(LOWEST_PRIORITY);
+            [core, part("sim", || sim::run(&sim::Sim::default()))]
+        });
+        let clients = scope.spawn(|| part("interop", || interop::run(&interop::Interop::default())));
+        let mut summaries = vec![
+            part("conformance", || conformance::run(&Conformance::default())),
+            part("conformance-secure", || conformance::run(&Conformance::secure())),
+            part("counts", || bench::counts::run(None, false)),
+            clients.join().expect("a part does not panic"),
+            part("test-edge", || suite.wait().run_edge()),
+            part("test-docs", test::run_documented),
+        ];
+        summaries.extend(computing.join().expect("a part does not panic"));
+        summaries.push(checks.join().expect("a part does not panic"));
+        summaries
     });
-    let clients = thread::spawn(|| {
-        let secure = part("conformance-secure", || conformance::run(&conformance::Conformance::secure()));
-        [secure, part("interop", || interop::run(&interop::Interop::default()))]
-    });
-    let conformance = part("conformance", || conformance::run(&conformance::Conformance::default()));
-    let counts = part("counts", || bench::counts::run(None, false));
-    let [secure, interop] = clients.join().expect("a part does not panic");
-    let test = part("test", || test::run(None, None));
-    let [check, sim] = background.join().expect("a part does not panic");
 
     println!("\nci took {} s; the times below overlap", began.elapsed().as_secs());
     let (mut passed, mut failed) = (0, 0);
-    for summary in [check, test, sim, conformance, secure, interop, counts] {
+    for summary in summaries {
         println!("{}", summary.line);
         passed += summary.passed;
         failed += summary.failed;
@@ -46,7 +63,27 @@ pub fn run() -> Summary {
     Summary { line: format!("{passed} passed, {failed} failed"), passed, failed }
 }
 
-fn part(name: &str, run: fn() -> Result<Summary>) -> Summary {
+/// Fetches packages while the broker compiles. At a low priority, this would keep its locks from the other parts for minutes.
+/// The part that needs a package tries again, and reports a failure.
+fn download() {
+    let _ = python::environment(&[
+        conformance::REQUIREMENTS,
+        interop::CLIENT_REQUIREMENTS,
+        interop::MATRIX_REQUIREMENTS,
+        check::linters::REQUIREMENTS,
+    ]);
+    let _ = Program::Kafka.prepare();
+    let _ = check::linters::checkstyle();
+}
+
+/// On Linux this affects only the calling thread and the processes that it starts.
+fn set_priority(niceness: i32) {
+    if let Err(error) = rustix::process::setpriority_process(None, niceness) {
+        println!("ci: could not lower the priority of the builds: {error}");
+    }
+}
+
+fn part(name: &str, run: impl FnOnce() -> Result<Summary>) -> Summary {
     println!("ci: {name}");
     let began = Instant::now();
     let summary =

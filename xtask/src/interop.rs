@@ -38,6 +38,7 @@ pub use java::command as java_command;
 use parts::{PARTS, QUICK};
 
 pub const CLIENT_REQUIREMENTS: &str = "testing/interop/python/requirements.txt";
+pub const MATRIX_REQUIREMENTS: &str = "testing/interop/matrix/python/requirements.txt";
 /// Time limit for one part of the quick run.
 const PART_MAX: Duration = Duration::from_secs(240);
 /// Time limit for one round of restarts.
@@ -53,7 +54,7 @@ const ROUNDS: u32 = 10;
 /// Default number of flipped bits in each kind of file.
 const FLIPS: u32 = 200;
 /// The quick parts that cannot run against Kafka.
-const ONLY_OURS: [&str; 1] = ["docs"];
+const ONLY_OURS: [&str; 2] = ["docs", "examples"];
 
 /// What to run.
 #[derive(Args, Debug, Default)]

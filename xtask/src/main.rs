@@ -19,6 +19,7 @@ mod interop;
 mod mutate;
 mod nightly;
 mod package;
+mod prerequisites;
 mod process;
 mod python;
 mod register;
@@ -71,6 +72,8 @@ enum Task {
         #[arg(long)]
         check: bool,
     },
+    /// Installs what the checks and the outside tests need besides Rust, or names what is missing. `ci` and `nightly` begin with this.
+    Setup,
     /// Everything a change must pass: check, test, sim, conformance and the quick interop parts.
     Ci,
     /// The long runs that `ci` leaves out; writes target/reports/nightly.md.
@@ -88,7 +91,14 @@ enum Task {
 }
 
 fn main() -> Result<ExitCode> {
-    let summary = match Task::parse() {
+    let task = Task::parse();
+    prerequisites::activate()?;
+    if matches!(task, Task::Ci | Task::Nightly(_)) {
+        prerequisites::install()?;
+        prerequisites::activate()?;
+    }
+    let summary = match task {
+        Task::Setup => prerequisites::install()?,
         Task::Check { steps } => check::run(&steps)?,
         Task::Test { filter, cases } => test::run(filter.as_deref(), cases)?,
         Task::Sim(options) => sim::run(&options)?,

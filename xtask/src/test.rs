@@ -1,34 +1,28 @@
 //! `cargo xtask test`: the tests of the default members.
 
+mod suite;
+
 use std::io::{BufRead, BufReader};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use anyhow::Result;
 
 use crate::summary::Summary;
 use crate::workspace;
 
-/// Ends a test binary after 15 minutes, so that a test that hangs fails the run and the other binaries still report.
-const TIME_LIMIT: &str =
-    r#"target.'cfg(unix)'.runner=["timeout", "--foreground", "--verbose", "--signal=KILL", "15m"]"#;
-
-/// Compiles the tests without running them. Errors are left for [`run`] to report.
-pub fn build() {
-    let _ = workspace::cargo().args(["test", "--quiet", "--locked", "--no-run"]).output();
-}
+pub use suite::{Suite, run_documented};
 
 /// Runs and counts the tests whose name contains the filter. A failing test binary does not stop the others.
 ///
-/// `cases` replaces the number of cases of every property test. In `cargo xtask ci` the cases are always the same, so that its
-/// result depends on the change alone; every other run draws new ones.
+/// `cases` replaces the number of cases of every property test. Each run draws new ones.
 pub fn run(filter: Option<&str>, cases: Option<u32>) -> Result<Summary> {
     let mut command = workspace::cargo();
-    if workspace::is_quick() {
-        command.args(["--config", TIME_LIMIT]);
-    }
     command.args(["test", "--quiet", "--locked", "--no-fail-fast"]).args(filter);
-    command.envs(cases.map(|cases| ("PROPTEST_CASES", cases.to_string())));
-    command.envs(workspace::is_quick().then_some(("PROPTEST_RNG_SEED", "1")));
+    count(command.envs(cases.map(|cases| ("PROPTEST_CASES", cases.to_string()))))
+}
+
+/// Runs a command that prints the results of tests, and shows what is not routine.
+fn count(command: &mut Command) -> Result<Summary> {
     let mut child = command.stdout(Stdio::piped()).spawn()?;
     let stdout = child.stdout.take().expect("stdout is piped");
     let (mut passed, mut failed) = (0, 0);

@@ -8,36 +8,45 @@ use anyhow::{Context, Result, ensure};
 
 use crate::workspace;
 
+/// The file that a complete installation has.
+const MARK: &str = "installed";
+
 /// The directory of a tool. Calls `install` with that directory unless an earlier installation completed.
 pub fn installed(name: &str, version: &str, install: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     let _installing = workspace::lock(name)?;
-    let directory = workspace::target_dir().join(format!("xtask/tools/{name}-{version}"));
-    let mark = directory.join("installed");
-    if !mark.exists() {
+    let directory = directory(name, version);
+    if !is_installed(name, version) {
         println!("installing {name} {version}");
         if directory.exists() {
             fs::remove_dir_all(&directory)?;
         }
         install(&directory).with_context(|| format!("installing {name} {version}"))?;
-        fs::write(mark, "")?;
+        fs::write(directory.join(MARK), "")?;
     }
     Ok(directory)
+}
+
+/// Where [`installed`] puts a tool.
+pub fn directory(name: &str, version: &str) -> PathBuf {
+    workspace::target_dir().join(format!("xtask/tools/{name}-{version}"))
+}
+
+/// Installs packages of conda-forge into a new directory.
+pub fn conda(directory: &Path, packages: &[&str]) -> Result<()> {
+    let mut conda = Command::new("micromamba");
+    conda.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix"]);
+    run(conda.arg(directory).args(packages)).map(drop)
+}
+
+/// Whether [`installed`] has completed for a tool.
+pub fn is_installed(name: &str, version: &str) -> bool {
+    directory(name, version).join(MARK).exists()
 }
 
 /// A command for a tool written in Rust: conda-forge's build if micromamba can get it, otherwise compiled from crates.io.
 pub fn rust(name: &str, version: &str) -> Result<Command> {
     let directory = installed(name, version, |directory| {
-        let mut conda = Command::new("micromamba");
-        conda.args([
-            "create",
-            "--yes",
-            "--quiet",
-            "--override-channels",
-            "--channel",
-            "conda-forge",
-            "--prefix",
-        ]);
-        if run(conda.arg(directory).arg(format!("{name}=={version}"))).is_ok() {
+        if conda(directory, &[&format!("{name}=={version}")]).is_ok() {
             return Ok(());
         }
         println!("no prebuilt {name} through micromamba; compiling it, which takes a few minutes once");

@@ -69,7 +69,7 @@ pub fn cargo() -> Command {
         }
     }
     if is_quick() {
-        command.env("CARGO_PROFILE_DEV_DEBUG", "false");
+        command.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
         command.env("RUSTC_WORKSPACE_WRAPPER", root().join("xtask/optimize-libraries.sh"));
     }
     command

@@ -1,18 +1,24 @@
-//! Linters for the Python, Go, Java and JavaScript code in `testing`. Their settings are in `testing/lint` and `testing/ruff.toml`.
+//! Linters for the Python, Go, Java and JavaScript code in `testing` and `examples`. Their settings are in `testing/lint` and `testing/ruff.toml`.
+
+use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 
 use crate::tools::{command, installed, npm, run};
 use crate::{interop, python, workspace};
 
+pub const REQUIREMENTS: &str = "testing/lint/requirements.txt";
+const GO_MODULES: [&str; 2] = ["testing/interop/matrix/go", "examples/go"];
 const CHECKSTYLE: &str = "10.26.1";
 const OXLINT: &str = "1.99.0";
 
 /// Runs ruff on all Python, and mypy on the files that `testing/mypy.ini` lists.
 pub fn python() -> Result<()> {
     // mypy needs the packages that the typed code imports.
-    let python = python::environment(&["testing/lint/requirements.txt", interop::CLIENT_REQUIREMENTS])?;
-    run(command(&python).args(["-m", "ruff", "check", "--no-cache", "--output-format=concise", "testing"]))?;
+    let python = python::environment(&[REQUIREMENTS, interop::CLIENT_REQUIREMENTS])?;
+    let ruff = ["-m", "ruff", "check", "--no-cache", "--output-format=concise"];
+    run(command(&python).args(ruff).arg("testing"))?;
+    run(command(&python).args(ruff).args(["--config", "testing/ruff.toml", "examples"]))?;
     let mut mypy = command(&python);
     mypy.args(["-m", "mypy", "--config-file", "testing/mypy.ini", "--cache-dir"]);
     run(mypy.arg(workspace::target_dir().join("xtask/mypy"))).map(drop)
@@ -22,23 +28,31 @@ pub fn python() -> Result<()> {
 pub fn go() -> Result<()> {
     let unformatted = run(command("gofmt").arg("-l").args(sources(".go")?))?;
     ensure!(unformatted.is_empty(), "run `gofmt -w` on:\n{unformatted}");
-    run(command("go").args(["-C", "testing/interop/matrix/go", "vet", "-mod=readonly", "./..."])).map(drop)
+    for module in GO_MODULES {
+        run(command("go").args(["-C", module, "vet", "-mod=readonly", "./..."]))?;
+    }
+    Ok(())
 }
 
 /// Runs Checkstyle. It needs no class path, so it also covers the programs that only the nightly run compiles.
 pub fn java() -> Result<()> {
-    let jars = installed("checkstyle", CHECKSTYLE, |directory| {
-        let _downloading = workspace::lock("maven")?;
-        let mut maven = command("mvn");
-        maven.args(["-q", "-B", "-f", "testing/lint/pom.xml", "dependency:copy-dependencies"]);
-        maven.arg(format!("-Dcheckstyle.version={CHECKSTYLE}"));
-        run(maven.arg(format!("-DoutputDirectory={}", directory.display()))).map(drop)
-    })?;
+    let jars = checkstyle()?;
     let mut java = command("java");
     java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"]).arg(jars.join("*"));
     java.arg(format!("-Dcache={}", jars.join("cache").display()));
     java.args(["com.puppycrawl.tools.checkstyle.Main", "-c", "testing/lint/checkstyle.xml"]);
     run(java.args(sources(".java")?)).map(drop)
+}
+
+/// The directory with Checkstyle's jars.
+pub fn checkstyle() -> Result<PathBuf> {
+    installed("checkstyle", CHECKSTYLE, |directory| {
+        let _downloading = workspace::lock("maven")?;
+        let mut maven = command("mvn");
+        maven.args(["-q", "-B", "-f", "testing/lint/pom.xml", "dependency:copy-dependencies"]);
+        maven.arg(format!("-Dcheckstyle.version={CHECKSTYLE}"));
+        run(maven.arg(format!("-DoutputDirectory={}", directory.display()))).map(drop)
+    })
 }
 
 /// Runs oxlint.

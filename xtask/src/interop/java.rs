@@ -21,7 +21,7 @@ pub fn command(program: &str) -> Result<Command> {
 pub fn main(project: &str, class: &str, program: &str) -> Result<Command> {
     let mut command = Command::new("java");
     command.args(["-cp", &classpath(project, NEWEST)?]);
-    if project == "streams" || program == "testkit-starts" {
+    if project == "streams" || program == "testkit-starts" || workspace::is_quick() {
         // Short-lived JVMs share the machine with the broker.
         command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"]);
     }

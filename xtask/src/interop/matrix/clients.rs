@@ -36,7 +36,7 @@ pub enum Adapter {
 impl Adapter {
     /// The command that runs the scenarios of these capabilities through this adapter.
     pub fn driver(&self, bootstrap: &str, capabilities: &[&str]) -> Result<Command> {
-        let interpreter = python::environment(&["testing/interop/matrix/python/requirements.txt"])?;
+        let interpreter = python::environment(&[crate::interop::MATRIX_REQUIREMENTS])?;
         let mut command = python_program(&interpreter, "testing/interop/matrix/python/main.py");
         command.args([bootstrap, &capabilities.join(",")]);
         self.append_to(&mut command);
