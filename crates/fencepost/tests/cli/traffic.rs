@@ -186,7 +186,8 @@ fn a_prebuilt_load_notices_records_that_it_did_not_write() {
     let load = load.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     broker.ok("consume t -c 1 --timeout 1m");
     broker.ok("produce t foreign");
-    assert!(Command::new("kill").arg(load.id().to_string()).status().unwrap().success());
+    let kill = format!("kill {}", load.id());
+    assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
     let output = load.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(1) && said.contains("t-0 ends at offset"), "{said}");
