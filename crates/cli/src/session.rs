@@ -143,7 +143,7 @@ impl Session {
 
     /// Writes help to stdout, through the pager if it is longer than the terminal.
     pub(crate) fn page(&self, text: &str) -> Result<(), Failure> {
-        if terminal::page(text) { Ok(()) } else { self.write(text.as_bytes()) }
+        if terminal::page(text, wrap::width) { Ok(()) } else { self.write(text.as_bytes()) }
     }
 
     /// If stdout is a terminal, what folds a line of a table that a command lays out itself to the terminal's width.

@@ -6,8 +6,6 @@ use std::process::{Command, Stdio};
 use console::Term;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::output::wrap;
-
 /// The width of stdout, if it is a terminal that tells it.
 pub(crate) fn width() -> Option<usize> {
     Term::stdout().size_checked().map(|(_, columns)| columns.into())
@@ -19,9 +17,9 @@ pub(crate) fn stderr_width() -> Option<usize> {
 }
 
 /// Shows `text` in the pager if it is longer than the terminal. Returns whether that has worked.
-pub(crate) fn page(text: &str) -> bool {
+pub(crate) fn page(text: &str, line_width: fn(&str) -> usize) -> bool {
     let Some((rows, columns)) = Term::stdout().size_checked() else { return false };
-    let height: usize = text.lines().map(|line| wrap::width(line).div_ceil(columns.into()).max(1)).sum();
+    let height: usize = text.lines().map(|line| line_width(line).div_ceil(columns.into()).max(1)).sum();
     let is_capable = std::env::var_os("TERM").is_some_and(|terminal| terminal != "dumb");
     height >= rows.into() && is_capable && run_pager(text).is_some()
 }
