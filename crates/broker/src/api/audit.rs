@@ -1,5 +1,5 @@
 //! The audit trail: one log event for each login, each denied right, and each change of the security settings.
-//! `docs/audit.md` lists the fields.
+//! `docs/security.md` lists the fields.
 
 use core::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::collections::BTreeMap;

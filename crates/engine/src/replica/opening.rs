@@ -26,11 +26,11 @@ const REMEDY: &str = "the partition is offline and its files are unchanged; rest
 
 /// What happens to a damaged log in a cluster.
 const REPLICATED_REMEDY: &str = "the replica is offline and its files are unchanged; it is copied again as soon as another \
-    replica leads; if none can, `fencepost repair` keeps the records before the damage; see docs/log-directories.md";
+    replica leads; if none can, `fencepost repair` keeps the records before the damage; see docs/operations.md";
 
 /// What an operator can do about a log that was not found.
 const MISSING_REMEDY: &str = "the replica is offline; restore its files and restart, or give up its records with \
-    `fencepost repair`; see docs/log-directories.md";
+    `fencepost repair`; see docs/operations.md";
 
 /// A replica to open.
 #[derive(Clone, Debug)]
