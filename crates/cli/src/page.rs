@@ -222,7 +222,7 @@ impl Page<'_> {
 mod tests {
     use super::*;
 
-    const PAGE: &str = "# Title\n\n<!-- hidden\ntoo -->\n\n**Fix:** set `a b`, and see\n[the guide](security.md#tls) or [this](x.md).\n\n\
+    const PAGE: &str = "# Title\n\n<!-- hidden\ntoo -->\n\n**Fix:** set `a b`, and see\n[the guide](security.md#tls) or [this](events.md).\n\n\
         1. One item that is too long for a line.\n   - inner\n2. Two\n\n```sh\nls  *.md | wc\n```\n\n\
         | Key | Meaning |\n|---|---|\n| `k` | One \\| two, in more words than fit. |\n";
 
