@@ -365,7 +365,9 @@ impl CachedFile {
     }
 
     fn sync_held(&self, file: &File) -> io::Result<()> {
-        if let Some(failure) = self.failure().clone() {
+        // Held throughout: of two syncs of one handle at once, only one would learn of an error.
+        let mut failed = self.failure();
+        if let Some(failure) = failed.clone() {
             return Err(io::Error::new(failure.kind, failure.text));
         }
         self.is_dirty.store(false, Ordering::SeqCst);
@@ -373,7 +375,7 @@ impl CachedFile {
             Ok(()) => self.is_synced.store(true, Ordering::SeqCst),
             Err(error) => {
                 self.is_dirty.store(true, Ordering::SeqCst);
-                *self.failure() = Some(Failure { kind: error.kind(), text: error.to_string() });
+                *failed = Some(Failure { kind: error.kind(), text: error.to_string() });
                 return Err(error);
             }
         }

@@ -3,6 +3,9 @@
 use fencepost_types::limits::TOPIC_NAME_CHARS_MAX;
 use fencepost_types::{Offset, TopicPartition};
 
+pub(crate) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
+pub(crate) const METADATA_FILE: &str = "partition.metadata";
+
 /// The largest valid offset, chosen so that offset arithmetic cannot overflow. A file name or batch with a larger one
 /// is invalid.
 pub(crate) const OFFSET_MAX: i64 = i64::MAX / 2;

@@ -24,6 +24,7 @@ use crate::disk::{Disk, DiskError, DiskErrorKind, DiskFile, DiskResult, remove_i
 use format::{JOURNAL_FILE, SECTOR_BYTES, sectors_for};
 
 pub(crate) use format::{SegmentName, Write};
+pub(crate) use replay::Checkpointed;
 pub use replay::JournalReplay;
 
 /// The most that one log adds to a group. Beyond it, a sync of its own segment costs less than writing everything twice.

@@ -8,8 +8,9 @@ use fencepost_types::{LeaderEpoch, Offset, TopicPartition, Uuid};
 use super::format::{self, Entry, JOURNAL_FILE, Label, SECTOR_BYTES, Slot};
 use crate::disk::{Disk, DiskErrorKind, DiskFile, DiskResult, join, read_whole};
 use crate::error::StorageError;
-use crate::file_name::{FileKind, OFFSET_MAX, PartitionDirKind, offset_file};
-use crate::log::{EPOCH_FILE, METADATA_FILE};
+use crate::file_name::{
+    EPOCH_FILE, FileKind, FileStage, METADATA_FILE, OFFSET_MAX, OffsetFile, PartitionDirKind, offset_file,
+};
 use crate::text_file::{TEXT_FILE_BYTES_MAX, parse_epochs, parse_partition_metadata};
 
 /// The name of a journal that was not replayed in full. Nothing reads it again.
@@ -57,17 +58,19 @@ struct Journaled {
 type Segments = BTreeMap<(TopicPartition, Uuid, Offset), Journaled>;
 
 impl JournalReplay {
-    /// `None` if there is no journal. `was_clean` and `recovery_point` tell whether another broker has used the directory since.
+    /// `None` if there is no journal. `was_clean` and `checkpointed` help to tell whether another broker has used the directory since.
     pub(crate) fn plan(
         disk: &dyn Disk,
         was_clean: bool,
-        recovery_point: &dyn Fn(&TopicPartition) -> Offset,
+        checkpointed: &dyn Fn(&TopicPartition) -> Checkpointed,
     ) -> DiskResult<Option<Self>> {
         let Some(file) = open_if_there(disk, JOURNAL_FILE)? else { return Ok(None) };
         let mut segments = Segments::new();
         let damage = read_entries(&*file, &mut segments)?.err().filter(|_| !was_clean);
+        // Cutting only some segments could tear a transaction, so it is all or none.
+        let mut may_cut = damage.is_none();
         let mut replay = Self { damage, ..Self::default() };
-        for ((partition, topic_id, base), mut journaled) in segments {
+        for ((partition, topic_id, base), journaled) in segments {
             let directory = partition.to_string();
             let path = join(&directory, &offset_file(base, FileKind::Log));
             // Retention has removed the segment, or the topic was deleted.
@@ -77,27 +80,33 @@ impl JournalReplay {
             if found_id.is_some_and(|found| found != topic_id) {
                 continue;
             }
+            let traces = Traces::find(disk, &directory, base, &journaled, checkpointed(&partition))?;
             let objection = if found_id.is_none() {
                 Some("its topic id is unreadable")
-            } else if was_clean || has_later_epoch(disk, &directory, journaled.leader_epoch)? {
+            } else if was_clean || traces.is_changed {
+                may_cut = false;
                 Some("another broker has opened it since the crash")
             } else {
                 None
             };
-            journaled.is_guarded &=
-                replay.damage.is_none() && recovery_point(&partition) <= journaled.end_offset;
-            replay.add(path, file, journaled, objection)?;
+            let has_tail = replay.add(path, file, journaled, objection)?;
+            may_cut &= !(has_tail && traces.is_recovered_further);
+        }
+        if !may_cut {
+            replay.cuts.clear();
+            replay.segments.iter_mut().for_each(|segment| segment.cut_at = None);
         }
         Ok(Some(replay))
     }
 
+    /// Returns whether the segment has a tail to cut.
     fn add(
         &mut self,
         path: String,
         file: Arc<dyn DiskFile>,
         journaled: Journaled,
         mut objection: Option<&'static str>,
-    ) -> DiskResult<()> {
+    ) -> DiskResult<bool> {
         let mut length = file.bytes()?;
         let end = journaled.runs.last().map_or(0, Run::end);
         let mut writes = Vec::new();
@@ -112,13 +121,13 @@ impl JournalReplay {
         }
         if let Some(objection) = objection {
             self.skipped.extend((!writes.is_empty()).then_some((path, objection)));
-            return Ok(());
+            return Ok(false);
         }
         self.restored_bytes += writes.iter().map(|run| run.bytes.len() as u64).sum::<u64>();
         let cut_at = (journaled.is_guarded && length > end).then_some(end);
         self.cuts.extend(cut_at.map(|end| (path, length - end)));
         self.segments.push(Restoration { file, writes, cut_at });
-        Ok(())
+        Ok(cut_at.is_some())
     }
 
     /// Whether the segments are already as the replay leaves them.
@@ -281,10 +290,44 @@ fn add_group(mut entries: &[u8], segments: &mut Segments) -> Option<()> {
     Some(())
 }
 
-/// Every start of a broker begins a new leader epoch, and ours ends the life of a log's entries before it writes one down.
-fn has_later_epoch(disk: &dyn Disk, directory: &str, journaled: LeaderEpoch) -> DiskResult<bool> {
-    let epochs = read_text(disk, directory, EPOCH_FILE)?.and_then(|text| parse_epochs(&text));
-    Ok(epochs.unwrap_or_default().last().is_some_and(|(epoch, _)| *epoch > journaled))
+/// What the checkpoint files say about a log.
+pub(crate) struct Checkpointed {
+    pub(crate) recovery_point: Option<Offset>,
+    pub(crate) clean_end: Option<Offset>,
+}
+
+/// What a broker that knows no journal leaves in a log, and the journal's own process never does.
+struct Traces {
+    /// It has written down its leader epoch, or cleaned the segment. We end the life of the entries before either.
+    is_changed: bool,
+    /// Its recovery has accepted batches after the last entry, and it may have served them.
+    is_recovered_further: bool,
+}
+
+impl Traces {
+    fn find(
+        disk: &dyn Disk,
+        directory: &str,
+        base: Offset,
+        journaled: &Journaled,
+        checkpointed: Checkpointed,
+    ) -> DiskResult<Self> {
+        let files: Vec<_> =
+            disk.list(directory)?.iter().filter_map(|it| OffsetFile::parse(&it.name)).collect();
+        let newest = |kind| {
+            let live = files.iter().filter(|file| file.kind == kind && file.stage == FileStage::Live);
+            live.map(|file| file.offset).max()
+        };
+        let end = Some(journaled.end_offset);
+        let is_cleaned = newest(FileKind::Log) > Some(base) && checkpointed.clean_end >= end;
+        let epochs = read_text(disk, directory, EPOCH_FILE)?.and_then(|text| parse_epochs(&text));
+        let has_later_epoch =
+            epochs.unwrap_or_default().last().is_some_and(|(epoch, _)| *epoch > journaled.leader_epoch);
+        Ok(Self {
+            is_changed: is_cleaned || has_later_epoch,
+            is_recovered_further: newest(FileKind::Snapshot).max(checkpointed.recovery_point) > end,
+        })
+    }
 }
 
 fn read_text(disk: &dyn Disk, directory: &str, name: &str) -> DiskResult<Option<String>> {

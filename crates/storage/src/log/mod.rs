@@ -64,13 +64,11 @@ use journaling::Journaling;
 use position::KnownPositions;
 use sync::{SyncState, SyncStep};
 
+pub(crate) use crate::file_name::{EPOCH_FILE, METADATA_FILE};
 pub(crate) use cleaner_entry::CleanerEntries;
 pub(crate) use journaling::BeforeReplacement;
 pub(crate) use order::{BatchOrder, Gaps};
 pub(crate) use snapshots::read_snapshot;
-
-pub(crate) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
-pub(crate) const METADATA_FILE: &str = "partition.metadata";
 
 /// The log of one partition. See the crate documentation.
 ///
@@ -335,6 +333,8 @@ impl Log {
             return Ok(self.log_end_offset);
         }
         let disk = self.disk.clone();
+        // A snapshot beyond the journal would tell its replay that another broker has been here.
+        self.commit_journal()?;
         self.write_epochs()?;
         self.write_snapshot()?;
         let active = self.segments.last_mut().expect("there is a directory, so there is a segment");

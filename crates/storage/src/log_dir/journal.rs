@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use fencepost_types::Offset;
-
 use super::{Checkpoint, LogDir, METADATA_TOPIC};
 use crate::error::StorageError;
-use crate::journal::{Journal, JournalReplay};
+use crate::journal::{Checkpointed, Journal, JournalReplay};
 use crate::log::Log;
 
 impl LogDir {
@@ -17,9 +15,11 @@ impl LogDir {
         if self.journal().is_some() {
             return Ok(None);
         }
-        let recovery_point =
-            |partition: &_| self.offset(Checkpoint::RecoveryPoint, partition).unwrap_or(Offset(0));
-        Ok(JournalReplay::plan(&*self.disk, self.was_clean(), &recovery_point)?)
+        let checkpointed = |partition: &_| Checkpointed {
+            recovery_point: self.offset(Checkpoint::RecoveryPoint, partition),
+            clean_end: self.offset(Checkpoint::Cleaner, partition),
+        };
+        Ok(JournalReplay::plan(&*self.disk, self.was_clean(), &checkpointed)?)
     }
 
     /// Carries out a plan, even that of a damaged journal, and leaves only Kafka's files in use.

@@ -331,6 +331,32 @@ fn the_work_of_another_broker_is_left_alone() {
     }
 }
 
+/// The other broker has only recovered one log, whose last batch it may have served. No log is cut then.
+/// Covers: journal/another-broker
+#[test]
+fn nothing_is_cut_after_another_brokers_recovery() {
+    let mut node = Node::warm();
+    (0..LOGS).for_each(|log| node.append(log, b"not committed").unwrap());
+    let disk = node.killed();
+    assert_eq!(look(&disk).plan_replay().unwrap().unwrap().cuts.len(), LOGS);
+    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    Log::open(shared, name(1), Uuid::from_u128(7), LogConfig::default(), Recovery::default(), at(T)).unwrap();
+    assert!(values_after_restart(&disk).iter().all(|values| values.len() == 3));
+}
+
+/// Covers: journal/another-broker
+#[test]
+fn a_segment_that_another_broker_has_cleaned_is_left_alone() {
+    let mut node = Node::warm();
+    node.logs[0].begin_segment(at(T)).unwrap();
+    let disk = node.killed();
+    let cleaned = vec![5; 80];
+    write(&disk, SEGMENT, &cleaned);
+    write(&disk, "cleaner-offset-checkpoint", b"0\n1\nt 0 2\n");
+    assert_eq!(replay(&disk).skipped.len(), 1);
+    assert_eq!(disk.content(SEGMENT), cleaned);
+}
+
 /// Covers: journal/recreated-topic
 #[test]
 fn a_new_topic_gets_nothing_of_an_old_one() {
