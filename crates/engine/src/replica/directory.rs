@@ -7,7 +7,7 @@ use fencepost_storage::{DirEntry, FutureLog, LogDir, StorageError};
 use fencepost_types::{Nanos, TopicPartition, Uuid};
 
 use super::space::Space;
-use super::sync_round::SyncQueue;
+use super::sync_queue::SyncQueue;
 use crate::kernel::Cx;
 use crate::kernel::lock::Lock;
 

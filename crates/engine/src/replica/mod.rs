@@ -34,6 +34,7 @@ pub(crate) mod scan;
 pub(crate) mod set;
 pub(crate) mod space;
 mod sync;
+mod sync_queue;
 pub(crate) mod sync_round;
 pub(crate) mod traffic;
 pub(crate) mod waits;

@@ -1,8 +1,7 @@
-//! The syncs that a log directory owes, and the rounds in which the edge's threads run them.
+//! The rounds in which the edge's threads run a log directory's syncs.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
 
 use fencepost_storage::{FlushTicket, Journal, Shortage, StorageError};
 use fencepost_types::TopicPartition;
@@ -11,51 +10,9 @@ use super::Replica;
 use super::directory::Directory;
 use super::set::Replicas;
 use super::sync::SYNC_RETRY_MS;
+use super::sync_queue::REPLICA_ROUNDS_MAX;
 use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
-use crate::kernel::lock::Lock;
-
-/// The most rounds of single replicas that wait for one disk at once. More would gain little, and a slow disk would take the
-/// threads of the others.
-const REPLICA_ROUNDS_MAX: usize = 16;
-
-/// What one directory has to sync.
-#[derive(Default)]
-pub(super) struct SyncQueue {
-    waiting: Lock<Waiting>,
-    /// The rounds of single replicas that wait for its disk now.
-    running: AtomicUsize,
-    /// Whether the journal's maintenance is queued or running.
-    is_maintained: AtomicBool,
-}
-
-#[derive(Default)]
-struct Waiting {
-    /// For a round of their own, oldest first.
-    replicas: VecDeque<Arc<Replica>>,
-    /// For the next commit of the journal.
-    for_commit: Vec<Arc<Replica>>,
-    is_committing: bool,
-    /// The replica whose append has found the journal's maintenance due.
-    for_maintenance: Option<Arc<Replica>>,
-}
-
-impl SyncQueue {
-    pub(super) fn len(&self) -> usize {
-        let waiting = self.waiting.lock();
-        waiting.replicas.len() + waiting.for_commit.len() + usize::from(waiting.for_maintenance.is_some())
-    }
-
-    fn is_saturated(&self) -> bool {
-        self.running.load(SeqCst) >= REPLICA_ROUNDS_MAX
-    }
-
-    pub(super) fn clear(&self) {
-        // Destructors must not run under the lock.
-        let waiting = std::mem::take(&mut *self.waiting.lock());
-        drop(waiting);
-    }
-}
 
 impl Directory {
     pub(super) fn queue_replica(&self, cx: &Cx, replica: &Arc<Replica>) {
