@@ -190,7 +190,10 @@ impl World {
     /// machine crash.
     pub(crate) fn stopped_by_itself(&mut self, sentence: &str) {
         let has_failed_sync = self.node.as_ref().is_some_and(|node| node.has_failed_sync);
-        assert!(self.faults.fail_sync_permille > 0 || has_failed_sync, "the broker stopped by itself: {sentence}");
+        assert!(
+            self.faults.fail_sync_permille > 0 || has_failed_sync,
+            "the broker stopped by itself: {sentence}"
+        );
         self.lose(Accident::MachineCrash);
     }
 
