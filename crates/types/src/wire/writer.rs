@@ -222,6 +222,10 @@ impl Writer {
         self.uvarint(tag);
         self.uvarint(content.len() as u32);
         content.done.into_iter().for_each(|piece| self.piece(piece));
-        self.put(&content.open);
+        if content.open.len() < CHUNK_BYTES_MIN {
+            self.put(&content.open);
+        } else {
+            self.chunk(content.open.into());
+        }
     }
 }
