@@ -3,6 +3,7 @@
 use fencepost_kit::requests::committed_offset;
 use fencepost_protocol::messages::DeleteRecordsRequest;
 use fencepost_protocol::messages::delete_records_request::{Partitions, Topics};
+use fencepost_storage::Disk;
 
 use super::*;
 
@@ -13,6 +14,8 @@ fn lose_markers(x: &Producer, version: i16, committed: bool) {
     x.end(version, committed);
     second(world);
     world.kill();
+    // Its replay would bring the markers back.
+    world.disk.remove("fencepost.journal").unwrap();
     for path in
         before.files().iter().filter(|path| path.starts_with("t-") || path.starts_with("__consumer_offsets-"))
     {
