@@ -151,7 +151,10 @@ fn the_broker_is_ready_exactly_while_it_serves() {
     let stage = Stage::new("127.0.57.1");
     let server = stage.runtime.block_on(stage.start("")).unwrap();
     assert_eq!(SocketClient::connect(stage.kafka).create_topic("t", 3), 0);
-    assert_eq!(SocketClient::connect(stage.kafka).write("t", 2, batch(b"v")), 0);
+    // Logs with a directory are recovered first, so two of them are done while the third is held up.
+    for partition in 0..3 {
+        assert_eq!(SocketClient::connect(stage.kafka).write("t", partition, batch(b"v")), 0);
+    }
     stage.gate.close(Some("recovery-point"));
     let stopping = stage.runtime.spawn(server.stop());
     eventually(|| TcpStream::connect(stage.kafka).is_err());
