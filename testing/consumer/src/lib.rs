@@ -7,3 +7,5 @@ mod release_0_1_0;
 mod release_0_1_0_preview;
 #[path = "../../releases/0.2.0/names.rs"]
 mod release_0_2_0;
+#[path = "../../releases/0.3.0/names.rs"]
+mod release_0_3_0;
