@@ -63,14 +63,29 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
 
 /// A duration with a unit, such as `500ms` or `1h 30m`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let duration = humantime::parse_duration(text).ok().filter(|duration| *duration <= DURATION_MAX);
+    let duration = sum_of_terms(text).filter(|duration| *duration <= DURATION_MAX);
     duration.ok_or_else(|| "expected a duration with a unit, such as 500ms, 30s or 15m".to_owned())
+}
+
+/// Humantime panics on a sum that just overflows, so it gets one number and its unit at a time.
+fn sum_of_terms(mut text: &str) -> Option<Duration> {
+    let mut sum = Duration::ZERO;
+    loop {
+        let unit = text.find(char::is_alphabetic).unwrap_or(text.len());
+        let end = text[unit..].find(|c: char| c.is_ascii_digit()).map_or(text.len(), |at| unit + at);
+        sum = sum.checked_add(humantime::parse_duration(&text[..end]).ok()?)?;
+        text = &text[end..];
+        if text.is_empty() {
+            return Some(sum);
+        }
+    }
 }
 
 /// Milliseconds since 1970, from such a number, a date, or a duration before now. As for Kafka's tools, a date without a
 /// time zone is in UTC.
 pub fn parse_time_ms(text: &str) -> Result<i64, String> {
     let text = text.trim();
+    let text = text.strip_prefix('@').unwrap_or(text);
     let age = text.strip_suffix("ago").unwrap_or(text).trim_end();
     let relative = || Some(UNIX_EPOCH.elapsed().ok()?.saturating_sub(parse_duration(age).ok()?));
     let since_1970 = text.parse().ok().map(Duration::from_millis).or_else(|| date(text)).or_else(relative);
@@ -130,8 +145,8 @@ pub fn parse_setting(key: &str, value: &str) -> Result<String, String> {
             Err("M is ambiguous; write m for minutes, or months".to_owned())
         }
         Some(Quantity::Time { unit_ms }) => {
-            let duration = humantime::parse_duration(text)
-                .map_err(|_| "expected a number, or a duration such as 30s, 12h or 7d".to_owned())?;
+            let duration = sum_of_terms(text)
+                .ok_or_else(|| "expected a number, or a duration such as 30s, 12h or 7d".to_owned())?;
             let unit_ns = u128::from(unit_ms) * 1_000_000;
             if !duration.as_nanos().is_multiple_of(unit_ns) {
                 return Err("the duration is not a whole number of the key's unit".to_owned());

@@ -31,3 +31,15 @@ fn a_record_is_shown_whole_and_found() {
     assert_eq!(found("--text flag"), json!([1]));
     broker.run("topic search orders/0 --text ''").fails(2, "empty");
 }
+
+#[test]
+fn a_time_is_read_or_refused() {
+    let broker = Broker::start();
+    broker.ok("produce orders a --timestamp @1772366400000");
+    assert_eq!(broker.ok("consume orders -e -f %T --from '1000weeks 1h30m'"), "1772366400000");
+    let huge = "18446744073709551615s1000ms";
+    broker.run(&format!("produce orders a --timestamp {huge}")).fails(2, "expected a date");
+    broker.run(&format!("topic create t -c retention.ms={huge}")).fails(2, "expected a number");
+    let parameters = [("by".to_owned(), huge.to_owned())].into();
+    assert!(fencepost_testkit::Fault::parse("delay-markers", parameters).is_err());
+}

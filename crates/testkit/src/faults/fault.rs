@@ -97,7 +97,7 @@ impl Fault {
         let mut given = Parameters { left: parameters, known: Vec::new() };
         let partition = |given: &mut Parameters| given.take("partition", |text| text.parse().ok());
         let number = |text: &str| text.parse().ok();
-        let duration = |text: &str| humantime::parse_duration(text).ok();
+        let duration = |text: &str| fencepost_inspect::units::parse_duration(text).ok();
         let api = |text: &str| ApiKey::ALL.into_iter().find(|api| api.name().eq_ignore_ascii_case(text));
         let fault = match name {
             "drop-response" => Self::DropResponse {
