@@ -109,3 +109,15 @@ fn topics_are_matched_by_pattern() {
     outputs.iter_mut().for_each(|lines| assert_eq!(lines.next().unwrap(), "us"));
     readers.iter_mut().for_each(|reader| assert!(reader.wait().unwrap().success()));
 }
+
+#[test]
+fn a_group_reads_a_new_topic_from_its_start() {
+    let broker = Broker::start();
+    broker.ok("produce eu-orders old eu");
+    let mut reader = spawn(&broker, "consume -g g -r '.*-orders' --offset -1 -c 2 --timeout 5m");
+    let mut output = lines(&mut reader);
+    assert_eq!(output.next().unwrap(), "eu");
+    broker.ok("produce us-orders first second");
+    assert_eq!(output.next().unwrap(), "first");
+    assert!(reader.wait().unwrap().success());
+}

@@ -73,7 +73,7 @@ impl Command for Consume {
             ("See what transactions hide", "consume orders/0 -e --isolation read_uncommitted --show-markers"),
             ("Follow from the last ten offsets", r"consume orders --offset -10 -f '%p:%o %k=%s\n'"),
             ("Go on where the group has stopped, in all matching topics", "consume -g audit --regex 'orders-.*'"),
-            ("Print one day", "consume orders --from 2026-03-01 --until 2026-03-02"),
+            ("Print from the first record of one day to the first of the next", "consume orders --from 2026-03-01 --until 2026-03-02"),
         ])
         .prints::<Vec<Consumed>>(&[Table::new("", "+topic partition offset +timestamp_ms TXN_STATUS=status producer_id EPOCH=producer_epoch key value +headers")])
         .threaded();

@@ -39,7 +39,7 @@ pub(super) struct Source {
     /// The default of --offset, as Kafka's tool spells it.
     #[arg(long = "from-beginning", conflicts_with = "offset")]
     _from_beginning: bool,
-    /// Stop in each partition before this offset or @TIME, or at the current end if that comes first.
+    /// Stop in each partition before this offset or the first record of @TIME or later, or at the current end if that comes first.
     #[arg(long, visible_alias = "to", value_name = "POSITION")]
     until: Option<Position>,
     /// Stop at the current end. Otherwise new records are awaited, until --timeout if that is given.
@@ -97,12 +97,13 @@ impl Source {
         Ok(reader)
     }
 
-    /// Joins the group, and reads this member's share.
+    /// Joins the group, and reads this member's share. `--offset` applies only to the sorted `original` partitions.
     async fn share(
         &self,
         session: &Session,
         member: &mut Member,
         all: &[TopicPartition],
+        original: &[TopicPartition],
     ) -> Result<Reader, Failure> {
         let progress = session.progress("Joining the group", None);
         let partitions = member.join(all).await?;
@@ -127,6 +128,10 @@ impl Source {
                 *offset = start;
             }
         }
+        // All records of a new partition are newer than the start.
+        for partition in partitions.iter().filter(|it| original.binary_search(it).is_err()) {
+            committed.entry(partition.clone()).or_insert(starts[partition]);
+        }
         self.reader(session, &partitions, self.offset, &committed).await
     }
 }
@@ -137,6 +142,8 @@ pub(super) struct Subscription<'a> {
     member: Option<&'a mut Member>,
     /// Of all topics, also those that other members read.
     partitions: Vec<TopicPartition>,
+    /// Those of them that have existed since the start.
+    original: Vec<TopicPartition>,
     refreshed_at: Instant,
     pub(super) reader: Reader,
 }
@@ -149,7 +156,7 @@ impl<'a> Subscription<'a> {
     ) -> Result<Self, Failure> {
         let partitions = source.partitions(session).await?;
         let reader = match &mut member {
-            Some(member) => source.share(session, member, &partitions).await?,
+            Some(member) => source.share(session, member, &partitions, &partitions).await?,
             None => source.reader(session, &partitions, source.offset, &Offsets::new()).await?,
         };
         if member.as_ref().is_some_and(|it| !it.committed().is_empty())
@@ -159,7 +166,7 @@ impl<'a> Subscription<'a> {
                 "note: the group's offsets take precedence over --offset; `fencepost group seek` moves them",
             );
         }
-        Ok(Self { source, member, partitions, refreshed_at: Instant::now(), reader })
+        Ok(Self { source, member, original: partitions.clone(), partitions, refreshed_at: Instant::now(), reader })
     }
 
     /// To be called when all that was read has reached stdout.
@@ -180,6 +187,7 @@ impl<'a> Subscription<'a> {
             // The reads report an outage or a named topic that is gone.
             if let Ok(partitions) = self.source.partitions(session).await {
                 has_changed = partitions != self.partitions;
+                self.original.retain(|it| partitions.binary_search(it).is_ok());
                 self.partitions = partitions;
             }
             self.refreshed_at = Instant::now();
@@ -190,7 +198,7 @@ impl<'a> Subscription<'a> {
         let source = self.source;
         match &mut self.member {
             Some(member) if has_changed || member.must_rejoin() => {
-                self.reader = source.share(session, member, &self.partitions).await?;
+                self.reader = source.share(session, member, &self.partitions, &self.original).await?;
             }
             // All records of a new partition are newer than the start.
             None if has_changed => {
