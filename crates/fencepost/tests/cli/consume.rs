@@ -121,3 +121,16 @@ fn a_group_reads_a_new_topic_from_its_start() {
     assert_eq!(output.next().unwrap(), "first");
     assert!(reader.wait().unwrap().success());
 }
+
+#[test]
+fn a_signal_ends_a_member_whose_output_is_blocked() {
+    let broker = Broker::start();
+    for _ in 0..4 {
+        broker.ok(&format!("produce orders/0 first {}", "x".repeat(100_000)));
+    }
+    let mut reader = spawn(&broker, "consume -g g orders");
+    let mut output = lines(&mut reader);
+    assert_eq!(output.next().unwrap(), "first");
+    assert!(std::process::Command::new("kill").arg(reader.id().to_string()).status().unwrap().success());
+    assert_eq!(reader.wait().unwrap().code(), Some(1));
+}

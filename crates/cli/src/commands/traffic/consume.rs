@@ -19,6 +19,9 @@ use super::reader::{Offsets, name, offsets};
 use super::subscription::{Source, Subscription};
 use crate::prelude::*;
 
+/// How long the command may take to end after a signal.
+const GRACE: std::time::Duration = std::time::Duration::from_secs(5);
+
 #[derive(Args)]
 pub(crate) struct Consume {
     #[command(flatten)]
@@ -85,7 +88,14 @@ impl Command for Consume {
         let cluster = session.cluster().await?;
         let mut member = self.source.group.as_ref().map(|id| Member::new(cluster, id));
         // After Ctrl-C, a JSON document must be closed and a group must be left.
-        let interrupted = interruption(session.format() == Format::Json || member.is_some())?;
+        let must_finish = session.format() == Format::Json || member.is_some();
+        let (interrupted, overdue) = (interruption(must_finish)?, interruption(must_finish)?);
+        // This task does not see the signal while it is blocked on a full pipe.
+        tokio::spawn(async {
+            overdue.await;
+            tokio::time::sleep(GRACE).await;
+            std::process::exit(1);
+        });
         let done = tokio::select! {
             () = interrupted => Ok(()),
             done = self.print_all(session, member.as_mut()) => done,
