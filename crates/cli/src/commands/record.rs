@@ -65,8 +65,8 @@ impl Command for Search {
         .examples(&[("Find an order of the last two hours", "topic search orders/0 --text order-4711 --from @2h")])
         .prints::<view::Search>(&[Table::new(
             "matches",
-            "record.offset record.outcome IN=found_in +TIME=record.timestamp_ms KEY=record.key.text +before +after \
-             VALUE=record.value.text",
+            "record.offset record.outcome IN=found_in +TIME=record.timestamp_ms KEY=record.key.text before after \
+             +VALUE=record.value.text",
         )]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {

@@ -43,3 +43,11 @@ fn a_time_is_read_or_refused() {
     let parameters = [("by".to_owned(), huge.to_owned())].into();
     assert!(fencepost_testkit::Fault::parse("delay-markers", parameters).is_err());
 }
+
+#[test]
+fn a_search_covers_the_newest_records_behind_an_open_transaction() {
+    let broker = Broker::start();
+    broker.ok("produce orders/0 open --transactional-id x --end open");
+    broker.ok(&format!("produce orders/0 a b c d {}-needle-tail", "x".repeat(300)));
+    assert!(broker.ok("topic search orders/0 --text needle --count 2").contains("-tail"));
+}

@@ -64,7 +64,13 @@ impl Inspector {
         if text.is_empty() {
             return Err(InspectError::Invalid("the text to search for is empty".to_owned()));
         }
-        let extent = self.extent(partition, window.from, window.count.min(SEARCH_OFFSETS_MAX)).await?;
+        let count = window.count.min(SEARCH_OFFSETS_MAX);
+        let mut extent = self.extent(partition, window.from, count).await?;
+        if window.from.is_none() {
+            // Other windows go back to an open transaction. A search wants the newest records.
+            extent.end_offset = extent.high_watermark;
+            extent.from_offset = (extent.high_watermark - count as i64).max(extent.log_start_offset);
+        }
         let (extent, found) = self.scan(extent, Purpose::Search(text)).await?.into_stored();
         let matches = found.into_iter().filter_map(|(record, stored)| {
             let contents::Hit { found_in, before, after } = contents::find(&stored, text)?;
