@@ -52,6 +52,7 @@ fn a_copy_keeps_every_part_of_a_record() {
     let ran = produce(&broker, "new -i ndjson --keep-partitions", dump.as_bytes())
         .fails(1, "new has no partition 2");
     assert!(ran.stderr.starts_with("created the topic new with 1 partition\n"), "{ran:?}");
+    assert!(ran.stderr.contains("default retention"), "{ran:?}");
     let ran = produce(&broker, "other -i ndjson -o json", dump.as_bytes());
     assert_eq!([&ran.data()["topic_created"], &ran.data()["records"]], [&json!(true), &json!(4)]);
     assert!(produce(&broker, "other", dump.as_bytes()).stderr.contains("--input ndjson would"));

@@ -163,6 +163,7 @@ impl Command for Cancel {
         let (own, others) = self.selection.moves(session).await?;
         if own.is_empty() {
             session.note("Nothing is being moved.");
+            session.hint("`fencepost reassign wait` removes the throttle of moves that have ended");
             return change::report(session, Vec::new());
         }
         let mut changes = Changes::default();
