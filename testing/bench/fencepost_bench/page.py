@@ -66,10 +66,11 @@ def with_figures(readme: str, found: Results) -> str:
     rate = 'operations_per_second'
     figures = _paragraph(
         f'On {found["cores"]} cores, beside a warm and tuned Apache Kafka {found["kafka_version"]}: '
-        f'with `page-cache`, one producer commits {both("txn-1", rate, " transactions a second")}, '
+        f'without syncing to disk (`page-cache`), one producer commits {both("txn-1", rate, " transactions a second")}, '
         f'and 64 producers {both("txn-64", rate)}. '
-        f'With `fsync`, and Kafka syncing too, they reach {both("fsync-txn-1", rate)} and {both("fsync-txn-64", rate)}. '
-        f'Large batches are written at {both("bulk", "megabytes_per_second", " MB/s")}. A new broker commits its first transaction after '
+        f'With the default, `fsync`, and Kafka syncing too, they reach {both("fsync-txn-1", rate)} and {both("fsync-txn-64", rate)}. '
+        f'The lead is small for large batches: the Java client writes {both("java-bulk", "megabytes_per_second", " MB/s")}. '
+        'A new broker commits its first transaction after '
         f'{both(START, "commit_ms", " ms")} and idles in {both(START, "idle_mib", " MiB")}. [Performance]({PAGE}) has the method and all rows.')
     changed, count = README_FIGURES.subn(lambda _: f'\n{figures}\n\n', readme)
     assert count == 1, 'README.md needs the lines <!-- figures: begin --> and <!-- figures: end --> once'
