@@ -61,13 +61,19 @@ pub(super) struct Search {
 }
 
 impl Command for Search {
-    const SPEC: Spec = Spec::new("topic search", "Find the records that contain a text, in a range of offsets")
-        .examples(&[("Find an order of the last two hours", "topic search orders/0 --text order-4711 --from @2h")])
-        .prints::<view::Search>(&[Table::new(
-            "matches",
-            "record.offset record.outcome IN=found_in +TIME=record.timestamp_ms KEY=record.key.text before after \
+    const SPEC: Spec = Spec::new(
+        "topic search",
+        "Find the records that contain a text, in a range of offsets",
+    )
+    .examples(&[(
+        "Find an order of the last two hours",
+        "topic search orders/0 --text order-4711 --from @2h",
+    )])
+    .prints::<view::Search>(&[Table::new(
+        "matches",
+        "record.offset record.outcome IN=found_in +TIME=record.timestamp_ms KEY=record.key.text before after \
              +VALUE=record.value.text",
-        )]);
+    )]);
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let inspector = session.inspector().await?;

@@ -40,7 +40,7 @@ fn a_time_is_read_or_refused() {
     let huge = "18446744073709551615s1000ms";
     broker.run(&format!("produce orders a --timestamp {huge}")).fails(2, "expected a date");
     broker.run(&format!("topic create t -c retention.ms={huge}")).fails(2, "expected a number");
-    let parameters = [("by".to_owned(), huge.to_owned())].into();
+    let parameters = [("delay".to_owned(), huge.to_owned())].into();
     assert!(fencepost_testkit::Fault::parse("delay-markers", parameters).is_err());
 }
 

@@ -166,7 +166,14 @@ impl<'a> Subscription<'a> {
                 "note: the group's offsets take precedence over --offset; `fencepost group seek` moves them",
             );
         }
-        Ok(Self { source, member, original: partitions.clone(), partitions, refreshed_at: Instant::now(), reader })
+        Ok(Self {
+            source,
+            member,
+            original: partitions.clone(),
+            partitions,
+            refreshed_at: Instant::now(),
+            reader,
+        })
     }
 
     /// To be called when all that was read has reached stdout.
