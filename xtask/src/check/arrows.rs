@@ -59,7 +59,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fencepost-cli", &["events", "config", "input", "client", "inspect", "top", "re2"]),
     (
         "fencepost-testkit",
-        &["config", "security", "records", "storage", "engine", "broker", "server", "client"],
+        &["config", "security", "records", "storage", "engine", "broker", "server", "client", "inspect"],
     ),
     ("fencepost", &["config", "input", "server", "client", "inspect", "console", "cli", "testkit"]),
     ("xtask", &[]),
