@@ -162,7 +162,8 @@ def _method(found: Results) -> str:
         f'A record has {BY_NAME["small"].size} bytes, or 1 KiB in the rows in MB/s. '
         'Transactions use version 2. Consumers read cached data with `read_committed`.',
         'The Java producer writes to three partitions, with `linger.ms=0` for transactions and `batch.size=131072` otherwise.',
-        'With three replicas, each side has three brokers, `min.insync.replicas=2` and one Apache Kafka controller.',
+        'With three replicas, each side has three brokers, `min.insync.replicas=2` and one Apache Kafka controller. '
+        'Three JVMs on few cores can need far longer to warm up, so read the ratios of those rows as upper bounds.',
         "After each round, the partitions' end offsets must match what was acknowledged.",
     ]
     return '\n'.join(_paragraph(point, '- ') for point in points)
