@@ -215,9 +215,7 @@ impl Produce {
                 if count == 1 { "" } else { "s" }
             ));
             if self.input == Input::Ndjson {
-                session.warn(
-                    "it has the broker's default retention, which soon deletes records with old timestamps",
-                );
+                session.warn("its default retention soon deletes records with old timestamps");
             }
         }
         Ok((self.place.partitions(session, self.partition, true).await?, is_new))
