@@ -66,7 +66,7 @@ pub enum Extension {
     OnlyServer,
     /// The extended key usage is clientAuth.
     OnlyClient,
-    /// A critical extension that nobody knows.
+    /// An unknown extension that is marked as critical.
     UnknownCritical,
 }
 

@@ -203,7 +203,7 @@ fn a_late_fetch_does_not_complete_a_copy() {
     heals(&cluster, 2);
 }
 
-/// The copy hears in one step that it is in the ISR and that its leader has stopped. Nobody else could be elected.
+/// One metadata update puts the replica in the ISR and stops its leader. No other replica can be elected.
 #[test]
 fn a_complete_copy_is_elected_although_its_leader_is_gone() {
     let cluster = cluster(2, "1");

@@ -78,7 +78,7 @@ impl Throttle {
         if keys.is_empty() {
             return Ok((throttle, Requests::default()));
         }
-        // All brokers get the rate, so that whoever ends the last throttled move knows where to remove it.
+        // The rate is set on all brokers, so a later command can remove it without knowing the plan.
         throttle.brokers.extend(session.cluster().await?.brokers().await?.iter().map(|it| it.id));
         let mut lists = read_lists(session, &throttle.topics).await?;
         if is_quiet && lists.values().flatten().all(|entry| entry == ALL_REPLICAS) {
