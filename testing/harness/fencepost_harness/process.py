@@ -1,4 +1,5 @@
 """One broker as a child process: Fencepost, or Apache Kafka behind the same command line (kafka.sh)."""
+import importlib
 import pathlib
 import random
 import re
@@ -11,7 +12,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from .client import Client
-from .waiting import WAIT_S
+from .waiting import WAIT_S, equal, until
 
 START_S = 180
 STOP_S = 60
@@ -52,11 +53,13 @@ class Node:
     """A broker that can be restarted on the same directory and port. As a context manager it kills the broker on exit.
 
     `settings` are `key=value` strings. The broker's stderr is appended to `log`, by default a file beside the directory.
+    Every start passes `options` to Popen.
     """
 
     def __init__(self, executable: Path, data: Path, *settings: str, port: int | None = None, log: Path | None = None) -> None:
         self.port = port or free_port()
         self.process: subprocess.Popen[bytes] | None = None
+        self.options: dict[str, Any] = {}
         self.began = 0.0
         self.bootstrap = f'127.0.0.1:{self.port}'
         self.configure(executable, data, *settings, log=log)
@@ -69,17 +72,28 @@ class Node:
 
     def configure(self, executable: Path, data: Path, *settings: str, log: Path | None = None) -> None:
         """Sets what the next start runs."""
+        self.data = pathlib.Path(data)
         self.log = pathlib.Path(log or f'{data}.log')
         self.command: list[Path] = [executable, 'serve', '--data', data, '--listen', self.bootstrap]
         self.command += [part for setting in settings for part in ('-X', setting)]
 
     def spawn(self, **options: Any) -> None:
         """Starts the process without waiting. The options are those of Popen."""
+        options = self.options | options
         self.log.parent.mkdir(parents=True, exist_ok=True)
         with self.log.open('ab') as log:
             self.began = time.monotonic()
             options['stderr'] = options.get('stderr') or log
             self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, **options)
+
+    def start(self) -> None:
+        """Starts the broker, and waits until it is ready."""
+        self.spawn()
+        self.wait_for_ready_line()
+
+    def restart(self, how: int = signal.SIGKILL) -> None:
+        self.end(how)
+        self.start()
 
     def child(self) -> subprocess.Popen[bytes]:
         assert self.process, 'the broker was never started'
@@ -128,6 +142,17 @@ class Node:
     def connect(self, timeout_s: float = WAIT_S) -> Client:
         """A raw client on a new connection."""
         return Client(self.port, timeout_s)
+
+    def probe(self) -> Any:
+        """The conformance suite's probe on a new connection. Unlike `connect`, it can send what no client would."""
+        return importlib.import_module('kprobe').Probe('127.0.0.1', self.port)
+
+    def set_level(self, level: int) -> None:
+        """Raises or lowers `transaction.version`, and waits until the broker shows it."""
+        with self.connect() as client:
+            if client.feature('transaction.version') != level:
+                client.set_feature('transaction.version', level)
+            until('transaction.version', lambda: equal(client.feature('transaction.version'), level))
 
     def end(self, how: int = signal.SIGKILL, limit_s: float = STOP_S) -> int:
         """Sends a signal and returns the exit status. Raises subprocess.TimeoutExpired if the process does not exit in time."""

@@ -47,6 +47,7 @@ class Proxy:
 
     def __init__(self, port: int, target: int) -> None:
         self.port = port
+        self.bootstrap = f'127.0.0.1:{port}'
         self.target = target
         self._is_cut = False
         self._delay_s = 0.0

@@ -13,7 +13,8 @@ from collections.abc import Iterable, Sequence
 import confluent_kafka
 from fencepost_harness.cluster import Cluster
 from fencepost_harness.paths import CACHE, INTEROP
-from fencepost_harness.plugin import Lab, installing
+from fencepost_harness.lab import Lab
+from fencepost_harness.programs import locked
 from fencepost_harness.release import NEWEST
 from fencepost_harness.waiting import WAIT_S, background, until
 
@@ -39,7 +40,7 @@ Output = dict[tuple[str, int], list[str]]
 @functools.cache
 def streams_jars() -> str:
     folder = CACHE / f'streams-jars-{NEWEST}'
-    with installing():
+    with locked('maven'):
         if not (folder / 'installed').exists():
             subprocess.run(['mvn', '-q', '-B', '-f', INTEROP / 'streams/pom.xml', 'dependency:copy-dependencies', f'-Dkafka.version={NEWEST}',
                             '-DincludeArtifactIds=kafka-streams,rocksdbjni', f'-DoutputDirectory={folder}'], check=True)

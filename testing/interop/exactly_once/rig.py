@@ -3,7 +3,7 @@ import itertools
 from collections.abc import Callable
 
 from fencepost_harness.cluster import OFFSETS, REPLICATED, STATE, Cluster, Member
-from fencepost_harness.plugin import Lab
+from fencepost_harness.lab import Lab
 from fencepost_harness.proxy import Proxy
 from fencepost_harness.session import create_internal_topics, key_in
 
