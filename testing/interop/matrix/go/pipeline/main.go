@@ -1,13 +1,17 @@
-// A read-process-write loop with franz-go and its default settings. ../../../exactly_once/pipelines.py describes the command line.
+// A read-process-write loop with franz-go and its default timeouts and retries. ../../../exactly_once/pipelines.py describes the command line.
 package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"os"
 	"strings"
+	"syscall"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -29,11 +33,21 @@ func main() {
 	}
 }
 
+// dial is the runbook's remedy for failed coordinator lookups: franz-go retries after a closed connection, but not always after a refusal.
+func dial(ctx context.Context, network, host string) (net.Conn, error) {
+	dialer := net.Dialer{Timeout: 10 * time.Second}
+	connection, err := dialer.DialContext(ctx, network, host)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: fmt.Errorf("%v: %w", err, net.ErrClosed)}
+	}
+	return connection, err
+}
+
 func run(running context.Context, bootstrap, source, name string) error {
 	session, err := kgo.NewGroupTransactSession(
 		kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.TransactionalID(name), kgo.ConsumerGroup(name), kgo.ConsumeTopics(source),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)))
+		kgo.Dialer(dial), kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)))
 	if err != nil {
 		log.Fatal(err)
 	}
