@@ -17,11 +17,10 @@ import subprocess
 import sys
 import tempfile
 
+from fencepost_harness.paths import KAFKA
+from fencepost_harness.process import Node
+
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / 'interop'))
-
-from process import KAFKA, Node  # noqa: E402
-
 TOPIC, PRODUCERS, RECORDS = 'aborted', 40, 5
 WRITE_S, READ_S = 1800, 600
 

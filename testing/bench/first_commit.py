@@ -12,10 +12,11 @@ import json
 import pathlib
 import sys
 
-sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ('conformance', 'interop')]
+from fencepost_harness.process import Node
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
 
 import kprobe as k  # noqa: E402
-from process import Node  # noqa: E402
 
 PATIENCE_S = 60
 TOPIC, TXN = 'first', 'first-txn'

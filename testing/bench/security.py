@@ -9,10 +9,11 @@ import statistics
 import subprocess
 import sys
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / 'interop'))
+from fencepost_harness.paths import KAFKA
 
-from process import KAFKA  # noqa: E402
+HERE = pathlib.Path(__file__).resolve().parent
+sys.path[:0] = [str(HERE.parent / folder) for folder in ('interop', 'conformance/scenarios_secure')]
+
 from secured import USER, Secured, sec  # noqa: E402
 
 ACLS, ACLS_PER_REQUEST = 10_000, 1_000

@@ -24,10 +24,11 @@ import sys
 import threading
 import time
 
-sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ('conformance', 'interop')]
+from fencepost_harness import process
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
 
 import kprobe as k  # noqa: E402
-import process  # noqa: E402
 
 TOPIC, STATE_TOPIC, STATE_PARTITIONS, OTHER = 'ids', '__transaction_state', 50, 'other'
 UNDER_WAY, PATIENCE_S, SAMPLE = 200, 600, 200

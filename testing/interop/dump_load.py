@@ -1,23 +1,18 @@
-#!/usr/bin/env python3
-"""Makes a broker write every kind of file, for dump_log.py to read after shutdown.
-
-  dump_load.py --bootstrap HOST:PORT --data DIR
+"""Makes a broker write every kind of file, for test_dump.py to read after shutdown.
 
 Writes committed, aborted and open transactions, groups of both protocols with plain and transactional offsets, every codec, and a
 compacted topic with transactions, all across several small segments. Then waits until the compacted topics, including the
-coordinators', are cleaned. The broker needs the eager cleaner settings in `xtask/src/interop/dump.rs`.
+coordinators', are cleaned.
 """
-import argparse
-import pathlib
-import sys
 import time
 
+import kprobe as k
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
-import kprobe as k  # noqa: E402
-
+# Few partitions for the coordinators' topics, a cleaner that does not wait, and snapshots of the metadata.
+SETTINGS = ('offsets.topic.num.partitions=2', 'transaction.state.log.num.partitions=2', 'log.cleaner.backoff.ms=200', 'log.cleaner.min.cleanable.ratio=0.01',
+            'metadata.log.max.record.bytes.between.snapshots=500')
 PATIENCE_S = 60
 SEGMENT_BYTES = 20_000
 TRANSACTIONS, RECORDS, KEYS = 150, 20, 7
@@ -101,20 +96,13 @@ def wait_for_the_cleaner(data):
         time.sleep(0.2)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--bootstrap', required=True)
-    parser.add_argument('--data', required=True, type=pathlib.Path, help="the broker's log directory")
-    options = parser.parse_args()
-    make_topics(options.bootstrap)
-    transactions(options.bootstrap)
-    groups(options.bootstrap)
-    wait_for_the_cleaner(options.data)
-    segments = {topic: len(list(options.data.glob(topic + '-*/*.log'))) for topic in ('plain', 'compacted', *COORDINATORS)}
-    snapshots = [path.name for path in options.data.glob('__cluster_metadata-0/*.checkpoint') if not path.name.startswith('0' * 20)]
+def fill(node):
+    """The broker needs SETTINGS."""
+    make_topics(node.bootstrap)
+    transactions(node.bootstrap)
+    groups(node.bootstrap)
+    wait_for_the_cleaner(node.data)
+    segments = {topic: len(list(node.data.glob(topic + '-*/*.log'))) for topic in ('plain', 'compacted', *COORDINATORS)}
+    snapshots = [path.name for path in node.data.glob('__cluster_metadata-0/*.checkpoint') if not path.name.startswith('0' * 20)]
     assert snapshots, 'no snapshot of the metadata'
     print('dump_load: segments %s, snapshots of the metadata %s' % (segments, sorted(snapshots)))
-
-
-if __name__ == '__main__':
-    main()

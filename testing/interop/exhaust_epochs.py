@@ -1,15 +1,5 @@
-#!/usr/bin/env python3
-"""Repeats InitProducerId until each transactional id is one epoch below the highest that a client can hold.
-
-  exhaust_epochs.py --bootstrap HOST:PORT ID…
-"""
-import argparse
-import pathlib
-import sys
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
-
-import kprobe as k  # noqa: E402
+"""Repeats InitProducerId until each transactional id is one epoch below the highest that a client can hold."""
+import kprobe as k
 
 # The next instance gets 32766.
 LAST_EPOCH = 32765
@@ -26,21 +16,3 @@ def exhaust(probe, name):
         answer = probe.conn.receive(sent.pop(0))
         error, epoch = k.error_name(answer.error_code), answer.producer_epoch
     return error, epoch
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument('--bootstrap', required=True)
-    parser.add_argument('ids', nargs='+')
-    options = parser.parse_args()
-    host, _, port = options.bootstrap.rpartition(':')
-    probe = k.Probe(host, int(port))
-    for name in options.ids:
-        probe.find_coordinator(name)
-        error, epoch = exhaust(probe, name)
-        if (error, epoch) != ('NONE', LAST_EPOCH):
-            sys.exit(f'{name} came to epoch {epoch}: {error}')
-
-
-if __name__ == '__main__':
-    main()

@@ -144,7 +144,8 @@ class_of() {
 }
 
 run() {
-  exec java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC "$logging" -cp "$cache/jars/*" "$@"
+  exec java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote \
+    "$logging" -cp "$cache/jars/*" "$@"
 }
 
 tool() {

@@ -4,18 +4,13 @@ import json
 import os
 import pathlib
 import ssl
-import sys
 import time
 import types
 
+import _sec as sec
 from fencepost_harness import certificates
 from fencepost_harness.certificates import openssl
-
-from process import Node, free_port
-
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / 'conformance/scenarios_secure'))
-
-import _sec as sec  # noqa: E402
+from fencepost_harness.process import Node, new_port
 
 # The one client. It has the same principal by password, certificate and JWT.
 USER, PASSWORD, MECHANISM = 'pipeline', 'a-test-password', 'SCRAM-SHA-512'
@@ -54,10 +49,7 @@ class Issuer:
 
 
 def free_ports(count):
-    ports = set()
-    while len(ports) < count:
-        ports.add(free_port())
-    return list(ports)
+    return [new_port() for _ in range(count)]
 
 
 def connect(port, tls=None, source=None):
@@ -108,10 +100,11 @@ class Secured(Node):
         return f'127.0.0.1:{self.ports[listener]}'
 
     def start(self, **options):
+        self.spawn(env=os.environ | self.issuer.environment, **options)
+        self.wait_for_port()
         # The functions of `sec` use this connection.
-        self.p = super().start(env=os.environ | self.issuer.environment, **options)
+        self.p = self.probe()
         assert sec.scram_user(self, USER, PASSWORD, MECHANISM) == 'NONE'
-        return self.probe()
 
     def grant(self, rights):
         """Makes these the only ACLs: (resource type, name, operation) for the user."""

@@ -1,15 +1,11 @@
-"""Runs Fencepost's administrative commands against Apache Kafka and against Fencepost. Both must give the expected output.
-
-usage: admin_commands.py FENCEPOST DIRECTORY
-"""
-import os
-import pathlib
+"""Runs Fencepost's administrative commands against Apache Kafka and against Fencepost. Both must give the expected output."""
 import shlex
 import subprocess
-import sys
 import time
 
-from process import KAFKA, Node, free_port
+import pytest
+from fencepost_harness.process import new_port
+
 from secured import SCRAM_MODULE, make_certificates
 
 # Kafka responds to a change before its brokers have applied it, so a reading command is repeated for this long.
@@ -85,7 +81,7 @@ FENCEPOST_STEPS = [
 def settings(folder, ports):
     listeners = 'PLAINTEXT://127.0.0.1:{plain},SASL_SSL://127.0.0.1:{secure}'.format(**ports)
     return [
-        f'listeners={listeners},CONTROLLER://127.0.0.1:{free_port()}', f'advertised.listeners={listeners}', 'controller.listener.names=CONTROLLER',
+        f'listeners={listeners},CONTROLLER://127.0.0.1:{new_port()}', f'advertised.listeners={listeners}', 'controller.listener.names=CONTROLLER',
         'listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL',
         'ssl.keystore.type=PEM', f'ssl.keystore.location={folder}/broker.pem',
         'sasl.enabled.mechanisms=SCRAM-SHA-512', f'listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config={SCRAM_MODULE};',
@@ -106,23 +102,21 @@ def passes(arguments, code, text, **options):
         time.sleep(0.5)
 
 
-def main(fencepost, folder):
-    folder.mkdir(parents=True, exist_ok=True)
+@pytest.mark.check('admin commands')
+@pytest.mark.only_ours
+@pytest.mark.parametrize('scenario', ['fencepost', 'kafka'])
+def test_every_command(lab, scenario):
+    folder = lab.folder
     make_certificates(folder)
     (folder / 'alice.properties').write_text(
         'security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location=ca.crt\nsasl.mechanism=SCRAM-SHA-512\n'
         f'sasl.jaas.config={SCRAM_MODULE} username="alice" password="secret";\n')
-    failed = 0
-    for name, executable, steps in (('fencepost', fencepost, STEPS + FENCEPOST_STEPS), ('kafka', KAFKA, STEPS)):
-        ports = {listener: free_port() for listener in ('plain', 'secure', 'admin')}
-        with Node(executable, folder / name, *settings(folder, ports), port=ports['plain']) as node:
-            node.spawn()
-            options = {'cwd': folder, 'env': {'HOME': str(folder), 'FENCEPOST_BROKERS': node.bootstrap, 'FENCEPOST_OUTPUT': 'csv'}}
-            results = [passes([fencepost, *line.format(**ports).split()], code, text, **options) for line, code, text in steps]
-        print(f'{name}: {sum(results)} of {len(results)} commands passed')
-        failed += results.count(False)
-    return 1 if failed else 0
-
-
-if __name__ == '__main__':
-    sys.exit(main(os.path.abspath(sys.argv[1]), pathlib.Path(sys.argv[2]).resolve()))
+    ports = {listener: new_port() for listener in ('plain', 'secure', 'admin')}
+    node = lab.broker(*settings(folder, ports), kafka=scenario == 'kafka', port=ports['plain'], start=False)
+    # The first command waits for the broker.
+    node.spawn()
+    steps = STEPS if scenario == 'kafka' else STEPS + FENCEPOST_STEPS
+    options = {'cwd': folder, 'env': {'HOME': str(folder), 'FENCEPOST_BROKERS': node.bootstrap, 'FENCEPOST_OUTPUT': 'csv'}}
+    failed = [line for line, code, text in steps if not passes([str(lab.executable), *line.format(**ports).split()], code, text, **options)]
+    assert not failed
+    lab.note(f'{len(steps)} commands on {scenario}')

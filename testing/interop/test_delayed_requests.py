@@ -1,24 +1,19 @@
-#!/usr/bin/env python3
 """KAFKA-17754: requests below transaction version 2 that arrive during the next transaction.
-
-  delayed_requests.py --bootstrap HOST:PORT --harmed NAME,NAME…
 
 A proxy holds one request. The client closes the connection, retries on a new one and begins its next transaction. Then the first
 copy arrives. Each schedule reports the response and whether it did harm, by ending the wrong transaction or adding a record or
-offset to it. `--harmed` lists the schedules where harm is expected. Exits with 1 on any other outcome.
+offset to it.
 """
-import argparse
-import pathlib
-import sys
 import time
 import uuid
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
+import kprobe as k
+import pytest
+from fencepost_harness.waiting import until
 
-import kprobe as k  # noqa: E402
-from delaying_proxy import DelayingProxy  # noqa: E402
+import alarms
 
-PRODUCE, ADD, END, OFFSETS = 0, 24, 26, 28
+PRODUCE, ADD, END, OFFSETS = 'Produce', 'AddPartitionsToTxn', 'EndTxn', 'TxnOffsetCommit'
 SCHEDULES = []
 
 
@@ -29,6 +24,12 @@ class Failure(Exception):
 def schedule(step):
     SCHEDULES.append(step)
     return step
+
+
+def hold_next(proxy, api):
+    """Holds one request. Its retry passes."""
+    held = proxy.hold(api, when=lambda _: not held.caught)
+    return held
 
 
 class Client:
@@ -47,7 +48,7 @@ class Client:
         done('InitProducerId', error)
 
     def connection(self):
-        return k.Probe(self.proxy.host, self.proxy.port)
+        return k.Probe('127.0.0.1', self.proxy.port)
 
     def give_up(self):
         """Abandons the connection and its in-flight requests, and opens a new one."""
@@ -79,21 +80,21 @@ class Client:
         done('EndTxn', self.end(commit))
         self.direct.wait_txn(self.name, ['CompleteCommit', 'CompleteAbort'])
 
-    def delayed(self, api_key, ask):
+    def delayed(self, api, ask):
         """Has the proxy hold the request that `ask` sends, then reconnects. Returns a function that releases it and returns the
         response."""
-        held, verb = self.proxy.hold(api_key), self.probe
+        held, verb = hold_next(self.proxy, api), self.probe
         verb.conn.receive = lambda request: (_ for _ in ()).throw(Sent(request))
         try:
             ask()
         except Sent as sent:
             request = sent.args[0]
         del verb.conn.receive
-        held.caught.wait(10)
+        until(f'{api} to be held', lambda: held.caught)
         left = self.give_up()
 
         def arrives():
-            held.let_go.set()
+            held.release()
             return left.conn.receive(request)
         return arrives
 
@@ -233,21 +234,22 @@ def librdkafka(proxy, direct):
     if direct.create_topic(name, 1) != 'NONE' or not direct.wait_topic(name):
         raise Failure('no topic')
     producer = confluent_kafka.Producer({
-        'bootstrap.servers': f'{proxy.host}:{proxy.port}', 'transactional.id': name, 'transaction.timeout.ms': 60000,
+        'bootstrap.servers': proxy.bootstrap, 'transactional.id': name, 'transaction.timeout.ms': 60000,
         'socket.timeout.ms': 1000, 'log_level': 0})
     producer.init_transactions(30)
     producer.begin_transaction()
     producer.produce(name, b'first', partition=0)
     producer.flush(30)
-    held = proxy.hold(END)
+    held = hold_next(proxy, END)
     producer.commit_transaction(30)
-    if not held.caught.is_set():
+    if not held.caught:
         raise Failure('no EndTxn was kept back')
     producer.begin_transaction()
     producer.produce(name, b'second', partition=0)
     producer.flush(30)
-    held.let_go.set()
-    held.answered.wait(10)
+    responses = proxy.watch(END)
+    held.release()
+    until('the response to the late EndTxn', lambda: responses)
     try:
         producer.abort_transaction(30)
         end = 'as wanted'
@@ -257,8 +259,8 @@ def librdkafka(proxy, direct):
     reader = confluent_kafka.Consumer({
         'bootstrap.servers': f'{direct.host}:{direct.port}', 'group.id': name, 'auto.offset.reset': 'earliest', 'log_level': 0})
     reader.assign([confluent_kafka.TopicPartition(name, 0, 0)])
-    values, until = [], time.monotonic() + 5
-    while time.monotonic() < until:
+    values, deadline = [], time.monotonic() + 5
+    while time.monotonic() < deadline:
         message = reader.poll(0.5)
         if message is not None and message.error() is None:
             values.append(message.value())
@@ -266,37 +268,22 @@ def librdkafka(proxy, direct):
     return 'an answer that nobody hears', f'the abort ends: {end}', values != [b'first']
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument('--bootstrap', required=True)
-    parser.add_argument('--harmed', default='')
-    options = parser.parse_args()
-    host, _, port = options.bootstrap.rpartition(':')
-    expected = set(filter(None, options.harmed.split(',')))
-    proxy, direct = DelayingProxy(host, int(port)), k.Probe(host, int(port))
-    harmed, unfinished = set(), []
-
-    def run(name, about, step):
-        try:
-            told, besides, harm = step()
-        except (Failure, k.Closed, OSError) as error:
-            unfinished.append(name)
-            print(f'{name}: {about}: FAIL {error}')
-            return
-        if harm:
-            harmed.add(name)
-        print(f'{name}: {about}: answered {told}, {besides}; {"HARM" if harm else "no harm"}')
-
-    for step in SCHEDULES:
-        for version in (9, 11):
-            name = f'{step.__name__.replace("_", "-")}-{version}'
-            run(name, step.__doc__, lambda: step(Client(proxy, direct, version)))
-    run('librdkafka', librdkafka.__doc__, lambda: librdkafka(proxy, direct))
-    if harmed != expected or unfinished:
-        print(f'FAIL harm in {sorted(harmed)}, expected in {sorted(expected)}; unfinished: {unfinished}')
-        sys.exit(1)
-    print(f'OK {2 * len(SCHEDULES) + 1} schedules, harm in {len(harmed)}, as expected')
+def judge(lab, step, kafka_is_harmed=True):
+    node = lab.shared(lambda: alarms.broker(lab))
+    told, besides, harm = step(lab.proxy(node.port, advertise=True), node.probe())
+    assert harm == (lab.is_kafka and kafka_is_harmed), f'answered {told}, {besides}'
 
 
-if __name__ == '__main__':
-    main()
+@pytest.mark.check('delayed requests')
+@pytest.mark.parametrize('produce_version', [9, 11])
+@pytest.mark.parametrize('step', SCHEDULES)
+def test_a_late_request_harms_only_kafka(lab, step, produce_version):
+    judge(lab, lambda proxy, direct: step(Client(proxy, direct, produce_version)), kafka_is_harmed=step is not batch_before_add)
+
+
+@pytest.mark.check('delayed requests')
+def test_a_late_commit_of_librdkafka_harms_only_kafka(lab):
+    judge(lab, librdkafka)
+
+
+test_no_false_alarm = alarms.none_was_raised

@@ -1,6 +1,4 @@
-#!/usr/bin/env python3
 """Runs the shell blocks of the manual, and finds those that would escape. docs/contributing.md describes the markup."""
-import argparse
 import concurrent.futures
 import contextlib
 import dataclasses
@@ -10,13 +8,16 @@ import re
 import shlex
 import signal
 import subprocess
-import sys
 import tempfile
 import textwrap
 
+import pytest
+from fencepost_harness.paths import ROOT
+
 from secured import ISSUER, Issuer, free_ports
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+pytestmark = [pytest.mark.check('docs'), pytest.mark.quick, pytest.mark.only_ours]
+
 PORTS = [*map(str, range(9092, 9100)), '9404', '9644']
 LIMIT_S, PAGES_AT_ONCE = 200, 3
 MARKUP = re.compile(r'^<!-- run:(?P<setup>.*?)-->|(?P<skip>^ *<!-- not run:[^\n]*-->\s*?)?^ *```(?P<language>\w*)[^\n]*\n(?P<body>.*?)^ *```$', re.M | re.S)
@@ -149,13 +150,13 @@ def read(file):
 
 
 # Covers: operator/checklist-15
-def check_page(path, ports, options):
+def check_page(lab, path, ports):
     """Returns the number of steps and a message for each that failed."""
-    page, folder = path.read_text(), pathlib.Path(tempfile.mkdtemp(prefix=f'{path.stem}-', dir=options.folder))
+    page, folder = path.read_text(), pathlib.Path(tempfile.mkdtemp(prefix=f'{path.stem}-', dir=lab.folder))
     steps, words = parse(page), dict(zip(PORTS, map(str, ports), strict=True))
     if f'{ISSUER}/keys' in page:
         words[f'{ISSUER}/keys'] = Issuer(folder).url
-    install(folder, options.executable, words)
+    install(folder, lab.executable, words)
     run(steps, folder, words)
     failures, updates = form_faults(page), []
     for index, step in enumerate(steps):
@@ -166,7 +167,7 @@ def check_page(path, ports, options):
             break
         if status != step.wanted_status:
             failures.append(f'status {status}, not {step.wanted_status}:\n$ {step.command}\n{printed}')
-        elif not step.accepts(printed) and options.record and step.place:
+        elif not step.accepts(printed) and lab.options.record and step.place:
             updates.append((*step.place, printed))
         elif not step.accepts(printed):
             failures.append(f'$ {step.command}\n--- the page has\n{step.wanted}--- it printed\n{printed}')
@@ -176,7 +177,7 @@ def check_page(path, ports, options):
     return len(steps), failures
 
 
-def check_the_check():
+def test_the_check():
     """Each way in which a command could go unnoticed is found."""
     for page in ['```\nls\n```', '```shell\nls\n```', '```text\n$ ls\n```', '```console\nls\n```', 'Run:\n\n    ls\n',
                  '<!-- not run: -->\n```sh\nls\n```', 'See rule id 5.']:
@@ -184,22 +185,15 @@ def check_the_check():
     assert not form_faults('<!-- not run: It needs root. -->\n```sh\nls\n```')
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    for name, count in (('executable', None), ('folder', None), ('pages', '*')):
-        parser.add_argument(name, nargs=count, type=lambda text: pathlib.Path(text).resolve())
-    parser.add_argument('--record', action='store_true', help='write the output of console commands into the page where it differs')
-    options = parser.parse_args()
-    options.folder.mkdir(parents=True, exist_ok=True)
-    check_the_check()
-    pages = options.pages or manual()
+def test_the_pages(lab):
+    """--scenario names one page. With --record, the output of a console command replaces the page's where it differs."""
+    pages = [ROOT / lab.options.scenario] if lab.options.scenario else manual()
     ports = free_ports(len(pages) * len(PORTS))
     with concurrent.futures.ThreadPoolExecutor(PAGES_AT_ONCE) as pool:
-        results = list(pool.map(lambda at: check_page(pages[at], ports[at::len(pages)], options), range(len(pages))))
-    for page, (count, failures) in zip(pages, results, strict=True):
-        print('\n'.join(f'FAIL {page.name}: {failure}' for failure in failures) or f'OK {page.name}: {count} steps')
-    return not any(count for count, _ in results) or any(failures for _, failures in results)
-
-
-if __name__ == '__main__':
-    sys.exit(main())
+        results = list(pool.map(lambda at: check_page(lab, pages[at], ports[at::len(pages)]), range(len(pages))))
+    failures = [f'{page.name}: {failure}' for page, (_, found) in zip(pages, results, strict=True) for failure in found]
+    if failures:
+        pytest.fail('\n'.join(failures), pytrace=False)
+    steps = sum(count for count, _ in results)
+    assert steps
+    lab.note(f'{steps} steps on {len(pages)} pages')

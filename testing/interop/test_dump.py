@@ -1,27 +1,25 @@
-#!/usr/bin/env python3
 """Compares Kafka's dump tool with `fencepost dump-log` on a stopped broker's directory.
 
-  dump_log.py --fencepost EXECUTABLE DIR
-
 Both tools read every file of every partition, in one run per file type and option set. They work on a copy, because Kafka's tool
-creates missing indexes. It must report no problem, create no file and print the same as Fencepost. Prints a line per directory and
-the number of matching runs. Exits with 1 on a mismatch.
+creates missing indexes. It must report no problem, create no file and print the same as Fencepost.
 """
-import argparse
-import pathlib
 import re
 import shutil
 import subprocess
-import sys
-import tempfile
 
-KAFKA = pathlib.Path(__file__).resolve().parent / 'kafka.sh'
+import pytest
+from fencepost_harness.release import NEWEST
+
+import dump_load
+
 PATIENCE_S = 120
 DECODERS = {'__consumer_offsets': '--offsets-decoder', '__transaction_state': '--transaction-log-decoder',
             '__cluster_metadata': '--cluster-metadata-decoder'}
 COMPLAINTS = re.compile(r'isvalid: false|invalid bytes|skipping\.|Mismatches|mismatch|out of order|not found|corrupt|Exception')
 # Compaction leaves gaps, and the tool counts from -1 in each file.
 FINE = re.compile(r'^(Non-consecutive offsets in .*|  -?\d+ is followed by \d+)$')
+
+pytestmark = pytest.mark.only_ours
 
 
 def runs(partition):
@@ -42,14 +40,15 @@ def printed(command):
     return done.returncode, done.stdout, done.stderr.decode(errors='replace')
 
 
-def wrong(partition, suffix, options, fencepost):
+def wrong(lab, partition, suffix, options):
     """Returns the list of problems in one run, or None if there are no such files."""
     files = sorted(str(path) for path in partition.iterdir() if path.suffix == suffix)
     if not files:
         return None
     arguments = ['--files', ','.join(files), *options]
-    status, theirs, aside = printed([str(KAFKA), 'tool', 'dump-log', *arguments])
-    _, ours, _ = printed([fencepost, 'dump-log', '--format', 'kafka', *arguments])
+    kafka = lab.release(NEWEST)
+    status, theirs, aside = printed([*kafka.java(kafka.script('class', 'dump-log')), *arguments])
+    _, ours, _ = printed([lab.executable, 'dump-log', '--format', 'kafka', *arguments])
     found = ['exit status %d' % status] if status else []
     # Record contents are arbitrary, so check them for complaints only when a decoder is used.
     is_decoded = any(option.endswith('-decoder') for option in options)
@@ -63,30 +62,28 @@ def wrong(partition, suffix, options, fencepost):
     return ['%s %s: %s' % (suffix, ' '.join(options), what) for what in found]
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--fencepost', required=True, help='the executable')
-    parser.add_argument('directory', type=pathlib.Path, help='a log directory, not in use')
-    options = parser.parse_args()
-    alike = failed = 0
-    with tempfile.TemporaryDirectory() as scratch:
-        copy = pathlib.Path(scratch) / 'data'
-        shutil.copytree(options.directory, copy)
-        before = {path for path in copy.rglob('*')}
-        for partition in sorted(path for path in copy.iterdir() if path.is_dir()):
-            results = [wrong(partition, suffix, extra, options.fencepost) for suffix, extra in runs(partition)]
-            results = [result for result in results if result is not None]
-            alike += sum(not result for result in results)
-            failed += sum(bool(result) for result in results)
-            print('%s %s' % ('FAIL' if any(results) else 'ok  ', partition.name))
-            for line in sum(results, []):
-                print('  ' + line)
-        for path in sorted({path for path in copy.rglob('*')} - before):
-            failed += 1
-            print('FAIL the tool made %s' % path.relative_to(copy))
-    print('%d runs alike, %d not' % (alike, failed))
-    sys.exit(1 if failed else 0)
+def filled_directory(lab):
+    def fill():
+        node = lab.broker(*dump_load.SETTINGS)
+        dump_load.fill(node)
+        node.stop()
+        return node.data
+    return lab.shared(fill)
 
 
-if __name__ == '__main__':
-    main()
+@pytest.mark.check('dump load')
+def test_the_load_leaves_every_kind_of_file(lab):
+    suffixes = {path.suffix for path in filled_directory(lab).glob('*/*')}
+    assert suffixes >= {'.log', '.checkpoint', '.index', '.timeindex', '.txnindex', '.snapshot'}
+
+
+@pytest.mark.check('dump')
+def test_both_tools_print_the_same(lab):
+    copy = shutil.copytree(filled_directory(lab), lab.folder / 'copy')
+    before = set(copy.rglob('*'))
+    partitions = sorted(path for path in copy.iterdir() if path.is_dir())
+    results = [(partition, wrong(lab, partition, suffix, extra)) for partition in partitions for suffix, extra in runs(partition)]
+    problems = [f'{partition.name} {line}' for partition, found in results for line in found or ()]
+    assert not problems, '\n'.join(problems)
+    assert set(copy.rglob('*')) <= before, 'the tool has made files'
+    lab.note(f'{sum(found is not None for _, found in results)} runs alike')

@@ -1,18 +1,13 @@
-#!/usr/bin/env python3
 """Takes real clients past epoch exhaustion, with broker kills in between.
 
-  epochs.py EXECUTABLE DIR --java CLASSPATH --old-java CLASSPATH
-
-EXECUTABLE must be Fencepost, because `fencepost.test.initial.producer.epoch` starts new ids just below the highest epoch. Each
+Only Fencepost can start new ids just below the highest epoch, with `fencepost.test.initial.producer.epoch`. Each
 client, at each level of `transaction.version`, exhausts its epochs by commits and aborts, by new instances that fence an open
 transaction, and by a timeout. One run also kills the broker repeatedly. Only the client that timed out may see an error, every
 committed record must be visible once, and the producer id must change.
 """
-import argparse
-import sys
+import pytest
 
-from process import Node
-from turns import Java, Ledger, Librdkafka, Trouble, say
+from turns import Java, Ledger, Librdkafka, Trouble
 
 PARTITIONS, FIRST_EPOCH, LAST_EPOCH = 4, 32_760, 32_766
 TRANSACTIONS, SHORT_MS, KILL_EVERY = 12, 1000, 3
@@ -22,7 +17,7 @@ CLIENTS = ('java', 'old java', 'librdkafka')
 class Run:
     """One client, one level, one transactional id, one topic."""
 
-    def __init__(self, node, options, name, level, way):
+    def __init__(self, lab, node, name, level, way):
         self.node, self.level, self.kind = node, level, name
         self.bootstrap = f'127.0.0.1:{node.port}'
         self.topic = f'{name}-{level}-{way}'.replace(' ', '-')
@@ -33,8 +28,7 @@ class Run:
         if name == 'librdkafka':
             self.client = Librdkafka(name, self.bootstrap, self.topic, self.topic)
         else:
-            classpath = options.java if name == 'java' else options.old_java
-            self.client = Java(name, classpath, self.bootstrap, self.topic, self.topic)
+            self.client = Java(lab, name, self.bootstrap, self.topic, self.topic)
 
     def described(self):
         return self.probe.describe_txn(self.topic)
@@ -94,39 +88,21 @@ class Run:
             raise Trouble(f'{self.topic}: no rotation: it was {first} and is {now}')
 
     def kill(self):
-        self.node.end()
-        self.probe = self.node.start()
+        self.node.restart()
+        self.probe = self.node.probe()
 
     def end(self):
         self.client.end()
         return self.ledger.check(self.probe, self.bootstrap, self.topic)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split('\n', maxsplit=1)[0])
-    for name in ('executable', 'data'):
-        parser.add_argument(name)
-    for name in ('--java', '--old-java'):
-        parser.add_argument(name, required=True)
-    options = parser.parse_args()
-    node, failed = Node(options.executable, options.data, f'fencepost.test.initial.producer.epoch={FIRST_EPOCH}'), 0
-    node.start()
-    try:
-        for name in CLIENTS:
-            for level, way, kill in ((2, 'ends', False), (2, 'ends', True), (1, 'ends', True), (0, 'ends', False), (2, 'fencing', False),
-                                     (1, 'fencing', False), (2, 'timeout', False), (0, 'timeout', False)):
-                what = f'{way}{" with kills" if kill else ""}'
-                try:
-                    run = Run(node, options, name, level, what.replace(' ', '-'))
-                    getattr(run, f'by_{way}')(kill)
-                    say(f'OK epochs: {name} at level {level}, by {what}: {run.end()} records')
-                except Trouble as e:
-                    failed += 1
-                    say(f'FAIL epochs: {name} at level {level}, by {what}: {e}')
-    finally:
-        node.end()
-    return 1 if failed else 0
-
-
-if __name__ == '__main__':
-    sys.exit(main())
+@pytest.mark.check('epochs')
+@pytest.mark.only_ours
+@pytest.mark.parametrize(('level', 'way', 'kill'), [(2, 'ends', False), (2, 'ends', True), (1, 'ends', True), (0, 'ends', False), (2, 'fencing', False),
+                                                    (1, 'fencing', False), (2, 'timeout', False), (0, 'timeout', False)])
+@pytest.mark.parametrize('client', CLIENTS)
+def test_the_producer_id_changes_and_nothing_is_lost(lab, client, level, way, kill):
+    node = lab.shared(lambda: lab.broker(f'fencepost.test.initial.producer.epoch={FIRST_EPOCH}'))
+    run = Run(lab, node, client, level, f'{way}-with-kills' if kill else way)
+    getattr(run, f'by_{way}')(kill)
+    run.end()

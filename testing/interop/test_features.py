@@ -1,21 +1,15 @@
-#!/usr/bin/env python3
 """Runs each subcommand of Kafka's `features` tool and compares the output with that on Apache Kafka 4.4.0.
 
-  features.py --bootstrap HOST:PORT [--record]
-
-`--record` rewrites the expected output, features.txt. Metadata epochs, unrelated features and the broker's error messages are
+`--against kafka --record` rewrites expected/features.txt. Metadata epochs, unrelated features and the broker's error messages are
 ignored. The run starts and ends at transaction.version 2.
 """
-import argparse
-import pathlib
 import re
-import subprocess
-import sys
 
-from tools import KAFKA
+import pytest
 
-ANSWERS = pathlib.Path(__file__).resolve().parent / 'features.txt'
-PATIENCE_S = 200
+import transcripts
+from tools import Tools
+
 OURS = ('transaction.version', 'group.version')
 STEPS = """
 describe
@@ -64,31 +58,13 @@ def comparable(line):
     return re.sub(r' +', ' ', line).rstrip()
 
 
-def answers(bootstrap):
-    """The normalized output of each step."""
-    done = subprocess.run([str(KAFKA), 'steps', 'features', '--bootstrap-server', bootstrap], input='\n'.join(STEPS), text=True,
-                          stdout=subprocess.PIPE, timeout=PATIENCE_S)
-    lines = (comparable(line) for line in done.stdout.splitlines())
-    return re.split(r'\n(?=\$ )', '\n'.join(line for line in lines if line))
+def answer(tools, step):
+    """The normalized output of a step, and an empty line."""
+    status, printed = tools.attempt('features', *step.split())
+    return [f'$ {step}', *filter(None, map(comparable, printed.splitlines())), f'status {status}', '']
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split('\n', maxsplit=1)[0])
-    parser.add_argument('--bootstrap', required=True)
-    parser.add_argument('--record', action='store_true')
-    options = parser.parse_args()
-    told = answers(options.bootstrap)
-    if options.record:
-        ANSWERS.write_text('\n\n'.join(told) + '\n')
-        return 0
-    wanted, failed = ANSWERS.read_text().split('\n\n'), 0
-    for step, seen, expected in zip(STEPS, told, wanted, strict=True):
-        if seen.strip() != expected.strip():
-            failed += 1
-            print(f'FAIL features {step}: wanted\n{expected}\nand not\n{seen}', flush=True)
-    print(f'{"FAIL" if failed else "OK"} features: {len(STEPS) - failed} of {len(STEPS)} answers as of Apache Kafka 4.4.0', flush=True)
-    return 1 if failed else 0
-
-
-if __name__ == '__main__':
-    sys.exit(main())
+@pytest.mark.check('features tool')
+def test_the_tool_prints_what_it_prints_on_kafka(lab):
+    tools = Tools(lab, lab.broker())
+    transcripts.compare(lab, 'features', [line for step in STEPS for line in answer(tools, step)][:-1])

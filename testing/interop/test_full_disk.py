@@ -1,27 +1,19 @@
-#!/usr/bin/env python3
 """Runs a broker on a real file system that fills up.
 
-  full_disk.py EXECUTABLE
-
-Mounts a small tmpfs (as root or in a private namespace) and runs transactions until it is full. Producers must get retriable errors,
+Mounts a small tmpfs in a private namespace and runs transactions until it is full. Producers must get retriable errors,
 consumers must keep working, and nothing acknowledged may be lost. Once space is freed, open transactions must end and new ones must
-work without a restart. The last stable offset, aborted transactions and records must survive a clean shutdown and a kill. Prints
-JSON and exits with 1 on failure.
+work without a restart. The last stable offset, aborted transactions and records must survive a clean shutdown and a kill.
 """
 import collections
 import json
 import os
 import pathlib
 import signal
-import subprocess
-import sys
-import tempfile
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
-
-import kprobe as k  # noqa: E402
-from process import Node  # noqa: E402
+import kprobe as k
+import pytest
+from fencepost_harness.waiting import WAIT_S
 
 SETTINGS = 'log.segment.bytes=1048576', 'offsets.topic.num.partitions=1', 'transaction.state.log.num.partitions=1'
 SIZE, BALLAST_BYTES, PADDING = '12m', 4 << 20, b'.' * 16_000
@@ -126,55 +118,49 @@ def fill(writers, probe):
     raise Failure('the disk does not fill up')
 
 
-def run(executable, root):
+def mount(lab, folder):
+    """Mounts a file system that lasts as long as the test. Returns the command that runs a program where it is mounted, and its path from here."""
+    folder.mkdir()
+    is_root = os.geteuid() == 0
+    script = f'mount -t tmpfs -o size={SIZE} tmpfs "$0" && echo mounted && read _'
+    holder = lab.talker('mount', ['unshare', *([] if is_root else ['--user', '--map-root-user']), '--mount', 'sh', '-c', script, folder])
+    assert holder.next_line(time.monotonic() + WAIT_S) == 'mounted', (lab.folder / 'mount.log').read_text()
+    pid = holder.process.pid
+    return ['nsenter', f'--target={pid}', *([] if is_root else ['--user', '--preserve-credentials']), '--mount'], pathlib.Path(f'/proc/{pid}/root{folder}')
+
+
+@pytest.mark.check('full disk')
+def test_nothing_acknowledged_is_lost(lab):
+    inside, root = mount(lab, lab.folder / 'disk')
     ballast = root / 'ballast'
     ballast.write_bytes(bytes(BALLAST_BYTES))
-    # The broker logs to our stderr, because a log file would be on the full disk.
-    node = Node(executable, root / 'data', *SETTINGS, log=os.devnull)
-    try:
-        probe = node.start(stderr=sys.stderr)
-        wanted(probe.create_topic(TOPIC) == 'NONE' and probe.wait_topic(TOPIC), 'no topic')
-        writers = [Writer(probe, 'first'), Writer(probe, 'second')]
-        fill(writers, probe)
-        full = view(probe)
-        check_promises(writers, full)
-        free = os.statvfs(root)
-        ballast.unlink()
-        for writer in writers:
-            # A failed EndTxn may still have taken effect, but retrying the same one is safe.
-            until(f'{writer.name}: the open transaction cannot be ended', lambda w=writer: w.end(True))
-            until(f'{writer.name}: nothing can be written', writer.write)
-            until(f'{writer.name}: nothing can be committed', lambda w=writer: w.end(True))
-        last = max(offset for writer in writers for offset in writer.acknowledged)
-        wanted(probe.wait_lso(TOPIC, last + 2) >= last + 2, 'the last stable offset stands still')
-        before = view(probe)
-        check_promises(writers, before)
-        for how in (signal.SIGTERM, signal.SIGKILL):
-            node.end(how)
-            probe = node.start(stderr=sys.stderr)
-            wanted(probe.wait_topic(TOPIC), 'no leader')
-            wanted(view(probe) == before, f'something else is there after {how.name}')
-        node.end(signal.SIGTERM)
-    finally:
-        node.kill()
-    print(json.dumps({
+    node = lab.broker(*SETTINGS, name='disk/data', start=False)
+    node.command[:0] = inside
+    node.start()
+    probe = node.probe()
+    wanted(probe.create_topic(TOPIC) == 'NONE' and probe.wait_topic(TOPIC), 'no topic')
+    writers = [Writer(probe, 'first'), Writer(probe, 'second')]
+    fill(writers, probe)
+    full = view(probe)
+    check_promises(writers, full)
+    free = os.statvfs(root)
+    ballast.unlink()
+    for writer in writers:
+        # A failed EndTxn may still have taken effect, but retrying the same one is safe.
+        until(f'{writer.name}: the open transaction cannot be ended', lambda w=writer: w.end(True))
+        until(f'{writer.name}: nothing can be written', writer.write)
+        until(f'{writer.name}: nothing can be committed', lambda w=writer: w.end(True))
+    last = max(offset for writer in writers for offset in writer.acknowledged)
+    wanted(probe.wait_lso(TOPIC, last + 2) >= last + 2, 'the last stable offset stands still')
+    before = view(probe)
+    check_promises(writers, before)
+    for how in (signal.SIGTERM, signal.SIGKILL):
+        node.restart(how)
+        probe = node.probe()
+        wanted(probe.wait_topic(TOPIC), 'no leader')
+        wanted(view(probe) == before, f'something else is there after {how.name}')
+    node.end(signal.SIGTERM)
+    lab.note(json.dumps({
         'free_bytes_when_full': free.f_bavail * free.f_frsize, 'acknowledged': sum(len(w.acknowledged) for w in writers),
         'refused': dict(sum((w.refused for w in writers), collections.Counter())),
         'aborted': len(before['seen'][k.READ_COMMITTED][1]), 'last_stable_offset': before['lso']}))
-
-
-def main():
-    executable = sys.argv[1]
-    if os.geteuid() != 0:
-        os.execvp('unshare', ['unshare', '--user', '--map-root-user', '--mount', sys.executable, '-B', __file__, executable])
-    with tempfile.TemporaryDirectory(prefix='fencepost-full-') as root:
-        subprocess.run(['mount', '-t', 'tmpfs', '-o', f'size={SIZE}', 'tmpfs', root], check=True)
-        try:
-            run(executable, pathlib.Path(root))
-        except Failure as failure:
-            raise SystemExit(f'full disk: {failure}') from failure
-        finally:
-            subprocess.run(['umount', root], check=True)
-
-
-main()

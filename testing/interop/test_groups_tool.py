@@ -1,30 +1,20 @@
-#!/usr/bin/env python3
 """Runs each subcommand of Kafka's `consumer-groups` tool and compares the output with that on Apache Kafka 4.4.0.
 
-  groups_tool.py --bootstrap HOST:PORT [--record FILE]
-
-`groups_tool.txt` is the expected output for groups in various states. It is normalized: member ids become M, whitespace is
-collapsed, table rows are sorted, and times and stack traces are dropped. --record writes the output to FILE instead of comparing.
-Prints each command that differs and exits with 1 if there is one.
+`expected/groups_tool.txt` is the expected output for groups in various states. It is normalized: member ids become M, whitespace is
+collapsed, table rows are sorted, and times and stack traces are dropped. `--against kafka --record` rewrites it.
 """
-import argparse
-import pathlib
 import re
 import struct
-import subprocess
-import sys
 import threading
-import time
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE.parent / 'conformance'), str(HERE.parent / 'conformance' / 'scenarios')]
+import _groups
+import kprobe as k
+import pytest
+import scenario
 
-import _groups  # noqa: E402
-import kprobe as k  # noqa: E402
-import scenario  # noqa: E402
-from tools import KAFKA  # noqa: E402
+import transcripts
+from tools import Tools
 
-RECORD = HERE / 'groups_tool.txt'
 PATIENCE_S = 180
 PLAIN, LATE = 'orders', 'payments'
 
@@ -44,15 +34,16 @@ def assignment(topic, partitions):
             + b''.join(struct.pack('>i', partition) for partition in partitions) + struct.pack('>i', -1))
 
 
-def live(run, epoch):
+def live(run, epoch, done):
     """Sends heartbeats for the only member without a long session timeout."""
     groups = _groups.Groups(run)
     while True:
         groups.heartbeat848('consumer', 'm-consumer', epoch)
-        time.sleep(2)
+        if done.wait(2):
+            return
 
 
-def prepare(run, groups):
+def prepare(lab, run, groups):
     """Creates a topic with three partitions of ten records, a topic with a committed and an open transaction, and a group of each kind."""
     probe = run.p
     for topic, partitions in ((PLAIN, 3), (LATE, 1)):
@@ -75,7 +66,11 @@ def prepare(run, groups):
     joined = groups.member848('consumer', 'm-consumer', [PLAIN])
     assert joined['error'] == 'NONE' and joined['assignment'], joined
     groups.commit('consumer', {(PLAIN, 2): 7}, 'm-consumer', joined['epoch'], version=9)
-    threading.Thread(target=live, args=(scenario.Run(run.host, run.port), joined['epoch']), daemon=True).start()
+    done = threading.Event()
+    member_thread = threading.Thread(target=live, args=(scenario.Run(run.host, run.port), joined['epoch'], done), daemon=True)
+    member_thread.start()
+    lab.defer(member_thread.join)
+    lab.defer(done.set)
     groups.commit('offsets', {(PLAIN, 0): (3, 'noted'), (PLAIN, 2): 10})
     groups.commit('committed', {(LATE, 0): 3})
     groups.commit('gone', {(PLAIN, 0): 1})
@@ -95,47 +90,21 @@ COMMANDS = [
 ]
 
 
-def ask(bootstrap, commands):
-    """Returns the normalized output lines of each command."""
-    classpath = subprocess.run([str(KAFKA), 'classpath'], check=True, capture_output=True, text=True).stdout.strip()
-    told = subprocess.run(['java', '-cp', classpath, str(HERE / 'GroupsTool.java'), bootstrap], input='\n'.join(commands) + '\n', text=True,
-                          stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, timeout=PATIENCE_S)
-    text = re.sub(r'(kprobe|probe)?-?[0-9a-f]{8}-[0-9a-f-]{27}', 'M', told.stdout)
-    text = text.replace(bootstrap, 'HOST:PORT').replace(bootstrap.split(':')[0], 'HOST')
+def ask(tools, command):
+    """Returns the normalized output lines of a command."""
+    text = re.sub(r'(kprobe|probe)?-?[0-9a-f]{8}-[0-9a-f-]{27}', 'M', tools.attempt('consumer-groups', *command.split())[1])
+    text = text.replace(tools.bootstrap, 'HOST:PORT').replace(tools.bootstrap.split(':')[0], 'HOST')
     # The error message is the broker's own wording.
     text = re.sub(r'(GroupIdNotFoundException:).*', r'\1 …', text)
-    answers = []
-    for answer in ('\n' + text).split('\n$ ')[1:]:
-        command, *lines = [re.sub(r'^[0-9:.]{12} ', '', ' '.join(line.split())) for line in answer.splitlines()]
-        answers.append(['$ ' + command] + sorted(line for line in lines if line and not line.startswith(('at ', '...'))))
-    return answers
+    lines = [re.sub(r'^[0-9:.]{12} ', '', ' '.join(line.split())) for line in text.splitlines()]
+    return ['$ ' + command] + sorted(line for line in lines if line and not line.startswith(('at ', '...')))
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument('--bootstrap', required=True)
-    parser.add_argument('--record', type=pathlib.Path)
-    options = parser.parse_args()
-    host, port = options.bootstrap.rsplit(':', 1)
-    run = scenario.Run(host, int(port))
-    groups = _groups.Groups(run)
-    prepare(run, groups)
-    told = ask(options.bootstrap, COMMANDS)
-    assert [lines[0][2:] for lines in told] == COMMANDS, 'the tool has ended early: %s' % told[-1:]
-    if options.record:
-        options.record.write_text('\n'.join('\n'.join(lines) for lines in told) + '\n')
-        return
-    wanted = RECORD.read_text().split('$ ')[1:]
-    wanted = [('$ ' + lines).splitlines() for lines in wanted]
-    assert [lines[0] for lines in wanted] == [lines[0] for lines in told], 'other commands were recorded'
-    different = 0
-    for before, now in zip(wanted, told, strict=False):
-        if before != now:
-            different += 1
-            print('FAIL %s\n  Kafka 4.4.0:\n    %s\n  here:\n    %s' % (now[0][2:], '\n    '.join(before[1:]), '\n    '.join(now[1:])))
-    print('%d of %d commands say what they say on Kafka 4.4.0' % (len(told) - different, len(told)))
-    sys.exit(1 if different else 0)
-
-
-if __name__ == '__main__':
-    main()
+@pytest.mark.check('groups tool')
+def test_the_tool_prints_what_it_prints_on_kafka(lab):
+    node = lab.broker()
+    run = scenario.Run('127.0.0.1', node.port)
+    prepare(lab, run, _groups.Groups(run))
+    tools = Tools(lab, node)
+    transcripts.compare(lab, 'groups_tool', [line for command in COMMANDS for line in ask(tools, command)])
+    lab.note(f'{len(COMMANDS)} commands say what they say on Apache Kafka')

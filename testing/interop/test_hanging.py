@@ -1,25 +1,22 @@
-#!/usr/bin/env python3
 """Makes the twelve kinds of hanging transaction of docs/internals/hanging.md with raw requests, and times their detection.
 
-  hanging.py FENCEPOST DIR [--kafka KAFKA] [--rounds N]
-
-Fencepost runs in heal mode. It gets N hanging transactions, at least one of each kind, among 10 N healthy ones on the same
-partitions. The time runs from sending the last request of a kind until its event is in the broker's log.
+Fencepost runs in heal mode. It gets `--rounds` hanging transactions, at least one of each kind, among ten times as many healthy ones on
+the same partitions. The time runs from sending the last request of a kind until its event is in the broker's log.
 
 Apache Kafka gets one of each kind, and its gauge PartitionsWithLateTransactionsCount is read over JMX. The gauge waits for
 `transaction.max.timeout.ms` plus five minutes, so that setting is lowered from 15 minutes to 5 seconds in Kafka's favor.
+`--scenario fencepost` leaves Kafka out.
 """
-import argparse
 import concurrent.futures
 import math
 import os
-import pathlib
 import re
 import subprocess
-import sys
 import time
 
-from process import Node, free_port, k
+import kprobe as k
+import pytest
+from fencepost_harness.process import free_port
 
 TOPIC, OTHER = 'hanging', 'other'
 TIMEOUT_MS, EXPIRATION_MS, HEALTHY_PER_ROUND = 5_000, 4_000, 10
@@ -213,11 +210,11 @@ def p99(values):
     return sorted(values)[math.ceil(len(values) * 0.99) - 1]
 
 
-def on_fencepost(executable, data, rounds):
+def on_fencepost(lab, rounds):
     """Returns the 99th percentile of the time to detection."""
     hung, sound, detected, healed = [], [], [], []
-    with Node(executable, data, *SETTINGS, 'fencepost.hanging.transactions=heal') as node:
-        probe, second = prepare(node.start()), node.probe()
+    with lab.broker(*SETTINGS, 'fencepost.hanging.transactions=heal', name='fencepost') as node:
+        probe, second = prepare(node.probe()), node.probe()
         with node.log.open() as log, concurrent.futures.ThreadPoolExecutor(1) as pool:
             events = Events(log)
             for number in range(rounds):
@@ -235,20 +232,22 @@ def on_fencepost(executable, data, rounds):
     for index, kind in enumerate(KINDS):
         found_ms, healed_ms = (max(times[index::len(KINDS)]) * 1000 for times in (detected, healed))
         print(f'{index + 1:2} {kind.__name__:33} found within {found_ms:4.0f} ms, healed within {healed_ms:4.0f} ms')
-    print(f'Fencepost: p99 of {rounds}: found in {p99(detected) * 1000:.0f} ms, healed in {p99(healed) * 1000:.0f} ms; '
-          f'0 of {len(sound)} healthy transactions touched', flush=True)
+    lab.note(f'Fencepost: p99 of {rounds}: found in {p99(detected) * 1000:.0f} ms, healed in {p99(healed) * 1000:.0f} ms; '
+             f'0 of {len(sound)} healthy transactions touched')
     assert p99(detected) < LIMIT_S
     return p99(detected)
 
 
-def on_kafka(executable, data):
+def on_kafka(lab):
     """Returns the seconds until the gauge counts each kind. It rises in the order in which they were made."""
     port, times = free_port(), []
     jmx = [f'-Dcom.sun.management.jmxremote.{option}' for option in (f'port={port}', 'host=127.0.0.1', 'authenticate=false', 'ssl=false')]
-    with Node(executable, data, *SETTINGS, *KAFKA_SETTINGS) as node:
-        probe = prepare(node.start(env=os.environ | {'JAVA_TOOL_OPTIONS': ' '.join([*jmx, '-Djava.rmi.server.hostname=127.0.0.1'])}))
+    with lab.broker(*SETTINGS, *KAFKA_SETTINGS, name='kafka', kafka=True, start=False) as node:
+        node.options['env'] = os.environ | {'JAVA_TOOL_OPTIONS': ' '.join([*jmx, '-Djava.rmi.server.hostname=127.0.0.1'])}
+        node.start()
+        probe = prepare(node.probe())
         made = [hang(probe, number).sent_at for number in range(len(KINDS))]
-        command = [executable, 'tool', 'jmx', '--jmx-url', f'service:jmx:rmi:///jndi/rmi://127.0.0.1:{port}/jmxrmi', '--object-name', GAUGE,
+        command = [lab.kafka(), 'tool', 'jmx', '--jmx-url', f'service:jmx:rmi:///jndi/rmi://127.0.0.1:{port}/jmxrmi', '--object-name', GAUGE,
                    '--reporting-interval', '500']
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as tool:
             try:
@@ -263,19 +262,10 @@ def on_kafka(executable, data):
     return times
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split('\n', maxsplit=1)[0])
-    parser.add_argument('fencepost')
-    parser.add_argument('data', type=pathlib.Path)
-    parser.add_argument('--kafka')
-    parser.add_argument('--rounds', type=int, default=100)
-    options = parser.parse_args()
-    ours = on_fencepost(options.fencepost, str(options.data / 'fencepost'), max(options.rounds, len(KINDS)))
-    if options.kafka:
-        times = on_kafka(options.kafka, str(options.data / 'kafka'))
-        print(f'Apache Kafka: all {len(times)} kinds counted after {min(times):.1f} to {max(times):.1f} s; ratio {min(times) / ours:.0f}')
-    print('OK hanging')
-
-
-if __name__ == '__main__':
-    sys.exit(main())
+@pytest.mark.check('hanging')
+@pytest.mark.only_ours
+def test_every_kind_is_found_and_healed(lab):
+    ours = on_fencepost(lab, max(lab.rounds(100), len(KINDS)))
+    if lab.options.scenario != 'fencepost':
+        times = on_kafka(lab)
+        lab.note(f'Apache Kafka: all {len(times)} kinds counted after {min(times):.1f} to {max(times):.1f} s; ratio {min(times) / ours:.0f}')

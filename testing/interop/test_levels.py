@@ -1,27 +1,21 @@
-#!/usr/bin/env python3
 """Raises and lowers transaction.version while old and new clients run.
-
-  levels.py --bootstrap HOST:PORT --java CLASSPATH --old-java CLASSPATH [--without-raw]
 
 The level goes 2, 1, 0, 1, 2, through Kafka's features tool and UpdateFeatures. A version 2 Java client, an older one and librdkafka
 take turns on one transactional id, and one of them has a transaction open at each change. Raw clients of both protocols run
 transactions throughout.
 
-Exactly the committed records must be visible, no transaction may stay open, and no client may see an error. `--without-raw` omits
+Exactly the committed records must be visible, no transaction may stay open, and no client may see an error. A run against Kafka omits
 the raw version 2 client, whose transactions Apache Kafka 4.4 cannot write at level 0 (coordinator trap 21).
 """
-import argparse
-import pathlib
 import random
-import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
+import kprobe as k
+import pytest
+from kprobe import UpdateFeaturesRequest
 
-import kprobe as k  # noqa: E402
-from kprobe import UpdateFeaturesRequest  # noqa: E402
-from tools import Tools  # noqa: E402
-from turns import Java, Ledger, Librdkafka, Trouble, say  # noqa: E402
+from tools import Tools
+from turns import Java, Ledger, Librdkafka, Trouble
 
 PARTITIONS = 4
 LEVELS = (1, 0, 1, 2)
@@ -81,8 +75,8 @@ class Raw(threading.Thread):
 class Changes:
     """The two ways to change the level."""
 
-    def __init__(self, bootstrap, probe):
-        self.tools, self.probe = Tools(bootstrap), probe
+    def __init__(self, tools, probe):
+        self.tools, self.probe = tools, probe
 
     def by_tool(self, level):
         command = 'upgrade' if level > self.probe.features().get('transaction.version', 0) else 'downgrade'
@@ -109,20 +103,21 @@ def in_turns(clients, ledger, level):
                 raise Trouble(f'{client.name} sent Produce {produce} and EndTxn {end_txn} at level {level}')
 
 
-def run(options):
-    host, _, port = options.bootstrap.rpartition(':')
-    address = host, int(port)
+@pytest.mark.check('levels')
+def test_clients_survive_changes_of_the_level(lab):
+    node = lab.broker()
+    address = '127.0.0.1', node.port
     probe, topic, ledger = k.Probe(*address), 'levels', Ledger(PARTITIONS)
     if probe.create_topic(topic, PARTITIONS) != 'NONE' or not probe.wait_topic(topic, PARTITIONS):
         raise Trouble('no topic')
     probe.find_coordinator('shared')
-    clients = [Java('java', options.java, options.bootstrap, topic, 'shared'),
-               Java('old java', options.old_java, options.bootstrap, topic, 'shared'),
-               Librdkafka('librdkafka', options.bootstrap, topic, 'shared')]
-    loads = [Raw(address, topic, ledger, version) for version in ((1, 2) if options.raw else (1, ))]
+    clients = [Java(lab, 'java', node.bootstrap, topic, 'shared'),
+               Java(lab, 'old java', node.bootstrap, topic, 'shared'),
+               Librdkafka('librdkafka', node.bootstrap, topic, 'shared')]
+    loads = [Raw(address, topic, ledger, version) for version in ((1, ) if lab.is_kafka else (1, 2))]
     for load in loads:
         load.start()
-    changes, holder = Changes(options.bootstrap, probe), 0
+    changes, holder = Changes(Tools(lab, node), probe), 0
     in_turns(clients, ledger, 2)
     for change in (changes.by_tool, changes.by_request):
         for level in LEVELS:
@@ -143,22 +138,5 @@ def run(options):
             raise Trouble(f'{load.name}: {load.trouble!r} after {load.done} transactions')
     for client in clients:
         client.end()
-    confirmed = ledger.check(probe, options.bootstrap, topic)
-    return f'{confirmed} confirmed records visible once over {2 * len(LEVELS)} changes, {sum(load.done for load in loads)} raw transactions'
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split('\n', maxsplit=1)[0])
-    for name in ('--bootstrap', '--java', '--old-java'):
-        parser.add_argument(name, required=True)
-    parser.add_argument('--without-raw', dest='raw', action='store_false')
-    try:
-        say('OK levels: ' + run(parser.parse_args()))
-    except Trouble as e:
-        say(f'FAIL levels: {e}')
-        return 1
-    return 0
-
-
-if __name__ == '__main__':
-    sys.exit(main())
+    confirmed = ledger.check(probe, node.bootstrap, topic)
+    lab.note(f'{confirmed} confirmed records visible once over {2 * len(LEVELS)} changes, {sum(load.done for load in loads)} raw transactions')

@@ -1,41 +1,47 @@
 """Tests the files in deploy/ with promtool, and against a real Prometheus that scrapes a broker under load.
 
-usage: monitoring.py EXECUTABLE DIRECTORY [OTHER_DASHBOARD.json]      with prometheus and promtool on the PATH
-
-For another dashboard, it only lists which queries draw. Their matchers on Kubernetes' labels are removed.
+`--scenario FILE` also lists which queries of another dashboard draw. Their matchers on Kubernetes' labels are removed.
 
 Covers: operator/checklist-5
 """
 import json
 import math
-import pathlib
+import os
 import re
 import shutil
 import subprocess
-import sys
 import time
 import urllib.parse
 import urllib.request
 
-from process import Node, free_port, k
+import kprobe as k
+import pytest
+from fencepost_harness import programs
+from fencepost_harness.paths import ROOT
+from fencepost_harness.process import new_port
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 RULES = ROOT / 'deploy/prometheus'
 PATIENCE_S = 90
 SELECTOR = re.compile(r'\b(?:kafka|fencepost|process)_\w+(?:\{[^}]*\})?')
 LOCAL = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+# Installing the packages would start a service. Newer releases have promtool in its own package, and conda-forge has none.
+UNPACK = """apt-get download prometheus || { apt-get update && apt-get download prometheus; }
+    apt-get download promtool || true
+    for package in *.deb; do dpkg-deb --extract "$package" .; rm "$package"; done
+    usr/bin/promtool --version"""
 
 
 class Prometheus:
     """The shipped configuration, with a shorter interval and the broker's port."""
 
-    def __init__(self, directory, target):
-        self.address = f'127.0.0.1:{free_port()}'
+    def __init__(self, lab, target):
+        directory = lab.folder
+        self.address = f'127.0.0.1:{new_port()}'
         shutil.copy(RULES / 'alerts.yml', directory)
         config = (RULES / 'prometheus.yml').read_text().replace('15s', '1s').replace('localhost:9404', target)
         (directory / 'prometheus.yml').write_text(config)
         command = ['prometheus', '--config.file=prometheus.yml', '--storage.tsdb.path=series', '--log.level=error']
-        self.process = subprocess.Popen([*command, f'--web.listen-address={self.address}'], cwd=directory)
+        self.process = lab.spawn([*command, f'--web.listen-address={self.address}'], cwd=directory)
 
     def ask(self, path, **parameters):
         with LOCAL.open(f'http://{self.address}/api/v1/{path}?{urllib.parse.urlencode(parameters)}', timeout=PATIENCE_S) as answer:
@@ -128,20 +134,16 @@ def check_all(prometheus, probe, target):
     check_rules(prometheus.rules())
 
 
-def main(executable, directory, other=None):
-    directory, target = pathlib.Path(directory), f'127.0.0.1:{free_port()}'
-    settings = [f'fencepost.metrics.listener={target}', 'transaction.partition.verification.enable=false']
-    with Node(executable, directory / 'data', *settings) as node:
-        probe = node.start()
-        prometheus = Prometheus(directory, target)
-        try:
-            check_all(prometheus, probe, target)
-            for query in queries(other and json.loads(pathlib.Path(other).read_text())):
-                print('draws' if prometheus.draws(query) else 'EMPTY', query)
-        finally:
-            prometheus.process.kill()
-            prometheus.process.wait()
-
-
-if __name__ == '__main__':
-    main(*sys.argv[1:])
+@pytest.mark.check('monitoring')
+@pytest.mark.quick
+def test_the_rules_and_the_dashboard(lab, monkeypatch):
+    if not (shutil.which('prometheus') and shutil.which('promtool')):
+        unpacked = programs.installed('prometheus', 'debian', lambda directory: lab.run(['sh', '-ec', UNPACK], cwd=directory))
+        monkeypatch.setenv('PATH', str(unpacked / 'usr/bin'), prepend=os.pathsep)
+    target = f'127.0.0.1:{new_port()}'
+    node = lab.broker(f'fencepost.metrics.listener={target}', 'transaction.partition.verification.enable=false')
+    prometheus = Prometheus(lab, target)
+    check_all(prometheus, node.probe(), target)
+    if lab.options.scenario:
+        for query in queries(json.loads((ROOT / lab.options.scenario).read_text())):
+            lab.note(f'{"draws" if prometheus.draws(query) else "EMPTY"} {query}')

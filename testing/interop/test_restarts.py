@@ -1,28 +1,20 @@
-#!/usr/bin/env python3
 """Restarts a broker repeatedly under load and checks that every acknowledged commit survives.
 
-  restarts.py EXECUTABLE DIR [--rounds N] [--seed NUMBER]
-
-EXECUTABLE is fencepost or kafka.sh. In each round, several producers commit multi-partition transactions to a new topic. Right after
+In each round, several producers commit multi-partition transactions to a new topic. Right after
 one commit is acknowledged, when its markers may still be unwritten, the broker is alternately killed or shut down, and restarted.
-Every committed record must then be visible once, and no transaction may stay open. Prints each failed round and the totals as JSON.
-Exits with 1 if a round fails.
+Every committed record must then be visible once, and no transaction may stay open.
 
 Source: coordinator trap 35.
 """
-import argparse
 import json
-import pathlib
 import random
 import signal
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
-
-import kprobe as k  # noqa: E402
-from process import START_S, Node  # noqa: E402
+import kprobe as k
+import pytest
+from fencepost_harness.process import START_S
 
 PARTITIONS, WRITERS, PARTITIONS_OF_ONE = 8, 8, 3
 LOADING = 'NOT_COORDINATOR', 'COORDINATOR_LOAD_IN_PROGRESS', 'COORDINATOR_NOT_AVAILABLE', 'CONCURRENT_TRANSACTIONS'
@@ -113,56 +105,46 @@ def check(probe, topic, confirmed):
     return undecided, missing, twice
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split('\n', maxsplit=1)[0])
-    parser.add_argument('executable')
-    parser.add_argument('data')
-    parser.add_argument('--rounds', type=int, default=100)
-    parser.add_argument('--seed', type=int, default=1)
-    options = parser.parse_args()
-    numbers, node = random.Random(options.seed), Node(options.executable, options.data)
-    sums = dict(rounds=options.rounds, seed=options.seed, confirmed=0, failed_rounds=0, undecided_partitions=0, missing=0, twice=0)
-    probe = node.start()
-    try:
-        for number in range(options.rounds):
-            topic = f'restarts-{number}'
-            if probe.create_topic(topic, PARTITIONS) != 'NONE' or not probe.wait_topic(topic, PARTITIONS):
-                raise SystemExit(f'{topic} cannot be made')
-            how = signal.SIGKILL if number % 2 else signal.SIGTERM
-            stop = Stop(node.process, how, numbers.uniform(0.3, 1.5))
-            writers = [Writer(node.port, writer, topic, numbers.random(), stop.on_commit) for writer in range(WRITERS)]
-            for writer in writers:
-                probe.find_coordinator(writer.name_of_id)
-                writer.start()
-            stop.done.wait(STOPPED_S)
-            stop.now()  # Stop the broker if no commit has triggered that yet.
-            node.process.wait(START_S)
-            for writer in writers:
-                writer.join(START_S)
-            confirmed = {value: parts for writer in writers for value, parts in writer.confirmed.items()}
-            probe = node.start()
-            probe.wait_topic(topic, PARTITIONS)
-            for writer in writers:
-                # Open transactions are aborted. Decided ones complete first.
-                deadline = time.monotonic() + DECIDED_S
-                probe.find_coordinator(writer.name_of_id)
-                while (error := probe.init_pid(writer.name_of_id)[0]) in LOADING and time.monotonic() < deadline:
-                    time.sleep(0.05)
-                if error != 'NONE':
-                    print(f'round {number}: {writer.name_of_id} is refused with {error}', flush=True)
-            undecided, missing, twice = check(probe, topic, confirmed)
-            sums['confirmed'] += len(confirmed)
-            if undecided or missing or twice or not confirmed:
-                sums['failed_rounds'] += 1
-                print(f'round {number}, {how.name}: {undecided} partitions with an open transaction, {missing} records of '
-                      f'{len(confirmed)} confirmed transactions invisible, {twice} twice', flush=True)
-            sums['undecided_partitions'] += undecided
-            sums['missing'] += missing
-            sums['twice'] += twice
-    finally:
-        node.end()
-    print(json.dumps(sums))
-    sys.exit(sums['failed_rounds'] > 0)
-
-
-main()
+@pytest.mark.check('restarts')
+def test_every_acknowledged_commit_survives(lab):
+    numbers = random.Random(lab.seed)
+    sums = dict(rounds=lab.rounds(10), seed=lab.seed, confirmed=0, failed_rounds=0, undecided_partitions=0, missing=0, twice=0)
+    node = lab.broker()
+    probe = node.probe()
+    for number in range(sums['rounds']):
+        topic = f'restarts-{number}'
+        assert probe.create_topic(topic, PARTITIONS) == 'NONE' and probe.wait_topic(topic, PARTITIONS)
+        how = signal.SIGKILL if number % 2 else signal.SIGTERM
+        stop = Stop(node.process, how, numbers.uniform(0.3, 1.5))
+        writers = [Writer(node.port, writer, topic, numbers.random(), stop.on_commit) for writer in range(WRITERS)]
+        for writer in writers:
+            probe.find_coordinator(writer.name_of_id)
+            writer.start()
+        stop.done.wait(STOPPED_S)
+        stop.now()  # Stop the broker if no commit has triggered that yet.
+        node.process.wait(START_S)
+        for writer in writers:
+            writer.join(START_S)
+        confirmed = {value: parts for writer in writers for value, parts in writer.confirmed.items()}
+        node.start()
+        probe = node.probe()
+        probe.wait_topic(topic, PARTITIONS)
+        for writer in writers:
+            # Open transactions are aborted. Decided ones complete first.
+            deadline = time.monotonic() + DECIDED_S
+            probe.find_coordinator(writer.name_of_id)
+            while (error := probe.init_pid(writer.name_of_id)[0]) in LOADING and time.monotonic() < deadline:
+                time.sleep(0.05)
+            if error != 'NONE':
+                print(f'round {number}: {writer.name_of_id} is refused with {error}', flush=True)
+        undecided, missing, twice = check(probe, topic, confirmed)
+        sums['confirmed'] += len(confirmed)
+        if undecided or missing or twice or not confirmed:
+            sums['failed_rounds'] += 1
+            print(f'round {number}, {how.name}: {undecided} partitions with an open transaction, {missing} records of '
+                  f'{len(confirmed)} confirmed transactions invisible, {twice} twice', flush=True)
+        sums['undecided_partitions'] += undecided
+        sums['missing'] += missing
+        sums['twice'] += twice
+    lab.note(json.dumps(sums))
+    assert not sums['failed_rounds']

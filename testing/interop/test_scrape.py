@@ -1,15 +1,12 @@
-"""Times scrapes of a broker with many partitions, and what they cost a producer.
-
-usage: scrape.py EXECUTABLE DIRECTORY [PARTITIONS]
-"""
+"""Times scrapes of a broker with many partitions, and what they cost a producer."""
 import multiprocessing
-import pathlib
 import statistics
-import sys
 import time
 import urllib.request
 
-from process import Node, free_port, k
+import kprobe as k
+import pytest
+from fencepost_harness.process import new_port
 
 TOPIC_PARTITIONS, SCRAPES = 100, 7
 SCRAPE_MAX_MS = 2000
@@ -37,21 +34,18 @@ def produce(probe, is_done):
     return f'p99 {statistics.quantiles(took_ms, n=100)[-1]:.1f} ms, max {max(took_ms):.1f} ms'
 
 
-def main(executable, directory, partitions=10_000):
-    for detail in ['true', 'false']:
-        target = f'127.0.0.1:{free_port()}'
-        settings = [f'fencepost.metrics.listener={target}', f'fencepost.metrics.per.partition={detail}', 'fencepost.durability=page-cache']
-        with Node(executable, pathlib.Path(directory) / detail, *settings) as node, multiprocessing.Pool(1) as pool:
-            probe = node.start()
-            for topic in range(int(partitions) // TOPIC_PARTITIONS):
-                probe.create_topic(f'orders-{topic}', TOPIC_PARTITIONS)
-            probe.produce('orders-0', k.batch([b'creates the files']))
-            alone, scraping = produce(probe, lambda: True), pool.apply_async(scrape, [target])
-            beside, (took_ms, series, size) = produce(probe, scraping.ready), scraping.get()
-        print(f'{partitions} partitions, per partition {detail}: {series} series, {size / 1e6:.1f} MB in {took_ms:.0f} ms')
-        print(f'  Produce alone: {alone}; during scrapes: {beside}')
-        assert took_ms < SCRAPE_MAX_MS
-
-
-if __name__ == '__main__':
-    main(*sys.argv[1:])
+@pytest.mark.check('scrape')
+@pytest.mark.parametrize('detail', ['true', 'false'])
+def test_a_scrape_of_many_partitions(lab, detail):
+    partitions = lab.options.partitions or 10_000
+    target = f'127.0.0.1:{new_port()}'
+    probe = lab.broker(f'fencepost.metrics.listener={target}', f'fencepost.metrics.per.partition={detail}', 'fencepost.durability=page-cache').probe()
+    for topic in range(partitions // TOPIC_PARTITIONS):
+        probe.create_topic(f'orders-{topic}', TOPIC_PARTITIONS)
+    probe.produce('orders-0', k.batch([b'creates the files']))
+    with multiprocessing.Pool(1) as pool:
+        alone, scraping = produce(probe, lambda: True), pool.apply_async(scrape, [target])
+        beside, (took_ms, series, size) = produce(probe, scraping.ready), scraping.get()
+    lab.note(f'{partitions} partitions, per partition {detail}: {series} series, {size / 1e6:.1f} MB in {took_ms:.0f} ms; '
+             f'Produce alone: {alone}; during scrapes: {beside}')
+    assert took_ms < SCRAPE_MAX_MS

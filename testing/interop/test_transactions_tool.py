@@ -1,28 +1,18 @@
-#!/usr/bin/env python3
 """Runs each subcommand and filter of Kafka's `transactions` tool on a broker with hanging transactions.
 
-  transactions_tool.py --bootstrap HOST:PORT [--record]
-
-Each step's output is checked, and the whole is compared with transactions_tool.txt, recorded on Apache Kafka 4.4.0 with --record.
+Each step's output is checked, and the whole is compared with expected/transactions_tool.txt, which `--against kafka --record` rewrites.
 Producer ids, times, nodes and the broker's error messages are ignored.
-
-The broker needs `transaction.partition.verification.enable=false`, so that it accepts a batch that the coordinator does not know
-about and will never end. Prints a line per step and exits with 1 if one fails.
 """
-import argparse
-import difflib
-import pathlib
 import re
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
+import kprobe as k
+import pytest
 
-import kprobe as k  # noqa: E402
-from tools import Failure, Steps, Tools  # noqa: E402
+import transcripts
+from tools import Failure, Tools
 
 HOUR_MS, TIMEOUT_MS = 3_600_000, 600_000
-ANSWERS = pathlib.Path(__file__).resolve().parent / 'transactions_tool.txt'
 # Columns that differ from run to run.
 VARYING = {'Coordinator', 'CoordinatorId', 'ProducerId', 'LastTimestamp', 'CurrentTransactionStartTimeMs', 'TransactionDurationMs',
            'Duration(min)'}
@@ -47,9 +37,11 @@ def comparable(printed, tag):
 class Bench:
     """The tool, a probe, and the transactions of this run."""
 
-    def __init__(self, bootstrap):
-        host, _, port = bootstrap.rpartition(':')
-        self.tools, self.steps, self.probe = Tools(bootstrap), Steps(bootstrap, 'transactions'), k.Probe(host, int(port))
+    def __init__(self, lab):
+        # Without verification the broker accepts a batch that the coordinator does not know about and will never end.
+        node = lab.broker('transaction.partition.verification.enable=false')
+        self.tools = Tools(lab, node)
+        self.probe = node.probe()
         self.topic, self.tag = self.tools.topic, self.tools.tag
         if self.probe.create_topic(self.topic, 3) != 'NONE' or not self.probe.wait_topic(self.topic, 3):
             raise Failure('no topic')
@@ -67,7 +59,7 @@ class Bench:
             time.sleep(0.1)
 
     def tool(self, *arguments, **wanted):
-        printed = self.steps.run(*arguments, **wanted)
+        printed = self.tools.run('transactions', *arguments, **wanted)
         words = ['PID' if before == '--producer-id' else 'NODE' if before == '--broker-id' else word
                  for before, word in zip(('', *arguments), arguments, strict=False)]
         self.transcript += [f'$ {" ".join(words)}'.replace(self.tag, 'TAG'), *comparable(printed, self.tag)]
@@ -185,33 +177,10 @@ def abort_by_producer(b):
 STEPS = (list_filters, describe, describe_producers, force_terminate, find_hanging, abort_by_producer)
 
 
-def compared(transcript):
-    """Returns the lines that differ from the output recorded on Apache Kafka."""
-    wanted = ANSWERS.read_text().splitlines()
-    return [line for line in difflib.ndiff(wanted, transcript) if line[0] in '+-']
-
-
 # Covers: operator/checklist-1
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split('\n', maxsplit=1)[0])
-    parser.add_argument('--bootstrap', default='127.0.0.1:9092')
-    parser.add_argument('--record', action='store_true')
-    options = parser.parse_args()
-    bench, failed = Bench(options.bootstrap), 0
+@pytest.mark.check('transactions tool')
+def test_the_tool_prints_what_it_prints_on_kafka(lab):
+    bench = Bench(lab)
     for step in STEPS:
-        try:
-            step(bench)
-            print(f'OK transactions tool: {step.__doc__}', flush=True)
-        except Exception as e:  # noqa: BLE001 - a step may fail in any way; it must not stop the others
-            failed += 1
-            print(f'FAIL transactions tool {step.__name__}: {type(e).__name__}: {e}', flush=True)
-    if options.record:
-        ANSWERS.write_text('\n'.join(bench.transcript) + '\n')
-    different = compared(bench.transcript)
-    for line in different:
-        print(f'FAIL transactions tool: not as of Apache Kafka: {line}', flush=True)
-    return 1 if failed or different else 0
-
-
-if __name__ == '__main__':
-    sys.exit(main())
+        step(bench)
+    transcripts.compare(lab, 'transactions_tool', bench.transcript)

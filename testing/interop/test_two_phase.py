@@ -1,21 +1,11 @@
-#!/usr/bin/env python3
-"""Checks InitProducerId v6 and two-phase commit (KIP-939), as far as Apache Kafka 4.4.0 supports them.
-
-  two_phase.py --bootstrap HOST:PORT --enabled yes|no
-
-The broker needs `unstable.api.versions.enable=true`, or v6 closes the connection. Its `transaction.two.phase.commit.enable` must
-match --enabled. Exits with 1 if a response differs from Kafka's.
-"""
-import argparse
-import difflib
-import pathlib
-import sys
+"""Checks InitProducerId v6 and two-phase commit (KIP-939), as far as Apache Kafka 4.4.0 supports them."""
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
+import kprobe as k
+import pytest
+from kprobe import InitProducerIdRequest
 
-import kprobe as k  # noqa: E402
-from kprobe import InitProducerIdRequest  # noqa: E402
+import transcripts
 
 FOREVER, TOPIC = 2**31 - 1, 'two-phase'
 
@@ -75,23 +65,12 @@ def open_transactions(probe):
     return seen
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split('\n', maxsplit=1)[0])
-    parser.add_argument('--bootstrap', required=True)
-    parser.add_argument('--enabled', choices=['yes', 'no'], required=True)
-    options = parser.parse_args()
-    host, _, port = options.bootstrap.rpartition(':')
-    probe = k.Probe(host, int(port))
-    if probe.create_topic(TOPIC, 1) != 'NONE' or not probe.wait_topic(TOPIC):
-        raise SystemExit('no topic')
+@pytest.mark.check('two-phase commit, enabled {enabled}')
+@pytest.mark.parametrize('enabled', ['yes', 'no'])
+def test_the_responses_are_those_of_kafka(lab, enabled):
+    # Without the first setting, InitProducerId v6 closes the connection.
+    probe = lab.broker('unstable.api.versions.enable=true', f'transaction.two.phase.commit.enable={"true" if enabled == "yes" else "false"}').probe()
+    assert probe.create_topic(TOPIC, 1) == 'NONE' and probe.wait_topic(TOPIC)
     probe.find_coordinator('plain')
     seen = answers(probe) | open_transactions(probe)
-    lines = [f'{what}: {told}' for what, told in seen.items()]
-    wanted = (pathlib.Path(__file__).resolve().parent / f'two_phase_{options.enabled}.txt').read_text().splitlines()
-    differences = [f'FAIL two-phase commit: {line}' for line in difflib.ndiff(wanted, lines) if line[0] in '+-']
-    print('\n'.join(differences or [f'OK two-phase commit, enabled {options.enabled}: {len(lines)} answers as of Apache Kafka 4.4.0']))
-    return 1 if differences else 0
-
-
-if __name__ == '__main__':
-    sys.exit(main())
+    transcripts.compare(lab, f'two_phase_{enabled}', [f'{what}: {told}' for what, told in seen.items()])

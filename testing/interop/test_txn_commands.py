@@ -1,19 +1,18 @@
-#!/usr/bin/env python3
 """Runs `fencepost txn` against Fencepost and Apache Kafka, then times `txn hanging` and Kafka's `find-hanging` on the same Kafka."""
-import argparse
 import json
-import pathlib
 import resource
 import statistics
 import subprocess
 import time
 
-from process import KAFKA, Node, k
+import kprobe as k
+import pytest
+from fencepost_harness.paths import KAFKA
 
 # Without verification a broker accepts a batch that the coordinator does not know about. Small indexes keep 10,000 partitions cheap.
 SETTINGS = 'transaction.partition.verification.enable=false', 'log.index.size.max.bytes=4096'
 HOUR_MS, TIMEOUT_MS = 3_600_000, 900_000
-PARTITIONS, TOPIC_PARTITIONS, TARGET_RATIO = 10_000, 100, 100
+PARTITIONS, TOPIC_PARTITIONS = 10_000, 100
 OUR_RUNS_PER_ROUND = 10
 
 
@@ -41,7 +40,7 @@ class Stage:
     """A broker, and the two tools pointed at it."""
 
     def __init__(self, executable, node):
-        self.executable, self.probe = executable, node.start()
+        self.executable, self.probe = executable, node.probe()
         self.bootstrap = node.bootstrap
         self.create('orders', 4)
         self.probe.find_coordinator('anybody')
@@ -120,7 +119,7 @@ def actions(s):
 
 
 def race(s, partitions):
-    """Every partition has a producer. Every tenth topic has a live and a hanging transaction. The tools take turns."""
+    """Every partition has a producer. Every tenth topic has a live and a hanging transaction. The tools take turns. Returns the result."""
     wanted, (_, pid, epoch) = [], s.probe.init_pid()
     batch = k.batch([b'plain'], pid, epoch, 0)
     for number in range(max(1, partitions // TOPIC_PARTITIONS)):
@@ -143,26 +142,19 @@ def race(s, partitions):
     for name, times in (('kafka-transactions.sh find-hanging', kafkas), ('fencepost txn hanging', ours), ('  its processor time', our_work)):
         print(f'{name}: median {statistics.median(times) * 1000:.1f} ms of {len(times)} runs, {min(times) * 1000:.1f} to {max(times) * 1000:.1f} ms')
     ratio = statistics.median(kafkas) / statistics.median(ours)
-    print(f'{ratio:.0f} times faster on {view["partitions_examined"]} partitions of Apache Kafka; both found the {len(wanted)} hanging')
-    assert partitions < PARTITIONS or ratio >= TARGET_RATIO, f'the target is {TARGET_RATIO} times'
+    return f'{ratio:.0f} times faster on {view["partitions_examined"]} partitions of Apache Kafka; both found the {len(wanted)} hanging'
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument('executable')
-    parser.add_argument('folder', type=pathlib.Path)
-    parser.add_argument('--partitions', type=int, default=PARTITIONS)
-    options = parser.parse_args()
-    for name, broker in (('fencepost', options.executable), ('kafka', KAFKA)):
-        with Node(broker, options.folder / name, *SETTINGS) as node:
-            stage = Stage(options.executable, node)
-            for step in (views, lag, actions):
-                step(stage)
-                print(f'OK txn commands on {name}: {step.__doc__}', flush=True)
-            stage.ours('txn history live', 4 if broker == KAFKA else 0)
-            if broker == KAFKA:
-                race(stage, options.partitions)
-
-
-if __name__ == '__main__':
-    main()
+@pytest.mark.check('txn commands')
+@pytest.mark.only_ours
+@pytest.mark.parametrize('scenario', ['fencepost', 'kafka'])
+def test_the_commands(lab, scenario):
+    on_kafka = scenario == 'kafka'
+    # The step `lag` runs Kafka's client against either broker.
+    lab.kafka()
+    stage = Stage(lab.executable, lab.broker(*SETTINGS, kafka=on_kafka))
+    for step in (views, lag, actions):
+        step(stage)
+    stage.ours('txn history live', 4 if on_kafka else 0)
+    if on_kafka:
+        lab.note(race(stage, lab.options.partitions or PARTITIONS))

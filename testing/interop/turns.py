@@ -1,9 +1,11 @@
 """Different clients that take turns on one transactional id, and a ledger of their results."""
 import random
 import subprocess
-import sys
 import threading
 import time
+
+from fencepost_harness import programs
+from fencepost_harness.release import NEWEST
 
 PATIENCE_S = 60
 TIMEOUT_MS = 60_000
@@ -14,13 +16,12 @@ class Trouble(Exception):
 
 
 class Java:
-    """The Java client, as a process that runs one command per input line."""
+    """The Java client, as a process that runs one command per input line. Its name is `java` or `old java`."""
 
-    def __init__(self, name, classpath, bootstrap, topic, txn):
+    def __init__(self, lab, name, bootstrap, topic, txn):
         self.name = name
-        self.process = subprocess.Popen(
-            ['java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx128m', '-cp', classpath, 'fencepost.interop.Main', 'turns',
-             '--bootstrap', bootstrap, '--topic', topic, '--txn', txn], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        program = programs.java(version=NEWEST if name == 'java' else programs.BEFORE_VERSION_2)
+        self.process = lab.spawn([*program, 'turns', '--bootstrap', bootstrap, '--topic', topic, '--txn', txn], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
     def step(self, *words):
         self.process.stdin.write(' '.join(map(str, words)) + '\n')
@@ -168,7 +169,3 @@ def read_committed(bootstrap, topic, partitions):
     if len(ended) < partitions:
         raise Trouble('the reader did not reach the end')
     return seen
-
-
-def say(line):
-    print(line, flush=True, file=sys.stdout)

@@ -5,7 +5,8 @@ import pathlib
 import re
 import shutil
 import subprocess
-from collections.abc import Callable, Sequence
+import time
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar, cast
 
 import pytest
@@ -16,6 +17,7 @@ from .process import AnyNode, Node, new_port
 from .programs import locked
 from .proxy import Proxy
 from .release import NEWEST, OLDEST, Release
+from .talker import Talker
 
 T = TypeVar('T')
 
@@ -100,9 +102,9 @@ class Lab:
         self.defer(node.kill)
         return node
 
-    def proxy(self, target: int) -> Proxy:
+    def proxy(self, target: int, advertise: bool = False) -> Proxy:
         """A proxy on a new port."""
-        proxy = Proxy(new_port(), target)
+        proxy = Proxy(new_port(), target, advertise)
         self.defer(proxy.close)
         return proxy
 
@@ -123,6 +125,27 @@ class Lab:
             raise AssertionError(f'{command[0]} did not end within {limit_s} s:\n{(late.stdout or b"").decode(errors="replace")}') from None
         print(output, end='')
         assert process.returncode == 0, f'{command[0]} exited with status {process.returncode}:\n' + '\n'.join(output.splitlines()[-25:])
+        return output
+
+    def talker(self, name: str, command: Sequence[object], **options: Any) -> Talker:
+        """Starts a program that is driven line by line. Its stderr is appended to `NAME.log`."""
+        with (self.folder / f'{name}.log').open('a') as log:
+            return Talker(name, self.spawn(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, **options))
+
+    def serve(self, command: Sequence[object], verbs: Mapping[str, Callable[..., object]], limit_s: float = RUN_S) -> str:
+        """Like `run`, for a program that asks for things. A line that starts with one of the `verbs` calls it with the other words, and gets its result."""
+        deadline = time.monotonic() + limit_s
+        program = Talker(str(command[0]), self.spawn(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        output = ''
+        while (line := program.next_line(deadline)) is not None:
+            verb, *words = line.split(' ')
+            if verb in verbs:
+                result = verbs[verb](*words)
+                program.tell('' if result is None else result)
+            else:
+                print(line)
+                output += line + '\n'
+        assert program.process.wait(limit_s) == 0, output
         return output
 
     def defer(self, action: Callable[[], object]) -> None:

@@ -14,7 +14,7 @@ from .release import NEWEST, OLDEST
 
 MARKERS = ('quick: also runs in the tier quick', 'measured: runs only in the tier measured, and may have time bounds',
            'only_ours: is left out with --against kafka', f'oldest: runs with Kafka {OLDEST}',
-           'check(name): counts under this name, in which {PARAMETER} is replaced; tests with one name are one check',
+           'check(name): counts under this name, in which {PARAMETER} or {OPTION} is replaced; tests with one name are one check',
            'scenario(*names): --scenario selects it by these names, as it does by a parameter named scenario',
            'client(*names): --client selects it by these names, as it does by a parameter named client')
 SKIPPED = pytest.StashKey[bool]()
@@ -62,7 +62,7 @@ def _names(item: pytest.Item, kind: str) -> set[str]:
 
 def _check(item: pytest.Item) -> str:
     mark = item.get_closest_marker('check')
-    return str(mark.args[0].format(**_parameters(item))) if mark else item.name
+    return str(mark.args[0].format(**vars(item.config.option) | _parameters(item))) if mark else item.name
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

@@ -7,10 +7,13 @@ import time
 from collections.abc import Callable
 
 from .client import api_key, read_frame
+from .waiting import POLL_S
 
 # The size, API key, version and correlation id of a request, and the size and correlation id of a response.
 REQUEST = struct.Struct('>ihhi')
 RESPONSE = struct.Struct('>ii')
+# How long a connection outlives its client for the response to a request that was held.
+LINGER_S = 10
 
 
 class Hold:
@@ -21,6 +24,7 @@ class Hold:
         self.responses = responses
         self.when = when
         self.caught: list[bytes] = []
+        self.delivered = threading.Event()
         self._ended = threading.Event()
         self._is_dropped = False
 
@@ -43,12 +47,13 @@ class Hold:
 
 
 class Proxy:
-    """Forwards `port` to `target`."""
+    """Forwards `port` to `target`. With `advertise` it puts its own address into responses, so that clients stay on it."""
 
-    def __init__(self, port: int, target: int) -> None:
+    def __init__(self, port: int, target: int, advertise: bool = False) -> None:
         self.port = port
         self.bootstrap = f'127.0.0.1:{port}'
         self.target = target
+        self._advertise = advertise
         self._is_cut = False
         self._delay_s = 0.0
         self._holds: list[Hold] = []
@@ -73,6 +78,16 @@ class Proxy:
         hold = Hold(api_key(api) if api else None, responses, when)
         self._holds = [*self._holds, hold]
         return hold
+
+    def watch(self, api: str) -> list[bytes]:
+        """A list that gets the responses of an API from now on."""
+        frames: list[bytes] = []
+
+        def note(frame: bytes) -> bool:
+            frames.append(frame)
+            return False
+        self.hold(api, responses=True, when=note)
+        return frames
 
     def mend(self) -> None:
         """Ends the cut and the delay, and releases every hold."""
@@ -110,6 +125,7 @@ class Proxy:
                 self._clients.remove(client)
 
     def _copy(self, source: socket.socket, sink: socket.socket, keys: dict[int, int], is_response: bool) -> None:
+        delivered_late: set[int] = set()
         with contextlib.suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while True:
@@ -123,8 +139,24 @@ class Proxy:
                     time.sleep(self._delay_s)
                 if not all(hold.admits(key, is_response, frame) for hold in self._holds):
                     break
-                sink.sendall(frame)
+                sink.sendall(self._advertised(frame) if is_response else frame)
+                for hold in self._holds:
+                    if frame in hold.caught:
+                        hold.delivered.set()
+                        delivered_late.update(() if is_response else [correlation_id])
+        # As on a slow network, the broker gets a held request before it learns that the client has gone.
+        deadline = time.monotonic() + LINGER_S
+        while any(one in keys for one in delivered_late) and time.monotonic() < deadline:
+            time.sleep(POLL_S)
         _shut(sink)
+
+    def _advertised(self, frame: bytes) -> bytes:
+        return frame.replace(_address(self.target), _address(self.port)) if self._advertise else frame
+
+
+def _address(port: int) -> bytes:
+    """As Metadata and FindCoordinator have it."""
+    return b'127.0.0.1' + port.to_bytes(4, 'big')
 
 
 def _shut(one: socket.socket) -> None:

@@ -54,7 +54,7 @@ class Release:
         if not classes.exists():
             with tempfile.TemporaryDirectory(dir=self.cache) as fresh:
                 path = f'{self.jars}:{jars}' if jars else self.jars
-                subprocess.run(['javac', '-J-XX:TieredStopAtLevel=1', '-proc:none', '-cp', path, '-d', f'{fresh}/classes', *sources], check=True)
+                subprocess.run(['javac', *(f'-J{option}' for option in FRUGAL), '-proc:none', '-cp', path, '-d', f'{fresh}/classes', *sources], check=True)
                 if not classes.exists():
                     os.rename(f'{fresh}/classes', classes)
         return classes
@@ -83,10 +83,14 @@ class Release:
 
     def tool(self, name: str, *arguments: object, ok: bool | None = True) -> str:
         """Runs a tool of kafka.sh and returns what it printed. It must succeed if `ok`, fail if `ok` is False, and may do either if it is None."""
+        status, output = self.try_tool(name, *arguments)
+        assert ok in (None, status == 0), f'$ {name} {" ".join(map(str, arguments))}\n{output}status {status}'
+        return output
+
+    def try_tool(self, name: str, *arguments: object) -> tuple[int, str]:
+        """Runs a tool of kafka.sh, and returns its exit status and what it printed."""
         words = list(map(str, arguments))
         status, output = self.call('tool', self.script('class', name), arguments=words)
-        transcript = f'$ {name} {" ".join(words)}\n{output}status {status}\n'
         with self.log.open('a') as log:
-            log.write(transcript)
-        assert ok in (None, status == 0), transcript
-        return str(output)
+            log.write(f'$ {name} {" ".join(words)}\n{output}status {status}\n')
+        return int(status), str(output)

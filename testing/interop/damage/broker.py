@@ -1,15 +1,11 @@
-"""The broker of damage.py: its process on one directory, and what is written before anything is damaged."""
-import pathlib
+"""The broker of test_damage.py: its process on one directory, and what is written before anything is damaged."""
 import signal
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
-
-import kprobe as k  # noqa: E402
-from confluent_kafka import TopicPartition  # noqa: E402
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource  # noqa: E402
-from process import Node, NotStarted  # noqa: E402
+import kprobe as k
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from fencepost_harness.process import Node, NotStarted
 
 TOPICS, PARTITIONS, GROUPS, TRANSACTIONAL_IDS, SEGMENT_BYTES = ('plain', 'transactional'), 2, 6, 5, 3000
 COORDINATORS = '__consumer_offsets', '__transaction_state'

@@ -1,17 +1,14 @@
-#!/usr/bin/env python3
 """Flips one bit in a log directory, and checks that the broker refuses it, reports it, repairs it, or is unaffected.
 
-  damage.py EXECUTABLE [--rounds N] [--seed NUMBER] [--kind KIND] [--templates DIR --replay TEMPLATE/FILE:BYTE:BIT]
-
 A broker writes plain records, transactions and committed offsets into two template directories: one left by a clean shutdown, one by
-a kill. Each kind of file gets N rounds, alternating between the templates. A round copies a template, flips a random bit, starts the
+a kill. Each kind of file gets `--rounds` rounds, alternating between the templates. A round copies a template, flips a random bit, starts the
 broker twice, and compares all that clients can see with the undamaged directory. It fails on a crash or hang, a refused startup that
 changes files, data that is missing or different without a message, a truncation below the recovery point, or a second startup that
 differs from the first. Known weaknesses are counted separately.
 
-Each run has its own directory under TMPDIR (a tmpfs is fastest). If a round fails, the directory is kept for --replay and the exit status is 1.
+Each run has its own directory under TMPDIR (a tmpfs is fastest). If a round fails, the directory is kept.
+`--scenario` takes one kind of file, or repeats a round: DIRECTORY/TEMPLATE/FILE:BYTE:BIT.
 """
-import argparse
 import collections
 import functools
 import pathlib
@@ -20,16 +17,16 @@ import re
 import shutil
 import signal
 import struct
-import sys
 import tempfile
 import time
+import types
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / 'conformance'))
+import kprobe as k
+import pytest
+from fencepost_harness.process import new_port
 
-import kprobe as k  # noqa: E402
-import damage_broker as b  # noqa: E402
-from damage_broker import GROUPS, PARTITIONS, TOPICS, TRANSACTIONAL_IDS, Broker, Failure, Refused, wanted  # noqa: E402
-from process import free_port  # noqa: E402
+from . import broker as b
+from .broker import GROUPS, PARTITIONS, TOPICS, TRANSACTIONAL_IDS, Broker, Failure, Refused, wanted
 
 LOADED_S, FETCHES_MAX, CACHED_MAX = 3, 2_000, 512
 EPOCHS_OF_A_RESTART = 2
@@ -67,7 +64,7 @@ def make_template(options, name):
         for topic in TOPICS:
             wanted(probe.create_topic(topic, PARTITIONS, internal_segment_bytes=b.SEGMENT_BYTES, index_interval_bytes=500), topic)
             if not probe.wait_topic(topic, PARTITIONS):
-                raise SystemExit(f'{topic} has no leader')
+                raise Failure(f'{topic} has no leader')
         b.make_segments_small(options)
         b.write(probe, 0, 2)
         b.delete_records(options)
@@ -376,10 +373,10 @@ def choose(options, number):
         if names := files_of_kind(root, kind):
             name = numbers.choice(names)
             return kind, template, name, numbers.randrange((root / name).stat().st_size), numbers.randrange(8)
-    raise SystemExit(f'no template has a file of the kind {kind}')
+    raise Failure(f'no template has a file of the kind {kind}')
 
 
-def table(counts, options, reasons):
+def table(counts, reasons):
     print('| ' + ' | '.join(('file', *OUTCOMES)) + ' |')
     print('|' + '---|' * (len(OUTCOMES) + 1))
     for kind in KINDS:
@@ -387,7 +384,6 @@ def table(counts, options, reasons):
             print('| ' + ' | '.join((kind, *(str(counts[kind][outcome] or '') for outcome in OUTCOMES))) + ' |')
     for reason, count in reasons.items():
         print(f'known, {count} times: {reason}')
-    print(f'{sum(count.total() for count in counts.values())} flipped bits, seed {options.seed}')
 
 
 def templates(options):
@@ -405,22 +401,19 @@ def templates(options):
         finally:
             broker.kill()
         if made and before[name] != made:
-            raise SystemExit(f'{name}: without any damage a restart shows something else: {differences(made, before[name], "")}')
+            raise Failure(f'{name}: without any damage a restart shows something else: {differences(made, before[name], "")}')
     return before
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split('\n', maxsplit=1)[0])
-    parser.add_argument('executable')
-    parser.add_argument('--templates', dest='directory', type=pathlib.Path)
-    parser.add_argument('--rounds', type=int, default=200)
-    parser.add_argument('--seed', type=int, default=1)
-    parser.add_argument('--kind', action='append', choices=KINDS)
-    parser.add_argument('--port', type=int, default=free_port())
-    parser.add_argument('--replay')
-    options = parser.parse_args()
-    is_scratch = options.directory is None
-    options.directory = options.directory or pathlib.Path(tempfile.mkdtemp(prefix='fencepost-damage-'))
+@pytest.mark.check('damage')
+@pytest.mark.only_ours
+def test_no_flipped_bit_goes_unnoticed(lab):
+    scenario = lab.options.scenario
+    replay = re.fullmatch(r'(.*)/((?:clean|killed)/.*:\d+:\d)', scenario or '')
+    assert not scenario or replay or scenario in KINDS, f'the kinds of file are {list(KINDS)}'
+    options = types.SimpleNamespace(executable=lab.executable, port=new_port(), rounds=lab.rounds(200), seed=lab.seed,
+                                    kind=[scenario] if scenario in KINDS else None, replay=replay and replay[2],
+                                    directory=pathlib.Path(replay[1] if replay else tempfile.mkdtemp(prefix='fencepost-damage-')))
     before = templates(options)
     counts, reasons = collections.defaultdict(collections.Counter), collections.Counter()
     for number in range(1 if options.replay else options.rounds * len(options.kind or KINDS)):
@@ -435,18 +428,14 @@ def main():
             outcome, weakness, seen = judge(options, template, name, byte, bit, before[template])
         except Failure as failure:
             outcome, weakness, seen = 'FAIL', None, ''
-            print(f'round {number}: {place} (file, byte, bit): {failure}\n  again: {sys.argv[0]} {options.executable} --templates {options.directory} '
-                  f"--replay '{place}'", flush=True)
+            print(f'round {number}: {place} (file, byte, bit): {failure}\n  again: --scenario "{options.directory}/{place}"', flush=True)
         counts[kind][outcome] += 1
         if outcome == 'known':
             reasons[KNOWN[weakness]] += 1
         if outcome == 'known' or options.replay:
             print(f'round {number}: {place}: {outcome}: {seen}', flush=True)
-    table(counts, options, reasons)
-    if any(count['FAIL'] for count in counts.values()):
-        sys.exit(1)
-    if is_scratch:
+    table(counts, reasons)
+    assert not any(count['FAIL'] for count in counts.values())
+    lab.note(f'{sum(count.total() for count in counts.values())} flipped bits, seed {options.seed}')
+    if not replay:
         shutil.rmtree(options.directory)
-
-
-main()

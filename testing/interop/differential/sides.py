@@ -5,17 +5,12 @@ are numbered by order of appearance, and fields that may differ are dropped: tim
 messages.
 """
 import dataclasses
-import pathlib
-import sys
 import time
 import uuid
 
-CONFORMANCE = pathlib.Path(__file__).resolve().parents[1] / 'conformance'
-sys.path[:0] = [str(CONFORMANCE), str(CONFORMANCE / 'scenarios')]
-
-import kprobe as k  # noqa: E402
-from _ask import ask, topic_id  # noqa: E402
-from _produce import poll  # noqa: E402
+import kprobe as k
+from _ask import ask, topic_id
+from _produce import poll
 
 COME_AGAIN = {'CONCURRENT_TRANSACTIONS', 'COORDINATOR_LOAD_IN_PROGRESS', 'COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR', 'NOT_ENOUGH_REPLICAS',
               'NOT_LEADER_OR_FOLLOWER'}

@@ -7,7 +7,7 @@ versions that no real client would send at that point.
 import random
 import time
 
-from differential_sides import TOPIC_ID, UNKNOWN, Batch, Pid
+from .sides import TOPIC_ID, UNKNOWN, Batch, Pid
 
 # The timeout never fires, since a group of sequences takes a minute or two.
 PARTITIONS, TIMEOUT_MS, MAX_EPOCH = 2, 900_000, 32_767

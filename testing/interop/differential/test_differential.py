@@ -1,39 +1,35 @@
-#!/usr/bin/env python3
 """Sends the same random transaction requests to Fencepost and Apache Kafka 4.4.0 and compares the responses.
 
-  differential.py FENCEPOST KAFKA DIR [--rounds N] [--seed S]
-
-FENCEPOST and KAFKA are executables with a `serve` command. Each of N seeds, starting at S, yields one request sequence
-(differential_steps.py). Sequences run in groups of fifty. In two groups out of three, the brokers are stopped or killed and
+Each of `--rounds` seeds, starting at `--seed`, yields one request sequence
+(steps.py). Sequences run in groups of fifty. In two groups out of three, the brokers are stopped or killed and
 restarted midway. One group in four uses `transaction.version` 1.
 
 Transaction states are compared after every request. Everything else that a client can see is compared periodically and at the end:
 producers, offsets at both isolation levels, records, markers, aborted transactions and committed offsets.
 
-Intended differences (differential_known.py) are counted, and end their sequence if the states diverge. Any other difference fails
+Intended differences (known.py) are counted, and end their sequence if the states diverge. Any other difference fails
 the run and prints the sequence. Repeat it with `--seed` and `--rounds 1`.
 
 Fencepost heals hanging transactions. It may report one only in a sequence whose transaction is stuck in a Prepare state on Kafka. It
 must then complete that transaction with Kafka's decision, and a commit must have no aborted records that Kafka does not have.
 Random requests rarely get that far, so every tenth sequence ends with a commit whose marker is refused.
 """
-import argparse
 import collections
-import pathlib
 import re
 import signal
-import sys
 import time
 
-from differential_known import KNOWN, explained
-from differential_sides import AGAIN_S, PATIENCE_S, Side, differences, errors
-from differential_steps import PARTITIONS, Sequence
+import pytest
+
 from exhaust_epochs import exhaust
-from process import Node
+
+from .known import KNOWN, explained
+from .sides import AGAIN_S, PATIENCE_S, Side, differences, errors
+from .steps import PARTITIONS, Sequence
 
 # Enable InitProducerId v6, and keep Kafka's controller session alive on a busy machine. After a kill, Kafka waits for that session to
 # expire.
-SETTINGS = ('unstable.api.versions.enable=true', 'transaction.two.phase.commit.enable=true', 'group.initial.rebalance.delay.ms=0',
+SETTINGS = ('unstable.api.versions.enable=true', 'transaction.two.phase.commit.enable=true',
             'broker.session.timeout.ms=30000', 'initial.broker.registration.timeout.ms=180000')
 GROUP, VIEW_EVERY, HANG_EVERY, RESTARTED = 50, 3, 10, 'Both brokers start again'
 # The restart signal and transaction.version level, indexed by group number.
@@ -174,41 +170,30 @@ def group(nodes, tag, seeds, number):
     return runs
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split('\n', maxsplit=1)[0])
-    for name in ('fencepost', 'kafka', 'data'):
-        parser.add_argument(name)
-    parser.add_argument('--rounds', type=int, default=100)
-    parser.add_argument('--seed', type=int, default=1)
-    options = parser.parse_args()
-    tag, data = f'{time.time_ns() // 1_000_000 % 1_000_000:06d}', pathlib.Path(options.data)
-    nodes = {'kafka': Node(options.kafka, str(data / 'kafka'), *SETTINGS),
-             'fencepost': Node(options.fencepost, str(data / 'fencepost'), *SETTINGS, 'fencepost.hanging.transactions=heal')}
-    seeds, sums, asked, failed = range(options.seed, options.seed + options.rounds), collections.Counter(), 0, []
+@pytest.mark.check('differential')
+def test_both_brokers_respond_alike(lab):
+    tag = f'{time.time_ns() // 1_000_000 % 1_000_000:06d}'
+    nodes = {'kafka': lab.broker(*SETTINGS, name='kafka', kafka=True),
+             'fencepost': lab.broker(*SETTINGS, 'fencepost.hanging.transactions=heal', name='fencepost')}
+    seeds, sums, asked, failed = range(lab.seed, lab.seed + lab.rounds(10)), collections.Counter(), 0, []
     stuck = set()
-    try:
-        for node in nodes.values():
-            # Use up producer id 0, because error responses also carry that value.
-            node.start().init_pid()
-        for number in sorted({seed // GROUP for seed in seeds}):
-            of_group = [seed for seed in seeds if seed // GROUP == number]
-            for run in group(nodes, tag, of_group, number):
-                asked += len(run.trace)
-                sums.update(run.known)
-                failed += [run.seed] if run.failed else []
-                stuck |= {run.seed} if run.stuck else set()
-    finally:
-        for node in nodes.values():
-            node.kill()
+    for node in nodes.values():
+        # Use up producer id 0, because error responses also carry that value.
+        node.probe().init_pid()
+    for number in sorted({seed // GROUP for seed in seeds}):
+        of_group = [seed for seed in seeds if seed // GROUP == number]
+        for run in group(nodes, tag, of_group, number):
+            asked += len(run.trace)
+            sums.update(run.known)
+            failed += [run.seed] if run.failed else []
+            stuck |= {run.seed} if run.stuck else set()
+    for node in nodes.values():
+        node.kill()
     alarms = (line for line in nodes['fencepost'].output().splitlines() if 'txn.hanging_detected' in line)
     alarmed = {int(found[1]) if (found := re.search(rf'differential-{tag}-(\d+)', line)) else -1 for line in alarms}
     print(f'{len(stuck)} sequences stuck on Kafka; false alarms: {sorted(alarmed - stuck) or 0}; not reported: {sorted(stuck - alarmed) or 0}')
     failed += sorted(alarmed ^ stuck)
     for known in KNOWN:
         print(f'{sums[known.name]} times {known.name}: {known.said}')
-    print(f'{"FAIL" if failed else "OK"} differential: {len(seeds)} sequences, {asked} answers; different: {failed or "none"}')
-    return 1 if failed else 0
-
-
-if __name__ == '__main__':
-    sys.exit(main())
+    assert not failed, f'these seeds differ: {failed}'
+    lab.note(f'{len(seeds)} sequences, {asked} answers, none different')

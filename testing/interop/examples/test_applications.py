@@ -139,9 +139,8 @@ def fence_the_application(scene):
     scene.start_application()
 
 
-@pytest.mark.quick
 @pytest.mark.only_ours
-@pytest.mark.parametrize('language', [java, python, go])
+@pytest.mark.parametrize('language', [java, pytest.param(python, marks=pytest.mark.quick), pytest.param(go, marks=pytest.mark.quick)])
 def test_every_result_is_written_once(lab, language):
     with contextlib.closing(Scene(lab, language(lab))) as scene:
         scene.start_node()

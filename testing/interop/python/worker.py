@@ -1,23 +1,14 @@
-#!/usr/bin/env python3
-"""The Python programs of the crash test.
-
-  crash.py fill   --client C --bootstrap B --source T --target T --first N --count N
-  crash.py work   --client C --bootstrap B --source T --target T --group G --txn ID [--instance ID]
-  crash.py verify --client C --bootstrap B --source T --target T --group G
+"""The Python clients of the crash test.
 
 `fill` adds numbered records to the source. `work`, which gets killed, copies the source in transactions that include the consumer's
-offsets, and prints its record count after each commit. It exits with 1 on any error, and the next worker resumes from the committed
+offsets, and prints its record count after each commit. It exits on any error, and the next worker resumes from the committed
 offsets. `verify` compares the read_committed output with the source.
 """
-import argparse
 import asyncio
-import pathlib
-import sys
 import time
+import types
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'conformance' / 'clients'))
-
-import python_eos as eos  # noqa: E402
+from . import eos
 
 BATCH = 5
 WORK_S = 0.005  # long enough that most kills interrupt an open transaction
@@ -152,26 +143,7 @@ async def verify(client, args):
     return said
 
 
-def main():
-    ap = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    ap.add_argument('step', choices=('fill', 'work', 'verify'))
-    ap.add_argument('--client', choices=('confluent', 'aiokafka'), required=True)
-    for name in ('bootstrap', 'source', 'target', 'group', 'txn', 'instance'):
-        ap.add_argument('--' + name)
-    ap.add_argument('--first', type=int, default=0)
-    ap.add_argument('--count', type=int, default=0)
-    args = ap.parse_args()
-
-    async def run():
-        client = {'confluent': eos.Confluent, 'aiokafka': eos.Aiokafka}[args.client](args.bootstrap)
-        return await asyncio.wait_for({'fill': fill, 'work': work, 'verify': verify}[args.step](client, args), 3 * eos.PATIENCE_S)
-    try:
-        print(asyncio.run(run()), flush=True)
-    except Exception as e:  # noqa: BLE001 - whatever goes wrong ends this step
-        print('FAIL %s %s: %s: %s' % (args.client, args.step, type(e).__name__, e), flush=True)
-        return 1
-    return 0
-
-
-if __name__ == '__main__':
-    sys.exit(main())
+def run(step, **settings):
+    """Runs `fill`, `work` or `verify`, and returns its last words."""
+    args = types.SimpleNamespace(**{'instance': None} | settings)
+    return asyncio.run(asyncio.wait_for(step(eos.CLIENTS[args.client](args.bootstrap), args), 3 * eos.PATIENCE_S))

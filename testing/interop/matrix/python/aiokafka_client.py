@@ -6,8 +6,8 @@ import aiokafka as ak
 import aiokafka.admin as ad
 from aiokafka import errors, helpers
 
-import contract
-from contract import PAUSE_S, Adapter, Lacks, Reading, ensure, incoming, steps
+from . import contract
+from .contract import PAUSE_S, Adapter, Lacks, Reading, ensure, incoming, steps
 
 NAME = 'aiokafka'
 

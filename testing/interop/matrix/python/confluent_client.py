@@ -6,8 +6,8 @@ import uuid
 import confluent_kafka as ck
 from confluent_kafka import admin as ad
 
-import contract
-from contract import PAUSE_S, Adapter, Broken, Reading, ensure, incoming, steps
+from . import contract
+from .contract import PAUSE_S, Adapter, Broken, Reading, ensure, incoming, steps
 
 NAME = 'librdkafka (confluent-kafka, Python)'
 CALL_S = 20

@@ -16,7 +16,7 @@ An adapter is a module `NAME_client` with NAME, version() and `async connect(boo
 
 What a client cannot do raises Lacks.
 
-The adapters that ../../secure/clients.py uses also read these environment variables when they connect:
+The adapters that the part `secure` uses also read these environment variables when they connect:
 
   MATRIX_CA                       use TLS and trust this PEM file
   MATRIX_KEYSTORE                 a PEM file with the client's key and certificate

@@ -3,8 +3,8 @@ import kafka
 from kafka import admin as ad
 from kafka import errors
 
-import contract
-from contract import PAUSE_S, Adapter, Lacks, Reading, ensure, incoming, steps
+from . import contract
+from .contract import PAUSE_S, Adapter, Lacks, Reading, ensure, incoming, steps
 
 NAME = 'kafka-python'
 CALL_S = 20

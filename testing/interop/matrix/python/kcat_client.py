@@ -12,7 +12,7 @@ import threading
 import time
 
 import confluent_client
-from contract import PAUSE_S, Adapter, Lacks, Record, ensure, steps
+from .contract import PAUSE_S, Adapter, Lacks, Record, ensure, steps
 
 NAME = 'kcat'
 CALL_S = 20

@@ -10,13 +10,12 @@ The adapter gets the bootstrap address as its last argument and first prints {"n
 The calls are the methods below; contract.py says what they mean. `producer`, `member` and `etl` store a new object under the request's
 "id", and later calls name it by that id. A record is {"partition", "offset", "key", "value", "header"}.
 """
-import atexit
 import dataclasses
 import itertools
 import json
 import subprocess
 
-from contract import Adapter, Broken, Lacks, Record
+from .contract import Adapter, Broken, Lacks, Record
 
 
 class Fenced(Broken):
@@ -33,7 +32,6 @@ class Process(Adapter):
     def __init__(self, command):
         self.command, self.process, self.ids = command, None, itertools.count()
         self.NAME, self.client_version = 'an adapter that did not start', ''
-        atexit.register(self.kill)
 
     def kill(self):
         if self.process:

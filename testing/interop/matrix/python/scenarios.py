@@ -2,7 +2,7 @@
 import asyncio
 import time
 
-from contract import END, PATIENCE_S, Broken, Record
+from .contract import END, PATIENCE_S, Broken, Record
 
 
 async def run(client, scope, capability):

@@ -2,7 +2,6 @@ package fencepost.interop;
 
 import fencepost.common.Failure;
 import fencepost.common.Options;
-import java.io.IOException;
 import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
@@ -33,8 +32,7 @@ import org.apache.kafka.common.protocol.Errors;
  * Delivers a commit at a chosen point of the coordinator's abort (KAFKA-20785) by holding it in a proxy.
  *
  * <p>To pause the abort, an operator's marker with a higher coordinator epoch makes one partition reject the coordinator's marker. The
- * abort completes after that topic is deleted and the broker restarts. The program prints "restart" to request that, and continues when
- * it reads a line.
+ * abort completes after that topic is deleted and the broker restarts. The program asks {@link Harness} for that.
  *
  * <p>An abort of many partitions is slow enough to hit without pausing it. The first response, or the state described after sending the
  * commit, confirms the hit. A round that was too late is repeated.
@@ -74,13 +72,12 @@ final class HeldCommit {
     private record Told(String round, String told, Set<String> visible) {
     }
 
-    private final String bootstrap;
     private final Clients clients;
     private final Admin admin;
     private final String topic = "held-commit-" + UUID.randomUUID();
 
     private HeldCommit(Options options) throws Exception {
-        bootstrap = options.text("bootstrap");
+        String bootstrap = options.text("bootstrap");
         clients = new Clients(bootstrap);
         admin = Admin.create(Map.of("bootstrap.servers", bootstrap));
         clients.createTopics(topic);
@@ -121,8 +118,7 @@ final class HeldCommit {
             each(threads, held, Round::meet);
             if (!held.isEmpty()) {
                 run.admin.deleteTopics(held.stream().map(Round::refusing).toList()).all().get();
-                System.out.println("restart");
-                System.in.read();
+                Harness.ask("restart");
             }
             List<Told> told = each(threads, all, Round::end);
             run.clients.checkVisible(run.topic, told.stream().flatMap(one -> one.visible().stream()).collect(Collectors.toSet()));
@@ -163,9 +159,9 @@ final class HeldCommit {
         private final String id;
         private final boolean isTimeout;
         private final Point point;
-        private final HoldingProxy commits;
+        private final Harness.Proxy commits;
         /** Holds the successor's second InitProducerId. The first aborts, and the second gets the id and epoch. */
-        private final HoldingProxy pairs;
+        private final Harness.Proxy pairs;
         private final KafkaProducer<String, String> producer;
         private final KafkaProducer<String, String> other;
         private final Set<String> values = new HashSet<>();
@@ -178,9 +174,9 @@ final class HeldCommit {
             this.id = id;
             this.isTimeout = isTimeout;
             this.point = point;
-            commits = new HoldingProxy(bootstrap, HoldingProxy.END_TXN, 0);
+            commits = new Harness.Proxy("EndTxn", 0);
             boolean waits = !isTimeout && point != Point.SUCCESSOR;
-            pairs = new HoldingProxy(bootstrap, HoldingProxy.INIT_PRODUCER_ID, waits ? 1 : Integer.MAX_VALUE);
+            pairs = new Harness.Proxy("InitProducerId", waits ? 1 : Integer.MAX_VALUE);
             int timeoutMs = point == Point.WHILE_MARKERS_ARE_WRITTEN ? WIDE_TIMEOUT_MS : TIMEOUT_MS;
             boolean mayTimeOut = isTimeout && point != Point.BEFORE_THE_ABORT;
             Map<String, Object> settings = Map.of("transactional.id", id, "transaction.timeout.ms", mayTimeOut ? timeoutMs : 60_000, "max.block.ms", BLOCK_MS);
@@ -220,7 +216,6 @@ final class HeldCommit {
             }
             abort();
             commits.letGo();
-            commits.awaitPassed();
             TransactionState state = described().state();
             Errors first = Errors.forCode(commits.firstAnswer());
             if (point == Point.WHILE_MARKERS_ARE_WRITTEN) {
@@ -334,12 +329,10 @@ final class HeldCommit {
         }
 
         @Override
-        public void close() throws IOException {
+        public void close() {
             own.shutdownNow();
             producer.close(Duration.ZERO);
             other.close(Duration.ZERO);
-            commits.close();
-            pairs.close();
         }
     }
 }

@@ -1,0 +1,1 @@
+"""Random requests to Fencepost and Apache Kafka, with the responses compared."""

@@ -1,0 +1,1 @@
+"""The scenarios of the matrix, and the adapters through which they reach a client."""

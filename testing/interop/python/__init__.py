@@ -1,0 +1,1 @@
+"""Client programs on confluent-kafka and aiokafka."""

@@ -1,0 +1,122 @@
+"""KAFKA-20785: commits that race an abort. Fencepost fences the producer, from which an application recovers. Kafka 4.4.0 returns a fatal error."""
+import itertools
+import signal
+import struct
+
+import pytest
+from fencepost_harness import programs
+from fencepost_harness.client import api_key
+from fencepost_harness.waiting import WAIT_S
+
+import alarms
+from exhaust_epochs import LAST_EPOCH, exhaust
+
+# Kafka polls for timeouts at this interval; Fencepost uses exact deadlines.
+POLLING = 'transaction.abort.timed.out.transaction.cleanup.interval.ms=200'
+# New transactional ids begin with the last epoch that a client can hold.
+BORN_AT_THE_END = 'fencepost.test.initial.producer.epoch=32766'
+# The combinations of an abort's stage and cause, and the operations that are tried with a replaced producer id.
+POINTS = 5 * 2
+DEEDS = 4
+FENCED = 'goes on after ProducerFencedException'
+AT_THE_END = ', at the last epoch'
+# In a flexible response to EndTxn or InitProducerId, it follows the size, the correlation id, empty tags and the throttle time.
+ERROR_CODE = struct.Struct('>13xh')
+
+both_epochs = pytest.mark.parametrize('epoch', ['', AT_THE_END], ids=['first-epoch', 'last-epoch'])
+
+
+class Proxies:
+    """What Harness.java asks for. Each proxy is named by its address."""
+
+    def __init__(self, lab, node):
+        self.lab = lab
+        self.node = node
+        self.holds = {}
+        self.responses = {}
+
+    def open(self, api, passing):
+        proxy = self.lab.proxy(self.node.port, advertise=True)
+        requests = itertools.count()
+        self.holds[proxy.bootstrap] = proxy.hold(api, when=lambda _: next(requests) >= int(passing))
+        self.responses[proxy.bootstrap] = proxy.watch(api)
+        return proxy.bootstrap
+
+    def held(self, address):
+        return len(self.holds[address].caught) or None
+
+    def release(self, address):
+        hold = self.holds[address]
+        # A successor's request may have waited on a connection that a restart of the broker has ended.
+        is_commit = hold.key == api_key('EndTxn')
+        hold.release()
+        assert not is_commit or hold.delivered.wait(WAIT_S)
+
+    def first_error(self, address):
+        responses = self.responses[address]
+        return ERROR_CODE.unpack_from(responses[0])[0] if responses else None
+
+
+def start(lab, epoch, count):
+    """A broker, and the arguments that name `count` ids if they must exist. Kafka's reach the last epoch by repeated initialization."""
+    node = alarms.broker(lab, POLLING, *([BORN_AT_THE_END] if epoch and not lab.is_kafka else []))
+    if not (epoch and lab.is_kafka):
+        return node, []
+    names = [f'exhausted-{number}' for number in range(count)]
+    probe = node.probe()
+    for name in names:
+        probe.find_coordinator(name)
+        assert exhaust(probe, name) == ('NONE', LAST_EPOCH)
+    return node, ['--ids', ','.join(names)]
+
+
+def judge(lab, said, goes_on=FENCED):
+    """The application must always survive against Fencepost, and must hit a fatal error against Kafka."""
+    if lab.is_kafka:
+        assert 'ended by Invalid' in said
+    else:
+        assert goes_on in said and 'ended by' not in said
+    lab.note(said.splitlines()[-1].strip())
+
+
+@pytest.mark.check('late commit, {race}{epoch}')
+@pytest.mark.parametrize('race', ['timeout', 'new-instance'])
+@both_epochs
+def test_a_commit_around_the_abort(lab, race, epoch):
+    node, ids = start(lab, epoch, 3)
+    # The commit's delay after the abort. Negative means before it. A new instance looks for its coordinator first.
+    if ids:
+        from_ms, to_ms = 1_000, 1_001
+    elif race == 'timeout':
+        from_ms, to_ms = -20, 400 if lab.is_kafka else 60
+    else:
+        from_ms, to_ms = 0, 400
+    judge(lab, lab.run([*programs.java(), 'late-commit', '--bootstrap', node.bootstrap, '--race', race, '--from-ms', from_ms, '--to-ms', to_ms,
+                        '--rounds', lab.rounds(100), *ids]))
+
+
+@pytest.mark.check('held commits{epoch}')
+@both_epochs
+def test_a_commit_at_each_stage_of_the_abort(lab, epoch):
+    node, ids = start(lab, epoch, POINTS)
+    proxies = Proxies(lab, node)
+    verbs = {'proxy': proxies.open, 'held': proxies.held, 'release': proxies.release, 'first-error': proxies.first_error,
+             'restart': lambda: node.restart(signal.SIGTERM if lab.is_kafka else signal.SIGKILL)}
+    rounds = 1 if ids else max(1, lab.rounds(100) // 20)
+    judge(lab, lab.serve([*programs.java(), 'held-commit', '--bootstrap', node.bootstrap, '--rounds', rounds, *ids], verbs))
+
+
+@pytest.mark.check('late task')
+def test_a_late_task_of_kafka_streams(lab):
+    node = alarms.broker(lab, POLLING)
+    command = [*programs.java('fencepost.streams.Main', 'streams'), 'late-commit', '--bootstrap', node.bootstrap, '--state-dir', lab.folder / 'streams']
+    judge(lab, lab.run(command), 'every count is there once')
+
+
+@pytest.mark.check(f'a producer that was replaced{AT_THE_END}')
+def test_each_operation_of_a_replaced_producer(lab):
+    node, ids = start(lab, AT_THE_END, DEEDS)
+    judge(lab, lab.run([*programs.java(), 'replaced', '--bootstrap', node.bootstrap, *ids]))
+
+
+test_no_false_alarm = alarms.none_was_raised
