@@ -29,10 +29,11 @@ PROMPT_DELETION = ('log.segment.delete.delay.ms=50', 'log.initial.task.delay.ms=
 COORDINATORS = 'fencepost.cluster.coordinators=true'
 IDLE_S = 1
 # The rows that warm Kafka up, each with its share of the time. The back-off hides all else, so that row needs little.
+# Three JVMs share the cores for compiling, so they get twice the time.
 WARM_UPS = {
     Setup.PAGE_CACHE: {'txn-64': 0.4, 'small': 0.2, 'bulk': 0.05, 'fetch': 0.1, 'java-txn': 0.15, 'txn-1': 0.1},
     Setup.DEFAULT_BACK_OFF: {'txn-64': 0.2},
-    Setup.CLUSTER: {'txn-64': 0.6, 'replicated-bulk': 0.05, 'replicated-txn': 0.35},
+    Setup.CLUSTER: {'txn-64': 1.2, 'replicated-bulk': 0.1, 'replicated-txn': 0.7},
 }
 
 

@@ -23,6 +23,7 @@ START_NAMES = {'port_ms': 'Process start to an open port, ms', 'commit_ms': 'Pro
                'idle_mib': 'Resident memory when idle, MiB'}
 OTHER_COMMANDS = {
     '`fencepost bench load`': 'Any of these loads, on your own cluster',
+    '`cargo xtask bench scale`': 'The cost of partitions, connections, groups, transactional ids and log size, at 1, 10 and 100 times the usual size',
     '`cargo xtask bench security`': 'The cost of TLS and ACLs',
     '`cargo xtask bench txn`': 'Transactions of librdkafka, read-process-write, and the limit of each client',
     '`cargo xtask bench authorizer`': 'A decision among 100,000 ACLs',
@@ -163,7 +164,7 @@ def _method(found: Results) -> str:
         'Transactions use version 2. Consumers read cached data with `read_committed`.',
         'The Java producer writes to three partitions, with `linger.ms=0` for transactions and `batch.size=131072` otherwise.',
         'With three replicas, each side has three brokers, `min.insync.replicas=2` and one Apache Kafka controller. '
-        'Three JVMs on few cores can need far longer to warm up, so read the ratios of those rows as upper bounds.',
+        'Kafka then warms up for twice as long. Three JVMs on few cores may need more, so read those ratios as upper bounds.',
         "After each round, the partitions' end offsets must match what was acknowledged.",
     ]
     return '\n'.join(_paragraph(point, '- ') for point in points)

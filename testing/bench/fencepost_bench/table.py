@@ -16,8 +16,8 @@ from .loads import ClientFailed, Loads
 from .results import EARLIER, FENCEPOST, KAFKA, LIMITS, PARTS, START, Method, Part, Results, Sample
 from .rows import BY_NAME, Row, Setup
 
-FULL = Method(rounds=3, seconds=2.5, kafka_warm_up_s=60)
-QUICK = Method(rounds=1, seconds=2, kafka_warm_up_s=20)
+FULL = Method(rounds=3, seconds=2.5, kafka_warm_up_s=150)
+QUICK = Method(rounds=1, seconds=2, kafka_warm_up_s=15)
 LIMIT_S = 0.3
 
 

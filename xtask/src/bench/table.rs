@@ -36,7 +36,7 @@ pub struct Table {
     /// The length of a round [default: 2.5].
     #[arg(long)]
     seconds: Option<f64>,
-    /// For how long Kafka runs under load before it is measured [default: 60].
+    /// For how long Kafka runs under load before it is measured [default: 150].
     #[arg(long, value_name = "SECONDS")]
     warm_up: Option<f64>,
 }
