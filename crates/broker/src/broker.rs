@@ -15,13 +15,13 @@ use fencepost_security::sasl::Mechanism;
 use fencepost_storage::StorageError;
 use fencepost_types::{Nanos, Now};
 
+use crate::access::logins::jwks::JwksSource;
 use crate::api::Node;
-use crate::api::audit::Login;
 use crate::api::dispatch::dispatch;
-use crate::api::exchange::{Connection, Respond};
+use crate::api::request::audit::Login;
+use crate::api::request::exchange::{Connection, Respond};
 use crate::cluster::appliers::Publisher;
 use crate::cluster::controller::embedded::EmbeddedController;
-use crate::cluster::logins::jwks::JwksSource;
 use crate::cluster::membership::Membership;
 use crate::cluster::session::Lease;
 use crate::cluster::source::MetadataSource;

@@ -14,6 +14,7 @@
 //! replication/       the followers' fetchers, and the leaders' ISR changes
 //! quotas.rs          the quotas in effect, and their accounts
 //! cluster/           the metadata image and its appliers, the controller, the metadata log
+//! access/            the listeners, and what logins are checked against
 //! probe.rs           how the edge times requests and markers
 //! ```
 //!
@@ -30,6 +31,7 @@
 //! - B7: a request that is heavy by its declared sizes runs through [`Edge::work`], never on the thread that read it.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+mod access;
 mod api;
 mod broker;
 mod cluster;
@@ -47,14 +49,14 @@ mod start_error;
 mod testing;
 mod transactions;
 
-pub use api::audit::{AuditCount, LoginCounts};
+pub use access::listeners::{Listener, Listeners, Reconfigurable};
+pub use access::logins::jwks::{JwksSettings, JwksSource};
 pub use api::dispatch::rights_of;
-pub use api::exchange::{Connection, Outcome, Respond, WORKS_OF_A_CONNECTION_MAX};
-pub use api::frame::{Chunk, Frame};
-pub use api::rights::Right;
+pub use api::request::audit::{AuditCount, LoginCounts};
+pub use api::request::exchange::{Connection, Outcome, Respond, WORKS_OF_A_CONNECTION_MAX};
+pub use api::request::frame::{Chunk, Frame};
+pub use api::request::rights::Right;
 pub use broker::Broker;
-pub use cluster::listeners::{Listener, Listeners, Reconfigurable};
-pub use cluster::logins::jwks::{JwksSettings, JwksSource};
 pub use cluster::metadata_log::format::Format;
 pub use cluster::source::{QuorumReading, Trouble};
 pub use directories::startup::{Disks, LogDisk};

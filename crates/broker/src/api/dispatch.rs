@@ -15,17 +15,19 @@ use fencepost_types::wire::Reader;
 use super::cluster::{
     self, api_versions, configs, find_coordinator, log_dirs, membership, metadata, telemetry,
 };
-use super::error_response::refuse;
-use super::exchange::{Connection, Exchange, Outcome, Respond};
 use super::fetch::{self, list_offsets};
 use super::groups::{self, classic, consumer, offset_fetch, offsets, share_state, switched_off};
 use super::produce;
-use super::rights::{CLUSTER, Operation, Right};
-use super::row::{Advertised, Gate, Row};
+use super::request::exchange::{Connection, Exchange, Outcome, Respond};
+use super::request::rights::{CLUSTER, Operation, Right};
+use super::request::row::{Advertised, Gate, Row};
+use super::request::weight;
+use super::response::error_response::refuse;
+use super::security::login;
 use super::security::{acls, quotas, sasl, scram, tokens};
 use super::topics::{self, placement, records};
 use super::transactions::{self, add_partitions, offset_commit, write_markers};
-use super::{Node, forward, login, weight};
+use super::{Node, forward};
 use crate::probe::RequestProbe;
 
 /// Takes one frame. If it cannot be decoded, or its version is not served, the connection is closed: the client could not

@@ -1,31 +1,18 @@
-//! The Kafka APIs. `dispatch.rs` has one row for each; the folders hold their handlers by family. A handler translates between
-//! wire messages and the core's types. The rules are in the core, and what depends on an API's version is here.
+//! The Kafka APIs. `dispatch.rs` has one row for each; `request/` and `response/` have what all handlers share, and the other
+//! folders hold the handlers by family. A handler translates between wire messages and the core's types. The rules are in the core,
+//! and what depends on an API's version is here.
 
-mod asker;
-pub(crate) mod audit;
 mod cluster;
 pub(crate) mod dispatch;
-mod duplicates;
-mod error_response;
-pub(crate) mod exchange;
-mod fault;
 pub(crate) mod fetch;
 mod forward;
-pub(crate) mod frame;
 mod groups;
-mod leader_hints;
-mod login;
-mod mutations;
 mod produce;
-mod response_size;
-pub(crate) mod rights;
-mod row;
+pub(crate) mod request;
+mod response;
 mod security;
-mod throttle;
 mod topics;
 mod transactions;
-pub(crate) mod versions;
-mod weight;
 
 use std::sync::Arc;
 
@@ -45,10 +32,11 @@ use crate::transactions::TransactionCoordinator;
 use crate::transactions::markers::LocalMarkers;
 use crate::transactions::peers::TxnPeers;
 use crate::transactions::remote::Outboxes;
-use exchange::Exchange;
 use fetch::FetchSessions;
-use rights::{Authorization, Rights};
-use versions::ServedVersions;
+use request::audit::Audit;
+use request::exchange::Exchange;
+use request::rights::{Authorization, Rights};
+use request::versions::ServedVersions;
 
 /// The parts of this broker that request handlers use. None of them refers back to it.
 pub(crate) struct Node {
@@ -68,7 +56,7 @@ pub(crate) struct Node {
     /// What waits to be sent to other coordinators and leaders.
     pub(crate) outboxes: Outboxes,
     pub(crate) quotas: Arc<Quotas>,
-    pub(crate) audit: Arc<audit::Audit>,
+    pub(crate) audit: Arc<Audit>,
     pub(crate) markers: Arc<LocalMarkers>,
     pub(crate) hanging: Arc<Detector>,
     pub(crate) fetch_sessions: Arc<FetchSessions>,

@@ -8,8 +8,6 @@
 pub(crate) mod appliers;
 pub(crate) mod controller;
 pub(crate) mod guard;
-pub(crate) mod listeners;
-pub(crate) mod logins;
 pub(crate) mod membership;
 mod metadata_files;
 pub(crate) mod metadata_log;

@@ -13,10 +13,10 @@ use fencepost_peers::Peer;
 use fencepost_storage::LogDir;
 use fencepost_types::{BrokerId, TopicPartition, Uuid};
 
-use super::listeners::{Listener, Listeners};
-use super::logins::Logins;
 use super::session::Session;
 use super::throttles::Throttles;
+use crate::access::listeners::{Listener, Listeners};
+use crate::access::logins::Logins;
 use crate::settings::BrokerSettings;
 
 /// This broker's view of the cluster. Only the publisher changes it.

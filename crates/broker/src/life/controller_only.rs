@@ -9,11 +9,11 @@ use fencepost_peers::ControllerLink;
 use fencepost_storage::Disk;
 use fencepost_types::Now;
 
+use crate::access::listeners::Listeners;
 use crate::broker::Broker;
 use crate::cluster::appliers::Applier;
 use crate::cluster::controller::asks::NoOp;
 use crate::cluster::controller::embedded::EmbeddedController;
-use crate::cluster::listeners::Listeners;
 use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
 

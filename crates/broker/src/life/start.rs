@@ -9,13 +9,13 @@ use fencepost_storage::Disk;
 use fencepost_types::Now;
 
 use super::wiring::Parts;
+use crate::access::listeners::Listeners;
+use crate::access::logins::Logins;
 use crate::api::dispatch;
-use crate::api::rights::configured_authorizer;
-use crate::api::versions::ServedVersions;
+use crate::api::request::rights::configured_authorizer;
+use crate::api::request::versions::ServedVersions;
 use crate::broker::{Broker, ControllerSite};
 use crate::cluster::appliers::Publisher;
-use crate::cluster::listeners::Listeners;
-use crate::cluster::logins::Logins;
 use crate::cluster::membership::sentences;
 use crate::cluster::metadata_log::{CheckedLog, MetadataLog, format};
 use crate::cluster::observer::RemoteQuorum;

@@ -9,11 +9,11 @@ use fencepost_protocol::ApiKey;
 use fencepost_security::acl::Authorizer;
 
 use crate::api::Node;
-use crate::api::audit::Audit;
 use crate::api::dispatch;
 use crate::api::fetch::FetchSessions;
-use crate::api::rights::Authorization;
-use crate::api::versions::ServedVersions;
+use crate::api::request::audit::Audit;
+use crate::api::request::rights::Authorization;
+use crate::api::request::versions::ServedVersions;
 use crate::broker::{Broker, ControllerSite};
 use crate::cluster::appliers::{Applier, Publisher};
 use crate::cluster::controller::ControllerClient;

@@ -3,7 +3,7 @@
 use fencepost_engine::Replica;
 use fencepost_types::{ErrorCode, Millis, Now, Offset, TopicPartition};
 
-use crate::api::audit::{AuditCount, LoginCounts};
+use crate::api::request::audit::{AuditCount, LoginCounts};
 use crate::broker::Broker;
 use crate::hanging::{HangingCounts, HangingTransaction};
 use crate::quotas::{QuotaKind, QuotaReport};

@@ -7,7 +7,7 @@ use fencepost_protocol::messages::api_versions_response::{ApiKeys, FinalizedFeat
 use fencepost_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use fencepost_types::ErrorCode;
 
-use crate::api::exchange::{Connection, Exchange};
+use crate::api::request::exchange::{Connection, Exchange};
 use crate::api::{Node, forward};
 
 /// Below this version features whose lowest level is 0 are left out: old clients choke on them (KAFKA-17011).

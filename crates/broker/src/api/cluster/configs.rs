@@ -21,12 +21,12 @@ use fencepost_types::ErrorCode;
 
 use super::reconfigure::take_unusable;
 use crate::api::Node;
-use crate::api::audit::{Audit, Changed};
-use crate::api::exchange::Exchange;
-use crate::api::fault::{Fault, call_controller, code_and_message};
 use crate::api::forward;
-use crate::api::response_size::ResponseSize;
-use crate::api::rights::{CLUSTER, Operation, Right, Rights, take_refused};
+use crate::api::request::audit::{Audit, Changed};
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{CLUSTER, Operation, Right, Rights, take_refused};
+use crate::api::response::fault::{Fault, call_controller, code_and_message};
+use crate::api::response::response_size::ResponseSize;
 
 /// The most resources that one request may describe. The response is many times larger than the request.
 const RESOURCES_DESCRIBED_MAX: usize = 20_000;

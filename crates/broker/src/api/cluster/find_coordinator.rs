@@ -7,10 +7,10 @@ use fencepost_protocol::messages::find_coordinator_response::Coordinators;
 use fencepost_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use fencepost_types::{BrokerId, ErrorCode, TopicPartition, partition_for};
 
-use crate::api::duplicates::limit_duplicates;
-use crate::api::error_response::refuse;
-use crate::api::exchange::Exchange;
-use crate::api::rights::{CLUSTER, Operation, Right, Rights};
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{CLUSTER, Operation, Right, Rights};
+use crate::api::response::duplicates::limit_duplicates;
+use crate::api::response::error_response::refuse;
 use crate::api::{Node, forward};
 
 const KEY_TYPE_GROUP: i8 = 0;

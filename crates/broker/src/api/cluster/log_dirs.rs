@@ -15,7 +15,7 @@ use fencepost_storage::is_topic_name;
 use fencepost_types::{ErrorCode, PartitionIndex, TopicPartition};
 
 use crate::api::Node;
-use crate::api::exchange::Exchange;
+use crate::api::request::exchange::Exchange;
 
 /// The wire value for an unknown size.
 const BYTES_UNKNOWN: i64 = -1;

@@ -11,8 +11,8 @@ use fencepost_protocol::messages::{
 use fencepost_types::{BrokerId, ErrorCode, Uuid};
 
 use crate::api::Node;
-use crate::api::exchange::Exchange;
-use crate::api::fault::{Fault, call_controller};
+use crate::api::request::exchange::Exchange;
+use crate::api::response::fault::{Fault, call_controller};
 use crate::cluster::controller::asks::UnregisterBroker;
 
 /// Removes a broker's registration.

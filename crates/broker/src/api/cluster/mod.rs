@@ -24,10 +24,10 @@ use fencepost_protocol::messages::{
 use fencepost_types::{ErrorCode, Uuid};
 
 use super::Node;
-use super::error_response::refuse;
-use super::exchange::Exchange;
-use super::fault::{Fault, call_controller, code_and_message};
-use super::rights::{CLUSTER, Operation, Right};
+use super::request::exchange::Exchange;
+use super::request::rights::{CLUSTER, Operation, Right};
+use super::response::error_response::refuse;
+use super::response::fault::{Fault, call_controller, code_and_message};
 use crate::cluster::controller::asks::UpdateFeatures;
 use crate::cluster::controller::embedded::Quorum;
 use crate::cluster::metadata_log::METADATA_TOPIC;

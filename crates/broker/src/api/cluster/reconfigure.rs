@@ -10,7 +10,7 @@ use fencepost_config::{ConfigResource, ConfigView, Configs, ResourceType};
 use fencepost_metadata::controller::{AlterConfigs, AlterMode, ConfigChange, ConfigChanges};
 use fencepost_types::ErrorCode;
 
-use crate::api::fault::Fault;
+use crate::api::response::fault::Fault;
 use crate::cluster::view::ClusterView;
 
 /// Removes the resources whose new settings the listeners could not use, and returns them with the reason.

@@ -5,7 +5,7 @@ use fencepost_protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetr
 use fencepost_types::Uuid;
 
 use crate::api::Node;
-use crate::api::exchange::Exchange;
+use crate::api::request::exchange::Exchange;
 
 /// Kafka's default push interval.
 const PUSH_INTERVAL_MS: i32 = 300_000;

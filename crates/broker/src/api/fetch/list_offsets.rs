@@ -11,8 +11,8 @@ use fencepost_types::{ErrorCode, LeaderEpoch, Millis, Offset, PartitionIndex};
 
 use super::check_epoch;
 use crate::api::Node;
-use crate::api::exchange::Exchange;
-use crate::api::rights::{Operation, Right};
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{Operation, Right};
 
 /// Special timestamps, and the versions from which they are known.
 const LATEST: i64 = -1;

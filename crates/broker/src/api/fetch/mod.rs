@@ -30,8 +30,8 @@ use fencepost_protocol::messages::{FetchRequest, FetchResponse, fetch_request};
 use fencepost_types::{BrokerId, ErrorCode, Offset, PartitionIndex, TopicName};
 
 use super::Node;
-use super::exchange::Exchange;
-use super::rights::{CLUSTER, Operation, Right, Rights};
+use super::request::exchange::Exchange;
+use super::request::rights::{CLUSTER, Operation, Right, Rights};
 
 use budget::UNBUDGETED_WAIT_MS_MAX;
 pub(crate) use budget::WaitBudget;

@@ -10,8 +10,8 @@ use super::quota::FetchQuota;
 use super::read::{self, Reader, Reads};
 use super::session::{Plan, Session, Visit};
 use super::{READ, Reading, Wanted, require_replication, response};
-use crate::api::exchange::Exchange;
-use crate::api::rights::Rights;
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::Rights;
 use crate::cluster::view::ClusterView;
 
 /// What is freed with the response.

@@ -11,7 +11,7 @@ use super::read::Part;
 use super::session::Plan;
 use super::session_table::FetchSessions;
 use crate::api::Node;
-use crate::api::exchange::Exchange;
+use crate::api::request::exchange::Exchange;
 use crate::quotas::{Meter, QuotaKind};
 
 /// What a response and each of its partitions count for apart from records. Encoding it to learn the exact size would update

@@ -5,7 +5,7 @@
 use fencepost_partition::Follower;
 
 use super::Wanted;
-use crate::cluster::listeners::Listener;
+use crate::access::listeners::Listener;
 use crate::cluster::view::ClusterView;
 
 /// The one value of `replica.selector.class` that has an effect.

@@ -11,8 +11,8 @@ use fencepost_types::{BrokerId, ErrorCode};
 use super::CURRENT_LEADER_FROM;
 use super::read::{Outcome, Part, Watermarks};
 use super::session::{FetchKey, PartitionStatus, Plan};
-use crate::api::exchange::Exchange;
-use crate::api::leader_hints::LeaderHints;
+use crate::api::request::exchange::Exchange;
+use crate::api::response::leader_hints::LeaderHints;
 use crate::cluster::view::{BrokerAddress, ClusterView};
 
 /// Responds with every part or, in an incremental fetch, with those that have changed.

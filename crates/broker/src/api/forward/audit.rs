@@ -7,8 +7,8 @@ use fencepost_metadata::image::ScramMechanism;
 use fencepost_protocol::{RequestBody, ResponseBody};
 use fencepost_types::ErrorCode;
 
-use crate::api::audit::{Audit, Changed};
-use crate::api::exchange::Exchange;
+use crate::api::request::audit::{Audit, Changed};
+use crate::api::request::exchange::Exchange;
 use crate::api::security::{acls, quotas, scram, tokens};
 
 /// Logs what the controller has changed or denied.

@@ -18,8 +18,8 @@ use fencepost_types::ErrorCode;
 
 use super::{audit, send};
 use crate::api::Node;
-use crate::api::exchange::Exchange;
-use crate::api::fault::Fault;
+use crate::api::request::exchange::Exchange;
+use crate::api::response::fault::Fault;
 use crate::cluster::controller::forwarder::{Forwarder, decode_response};
 
 /// The result for each resource.

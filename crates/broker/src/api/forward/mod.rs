@@ -14,11 +14,12 @@ use fencepost_protocol::{ApiKey, RequestBody, RequestHeader, ResponseBody, messa
 use fencepost_types::ErrorCode;
 use fencepost_types::wire::Reader;
 
-use super::audit::Audit;
-use super::error_response::refuse;
-use super::exchange::Exchange;
+use super::Node;
+use super::request::audit::Audit;
+use super::request::exchange::Exchange;
+use super::request::weight;
+use super::response::error_response::refuse;
 use super::security::tokens;
-use super::{Node, weight};
 use crate::cluster::controller::forwarder::{Forwarder, OnForwarded, Sender, decode_response};
 
 /// The APIs that are forwarded as they are, each with its request and the field that has the throttle time.

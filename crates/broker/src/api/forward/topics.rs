@@ -8,7 +8,7 @@ use fencepost_protocol::messages::CreateTopicsRequest;
 use fencepost_protocol::messages::create_topics_request::{Configs, Topics};
 
 use crate::api::Node;
-use crate::api::exchange::Exchange;
+use crate::api::request::exchange::Exchange;
 use crate::cluster::view::ClusterView;
 
 /// Begins to create the topics `names`, with the rights of `client` or else of the broker. Does nothing on a standalone node.

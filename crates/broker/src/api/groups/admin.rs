@@ -17,10 +17,10 @@ use fencepost_types::ErrorCode;
 
 use super::take_denied;
 use crate::api::Node;
-use crate::api::duplicates::limit_duplicates;
-use crate::api::exchange::Exchange;
-use crate::api::response_size::ResponseSize;
-use crate::api::rights::{CLUSTER, OPERATIONS_UNKNOWN, Operation, Right};
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{CLUSTER, OPERATIONS_UNKNOWN, Operation, Right};
+use crate::api::response::duplicates::limit_duplicates;
+use crate::api::response::response_size::ResponseSize;
 
 /// Describes each requested group through its shard, in request order. As in Kafka, denied groups come first.
 pub(crate) fn describe_groups(

@@ -14,7 +14,7 @@ use fencepost_types::{ErrorCode, KeptBytes, Uuid};
 
 use super::client_of;
 use crate::api::Node;
-use crate::api::exchange::Exchange;
+use crate::api::request::exchange::Exchange;
 
 fn text(value: Option<Arc<str>>) -> Option<String> {
     value.map(|text| text.to_string())

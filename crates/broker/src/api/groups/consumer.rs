@@ -16,11 +16,11 @@ use fencepost_types::{ErrorCode, PartitionIndex, Uuid};
 
 use super::{client_of, take_denied};
 use crate::api::Node;
-use crate::api::duplicates::limit_duplicates;
-use crate::api::error_response::refuse;
-use crate::api::exchange::Exchange;
-use crate::api::response_size::ResponseSize;
-use crate::api::rights::{OPERATIONS_UNKNOWN, Operation, Right, Rights};
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{OPERATIONS_UNKNOWN, Operation, Right, Rights};
+use crate::api::response::duplicates::limit_duplicates;
+use crate::api::response::error_response::refuse;
+use crate::api::response::response_size::ResponseSize;
 
 /// The least level of `group.version` at which there are consumer groups (KIP-848).
 const CONSUMER_GROUPS_FROM: i16 = 1;

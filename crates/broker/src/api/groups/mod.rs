@@ -11,8 +11,8 @@ pub(crate) mod switched_off;
 
 use fencepost_security::acl::java_text;
 
-use super::exchange::Exchange;
-use super::rights::{Operation, Right, Rights};
+use super::request::exchange::Exchange;
+use super::request::rights::{Operation, Right, Rights};
 
 /// The client of a request, as a group records it.
 fn client_of(exchange: &Exchange) -> fencepost_group::Client {

@@ -11,10 +11,10 @@ use fencepost_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use fencepost_types::{ErrorCode, PartitionIndex, Uuid};
 
 use crate::api::Node;
-use crate::api::duplicates::Duplicates;
-use crate::api::exchange::Exchange;
-use crate::api::response_size::ResponseSize;
-use crate::api::rights::{Operation::Describe, Right, Rights};
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{Operation::Describe, Right, Rights};
+use crate::api::response::duplicates::Duplicates;
+use crate::api::response::response_size::ResponseSize;
 use crate::cluster::view::ClusterView;
 
 /// Reads committed offsets.

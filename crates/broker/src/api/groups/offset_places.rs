@@ -5,7 +5,7 @@ use fencepost_group as group;
 use fencepost_metadata::Image;
 use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, Uuid};
 
-use crate::api::rights::{Operation, Rights};
+use crate::api::request::rights::{Operation, Rights};
 
 /// One topic of a request, with its offsets in request order.
 pub(crate) struct Named {

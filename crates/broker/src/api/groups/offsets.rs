@@ -12,8 +12,8 @@ use fencepost_types::{ErrorCode, PartitionIndex, Uuid};
 
 use super::offset_places::{Named, Place, offset, split_by_existence};
 use crate::api::Node;
-use crate::api::exchange::Exchange;
-use crate::api::rights::{Operation, Right};
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{Operation, Right};
 
 /// Commits the offsets of existing partitions. The others get an error, and if none exists the group is not involved.
 pub(crate) fn offset_commit(node: &Node, cx: &mut Cx, exchange: Exchange, request: OffsetCommitRequest) {

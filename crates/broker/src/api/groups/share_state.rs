@@ -14,7 +14,7 @@ use fencepost_protocol::messages::{
 use fencepost_types::ErrorCode;
 
 use crate::api::Node;
-use crate::api::exchange::Exchange;
+use crate::api::request::exchange::Exchange;
 
 const REFUSED: i16 = ErrorCode::NotCoordinator.code();
 

@@ -8,8 +8,8 @@ use fencepost_protocol::RequestBody;
 use fencepost_types::ErrorCode;
 
 use crate::api::Node;
-use crate::api::error_response::refuse;
-use crate::api::exchange::Exchange;
+use crate::api::request::exchange::Exchange;
+use crate::api::response::error_response::refuse;
 
 /// Rejects the request. As in Kafka, no right is checked first.
 pub(crate) fn reject(_: &Node, _: &mut Cx, exchange: Exchange, request: impl Into<RequestBody>) {

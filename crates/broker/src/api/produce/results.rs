@@ -9,8 +9,8 @@ use fencepost_protocol::messages::{ProduceRequest, ProduceResponse};
 use fencepost_records::AppendRefusal;
 use fencepost_types::{ErrorCode, Millis, Offset, PartitionIndex, TopicPartition, Uuid};
 
-use crate::api::exchange::Exchange;
-use crate::api::leader_hints::LeaderHints;
+use crate::api::request::exchange::Exchange;
+use crate::api::response::leader_hints::LeaderHints;
 use crate::cluster::view::{BrokerAddress, ClusterView};
 
 /// The result for one partition.

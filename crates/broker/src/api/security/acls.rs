@@ -21,9 +21,9 @@ use fencepost_security::acl::{Acl, AclFilter, StoredAcl};
 use fencepost_types::{ErrorCode, Uuid};
 
 use crate::api::Node;
-use crate::api::audit::{Audit, Changed};
-use crate::api::exchange::Exchange;
-use crate::api::fault::{Fault, MessageBudget, call_controller};
+use crate::api::request::audit::{Audit, Changed};
+use crate::api::request::exchange::Exchange;
+use crate::api::response::fault::{Fault, MessageBudget, call_controller};
 use crate::cluster::controller::asks::{CreateAcls, DeleteAcls};
 
 const DISABLED: &str = "No Authorizer is configured.";

@@ -15,9 +15,9 @@ use fencepost_protocol::messages::{
 use fencepost_types::ErrorCode;
 
 use crate::api::Node;
-use crate::api::audit::{Audit, Changed};
-use crate::api::exchange::Exchange;
-use crate::api::fault::{Fault, call_controller, code_and_message};
+use crate::api::request::audit::{Audit, Changed};
+use crate::api::request::exchange::Exchange;
+use crate::api::response::fault::{Fault, call_controller, code_and_message};
 use crate::cluster::controller::asks::AlterClientQuotas;
 
 const IP: &str = "ip";

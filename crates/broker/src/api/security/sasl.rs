@@ -1,5 +1,5 @@
 //! SaslHandshake and SaslAuthenticate outside a login: on a listener without SASL, or within a session. Both return
-//! `ILLEGAL_SASL_STATE`, and the connection stays open. The requests of a login are taken by `api/login.rs`.
+//! `ILLEGAL_SASL_STATE`, and the connection stays open. The requests of a login are taken by `login.rs`.
 
 use fencepost_engine::Cx;
 use fencepost_protocol::messages::{
@@ -8,7 +8,7 @@ use fencepost_protocol::messages::{
 use fencepost_types::ErrorCode;
 
 use crate::api::Node;
-use crate::api::exchange::Exchange;
+use crate::api::request::exchange::Exchange;
 
 /// Rejects the request and lists no mechanism.
 pub(crate) fn handshake(_: &Node, _: &mut Cx, exchange: Exchange, _: SaslHandshakeRequest) {

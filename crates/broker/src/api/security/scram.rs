@@ -16,9 +16,9 @@ use fencepost_security::sasl::{Credential, ScramHash};
 use fencepost_types::ErrorCode;
 
 use crate::api::Node;
-use crate::api::audit::{Audit, Changed};
-use crate::api::exchange::Exchange;
-use crate::api::fault::{Fault, call_controller, code_and_message};
+use crate::api::request::audit::{Audit, Changed};
+use crate::api::request::exchange::Exchange;
+use crate::api::response::fault::{Fault, call_controller, code_and_message};
 
 /// Returns the mechanisms and iteration counts of users, never their secrets. Null or empty means all users.
 ///

@@ -20,10 +20,10 @@ use fencepost_security::sasl::TokenKey;
 use fencepost_types::{ErrorCode, Uuid};
 
 use crate::api::Node;
-use crate::api::audit::Changed;
-use crate::api::exchange::Exchange;
-use crate::api::fault::call_controller;
-use crate::api::rights::{Operation, Right};
+use crate::api::request::audit::Changed;
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{Operation, Right};
+use crate::api::response::fault::call_controller;
 
 /// Creates a token for the requester, or for another user.
 pub(crate) fn create(node: &Node, cx: &mut Cx, exchange: Exchange, request: CreateDelegationTokenRequest) {

@@ -14,10 +14,12 @@ use fencepost_protocol::messages::{
 use fencepost_types::{ErrorCode, Uuid};
 
 use super::Node;
-use super::exchange::Exchange;
-use super::fault::{ControllerTimeout, Fault, call_controller_within, code_and_message, has_unique};
-use super::mutations::Mutations;
-use super::rights::{CLUSTER, Operation, Right, Rights, take_refused};
+use super::request::exchange::Exchange;
+use super::request::mutations::Mutations;
+use super::request::rights::{CLUSTER, Operation, Right, Rights, take_refused};
+use super::response::fault::{
+    ControllerTimeout, Fault, call_controller_within, code_and_message, has_unique,
+};
 use crate::cluster::controller::asks::{CreatePartitions, CreateTopics, DeleteTopics};
 use crate::cluster::controller::link::{brokers, new_topic};
 use crate::cluster::metadata_log::METADATA_TOPIC;

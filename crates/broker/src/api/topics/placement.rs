@@ -13,8 +13,10 @@ use fencepost_types::{BrokerId, PartitionIndex, TopicName};
 
 use crate::api::Node;
 use crate::api::cluster::metadata::numbers;
-use crate::api::exchange::Exchange;
-use crate::api::fault::{ControllerTimeout, Fault, MessageBudget, call_controller_within, code_and_message};
+use crate::api::request::exchange::Exchange;
+use crate::api::response::fault::{
+    ControllerTimeout, Fault, MessageBudget, call_controller_within, code_and_message,
+};
 use crate::cluster::controller::asks::{AlterPartitionReassignments, ElectLeaders};
 
 type Requested = Vec<(String, Vec<PartitionIndex>)>;

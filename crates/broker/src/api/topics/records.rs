@@ -11,9 +11,9 @@ use fencepost_protocol::messages::{
 use fencepost_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 
 use crate::api::Node;
-use crate::api::exchange::Exchange;
 use crate::api::fetch::check_epoch;
-use crate::api::rights::{CLUSTER, Operation, Right};
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{CLUSTER, Operation, Right};
 
 /// In DeleteRecords: up to the high watermark.
 const UP_TO_HIGH_WATERMARK: i64 = -1;

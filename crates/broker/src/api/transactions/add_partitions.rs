@@ -15,9 +15,9 @@ use fencepost_transaction::{CoordinatorApi, ProducerName, Step, code_for_version
 use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, TopicName, TopicPartition, TransactionVersion};
 
 use crate::api::Node;
-use crate::api::error_response::refuse;
-use crate::api::exchange::Exchange;
-use crate::api::rights::{CLUSTER, Operation, Right, Rights};
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{CLUSTER, Operation, Right, Rights};
+use crate::api::response::error_response::refuse;
 use crate::transactions::attempt::Attempt;
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 

@@ -20,11 +20,11 @@ use fencepost_types::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPar
 use super::details::{self, ProducerDetails};
 use super::event_log::event_log;
 use crate::api::Node;
-use crate::api::duplicates::{Duplicates, limit_duplicates};
-use crate::api::exchange::Exchange;
-use crate::api::fault::{Fault, MessageBudget};
-use crate::api::response_size::ResponseSize;
-use crate::api::rights::{Operation, Right, Rights};
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{Operation, Right, Rights};
+use crate::api::response::duplicates::{Duplicates, limit_duplicates};
+use crate::api::response::fault::{Fault, MessageBudget};
+use crate::api::response::response_size::ResponseSize;
 use crate::transactions::asks::Describe;
 use crate::transactions::cell_for_id;
 

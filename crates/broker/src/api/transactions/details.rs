@@ -11,7 +11,7 @@ use fencepost_transaction::TransactionDescription;
 use fencepost_types::{PartitionIndex, ProducerId, TopicPartition, TransactionVersion};
 
 use crate::api::Node;
-use crate::api::rights::{Operation::Describe, Right, Rights};
+use crate::api::request::rights::{Operation::Describe, Right, Rights};
 
 /// Once a response has details of about this size, only producers with an open transaction get any.
 const IDLE_DETAIL_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -8,8 +8,8 @@ use fencepost_events::{Event, Kind, Value};
 use fencepost_protocol::messages::list_transactions_request::EventFilter;
 use fencepost_protocol::messages::list_transactions_response::{self as wire, EventLog};
 
-use crate::api::rights::Operation::{Describe, Read};
-use crate::api::rights::{Right, Rights};
+use crate::api::request::rights::Operation::{Describe, Read};
+use crate::api::request::rights::{Right, Rights};
 
 /// The most events in a response.
 const EVENTS_MAX: usize = 1_000;

@@ -20,8 +20,8 @@ use fencepost_transaction::{
 };
 use fencepost_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionResult, TransactionVersion};
 
-use super::exchange::Exchange;
-use super::rights::{CLUSTER, Operation, Right, Rights};
+use super::request::exchange::Exchange;
+use super::request::rights::{CLUSTER, Operation, Right, Rights};
 use super::{Node, forward};
 use crate::transactions::asks::Initialized;
 use crate::transactions::attempt::Attempt;

@@ -14,8 +14,8 @@ use fencepost_transaction::{ProducerName, Step, txn_offset_commit_code};
 use fencepost_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
 
 use crate::api::Node;
-use crate::api::exchange::Exchange;
 use crate::api::groups::offset_places::{Named, Places, offset, split_by_existence};
+use crate::api::request::exchange::Exchange;
 use crate::groups::GroupCell;
 use crate::transactions::peers::{AddOrVerify, Verdict};
 

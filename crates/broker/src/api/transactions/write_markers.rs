@@ -11,9 +11,9 @@ use fencepost_transaction::{Listing, marker_code};
 use fencepost_types::{ErrorCode, ProducerId, TopicPartition};
 
 use crate::api::Node;
-use crate::api::error_response::refuse;
-use crate::api::exchange::Exchange;
-use crate::api::rights::{CLUSTER, Operation, Right};
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{CLUSTER, Operation, Right};
+use crate::api::response::error_response::refuse;
 use crate::transactions::marker_origin::MarkerOrigin;
 use crate::transactions::markers::{MarkerPeers, marker_appends};
 

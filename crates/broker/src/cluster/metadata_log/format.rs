@@ -13,7 +13,7 @@ use fencepost_storage::{Disk, LogDir, MetaProperties, StorageError, write_atomic
 use fencepost_types::{BrokerId, LeaderEpoch, Millis, Offset, Secret, TopicPartition, Uuid};
 
 use super::{CheckedLog, METADATA_TOPIC};
-use crate::cluster::listeners::{Listener, Listeners};
+use crate::access::listeners::{Listener, Listeners};
 use crate::cluster::metadata_files::{BOOTSTRAP_FILE, mark_as_copy, snapshot_bytes, snapshot_path};
 use crate::settings::BrokerSettings;
 use crate::start_error::StartError;

@@ -15,8 +15,8 @@ use fencepost_types::{ErrorCode, PartitionIndex};
 
 use super::rows::{ClientView, numbers};
 use crate::api::Node;
-use crate::api::exchange::Exchange;
-use crate::api::rights::{Operation, Right, Rights};
+use crate::api::request::exchange::Exchange;
+use crate::api::request::rights::{Operation, Right, Rights};
 
 /// The smallest page size, whatever the request and `max.request.partition.size.limit` say.
 const PARTITIONS_MIN: usize = 1;

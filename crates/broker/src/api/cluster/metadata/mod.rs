@@ -16,10 +16,10 @@ use fencepost_protocol::messages::metadata_response::{Brokers, Topics};
 use fencepost_protocol::messages::{MetadataRequest, MetadataResponse};
 use fencepost_types::{ErrorCode, Uuid};
 
-use crate::api::exchange::Exchange;
-use crate::api::fault::call_controller;
-use crate::api::mutations::Mutations;
-use crate::api::rights::{CLUSTER, Operation, Right, Rights};
+use crate::api::request::exchange::Exchange;
+use crate::api::request::mutations::Mutations;
+use crate::api::request::rights::{CLUSTER, Operation, Right, Rights};
+use crate::api::response::fault::call_controller;
 use crate::api::{Node, forward};
 use crate::cluster::controller::asks::CreateTopics;
 use crate::cluster::view::BrokerAddress;

@@ -12,8 +12,8 @@ use fencepost_metadata::image::{Partition, Topic};
 use fencepost_protocol::messages::metadata_response::{Partitions, Topics};
 use fencepost_types::{BrokerId, ErrorCode, PartitionIndex, TopicPartition};
 
+use crate::access::listeners::Listener;
 use crate::api::Node;
-use crate::cluster::listeners::Listener;
 use crate::cluster::view::BrokerAddress;
 
 /// The first version of Metadata whose clients know `LISTENER_NOT_FOUND`.

@@ -11,14 +11,14 @@ use std::sync::Arc;
 use fencepost_engine::{Cx, Payer};
 use fencepost_protocol::{ApiKey, RequestBody};
 
-use super::Node;
 use super::exchange::Exchange;
 use super::rights::{CLUSTER, Operation, Right};
+use crate::api::Node;
 use crate::quotas::{Meter, QuotaKind, ThreadTime};
 
 impl Exchange {
     /// Charges what is known before the body is decoded, and bills this entry's thread time to the client.
-    pub(super) fn charge_frame(&mut self, node: &Node, cx: &mut Cx, frame_bytes: usize) {
+    pub(in crate::api) fn charge_frame(&mut self, node: &Node, cx: &mut Cx, frame_bytes: usize) {
         self.thread_time = self.meter(node, QuotaKind::Request).map(ThreadTime::new);
         cx.bill(self.payer());
         if self.api_key == ApiKey::Produce
@@ -29,7 +29,7 @@ impl Exchange {
     }
 
     /// Throttles the request if its client has used too much thread time.
-    pub(super) fn charge_request(&mut self, node: &Node, cx: &Cx, body: &RequestBody) {
+    pub(in crate::api) fn charge_request(&mut self, node: &Node, cx: &Cx, body: &RequestBody) {
         let Some(thread_time) = &self.thread_time else { return };
         if self.is_exempt(node, cx, body) {
             return thread_time.waive();
@@ -39,7 +39,7 @@ impl Exchange {
     }
 
     /// Reports `throttle_ms` in the response and mutes the connection. The longest throttle time of a request counts.
-    pub(super) fn throttle(&mut self, cx: &Cx, throttle_ms: i64) {
+    pub(in crate::api) fn throttle(&mut self, cx: &Cx, throttle_ms: i64) {
         let throttle_ms = i32::try_from(throttle_ms).unwrap_or(i32::MAX);
         if throttle_ms > self.throttle_ms {
             self.throttle_ms = throttle_ms;
@@ -48,7 +48,7 @@ impl Exchange {
     }
 
     /// The client's account; `None` if it has no quota of this kind.
-    pub(super) fn meter(&self, node: &Node, kind: QuotaKind) -> Option<Meter> {
+    pub(in crate::api) fn meter(&self, node: &Node, kind: QuotaKind) -> Option<Meter> {
         if !node.quotas.is_on(kind) {
             return None;
         }
@@ -56,7 +56,7 @@ impl Exchange {
     }
 
     /// Who pays for the thread time of this request.
-    pub(super) fn payer(&self) -> Option<Arc<dyn Payer>> {
+    pub(in crate::api) fn payer(&self) -> Option<Arc<dyn Payer>> {
         self.thread_time.clone().map(|thread_time| thread_time as _)
     }
 

@@ -10,7 +10,7 @@ use fencepost_protocol::{RequestBody, ResponseBody};
 use fencepost_types::ErrorCode;
 use fencepost_types::wire::Pieces;
 
-use super::exchange::Exchange;
+use crate::api::request::exchange::Exchange;
 
 /// Responds with the [`error_response`] of `request`.
 pub(crate) fn refuse(exchange: Exchange, request: impl Into<RequestBody>, code: ErrorCode) {

@@ -10,12 +10,12 @@ use fencepost_metadata::controller::{MorePartitions, NEW_PARTITIONS_PER_REQUEST_
 use fencepost_security::quota::Account;
 use fencepost_types::Nanos;
 
-use super::Node;
 use super::exchange::Exchange;
+use crate::api::Node;
 use crate::quotas::{Meter, QuotaKind};
 
 /// The partitions that one request creates or deletes.
-pub(super) struct Mutations {
+pub(in crate::api) struct Mutations {
     meter: Option<Meter>,
     now: Nanos,
     /// Whether topics over the quota are refused. Otherwise the request is only throttled.
@@ -27,13 +27,13 @@ pub(super) struct Mutations {
 }
 
 impl Mutations {
-    pub(super) fn new(node: &Node, cx: &Cx, exchange: &Exchange, is_strict: bool) -> Self {
+    pub(in crate::api) fn new(node: &Node, cx: &Cx, exchange: &Exchange, is_strict: bool) -> Self {
         let meter = exchange.meter(node, QuotaKind::ControllerMutation);
         Self { meter, now: cx.now.mono, is_strict, has_refused: false, costs: BTreeMap::new(), taken: 0 }
     }
 
     /// Errors: the topic's name, if it is over the quota.
-    pub(super) fn create(&mut self, node: &Node, topic: &NewTopic) -> Result<(), String> {
+    pub(in crate::api) fn create(&mut self, node: &Node, topic: &NewTopic) -> Result<(), String> {
         let cost = match topic.num_partitions {
             -1 if topic.assignments.is_empty() => node.cluster.config().num_partitions.max(0) as usize,
             -1 => topic.assignments.len(),
@@ -44,7 +44,7 @@ impl Mutations {
     }
 
     /// Errors: the topic's name, if it is over the quota.
-    pub(super) fn grow(&mut self, node: &Node, topic: &MorePartitions) -> Result<(), String> {
+    pub(in crate::api) fn grow(&mut self, node: &Node, topic: &MorePartitions) -> Result<(), String> {
         let count = topic.count.max(0) as usize;
         let current = node.cluster.image().topic_by_name(&topic.name).map(|known| known.partitions.len());
         let added = current.map(|current| count.saturating_sub(current));
@@ -53,7 +53,7 @@ impl Mutations {
     }
 
     /// Errors: the topic's name and id, if it is over the quota.
-    pub(super) fn delete(&mut self, node: &Node, topic: &TopicRef) -> Result<(), TopicRef> {
+    pub(in crate::api) fn delete(&mut self, node: &Node, topic: &TopicRef) -> Result<(), TopicRef> {
         let image = node.cluster.image();
         let known =
             topic.name.as_ref().map_or_else(|| image.topic(topic.id), |name| image.topic_by_name(name));
@@ -64,7 +64,7 @@ impl Mutations {
 
     /// Keeps the tokens of the topics that have `succeeded`, and returns the throttle time in milliseconds. A strict
     /// request is throttled only if a topic was refused.
-    pub(super) fn settle<'a>(self, cx: &Cx, succeeded: impl Iterator<Item = &'a String>) -> i64 {
+    pub(in crate::api) fn settle<'a>(self, cx: &Cx, succeeded: impl Iterator<Item = &'a String>) -> i64 {
         let Some(meter) = &self.meter else { return 0 };
         let cost: usize = succeeded.filter_map(|name| self.costs.get(name)).sum();
         let is_throttled = if self.is_strict { self.has_refused } else { cost > 0 };

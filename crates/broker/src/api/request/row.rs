@@ -3,26 +3,26 @@
 use fencepost_engine::Span;
 use fencepost_protocol::RequestBody;
 
-use super::Node;
 use super::rights::Right;
+use crate::api::Node;
 
 /// What the table says about one API, apart from its handler.
 #[derive(Clone, Copy)]
 pub(crate) struct Row {
-    pub(super) versions: Advertised,
-    pub(super) gate: Gate,
+    pub(in crate::api) versions: Advertised,
+    pub(in crate::api) gate: Gate,
     /// The only rights that can be checked for a request of this API. The table lists them in two parts:
     /// - `needs`: checked in order before the handler runs; the first denial fails the whole request. A right is on the
     ///   resource that a field of the request names, or on the cluster.
     /// - `asks`: the handler checks them, because they concern a part of the request or have alternatives.
     ///
     /// An API with neither is marked `public`.
-    pub(super) rights: &'static [Right],
+    pub(in crate::api) rights: &'static [Right],
 }
 
 /// Which versions ApiVersions lists. All versions of the schema are served, whatever is listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Advertised {
+pub(in crate::api) enum Advertised {
     /// Those that are served.
     All,
     /// Also the retired ones. Old librdkafka disables compression unless Produce starts at version 0 (KAFKA-18659).
@@ -36,7 +36,7 @@ pub(super) enum Advertised {
 
 /// When and on which thread a request starts. A large frame always goes to a worker thread.
 #[derive(Clone, Copy)]
-pub(super) enum Gate {
+pub(in crate::api) enum Gate {
     /// After the connection's earlier Produce requests have been appended.
     InTurn,
     /// On the thread that read it: its cost is proportional to its size.
@@ -51,7 +51,7 @@ pub(super) enum Gate {
 
 impl Gate {
     /// How long the request may take on a worker thread; `None` if it is light.
-    pub(super) fn span(self, node: &Node, body: &RequestBody) -> Option<Span> {
+    pub(in crate::api) fn span(self, node: &Node, body: &RequestBody) -> Option<Span> {
         match self {
             Self::InTurn | Self::Light => None,
             Self::Heavy => Some(Span::Short),

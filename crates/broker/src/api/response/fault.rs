@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fencepost_engine::{Ask, AskError, Cx};
 use fencepost_types::ErrorCode;
 
-use super::Node;
+use crate::api::Node;
 use crate::cluster::controller::host::ControllerHost;
 
 /// An error code with its error message.

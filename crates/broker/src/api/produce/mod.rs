@@ -25,9 +25,9 @@ use fencepost_transaction::{ProducerName, Step, produce_code};
 use fencepost_types::{ErrorCode, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
 
 use super::Node;
-use super::exchange::Exchange;
-use super::rights::{Operation::Write, Right, Rights};
-use super::weight::{COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records};
+use super::request::exchange::Exchange;
+use super::request::rights::{Operation::Write, Right, Rights};
+use super::request::weight::{COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records};
 use crate::cluster::session::Lease;
 use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
 use results::{PartitionResult, Results};

@@ -4,7 +4,7 @@ use fencepost_config::ResourceType;
 use fencepost_engine::Span;
 use fencepost_protocol::{ApiKey, RequestBody};
 
-use super::Node;
+use crate::api::Node;
 
 /// The largest frame that is decoded and handled on the thread that read it. Each name in it costs a few microseconds.
 const FRAME_BYTES_LIGHT_MAX: usize = 16 * 1024;
@@ -42,17 +42,17 @@ pub(crate) fn span_of_records(weight: usize) -> Span {
 }
 
 /// A heartbeat is heavy if it brings a pattern to compile and match.
-pub(super) fn has_pattern(_: &Node, body: &RequestBody) -> bool {
+pub(in crate::api) fn has_pattern(_: &Node, body: &RequestBody) -> bool {
     matches!(body, RequestBody::ConsumerGroupHeartbeat(request) if request.subscribed_topic_regex.is_some())
 }
 
 /// DescribeConfigs is heavy if it names more than a few resources.
-pub(super) fn many_resources(_: &Node, body: &RequestBody) -> bool {
+pub(in crate::api) fn many_resources(_: &Node, body: &RequestBody) -> bool {
     matches!(body, RequestBody::DescribeConfigs(request) if request.resources.len() > RESOURCES_LIGHT_MAX)
 }
 
 /// Metadata is heavy if its response lists many partitions.
-pub(super) fn many_partitions(node: &Node, body: &RequestBody) -> bool {
+pub(in crate::api) fn many_partitions(node: &Node, body: &RequestBody) -> bool {
     let RequestBody::Metadata(request) = body else { return false };
     let (image, mut listed) = (node.cluster.borrow_image(), 0);
     let mut exceeds = |partitions: usize| {
@@ -73,7 +73,7 @@ pub(super) fn many_partitions(node: &Node, body: &RequestBody) -> bool {
 }
 
 /// A change of the broker's settings is heavy if checking it may have to read and decrypt key stores.
-pub(super) fn alters_broker(node: &Node, body: &RequestBody) -> bool {
+pub(in crate::api) fn alters_broker(node: &Node, body: &RequestBody) -> bool {
     let is_broker = |kind| ResourceType(kind) == ResourceType::BROKER;
     let names_broker = matches!(body, RequestBody::AlterConfigs(all) if all.resources.iter().any(|one| is_broker(one.resource_type)))
         || matches!(body, RequestBody::IncrementalAlterConfigs(all) if all.resources.iter().any(|one| is_broker(one.resource_type)));
@@ -81,7 +81,7 @@ pub(super) fn alters_broker(node: &Node, body: &RequestBody) -> bool {
 }
 
 /// OffsetFetch is heavy if it asks for all offsets of a group.
-pub(super) fn all_offsets(_: &Node, body: &RequestBody) -> bool {
+pub(in crate::api) fn all_offsets(_: &Node, body: &RequestBody) -> bool {
     let RequestBody::OffsetFetch(request) = body else { return false };
     let is_old = request.groups.is_empty() && request.topics.is_none();
     is_old || request.groups.iter().any(|group| group.topics.is_none())

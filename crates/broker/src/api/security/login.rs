@@ -13,25 +13,26 @@ use fencepost_security::sasl::{Failure, Farewell, Input, Login, Mechanism, Reaso
 use fencepost_types::wire::Reader;
 use fencepost_types::{ErrorCode, Nanos};
 
-use super::cluster::api_versions;
-use super::error_response::error_response;
-use super::exchange::{Connection, Outcome, Respond};
-use super::frame::Frame;
-use super::{Node, audit};
-use crate::cluster::logins::LoginSettings;
-use crate::cluster::logins::accounts::ImageAccounts;
+use crate::access::logins::LoginSettings;
+use crate::access::logins::accounts::ImageAccounts;
+use crate::api::Node;
+use crate::api::cluster::api_versions;
+use crate::api::request::audit;
+use crate::api::request::exchange::{Connection, Outcome, Respond};
+use crate::api::request::frame::Frame;
+use crate::api::response::error_response::error_response;
 use crate::probe::RequestProbe;
 
 /// The largest request other than SaslAuthenticate that is decoded during a login. A larger one closes the connection.
 const DECODED_BYTES_MAX: usize = 16 * 1024;
 
 /// Whether the frame goes on to its handler.
-pub(super) fn admits(login: &Lock<Login>, now: Nanos, frame: &[u8]) -> bool {
+pub(in crate::api) fn admits(login: &Lock<Login>, now: Nanos, frame: &[u8]) -> bool {
     login.lock().serves(now, frame.starts_with(&ApiKey::SaslHandshake.code().to_be_bytes()))
 }
 
 /// Takes a frame that is not admitted.
-pub(super) fn step(
+pub(in crate::api) fn step(
     node: &Node,
     cx: &mut Cx,
     connection: &Connection,

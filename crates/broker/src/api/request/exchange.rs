@@ -20,7 +20,7 @@ use fencepost_storage::FilePart;
 use fencepost_types::Nanos;
 
 use super::frame::Frame;
-use crate::cluster::listeners::Listener;
+use crate::access::listeners::Listener;
 use crate::probe::RequestProbe;
 use crate::quotas::{LastAccounts, ThreadTime};
 
@@ -50,14 +50,14 @@ pub(crate) struct Exchange {
     respond: Respond,
     turn: Option<ProduceTurn>,
     /// The throttle time of the response.
-    pub(super) throttle_ms: i32,
+    pub(in crate::api) throttle_ms: i32,
     /// `None` unless the client has a request quota.
-    pub(super) thread_time: Option<Arc<ThreadTime>>,
-    pub(super) probe: Option<Arc<dyn RequestProbe>>,
+    pub(in crate::api) thread_time: Option<Arc<ThreadTime>>,
+    pub(in crate::api) probe: Option<Arc<dyn RequestProbe>>,
 }
 
 impl Exchange {
-    pub(super) fn new(
+    pub(in crate::api) fn new(
         connection: Arc<Connection>,
         header: RequestHeader,
         api_key: ApiKey,
@@ -78,12 +78,12 @@ impl Exchange {
     }
 
     /// The number that the response repeats.
-    pub(super) fn correlation_id(&self) -> i32 {
+    pub(in crate::api) fn correlation_id(&self) -> i32 {
         self.header.correlation_id
     }
 
     /// The sender as events name it. This allocates only when the connection's client id changes.
-    pub(super) fn client(&self) -> Arc<Client> {
+    pub(in crate::api) fn client(&self) -> Arc<Client> {
         let mut known = self.connection.client.lock();
         known.take_if(|client| *client.id != *clip(self.client_id()));
         let new = || Client::new(self.client_id(), self.connection.peer, self.principal().as_str());
@@ -101,7 +101,7 @@ impl Exchange {
     }
 
     /// Keeps `turn` until [`Self::pass_turn`], or at the latest until the exchange ends.
-    pub(super) fn hold_turn(&mut self, turn: ProduceTurn) {
+    pub(in crate::api) fn hold_turn(&mut self, turn: ProduceTurn) {
         self.turn = Some(turn);
     }
 
@@ -129,7 +129,7 @@ impl Exchange {
     }
 
     /// Sends a response that the controller has encoded, header included.
-    pub(super) fn respond_encoded(self, frame: bytes::Bytes) {
+    pub(in crate::api) fn respond_encoded(self, frame: bytes::Bytes) {
         (self.respond)(Outcome::Frame(frame.into()));
     }
 
@@ -152,7 +152,7 @@ impl Exchange {
 }
 
 /// The right of one Produce to append. Dropping it releases it, so no path through a handler can block the connection.
-pub(super) struct ProduceTurn(Option<Arc<Connection>>);
+pub(in crate::api) struct ProduceTurn(Option<Arc<Connection>>);
 
 impl ProduceTurn {
     /// Releases the turn, and starts the next Produce within this entry.
@@ -193,10 +193,10 @@ pub struct Connection {
     principal: OnceLock<Principal>,
     /// `None` on a listener without SASL.
     pub(crate) login: Option<Box<Lock<Login>>>,
-    pub(super) accounts: LastAccounts,
+    pub(in crate::api) accounts: LastAccounts,
     client: Lock<Option<Arc<Client>>>,
     /// The fetch session that it last used, which spares its requests the table of all sessions.
-    pub(super) fetch_session: Lock<Option<Weak<dyn Any + Send + Sync>>>,
+    pub(in crate::api) fetch_session: Lock<Option<Weak<dyn Any + Send + Sync>>>,
     order: Lock<Order>,
     /// Whether `order.works` is above 0 or the connection is muted, readable without the lock.
     is_at_work: AtomicBool,
@@ -330,7 +330,7 @@ impl Connection {
     }
 
     /// Starts a Produce when it is its turn.
-    pub(super) fn enter_produce(
+    pub(in crate::api) fn enter_produce(
         self: &Arc<Self>,
         cx: &mut Cx,
         produce: impl FnOnce(&mut Cx, ProduceTurn) + Send + 'static,
@@ -347,7 +347,7 @@ impl Connection {
     }
 
     /// Starts any other request once nothing holds it back.
-    pub(super) fn enter_other(&self, cx: &mut Cx, start: impl FnOnce(&mut Cx) + Send + 'static) {
+    pub(in crate::api) fn enter_other(&self, cx: &mut Cx, start: impl FnOnce(&mut Cx) + Send + 'static) {
         let mut order = self.order.lock();
         if !order.is_clear() || order.is_draining {
             return order.others.push_back(Box::new(start));

@@ -121,7 +121,11 @@ struct Sender {
 }
 
 impl Rights {
-    pub(super) fn new(authorization: Option<&Arc<Authorization>>, now: Now, exchange: &Exchange) -> Self {
+    pub(in crate::api) fn new(
+        authorization: Option<&Arc<Authorization>>,
+        now: Now,
+        exchange: &Exchange,
+    ) -> Self {
         Self(authorization.map(|authorization| Sender {
             authorization: Arc::clone(authorization),
             connection: Arc::clone(&exchange.connection),

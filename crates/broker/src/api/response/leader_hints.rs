@@ -4,24 +4,29 @@
 
 use fencepost_types::{PartitionIndex, Uuid};
 
-use crate::cluster::listeners::Listener;
+use crate::access::listeners::Listener;
 use crate::cluster::view::{BrokerAddress, ClusterView};
 
 /// The hints of one response.
-pub(super) struct LeaderHints<'a> {
+pub(in crate::api) struct LeaderHints<'a> {
     cluster: &'a ClusterView,
     listener: &'a Listener,
     /// The leaders named so far that are alive, each once.
-    pub(super) endpoints: Vec<BrokerAddress>,
+    pub(in crate::api) endpoints: Vec<BrokerAddress>,
 }
 
 impl<'a> LeaderHints<'a> {
-    pub(super) fn new(cluster: &'a ClusterView, listener: &'a Listener) -> Self {
+    pub(in crate::api) fn new(cluster: &'a ClusterView, listener: &'a Listener) -> Self {
         Self { cluster, listener, endpoints: Vec::new() }
     }
 
     /// The leader and leader epoch of a partition whose topic has this id or name; −1 for what there is not.
-    pub(super) fn leader(&mut self, topic_id: Uuid, topic: &str, index: PartitionIndex) -> (i32, i32) {
+    pub(in crate::api) fn leader(
+        &mut self,
+        topic_id: Uuid,
+        topic: &str,
+        index: PartitionIndex,
+    ) -> (i32, i32) {
         let image = self.cluster.borrow_image();
         let topic = image.topic(topic_id).or_else(|| image.topic_by_name(topic));
         let Some(partition) = topic.and_then(|topic| topic.partitions.get(&index)) else { return (-1, -1) };

@@ -1,0 +1,13 @@
+//! What every request goes through, whatever its API: its row and version, its place in its connection's order, rights, quotas and
+//! the audit trail.
+
+pub(super) mod asker;
+pub(crate) mod audit;
+pub(crate) mod exchange;
+pub(crate) mod frame;
+pub(super) mod mutations;
+pub(crate) mod rights;
+pub(super) mod row;
+mod throttle;
+pub(crate) mod versions;
+pub(super) mod weight;
