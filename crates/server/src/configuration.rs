@@ -9,7 +9,7 @@ use fencepost_config::{BrokerConfig, CLUSTER_ID, ConfigError, StaticConfig, reda
 use fencepost_input::BrokerInput;
 
 use crate::error::ServerError;
-use crate::logging::is_structured;
+use crate::monitoring::logging::is_structured;
 
 /// Maximum number of connections; further ones are closed immediately.
 pub(crate) const CONNECTIONS_MAX: usize = 10_000;

@@ -3,10 +3,22 @@
 //!
 //! ```text
 //! socket ─► listeners/: limits, TLS handshake, login
-//!           connection.rs: incoming.rs ─► Broker::handle ─► outbox.rs ─► answers.rs ─► socket (in request order)
-//!           edge.rs: timer ─► Broker::tick      syncers ─► Broker::sync_next
-//!           meters/: requests, markers and events as they happen ─► metrics/, traces/
-//!           health/, metrics/: what the broker shows of itself ─► admin_http/
+//!           connection/: incoming.rs ─► Broker::handle ─► outbox.rs ─► answers.rs ─► socket (in request order)
+//! ```
+//!
+//! Each folder names only those below it:
+//!
+//! ```text
+//! life/          startup and shutdown; formatting and repair
+//! admin_http/    the HTTP listeners
+//! metrics/       the page that they show at /metrics
+//! listeners/     the Kafka listeners, from their sockets to a client that has logged in
+//! tls/           certificates and handshakes
+//! connection/    one client's requests and responses
+//! threads/       timers ─► Broker::tick; syncers ─► Broker::sync_next; workers
+//! disk/          the real disk
+//! monitoring/    what is recorded as it happens: health, the log, meters, traces
+//! network/       the connections that the broker opens
 //! ```
 //!
 //! Invariants
@@ -19,68 +31,41 @@
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod admin_http;
-mod answers;
 mod clock;
 mod configuration;
 mod connection;
-mod directories;
 mod disk;
-mod disk_threads;
-pub mod dump;
-mod edge;
 mod error;
-mod farewell;
-mod file_modes;
-mod format;
-mod frame_buffers;
-mod handles;
 mod harness;
-mod health;
-mod http_client;
-mod incoming;
-mod joining;
-mod jwks;
+mod life;
 mod listeners;
-mod load;
-mod logging;
-mod meters;
 mod metrics;
+mod monitoring;
 mod network;
-mod outbox;
-mod outgoing;
-mod page_cache;
-mod pending_logins;
-mod repair;
-mod rest;
-mod server;
-mod syncers;
-mod timer;
+mod threads;
 mod tls;
-mod traces;
-mod transport;
-mod workers;
 
 pub use admin_http::{UnsentBodies, serve_http};
 pub use clock::{Clock, HeldClock};
 pub use configuration::{ServerSettings, Storage, settings_from};
-pub use directories::open_disk;
-pub use disk::RealDisk;
+pub use connection::transport::HttpPeer;
+pub use disk::directories::open_disk;
+pub use disk::file_modes::check_mode_of_properties;
+pub use disk::{RealDisk, dump};
 pub use error::ServerError;
 pub use fencepost_broker::{DamagedLog, Format, Reloaded, Repair};
 pub use fencepost_config::ConfigError;
 pub use fencepost_config::keys::ConsoleAccess;
 pub use fencepost_config::render_configuration_page as configuration_page;
 pub use fencepost_types::Secret;
-pub use file_modes::check_mode_of_properties;
-pub use format::{format_directories, format_disk};
 pub use harness::{Harness, Hooks};
-pub use health::{Checkup, Health, Missing, Phase, Step};
+pub use life::format::{format_directories, format_disk};
+pub use life::repair::{plan_repair, run_repair};
+pub use life::server::{Server, StartOptions};
 pub use listeners::{Admission, InProcess, NotAdmitted};
-pub use logging::{LogFormat, Logging, start_logging};
 pub use metrics::metrics_page;
+pub use monitoring::health::{Checkup, Health, Missing, Phase, Step};
+pub use monitoring::logging::{LogFormat, Logging, start_logging};
+pub use monitoring::traces::{Tracer, Traces};
 pub use network::PeerNetwork;
-pub use repair::{plan_repair, run_repair};
-pub use server::{Server, StartOptions};
 pub use tls::{read_keystore, read_truststore};
-pub use traces::{Tracer, Traces};
-pub use transport::HttpPeer;

@@ -18,8 +18,8 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
+use crate::connection::transport::{HttpPeer, Stream};
 use crate::tls::TlsListener;
-use crate::transport::{HttpPeer, Stream};
 
 /// The largest request header.
 const HEAD_BYTES_MAX: usize = 64 * 1024;

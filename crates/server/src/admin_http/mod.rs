@@ -26,7 +26,7 @@ use tokio::sync::watch;
 
 use crate::clock::Clock;
 use crate::error::ServerError;
-use crate::health::Health;
+use crate::monitoring::health::Health;
 use crate::tls::{TlsListener, TlsSettings};
 use connections::HttpLimits;
 pub use connections::serve_http;

@@ -16,8 +16,8 @@ use tokio::sync::Semaphore;
 
 use super::lag;
 use super::unsent::UnsentBodies;
-use crate::health::{Checkup, Health};
 use crate::metrics::{self, Metrics};
+use crate::monitoring::health::{Checkup, Health};
 
 /// The most bytes of `/metrics` and `/lag` that wait for their clients to read them. Two pages may be larger.
 const UNSENT_BYTES_MAX: usize = 64 << 20;

@@ -23,8 +23,8 @@ use super::login::Accepted;
 use super::set::{Dropped, ListenerSet, OpenListener};
 use crate::configuration::CONNECTIONS_MAX;
 use crate::connection::Service;
-use crate::farewell::FAREWELL_MAX;
-use crate::pending_logins::Entered;
+use crate::connection::farewell::FAREWELL_MAX;
+use crate::connection::pending_logins::Entered;
 
 /// Pause after a failed accept, for example when no file handles are left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);

@@ -22,8 +22,8 @@ use tokio::sync::oneshot;
 use super::login::read_exact_frame;
 use super::set::{ListenerSet, OpenListener};
 use crate::clock::Clock;
+use crate::connection::transport::HttpPeer;
 use crate::error::ServerError;
-use crate::transport::HttpPeer;
 
 /// The bytes that a connection buffers in each direction.
 const PIPE_BYTES_MAX: usize = 256 * 1024;

@@ -15,13 +15,13 @@ use tokio::sync::Semaphore;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::set::{Dropped, OpenListener};
-use crate::answers::{Patience, write_frames};
+use crate::connection::answers::{Patience, write_frames};
+use crate::connection::load::Load;
+use crate::connection::outgoing::Prefixed;
+use crate::connection::pending_logins::{Entered, HandshakeThreads};
+use crate::connection::transport::{Reading, Writing, split};
 use crate::connection::{Service, serve};
-use crate::load::Load;
-use crate::outgoing::Prefixed;
-use crate::pending_logins::{Entered, HandshakeThreads};
 use crate::tls::{HandshakeError, handshake};
-use crate::transport::{Reading, Writing, split};
 
 /// The most bytes that are discarded behind a failed login.
 const DISCARD_BYTES_MAX: usize = 16 * 1024;

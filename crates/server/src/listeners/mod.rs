@@ -1,7 +1,7 @@
 //! The listeners, from their sockets to a client that has logged in (decision 46).
 //!
 //! ```text
-//! bind.rs ─► accept.rs: limits.rs ─► login.rs: TLS, then SASL ─► connection.rs
+//! bind.rs ─► accept.rs: limits.rs ─► login.rs: TLS, then SASL ─► connection/
 //!            set.rs: what they share, and how settings reach it
 //! in_process.rs: the same rules for the console's connections, which have no socket
 //! ```

@@ -14,8 +14,8 @@ use tokio::sync::watch;
 use super::bind::Bound;
 use super::limits::Limits;
 use crate::clock::Clock;
+use crate::connection::pending_logins::PendingLogins;
 use crate::network::{PeerNetwork, shared_properties};
-use crate::pending_logins::PendingLogins;
 use crate::tls::{TlsListener, TlsSettings};
 
 /// All listeners, in the order of `listeners`.

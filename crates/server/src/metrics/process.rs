@@ -7,8 +7,8 @@ use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, getrlimit};
 
 use super::scrape::{Metric, Rate, Scrape, metrics};
-use crate::health::Step;
-use crate::logging::log_lines_dropped;
+use crate::monitoring::health::Step;
+use crate::monitoring::logging::log_lines_dropped;
 
 /// Fields of `/proc/self/stat`, numbered as in proc(5).
 #[derive(Clone, Copy)]

@@ -7,7 +7,7 @@ use fencepost_types::ErrorCode;
 
 use super::scrape::{Metric, Scrape, metrics};
 use super::text::Series;
-use crate::meters::{ApiMeter, Measure};
+use crate::monitoring::meters::{ApiMeter, Measure};
 
 pub(super) const REQUESTS: &[Metric] = metrics! {
     Counter kafka_network_requestmetrics_requests_total {request, version}

@@ -11,10 +11,10 @@ use tokio::runtime::Handle;
 
 use super::text::{Kind, Series};
 use crate::clock::Clock;
-use crate::edge::RealEdge;
+use crate::connection::load::Held;
 use crate::listeners::ListenerSet;
-use crate::load::Held;
-use crate::meters::{Meters, Tables, Window};
+use crate::monitoring::meters::{Meters, Tables, Window};
+use crate::threads::edge::RealEdge;
 use crate::tls::TlsListener;
 
 /// How long another broker can delay a report of lag. Prometheus waits 10 s for a scrape.

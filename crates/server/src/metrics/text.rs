@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use prometheus::{TextEncoder, proto};
 
-use crate::meters::{BOUNDS, Histogram, quantile};
+use crate::monitoring::meters::{BOUNDS, Histogram, quantile};
 
 /// The most bytes of a label's value before escaping. A topic's name always fits.
 const LABEL_BYTES_MAX: usize = 256;

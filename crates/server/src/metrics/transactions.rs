@@ -7,7 +7,7 @@ use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 
 use super::scrape::{Metric, Rate, Scrape, metrics, seconds};
 use super::text::Series;
-use crate::meters::{CAUSES, RESULTS, quantile};
+use crate::monitoring::meters::{CAUSES, RESULTS, quantile};
 
 pub(super) const TRANSACTIONS: &[Metric] = metrics! {
     Gauge fencepost_txn_open {state}

@@ -1,9 +1,11 @@
-//! The broker's connections to controllers and other brokers.
+//! The broker's connections to controllers and other brokers, and its requests over HTTP.
 //!
-//! Each connection has a thread, which also runs the continuations of its calls. A follower's append or a large metadata
+//! Each connection to a node has a thread, which also runs the continuations of its calls. A follower's append or a large metadata
 //! change therefore delays neither a heartbeat nor a client.
 
 mod caller;
+pub(crate) mod http_client;
+pub(crate) mod jwks;
 mod security;
 
 use std::collections::HashMap;

@@ -9,8 +9,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::context::TlsContext;
 use super::reload::TlsListener;
-use crate::pending_logins::HandshakeThreads;
-use crate::transport::{Reading, Writing, encrypt};
+use crate::connection::pending_logins::HandshakeThreads;
+use crate::connection::transport::{Reading, Writing, encrypt};
 
 /// The most bytes that one step takes in.
 const STEP_BYTES_MAX: usize = 4 * 1024;

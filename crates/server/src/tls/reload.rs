@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use super::context::TlsContext;
 use super::settings::{ClientAuth, Contents, TlsSettings};
 use crate::clock::Clock;
-use crate::file_modes::check_mode;
+use crate::disk::file_modes::check_mode;
 
 const DAY_S: i64 = 86_400;
 /// A certificate that expires within this time causes a warning.

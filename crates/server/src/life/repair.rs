@@ -5,10 +5,10 @@ use fencepost_types::TopicPartition;
 
 use crate::clock::Clock;
 use crate::configuration::{ServerSettings, Storage};
-use crate::directories::open_disks;
-use crate::edge::RealEdge;
+use crate::disk::directories::open_disks;
 use crate::error::ServerError;
-use crate::health::Health;
+use crate::monitoring::health::Health;
+use crate::threads::edge::RealEdge;
 
 /// Runs [`Repair::plan`] on the directories of `settings`, for the partitions given by topic and index or else for all.
 pub fn plan_repair(settings: &ServerSettings, only: &[(String, i32)]) -> Result<Repair, ServerError> {

@@ -12,26 +12,26 @@ use fencepost_storage::Disk;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
+use super::joining::Member;
 use crate::admin_http::{AdminHttp, Started};
 use crate::clock::Clock;
 use crate::configuration::{ServerSettings, Storage};
 use crate::connection::Service;
-use crate::directories::open_disks;
-use crate::edge::{RealEdge, Threads};
+use crate::connection::farewell::Stop;
+use crate::connection::load::{HELD_BYTES_MAX, Held};
+use crate::disk::directories::open_disks;
+use crate::disk::file_modes::check_mode;
+use crate::disk::handles::HandleLimits;
 use crate::error::ServerError;
-use crate::farewell::Stop;
-use crate::file_modes::check_mode;
-use crate::handles::HandleLimits;
 use crate::harness::Harness;
-use crate::health::{Health, Phase, Step};
-use crate::joining::Member;
-use crate::jwks;
 use crate::listeners::{Acceptor, InProcess, ListenerSet, bind_all};
-use crate::load::{HELD_BYTES_MAX, Held};
-use crate::logging::{log_lines_dropped, tell_dropped};
-use crate::meters::Meters;
 use crate::metrics::{Metrics, resident_bytes};
-use crate::traces::Tracer;
+use crate::monitoring::health::{Health, Phase, Step};
+use crate::monitoring::logging::{log_lines_dropped, tell_dropped};
+use crate::monitoring::meters::Meters;
+use crate::monitoring::traces::Tracer;
+use crate::network::jwks;
+use crate::threads::edge::{RealEdge, Threads};
 
 /// What the program around a server adds to it.
 #[derive(Default)]

@@ -18,6 +18,8 @@ use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+/// The name of this module in `FENCEPOST_LOG` filters.
+const LOG_TARGET: &str = "fencepost_server::handles";
 /// The soft limit is raised to the hard limit, but at most to this value, the usual cap of an "unlimited"
 /// system.
 const HANDLES_MAX: u64 = 1 << 20;
@@ -58,7 +60,7 @@ impl HandleLimits {
         match setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum: before.maximum }) {
             Ok(()) => Self::of(wanted),
             Err(error) => {
-                tracing::warn!(%error, limit = current, "the limit of open files could not be raised");
+                tracing::warn!(target: LOG_TARGET, %error, limit = current, "the limit of open files could not be raised");
                 Self::of(current)
             }
         }
@@ -72,7 +74,7 @@ impl HandleLimits {
     /// Logs the limits.
     pub(crate) fn tell(&self) {
         let Self { handles_max, open_files_max, connections_max } = self;
-        tracing::info!(handles_max, open_files_max, connections_max, "file handles");
+        tracing::info!(target: LOG_TARGET, handles_max, open_files_max, connections_max, "file handles");
     }
 
     /// Half of the handles, up to [`OPEN_FILES_MAX`], are for files. The rest, minus a reserve, are for

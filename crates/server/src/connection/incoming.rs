@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use crate::frame_buffers::{FrameBuffers, Loan};
-use crate::load::{Arriving, Progress};
+use super::frame_buffers::{FrameBuffers, Loan};
+use super::load::{Arriving, Progress};
 
 /// A frame's own buffer grows by at most this much before its bytes have arrived. A larger frame asks the pool for one.
 pub(crate) const READ_AHEAD_BYTES: usize = 64 * 1024;
@@ -135,7 +135,7 @@ mod tests {
 
     use super::*;
     use crate::clock::Clock;
-    use crate::load::{Held, Load};
+    use crate::connection::load::{Held, Load};
 
     /// A reader that returns `step` bytes at a time.
     struct Slowly<'a> {

@@ -9,10 +9,10 @@ use std::io::{ErrorKind, IoSlice};
 use fencepost_broker::{Chunk, Frame};
 use fencepost_storage::{DiskResult, FilePart};
 
+use super::load::Lost;
+use super::transport::Writing;
 use crate::disk::RealFile;
-use crate::disk_threads::on_disk_thread;
-use crate::load::Lost;
-use crate::transport::Writing;
+use crate::threads::disk_threads::on_disk_thread;
 
 /// Maximum number of slices in one vectored write.
 const SLICES_MAX: usize = 64;

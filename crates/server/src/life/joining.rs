@@ -6,10 +6,10 @@ use fencepost_broker::{Broker, BrokerState, FENCE_WAIT_MS};
 use tokio::net::TcpListener;
 
 use crate::clock::Clock;
-use crate::edge::RealEdge;
 use crate::error::ServerError;
-use crate::health::Step;
 use crate::listeners::{Bound, listen_all};
+use crate::monitoring::health::Step;
+use crate::threads::edge::RealEdge;
 
 /// A broker whose threads run.
 pub(crate) struct Member<'a> {

@@ -13,7 +13,7 @@ use fencepost_broker::{Connection, TxnProbe};
 use fencepost_storage::MarkerAppend;
 use fencepost_types::{ErrorCode, Nanos, TopicPartition};
 
-use crate::traces::Tracer;
+use super::traces::Tracer;
 pub(crate) use events::{CAUSES, Events, RESULTS, Tables};
 pub(crate) use histogram::{BOUNDS, Histogram, Window, quantile};
 pub(crate) use requests::{ApiMeter, Mark, Measure, Requests, Timing};

@@ -1,5 +1,11 @@
 //! The real disk: a log directory on the file system, accessed through `std` and `rustix`.
 
+pub(crate) mod directories;
+pub mod dump;
+pub(crate) mod file_modes;
+pub(crate) mod handles;
+mod page_cache;
+
 use std::any::Any;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, IoSlice};
@@ -15,9 +21,9 @@ use fencepost_storage::{
 use fencepost_types::Millis;
 use rustix::fs::statvfs;
 
-use crate::file_modes::create_private_directory;
-use crate::handles::{CachedFile, HandleLimits, Handles, is_out_of_handles};
-use crate::page_cache::PageCache;
+use file_modes::create_private_directory;
+use handles::{CachedFile, HandleLimits, Handles, is_out_of_handles};
+use page_cache::PageCache;
 
 /// A directory on the file system. Clones share the same directory.
 #[derive(Clone, Debug)]

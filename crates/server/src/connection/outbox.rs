@@ -6,8 +6,8 @@ use std::task::{Context, Poll, Waker};
 
 use fencepost_broker::Outcome;
 
-use crate::load::Load;
-use crate::meters::{Mark, Timing};
+use super::load::Load;
+use crate::monitoring::meters::{Mark, Timing};
 
 /// The outcome of a request, and its timing if there are metrics.
 pub(crate) type Answer = (Outcome, Option<Arc<Timing>>);

@@ -11,14 +11,14 @@ use fencepost_broker::{Broker, BrokerState, Edge, Lane, Recovering, Work};
 use fencepost_types::Nanos;
 use tokio::sync::Notify;
 
+use super::disk_threads::DiskThreads;
+use super::syncers::Syncers;
+use super::timer::{Timer, run_timer};
+use super::workers::{Does, Workers};
 use crate::clock::Clock;
-use crate::disk_threads::DiskThreads;
 use crate::harness::Hooks;
-use crate::health::{Health, Phase, Pulse};
-use crate::meters::Meters;
-use crate::syncers::Syncers;
-use crate::timer::{Timer, run_timer};
-use crate::workers::{Does, Workers};
+use crate::monitoring::health::{Health, Phase, Pulse};
+use crate::monitoring::meters::Meters;
 
 /// Random bytes are read from the system in pieces of this size.
 const RANDOM_POOL_BYTES: usize = 512;

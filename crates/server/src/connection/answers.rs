@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use fencepost_broker::Outcome;
 
-use crate::farewell::{LINGER, Stop};
-use crate::load::{Load, Lost, Progress};
-use crate::meters::Mark;
-use crate::outbox::Outbox;
-use crate::outgoing::{Outgoing, Prefixed};
-use crate::transport::Writing;
+use super::farewell::{LINGER, Stop};
+use super::load::{Load, Lost, Progress};
+use super::outbox::Outbox;
+use super::outgoing::{Outgoing, Prefixed};
+use super::transport::Writing;
+use crate::monitoring::meters::Mark;
 
 /// No further response joins a write of this size. They are all freed only when the last one is written.
 const GATHERED_BYTES_MAX: usize = 64 * 1024;
@@ -117,7 +117,7 @@ mod tests {
 
     use super::*;
     use crate::clock::Clock;
-    use crate::load::{Held, PROGRESS_WITHIN};
+    use crate::connection::load::{Held, PROGRESS_WITHIN};
 
     /// A test connection served by [`write_answers`].
     struct Answering {
@@ -133,7 +133,7 @@ mod tests {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
             let address: SocketAddr = listener.local_addr().unwrap();
             let (client, accepted) = tokio::join!(TcpStream::connect(address), listener.accept());
-            let (_, writing) = crate::transport::split(accepted.unwrap().0);
+            let (_, writing) = crate::connection::transport::split(accepted.unwrap().0);
             let (stop, told) = watch::channel(false);
             let load = Arc::new(Load::new(all, address));
             let patience = Patience::new(Duration::from_secs(600), Stop::new(told), Arc::clone(&load));

@@ -12,7 +12,7 @@ use fencepost_broker::{ConnectionId, Span, WORKS_OF_A_CONNECTION_MAX, Work};
 
 use crate::clock::Clock;
 use crate::configuration::CONNECTIONS_MAX;
-use crate::health::Pulse;
+use crate::monitoring::health::Pulse;
 
 /// Minimum number of threads: one for short jobs and one for all jobs.
 const WORKERS_MIN: usize = 2;

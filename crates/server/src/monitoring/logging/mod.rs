@@ -22,6 +22,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 pub use format::LogFormat;
 
+/// The name of this module in `FENCEPOST_LOG` filters.
+const LOG_TARGET: &str = "fencepost_server::logging";
 /// Capacity of the queue; further lines are dropped.
 const LINES_MAX: usize = 4_096;
 /// Interval between reports of dropped lines.
@@ -71,7 +73,7 @@ pub(crate) fn tell_dropped() -> JoinHandle<()> {
             tokio::time::sleep(TELL_DROPPED).await;
             let dropped = log_lines_dropped();
             if dropped > told {
-                tracing::warn!(lines = dropped - told, "log lines were dropped because stderr was blocked");
+                tracing::warn!(target: LOG_TARGET, lines = dropped - told, "log lines were dropped because stderr was blocked");
                 told = dropped;
             }
         }

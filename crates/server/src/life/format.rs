@@ -7,10 +7,10 @@ use fencepost_storage::Disk;
 
 use crate::clock::Clock;
 use crate::configuration::ServerSettings;
-use crate::directories::open_disks;
-use crate::edge::RealEdge;
+use crate::disk::directories::open_disks;
 use crate::error::ServerError;
-use crate::health::Health;
+use crate::monitoring::health::Health;
+use crate::threads::edge::RealEdge;
 
 /// Runs [`Format::run`] on the metadata directory and returns its result, with the paths of the other directories that were
 /// formatted. If the metadata directory was formatted before, the others are touched only with `ignores_formatted`.

@@ -18,9 +18,11 @@ use tokio::sync::Notify;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::http_client::{self, Fetched, RESTRICTIONS};
 use crate::error::ServerError;
-use crate::http_client::{self, Fetched, RESTRICTIONS};
 
+/// The name of this module in `FENCEPOST_LOG` filters.
+const LOG_TARGET: &str = "fencepost_server::jwks";
 /// The longest that one fetch may take.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(10);
 /// The least time between two fetches that tokens with an unknown key cause.
@@ -44,6 +46,7 @@ pub(crate) async fn start(broker: &Broker, statics: &StaticConfig) -> Result<Joi
             Location::of(&source.settings, tls(listener, &source.settings, statics)).map_err(failed)?;
         if matches!(&location, Location::Web { url, .. } if url.scheme_str() == Some("http")) {
             tracing::warn!(
+                target: LOG_TARGET,
                 listener,
                 "the JWKS is fetched without TLS: anyone who can alter it can log in as any user"
             );
@@ -88,7 +91,7 @@ async fn refresh(listener: String, location: Location, source: Arc<JwksSource>, 
             match location.fetch().await {
                 Ok(keys) => break keys,
                 Err(error) if failures.count_ones() <= 1 => {
-                    tracing::warn!(listener, %error, retries = failures, "the JWKS cannot be fetched; the last keys stay in use");
+                    tracing::warn!(target: LOG_TARGET, listener, %error, retries = failures, "the JWKS cannot be fetched; the last keys stay in use");
                 }
                 Err(_) => {}
             }

@@ -9,8 +9,8 @@ use fencepost_broker::{Broker, Lane};
 use fencepost_types::Nanos;
 
 use crate::clock::Clock;
-use crate::health::Pulse;
-use crate::meters::Histogram;
+use crate::monitoring::health::Pulse;
+use crate::monitoring::meters::Histogram;
 
 /// Later than every deadline.
 const NEVER: Nanos = Nanos(u64::MAX);

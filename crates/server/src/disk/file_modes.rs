@@ -7,6 +7,8 @@ use std::path::Path;
 use fencepost_config::keys::{Key, broker_key};
 use fencepost_input::read_properties;
 
+/// The name of this module in `FENCEPOST_LOG` filters.
+const LOG_TARGET: &str = "fencepost_server::file_modes";
 /// The permission bits of the group and of others.
 const NOT_THE_OWNER: u32 = 0o077;
 
@@ -32,6 +34,7 @@ pub(crate) fn check_mode(path: &Path, what: &str) {
     if mode & NOT_THE_OWNER != 0 {
         let path = path.display();
         tracing::warn!(
+            target: LOG_TARGET,
             "{path} holds {what} and has mode {mode:04o}, which opens it to other users; make it {private}"
         );
     }

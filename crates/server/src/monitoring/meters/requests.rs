@@ -15,7 +15,7 @@ use fencepost_protocol::{ApiKey, RequestBody, ResponseBody};
 use fencepost_types::ErrorCode;
 
 use super::histogram::Histogram;
-use crate::traces::{RequestSpan, Tracer};
+use crate::monitoring::traces::{RequestSpan, Tracer};
 
 /// The time of a [`Mark`] that the request has not reached.
 const UNREACHED: u64 = u64::MAX;

@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
-use crate::pending_logins::PendingLogin;
+use super::pending_logins::PendingLogin;
 
 /// The most encrypted bytes that a connection buffers in each direction.
 const TLS_BUFFER_BYTES_MAX: usize = 64 * 1024;

@@ -19,10 +19,12 @@ use fencepost_storage::DiskError;
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 
+use super::farewell::STOPPED;
+use super::frame_buffers::FrameBuffers;
 use crate::clock::Clock;
-use crate::farewell::STOPPED;
-use crate::frame_buffers::FrameBuffers;
 
+/// The name of this module in `FENCEPOST_LOG` filters.
+const LOG_TARGET: &str = "fencepost_server::load";
 /// Maximum number of in-flight requests per connection, behind the one whose response is next.
 const IN_FLIGHT_MAX: usize = 32;
 /// A connection is not read while its unsent responses exceed this size.
@@ -206,12 +208,12 @@ impl Load {
     pub(crate) fn tell(&self, lost: &Lost) {
         match lost {
             Lost::Client(_) | Lost::Idle | Lost::Stopped => {
-                tracing::debug!(peer = %self.peer, %lost, "a response was not delivered")
+                tracing::debug!(target: LOG_TARGET, peer = %self.peer, %lost, "a response was not delivered")
             }
             Lost::TooMuch | Lost::Disk(_) => {
                 if let Some(allowed) = self.all.lost.allow(self.all.clock.now().mono) {
                     let suppressed = allowed.suppressed;
-                    tracing::warn!(peer = %self.peer, suppressed, "closing a connection: {lost}");
+                    tracing::warn!(target: LOG_TARGET, peer = %self.peer, suppressed, "closing a connection: {lost}");
                 }
             }
         }

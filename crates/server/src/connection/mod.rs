@@ -4,12 +4,23 @@
 //! are answered together, and no thread is woken in between.
 //!
 //! A connection's memory is bounded, whatever the client sends and however slowly it reads. In-flight
-//! requests and unsent responses are limited, only one Fetch runs at a time ([`crate::load`]), and the read
+//! requests and unsent responses are limited, only one Fetch runs at a time ([`load`]), and the read
 //! buffer grows only with the bytes received.
 //!
-//! A connection is not read while it has heavy work pending ([`crate::workers`]), or is muted ([`crate::rest`]).
+//! A connection is not read while it has heavy work pending ([`crate::threads::workers`]), or is muted ([`mod@rest`]).
 //!
-//! At shutdown no further requests are read, and those already accepted are answered ([`crate::farewell`]).
+//! At shutdown no further requests are read, and those already accepted are answered ([`farewell`]).
+
+pub(crate) mod answers;
+pub(crate) mod farewell;
+mod frame_buffers;
+mod incoming;
+pub(crate) mod load;
+mod outbox;
+pub(crate) mod outgoing;
+pub(crate) mod pending_logins;
+mod rest;
+pub(crate) mod transport;
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -23,16 +34,16 @@ use fencepost_broker::{Broker, Connection, Respond};
 use fencepost_types::Now;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
-use crate::answers::{Patience, write_answers};
 use crate::clock::Clock;
-use crate::farewell::{LINGER, STOPPED, Stop, say_farewell};
 use crate::harness::Hooks;
-use crate::incoming::{Incoming, READ_AHEAD_BYTES, TOO_SLOW};
-use crate::load::{Arriving, Held, Load, Lost, Progress, is_fetch};
-use crate::meters::{Meters, Timing};
-use crate::outbox::Outbox;
-use crate::rest::{rest, was_muted_within};
-use crate::transport::{Reading, Writing};
+use crate::monitoring::meters::{Meters, Timing};
+use answers::{Patience, write_answers};
+use farewell::{LINGER, STOPPED, Stop, say_farewell};
+use incoming::{Incoming, READ_AHEAD_BYTES, TOO_SLOW};
+use load::{Arriving, Held, Load, Lost, Progress, is_fetch};
+use outbox::Outbox;
+use rest::{rest, was_muted_within};
+use transport::{Reading, Writing};
 
 /// Close reason: `connections.max.idle.ms` has passed.
 const IDLE: &str = "it was idle";
