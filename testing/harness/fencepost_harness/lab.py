@@ -31,6 +31,8 @@ RUN_S = 600
 class Lab:
     """The options, and what the current test has started. Only one cluster runs at a time."""
 
+    cluster_class = Cluster
+
     def __init__(self, config: pytest.Config) -> None:
         self.options: argparse.Namespace = config.option
         self.tier: str = config.option.tier
@@ -81,6 +83,8 @@ class Lab:
         return self._releases[version]
 
     def _version(self) -> str:
+        if mark := self._test.get_closest_marker('kafka'):
+            return str(mark.args[0])
         return OLDEST if self._test.get_closest_marker('oldest') else (self.options.kafka or [NEWEST])[0]
 
     def broker(self, *settings: str, name: str = 'broker', kafka: bool = False, port: int | None = None, start: bool = True) -> Node:
@@ -156,7 +160,7 @@ class Lab:
         """Ends the previous cluster and starts the controllers of a new one. With `brisk` off it has Kafka's default settings."""
         self.end_clusters()
         folder = self.folder / f'cluster-{len(list(self.folder.glob("cluster-*")))}'
-        cluster = Cluster(self.release(), self.executable, folder, (BRISK if brisk else ()) + settings)
+        cluster = self.cluster_class(self.release(), self.executable, folder, (BRISK if brisk else ()) + settings)
         self.clusters.append(cluster)
         if controllers:
             cluster.start_quorum(controllers, format_options=format_options)

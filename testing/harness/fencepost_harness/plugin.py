@@ -13,7 +13,7 @@ from .paths import CACHE
 from .release import NEWEST, OLDEST
 
 MARKERS = ('quick: also runs in the tier quick', 'measured: runs only in the tier measured, and may have time bounds',
-           'only_ours: is left out with --against kafka', f'oldest: runs with Kafka {OLDEST}',
+           'only_ours: is left out with --against kafka', f'oldest: runs with Kafka {OLDEST}', 'kafka(version): runs with this release',
            'check(name): counts under this name, in which {PARAMETER} or {OPTION} is replaced; tests with one name are one check',
            'scenario(*names): --scenario selects it by these names, as it does by a parameter named scenario',
            'client(*names): --client selects it by these names, as it does by a parameter named client')

@@ -3,16 +3,13 @@ import contextlib
 import json
 
 from fencepost_harness import cluster
-from fencepost_harness.cluster import BRISK, FIRST_CONTROLLER, ids, new_uuid
-from fencepost_harness.process import new_port
-from fencepost_harness.waiting import WAIT_S, equal, matches, until
+from fencepost_harness.cluster import ids
+from fencepost_harness.waiting import equal, matches, until
 
-from process import Node, k
-
-__all__ = ['BRISK', 'FIRST_CONTROLLER', 'WAIT_S', 'Cluster', 'equal', 'matches', 'new_port', 'new_uuid', 'until']
+import kprobe as k
 
 
-class Member(cluster.Member, Node):
+class Member(cluster.Member):
     def ask(self, verb, *arguments, **options):
         """Calls a method of the raw client, or sends a request, on a new connection."""
         probe = self.probe()

@@ -1,7 +1,10 @@
-"""Runs Load.java on a topic and judges its history."""
+"""Load from real clients: Load.java on a topic, with a judge of its history, and a pipeline."""
 import collections
+import subprocess
+import sys
 
-from harness import until
+from fencepost_harness.paths import ROOT
+from fencepost_harness.waiting import WAIT_S, until
 
 # The producer never gives up, so that every record has a known outcome.
 SETTINGS = {'acks': 'all', 'enable.idempotence': True, 'delivery.timeout.ms': 600_000, 'max.block.ms': 600_000, 'enable.metrics.push': False}
@@ -52,3 +55,10 @@ def faults(history, partitions):
         found[f'{reader}: duplicated'] = [number for number, count in collections.Counter(record[0] for record in seen).items() if count > 1]
         found[f'{reader}: reordered'] = [b for a, b in zip(by_partition, by_partition[1:], strict=False) if a[1] == b[1] and a[0] > b[0]]
     return {kind: (len(examples), examples[:3]) for kind, examples in found.items() if examples}
+
+
+def pipeline(bootstrap):
+    """A consume-transform-produce loop with librdkafka, which uses the first version of the transaction protocol."""
+    program = ROOT / 'testing/conformance/clients/python_eos.py'
+    done = subprocess.run([sys.executable, '-B', program, '--bootstrap', bootstrap, '--records', '60'], capture_output=True, text=True, timeout=3 * WAIT_S)
+    assert done.returncode == 0, done.stdout + done.stderr

@@ -3,19 +3,23 @@ import json
 import os
 import subprocess
 
-from harness import WAIT_S, equal, matches, new_port, until
-from load import Load
-from process import KAFKA, START_S
+import pytest
+from fencepost_harness.paths import ROOT
+from fencepost_harness.process import START_S, new_port
+from fencepost_harness.waiting import WAIT_S, equal, matches, until
+
 from secured import CLASSES, MECHANISM, PASSWORD, SCRAM_MODULE, USER, make_certificates
-from transactions import pipeline
+
+from .load import Load, pipeline
 
 
-def admin_tools(run):
+@pytest.mark.quick
+def test_admin_tools(lab, shared):
     """Kafka's admin tools work in a cluster that has only Fencepost brokers."""
-    cluster, _, ours, other = run.shared(java=False)
+    cluster, _, ours, other = shared(java=False)
     cluster.shows('metadata-quorum', 'describe --status', rf'LeaderId:\s+{cluster.controllers[0].id}')
     cluster.shows('cluster', 'cluster-id', cluster.id)
-    cluster.shows('features', 'describe', r'metadata.version.*FinalizedVersionLevel: ' + run.kafka.version[:3])
+    cluster.shows('features', 'describe', r'metadata.version.*FinalizedVersionLevel: ' + lab.release().version[:3])
     for node in (ours, other):
         cluster.shows('metadata-quorum', 'describe --replication', rf'^{node.id}\s+\S+\s+\d+\s+0\s.*Observer')
         cluster.shows('cluster', 'list-endpoints --include-fenced-brokers', rf'^{node.id}\s.*\s{node.port}\s.*\sunfenced')
@@ -49,15 +53,15 @@ def admin_tools(run):
         cluster.shows('configs', f'--describe --user {USER}', shown)
 
 
-def secured(run):
+def test_secured(lab):
     """Brokers and controllers use SASL_SSL among themselves, and a client's ACLs apply to forwarded requests and to data."""
-    make_certificates(run.folder)
-    trust = {'ssl.truststore.type': 'PEM', 'ssl.truststore.location': f'{run.folder}/ca.crt'}
+    make_certificates(lab.folder)
+    trust = {'ssl.truststore.type': 'PEM', 'ssl.truststore.location': f'{lab.folder}/ca.crt'}
     login = f'username="node" password="{PASSWORD}"'
     # The harness itself is the anonymous user on PLAINTEXT. The client under test uses INTERNAL.
-    cluster = run.cluster(
+    cluster = lab.cluster(
         'listener.security.protocol.map=CONTROLLER:SASL_SSL,INTERNAL:SASL_SSL,PLAINTEXT:PLAINTEXT', *map('='.join, trust.items()),
-        'ssl.keystore.type=PEM', f'ssl.keystore.location={run.folder}/broker.pem', f'sasl.enabled.mechanisms={MECHANISM}',
+        'ssl.keystore.type=PEM', f'ssl.keystore.location={lab.folder}/broker.pem', f'sasl.enabled.mechanisms={MECHANISM}',
         f'sasl.mechanism.inter.broker.protocol={MECHANISM}', f'listener.name.internal.scram-sha-512.sasl.jaas.config={SCRAM_MODULE} {login};',
         'sasl.mechanism.controller.protocol=PLAIN', 'listener.name.controller.sasl.enabled.mechanisms=PLAIN', 'connections.max.reauth.ms=5000',
         f'listener.name.controller.plain.sasl.jaas.config={CLASSES}.plain.PlainLoginModule required {login} user_node="{PASSWORD}";',
@@ -66,18 +70,18 @@ def secured(run):
     ours, other = cluster.start(cluster.broker(11), cluster.broker(12))
     client = trust | {'bootstrap.servers': ours.internal, 'security.protocol': 'SASL_SSL', 'sasl.mechanism': MECHANISM,
                       'sasl.jaas.config': f'{SCRAM_MODULE} username="{USER}" password="{PASSWORD}";'}
-    properties = run.folder / 'client.properties'
+    properties = lab.folder / 'client.properties'
     properties.write_text('\n'.join(map('='.join, client.items())))
 
     def create(topic, ok):
-        return run.kafka.tool('topics', '--bootstrap-server', ours.internal, '--command-config', properties, '--create', '--topic', topic, ok=ok)
+        return lab.release().tool('topics', '--bootstrap-server', ours.internal, '--command-config', properties, '--create', '--topic', topic, ok=ok)
     matches(create('own-new', ok=False), 'Authorization failed')
     cluster.tool('acls', f'--add --allow-principal User:{USER} --operation All --topic own- --resource-pattern-type prefixed')
     cluster.shows('acls', '--list', f'User:{USER}')
     create('own-new', ok=True)
     matches(create('foreign', ok=False), 'Authorization failed')
     cluster.create('foreign', [[ours]])
-    matches(run.kafka.tool('producer-perf-test', '--producer.config', properties, *'--topic foreign --num-records 1 --record-size 1 --throughput 1'.split(),
+    matches(lab.release().tool('producer-perf-test', '--producer.config', properties, *'--topic foreign --num-records 1 --record-size 1 --throughput 1'.split(),
                            ok=None), 'TopicAuthorizationException')
     equal(ours.offset('foreign'), 0)
 
@@ -87,21 +91,22 @@ def secured(run):
         other.stop()
         other.start()
         cluster.await_in_sync('own-data')
-    return str(load)
+    lab.note(str(load))
 
 
-def script(run):
+@pytest.mark.newest
+def test_script(lab):
     """testing/cluster.sh starts a cluster that runs an exactly-once pipeline, and stops it."""
-    run.close_shared()
+    lab.end_clusters()
     port = new_port()
 
     def call(verb):
-        environment = os.environ | {'FENCEPOST': str(run.executable), 'PORT': str(port), 'KAFKA_VERSION': run.kafka.version}
-        return subprocess.check_output([KAFKA.parents[1] / 'cluster.sh', verb, run.folder], env=environment, text=True, timeout=START_S + WAIT_S)
+        environment = os.environ | {'FENCEPOST': str(lab.executable), 'PORT': str(port), 'KAFKA_VERSION': lab.release().version}
+        return subprocess.check_output([ROOT / 'testing/cluster.sh', verb, lab.folder], env=environment, text=True, timeout=START_S + WAIT_S)
     try:
         bootstrap = matches(call('start'), r'127\S+$')[0]
-        equal(run.kafka.tool('metadata-quorum', '--bootstrap-server', bootstrap, 'describe', '--replication').count('Observer'), 3)
+        equal(lab.release().tool('metadata-quorum', '--bootstrap-server', bootstrap, 'describe', '--replication').count('Observer'), 3)
         pipeline(bootstrap)
     finally:
         call('stop')
-    equal(len(list(run.folder.glob('broker-*/data/.kafka_cleanshutdown'))), 3)
+    equal(len(list(lab.folder.glob('broker-*/data/.kafka_cleanshutdown'))), 3)

@@ -2,13 +2,14 @@
 import json
 import subprocess
 
-from harness import equal, matches, until
-from load import Load
+from fencepost_harness.waiting import equal, matches, until
+
+from .load import Load
 
 
-def directories(run):
+def test_directories(lab):
     """Replicas are spread, moved and cordoned with Kafka's tools, a disk vanishes and is replaced, and a damaged replica is copied again."""
-    cluster = run.cluster('replica.high.watermark.checkpoint.interval.ms=500')
+    cluster = lab.cluster('replica.high.watermark.checkpoint.interval.ms=500')
     java, ours = cluster.broker(1, java=True), cluster.broker(11, formatted=False)
     first, second = ours.folder / 'first', ours.folder / 'second'
     ours.set(f'log.dirs={first},{second}', f'metadata.log.dir={ours.data}')
@@ -22,9 +23,9 @@ def directories(run):
         lose_disk(cluster, ours, java, second, load)
         damage(cluster, ours, java)
     arrive(cluster, ours, java, first)
-    if not run.kafka.version.startswith('4.1'):
+    if not lab.release().version.startswith('4.1'):
         cordon(cluster, ours)
-    return str(load)
+    lab.note(str(load))
 
 
 def described(cluster, broker):

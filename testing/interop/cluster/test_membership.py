@@ -3,26 +3,15 @@ import json
 import re
 import shutil
 
+import pytest
 from fencepost_harness import replicas
+from fencepost_harness.cluster import new_uuid
+from fencepost_harness.waiting import equal, matches, until
 
-from harness import equal, matches, new_uuid, until
-from load import Load
+from .load import Load
+from .quorum import METADATA, await_observer, quorum_status, refused, snapshot_end
 
-METADATA = '__cluster_metadata'
 BROKER_STATE = 'kafka_server_kafkaserver_brokerstate'
-
-
-def await_observer(cluster, broker):
-    cluster.shows('metadata-quorum', 'describe --replication', rf'^{broker.id}\s+\S+\s+\d+\s+0\s.*Observer')
-
-
-def quorum_status(cluster, field):
-    return int(cluster.shows('metadata-quorum', 'describe --status', rf'^{field}:\s+(\d+)')[1])
-
-
-def snapshot_end(node):
-    """The end offset and path of the newest snapshot."""
-    return max(((int(path.name[:20]), path) for path in node.replica(METADATA).glob('*.checkpoint')), default=(0, None))
 
 
 def image(node, offset):
@@ -35,9 +24,9 @@ def image(node, offset):
     return {json.dumps(json.loads(payload, object_hook=ordered)) for payload in re.findall(r'payload: (.*)', output)}
 
 
-def observer(run):
+def test_observer(lab):
     """A broker starts behind a snapshot, follows three controllers through a kill, and ends with the controller's image."""
-    cluster = run.cluster('metadata.log.max.snapshot.interval.ms=3000', controllers=3)
+    cluster = lab.cluster('metadata.log.max.snapshot.interval.ms=3000', controllers=3)
     first, = cluster.start(cluster.broker(11))
     cluster.create('early', [[first]], 'retention.ms=123456789')
     cluster.tool('configs', '--alter --user someone --add-config producer_byte_rate=4096')
@@ -62,20 +51,12 @@ def observer(run):
     matches('\n'.join(expected), 'TOPIC_RECORD.*later')
     for node in (first, late):
         equal(image(node, end) ^ expected, set())
-    return f'images equal in {len(expected)} records; {load}'
+    lab.note(f'images equal in {len(expected)} records; {load}')
 
 
-def refused(broker, pattern, expected=4):
-    """The broker must exit with this status and reason. Returns the line."""
-    broker.spawn()
-    status = broker.exit_status()
-    equal(status, 1 if broker.is_java else expected)
-    return f'exit {status}' if broker.is_java else f'exit {status}, "{matches(broker.output().strip().splitlines()[-1], pattern).string}"'
-
-
-def refusals(run):
+def test_refusals(lab, shared):
     """A broker with a wrong cluster id or a duplicate node id exits and says why. The cluster tool unregisters a broker."""
-    cluster, _, ours, _ = run.shared()
+    cluster, _, ours, _ = shared()
     impatient = 'initial.broker.registration.timeout.ms=5000'
     # Only a Java broker waits for that timeout when its cluster id is wrong.
     stranger = cluster.broker(13, *([impatient] if ours.is_java else []), formatted=False)
@@ -88,15 +69,15 @@ def refusals(run):
     cluster.shows('cluster', 'list-endpoints --include-fenced-brokers', rf'^{guest.id}\s.*\sfenced')
     cluster.tool('cluster', f'unregister --id {guest.id}')
     until('the registration to go', lambda: str(guest.port) not in cluster.tool('cluster', 'list-endpoints --include-fenced-brokers'))
-    return '; '.join(notes)
+    lab.note('; '.join(notes))
 
 
-def failed_shutdown(run):
+@pytest.mark.newest
+@pytest.mark.only_ours
+def test_failed_shutdown(lab):
     """A fatal error during a controlled shutdown is reported, and sets the exit code."""
-    cluster = run.cluster('broker.session.timeout.ms=60000', 'replica.high.watermark.checkpoint.interval.ms=500')
+    cluster = lab.cluster('broker.session.timeout.ms=60000', 'replica.high.watermark.checkpoint.interval.ms=500')
     ours, = cluster.start(cluster.broker(11))
-    if ours.is_java:
-        return 'not for Java'
     cluster.create('doomed', [[ours]])
     equal(ours.write('doomed', b'value'), 'NONE')
     equal(ours.metric(BROKER_STATE), 3)
@@ -105,16 +86,17 @@ def failed_shutdown(run):
     ours.await_metric(BROKER_STATE, lambda state: state == 6)
     ours.data.rename(ours.folder / 'unmounted')
     equal(ours.exit_status(), 1)
-    return matches(ours.output().strip().splitlines()[-1], 'the log directory failed')[0]
+    lab.note(matches(ours.output().strip().splitlines()[-1], 'the log directory failed')[0])
 
 
 def upgrade(cluster, level, ok=True):
     return cluster.kafka.tool('features', '--bootstrap-controller', cluster.controllers[0].bootstrap, 'upgrade', f'--feature=metadata.version={level}', ok=ok)
 
 
-def static_voters(run):
+def test_static_voters(lab):
     """With controller.quorum.voters: metadata.version 20 is refused, 21 replicates both ways, and the level rises under load."""
-    cluster = run.cluster(static=True, format_options=['--release-version', '3.8-IV0'])
+    cluster = lab.cluster(controllers=0)
+    cluster.start_quorum(1, static=True, format_options=['--release-version', '3.8-IV0'])
     ours = cluster.broker(11)
     note = 'Java accepts level 20' if ours.is_java else refused(ours, 'metadata.version')
     upgrade(cluster, 21)
@@ -126,13 +108,14 @@ def static_voters(run):
             upgrade(cluster, level)
             until(f'level {level}', lambda: all(equal(node.ask('features')['metadata.version'], level) for node in (java, ours)))
             load.flows()
-    return f'{note}; {load}'
+    lab.note(f'{note}; {load}')
 
 
-def future_version(run):
+@pytest.mark.newest
+def test_future_version(lab):
     """A registered broker blocks a metadata.version beyond its claim, and cannot join a cluster that has one."""
     # The controller's first unreleased level stands in for a future release.
-    cluster = run.cluster('unstable.feature.versions.enable=true', format_options=['--release-version', run.kafka.version[:3]])
+    cluster = lab.cluster('unstable.feature.versions.enable=true', format_options=['--release-version', lab.release().version[:3]])
     ours, = cluster.start(cluster.broker(11, 'unstable.feature.versions.enable=false', 'initial.broker.registration.timeout.ms=20000'))
     level = ours.ask('features')['metadata.version'] + 1
     matches(cluster.tool('features', f'upgrade --feature metadata.version={level}', ok=False), f'Broker {ours.id} only supports')
@@ -141,4 +124,4 @@ def future_version(run):
     java, = cluster.start(cluster.broker(1, java=True))
     cluster.tool('cluster', f'unregister --id {ours.id}', via=java)
     upgrade(cluster, level)
-    return refused(ours, f'metadata.version {level} is above', expected=1)
+    lab.note(refused(ours, f'metadata.version {level} is above', expected=1))

@@ -1,32 +1,35 @@
 """Leaderships and whole topics move between Java and Fencepost brokers under load."""
 import collections
+import random
 import time
 
-from harness import equal, until
-from load import Load
+from fencepost_harness.waiting import equal, until
+
+from .load import Load
 
 MOVES = 50
 # Shuffled anew whenever it is used up.
 KINDS = ['election'] * 6 + ['kill'] * 3 + ['stop']
 
 
-def moves(run):
+def test_moves(lab):
     """Random leadership moves between Java and Fencepost, by election, clean stop and kill -9."""
-    cluster = run.cluster()
+    cluster = lab.cluster()
     brokers = cluster.start(cluster.broker(1, java=True), cluster.broker(11), cluster.broker(12, 'fencepost.durability=fsync'))
     java, *ours = brokers
     assignment = [brokers[n:] + brokers[:n] for n in range(3)]
     cluster.create('moves', assignment, 'min.insync.replicas=2', 'segment.ms=5000')
+    chance = random.Random(lab.seed)
     kinds, done = [], collections.Counter()
     with Load(cluster, 'moves', rate=200) as load:
-        for _ in range(run.options.rounds or MOVES):
-            kinds = kinds or run.random.sample(KINDS, len(KINDS))
-            kind, index = kinds.pop(), run.random.randrange(len(assignment))
+        for _ in range(lab.rounds(MOVES)):
+            kinds = kinds or chance.sample(KINDS, len(KINDS))
+            kind, index = kinds.pop(), chance.randrange(len(assignment))
             old = cluster.node(cluster.entry().partitions('moves')[index].leader)
-            new = run.random.choice(ours) if old is java else java
+            new = chance.choice(ours) if old is java else java
             assignment[index] = sorted(assignment[index], key=lambda node: node is not new)
             cluster.reassign('moves', assignment)
-            time.sleep(run.random.random() / 4)
+            time.sleep(chance.random() / 4)
             if kind != 'election':
                 getattr(old, kind)()
                 old.start()
@@ -34,12 +37,12 @@ def moves(run):
             load.flows()
             cluster.await_in_sync('moves')
             done[f'{kind} from {"Java" if old is java else "Fencepost"}'] += 1
-    return f'{done.total()} moves ({", ".join(f"{count} by {what}" for what, count in sorted(done.items()))}); {load}'
+    lab.note(f'{done.total()} moves ({", ".join(f"{count} by {what}" for what, count in sorted(done.items()))}); {load}')
 
 
-def migration(run):
+def test_migration(lab):
     """Topics move from three Java brokers to three Fencepost brokers and back. The side that was left is shut down."""
-    cluster = run.cluster()
+    cluster = lab.cluster()
     java, ours = [cluster.broker(n, java=True) for n in (1, 2, 3)], [cluster.broker(n) for n in (11, 12, 13)]
     topics = ('plain', 'compressed')
 
@@ -59,4 +62,4 @@ def migration(run):
             plain.flows()
             compressed.flows()
             cluster.compare()
-    return f'{plain}; compressed: {compressed}'
+    lab.note(f'{plain}; compressed: {compressed}')

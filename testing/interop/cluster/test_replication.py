@@ -1,24 +1,27 @@
 """Fencepost as follower and as leader beside a Java broker."""
 import copy
+import random
 import shutil
 import time
 
 import confluent_kafka
-
+import pytest
 from fencepost_harness import replicas
+from fencepost_harness.waiting import WAIT_S, equal, matches, until
 
-from harness import WAIT_S, equal, matches, until
-from load import Load, faults
-from process import k
+import kprobe as k
+
+from .load import Load, faults
 
 MANAGER = 'kafka_server_replicamanager_'
 FOLLOWER_LAG = 'kafka_server_replicafetchermanager_maxlag'
 THROTTLE_BYTES_PER_S, THROTTLED_BATCHES, BATCH_BYTES = 300_000, 60, 100_000
 
 
-def follower(run):
+@pytest.mark.quick
+def test_follower(lab, shared):
     """A partition of a Java leader is reassigned onto Fencepost, which is killed, stopped and restarted under load."""
-    cluster, java, ours, other = run.shared()
+    cluster, java, ours, other = shared()
     cluster.create('followed', [[java]])
     with Load(cluster, 'followed', settings={'compression.type': 'gzip'}) as load:
         cluster.reassign('followed', [[java, ours, other]])
@@ -34,17 +37,17 @@ def follower(run):
     ours.await_metric('kafka_server_brokertopicmetrics_replicationbytesin_total', lambda count: count > 0)
     cluster.compare()
     cluster.elect('followed', java)
-    comparer_notices_damage(run, java.replica('followed'), ours.replica('followed'), java.offset('followed'))
+    comparer_notices_damage(lab, java.replica('followed'), ours.replica('followed'), java.offset('followed'))
     judge_notices_faults(load.history)
-    return str(load)
+    lab.note(str(load))
 
 
-def comparer_notices_damage(run, original, replica, high_watermark):
+def comparer_notices_damage(lab, original, replica, high_watermark):
     """A copy of an equal replica must fail with one flipped bit, inside or outside the CRC, or without its last byte."""
-    copied = shutil.copytree(replica, run.folder / 'damaged')
+    copied = shutil.copytree(replica, lab.folder / 'damaged')
     size, segment = replicas.compare([original, copied], 0, high_watermark), min(copied.glob('*.log'))
     good = segment.read_bytes()[:size]
-    flipped = [good[:at] + bytes([good[at] ^ 1]) + good[at + 1:] for at in (7, 15, size - 1, run.random.randrange(size))]
+    flipped = [good[:at] + bytes([good[at] ^ 1]) + good[at + 1:] for at in (7, 15, size - 1, random.Random(lab.seed).randrange(size))]
     for damaged in (*flipped, good[:-1], b''):
         segment.write_bytes(damaged)
         try:
@@ -63,9 +66,10 @@ def judge_notices_faults(history):
         assert f'reread: {kind}' in faults(changed, 1), f'a record that is {kind} goes unnoticed'
 
 
-def leader(run):
+@pytest.mark.quick
+def test_leader(lab, shared):
     """Fencepost leads a Java follower: the ISR shrinks and expands, min ISR holds, and a kill loses nothing."""
-    cluster, java, ours, _ = run.shared()
+    cluster, java, ours, _ = shared()
     cluster.create('strict', [[ours, java]], 'min.insync.replicas=2')
     cluster.await_in_sync('strict')
     equal(ours.write('strict', b'all'), 'NONE')
@@ -96,12 +100,12 @@ def leader(run):
         load.flows()
         cluster.await_in_sync('led')
         cluster.elect('led', ours)
-    return str(load)
+    lab.note(str(load))
 
 
-def acks(run):
+def test_acks(shared):
     """librdkafka writes with each value of acks, to a Fencepost leader and to a Java one, and every replica gets each record."""
-    cluster, java, ours, other = run.shared()
+    cluster, java, ours, other = shared()
     cluster.create('acks', [[ours, java, other], [java, other, ours]], 'min.insync.replicas=2')
     values = [b'0', b'1', b'all']
     for count, value in enumerate(values, 1):
@@ -113,9 +117,9 @@ def acks(run):
     equal(ours.values('acks'), values)
 
 
-def divergence(run):
+def test_divergence(shared):
     """After an unclean election the old leader truncates: Fencepost when restarted or resumed, and Java behind Fencepost."""
-    cluster, java, ours, other = run.shared()
+    cluster, java, ours, other = shared()
     cases = [(ours, java, ours.kill, ours.start), (other, java, other.pause, other.resume), (java, ours, java.pause, java.resume)]
     for old, new, leave, come_back in cases:
         topic = f'diverged-{old.id}'
@@ -137,9 +141,9 @@ def divergence(run):
         equal(old.values(topic), [b'shared', b'kept', b'last'])
 
 
-def compacted(run):
+def test_compacted(shared):
     """A compacted log is copied with its gaps, in both directions, and survives a kill of the follower."""
-    cluster, java, ours, other = run.shared()
+    cluster, java, ours, other = shared()
     for source, target in ((java, ours), (other, java)):
         topic = f'compacted-{source.id}'
         cluster.create(topic, [[source]], 'cleanup.policy=compact', 'segment.ms=100', 'min.cleanable.dirty.ratio=0')
@@ -162,9 +166,9 @@ def compacted(run):
         equal(target.write(topic, b'newer', keys=[b'same']), 'NONE')
 
 
-def delete_records(run):
+def test_delete_records(shared):
     """DeleteRecords reaches the followers, and a new replica starts in the middle of a batch."""
-    cluster, java, ours, other = run.shared()
+    cluster, java, ours, other = shared()
     for first, second, late in ((java, ours, other), (ours, java, other), (ours, other, java)):
         topic = f'trimmed-{first.id}-{second.id}'
         cluster.create(topic, [[first, second]])
@@ -179,9 +183,9 @@ def delete_records(run):
             equal(order[0].write(topic, b'more'), 'NONE')
 
 
-def throttles(run):
+def test_throttles(lab, shared):
     """Fencepost alone limits a reassignment, as leader and as follower, and the tool sets and removes the throttles."""
-    cluster, java, ours, _ = run.shared()
+    cluster, java, ours, _ = shared()
     batch, notes = k.batch([bytes(BATCH_BYTES)]), []
     for side, source, target in (('leader', ours, java), ('follower', java, ours)):
         topic = f'throttled-{side}'
@@ -203,7 +207,7 @@ def throttles(run):
             until('the throttles to go', lambda: 'throttled' not in cluster.tool('configs', describe))
             load.flows()
     until('the old replica to go', lambda: not ours.replica('moved'))
-    return '; '.join([*notes, str(load)])
+    lab.note('; '.join([*notes, str(load)]))
 
 
 def shows_reassignment(source, target):
@@ -212,9 +216,9 @@ def shows_reassignment(source, target):
         target.await_metric(name, lambda lag: lag > 0)
 
 
-def eligible_leaders(run):
+def test_eligible_leaders(shared):
     """The last follower to leave the ISR is elected after a clean stop, and not after kill -9."""
-    cluster, java, ours, other = run.shared()
+    cluster, java, ours, other = shared()
     for topic, leave in (('stopped', ours.stop), ('killed', ours.kill)):
         cluster.create(topic, [[java, other, ours]], 'min.insync.replicas=2')
         equal(java.write(topic, b'on three'), 'NONE')

@@ -1,24 +1,18 @@
 """Transactions whose coordinator and partition leaders are on different brokers."""
 import itertools
-import subprocess
-import sys
 
-from harness import WAIT_S, equal, matches, until
-from load import Load
-from process import KAFKA, k
+import pytest
+from fencepost_harness.cluster import OFFSETS, STATE
+from fencepost_harness.waiting import equal, matches, until
 
-STATE, OFFSETS = '__transaction_state', '__consumer_offsets'
+import kprobe as k
+
+from .load import Load, pipeline
+
 # As many as the settings of the cluster give.
 PARTITIONS = 3
 # More than three blocks.
 IDS_PER_BROKER = 3400
-
-
-def pipeline(bootstrap):
-    """A consume-transform-produce loop with librdkafka, which uses the first version of the transaction protocol."""
-    program = KAFKA.parents[1] / 'conformance/clients/python_eos.py'
-    done = subprocess.run([sys.executable, '-B', program, '--bootstrap', bootstrap, '--records', '60'], capture_output=True, text=True, timeout=3 * WAIT_S)
-    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def same_producers(cluster, topic):
@@ -30,9 +24,11 @@ def same_producers(cluster, topic):
         until(f'equal producers of {topic}-{index}', same)
 
 
-def java_coordinator(run):
+@pytest.mark.quick
+@pytest.mark.quick_on_oldest
+def test_java_coordinator(lab, shared):
     """A Java coordinator commits and aborts on partitions that Fencepost leads and follows, while the leaders change."""
-    cluster, java, ours, other = run.shared()
+    cluster, java, ours, other = shared()
     cluster.create(STATE, [[java]] * PARTITIONS, 'cleanup.policy=compact')
     until('FindCoordinator', lambda: equal(ours.ask('find_coordinator', 'mixed'), ('NONE', java.id)))
     assignment = [[ours, other, java], [java, ours, other]]
@@ -44,12 +40,12 @@ def java_coordinator(run):
         cluster.elect('transacted', ours, 1)
     same_producers(cluster, 'transacted')
     cluster.shows('transactions', 'list', rf'^mixed\s+{java.id}\s.*Complete')
-    return str(load)
+    lab.note(str(load))
 
 
-def coordinators(run):
+def test_coordinators(lab):
     """With fencepost.cluster.coordinators=false Fencepost refuses to coordinate. By default it takes turns with a Java broker."""
-    cluster = run.cluster('fencepost.cluster.coordinators=false')
+    cluster = lab.cluster('fencepost.cluster.coordinators=false')
     java, ours, other = cluster.start(cluster.broker(1, java=True), cluster.broker(11), cluster.broker(12))
     for topic in (STATE, OFFSETS):
         cluster.create(topic, [[ours, java, other]] * PARTITIONS, 'cleanup.policy=compact', 'min.insync.replicas=2')
@@ -90,12 +86,12 @@ def coordinators(run):
         until('Java to load the offsets that Fencepost wrote', lambda: equal(offsets(), committed))
         coordinate()
     same_producers(cluster, 'transacted')
-    return str(load)
+    lab.note(str(load))
 
 
-def owed_markers(run):
+def test_owed_markers(lab):
     """A coordinator resigns after half of its markers. The other implementation finishes, in both protocol versions."""
-    cluster = run.cluster('transaction.state.log.num.partitions=1')
+    cluster = lab.cluster('transaction.state.log.num.partitions=1')
     java, ours, far = cluster.start(cluster.broker(1, java=True), cluster.broker(11), cluster.broker(12, proxied=True))
     cluster.create(STATE, [[ours, java]], 'cleanup.policy=compact', 'min.insync.replicas=2')
     leaders, producer_ids, end = [java, ours, far], set(), 0
@@ -133,4 +129,4 @@ def owed_markers(run):
     probes, expected = [node.probe() for node in leaders], len(producer_ids) + len(leaders) * IDS_PER_BROKER
     producer_ids.update(probe.init_pid()[1] for _ in range(IDS_PER_BROKER) for probe in probes)
     equal(len(producer_ids), expected)
-    return f'8 transactions finished by a successor, {expected} distinct producer ids'
+    lab.note(f'8 transactions finished by a successor, {expected} distinct producer ids')

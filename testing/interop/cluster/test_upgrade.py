@@ -2,9 +2,13 @@
 import shutil
 import subprocess
 
-from harness import FIRST_CONTROLLER, WAIT_S, equal, matches, until
-from membership import METADATA, await_observer, quorum_status, refused, snapshot_end
-from process import Node, k
+from fencepost_harness.cluster import FIRST_CONTROLLER
+from fencepost_harness.process import Node
+from fencepost_harness.waiting import WAIT_S, equal, matches, until
+
+import kprobe as k
+
+from .quorum import METADATA, await_observer, quorum_status, refused, snapshot_end
 
 ONE_REPLICA = ('offsets.topic.replication.factor=1', 'transaction.state.log.replication.factor=1', 'transaction.state.log.min.isr=1')
 
@@ -48,11 +52,11 @@ def decode(node):
     matches(output, 'TOPIC_RECORD.*orders')
 
 
-def formats(run):
+def test_formats(lab):
     """Each implementation starts on a broker's directory that the other has formatted, and then on one that the other has used."""
-    cluster = run.cluster('metadata.log.max.record.bytes.between.snapshots=1000', 'metadata.max.retention.bytes=1')
+    cluster = lab.cluster('metadata.log.max.record.bytes.between.snapshots=1000', 'metadata.max.retention.bytes=1')
     java, ours = cluster.broker(1, java=True, formatted=False), cluster.broker(2)
-    subprocess.run([run.executable, 'format', '--config', java.properties, '--cluster-id', cluster.id], check=True, capture_output=True)
+    subprocess.run([lab.executable, 'format', '--config', java.properties, '--cluster-id', cluster.id], check=True, capture_output=True)
     cluster.start(java, ours)
     cluster.create('orders', [[java, ours]])
     equal(java.write('orders', b'before'), 'NONE')
@@ -77,9 +81,9 @@ def formats(run):
     java.await_metric('kafka_server_broker_metadata_metrics_last_applied_record_lag_ms', lambda lag_ms: 0 < lag_ms < 5000)
 
 
-def combined(run):
+def test_combined(lab):
     """A standalone node continues the directory of Kafka's combined node, and hands it back."""
-    cluster = run.cluster(*ONE_REPLICA, controllers=0)
+    cluster = lab.cluster(*ONE_REPLICA, controllers=0)
     node = cluster.broker(1, 'process.roles=broker,controller', 'inter.broker.listener.name=PLAINTEXT', java=True, formatted=False)
     listeners = f'listeners=PLAINTEXT://{node.bootstrap},CONTROLLER://{node.internal}'
     node.set(listeners, f'advertised.{listeners}', f'controller.quorum.bootstrap.servers={node.internal}')
@@ -96,9 +100,9 @@ def combined(run):
     until('the committed records', lambda: equal(node.ask('lso', 'orders'), 3))
 
 
-def upgrade(run):
+def test_upgrade(lab):
     """A standalone node becomes a broker of a cluster. A transaction that it began is committed by another broker."""
-    cluster = run.cluster(controllers=0)
+    cluster = lab.cluster(controllers=0)
     bridge, controller = cluster.controller(1), cluster.controller(FIRST_CONTROLLER)
     cluster.settings.append(f'controller.quorum.bootstrap.servers={bridge.bootstrap},{controller.bootstrap}')
     old = cluster.broker(1, formatted=False)
@@ -149,13 +153,13 @@ def replace_voter(cluster, bridge, controller):
     bridge.stop()
 
 
-def upgrade_static(run):
+def test_upgrade_static(lab):
     """With kraft.version 0, a controller of another id continues the standalone log directly."""
-    cluster = run.cluster(controllers=0)
+    cluster = lab.cluster(controllers=0)
     controller = cluster.controller(FIRST_CONTROLLER)
     cluster.settings.append(f'controller.quorum.voters={controller.id}@{controller.bootstrap}')
     old = cluster.broker(1, formatted=False)
-    subprocess.run([run.executable, 'format', '--data', old.data, '-t', cluster.id, '--feature', 'kraft.version=0'], check=True, capture_output=True)
+    subprocess.run([lab.executable, 'format', '--data', old.data, '-t', cluster.id, '--feature', 'kraft.version=0'], check=True, capture_output=True)
     with standalone(old) as alone:
         alone.start()
         producer = begin(old)

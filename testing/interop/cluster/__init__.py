@@ -1,0 +1,1 @@
+"""Fencepost brokers under the controllers of Apache Kafka, and beside its brokers."""
