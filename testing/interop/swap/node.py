@@ -1,12 +1,9 @@
 """A data directory on which Fencepost and Apache Kafka take turns."""
 import os
-import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-
-import process  # noqa: E402
+from fencepost_harness import process
+from fencepost_harness.paths import KAFKA
 
 # Both brokers get these settings.
 SETTINGS = {'offsets.topic.num.partitions': 3, 'offsets.topic.replication.factor': 1, 'transaction.state.log.num.partitions': 3,
@@ -22,7 +19,7 @@ class Node(process.Node):
     def __init__(self, folder, fencepost, settings=()):
         self.settings = ['%s=%s' % pair for pair in (SETTINGS | dict(settings)).items()]
         self.folder, self.logs = folder, folder / 'logs'
-        self.executables = {'fencepost': fencepost.resolve(), 'kafka': process.KAFKA}
+        self.executables = {'fencepost': fencepost.resolve(), 'kafka': KAFKA}
         self.program, self.other = None, 'kafka'
         super().__init__(fencepost, self.logs)
         controller = next(port for port in iter(process.free_port, None) if port != self.port)

@@ -1,34 +1,21 @@
-#!/usr/bin/env python3
 """Checks that Kafka tolerates Fencepost's extensions to the disk formats.
-
-  own.py --fencepost EXECUTABLE --data DIR
 
 Fencepost writes `.window` files and, at `transaction.version` 0, stores the last epoch in a flexible record. After a restart it must
 recognize a retry of the fifth newest batch and of InitProducerId. Kafka then starts on the directory, reads everything else and
-recognizes neither. After Kafka's clean shutdown, Fencepost must have the same state as Kafka and ignore stale windows. Exits with 1
-on failure.
+recognizes neither. After Kafka's clean shutdown, Fencepost must have the same state as Kafka and ignore stale windows.
 """
-import argparse
 import pathlib
-import sys
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parent), str(HERE.parents[1] / 'conformance')]
+import pytest
 
-import kprobe as k  # noqa: E402
-from node import Node  # noqa: E402
+import kprobe as k
 
 TOPIC, ID = 'own', 'own'
 BATCHES = 5
 
 
-class Wrong(Exception):
-    """A broker gave an unexpected response."""
-
-
 def wanted(what, found, expected):
-    if found != expected:
-        raise Wrong('%s: %s, not %s' % (what, found, expected))
+    assert found == expected, what
 
 
 class Producer:
@@ -52,12 +39,14 @@ def restart(node, program):
     node.release()
     node.take_over(program)
     probe = node.probe()
-    if not probe.wait_topic(TOPIC, 1):
-        raise Wrong('%s does not show the topic' % program)
+    assert probe.wait_topic(TOPIC, 1), '%s does not show the topic' % program
     return probe
 
 
-def go(node):
+@pytest.mark.only_ours
+@pytest.mark.check('what Kafka does not know')
+def test_what_kafka_does_not_know(new_node):
+    node = new_node()
     node.take_over('fencepost')
     probe = node.probe()
     wanted('the topic', probe.create_topic(TOPIC, 1), 'NONE')
@@ -69,8 +58,7 @@ def go(node):
     wanted('a bump', probe.init_pid(ID, pid=pid, epoch=first), ('NONE', pid, first + 1))
 
     probe = restart(node, 'fencepost')
-    if not windows(node):
-        raise Wrong('no windows are beside the snapshots')
+    assert windows(node), 'no windows are beside the snapshots'
     for sequence in range(BATCHES):
         wanted('batch %d again' % sequence, producer.send(probe, sequence), ('NONE', sequence))
     wanted('a retry', probe.init_pid(ID, pid=pid, epoch=first), ('NONE', pid, first + 1))
@@ -90,21 +78,3 @@ def go(node):
     snapshots = {path.with_suffix('').name for path in node.logs.glob(TOPIC + '-0/*.snapshot')}
     stray = [name for name in windows(node) if name.startswith(TOPIC) and pathlib.Path(name).stem not in snapshots]
     wanted('windows without a snapshot', stray, [])
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--fencepost', type=pathlib.Path, required=True)
-    parser.add_argument('--data', type=pathlib.Path, required=True)
-    options = parser.parse_args()
-    with Node(options.data, options.fencepost) as node:
-        try:
-            go(node)
-        except Wrong as error:
-            print('own: %s' % error)
-            sys.exit(1)
-    print('own: Kafka leaves alone what is ours, and reads the rest')
-
-
-if __name__ == '__main__':
-    main()

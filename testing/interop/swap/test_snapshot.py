@@ -1,23 +1,14 @@
-#!/usr/bin/env python3
 """Checks that Kafka can start from a Fencepost metadata snapshot alone.
 
-  snapshot.py --fencepost EXECUTABLE --data DIR
-
 Fencepost creates and configures topics, deletes one, and writes snapshots. After shutdown the metadata log is deleted, leaving the
-newest snapshot. Kafka must start from it, know each topic's name, id, partitions and settings, and serve the records. Exits with 1
-on failure.
+newest snapshot. Kafka must start from it, know each topic's name, id, partitions and settings, and serve the records.
 """
-import argparse
-import pathlib
-import sys
 import time
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE), str(HERE.parent), str(HERE.parents[1] / 'conformance')]
+import pytest
+from confluent_kafka.admin import AdminClient, ConfigResource
 
-import kprobe as k  # noqa: E402
-from confluent_kafka.admin import AdminClient, ConfigResource  # noqa: E402
-from node import Node  # noqa: E402
+import kprobe as k
 
 TOPICS = 20
 BYTES_BETWEEN = 2000
@@ -76,7 +67,10 @@ def take_the_log_away(node):
             path.unlink()
 
 
-def go(node):
+@pytest.mark.only_ours
+@pytest.mark.check('Kafka on a snapshot')
+def test_kafka_on_a_snapshot(new_node):
+    node = new_node({'metadata.log.max.record.bytes.between.snapshots': BYTES_BETWEEN})
     node.take_over('fencepost')
     fill(node)
     before = seen(node)
@@ -95,21 +89,3 @@ def go(node):
     assert node.probe().wait_topic('snapshot-0', 1), 'Fencepost does not show the topic'
     assert seen(node) == before, 'and Fencepost found %s, not %s' % (seen(node), before)
     node.release()
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--fencepost', type=pathlib.Path, required=True)
-    parser.add_argument('--data', type=pathlib.Path, required=True)
-    options = parser.parse_args()
-    with Node(options.data, options.fencepost, {'metadata.log.max.record.bytes.between.snapshots': BYTES_BETWEEN}) as node:
-        try:
-            go(node)
-        except AssertionError as error:
-            print('snapshot: %s' % error)
-            sys.exit(1)
-    print('snapshot: Kafka started from a snapshot of Fencepost, and knows all %d topics' % TOPICS)
-
-
-if __name__ == '__main__':
-    main()

@@ -6,8 +6,7 @@ import time
 
 from confluent_kafka import Consumer, KafkaError, TopicPartition
 
-import clients
-import held
+from . import clients, held
 
 READ_S = 120
 # Matches the error reports of Kafka's dump tool.

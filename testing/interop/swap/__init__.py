@@ -1,0 +1,1 @@
+"""Fencepost and Apache Kafka take turns on one data directory."""
