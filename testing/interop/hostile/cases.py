@@ -8,7 +8,7 @@ import socket
 import struct
 import time
 
-from wire import Client, batch, create, encode, fetch_value, framed, produce, record, simple
+from .wire import Client, batch, create, encode, fetch_value, framed, produce, record, simple
 
 # A Fetch returns at most 57.7 MB. As in Kafka, it waits on a smaller log and returns immediately on a larger one.
 PIECE, WAITED_MB, FILLED_MB = 900_000, 54, 60

@@ -12,9 +12,10 @@ import struct
 import subprocess
 import time
 
-from cases import Hurt
 from secured import MECHANISM, PASSWORD, USER, Secured, connect, log_in, sec
-from wire import encode, framed
+
+from .cases import Hurt
+from .wire import encode, framed
 
 Closed = sec.k.Closed
 ATTACKER = '127.0.0.2'
@@ -30,10 +31,9 @@ REFUSED = 'SASL_AUTHENTICATION_FAILED'
 class Target(Secured):
     """A broker on which the user may write the bystander's topic."""
 
-    def start(self, **options):
-        probe = super().start(**options)
+    def start(self):
+        super().start()
         self.grant([('topic', 'neighbour', 'ALL')])
-        return probe
 
     def context(self):
         return ssl.create_default_context(cafile=self.ca)

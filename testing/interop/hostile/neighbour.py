@@ -1,43 +1,58 @@
-#!/usr/bin/env python3
-"""The bystander: a well-behaved client that produces a small record to its own topic every 20 ms.
-
-  neighbour.py PORT [CA]
-
-With CA it uses TLS and logs in with SCRAM.
-
-When stdin closes, prints the count, the p99 and maximum latency in milliseconds, and the errors as JSON.
-"""
-import json
-import pathlib
-import select
-import sys
+"""The bystander: a well-behaved client that produces a small record to its own topic every 20 ms."""
+import multiprocessing
 import time
 
-from wire import Client, create, produce, simple
+import secured
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-
-import secured  # noqa: E402
+from .cases import Hurt
+from .wire import Client, create, produce, simple
 
 EVERY_S, PATIENCE_S, TOPIC = 0.02, 20, 'neighbour'
+# This limit only ends a test that hangs.
+START_S = 90
 
 
-def connect(port):
+class Neighbour:
+    """Runs in its own process, so that the threads of an attack cannot delay it. With `ca` it uses TLS and logs in with SCRAM."""
+
+    def __init__(self, port, ca=None):
+        context = multiprocessing.get_context('spawn')
+        self.pipe, theirs = context.Pipe()
+        self.process = context.Process(target=keep_producing, args=(theirs, port, ca))
+        self.process.start()
+        theirs.close()
+
+    def await_served(self):
+        if not self.pipe.poll(START_S):
+            raise Hurt('the neighbour is not served')
+        self.pipe.recv()
+
+    def figures(self):
+        """Stops it, and returns the count, the p99 and maximum latency in milliseconds, and the errors."""
+        self.pipe.send('stop')
+        return self.pipe.recv()
+
+    def close(self):
+        self.process.kill()
+        self.process.join()
+
+
+def connect(port, ca):
     client = Client(port, timeout=PATIENCE_S)
-    if sys.argv[2:]:
+    if ca:
         client.close()
-        client.socket = secured.log_in(port, sys.argv[2]).sock
+        client.socket = secured.log_in(port, ca).sock
     create(client, [(TOPIC, 1)])
     return client
 
 
-def main():
-    port, times_ms, errors = int(sys.argv[1]), [], []
-    client, records = connect(port), simple([b'x' * 100])
+def keep_producing(pipe, port, ca):
+    times_ms, errors = [], []
+    client, records = connect(port, ca), simple([b'x' * 100])
     while produce(client, TOPIC, records)['error_code']:
         time.sleep(EVERY_S)  # The topic is new.
-    print('ready', flush=True)
-    while not select.select([sys.stdin], [], [], EVERY_S)[0]:
+    pipe.send('served')
+    while not pipe.poll(EVERY_S):
         begin = time.monotonic()
         try:
             if code := produce(client, TOPIC, records)['error_code']:
@@ -45,13 +60,10 @@ def main():
         except (OSError, ValueError) as e:
             errors.append(f'{type(e).__name__} {e}')
             try:
-                client = connect(port)
+                client = connect(port, ca)
             except OSError:
                 pass  # Counted when the next produce fails.
         times_ms.append(1000 * (time.monotonic() - begin))
     times_ms.sort()
     at = min(len(times_ms) - 1, len(times_ms) * 99 // 100)
-    print(json.dumps({'count': len(times_ms), 'p99_ms': times_ms[at], 'max_ms': times_ms[-1], 'errors': errors[:3]}), flush=True)
-
-
-main()
+    pipe.send({'count': len(times_ms), 'p99_ms': times_ms[at], 'max_ms': times_ms[-1], 'errors': errors[:3]})

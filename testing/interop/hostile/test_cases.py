@@ -1,39 +1,25 @@
-#!/usr/bin/env python3
 """Runs hostile clients against a broker and measures the effect on a bystander.
 
-  run.py EXECUTABLE DIR [--against fencepost|kafka] [--case NAME]
-
-EXECUTABLE is fencepost or kafka.sh. Each case gets a fresh broker and prints a table row: resident memory (initial, peak, final),
-peak file handles, and the bystander's p99 and maximum latency. A case fails if the broker dies, the bystander gets an error, or a
-figure exceeds its bound. Kafka's figures are for comparison only. Exits with 1 if a case fails.
+Each case gets a fresh broker. It fails if the broker dies, the bystander gets an error, or a figure exceeds its bound. Kafka's figures are for
+comparison only. `--scenario` takes the first word of a case, such as B6, or its letter.
 """
-import argparse
 import fcntl
-import json
 import os
 import pathlib
 import re
 import resource
-import signal
-import subprocess
-import sys
 import threading
 import time
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent))
+import pytest
 
-import cases  # noqa: E402
-import logins  # noqa: E402
-from process import Node  # noqa: E402
-from secured import Secured  # noqa: E402
+from . import cases, logins
+from .neighbour import Neighbour
 
 # Generous even for a busy machine. Without the broker's limits, a produce took 2 to 14 s.
 NEIGHBOUR_MAX_MS = 1_500
-LOOK_S, SETTLE_S, STOP_S = 0.05, 2, 20
+LOOK_S, SETTLE_S = 0.05, 2
 HANDLES_MAX, PIPE_BYTES = 1_024, 4_096
-# New groups start at once.
-NEW_GROUPS = 'group.initial.rebalance.delay.ms=0'
 SIGNALS = {'fencepost': ['SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'], 'kafka': ['SIGQUIT']}
 # Name, case, maximum memory growth in MB.
 CASES = [
@@ -84,47 +70,66 @@ class Watch(threading.Thread):
                 return  # The process has exited. The case reports that.
 
 
-class Neighbour:
-    """The bystander, in its own process."""
-
-    def __init__(self, node):
-        where = [str(node.ports['SASLTLS']), node.ca] if isinstance(node, Secured) else [str(node.port)]
-        self.process = subprocess.Popen([sys.executable, '-B', HERE / 'neighbour.py', *where], stdin=subprocess.PIPE,
-                                        stdout=subprocess.PIPE, text=True)
-        if self.process.stdout.readline().strip() != 'ready':
-            raise cases.Hurt('the neighbour is not served')
-
-    def figures(self):
-        self.process.stdin.close()
-        line = self.process.stdout.readline()
-        self.process.wait()
-        return json.loads(line)
+@pytest.fixture(autouse=True)
+def many_handles():
+    """An attack holds thousands of connections."""
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limits[1], limits[1]))
+    yield
+    resource.setrlimit(resource.RLIMIT_NOFILE, limits)
 
 
-def started(node, name):
-    """Starts the broker. If the case blocks stderr, returns the unread end of the pipe."""
-    if name == 'B12 handles':
-        node.command = ['bash', '-c', f'ulimit -n {HANDLES_MAX} && exec "$@"', 'bash', *node.command]
-    if name != 'B13 log unread':
-        node.start().conn.close()
-        return None
+def start_with_unread_log(lab, node):
+    """Starts the broker with its stderr on a small pipe, which nobody reads once the broker serves."""
     reads, writes = os.pipe()
+    lab.defer(lambda: os.close(reads))
     fcntl.fcntl(writes, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
+    node.options['stderr'] = writes
+    serving = threading.Event()
     # Drain Kafka's startup output, which would fill the pipe before it is ready.
-    threading.Thread(target=lambda: drain(reads, node), daemon=True).start()
-    node.start(stderr=writes).conn.close()
-    node.serving = True
-    os.close(writes)
-    return reads
+    threading.Thread(target=drain, args=(reads, serving), daemon=True).start()
+    try:
+        node.start()
+    finally:
+        serving.set()
+        os.close(writes)
 
 
-def drain(reads, node):
+def drain(reads, serving):
     os.set_blocking(reads, False)
-    while not getattr(node, 'serving', False):
+    while not serving.is_set():
         try:
             os.read(reads, PIPE_BYTES)
         except BlockingIOError:
             time.sleep(LOOK_S)
+
+
+def started(lab, case):
+    """The broker for a case."""
+    if case.__module__ == logins.__name__:
+        node = lab.adopt(logins.Target(lab.executable, lab.folder / 'broker'))
+    else:
+        node = lab.broker(start=False)
+    if case is cases.handles:
+        node.command = ['bash', '-c', f'ulimit -n {HANDLES_MAX} && exec "$@"', 'bash', *node.command]
+    if case is cases.nonsense:
+        start_with_unread_log(lab, node)
+    else:
+        node.start()
+    return node
+
+
+def attack(lab, node, case):
+    """Runs a case, and returns its note. Its connections stay open until the test ends."""
+    if isinstance(node, logins.Target):
+        held, words = logins.attack(case, node)
+    elif case is cases.signals:
+        held, words = case(node.port, node.process, SIGNALS[lab.options.against])
+    else:
+        held, words = case(node.port)
+    for one in held:
+        lab.defer(one.close)
+    return words
 
 
 def judge(neighbour, grown_mb, bound_mb, node):
@@ -140,69 +145,33 @@ def judge(neighbour, grown_mb, bound_mb, node):
     return None
 
 
-def ended(node):
-    """Stops the broker, and kills it if it does not exit."""
-    node.process.send_signal(signal.SIGTERM)
-    try:
-        node.process.wait(STOP_S)
-    except subprocess.TimeoutExpired:
-        node.end()
-
-
-def run(options, name, case, bound_mb):
-    """Runs a case and returns its table row and its failure, if any."""
-    is_secured = case.__module__ == 'logins'
-    node = (logins.Target if is_secured else Node)(options.executable, f'{options.data}/{name.replace(" ", "-")}', NEW_GROUPS)
-    unread, wrong, words, held = started(node, name), None, '', []
+@pytest.mark.measured
+@pytest.mark.check('hostile')
+@pytest.mark.parametrize('name, case, bound_mb', [
+    pytest.param(name, case, bound_mb, id=name, marks=pytest.mark.scenario(name.split()[0], name[0])) for name, case, bound_mb in CASES])
+def test_case(lab, name, case, bound_mb):
+    node = started(lab, case)
     pid = node.process.pid
+    before_mb = resident_mb(pid)
+    watch = Watch(pid)
+    neighbour = Neighbour(node.ports['SASLTLS'], node.ca) if isinstance(node, logins.Target) else Neighbour(node.port)
+    lab.defer(neighbour.close)
+    neighbour.await_served()
+    watch.start()
+    wrong = None
     try:
-        before_mb, watch, neighbour = resident_mb(pid), Watch(pid), Neighbour(node)
-        watch.start()
-        try:
-            more = (node.process, SIGNALS[options.against]) if case is cases.signals else ()
-            held, words = logins.attack(case, node) if is_secured else case(node.port, *more)
-        except (cases.Hurt, OSError, logins.Closed) as e:
-            wrong = f'{type(e).__name__}: {e}'
-        time.sleep(SETTLE_S)
-        figures = neighbour.figures()
-        watch.ended.set()
-        watch.join()
-        wrong = wrong or judge(figures, watch.peak_mb - before_mb, bound_mb, node)
-        end_mb = resident_mb(pid) if node.process.poll() is None else 0
-        row = [name, words, before_mb, watch.peak_mb, end_mb, watch.handles, f'{figures["p99_ms"]:.1f}', f'{figures["max_ms"]:.0f}']
-    except (cases.Hurt, ValueError) as e:
-        row, wrong = [name, words], f'{type(e).__name__}: {e}'
-    finally:
-        for one in held:
-            one.close()
-        if node.process.poll() is None:
-            ended(node)
-        if unread is not None:
-            os.close(unread)
-    return [*row, 'as wanted' if wrong is None else f'FAILED: {wrong}'], wrong
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.split('\n', maxsplit=1)[0])
-    parser.add_argument('executable')
-    parser.add_argument('data')
-    parser.add_argument('--against', choices=SIGNALS, default='fencepost')
-    parser.add_argument('--case', help='the words before the case, such as B6, or their letter')
-    options = parser.parse_args()
-    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    print('| case | what | MB before | peak | end | handles | neighbour p99 ms | max ms | |', flush=True)
-    failed, ran = 0, 0
-    for name, case, bound_mb in CASES:
-        if options.case and options.case not in (name.split()[0], name[0]):
-            continue
-        row, wrong = run(options, name, case, bound_mb)
-        print('|', ' | '.join(str(cell) for cell in row), '|', flush=True)
-        ran += 1
-        failed += wrong is not None and options.against == 'fencepost'
-    if not ran:
-        raise SystemExit('no such case')
-    sys.exit(failed > 0)
-
-
-main()
+        words = attack(lab, node, case)
+    except (cases.Hurt, OSError, ValueError, logins.Closed) as error:
+        words = wrong = f'{type(error).__name__}: {error}'
+    time.sleep(SETTLE_S)
+    figures = neighbour.figures()
+    watch.ended.set()
+    watch.join()
+    wrong = wrong or judge(figures, watch.peak_mb - before_mb, bound_mb, node)
+    end_mb = resident_mb(pid) if node.alive() else 0
+    lab.note(f'{name}: {words}; {before_mb} MB before, {watch.peak_mb} at the peak, {end_mb} at the end; {watch.handles} handles; '
+             f'the neighbour waited {figures["p99_ms"]:.1f} ms (p99), at most {figures["max_ms"]:.0f} ms')
+    if wrong and lab.is_kafka:
+        lab.note(f'{name}: Fencepost would fail with this: {wrong}')
+    else:
+        assert not wrong, wrong

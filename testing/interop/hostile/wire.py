@@ -3,12 +3,9 @@ import pathlib
 import re
 import socket
 import struct
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / 'conformance'))
-
-from kprobe import crc32c  # noqa: E402
+from kprobe import crc32c
 
 SCHEMA = pathlib.Path(__file__).resolve().parents[3] / 'crates/protocol/schema/schema.txt'
 

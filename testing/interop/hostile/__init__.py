@@ -1,0 +1,1 @@
+"""What abusive clients cost a well-behaved one."""
