@@ -1,33 +1,25 @@
-#!/usr/bin/env python3
-"""Runs an exactly-once pipeline with one client of the matrix against a secured broker.
-
-  clients.py EXECUTABLE DIR CHECK,... module NAME | process COMMAND...
+"""Runs an exactly-once pipeline with clients of the matrix against a secured broker.
 
 The client has only the rights that docs/security.md lists. A super user on another listener prepares the input and checks the output.
 """
 import asyncio
 import base64
 import os
-import pathlib
 import re
 import signal
-import sys
 import time
 from unittest import mock
 
-INTEROP = pathlib.Path(__file__).resolve().parents[1]
-sys.path[:0] = [str(INTEROP / 'matrix/python'), str(INTEROP)]
+import pytest
+from fencepost_harness.paths import KAFKA, ROOT
 
-import confluent_client  # noqa: E402
-import main as matrix  # noqa: E402
-import remote  # noqa: E402
-import scenarios  # noqa: E402
-from contract import PATIENCE_S, Broken, ensure  # noqa: E402
-from hostile import wire  # noqa: E402
-from process import KAFKA  # noqa: E402
-from secured import PASSWORD, SESSION_S, USER, Secured, log_in  # noqa: E402
+from hostile import wire
+from matrix.clients import adapter
+from matrix.python import confluent_client, remote, scenarios
+from matrix.python.contract import PATIENCE_S, Broken, ensure
+from secured import PASSWORD, SESSION_S, USER, Secured, log_in
 
-GUIDE = INTEROP.parents[1] / 'docs/security.md'
+GUIDE = ROOT / 'docs/security.md'
 KINDS = {'Topic': 'topic', 'Group': 'group', 'TransactionalId': 'txn'}
 # What the scenarios append to their scope for each name in the guide.
 SUFFIXES = {'orders': '-in', 'invoices': '-out', 'billing': '-group', 'billing-1': ''}
@@ -80,6 +72,8 @@ async def refused(node, root, client, prefix):
 
 async def sessions(node, root, client, scope):
     """An idempotent producer and the pipeline behind it work without a pause while their sessions run out."""
+    # The log also has the logins of earlier tests.
+    earlier = len(node.output())
     source, target, sent, copied = scope + '-in', scope + '-out', [], 0
     node.grant([*least_rights(scope), ('topic', source, 'WRITE')])
     await scenarios.create(root, PARTITIONS, source, target)
@@ -96,9 +90,9 @@ async def sessions(node, root, client, scope):
     await scenarios.holds(root, target, PARTITIONS, True, sent)
     if KAFKA.samefile(node.command[0]):
         return f'{len(sent)} records once'
-    first, renewed = (len(re.findall(f'login_accepted.*"SHORT".*renewed={flag}', node.output())) for flag in ('false', 'true'))
+    first, renewed = (len(re.findall(f'login_accepted.*"SHORT".*renewed={flag}', node.output()[earlier:])) for flag in ('false', 'true'))
     # aiokafka cannot re-authenticate. It is cut off and connects again.
-    ensure(renewed or type(client).__module__ == 'aiokafka_client', 'no re-authentication in the audit log')
+    ensure(renewed or type(client).__module__.endswith('aiokafka_client'), 'no re-authentication in the audit log')
     return f'{len(sent)} records once, with {first} logins and {renewed} re-authentications'
 
 
@@ -112,6 +106,10 @@ CHECKS = {
     'mtls-refused': ('MTLS', 'mtls', refused),
     'sessions': ('SHORT', 'scram', sessions),
 }
+COMMON = ('scram', 'mtls', 'scram-refused', 'mtls-refused', 'sessions')
+# A client of the matrix, and its checks.
+CLIENTS = {'java': (*COMMON, 'jwt', 'token'), 'librdkafka': COMMON, 'franz-go': COMMON, 'sarama': COMMON, 'kafkajs': COMMON, 'aiokafka': COMMON}
+QUICK = {'librdkafka': ('scram', 'mtls', 'scram-refused'), 'franz-go': ('mtls', 'sessions')}
 
 
 def delegation_token(node):
@@ -131,37 +129,42 @@ def environment(node, login):
     return {'MATRIX_CA': node.ca, 'MATRIX_PROPERTIES': properties, **own.get(login, {})}
 
 
-async def run(node, adapter, name):
+async def run(node, driver, name, scope):
     listener, login, check = CHECKS[name]
     root = await confluent_client.connect(node.bootstrap)
     with mock.patch.dict(os.environ, environment(node, login)):
-        client = await adapter.connect(node.address(listener))
+        client = await driver.connect(node.address(listener))
     try:
-        return await check(node, root, client, name)
+        return await check(node, root, client, scope)
     finally:
         await client.close()
-        if isinstance(adapter, remote.Process):
-            adapter.kill()
+        if isinstance(driver, remote.Process):
+            driver.kill()
 
 
-def main():
-    executable, folder, names, *rest = sys.argv[1:]
-    adapter, failed = matrix.load(*rest), False
-    signal.signal(signal.SIGALRM, matrix.expired)
-    with Secured(executable, folder) as node:
-        node.start()
-        # The clients log every refusal.
-        os.dup2(os.open(node.folder / 'client.log', os.O_WRONLY | os.O_CREAT, 0o600), sys.stderr.fileno())
-        for name in names.split(','):
-            signal.alarm(PATIENCE_S)
-            try:
-                result = asyncio.run(run(node, adapter, name))
-            except Exception as error:  # Any error of the client is a result.
-                result, failed = f'FAILED: {error!r}; see {node.folder}', True
-            signal.alarm(0)
-            print(f'{adapter.NAME} {adapter.version()}: {name}: {result}', flush=True)
-    return failed
+@pytest.fixture
+def node(lab):
+    """The broker that all clients share. Each test has its own topics, and replaces the ACLs."""
+    def start():
+        secured = lab.adopt(Secured(lab.executable, lab.folder / 'broker'))
+        secured.start()
+        return secured
+    return lab.shared(start)
 
 
-if __name__ == '__main__':
-    sys.exit(main())
+def expire(_signal, _frame):
+    raise Broken(f'timed out after {PATIENCE_S} s')
+
+
+@pytest.mark.check('secure {client}')
+@pytest.mark.parametrize('client, scenario', [
+    pytest.param(client, name, marks=[pytest.mark.quick] if name in QUICK.get(client, ()) else []) for client, names in CLIENTS.items() for name in names])
+def test_client(lab, node, client, scenario):
+    driver = adapter(lab, client)
+    signal.signal(signal.SIGALRM, expire)
+    signal.alarm(PATIENCE_S)
+    try:
+        result = asyncio.run(run(node, driver, scenario, f'{client}-{scenario}'))
+    finally:
+        signal.alarm(0)
+    lab.note(f'{driver.NAME} {driver.version()}: {scenario}: {result}')

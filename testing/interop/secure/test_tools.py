@@ -1,38 +1,29 @@
-#!/usr/bin/env python3
-"""Runs kafka-acls, kafka-configs for users and kafka-delegation-tokens over SASL_SSL: tools.py EXECUTABLE DIR"""
-import pathlib
+"""Runs kafka-acls, kafka-configs for users and kafka-delegation-tokens over SASL_SSL."""
 import re
-import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+import pytest
 
-from process import KAFKA  # noqa: E402
-from secured import Secured  # noqa: E402
+from secured import Secured
 
 # Kafka's broker learns of a change after its controller has responded.
 SETTLE_S = 0.3
 
 
 class Tool:
-    """One of Kafka's tools in a JVM that serves many command lines."""
+    """One of Kafka's tools, logged in as the user."""
 
-    def __init__(self, node, name):
-        self.login, self.steps = node.java_properties('scram'), 0
-        self.process = subprocess.Popen([KAFKA, 'steps', name, '--bootstrap-server', node.address('SASLTLS')], stdin=subprocess.PIPE,
-                                        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    def __init__(self, release, node, name):
+        self.release = release
+        self.main = release.script('class', name)
+        self.server = node.address('SASLTLS')
+        self.login = node.java_properties('scram')
 
     def __call__(self, arguments, *wanted, absent=None, status=0, login=None):
         """Checks the exit status and that the output has each text in `wanted`. Returns the output."""
-        print(f'--command-config {login or self.login} {arguments}', file=self.process.stdin, flush=True)
-        output = ''
-        for line in self.process.stdout:
-            output += '' if line.startswith('$ ') else line
-            if re.search(r'status \d+$', line):
-                break
-        assert all(text in output for text in (*wanted, f'status {status}\n')) and not (absent and absent in output), f'{arguments}\n{output}'
-        self.steps += 1
+        words = ['--bootstrap-server', self.server, '--command-config', login or self.login, *arguments.split()]
+        exited, output = self.release.call('tool', self.main, arguments=words)
+        assert exited == status and all(text in output for text in wanted) and not (absent and absent in output), f'{arguments}\n{output}status {exited}'
         time.sleep(SETTLE_S)
         return output
 
@@ -77,16 +68,11 @@ def acls(tool, _node):
     tool('--list', 'ClusterAuthorizationException', status=1)
 
 
-def main():
-    with Secured(*sys.argv[1:]) as node:
-        node.start()
-        node.grant([('cluster', 'kafka-cluster', operation) for operation in ('ALTER', 'ALTER_CONFIGS')])
-        for name, script in (('configs', configs), ('delegation-tokens', delegation_tokens), ('acls', acls)):
-            tool = Tool(node, name)
-            with tool.process:
-                script(tool, node)
-            print(f'kafka-{name}: {tool.steps} commands behave as expected', flush=True)
-
-
-if __name__ == '__main__':
-    main()
+@pytest.mark.check('secure tools')
+@pytest.mark.client('tools')
+@pytest.mark.parametrize('scenario, script', [('configs', configs), ('delegation-tokens', delegation_tokens), ('acls', acls)])
+def test_tool(lab, scenario, script):
+    node = lab.adopt(Secured(lab.executable, lab.folder / 'broker'))
+    node.start()
+    node.grant([('cluster', 'kafka-cluster', operation) for operation in ('ALTER', 'ALTER_CONFIGS')])
+    script(Tool(lab.release(), node, scenario), node)

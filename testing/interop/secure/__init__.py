@@ -1,0 +1,1 @@
+"""Unmodified clients and Kafka's tools against a broker with TLS, logins and ACLs."""
