@@ -71,4 +71,3 @@ def check(fencepost, node, output):
             it.expect('Held partitions')
             it.send_signal(number)
             it.expect_restored()
-    print('OK top: describe, abort, resize, a silent broker, and the terminal after Ctrl-C, SIGTERM and SIGHUP')

@@ -5,7 +5,11 @@ import subprocess
 import unittest
 import urllib.request
 
+import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+
+# For Fencepost's own test runner. A copy of this file does not need it.
+pytestmark = [pytest.mark.only_ours, pytest.mark.check('dev from python'), pytest.mark.scenario('tests'), pytest.mark.usefixtures('dev_environment')]
 
 
 class DevBroker:
@@ -69,7 +73,3 @@ class Orders(unittest.TestCase):
         self.begin('after').commit_transaction()
         self.broker.call('POST', 'advance?by=1h')
         self.assertEqual(self.committed(), ['before'])
-
-
-if __name__ == '__main__':
-    unittest.main()

@@ -1,30 +1,30 @@
-"""Measures the targets of operator §7 and the time to a first commit.
-
-  targets.py EXECUTABLE DIRECTORY JAVA_CLASS_PATH GO_PROGRAM
-"""
+"""Measures the targets of operator §7, the time to a first commit, and how fast the testkit starts a broker."""
+import os
 import pathlib
 import re
 import signal
 import socket
 import statistics
 import subprocess
-import sys
 import time
 
 import confluent_kafka
 import kafka
+import pytest
+from fencepost_harness import programs
+from fencepost_harness.paths import CACHE, INTEROP
+from fencepost_harness.process import Node
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-
-from process import Node  # noqa: E402
+pytestmark = [pytest.mark.only_ours, pytest.mark.measured]
 
 ROUNDS = 3
+STARTS = 1_000
 
 
-def within(what, values, limit, unit):
+def within(lab, what, values, limit, unit):
     median = statistics.median(values)
-    print(f'{"OK" if median < limit else "FAIL"} {what}: {median:.0f} {unit} (limit {limit}; median of {", ".join(f"{v:.0f}" for v in values)})')
-    return median < limit
+    lab.note(f'{what}: {median:.0f} {unit} (limit {limit}; median of {", ".join(f"{v:.0f}" for v in values)})')
+    assert median < limit, what
 
 
 def librdkafka(bootstrap):
@@ -47,9 +47,9 @@ def kafka_python(bootstrap):
     return committed
 
 
-def program(*command):
+def program(lab, *command):
     """A client in another process, which commits to each address that it reads."""
-    process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    process = lab.spawn(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert process.stdout.readline() == 'waiting\n'
 
     def commit(bootstrap):
@@ -59,17 +59,29 @@ def program(*command):
     return commit
 
 
+# For each client, what gives the function that commits.
+COMMITTERS = {
+    'java': lambda lab: program(lab, 'java', '-XX:TieredStopAtLevel=1', '-cp', programs.maven('java'), 'fencepost.interop.Main', 'first-commit'),
+    'librdkafka': lambda lab: librdkafka,
+    'franz-go': lambda lab: program(lab, programs.go(INTEROP / 'matrix/go/dev', CACHE / 'matrix/go/first-commit')),
+    'kafka-python': lambda lab: kafka_python,
+}
+
+
 # From the launch of `serve` on an empty directory, with the defaults of broker and client. The client's runtime is already running,
 # and Java's first round also loads the client's classes.
 # Covers: operator/checklist-7
-def first_commit(executable, directory, name, commit):
+@pytest.mark.check('dev targets')
+@pytest.mark.scenario('targets')
+@pytest.mark.parametrize('name', COMMITTERS)
+def test_first_commit(lab, name):
+    commit = COMMITTERS[name](lab)
     times_ms = []
     for number in range(ROUNDS):
-        with Node(executable, directory / f'{name}-{number}') as node:
-            node.spawn()
-            node.wait_for_ready_line()
+        with Node(lab.executable, lab.folder / str(number)) as node:
+            node.start()
             times_ms.append((commit(node.bootstrap) - node.began) * 1000)
-    return within(f'first commit, {name}', times_ms, 1000, 'ms')
+    within(lab, f'first commit, {name}', times_ms, 1000, 'ms')
 
 
 def dev_life(executable, *options):
@@ -87,16 +99,25 @@ def dev_life(executable, *options):
             return ready_s * 1000, resident_kib * 1024 / 1e6, (time.monotonic() - began) * 1000
 
 
-def main(executable, directory, class_path, go_program):
-    directory = pathlib.Path(directory)
-    ready, resident, ended = zip(*[dev_life(executable) for _ in range(ROUNDS)], strict=True)
-    results = [within('dev listens', ready, 100, 'ms'), within('dev at rest', resident, 30, 'MB'), within('Ctrl-C', ended, 1000, 'ms'),
-               within('Ctrl-C with --data', [dev_life(executable, '--data', directory / 'dev')[2] for _ in range(ROUNDS)], 1000, 'ms')]
-    java = program('java', '-XX:TieredStopAtLevel=1', '-cp', class_path, 'fencepost.interop.Main', 'first-commit')
-    for name, commit in [('java', java), ('librdkafka', librdkafka), ('franz-go', program(go_program)), ('kafka-python', kafka_python)]:
-        results.append(first_commit(executable, directory, name, commit))
-    return 0 if all(results) else 1
+@pytest.mark.check('dev targets')
+@pytest.mark.scenario('targets')
+def test_dev_starts_and_ends(lab):
+    ready, resident, ended = zip(*[dev_life(lab.executable) for _ in range(ROUNDS)], strict=True)
+    within(lab, 'dev listens', ready, 100, 'ms')
+    within(lab, 'dev at rest', resident, 30, 'MB')
+    within(lab, 'Ctrl-C', ended, 1000, 'ms')
+    within(lab, 'Ctrl-C with --data', [dev_life(lab.executable, '--data', lab.folder / 'dev')[2] for _ in range(ROUNDS)], 1000, 'ms')
 
 
-if __name__ == '__main__':
-    sys.exit(main(*sys.argv[1:]))
+def brokers_example():
+    """The testkit's example that starts brokers on request. `cargo xtask` builds it with the broker, which saves a second release build."""
+    if built := os.environ.get('FENCEPOST_TESTKIT_BROKERS'):
+        return built
+    programs.cargo('build', '--quiet', '--locked', '--release', '--package', 'fencepost-testkit', '--example', 'brokers')
+    return CACHE.parent / 'release/examples/brokers'
+
+
+@pytest.mark.check('testkit starts')
+@pytest.mark.scenario('starts')
+def test_testkit_starts(lab):
+    lab.note(lab.run([*programs.java(), 'testkit-starts', '--brokers', brokers_example(), '--starts', lab.rounds(STARTS)]))
