@@ -14,6 +14,8 @@ REQUEST = struct.Struct('>ihhi')
 RESPONSE = struct.Struct('>ii')
 # How long a connection outlives its client for the response to a request that was held.
 LINGER_S = 10
+# With this value of SO_LINGER, closing a socket sends a reset.
+RESET_ON_CLOSE = struct.pack('ii', 1, 0)
 
 
 class Hold:
@@ -62,11 +64,13 @@ class Proxy:
         self._listener = socket.create_server(('127.0.0.1', port))
         threading.Thread(target=self._accept, daemon=True).start()
 
-    def cut(self) -> None:
-        """Closes all connections, and every new one until `mend`."""
+    def cut(self, reset: bool = False) -> None:
+        """Closes all connections, and every new one until `mend`. With `reset`, the connected clients get a reset instead of an orderly close."""
         with self._lock:
             self._is_cut = True
             for client in self._clients:
+                if reset:
+                    client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
                 _shut(client)
 
     def delay(self, seconds: float) -> None:
@@ -160,5 +164,7 @@ def _address(port: int) -> bytes:
 
 
 def _shut(one: socket.socket) -> None:
+    """Wakes the thread that reads a socket. If closing it is to send a reset, no orderly end may go first."""
     with contextlib.suppress(OSError):
-        one.shutdown(socket.SHUT_RDWR)
+        resets = one.getsockopt(socket.SOL_SOCKET, socket.SO_LINGER, len(RESET_ON_CLOSE)) == RESET_ON_CLOSE
+        one.shutdown(socket.SHUT_RD if resets else socket.SHUT_RDWR)

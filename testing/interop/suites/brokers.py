@@ -1,36 +1,40 @@
-"""The broker for a suite: Fencepost, or Apache Kafka through kafka.sh."""
+"""The broker or the cluster for a suite. The logs stay after a run, and the data does not."""
 import contextlib
-import pathlib
 import shutil
-import sys
+from collections.abc import Iterator
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-
-from process import Node  # noqa: E402
+from fencepost_harness.cluster import REPLICATED
+from fencepost_harness.lab import NO_DELAY, Lab
 
 READY_S = 600
-# Both programs get these. A new group rebalances without delay, as in the suites' own environments.
-SETTINGS = {'group.initial.rebalance.delay.ms': '0'}
-# Kafka's broker must not lose its session with its own controller on a busy machine.
-KAFKA_SETTINGS = {'broker.session.timeout.ms': '60000'}
+# No Java broker may lose its session with a controller on a busy machine.
+LONG_SESSION = 'broker.session.timeout.ms=60000'
+BROKERS = 3
+# Fencepost does not serve share groups or streams groups.
+FEATURES = ('--feature', 'share.version=0', '--feature', 'streams.version=0')
 
 
-class Program:
-    """An executable with a `serve` command."""
+@contextlib.contextmanager
+def one(lab: Lab, **settings: str) -> Iterator[int]:
+    """Runs a new broker with these settings (`_` stands for a dot) and yields its port."""
+    given = [f'{key.replace("_", ".")}={value}' for key, value in settings.items()]
+    with lab.broker(*([LONG_SESSION] if lab.is_kafka else []), *given, start=False) as node:
+        node.spawn(cwd=lab.folder)
+        node.wait_for_ready_line(READY_S)
+        yield node.port
+        assert node.alive(), f'the broker exited, see {node.log}'
+    shutil.rmtree(node.data)
 
-    def __init__(self, name, executable, scratch):
-        self.name, self.executable, self.scratch = name, executable.resolve(), scratch
 
-    @contextlib.contextmanager
-    def serve(self, **settings):
-        """Runs a new broker with these settings (`_` stands for a dot) and yields its port."""
-        data = self.scratch / 'data'
-        shutil.rmtree(data, ignore_errors=True)
-        given = {key.replace('_', '.'): value for key, value in settings.items()}
-        wanted = SETTINGS | (KAFKA_SETTINGS if self.name == 'kafka' else {}) | given
-        with Node(self.executable, data, *('%s=%s' % pair for pair in wanted.items()), log=self.scratch / 'broker.log') as node:
-            node.spawn(cwd=self.scratch)
-            node.wait_for_ready_line(READY_S)
-            yield node.port
-            assert node.alive(), '%s exited, see %s' % (self.name, node.log)
-        shutil.rmtree(data, ignore_errors=True)
+@contextlib.contextmanager
+def three(lab: Lab) -> Iterator[str]:
+    """Runs three new brokers under one of Apache Kafka's controllers, and yields their addresses."""
+    cluster = lab.cluster(*REPLICATED, NO_DELAY, LONG_SESSION, brisk=False, format_options=FEATURES)
+    cluster.start(*(cluster.broker(node_id) for node_id in range(1, BROKERS + 1)))
+    cluster.kafka.close()
+    yield cluster.bootstrap()
+    # This raises if a node has exited.
+    cluster.serving()
+    lab.end_clusters()
+    for broker in cluster.brokers:
+        shutil.rmtree(broker.data)

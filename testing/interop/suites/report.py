@@ -55,7 +55,7 @@ def section(suites):
         'passing tests for each suite and broker. A run fails if a listed test fails both in the suite and when rerun alone.', '',
         '| suite | version | pass on Apache Kafka | pass on Fencepost | on both |', '|---|---|---:|---:|---:|', *rows, '',
         'The counts include named subtests. They cover the `kgo` tests of franz-go that use a broker, the functional tests of sarama, and all',
-        "librdkafka tests except the manual ones. sarama's tests connect through `proxy.py`, a small replacement for",
+        "librdkafka tests except the manual ones. sarama's tests connect through `toxiproxy.py`, a small replacement for",
         'toxiproxy. librdkafka runs in full mode with its test timeouts tripled.', '',
         "A fourth suite, `%s`, runs franz-go's tests with `KGO_TEST_RF=3` on three brokers under a controller of Apache Kafka 4.4.0." % CLUSTER,
         'It leaves out the tests of share groups. On Fencepost, %d pass.' % len(kept(CLUSTER, 'fencepost')), '',

@@ -7,6 +7,8 @@ import shutil
 import subprocess
 import tarfile
 
+from fencepost_harness.paths import KAFKA
+
 FRANZ_GO = 'github.com/twmb/franz-go@v1.22.3'
 SARAMA = 'github.com/IBM/sarama@v1.61.1'
 # Confluent's Node.js package contains the whole C library, including its tests.
@@ -18,7 +20,6 @@ EDITS = {
                    'rd_kafka_NewTopic_new(topicname, partition_cnt, RD_MIN(replication_factor, 1),'),
 }
 BUILD_S = 3600
-KAFKA = pathlib.Path(__file__).resolve().parents[1] / 'kafka.sh'
 # Debian package rapidjson-dev. Without it librdkafka omits some tests, including those for transactions.
 RAPIDJSON = pathlib.Path('/usr/include/rapidjson/schema.h')
 
@@ -30,7 +31,7 @@ def run(command, folder, **environment):
         done = subprocess.run(command, cwd=folder, stdin=subprocess.DEVNULL, stdout=out, stderr=out, timeout=BUILD_S,
                               env=dict(os.environ, **environment), check=False)
     if done.returncode:
-        raise SystemExit('%s failed:\n%s' % (' '.join(command), '\n'.join(log.read_text(errors='replace').splitlines()[-20:])))
+        raise AssertionError('%s failed:\n%s' % (' '.join(command), '\n'.join(log.read_text(errors='replace').splitlines()[-20:])))
 
 
 def edit(name, folder):
@@ -85,7 +86,7 @@ def build(name, folder):
         run(['go', 'test', '-tags', 'functional', '-c', '-o', 'suite.test', '.'], folder)
     else:
         if not RAPIDJSON.exists():
-            raise SystemExit('librdkafka: no rapidjson (Debian: rapidjson-dev)')
+            raise AssertionError('librdkafka: no rapidjson (Debian: rapidjson-dev)')
         run(['./configure'], folder)
         run(['make', '-j2', 'libs'], folder)
         run(['make', '-C', 'tests', '-j2', 'build'], folder)

@@ -1,17 +1,15 @@
 """Runs each suite and parses its output into pass, fail or skip per test."""
 import concurrent.futures
 import os
-import pathlib
 import re
 import signal
 import subprocess
 
-import proxy
-import report
-import sources
-import three_brokers
+from fencepost_harness.paths import CACHE, KAFKA
 
-KAFKA = pathlib.Path(__file__).resolve().parents[1] / 'kafka.sh'
+from . import brokers, report, sources
+from .toxiproxy import Toxiproxy
+
 # Time limits for franz-go's whole parallel run and for a single test.
 FRANZ_GO_S, ONE_S = 2400, 900
 SARAMA_S, LIBRDKAFKA_S = 2400, 1200
@@ -48,8 +46,10 @@ def go_results(names, said):
 class Suite:
     """What the suites have in common."""
 
-    def __init__(self, program, work, scratch):
-        self.program, self.scratch, self.folder = program, scratch, self.fetch(work)
+    def __init__(self, lab):
+        self.lab = lab
+        self.scratch = lab.folder
+        self.folder = self.fetch(CACHE / 'suites/sources')
 
     def log(self, name):
         """A file for the output of one process."""
@@ -82,8 +82,8 @@ class FranzGo(Suite):
 
     def process(self, names, log, limit):
         """One process on a new broker."""
-        settings = self.settings if self.program.name == 'kafka' else {}
-        with self.program.serve(**settings) as port:
+        settings = self.settings if self.lab.is_kafka else {}
+        with brokers.one(self.lab, **settings) as port:
             return self.process_on('127.0.0.1:%d' % port, 1, names, log, limit)
 
     def process_on(self, seeds: str, replicas: int, names: list[str], log: str, limit: int) -> dict[str, str]:
@@ -103,8 +103,8 @@ class FranzGoCluster(FranzGo):
 
     def process(self, names: list[str], log: str, limit: int) -> dict[str, str]:
         """One process on a new cluster."""
-        with three_brokers.serve(self.program.executable, self.scratch / log) as seeds:
-            return self.process_on(seeds, three_brokers.BROKERS, names, log, limit)
+        with brokers.three(self.lab) as seeds:
+            return self.process_on(seeds, brokers.BROKERS, names, log, limit)
 
 
 class Sarama(Suite):
@@ -137,8 +137,8 @@ class Sarama(Suite):
         """Runs the processes sequentially on a fresh broker."""
         results = {}
         advertised = 'PLAINTEXT://127.0.0.1:%d' % self.first
-        with self.program.serve(advertised_listeners=advertised, auto_create_topics_enable='false') as port:
-            with proxy.Toxiproxy(self.http, self.first, ('127.0.0.1', port)):
+        with brokers.one(self.lab, advertised_listeners=advertised, auto_create_topics_enable='false') as port:
+            with Toxiproxy(self.http, self.first, port):
                 for pattern in patterns:
                     command = [str(self.folder / 'suite.test'), '-test.v', '-test.timeout=%ds' % limit, '-test.run=^(%s)$' % pattern]
                     log = self.log('all' if '|' in pattern else pattern)
@@ -190,7 +190,7 @@ class Librdkafka(Suite):
             mine = sorted(numbers & {name[:4] for name, where in self.tests().items() if scenario in where})
             if not mine:
                 continue
-            with self.program.serve(auto_create_topics_enable=create, num_partitions='4', group_initial_rebalance_delay_ms='3000', **settings) as port:
+            with brokers.one(self.lab, auto_create_topics_enable=create, num_partitions='4', group_initial_rebalance_delay_ms='3000', **settings) as port:
                 environment = self.environment(scenario, port)
                 with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
                     for part in pool.map(lambda n, e=environment, s=scenario: self.process(n, s, e), mine):
@@ -214,7 +214,7 @@ class Librdkafka(Suite):
     def process(self, number, scenario, environment):
         """Runs the tests of one number. No result counts as a failure."""
         # If Fencepost lacks the feature, run only this number's tests that need no broker.
-        local = self.program.name == 'fencepost' and any(
+        local = not self.lab.is_kafka and any(
             (report.reason(self.name, name) or '').startswith('share groups') for name in self.tests() if name.startswith(number))
         command = ['./test-runner', '-p1', '-s', scenario, *(['-l'] if local else [])]
         said = output(command, self.folder / 'tests', self.log('%s.%s' % (number, scenario)), LIBRDKAFKA_S, TESTS=number, **environment)

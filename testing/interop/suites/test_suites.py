@@ -1,24 +1,14 @@
-#!/usr/bin/env python3
 """Runs the test suites of franz-go, sarama and librdkafka against one broker, and that of franz-go against three (`franz-go-cluster`).
 
-  run.py --against fencepost|kafka --executable PATH --work DIR [--write] [--only TEST…] [SUITE…]
+Fetches and builds the pinned sources, and runs each suite on a fresh broker, with the same settings for Fencepost and Kafka. A suite fails
+if a test listed in SUITE.PROGRAM.txt does not pass. Many tests are timing-sensitive, so a failure is retried alone up to twice.
 
-Fetches and builds the pinned sources, and runs each suite on a fresh broker, with the same settings for Fencepost and Kafka. Exits
-with 1 if a test listed in SUITE.PROGRAM.txt does not pass. Many tests are timing-sensitive, so a failure is retried alone up to
-twice.
-
-`--write` rewrites the list, or updates it when combined with `--only`. `--document` only regenerates the section of docs/internals/compatibility.md
+`--record` rewrites the list, or updates it when combined with `--only`. It then regenerates the section of docs/internals/compatibility.md
 from the lists.
 """
-import argparse
-import pathlib
-import shutil
-import sys
-import time
+import pytest
 
-import broker
-import report
-import suites
+from . import report, suites
 
 SUITES = {'franz-go': suites.FranzGo, 'sarama': suites.Sarama, 'librdkafka': suites.Librdkafka}
 ALL_SUITES = {**SUITES, report.CLUSTER: suites.FranzGoCluster}
@@ -37,50 +27,23 @@ def examine(suite, wanted, only):
     return results
 
 
-def one_suite(name, arguments):
-    """Runs one suite on its own brokers and returns whether the results were as expected."""
-    began = time.monotonic()
-    scratch = arguments.work / ('%s.%s' % (name, arguments.against))
-    shutil.rmtree(scratch, ignore_errors=True)
-    scratch.mkdir(parents=True)
-    program, only = broker.Program(arguments.against, arguments.executable, scratch), set(arguments.only)
-    suite = ALL_SUITES[name](program, arguments.work / 'sources', scratch)
-    listed = report.kept(name, arguments.against)
-    wanted = set() if arguments.write else {n for n in listed if not only or n.split('/')[0] in only}
-    results = examine(suite, wanted, only)
+@pytest.mark.check('suites')
+@pytest.mark.parametrize('client', ALL_SUITES)
+def test_suite(lab, client):
+    # Some of librdkafka's tests call Kafka's tools.
+    lab.kafka()
+    against = lab.options.against
+    only = set(lab.options.only)
+    listed = report.kept(client, against)
+    wanted = set() if lab.options.record else {n for n in listed if not only or n.split('/')[0] in only}
+    results = examine(ALL_SUITES[client](lab), wanted, only)
     passed = {n for n, r in results.items() if r == 'pass'}
     failed = {n for n, r in results.items() if r == 'fail'}
-    if arguments.write:
-        report.keep(name, arguments.against, passed | listed - failed if only else passed)
-    print('%s on %s: %d passed, %d failed, %d skipped; %d s' % (name, arguments.against, len(passed), len(failed),
-                                                               sum(r == 'skip' for r in results.values()), time.monotonic() - began))
-    for kind, names in (('failed', failed), ('listed, but not passed', wanted - passed), ('passed, but not listed', passed - listed)):
-        if names:
-            print('  %s: %s' % (kind, ', '.join(sorted(names))))
-    print('  outputs are in %s' % scratch, flush=True)
-    return not wanted - passed
-
-
-def main():
-    """Reads the arguments and runs what they name."""
-    parser = argparse.ArgumentParser()
-    parser.add_argument('--against', choices=['fencepost', 'kafka'], default='fencepost')
-    parser.add_argument('--executable', type=pathlib.Path)
-    parser.add_argument('--work', type=pathlib.Path)
-    parser.add_argument('--write', action='store_true')
-    parser.add_argument('--document', action='store_true')
-    parser.add_argument('--only', action='append', default=[])
-    parser.add_argument('suites', nargs='*')
-    arguments = parser.parse_args()
-    if arguments.document:
+    if lab.options.record:
+        report.keep(client, against, passed | listed - failed if only else passed)
         report.document(SUITES)
-        return 0
-    if unknown := set(arguments.suites) - set(ALL_SUITES):
-        parser.error('no suite named %s' % ', '.join(unknown))
-    arguments.work = arguments.work.resolve()
-    good = [one_suite(name, arguments) for name in arguments.suites or ALL_SUITES]
-    return 0 if all(good) else 1
-
-
-if __name__ == '__main__':
-    sys.exit(main())
+    lab.note('%s on %s: %d passed, %d failed, %d skipped' % (client, against, len(passed), len(failed), sum(r == 'skip' for r in results.values())))
+    for kind, names in (('failed', failed), ('passed, but not listed', passed - listed)):
+        if names:
+            lab.note('%s: %s: %s' % (client, kind, ', '.join(sorted(names))))
+    assert not wanted - passed, 'listed, but not passed: %s; the outputs are in %s' % (', '.join(sorted(wanted - passed)), lab.folder)
