@@ -1,10 +1,9 @@
 """Load from real clients: Load.java on a topic, with a judge of its history, and a pipeline."""
 import collections
-import subprocess
-import sys
 
-from fencepost_harness.paths import ROOT
-from fencepost_harness.waiting import WAIT_S, until
+from fencepost_harness.waiting import until
+
+from python import eos
 
 # The producer never gives up, so that every record has a known outcome.
 SETTINGS = {'acks': 'all', 'enable.idempotence': True, 'delivery.timeout.ms': 600_000, 'max.block.ms': 600_000, 'enable.metrics.push': False}
@@ -59,6 +58,4 @@ def faults(history, partitions):
 
 def pipeline(bootstrap):
     """A consume-transform-produce loop with librdkafka, which uses the first version of the transaction protocol."""
-    program = ROOT / 'testing/conformance/clients/python_eos.py'
-    done = subprocess.run([sys.executable, '-B', program, '--bootstrap', bootstrap, '--records', '60'], capture_output=True, text=True, timeout=3 * WAIT_S)
-    assert done.returncode == 0, done.stdout + done.stderr
+    eos.run('confluent', bootstrap, records=60)

@@ -16,10 +16,6 @@ SETTINGS = ('group.consumer.heartbeat.interval.ms=300', 'group.consumer.min.hear
 CLIENT_S = 300
 
 
-def expired(_signal, _frame):
-    raise contract.Broken('timed out after %d s' % contract.PATIENCE_S)
-
-
 async def attempt(library, bootstrap, capability):
     client = await library.connect(bootstrap)
     try:
@@ -57,7 +53,7 @@ class Run:
         lab.defer(self.process.kill)
 
     def work(self, library):
-        signal.signal(signal.SIGALRM, expired)
+        signal.signal(signal.SIGALRM, contract.expired)
         with self.path.open('w') as lines:
             for capability in self.capabilities:
                 outcome = result(library, self.node.bootstrap, capability)

@@ -16,7 +16,7 @@ from fencepost_harness.paths import KAFKA, ROOT
 from hostile import wire
 from matrix.clients import adapter
 from matrix.python import confluent_client, remote, scenarios
-from matrix.python.contract import PATIENCE_S, Broken, ensure
+from matrix.python.contract import PATIENCE_S, Broken, ensure, expired
 from secured import PASSWORD, SESSION_S, USER, Secured, log_in
 
 GUIDE = ROOT / 'docs/security.md'
@@ -152,16 +152,12 @@ def node(lab):
     return lab.shared(start)
 
 
-def expire(_signal, _frame):
-    raise Broken(f'timed out after {PATIENCE_S} s')
-
-
 @pytest.mark.check('secure {client}')
 @pytest.mark.parametrize('client, scenario', [
     pytest.param(client, name, marks=[pytest.mark.quick] if name in QUICK.get(client, ()) else []) for client, names in CLIENTS.items() for name in names])
 def test_client(lab, node, client, scenario):
     driver = adapter(lab, client)
-    signal.signal(signal.SIGALRM, expire)
+    signal.signal(signal.SIGALRM, expired)
     signal.alarm(PATIENCE_S)
     try:
         result = asyncio.run(run(node, driver, scenario, f'{client}-{scenario}'))

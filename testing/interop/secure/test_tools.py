@@ -15,14 +15,13 @@ class Tool:
 
     def __init__(self, release, node, name):
         self.release = release
-        self.main = release.script('class', name)
+        self.name = name
         self.server = node.address('SASLTLS')
         self.login = node.java_properties('scram')
 
     def __call__(self, arguments, *wanted, absent=None, status=0, login=None):
         """Checks the exit status and that the output has each text in `wanted`. Returns the output."""
-        words = ['--bootstrap-server', self.server, '--command-config', login or self.login, *arguments.split()]
-        exited, output = self.release.call('tool', self.main, arguments=words)
+        exited, output = self.release.try_tool(self.name, '--bootstrap-server', self.server, '--command-config', login or self.login, *arguments.split())
         assert exited == status and all(text in output for text in wanted) and not (absent and absent in output), f'{arguments}\n{output}status {exited}'
         time.sleep(SETTLE_S)
         return output

@@ -45,6 +45,11 @@ class Broken(Exception):
     """A result is not the expected one."""
 
 
+def expired(_signal, _frame):
+    """A handler for SIGALRM."""
+    raise Broken('timed out after %d s' % PATIENCE_S)
+
+
 class Lacks(Exception):
     """The client does not have what is asked for."""
 
