@@ -3,13 +3,13 @@
 //! The site keeps the repository's layout, so links between pages need no change. `docs/SUMMARY.md` gives the order.
 //! The test reports follow at the end.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use regex::{Captures, Regex};
 
+use crate::check::linters;
 use crate::summary::Summary;
 use crate::workspace::{self, SourceFile, join};
 use crate::{register, reports, tools};
@@ -46,7 +46,10 @@ pub fn run() -> Result<Summary> {
     write("SUMMARY.md", summary.as_bytes())?;
     fs::rename(root.join("src/docs/book.toml"), root.join("book.toml"))?;
     tools::run(tools::rust("mdbook", MDBOOK_VERSION)?.arg("build").arg(&root).arg("--dest-dir").arg(&site))?;
-    let problems = [violations(&files), broken_links(&site, &pages)?].concat();
+    let mut problems = violations(&files);
+    // mdBook names anchors by rules of its own, so links that work in the repository are checked again.
+    let html: Vec<String> = pages.keys().map(|path| format!("{}.html", path.trim_end_matches(".md"))).collect();
+    problems.extend(linters::links(&site, &html).err().map(|error| format!("{error:#}")));
     problems.iter().for_each(|problem| println!("{problem}"));
     let (passed, failed) = (pages.len(), problems.len());
     let line = format!(
@@ -57,7 +60,7 @@ pub fn run() -> Result<Summary> {
 }
 
 /// One message for each page that the site would lack.
-pub fn violations(files: &[SourceFile]) -> Vec<String> {
+fn violations(files: &[SourceFile]) -> Vec<String> {
     let (_, pages) = assemble(files);
     let all =
         files.iter().map(|file| &file.path).filter(|path| path.starts_with("docs/") && path.ends_with(".md"));
@@ -146,24 +149,6 @@ fn relink(path: &str, text: &str, pages: &Pages) -> String {
     link.replace_all(text, replace).into_owned()
 }
 
-/// mdBook names anchors by rules of its own, so links that work in the repository are checked again.
-fn broken_links(site: &Path, pages: &Pages) -> Result<Vec<String>> {
-    let link = Regex::new(r##"<(?:a href|img src)="([^":#]*)(?:#([^"]*))?""##).expect("a valid pattern");
-    let mut broken = BTreeSet::new();
-    for page in pages.keys().map(|path| format!("{}.html", path.trim_end_matches(".md"))) {
-        let html = fs::read_to_string(site.join(&page)).context(page.clone())?;
-        for hit in link.captures_iter(&html) {
-            let resolves = join(&page, &hit[1]).map(|to| site.join(to)).is_some_and(|to| match hit.get(2) {
-                Some(anchor) => fs::read_to_string(to)
-                    .is_ok_and(|html| html.contains(&format!("id=\"{}\"", anchor.as_str()))),
-                None => to.is_file(),
-            });
-            broken.extend((!resolves).then(|| format!("{page}: {}> is broken", &hit[0])));
-        }
-    }
-    Ok(broken.into_iter().collect())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -179,7 +164,7 @@ mod tests {
             ("docs/lost.md", ""),
         ];
         let files =
-            files.map(|(path, text)| SourceFile { path: path.into(), bytes: 0, text: Some(text.into()) });
+            files.map(|(path, text)| SourceFile { path: path.into(), text: Some(text.into()) });
         assert_eq!(violations(&files), ["docs/lost.md is not in docs/SUMMARY.md"]);
         assert_eq!(assemble(&files).1["docs/errors/NONE.md"], "# NONE\n\nFine.\n");
     }

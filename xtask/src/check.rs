@@ -3,14 +3,12 @@
 mod arrows;
 mod ban;
 mod circles;
-mod citations;
 mod dependencies;
 mod key_tests;
-mod keys;
 pub mod linters;
 pub mod rights;
+pub mod rings;
 mod rust_text;
-mod tidy;
 
 use std::fs;
 use std::path::Path;
@@ -18,7 +16,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 use crate::summary::Summary;
-use crate::{book, codegen, register, tools, workspace};
+use crate::{codegen, register, tools, workspace};
 
 type Step = (&'static str, fn() -> Result<()>);
 
@@ -27,12 +25,10 @@ const STEPS: &[Step] = &[
     ("arrows", arrows),
     ("circles", circles),
     ("ban", ban_list),
-    ("tidy", tidy),
     ("keys", keys),
     ("rights", rights::check),
-    ("citations", citations),
-    ("summary", || none(&book::violations(&workspace::files()?))),
     ("covers", covers),
+    ("links", linters::markdown),
     ("deny", dependencies::deny),
     ("advisories", dependencies::advisories),
     ("unused", dependencies::unused),
@@ -46,6 +42,13 @@ const STEPS: &[Step] = &[
     ("consumer", consumer),
     ("docs", documentation),
     ("pages", reference_pages),
+];
+
+/// Names that scripts may still pass, with what to tell them.
+const RETIRED: &[(&str, &str)] = &[
+    ("tidy", "Files have no limit on lines, and clippy finds unfinished code."),
+    ("citations", "`cargo xtask check links` follows the links of the documents."),
+    ("summary", "`cargo xtask book` reports a page that the summary lacks."),
 ];
 
 /// This step and those after it hold cargo's lock on the build directory.
@@ -64,7 +67,10 @@ pub fn run_after(wait: impl Fn()) -> Result<Summary> {
 fn run_steps(names: &[String], before_compiling: impl Fn()) -> Result<Summary> {
     let known: Vec<&str> = STEPS.iter().map(|(name, _)| *name).collect();
     for name in names {
-        ensure!(known.contains(&name.as_str()), "no step named {name}; there are {}", known.join(", "));
+        match RETIRED.iter().find(|(retired, _)| retired == name) {
+            Some((_, instead)) => println!("check {name}: this step is gone. {instead}"),
+            None => ensure!(known.contains(&name.as_str()), "no step named {name}; there are {}", known.join(", ")),
+        }
     }
     let (mut passed, mut failed, mut unchecked) = (0, 0, String::new());
     let mut failures = String::new();
@@ -93,11 +99,6 @@ fn run_steps(names: &[String], before_compiling: impl Fn()) -> Result<Summary> {
     })
 }
 
-/// Compiles a pattern whose word boundaries are those of ASCII. Unicode boundaries make the search of any other text many times slower.
-fn ascii_words(pattern: &str) -> regex::Regex {
-    regex::Regex::new(&pattern.replace(r"\b", r"(?-u:\b)")).expect("a pattern of ours")
-}
-
 fn none(violations: &[String]) -> Result<()> {
     ensure!(violations.is_empty(), "{}", violations.join("\n"));
     Ok(())
@@ -108,19 +109,11 @@ fn circles() -> Result<()> {
 }
 
 fn arrows() -> Result<()> {
-    none(&arrows::violations(&workspace::metadata()?)?)
+    none(&arrows::violations(&rings::members()?))
 }
 
 fn ban_list() -> Result<()> {
-    none(&ban::violations(&workspace::files()?))
-}
-
-fn tidy() -> Result<()> {
-    none(&tidy::violations(&workspace::files()?))
-}
-
-fn citations() -> Result<()> {
-    none(&citations::violations(&workspace::files()?))
+    none(&ban::violations(&rings::members()?, &workspace::files()?))
 }
 
 fn covers() -> Result<()> {
@@ -128,8 +121,7 @@ fn covers() -> Result<()> {
 }
 
 fn keys() -> Result<()> {
-    let files = workspace::files()?;
-    none(&[keys::violations(&files), key_tests::violations(&files)].concat())
+    none(&key_tests::violations(&workspace::files()?))
 }
 
 fn cargo(arguments: &[&str], environment: &[(&str, &str)]) -> Result<()> {
@@ -221,4 +213,15 @@ fn render_reference_pages() -> Result<Vec<(String, String)>> {
         Ok((format!("docs/{name}.md"), tools::run(fencepost.args(["help", "--markdown", name]))? + "\n"))
     };
     REFERENCE_PAGES.into_iter().map(render).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retired_step_is_no_error_but_an_unknown_one_is() {
+        assert_eq!(run(&["tidy".into()]).unwrap().failed, 0);
+        assert!(run(&["tidier".into()]).is_err());
+    }
 }

@@ -26,7 +26,6 @@ mod register;
 mod reports;
 mod sections;
 mod sim;
-mod spec;
 mod summary;
 mod test;
 mod tools;

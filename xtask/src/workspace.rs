@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
 
 /// Directories with generated content.
 const NOT_OURS: [&str; 6] = ["target", ".git", "node_modules", "fencepost-data", "__pycache__", ".venv"];
@@ -75,19 +74,17 @@ pub fn cargo() -> Command {
     command
 }
 
-/// The output of `cargo metadata`, with all dependencies.
-pub fn metadata() -> Result<Value> {
-    let out = cargo().args(["metadata", "--format-version", "1", "--locked"]).output()?;
+/// The JSON of `cargo metadata` for the members alone.
+pub fn metadata() -> Result<String> {
+    let out = cargo().args(["metadata", "--format-version", "1", "--no-deps"]).output()?;
     ensure!(out.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&out.stderr));
-    Ok(serde_json::from_slice(&out.stdout)?)
+    Ok(String::from_utf8(out.stdout)?)
 }
 
 /// One file of the repository.
 pub struct SourceFile {
     /// Path below the root, with `/` between its parts.
     pub path: String,
-    /// Its size in bytes.
-    pub bytes: u64,
     /// Its content; none where it is not UTF-8.
     pub text: Option<String>,
 }
@@ -128,8 +125,7 @@ fn walk(directory: &Path, prefix: &str, found: &mut Vec<SourceFile>) -> Result<(
             }
         } else if kind.is_file() && name != ".git" {
             let content = fs::read(entry.path()).with_context(|| path.clone())?;
-            let bytes = content.len() as u64;
-            found.push(SourceFile { path, bytes, text: String::from_utf8(content).ok() });
+            found.push(SourceFile { path, text: String::from_utf8(content).ok() });
         }
     }
     Ok(())

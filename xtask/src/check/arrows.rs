@@ -1,7 +1,8 @@
 //! Which crate may import which: the table of the layout, held against `cargo metadata`.
 
-use anyhow::Result;
 use serde_json::Value;
+
+use super::rings::{Member, Ring};
 
 /// A crate of ours and the crates of ours that it may import.
 const ALLOWED: &[(&str, &[&str])] = &[
@@ -62,11 +63,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["config", "security", "records", "storage", "engine", "broker", "server", "client", "inspect"],
     ),
     ("fencepost", &["config", "input", "server", "client", "inspect", "console", "cli", "testkit"]),
-    ("xtask", &[]),
+    ("fencepost-codegen", &["layout"]),
+    ("xtask", &["codegen"]),
 ];
 
 /// The only crate under `testing/` that other crates may import, and only as a dev-dependency.
 const KIT: &str = "fencepost-kit";
+/// Any crate may use it in its build script.
+const CODEGEN: &str = "fencepost-codegen";
 
 /// What the core crates may take from others; the engine may also log, swap pointers and compute digests.
 const CORE_TAKES: [&str; 14] = [
@@ -86,72 +90,51 @@ const CORE_TAKES: [&str; 14] = [
     "serde_json",
 ];
 const ENGINE_TAKES: [&str; 3] = ["tracing", "arc-swap", "sha2"];
-const CORE: [&str; 12] = [
-    "events",
-    "security",
-    "re2",
-    "types",
-    "config",
-    "protocol",
-    "records",
-    "coordinator",
-    "partition",
-    "transaction",
-    "group",
-    "metadata",
-];
-const ENGINE: [&str; 6] = ["storage", "layout", "dump", "engine", "peers", "broker"];
 
-/// One sentence for each arrow that the table does not have.
-pub fn violations(metadata: &Value) -> Result<Vec<String>> {
+/// One sentence for each arrow that the table or a crate's ring does not allow.
+pub fn violations(members: &[Member]) -> Vec<String> {
     let mut found = Vec::new();
-    let members: Vec<&Value> = metadata["workspace_members"].as_array().into_iter().flatten().collect();
-    for package in metadata["packages"].as_array().into_iter().flatten() {
-        if members.contains(&&package["id"]) {
-            package_violations(package, &mut found);
+    for Member { name, directory, ring, dependencies } in members {
+        let row = ALLOWED.iter().find(|(listed, _)| listed == name);
+        if row.is_none() && !directory.starts_with("testing/") {
+            found.push(format!("{name} is not in the table of imports (xtask/src/check/arrows.rs)"));
+            continue;
         }
-    }
-    Ok(found)
-}
-
-fn package_violations(package: &Value, found: &mut Vec<String>) {
-    let name = package["name"].as_str().unwrap_or_default();
-    let manifest = package["manifest_path"].as_str().unwrap_or_default();
-    let in_testing = manifest.contains("/testing/");
-    let row = ALLOWED.iter().find(|(n, _)| *n == name);
-    if row.is_none() && !in_testing {
-        found.push(format!("{name} is not in the table of imports (xtask/src/check/arrows.rs)"));
-        return;
-    }
-    for dependency in package["dependencies"].as_array().into_iter().flatten() {
-        let target = dependency["name"].as_str().unwrap_or_default();
-        if dependency["path"].is_string() {
-            // A crate that tests itself with a feature on names itself.
-            if target != name
-                && !(target == KIT && dependency["kind"] == "dev")
-                && !((name, target) == ("fencepost-server", "fencepost-client")
-                    && dependency["kind"] == "dev")
-                && let Some((_, allowed)) = row
-                && !target.strip_prefix("fencepost-").is_some_and(|t| allowed.contains(&t))
+        for dependency in dependencies {
+            let target = dependency["name"].as_str().unwrap_or_default();
+            if !dependency["path"].is_string() {
+                if dependency["kind"].is_null() && !may_take(*ring, target) {
+                    found.push(format!(
+                        "{name} may not depend on {target}: its ring reaches the world through arguments only"
+                    ));
+                }
+            } else if let Some((_, allowed)) = row
+                && !may_import(name, allowed, dependency)
             {
                 found.push(format!("{name} may not import {target}; it may import: {}", allowed.join(", ")));
             }
-        } else if dependency["kind"].is_null() && !may_take(name, target) {
-            found.push(format!(
-                "{name} may not depend on {target}: its ring reaches the world through arguments only"
-            ));
         }
+    }
+    found
+}
+
+fn may_import(name: &str, allowed: &[&str], dependency: &Value) -> bool {
+    let target = dependency["name"].as_str().unwrap_or_default();
+    match dependency["kind"].as_str() {
+        // A crate that tests itself with a feature on names itself.
+        Some("dev") if target == KIT || target == name => true,
+        Some("build") if target == CODEGEN => true,
+        _ => target.strip_prefix("fencepost-").is_some_and(|short| allowed.contains(&short)),
     }
 }
 
-/// Whether the ring of a crate allows a crate from outside.
-fn may_take(name: &str, target: &str) -> bool {
-    let short = name.strip_prefix("fencepost-").unwrap_or_default();
-    let engine = ENGINE.contains(&short);
-    if !engine && !CORE.contains(&short) {
-        return true;
+/// Whether a ring allows a crate from outside.
+fn may_take(ring: Ring, target: &str) -> bool {
+    match ring {
+        Ring::Core => CORE_TAKES.contains(&target),
+        Ring::Engine => CORE_TAKES.contains(&target) || ENGINE_TAKES.contains(&target),
+        Ring::Testing | Ring::Edge | Ring::Tool => true,
     }
-    CORE_TAKES.contains(&target) || engine && ENGINE_TAKES.contains(&target)
 }
 
 #[cfg(test)]
@@ -160,8 +143,8 @@ mod tests {
     use serde_json::json;
 
     fn with(name: &str, directory: &str, dependency: Value) -> Vec<String> {
-        let package = json!({"id": "p", "name": name, "manifest_path": format!("/r/{directory}/Cargo.toml"), "dependencies": [dependency]});
-        violations(&json!({"workspace_members": ["p"], "packages": [package]})).unwrap()
+        let dependencies = vec![dependency];
+        violations(&[Member { name: name.into(), directory: directory.into(), ring: Ring::Core, dependencies }])
     }
 
     fn ours(name: &str) -> Value {
@@ -207,7 +190,7 @@ mod tests {
         assert!(with("fencepost-sim", "testing/sim", ours("fencepost-broker")).is_empty());
     }
 
-    // The kit is allowed as a dev-dependency only, and the simulator not at all.
+    // The kit is allowed as a dev-dependency only, the generator as a build-dependency, and the simulator not at all.
     #[test]
     fn only_tests_may_import_the_kit() {
         let found = |name: &str, kind: Option<&str>| {
@@ -215,6 +198,7 @@ mod tests {
                 .len()
         };
         assert_eq!([Some("dev"), Some("build"), None].map(|kind| found(KIT, kind)), [0, 1, 1]);
+        assert_eq!([Some("dev"), Some("build"), None].map(|kind| found(CODEGEN, kind)), [1, 0, 1]);
         assert_eq!(found("fencepost-sim", Some("dev")), 1);
     }
 
@@ -229,8 +213,8 @@ mod tests {
     fn the_inner_rings_take_no_world() {
         let outside = |name: &str| json!({"name": name, "path": null, "kind": null});
         assert_eq!(with("fencepost-partition", "crates/partition", outside("tracing")).len(), 1);
-        assert_eq!(with("fencepost-broker", "crates/broker", outside("tokio")).len(), 1);
-        assert!(with("fencepost-broker", "crates/broker", outside("tracing")).is_empty());
-        assert!(with("fencepost-server", "crates/server", outside("tokio")).is_empty());
+        assert!(!may_take(Ring::Engine, "tokio"));
+        assert!(may_take(Ring::Engine, "tracing"));
+        assert!(may_take(Ring::Edge, "tokio"));
     }
 }

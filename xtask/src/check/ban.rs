@@ -3,19 +3,16 @@
 //! Clocks and threads are banned in `clippy.toml`. The bans here cover whole modules, or differ by ring or between tests and shipped
 //! code, which clippy's lists cannot express.
 
+use std::path::Path;
+
 use regex::Regex;
 
-use super::rust_text::{Code, allowed, is_generated, is_test_path, line_of};
+use super::rings::{Member, Ring};
+use super::rust_text::{Code, allowed, is_test_path, line_of};
 use crate::workspace::SourceFile;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Ring {
-    Core,
-    Engine,
-    /// The simulator and the models: as pure as the engine, with actors that may be async on an executor of their own.
-    Testing,
-    Edge,
-}
+/// Makes every `match` consider a new enum variant. It is not in `Cargo.toml` because tests may use `_` arms.
+const NO_WILDCARD_ARMS: &str = "#![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]";
 
 /// One thing that may not be named.
 struct Ban {
@@ -69,28 +66,24 @@ const fn ban(
     Ban { rule, pattern, outermost, in_tests, instead }
 }
 
-/// The ring of a source file, if it belongs to one.
-fn ring(path: &str) -> Option<Ring> {
-    let mut parts = path.split('/');
-    match (parts.next()?, parts.next()?) {
-        ("crates", "storage" | "engine" | "peers" | "broker" | "dump" | "layout") => Some(Ring::Engine),
-        ("crates", "server" | "input" | "keystore" | "client" | "fencepost") => Some(Ring::Edge),
-        ("crates", "inspect" | "cli" | "top" | "console" | "testkit") => Some(Ring::Edge),
-        ("crates", _) => Some(Ring::Core),
-        // The shell of the simulator: arguments, output, one thread for each core.
-        ("testing", "sim") if path.ends_with("/src/main.rs") => Some(Ring::Edge),
-        ("testing", "sim" | "model") => Some(Ring::Testing),
-        _ => None,
+/// The ring of a source file, if it belongs to a crate of the workspace.
+fn ring(members: &[Member], path: &str) -> Option<Ring> {
+    let member = members.iter().find(|member| Path::new(path).starts_with(&member.directory))?;
+    match member.ring {
+        _ if path.strip_prefix(&member.directory) == Some("/build.rs") => Some(Ring::Tool),
+        // The shell of the simulator or of the models: arguments, output, one thread for each core.
+        Ring::Testing if path.ends_with("/src/main.rs") => Some(Ring::Edge),
+        ring => Some(ring),
     }
 }
 
 /// One message for each banned name in a Rust file of the inner rings.
-pub fn violations(files: &[SourceFile]) -> Vec<String> {
-    let rules: Vec<(Regex, &Ban)> = BANS.iter().map(|ban| (super::ascii_words(ban.pattern), ban)).collect();
+pub fn violations(members: &[Member], files: &[SourceFile]) -> Vec<String> {
+    let rules: Vec<(Regex, &Ban)> = BANS.iter().map(|ban| (ascii_words(ban.pattern), ban)).collect();
     let mut found = Vec::new();
     for file in files.iter().filter(|f| f.path.ends_with(".rs")) {
-        let (Some(ring), Some(text)) = (ring(&file.path), &file.text) else { continue };
-        no_std(file, text, ring, &mut found);
+        let (Some(ring), Some(text)) = (ring(members, &file.path), &file.text) else { continue };
+        crate_root(file, text, ring, &mut found);
         // Parsing takes most of the time, and few files have a banned word even in their comments.
         let has_word = rules.iter().any(|(pattern, ban)| ring <= ban.outermost && pattern.is_match(text));
         let may_keep_bytes = is_state(&file.path) && text.contains("Bytes");
@@ -125,16 +118,21 @@ pub fn violations(files: &[SourceFile]) -> Vec<String> {
     found
 }
 
-/// Core crates must be `no_std`.
-fn no_std(file: &SourceFile, text: &str, ring: Ring, found: &mut Vec<String>) {
-    let is_crate_root = file.path.ends_with("/src/lib.rs");
-    if ring == Ring::Core
-        && is_crate_root
-        && !is_generated(text)
-        && !text.contains("#![no_std]")
-        && !text.contains(", no_std)]")
-    {
+/// Compiles a pattern whose word boundaries are those of ASCII. Unicode boundaries make the search of any other text many times slower.
+fn ascii_words(pattern: &str) -> Regex {
+    Regex::new(&pattern.replace(r"\b", r"(?-u:\b)")).expect("a pattern of ours")
+}
+
+/// The bans that the compiler enforces, once a library's root asks for them.
+fn crate_root(file: &SourceFile, text: &str, ring: Ring, found: &mut Vec<String>) {
+    if !file.path.ends_with("/src/lib.rs") {
+        return;
+    }
+    if ring == Ring::Core && !text.contains("#![no_std]") && !text.contains(", no_std)]") {
         found.push(format!("{}: a core crate is `#![no_std]`", file.path));
+    }
+    if matches!(ring, Ring::Core | Ring::Engine | Ring::Edge) && !text.contains(NO_WILDCARD_ARMS) {
+        found.push(format!("{}: the crate root lacks `{NO_WILDCARD_ARMS}`", file.path));
     }
 }
 
@@ -189,7 +187,20 @@ mod tests {
     }
 
     fn scan(path: &str, text: &str) -> Vec<String> {
-        violations(&[SourceFile { path: path.into(), bytes: 0, text: Some(text.into()) }])
+        let rings = [
+            ("crates/group", Ring::Core),
+            ("crates/storage", Ring::Engine),
+            ("crates/broker", Ring::Engine),
+            ("testing/sim", Ring::Testing),
+            ("crates/server", Ring::Edge),
+        ];
+        let members = rings.map(|(directory, ring)| Member {
+            name: String::new(),
+            directory: directory.into(),
+            ring,
+            dependencies: Vec::new(),
+        });
+        violations(&members, &[SourceFile { path: path.into(), text: Some(text.into()) }])
     }
 
     // Each ban applies to its own rings and no others.
@@ -212,6 +223,7 @@ mod tests {
             let of_engine = ["env::", ".await", "println"].iter().any(|word| line.contains(word));
             assert_eq!(scan("testing/sim/src/x.rs", line).len(), usize::from(!of_engine), "{line}");
             assert!(scan("crates/server/src/x.rs", line).is_empty(), "{line}");
+            assert!(scan("crates/group/build.rs", line).is_empty(), "{line}");
         }
         assert_eq!(scan("crates/group/src/x.rs", "use alloc::HashMap;").len(), 1);
         assert!(scan("crates/broker/src/x.rs", "use std::collections::HashMap;").is_empty());
@@ -238,9 +250,16 @@ mod tests {
     // A core crate that forgets `no_std` is found.
     #[test]
     fn a_core_crate_is_no_std() {
-        assert_eq!(scan("crates/group/src/lib.rs", "//! Page.\n").len(), 1);
-        assert!(scan("crates/group/src/lib.rs", "//! Page.\n#![no_std]\n").is_empty());
-        assert!(scan("crates/group/src/lib.rs", "//! Page.\n#![cfg_attr(not(test), no_std)]\n").is_empty());
-        assert!(scan("crates/broker/src/lib.rs", "//! Page.\n").is_empty());
+        let root = |path, text: &str| scan(path, &format!("{NO_WILDCARD_ARMS}\n{text}")).len();
+        assert_eq!(root("crates/group/src/lib.rs", ""), 1);
+        assert_eq!(root("crates/group/src/lib.rs", "#![no_std]"), 0);
+        assert_eq!(root("crates/group/src/lib.rs", "#![cfg_attr(not(test), no_std)]"), 0);
+        assert_eq!(root("crates/broker/src/lib.rs", ""), 0);
+    }
+
+    #[test]
+    fn a_library_of_the_product_refuses_wildcard_arms() {
+        assert_eq!(scan("crates/server/src/lib.rs", "").len(), 1);
+        assert!(scan("testing/sim/src/lib.rs", "").is_empty());
     }
 }

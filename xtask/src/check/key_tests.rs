@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use super::keys::{TABLES, used_keys};
 use crate::workspace::SourceFile;
 
+const TABLES: &str = "crates/config/src/keys/";
 const CLAIM: &str = "/// Keys:";
 
 /// One message for each used key without a test, and for each claim that does not hold.
@@ -49,8 +49,9 @@ fn scoped_keys(files: &[SourceFile]) -> BTreeSet<String> {
             Some("group.rs") => "group:",
             Some(_) => "",
         };
-        let table = used_keys(file.text.as_deref().unwrap_or_default());
-        keys.extend(table.iter().map(|key| format!("{prefix}{key}")));
+        let rows = file.text.as_deref().unwrap_or_default().split("\n    key(\"").skip(1);
+        let used = rows.filter(|row| row.contains(".used()")).filter_map(|row| row.split('"').next());
+        keys.extend(used.map(|key| format!("{prefix}{key}")));
     }
     keys
 }
@@ -66,7 +67,7 @@ mod tests {
 
     /// The messages for a test file, with `a.b` as a used key of both the broker and topics.
     fn check(test: &str) -> String {
-        let file = |path: String, text: &str| SourceFile { path, bytes: 0, text: Some(text.to_owned()) };
+        let file = |path: String, text: &str| SourceFile { path, text: Some(text.to_owned()) };
         let table = "[\n    key(\"a.b\", x).used(),\n    key(\"c.d\", x),\n]";
         let tables = ["broker_log.rs", "topic.rs"].map(|name| file(format!("{TABLES}{name}"), table));
         let files: Vec<_> =

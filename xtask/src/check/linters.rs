@@ -1,15 +1,17 @@
-//! Linters for the Python, Go, Java and JavaScript code in `testing` and `examples`. Their settings are in `testing/lint` and `testing/ruff.toml`.
+//! Linters for the documents, and for the Python, Go, Java and JavaScript code in `testing` and `examples`.
+//! Their settings are in `testing/lint` and `testing/ruff.toml`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 
-use crate::tools::{command, installed, npm, run};
+use crate::tools::{command, installed, npm, run, rust};
 use crate::{interop, python, workspace};
 
 pub const REQUIREMENTS: &str = "testing/lint/requirements.txt";
 const GO_MODULES: [&str; 2] = ["testing/interop/matrix/go", "examples/go"];
 const CHECKSTYLE: &str = "10.26.1";
+const LYCHEE: &str = "0.23.0";
 const OXLINT: &str = "1.99.0";
 
 /// Runs ruff on all Python, and mypy on the files that `testing/mypy.ini` lists.
@@ -60,6 +62,18 @@ pub fn javascript() -> Result<()> {
     let mut oxlint = command(npm("oxlint", OXLINT)?.join(".bin/oxlint"));
     run(oxlint.args(["--deny-warnings", "--config", "testing/lint/oxlint.json"]).args(sources(".js")?))
         .map(drop)
+}
+
+/// Follows the links of all Markdown files.
+pub fn markdown() -> Result<()> {
+    links(workspace::root(), &sources(".md")?)
+}
+
+/// Runs lychee on pages below `root`: each link to a file must find that file and its anchor. Links to other hosts are not followed.
+pub fn links(root: &Path, pages: &[String]) -> Result<()> {
+    let mut lychee = rust("lychee", LYCHEE)?;
+    lychee.args(["--offline", "--include-fragments", "--no-progress", "--root-dir"]).arg(root);
+    run(lychee.current_dir(root).args(pages)).map(drop)
 }
 
 fn sources(extension: &str) -> Result<Vec<String>> {

@@ -1,6 +1,7 @@
 //! The rules that must have a test: every trap of the specification, and every table row with a rule id.
 
-use crate::spec;
+use regex::Regex;
+
 use crate::workspace::SourceFile;
 
 /// The heading of the last column in a table of rules.
@@ -25,12 +26,14 @@ impl Rule<'_> {
 
 /// All traps, then all table rows, each in the order of their documents.
 pub fn all(files: &[SourceFile]) -> Vec<Rule<'_>> {
-    let documents = spec::documents(files);
+    let trap = Regex::new(r"(?m)^(\d+)\. \*\*(.+?)\.?\*\*").expect("a valid pattern");
     let (mut traps, mut rows) = (Vec::new(), Vec::new());
     for SourceFile { path, text, .. } in files.iter().filter(|file| file.path.starts_with("docs/")) {
         let Some(text) = text else { continue };
-        if let Some(name) = spec::name_of(path) {
-            for (number, title) in &documents[name].traps {
+        if let Some(name) = path.strip_prefix("docs/spec/").and_then(|name| name.strip_suffix(".md")) {
+            // Each item (`35. **Title.** Text`) below the heading "Traps".
+            let list = text.split_once(". Traps\n").map_or("", |(_, list)| list);
+            for (_, [number, title]) in trap.captures_iter(list).map(|hit| hit.extract()) {
                 traps.push(Rule { id: format!("{name} trap {number}"), path, title: Some(title) });
             }
         }

@@ -10,7 +10,7 @@ const SCRIPT: &str = "crates/a/testdata/a.script";
 const MUTATIONS: &str = "testing/mutations/a.txt";
 
 fn repository() -> Vec<SourceFile> {
-    let file = |path: &str, text: &str| SourceFile { path: path.into(), bytes: 0, text: Some(text.into()) };
+    let file = |path: &str, text: &str| SourceFile { path: path.into(), text: Some(text.into()) };
     vec![
         file(SPEC, "## 1. Steps\n7. **Not a trap.**\n## 2. Traps\n1. **Hash.** Text.\n"),
         file(TABLE, "| What | Rule id |\n|---|---|\n| x | `unclean/torn` |\n| y | `a/all` |\n\n| Other |\n"),

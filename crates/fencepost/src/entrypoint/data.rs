@@ -8,8 +8,8 @@ use fencepost_cli::Failure;
 pub(super) const DATA: &str = "/var/lib/kafka/data";
 /// Where the images of Apache Kafka and Bitnami keep their data without `log.dirs`.
 pub(super) const OTHER_DEFAULTS: [&str; 3] = [
-    "/tmp/kraft-combined-logs", // allow(path): the default of Kafka's image
-    "/tmp/kafka-logs",          // allow(path): Kafka's default
+    "/tmp/kraft-combined-logs", // The default of Kafka's image
+    "/tmp/kafka-logs",          // Kafka's default
     "/bitnami/kafka/data",
 ];
 

@@ -198,7 +198,6 @@ impl Clients {
         }
     }
 
-    #[expect(clippy::too_many_lines, reason = "a flat list of cases")]
     fn step(&mut self, step: &Step) {
         match step.clone() {
             Step::Join { group, client, version, is_static, protocols, forgets_id } => {

@@ -62,7 +62,6 @@ pub fn with_long_names() -> Vec<Hostile> {
 }
 
 /// Requests about records and topics.
-#[expect(clippy::too_many_lines, reason = "a flat list of cases")]
 fn of_topics() -> Vec<Hostile> {
     vec![
         hostile("a partition", |n| {
@@ -275,7 +274,6 @@ fn of_transactions() -> Vec<Hostile> {
 }
 
 /// Requests about the cluster, its settings and its users.
-#[expect(clippy::too_many_lines, reason = "a flat list of cases")]
 fn of_cluster() -> Vec<Hostile> {
     vec![
         hostile("", |_| ApiVersionsRequest {

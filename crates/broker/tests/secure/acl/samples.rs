@@ -64,7 +64,6 @@ impl Scene {
     }
 
     /// Requests that together reach every check of the API. A public API has none.
-    #[expect(clippy::too_many_lines, reason = "a flat list of cases")]
     #[rustfmt::skip]
     pub fn requests(&self, api_key: ApiKey) -> Vec<RequestBody> {
         use ApiKey::*;

@@ -217,7 +217,6 @@ fn described848(world: &World, group: &DescribedConsumerGroup) -> String {
 }
 
 /// A record.
-#[expect(clippy::too_many_lines, reason = "a flat list of cases")]
 pub fn record(world: &World, record: &GroupRecord) -> String {
     let none = |is_none: bool| if is_none { " gone" } else { "" };
     match record {
