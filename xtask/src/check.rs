@@ -6,7 +6,6 @@ mod circles;
 mod dependencies;
 mod key_tests;
 pub mod linters;
-pub mod rights;
 pub mod rings;
 mod rust_text;
 
@@ -26,7 +25,6 @@ const STEPS: &[Step] = &[
     ("circles", circles),
     ("ban", ban_list),
     ("keys", keys),
-    ("rights", rights::check),
     ("covers", covers),
     ("links", linters::markdown),
     ("deny", dependencies::deny),
@@ -48,6 +46,7 @@ const STEPS: &[Step] = &[
 const RETIRED: &[(&str, &str)] = &[
     ("tidy", "Files have no limit on lines, and clippy finds unfinished code."),
     ("citations", "`cargo xtask check links` follows the links of the documents."),
+    ("rights", "`cargo xtask test the_page_of_rights` compares the page with the table of APIs."),
     ("summary", "`cargo xtask book` reports a page that the summary lacks."),
 ];
 
@@ -199,8 +198,10 @@ fn reference_pages() -> Result<()> {
     Ok(())
 }
 
-/// Writes the pages of configuration keys and of commands.
+/// Writes the pages of configuration keys, commands, metrics and rights.
 pub fn write_reference_pages() -> Result<()> {
+    let test = ["test", "--quiet", "--locked", "--package", "fencepost-broker", "--lib", "the_page_of_rights"];
+    cargo(&test, &[("RECORD", "1")])?;
     let write = |(path, page): (String, String)| fs::write(workspace::root().join(&path), page).context(path);
     render_reference_pages()?.into_iter().try_for_each(write)
 }

@@ -123,7 +123,6 @@ fn generate(check: bool) -> Result<summary::Summary> {
     let line = match check {
         true => "codegen: generated code is fresh",
         false => {
-            check::rights::write_page()?;
             check::write_reference_pages()?;
             "codegen: generated code, the table of rights and the reference pages are written"
         }

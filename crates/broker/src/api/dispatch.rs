@@ -197,6 +197,11 @@ macro_rules! apis {
             }
         }
 
+        /// Each API in the order of the table, with the rights of its `needs` and the name of its handler.
+        #[cfg(test)]
+        const LISTED: &[(ApiKey, &[Right], &str)] =
+            &[$((ApiKey::$key, &[$($(Right::$kind(Operation::$needed),)+)?], stringify!($handler)),)*];
+
         fn handle(node: &Arc<Node>, cx: &mut Cx, exchange: Exchange, body: RequestBody) {
             match body {
                 $(RequestBody::$key(request) => {
@@ -340,3 +345,6 @@ apis! {
     AllocateProducerIds: Hidden, Light, public => not_served;
     AssignReplicasToDirs: Hidden, Light, public => not_served;
 }
+
+#[cfg(test)]
+mod tests;
