@@ -39,9 +39,9 @@ enum Task {
         /// The steps to run, such as clippy, deny or python; all by default. An unknown name prints the list.
         steps: Vec<String>,
     },
-    /// The tests of the default members.
+    /// The tests of the default members, each in its own process and with a time limit.
     Test {
-        /// Only tests whose name contains this.
+        /// Only tests whose name contains this, and none of the documentation.
         filter: Option<String>,
         /// Cases per property test, instead of each test's own number.
         #[arg(long)]

@@ -1,79 +1,119 @@
-//! `cargo xtask test`: the tests of the default members.
+//! `cargo xtask test`: the tests of the default members, under cargo-nextest. Its settings are in `.config/nextest.toml`.
 
 mod suite;
 
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::Result;
+use regex::Regex;
 
 use crate::summary::Summary;
-use crate::workspace;
+use crate::{tools, workspace};
 
-pub use suite::{Suite, run_documented};
+pub use suite::Suite;
 
-/// Runs and counts the tests whose name contains the filter. A failing test binary does not stop the others.
+const CARGO_NEXTEST: &str = "0.9.132";
+/// Ends a test of the documentation, for which nextest's limit does not hold.
+const TIME_LIMIT: [&str; 5] = ["timeout", "--foreground", "--verbose", "--signal=KILL", "10m"];
+
+/// Runs and counts the tests whose name contains the filter. Without one, the tests of the documentation follow.
 ///
 /// `cases` replaces the number of cases of every property test. Each run draws new ones.
 pub fn run(filter: Option<&str>, cases: Option<u32>) -> Result<Summary> {
-    let mut command = workspace::cargo();
-    command.args(["test", "--quiet", "--locked", "--no-fail-fast"]).args(filter);
-    count(command.envs(cases.map(|cases| ("PROPTEST_CASES", cases.to_string()))))
+    let mut command = nextest("run")?;
+    command.args(["--locked", "--cargo-quiet", "--no-tests=warn"]).args(filter);
+    if let Some(cases) = cases {
+        command.args(["--profile", "long"]).env("PROPTEST_CASES", cases.to_string());
+    }
+    let mut commands = vec![command];
+    commands.extend(filter.is_none().then(documented));
+    count("test", commands)
 }
 
-/// Runs a command that prints the results of tests, and shows what is not routine.
-fn count(command: &mut Command) -> Result<Summary> {
-    let mut child = command.stdout(Stdio::piped()).spawn()?;
-    let stdout = child.stdout.take().expect("stdout is piped");
-    let (mut passed, mut failed) = (0, 0);
-    for line in BufReader::new(stdout).lines() {
-        let line = line?;
-        let (p, f) = counts(&line);
-        (passed, failed) = (passed + p, failed + f);
-        if f > 0 || !is_noise(&line) {
-            println!("{line}");
+/// Runs the tests in the documentation, which only cargo can run.
+pub fn run_documented() -> Result<Summary> {
+    count("test-docs", vec![documented()])
+}
+
+fn documented() -> Command {
+    let mut cargo = workspace::cargo();
+    cargo.args(["--config", &format!("target.'cfg(unix)'.runner={TIME_LIMIT:?}")]);
+    // Only their names have a line number. `--doc` would also search the crates that set `doctest = false`.
+    cargo.args(["test", "--quiet", "--locked", "--no-fail-fast", "--", "(line"]);
+    cargo
+}
+
+/// A test that is marked as ignored runs too, so that none can be switched off unnoticed.
+fn nextest(verb: &str) -> Result<Command> {
+    let mut command = workspace::building(tools::rust("cargo-nextest", CARGO_NEXTEST)?);
+    command.args(["nextest", verb, "--color=never", "--run-ignored=all"]);
+    Ok(command)
+}
+
+/// Runs commands that print the results of tests, and shows what is not routine. A failure does not stop the others.
+fn count(name: &str, commands: Vec<Command>) -> Result<Summary> {
+    let of_nextest = Regex::new(r"^ +Summary \[.*\] (?:[0-9]+/)?([0-9]+) tests? run: ([0-9]+) passed")?;
+    let of_cargo = Regex::new(r"^test result: [A-Za-z]+\. ([0-9]+) passed; ([0-9]+) failed")?;
+    let mut passed = 0;
+    let mut failed = 0;
+    for mut command in commands {
+        let (reader, writer) = std::io::pipe()?;
+        let mut child = command.stdout(writer.try_clone()?).stderr(writer).spawn()?;
+        // It holds the writing ends, and the pipe would never close.
+        drop(command);
+        // Nextest's summary replaces those of cargo's form, which it shows in the output of a failed test.
+        let mut counts = (0, 0);
+        for line in BufReader::new(reader).split(b'\n') {
+            let line = String::from_utf8_lossy(&line?).into_owned();
+            if let Some(hit) = of_nextest.captures(&line) {
+                let all: usize = hit[1].parse()?;
+                let good: usize = hit[2].parse()?;
+                counts = (good, all - good);
+            } else if let Some(hit) = of_cargo.captures(&line) {
+                counts.0 += hit[1].parse::<usize>()?;
+                counts.1 += hit[2].parse::<usize>()?;
+            } else if !is_noise(&line) {
+                println!("{line}");
+            }
         }
+        passed += counts.0;
+        // An error without a failed test: something did not compile, or did not end.
+        failed += counts.1.max(usize::from(!child.wait()?.success()));
     }
-    if !child.wait()?.success() && failed == 0 {
-        // Something did not compile, or did not end.
-        failed = 1;
-    }
-    Ok(Summary { line: format!("test: {passed} passed, {failed} failed"), passed, failed })
-}
-
-/// Passed and failed of a line `test result: ok. 3 passed; 0 failed; …`.
-fn counts(line: &str) -> (usize, usize) {
-    let Some(rest) = line.strip_prefix("test result: ") else { return (0, 0) };
-    let number = |word: &str| {
-        let before = rest.split(word).next()?.trim_end();
-        before.rsplit([' ', ';']).next()?.parse().ok()
-    };
-    (number(" passed").unwrap_or(0), number(" failed").unwrap_or(0))
+    Ok(Summary { line: format!("{name}: {passed} passed, {failed} failed"), passed, failed })
 }
 
 fn is_noise(line: &str) -> bool {
-    let line = line.trim();
-    line.is_empty()
-        || line.starts_with("running ")
-        || line.starts_with("test result: ok")
-        || line.chars().all(|c| ".0123456789/ ".contains(c))
+    line.starts_with("running ") || line.chars().all(|c| ". ─".contains(c))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    // The closing line of each test binary is counted, other lines are not.
+    fn counted(scripts: &[&str]) -> String {
+        let shell = |script: &&str| {
+            let mut command = Command::new("sh");
+            command.args(["-c", script]);
+            command
+        };
+        count("all", scripts.iter().map(shell).collect()).unwrap().line
+    }
+
+    // A test that nextest killed has failed, and the output of a failed test is not counted again.
     #[test]
     fn closing_lines() {
-        assert_eq!(
-            counts(
-                "test result: ok. 12 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.00s"
-            ),
-            (12, 0)
-        );
-        assert_eq!(counts("test result: FAILED. 3 passed; 2 failed; 0 ignored; 0 measured"), (3, 2));
-        assert_eq!(counts("3 passed; 2 failed"), (0, 0));
-        assert!(is_noise("....") && is_noise("running 3 tests") && !is_noise("---- a stdout ----"));
+        let nextest = "echo 'test result: FAILED. 0 passed; 1 failed'
+            echo '     Summary [   1.5s] 7 tests run: 5 passed (1 slow), 1 failed, 1 timed out, 9 skipped' >&2; exit 100";
+        assert_eq!(counted(&[nextest]), "all: 5 passed, 2 failed");
+        let cargo = "echo 'test result: ok. 12 passed; 0 failed'; echo 'test result: FAILED. 3 passed; 2 failed'";
+        assert_eq!(counted(&[cargo, "echo '3 passed; 2 failed'"]), "all: 15 passed, 2 failed");
+    }
+
+    #[test]
+    fn a_crash_counts_and_the_rest_still_runs() {
+        let scripts = ["kill -KILL $$", "echo '  Summary [ 0.1s] 1 test run: 1 passed, 0 skipped'"];
+        assert_eq!(counted(&scripts), "all: 1 passed, 1 failed");
     }
 }

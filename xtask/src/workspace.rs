@@ -56,7 +56,11 @@ pub fn is_quick() -> bool {
 
 /// The cargo that runs this task.
 pub fn cargo() -> Command {
-    let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    building(Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into())))
+}
+
+/// Gives a program that calls cargo the environment of all other builds, so that it shares their results.
+pub fn building(mut command: Command) -> Command {
     command.current_dir(root());
     // These describe xtask itself. Ring's build script watches them, and would be rebuilt after each plain `cargo` command.
     for (name, _) in env::vars_os() {
