@@ -48,7 +48,8 @@ pub fn run() -> Result<Summary> {
     tools::run(tools::rust("mdbook", MDBOOK_VERSION)?.arg("build").arg(&root).arg("--dest-dir").arg(&site))?;
     let mut problems = violations(&files);
     // mdBook names anchors by rules of its own, so links that work in the repository are checked again.
-    let html: Vec<String> = pages.keys().map(|path| format!("{}.html", path.trim_end_matches(".md"))).collect();
+    let html: Vec<String> =
+        pages.keys().map(|path| format!("{}.html", path.trim_end_matches(".md"))).collect();
     problems.extend(linters::links(&site, &html).err().map(|error| format!("{error:#}")));
     problems.iter().for_each(|problem| println!("{problem}"));
     let (passed, failed) = (pages.len(), problems.len());
@@ -163,8 +164,7 @@ mod tests {
             ("docs/spec/wire.md", "# Wire"),
             ("docs/lost.md", ""),
         ];
-        let files =
-            files.map(|(path, text)| SourceFile { path: path.into(), text: Some(text.into()) });
+        let files = files.map(|(path, text)| SourceFile { path: path.into(), text: Some(text.into()) });
         assert_eq!(violations(&files), ["docs/lost.md is not in docs/SUMMARY.md"]);
         assert_eq!(assemble(&files).1["docs/errors/NONE.md"], "# NONE\n\nFine.\n");
     }

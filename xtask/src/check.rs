@@ -68,7 +68,11 @@ fn run_steps(names: &[String], before_compiling: impl Fn()) -> Result<Summary> {
     for name in names {
         match RETIRED.iter().find(|(retired, _)| retired == name) {
             Some((_, instead)) => println!("check {name}: this step is gone. {instead}"),
-            None => ensure!(known.contains(&name.as_str()), "no step named {name}; there are {}", known.join(", ")),
+            None => ensure!(
+                known.contains(&name.as_str()),
+                "no step named {name}; there are {}",
+                known.join(", ")
+            ),
         }
     }
     let (mut passed, mut failed, mut unchecked) = (0, 0, String::new());
@@ -200,7 +204,8 @@ fn reference_pages() -> Result<()> {
 
 /// Writes the pages of configuration keys, commands, metrics and rights.
 pub fn write_reference_pages() -> Result<()> {
-    let test = ["test", "--quiet", "--locked", "--package", "fencepost-broker", "--lib", "the_page_of_rights"];
+    let test =
+        ["test", "--quiet", "--locked", "--package", "fencepost-broker", "--lib", "the_page_of_rights"];
     cargo(&test, &[("RECORD", "1")])?;
     let write = |(path, page): (String, String)| fs::write(workspace::root().join(&path), page).context(path);
     render_reference_pages()?.into_iter().try_for_each(write)

@@ -107,7 +107,8 @@ mod tests {
         let nextest = "echo 'test result: FAILED. 0 passed; 1 failed'
             echo '     Summary [   1.5s] 7 tests run: 5 passed (1 slow), 1 failed, 1 timed out, 9 skipped' >&2; exit 100";
         assert_eq!(counted(&[nextest]), "all: 5 passed, 2 failed");
-        let cargo = "echo 'test result: ok. 12 passed; 0 failed'; echo 'test result: FAILED. 3 passed; 2 failed'";
+        let cargo =
+            "echo 'test result: ok. 12 passed; 0 failed'; echo 'test result: FAILED. 3 passed; 2 failed'";
         assert_eq!(counted(&[cargo, "echo '3 passed; 2 failed'"]), "all: 15 passed, 2 failed");
     }
 

@@ -144,7 +144,12 @@ mod tests {
 
     fn with(name: &str, directory: &str, dependency: Value) -> Vec<String> {
         let dependencies = vec![dependency];
-        violations(&[Member { name: name.into(), directory: directory.into(), ring: Ring::Core, dependencies }])
+        violations(&[Member {
+            name: name.into(),
+            directory: directory.into(),
+            ring: Ring::Core,
+            dependencies,
+        }])
     }
 
     fn ours(name: &str) -> Value {

@@ -73,6 +73,8 @@ pub fn markdown() -> Result<()> {
 pub fn links(root: &Path, pages: &[String]) -> Result<()> {
     let mut lychee = rust("lychee", LYCHEE)?;
     lychee.args(["--offline", "--include-fragments", "--no-progress", "--root-dir"]).arg(root);
+    // It would take the placeholder in `https://HOST:PORT` for a file.
+    lychee.args(["--exclude", "(?i)/host:port$"]);
     run(lychee.current_dir(root).args(pages)).map(drop)
 }
 
