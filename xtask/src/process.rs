@@ -1,9 +1,7 @@
 //! Child processes with a limit on their time.
 
-use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -68,37 +66,6 @@ pub fn output(command: &mut Command, limit: Duration) -> Result<String> {
     Ok(text)
 }
 
-/// Like `output`, for a command that can request an action by printing the line `wish`. Calls `grant`, then
-/// writes an empty line to the command's stdin.
-pub fn output_granting(
-    command: &mut Command,
-    limit: Duration,
-    wish: &str,
-    mut grant: impl FnMut() -> Result<()>,
-) -> Result<String> {
-    let mut child = Guarded(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
-    let stdout = child.0.stdout.take().expect("stdout is piped");
-    let mut stdin = child.0.stdin.take().expect("stdin is piped");
-    let (sender, lines) = mpsc::channel();
-    thread::spawn(move || BufReader::new(stdout).lines().map_while(|line| sender.send(line).ok()).count());
-    let (began, mut text) = (Instant::now(), String::new());
-    loop {
-        match lines.recv_timeout(limit.saturating_sub(began.elapsed())) {
-            Ok(line) if line.as_ref().is_ok_and(|line| line == wish) => {
-                grant()?;
-                stdin.write_all(b"\n")?;
-            }
-            Ok(line) => text = text + &line? + "\n",
-            Err(mpsc::RecvTimeoutError::Timeout) => bail!("no end within {} s", limit.as_secs()),
-            Err(mpsc::RecvTimeoutError::Disconnected) => break,
-        }
-    }
-    if !wait(&mut child, limit.saturating_sub(began.elapsed()))?.success() {
-        bail!("{}", text.trim_end());
-    }
-    Ok(text)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -131,24 +98,5 @@ mod tests {
             assert_eq!(status.and_then(|status| status.code()), code);
             assert_eq!(std::io::read_to_string(reader).unwrap(), "");
         }
-    }
-
-    // A child's request is handled before it continues, and failures and timeouts are still reported.
-    #[test]
-    fn a_wish_is_granted() {
-        let limit = Duration::from_secs(20);
-        let mut granted = 0;
-        let mut grant = || {
-            granted += 1;
-            Ok(())
-        };
-        let script = "echo a; echo please; read x; echo b; echo please; read x; echo c";
-        assert_eq!(output_granting(&mut shell(script), limit, "please", &mut grant).unwrap(), "a\nb\nc\n");
-        assert_eq!(granted, 2);
-        let failed = output_granting(&mut shell("echo d; exit 3"), limit, "please", || Ok(()));
-        assert_eq!(failed.unwrap_err().to_string(), "d");
-        let short = Duration::from_millis(20);
-        let late = output_granting(&mut shell("exec sleep 30"), short, "please", || Ok(()));
-        assert_eq!(late.unwrap_err().to_string(), "no end within 0 s");
     }
 }

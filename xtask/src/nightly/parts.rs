@@ -1,5 +1,6 @@
 //! The table of nightly parts.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use crate::interop;
@@ -7,13 +8,25 @@ use crate::interop;
 /// At effort 1, tests that read `FENCEPOST_EFFORT` try this many times more crash points than in `ci`.
 pub const CI_TO_NIGHTLY: f64 = 5.0;
 
-/// Every part. The short ones come first, so that a run with `--minutes` covers as many as it can.
-pub const PARTS: &[Part] = &[
+/// The time limit of an interop part that has no row here.
+const UNLISTED_MINUTES: u64 = 60;
+
+/// Every part: those of the table, then the other interop parts that `ci` leaves out.
+pub static PARTS: LazyLock<Vec<Part>> = LazyLock::new(|| {
+    let is_listed = |name: &str| LISTED.iter().any(|part| part.name == name);
+    let others = interop::parts::PARTS.iter().filter(|part| !part.is_quick && !is_listed(&part.name));
+    LISTED.iter().copied().chain(others.map(|part| interop(&part.name, UNLISTED_MINUTES))).collect()
+});
+
+/// The short ones come first, so that a run with `--minutes` covers as many as it can.
+const LISTED: &[Part] = &[
     task("advisories", "check advisories", 20, "Dependencies against the RustSec database"),
     interop("two-phase", 10),
     interop("authorizer", 20),
     interop("admin-commands", 15),
     task("book", "book", 20, "The documentation site and its links"),
+    interop("tools-full", 15),
+    interop("examples-full", 15),
     interop("groups-tool", 10),
     interop("transactions-tool", 10),
     interop("delayed-requests", 15),
@@ -73,6 +86,7 @@ pub const PARTS: &[Part] = &[
 ];
 
 /// One xtask command of the nightly run.
+#[derive(Clone, Copy)]
 pub struct Part {
     /// The name on the command line and on the page.
     pub name: &'static str,
@@ -111,7 +125,7 @@ impl Part {
     pub fn about(&self) -> &'static str {
         match self.task {
             Some((_, about)) => about,
-            None => interop::parts::find(self.name).expect("an interop part of this name").about,
+            None => &interop::parts::find(self.name).expect("an interop part of this name").about,
         }
     }
 
@@ -140,7 +154,6 @@ mod tests {
     use clap::{Parser, ValueEnum};
 
     use super::*;
-    use crate::interop::parts::QUICK;
 
     fn is_nightly(task: &str, name: &str) -> bool {
         PARTS.iter().any(|part| part.arguments(1.0).starts_with(&[task.into(), name.into()]))
@@ -149,8 +162,8 @@ mod tests {
     // A new interop part or benchmark cannot be left out of both tiers.
     #[test]
     fn every_part_is_in_a_tier() {
-        for part in interop::parts::PARTS {
-            assert!(QUICK.contains(&part.name) || is_nightly("interop", part.name), "{}", part.name);
+        for part in interop::parts::PARTS.iter() {
+            assert!(part.is_quick || is_nightly("interop", &part.name), "{}", part.name);
         }
         for bench in crate::bench::Name::value_variants() {
             let is_in_ci = *bench == crate::bench::Name::Counts;
@@ -164,7 +177,7 @@ mod tests {
     // A renamed task or option is noticed now, not at night.
     #[test]
     fn every_command_parses() {
-        for part in PARTS {
+        for part in PARTS.iter() {
             let line = ["xtask".to_owned()].into_iter().chain(part.arguments(0.33));
             assert!(crate::Task::try_parse_from(line).is_ok() && !part.about().is_empty(), "{}", part.name);
         }
