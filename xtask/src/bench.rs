@@ -21,8 +21,6 @@ use clap::{Args, ValueEnum};
 use crate::summary::Summary;
 use crate::{tools, workspace};
 
-/// Where the figures are written.
-pub const PAGE: &str = "docs/performance.md";
 /// How often a named benchmark measures each figure.
 const RUNS: usize = 5;
 

@@ -13,7 +13,7 @@ QUICK = ('java', 'librdkafka', 'aiokafka', 'franz-go')
 # Heartbeats that do not make a rebalance wait.
 SETTINGS = ('group.consumer.heartbeat.interval.ms=300', 'group.consumer.min.heartbeat.interval.ms=300')
 # For all capabilities of one client.
-CLIENT_S = 300
+CLIENT_S = 600
 
 
 async def attempt(library, bootstrap, capability):

@@ -29,7 +29,8 @@ import re
 import time
 
 END = 'end'
-PATIENCE_S = 40
+# This limit only ends a scenario that hangs. The first one includes the start of a JVM, on a machine that may be busy.
+PATIENCE_S = 120
 PAUSE_S = 0.2
 SETTLING_S = 10
 
