@@ -15,6 +15,9 @@ from exhaust_epochs import LAST_EPOCH, exhaust
 POLLING = 'transaction.abort.timed.out.transaction.cleanup.interval.ms=200'
 # New transactional ids begin with the last epoch that a client can hold.
 BORN_AT_THE_END = 'fencepost.test.initial.producer.epoch=32766'
+# The commits of a race, and those for each stage and cause of an abort.
+ROUNDS = 100
+HELD_ROUNDS = 5
 # The combinations of an abort's stage and cause, and the operations that are tried with a replaced producer id.
 POINTS = 5 * 2
 DEEDS = 4
@@ -92,7 +95,7 @@ def test_a_commit_around_the_abort(lab, race, epoch):
     else:
         from_ms, to_ms = 0, 400
     judge(lab, lab.run([*programs.java(), 'late-commit', '--bootstrap', node.bootstrap, '--race', race, '--from-ms', from_ms, '--to-ms', to_ms,
-                        '--rounds', lab.rounds(100), *ids]))
+                        '--rounds', ROUNDS, *ids]))
 
 
 @pytest.mark.check('held commits{epoch}')
@@ -102,7 +105,7 @@ def test_a_commit_at_each_stage_of_the_abort(lab, epoch):
     proxies = Proxies(lab, node)
     verbs = {'proxy': proxies.open, 'held': proxies.held, 'release': proxies.release, 'first-error': proxies.first_error,
              'restart': lambda: node.restart(signal.SIGTERM if lab.is_kafka else signal.SIGKILL)}
-    rounds = 1 if ids else max(1, lab.rounds(100) // 20)
+    rounds = 1 if ids else HELD_ROUNDS
     judge(lab, lab.serve([*programs.java(), 'held-commit', '--bootstrap', node.bootstrap, '--rounds', rounds, *ids], verbs))
 
 

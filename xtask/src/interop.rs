@@ -38,7 +38,7 @@ pub struct Interop {
     executable: Option<PathBuf>,
     /// Rounds of crash, for each client, of restarts, sequences of differential, and of kills in each scenario of streams: 10; restarts
     /// in each scenario of bounce: 20; flipped bits of damage, for each kind of file: 200; starts of dev: 1000;
-    /// transactions of hanging, commits of late-commit: 100; moves, kills or measurements of cluster: 50, 60, 5.
+    /// transactions of hanging: 100; moves, kills or measurements of cluster: 50, 60, 5.
     #[arg(long)]
     rounds: Option<u32>,
     /// Clients of the crash runner, of the matrix, of secure or of the suites; all by default.

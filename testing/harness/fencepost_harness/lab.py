@@ -72,7 +72,7 @@ class Lab:
 
     def note(self, text: str) -> None:
         """Adds a line to the summary of the run."""
-        self._test.user_properties.append(('note', text))
+        self._test.user_properties.append(('note', text.strip()))
 
     def release(self, version: str | None = None) -> Release:
         """Fetches a release on first use. By default it is the one for the current test."""
