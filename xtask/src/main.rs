@@ -65,7 +65,7 @@ enum Task {
     Book,
     /// Writes target/reports/tests.md from the `Covers:` comments beside the tests.
     Register,
-    /// Generates the codecs from the schema, and the reference pages from the code.
+    /// Writes the reference pages from the schema and the code, and a formatted copy of the generated codecs to `target/generated`.
     Codegen {
         /// Only fail where generated files are stale.
         #[arg(long)]
@@ -121,10 +121,10 @@ fn main() -> Result<ExitCode> {
 fn generate(check: bool) -> Result<summary::Summary> {
     codegen::run(check)?;
     let line = match check {
-        true => "codegen: generated code is fresh",
+        true => "codegen: the page of APIs is fresh",
         false => {
             check::write_reference_pages()?;
-            "codegen: generated code, the table of rights and the reference pages are written"
+            "codegen: a copy of the codecs, the table of rights and the reference pages are written"
         }
     };
     Ok(summary::Summary { line: line.into(), passed: 1, failed: 0 })

@@ -1,5 +1,5 @@
 //! Kafka's messages and records as data. The generated codecs have no field names, so the tools that show any message
-//! or record read its layout from text instead.
+//! or record read its layout from text instead. The generator of the codecs uses the same parser.
 //!
 //! ```text
 //! schema text ─► parse ─► Layout ─┐
@@ -11,13 +11,17 @@
 //! - Y2: fields are shown in the order of the layout. A tagged field that has its default value is left out.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+#[cfg(feature = "decode")]
 mod decode;
+#[cfg(feature = "decode")]
 mod json;
 mod parse;
 
+#[cfg(feature = "decode")]
 pub use decode::DecodeFailure;
+#[cfg(feature = "decode")]
 pub use json::Json;
-pub use parse::parse;
+pub use parse::{Entry, entries, parse};
 
 /// One message or record: its versions and fields.
 #[derive(Debug)]

@@ -2,39 +2,65 @@
 
 use super::{Field, Kind, Layout, Versions};
 
+/// A layout, with what only the generator of the codecs needs to know about it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Entry {
+    /// The message or record.
+    pub layout: Layout,
+    /// The words between its name and `versions`, such as `latest-unstable`.
+    pub marks: Vec<&'static str>,
+    /// The names of its fields of the type `records`, at any depth.
+    pub batch_fields: Vec<&'static str>,
+}
+
 /// Reads the whole text.
 ///
 /// # Panics
 /// On a malformed line. The tests parse every line.
 pub fn parse(text: &'static str) -> Vec<Layout> {
-    let mut layouts: Vec<Layout> = Vec::new();
-    for line in text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')) {
-        let depth = (line.len() - line.trim_start().len()) / 2;
-        let read = if depth == 0 { head(line).map(|layout| layouts.push(layout)) } else { None };
-        let read = read.or_else(|| add_field(layouts.last_mut()?, depth, line));
-        assert!(read.is_some(), "malformed line in a schema: {line}");
-    }
-    layouts
+    let entries = entries(text).unwrap_or_else(|error| panic!("in a schema, {error}"));
+    entries.into_iter().map(|entry| entry.layout).collect()
 }
 
-fn head(line: &'static str) -> Option<Layout> {
+/// Reads the whole text. The error names the first malformed line.
+pub fn entries(text: &'static str) -> Result<Vec<Entry>, String> {
+    let mut entries: Vec<Entry> = Vec::new();
+    for (at, line) in text.lines().enumerate() {
+        if line.trim().is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let read = match (line.len() - line.trim_start().len()) / 2 {
+            0 => head(line).map(|entry| entries.push(entry)),
+            depth => entries.last_mut().and_then(|entry| add_field(entry, depth, line)),
+        };
+        read.ok_or_else(|| format!("line {} is malformed: {}", at + 1, line.trim()))?;
+    }
+    Ok(entries)
+}
+
+fn head(line: &'static str) -> Option<Entry> {
     let mut words = line.split(' ');
     let family = words.next()?;
     let key = words.next()?.parse().ok()?;
     let name = words.next()?;
-    words.find(|word| *word == "versions")?;
+    let marks = words.by_ref().take_while(|word| *word != "versions").collect();
     let (low, high) = words.next()?.split_once('-')?;
     let versions = Versions { low: low.parse().ok()?, high: high.parse().ok()? };
     let flexible_from = match words.nth(1)? {
         "none" => i16::MAX,
         first => first.strip_suffix('+')?.parse().ok()?,
     };
-    Some(Layout { family, key, name, versions, flexible_from, fields: Vec::new() })
+    let layout = Layout { family, key, name, versions, flexible_from, fields: Vec::new() };
+    Some(Entry { layout, marks, batch_fields: Vec::new() })
 }
 
-fn add_field(layout: &mut Layout, depth: usize, line: &'static str) -> Option<()> {
-    let field = field(line, layout.versions)?;
-    let mut siblings = &mut layout.fields;
+fn add_field(entry: &mut Entry, depth: usize, line: &'static str) -> Option<()> {
+    let field = field(line, entry.layout.versions)?;
+    if line.split_whitespace().nth(1) == Some("records") {
+        entry.batch_fields.push(field.name);
+    }
+    let mut siblings = &mut entry.layout.fields;
     for _ in 1..depth {
         siblings = &mut siblings.last_mut()?.fields;
     }
@@ -59,8 +85,7 @@ fn field(line: &'static str, all: Versions) -> Option<Field> {
     for word in words {
         match word.split_once(':')? {
             ("null", range) => field.nullable = Some(versions(range, all)?),
-            // The versions after `@` are always those of the field.
-            ("tag", tag) => field.tag = Some(tag.split('@').next()?.parse().ok()?),
+            ("tag", tag) => field.tag = Some(tag_number(tag, field.versions, all)?),
             ("default", value) => field.default = Some(value),
             _ => return None,
         }
@@ -69,6 +94,15 @@ fn field(line: &'static str, all: Versions) -> Option<Field> {
         field.nullable = Some(field.versions);
     }
     Some(field)
+}
+
+/// `3`, or `3@9+`. No codec can read a field that is tagged in only some of its versions.
+fn tag_number(text: &str, of_field: Versions, all: Versions) -> Option<u32> {
+    match text.split_once('@') {
+        None => text.parse().ok(),
+        Some((number, tagged)) if versions(tagged, all)? == of_field => number.parse().ok(),
+        Some(_) => None,
+    }
 }
 
 fn kind(name: &str) -> Option<Kind> {

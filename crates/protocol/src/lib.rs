@@ -1,5 +1,5 @@
-//! Kafka's wire protocol: every message as a struct with its codec, generated from `schema/schema.txt` by
-//! `cargo xtask codegen`; headers; dispatch by API key.
+//! Kafka's wire protocol: every message as a struct with its codec, generated from `schema/schema.txt` at
+//! build time; headers; dispatch by API key.
 //!
 //! ```text
 //!   frame (without its length)
@@ -27,13 +27,20 @@
 
 extern crate alloc;
 
-#[allow(clippy::too_many_lines, reason = "generated code")]
-mod api_key;
-#[allow(clippy::too_many_lines, reason = "generated code")]
-mod body;
+/// The APIs: keys, names, versions.
+mod api_key {
+    include!(concat!(env!("OUT_DIR"), "/api_key.rs"));
+}
+/// Any request and any response: dispatch by API key.
+mod body {
+    include!(concat!(env!("OUT_DIR"), "/body.rs"));
+}
 mod header;
 mod message;
-pub mod messages;
+/// One module a message.
+pub mod messages {
+    include!(concat!(env!("OUT_DIR"), "/modules.rs"));
+}
 
 pub use api_key::ApiKey;
 pub use body::{RequestBody, ResponseBody};

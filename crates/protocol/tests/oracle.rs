@@ -63,4 +63,4 @@ macro_rules! entry {
     };
 }
 
-include!("support/table.in");
+include!(concat!(env!("OUT_DIR"), "/entries.rs"));

@@ -67,4 +67,4 @@ macro_rules! entry {
     };
 }
 
-include!("support/table.in");
+include!(concat!(env!("OUT_DIR"), "/entries.rs"));

@@ -40,8 +40,11 @@ mod codec;
 pub mod compression;
 pub mod control;
 mod header;
-#[allow(clippy::too_many_lines, reason = "generated code")]
-pub mod persisted;
+/// The records that Kafka keeps in its internal topics, in the metadata log and in control batches: one module each,
+/// generated from the schema of `fencepost-protocol`. Framing around them (versions, types) is the log's own affair.
+pub mod persisted {
+    include!(concat!(env!("OUT_DIR"), "/modules.rs"));
+}
 mod record;
 pub mod validate;
 mod varint;

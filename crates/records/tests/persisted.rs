@@ -79,7 +79,7 @@ macro_rules! entry {
     };
 }
 
-include!("support/persisted.in");
+include!(concat!(env!("OUT_DIR"), "/entries.rs"));
 
 /// A consumer-protocol member must write its classic metadata as an explicit null, because an absent tag decodes as an
 /// empty struct.

@@ -1,9 +1,9 @@
-//! The layouts of persisted records (`layouts.txt`). They turn any version of any record into the same JSON as Kafka's
+//! The layouts of persisted records, from the schema. They turn any version of any record into the same JSON as Kafka's
 //! converters. The codecs in `records` cannot do this: they have no field names and do not cover share group records.
 
 use std::sync::OnceLock;
 
-use fencepost_layout::{Layout, parse};
+use fencepost_layout::{Field, Layout, parse};
 
 #[cfg(test)]
 mod tests;
@@ -23,10 +23,30 @@ pub(super) enum Owner {
     Control,
 }
 
-/// All layouts.
+/// The layouts of all records.
 fn all() -> &'static [Layout] {
     static ALL: OnceLock<Vec<Layout>> = OnceLock::new();
-    ALL.get_or_init(|| parse(include_str!("layouts.txt")))
+    ALL.get_or_init(|| {
+        let mut layouts = parse(include_str!("../../../protocol/schema/schema.txt"));
+        layouts.retain(|layout| !matches!(layout.family, "request" | "response"));
+        for layout in &mut layouts {
+            spell_as_kafka(&mut layout.fields);
+        }
+        layouts
+    })
+}
+
+/// Renames `previous_producer_id` to `previousProducerId`. This happens once, and the names live as long as the process.
+fn spell_as_kafka(fields: &mut [Field]) {
+    for field in fields {
+        let mut name = field.name.replace("kraft", "kRaft");
+        while let Some(at) = name.find('_') {
+            name.remove(at);
+            name[at..=at].make_ascii_uppercase();
+        }
+        field.name = name.leak();
+        spell_as_kafka(&mut field.fields);
+    }
 }
 
 fn find(owner: Owner, record_type: i16, suffix: &str) -> Option<&'static Layout> {

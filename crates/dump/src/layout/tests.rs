@@ -1,15 +1,14 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use fencepost_layout::{Field, Kind, Versions, parse};
 use proptest::prelude::*;
 
 use super::{all, named};
 
 /// The output of Kafka 4.4.0's converters for every record version. Columns: name, version, bytes, JSON.
 const CONVERTERS: &str = include_str!("../../testdata/converters.txt");
-/// The schema that the codecs are generated from.
-const SCHEMA: &str = include_str!("../../../protocol/schema/schema.txt");
+/// The first has a decoder of its own, and the second is only in an Envelope.
+const NEVER_SHOWN: [&str; 2] = ["EndTxnMarker", "DefaultPrincipalData"];
 
 fn bytes_of(hex: &str) -> Bytes {
     let digits: Vec<u8> = hex.bytes().map(|c| (c as char).to_digit(16).unwrap() as u8).collect();
@@ -30,74 +29,11 @@ fn records_are_shown_as_kafka_shows_them() {
         assert_eq!(shown, json, "{name} {version}");
         met.insert((name, version));
     }
-    for layout in all() {
+    for layout in all().iter().filter(|layout| !NEVER_SHOWN.contains(&layout.name)) {
         for version in layout.versions.low..=layout.versions.high {
             assert!(met.contains(&(layout.name, version)), "{} {version}", layout.name);
         }
     }
-}
-
-/// Names as the schema writes them: `previousProducerId` is `previous_producer_id`.
-fn snake(name: &str) -> String {
-    let mut text = String::new();
-    let mut before = 'A';
-    for c in name.chars() {
-        if c.is_uppercase() && (before.is_lowercase() || before.is_ascii_digit()) && text != "k" {
-            text.push('_');
-        }
-        text.extend(c.to_lowercase());
-        before = c;
-    }
-    text
-}
-
-fn lines(path: &str, fields: &[Field], found: &mut BTreeSet<String>) {
-    for field in fields {
-        let path = format!("{path}/{}", snake(field.name));
-        let kind = match field.kind {
-            Kind::Bool => "boolean",
-            Kind::Int8 => "int8",
-            Kind::Int16 => "int16",
-            Kind::Uint16 => "uint16",
-            Kind::Int32 => "int32",
-            Kind::Int64 => "int64",
-            Kind::Float64 => "float64",
-            Kind::Uuid => "uuid",
-            Kind::Text => "string",
-            Kind::Bytes => "bytes",
-            Kind::Struct => "struct",
-        };
-        let array = if field.is_array { "[]" } else { "" };
-        let Versions { low, high } = field.versions;
-        let mut line = format!("{path} {array}{kind} {low}-{high}");
-        line.extend(field.nullable.map(|versions| format!(" null:{}-{}", versions.low, versions.high)));
-        line.extend(field.tag.map(|tag| format!(" tag:{tag}")));
-        line.extend(field.default.map(|default| format!(" default:{default}")));
-        found.insert(line);
-        lines(&path, &field.fields, found);
-    }
-}
-
-/// Every record in the schema has a layout with the same fields.
-#[test]
-fn the_layouts_agree_with_the_schema() {
-    let mut compared = 0;
-    for message in SCHEMA.split("\n\n").filter(|message| message.starts_with("record ")) {
-        let head: Vec<&str> = message.lines().next().unwrap().split(' ').collect();
-        // The first has a decoder of its own, and the second is only in an Envelope.
-        if ["EndTxnMarker", "DefaultPrincipalData"].contains(&head[2]) {
-            continue;
-        }
-        let layout = named(head[2]).unwrap_or_else(|| panic!("no layout of {}", head[2]));
-        let schema = &parse(message)[0];
-        let (mut ours, mut theirs) = (BTreeSet::new(), BTreeSet::new());
-        lines(layout.name, &layout.fields, &mut ours);
-        lines(layout.name, &schema.fields, &mut theirs);
-        assert_eq!(ours, theirs);
-        assert_eq!((layout.versions, layout.flexible_from), (schema.versions, schema.flexible_from));
-        compared += 1;
-    }
-    assert!(compared > 60, "{compared}");
 }
 
 proptest! {
