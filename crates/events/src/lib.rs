@@ -25,6 +25,7 @@ mod event;
 mod journal;
 mod kind;
 mod line_limit;
+mod line_window;
 mod message;
 pub mod reference;
 mod table;
@@ -35,6 +36,7 @@ pub use event::{Event, Subject};
 pub use journal::Journal;
 pub use kind::{Kind, Level};
 pub use line_limit::LineLimit;
+pub use line_window::{LineBudget, LineWindow};
 pub use value::{IntoValue, Value};
 
 #[cfg(test)]

@@ -1,25 +1,17 @@
 //! Rate-limits log lines that clients can trigger, so that a client cannot fill the disk with them.
 
+use fencepost_events::{LineBudget, LineWindow};
 use fencepost_types::Nanos;
 
 use super::lock::Lock;
 
-/// The most lines of one kind within [`WINDOW_MS`].
+/// The most lines of one kind in a window.
 const LINES_PER_WINDOW: u32 = 10;
-/// The length of a window.
-const WINDOW_MS: i64 = 10_000;
 
 /// The rate limit for one kind of log line.
 #[derive(Debug, Default)]
 pub struct LogLimit {
-    window: Lock<Window>,
-}
-
-#[derive(Debug, Default)]
-struct Window {
-    ends: Nanos,
-    lines: u32,
-    suppressed: u64,
+    window: Lock<LineWindow<()>>,
 }
 
 /// A line that may be logged.
@@ -32,17 +24,9 @@ pub struct Allowed {
 impl LogLimit {
     /// Whether a line may be logged at `now`. `None` counts it as suppressed.
     pub fn allow(&self, now: Nanos) -> Option<Allowed> {
-        let mut window = self.window.lock();
-        if now >= window.ends {
-            window.ends = now.plus_ms(WINDOW_MS);
-            window.lines = 0;
-        }
-        if window.lines == LINES_PER_WINDOW {
-            window.suppressed += 1;
-            return None;
-        }
-        window.lines += 1;
-        Some(Allowed { suppressed: std::mem::take(&mut window.suppressed) })
+        let budget = LineBudget { per_subject: LINES_PER_WINDOW, in_all: LINES_PER_WINDOW };
+        let suppressed = self.window.lock().allow(now, (), budget)?;
+        Some(Allowed { suppressed })
     }
 }
 
@@ -56,8 +40,8 @@ mod tests {
         let (limit, start) = (LogLimit::default(), Nanos(5));
         let logged = (0..1_000_000).filter(|_| limit.allow(start).is_some()).count();
         assert_eq!(logged, LINES_PER_WINDOW as usize);
-        assert_eq!(limit.allow(start.plus_ms(WINDOW_MS - 1)), None);
-        let next = start.plus_ms(WINDOW_MS);
+        assert_eq!(limit.allow(start.plus_ms(9_999)), None);
+        let next = start.plus_ms(10_000);
         assert_eq!(limit.allow(next), Some(Allowed { suppressed: 999_991 }));
         assert_eq!(limit.allow(next), Some(Allowed { suppressed: 0 }));
     }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write as _};
 
 use fencepost_engine::Lock;
+use fencepost_events::{LineBudget, LineWindow};
 use fencepost_protocol::ApiKey;
 use fencepost_security::Principal;
 use fencepost_types::{Nanos, Now};
@@ -14,11 +15,9 @@ use super::exchange::{Connection, Exchange};
 
 /// The target of all events, for log filters.
 const TARGET: &str = "fencepost::audit";
-/// The span of the limits below.
-const WINDOW_MS: i64 = 10_000;
-/// The most lines of one kind and source, for the kinds that need no right.
+/// The most lines of one kind and source in a window, for the kinds that need no right.
 const ACCESS_LINES_MAX: u32 = 100;
-/// The most lines of one kind and source, for changes.
+/// The most lines of one kind and source in a window, for changes.
 const CHANGE_LINES_MAX: u32 = 10_000;
 /// All sources together get the lines of this many.
 const FULL_SOURCES_MAX: u32 = 10;
@@ -185,7 +184,7 @@ impl Audit {
     pub(crate) fn counts(&self) -> Vec<AuditCount> {
         let count = |kind: &Kind| {
             let tally = kind.tally.lock();
-            AuditCount { event: kind.event, total: tally.total, suppressed: tally.suppressed }
+            AuditCount { event: kind.event, total: tally.total, suppressed: tally.window.suppressed() }
         };
         [&self.accepted, &self.refused, &self.denied].into_iter().chain(&self.changed).map(count).collect()
     }
@@ -194,25 +193,21 @@ impl Audit {
 /// One kind of event.
 struct Kind {
     event: &'static str,
-    source_lines_max: u32,
+    budget: LineBudget,
     tally: Lock<Tally>,
 }
 
 #[derive(Default)]
 struct Tally {
     total: u64,
-    suppressed: u64,
-    /// The suppressed events that no line has reported yet.
-    unreported: u64,
-    window_end: Nanos,
-    lines: u32,
-    /// The lines of this window by source. Each entry has at least one, which bounds the map.
-    sources: BTreeMap<(IpAddr, Principal), u32>,
+    window: LineWindow<(IpAddr, Principal)>,
 }
 
 impl Kind {
     fn new(event: &'static str, source_lines_max: u32) -> Self {
-        Self { event, source_lines_max, tally: Lock::default() }
+        let budget =
+            LineBudget { per_subject: source_lines_max, in_all: source_lines_max * FULL_SOURCES_MAX };
+        Self { event, budget, tally: Lock::default() }
     }
 
     fn request(
@@ -246,21 +241,7 @@ impl Kind {
     fn allow(&self, now: Nanos, address: IpAddr, principal: &Principal) -> Option<u64> {
         let tally = &mut *self.tally.lock();
         tally.total += 1;
-        if now >= tally.window_end {
-            (tally.window_end, tally.lines) = (now.plus_ms(WINDOW_MS), 0);
-            tally.sources.clear();
-        }
-        if tally.lines < self.source_lines_max * FULL_SOURCES_MAX {
-            let lines = tally.sources.entry((network(address), principal.clone())).or_default();
-            if *lines < self.source_lines_max {
-                *lines += 1;
-                tally.lines += 1;
-                return Some(std::mem::take(&mut tally.unreported));
-            }
-        }
-        tally.suppressed += 1;
-        tally.unreported += 1;
-        None
+        tally.window.allow(now, (network(address), principal.clone()), self.budget)
     }
 }
 
