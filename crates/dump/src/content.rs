@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use fencepost_records::{ControlRecordType, EndTxnMarker, Record};
-use fencepost_types::Offset;
+use fencepost_types::{Offset, TRANSACTION_STATE_NAMES};
 
 use crate::Json;
 use crate::kind::Decoder;
@@ -108,21 +108,11 @@ fn unfold_members(group: &mut Json) {
     }
 }
 
-/// Replaces the numeric transaction state with its name. Source: Kafka TransactionState.
+/// Replaces the numeric transaction state with its name.
 fn name_status(transaction: &mut Json) {
-    const NAMES: [&str; 8] = [
-        "Empty",
-        "Ongoing",
-        "PrepareCommit",
-        "PrepareAbort",
-        "CompleteCommit",
-        "CompleteAbort",
-        "Dead",
-        "PrepareEpochFence",
-    ];
     let Some(status) = transaction.get_mut("transactionStatus") else { return };
     let Json::Int(number) = *status else { return };
-    if let Some(name) = usize::try_from(number).ok().and_then(|at| NAMES.get(at)) {
+    if let Some(name) = usize::try_from(number).ok().and_then(|at| TRANSACTION_STATE_NAMES.get(at)) {
         *status = Json::text(*name);
     }
 }

@@ -5,7 +5,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use fencepost_types::{
-    Millis, Offset, ProducerEpoch, ProducerId, TopicPartition, TransactionResult, TransactionVersion,
+    Millis, Offset, ProducerEpoch, ProducerId, TRANSACTION_STATE_NAMES, TopicPartition, TransactionResult,
+    TransactionVersion,
 };
 
 use crate::errors::Refusal;
@@ -188,7 +189,6 @@ impl StateFilter {
     /// Parses the state names in a request, and also returns the unknown names. An empty list matches all states. Dead
     /// and PrepareEpochFence are valid names but match nothing.
     pub fn from_names<'a>(names: impl IntoIterator<Item = &'a str>) -> (Self, BTreeSet<String>) {
-        const NEVER_WRITTEN: [&str; 2] = ["Dead", "PrepareEpochFence"];
         let (mut states, mut unknown, mut any) = (BTreeSet::new(), BTreeSet::new(), true);
         for name in names {
             any = false;
@@ -196,7 +196,7 @@ impl StateFilter {
                 Some(state) => {
                     states.insert(state);
                 }
-                None if NEVER_WRITTEN.contains(&name) => {}
+                None if TRANSACTION_STATE_NAMES.contains(&name) => {}
                 None => {
                     unknown.insert(String::from(name));
                 }

@@ -4,7 +4,8 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
 use fencepost_types::{
-    Millis, ProducerEpoch, ProducerId, TopicPartition, TransactionResult, TransactionVersion,
+    Millis, ProducerEpoch, ProducerId, TRANSACTION_STATE_NAMES, TopicPartition, TransactionResult,
+    TransactionVersion,
 };
 
 /// A transactional id, reference-counted.
@@ -62,14 +63,7 @@ impl TransactionState {
 
     /// The name that tools show.
     pub fn name(self) -> &'static str {
-        match self {
-            Empty => "Empty",
-            Ongoing => "Ongoing",
-            PrepareCommit => "PrepareCommit",
-            PrepareAbort => "PrepareAbort",
-            CompleteCommit => "CompleteCommit",
-            CompleteAbort => "CompleteAbort",
-        }
+        TRANSACTION_STATE_NAMES[self.byte() as usize]
     }
 
     /// Parses a state name, which must match exactly.

@@ -159,6 +159,21 @@ impl fmt::Display for TopicPartition {
     }
 }
 
+/// Kafka's name of each state of a transactional id, at the index of its byte in the transaction log. The last two are
+/// never written there.
+///
+/// Source: Kafka TransactionState.
+pub const TRANSACTION_STATE_NAMES: [&str; 8] = [
+    "Empty",
+    "Ongoing",
+    "PrepareCommit",
+    "PrepareAbort",
+    "CompleteCommit",
+    "CompleteAbort",
+    "Dead",
+    "PrepareEpochFence",
+];
+
 /// How a transaction ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TransactionResult {

@@ -35,7 +35,7 @@ pub use error_code::ErrorCode;
 pub use hash::{java_string_hash, partition_for};
 pub use ids::{
     BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence,
-    TopicName, TopicPartition, TransactionResult, TransactionVersion,
+    TRANSACTION_STATE_NAMES, TopicName, TopicPartition, TransactionResult, TransactionVersion,
 };
 pub use kept::KeptBytes;
 pub use secret::Secret;

@@ -3,20 +3,17 @@
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::PossibleValuesParser;
+use fencepost_client::types::TRANSACTION_STATE_NAMES;
 use fencepost_inspect::view::{Events, Transaction, TransactionFilter, Transactions};
 
 use super::arguments::{Id, is_table, millis};
 use crate::prelude::*;
 
-const STATES: [&str; 7] = [
-    "Empty",
-    "Ongoing",
-    "PrepareCommit",
-    "PrepareAbort",
-    "CompleteCommit",
-    "CompleteAbort",
-    "PrepareEpochFence",
-];
+/// The states that a list can show. A dead id is never listed.
+fn states() -> impl Iterator<Item = &'static str> {
+    TRANSACTION_STATE_NAMES.into_iter().filter(|name| *name != "Dead")
+}
 
 #[derive(Args)]
 pub struct List {
@@ -30,7 +27,7 @@ pub struct List {
     #[arg(long, value_name = "MS", allow_negative_numbers = true, conflicts_with = "older_than")]
     duration_filter: Option<i64>,
     /// Only ids in one of these states.
-    #[arg(long, value_delimiter = ',', value_parser = STATES, ignore_case = true)]
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(states()), ignore_case = true)]
     state: Vec<String>,
     /// Only ids with one of these producer ids.
     #[arg(long, value_name = "N", value_delimiter = ',')]
@@ -59,7 +56,7 @@ impl Command for List {
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let states =
-            STATES.into_iter().filter(|state| self.state.iter().any(|it| it.eq_ignore_ascii_case(state)));
+            states().filter(|state| self.state.iter().any(|it| it.eq_ignore_ascii_case(state)));
         let older_than = self.older_than.map(millis).or(self.duration_filter.filter(|ms| *ms >= 0));
         let filter = TransactionFilter {
             states: states.map(String::from).collect(),
