@@ -34,6 +34,12 @@ impl Page {
         self.part(label).unwrap_or_default().lines().filter_map(|line| line.strip_prefix("- "))
     }
 
+    /// The names of an event's own fields, in the order in which its page explains them.
+    pub fn fields(self) -> impl Iterator<Item = &'static str> {
+        let heads = self.items("Fields").filter_map(|item| Some(item.split_once(": ")?.0));
+        heads.flat_map(|head| head.split('`').skip(1).step_by(2))
+    }
+
     /// The names of the events that accompany an error code.
     pub fn events(self) -> impl Iterator<Item = &'static str> {
         self.part("Events").unwrap_or_default().split('`').skip(1).step_by(2)

@@ -92,8 +92,7 @@ fn the_reference_is_complete() {
 fn the_pages_of_events_match_the_table() {
     for kind in Kind::ALL {
         let page = page(kind.name()).unwrap();
-        let heads = page.items("Fields").map(|item| item.split_once(": ").unwrap().0);
-        let fields: BTreeSet<_> = heads.flat_map(|head| head.split('`').skip(1).step_by(2)).collect();
+        let fields: BTreeSet<_> = page.fields().collect();
         assert_eq!(fields, kind.fields().iter().copied().collect(), "{kind:?}");
         assert!(page.part("Level").unwrap().starts_with(kind.level().name()), "{kind:?}");
         assert!(page.part("Fix").is_some(), "{kind:?}");

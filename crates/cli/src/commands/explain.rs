@@ -117,7 +117,7 @@ fn explanation(page: Page) -> Explanation {
         cause: paragraph("Cause").or_else(|| paragraph("Note")),
         reasons: page.items("Typical reasons").map(str::to_owned).collect(),
         events: page.events().map(str::to_owned).collect(),
-        fields: kind.into_iter().flat_map(Kind::fields).map(|field| (*field).to_owned()).collect(),
+        fields: page.fields().map(str::to_owned).collect(),
         fix: paragraph("Fix"),
     }
 }

@@ -132,53 +132,99 @@ fn is_logged(level: Level) -> bool {
     }
 }
 
-/// `tracing` needs the names of fields at compile time. A line has those that its event has, in this order.
-macro_rules! logged_fields {
-    ($($field:ident)*) => {
-        const FIELDS: &[&str] = &[$(stringify!($field)),*];
-
-        fn log_line(level: Level, message: &str, values: &[Option<Box<dyn tracing::Value>>; FIELDS.len()]) {
-            let [$($field),*] = values;
-            match level {
-                Level::Debug => tracing::debug!(target: TARGET, { $($field),* }, "{message}"),
-                Level::Info => tracing::info!(target: TARGET, { $($field),* }, "{message}"),
-                Level::Warn => tracing::warn!(target: TARGET, { $($field),* }, "{message}"),
-            }
-        }
-    };
-}
-
-logged_fields! {
-    event transactional_id producer_id epoch topic partition group member_id
-    result asked cause why reason remedy code since known_since by_client_id by_peer by_principal state coordinator_view
-    old new new_epoch stored_id stored_epoch request_epoch marker_epoch expected got rule source
-    partitions partition_count records count first_offset original_offset lso hw holder
-    started_at last_write_at duration_ms marker_ms timeout_ms overdue_ms age_ms idle_ms ms seconds
-    open_transactions completions_resumed truncated_bytes setting value fix
-    txn_version coordinator_partition client_id peer principal api api_version correlation_id suppressed
-}
-
 /// Writes the log line of `event`, without any limit. A running broker uses [`Cx::emit`](super::Cx::emit) instead.
 pub fn log_event(event: &Event, suppressed: u64) {
     let mut fields = event.fields();
     fields.push(("event", Value::Word(event.kind.name())));
     fields.extend((suppressed > 0).then_some(("suppressed", Value::Number(suppressed as i64))));
-    let values = std::array::from_fn(|at| -> Option<Box<dyn tracing::Value>> {
-        let (_, value) = fields.iter().find(|(name, _)| *name == FIELDS[at])?;
-        Some(if let Value::Number(number) = value { Box::new(*number) } else { Box::new(value.to_string()) })
-    });
-    log_line(event.level, &event.message(), &values);
+    let fields = fields.into_iter().map(|(name, value)| (name, traced(&value))).collect();
+    LOGGERS[event.kind as usize](event.level, &Line { message: event.message(), fields });
 }
+
+fn traced(value: &Value) -> Box<dyn tracing::Value> {
+    if let Value::Number(number) = value { Box::new(*number) } else { Box::new(value.to_string()) }
+}
+
+struct Line {
+    message: String,
+    fields: Vec<(&'static str, Box<dyn tracing::Value>)>,
+}
+
+impl Line {
+    /// Not inlined, because there is a call for each field of each kind and level.
+    #[inline(never)]
+    fn get(&self, field: &str) -> Option<&dyn tracing::Value> {
+        self.fields.iter().find(|(name, _)| *name == field).map(|(_, value)| value.as_ref())
+    }
+}
+
+/// A function that logs those of these fields that a line has, in this order.
+macro_rules! logger {
+    ($($field:ident)*) => {
+        |level, line| match level {
+            Level::Debug => tracing::debug!(target: TARGET, { $($field = line.get(stringify!($field))),* }, "{}", line.message),
+            Level::Info => tracing::info!(target: TARGET, { $($field = line.get(stringify!($field))),* }, "{}", line.message),
+            Level::Warn => tracing::warn!(target: TARGET, { $($field = line.get(stringify!($field))),* }, "{}", line.message),
+        }
+    };
+}
+
+/// `tracing` needs the names of fields at compile time, so each row of the table of events gets a function.
+macro_rules! loggers {
+    ($($variant:ident $name:literal $level:ident $class:ident [$($field:ident)*] $message:literal)*) => {
+        static LOGGERS: [fn(Level, &Line); Kind::ALL.len()] = [$(logger!(
+            event transactional_id producer_id epoch $($field)*
+            txn_version coordinator_partition client_id peer principal api api_version correlation_id suppressed
+        )),*];
+    };
+}
+
+fencepost_events::with_event_table!(loggers);
 
 #[cfg(test)]
 mod tests {
+    use tracing::field::Field;
+    use tracing::span::{Attributes, Id, Record};
+    use tracing::{Metadata, Subscriber};
+
     use super::*;
 
-    /// No field of any event is missing from its log line.
+    /// Keeps the names of the fields that are logged.
+    struct Names(Arc<Lock<Vec<&'static str>>>);
+
+    impl Subscriber for Names {
+        fn event(&self, event: &tracing::Event<'_>) {
+            event.record(&mut |field: &Field, _: &dyn std::fmt::Debug| self.0.lock().push(field.name()));
+        }
+        fn enabled(&self, _: &Metadata<'_>) -> bool {
+            true
+        }
+        fn new_span(&self, _: &Attributes<'_>) -> Id {
+            Id::from_u64(1)
+        }
+        fn record(&self, _: &Id, _: &Record<'_>) {}
+        fn record_follows_from(&self, _: &Id, _: &Id) {}
+        fn enter(&self, _: &Id) {}
+        fn exit(&self, _: &Id) {}
+    }
+
+    /// No field of any event is missing from its log line, at any level, and unknown ones are left out.
     #[test]
     fn every_field_is_logged() {
-        for field in Kind::ALL.iter().flat_map(|kind| kind.fields()) {
-            assert!(FIELDS.contains(field), "{field}");
+        let names = Arc::new(Lock::default());
+        let _default = tracing::subscriber::set_default(Names(Arc::clone(&names)));
+        for kind in Kind::ALL {
+            let mut event = Event::new(*kind).id(Arc::from("shop"));
+            for field in kind.fields().iter().rev() {
+                event = event.with(field, 1_i64);
+            }
+            let expected =
+                [&["message", "event", "transactional_id"], kind.fields(), &["suppressed"]].concat();
+            for level in [Level::Debug, Level::Info, Level::Warn] {
+                event.level = level;
+                log_event(&event, 3);
+                assert_eq!(std::mem::take(&mut *names.lock()), expected, "{kind:?}");
+            }
         }
     }
 }
