@@ -3,11 +3,12 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Instant;
 
 use bytes::Bytes;
+use fencepost_broker::Lock;
 use hyper::body::{Body, Frame, SizeHint};
 
 /// What a connection takes at a time. It is a copy, so that the connection does not keep the whole body in memory.
@@ -18,7 +19,7 @@ const BODIES_MIN: usize = 2;
 /// Limits the memory of HTTP bodies. Above the limit, those unread for longest are dropped, and their responses fail.
 pub struct UnsentBodies {
     bytes_max: usize,
-    held: Mutex<Vec<Weak<Mutex<Held>>>>,
+    held: Lock<Vec<Weak<Lock<Held>>>>,
 }
 
 struct Held {
@@ -28,7 +29,7 @@ struct Held {
 }
 
 struct Reader {
-    held: Arc<Mutex<Held>>,
+    held: Arc<Lock<Held>>,
     sent: usize,
     total: usize,
 }
@@ -36,21 +37,21 @@ struct Reader {
 impl UnsentBodies {
     /// Holds up to `bytes_max`, or two bodies if they are larger.
     pub fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, held: Mutex::default() }
+        Self { bytes_max, held: Lock::default() }
     }
 
     /// Makes room for `bytes`, and returns them as the body of a response.
     pub fn hold(&self, bytes: Vec<u8>) -> axum::body::Body {
-        let (mut all, total) = (lock(&self.held), bytes.len());
+        let (mut all, total) = (self.held.lock(), bytes.len());
         let mut others: Vec<_> = all.iter().filter_map(Weak::upgrade).collect();
-        let mut sum = total + others.iter().map(|held| lock(held).bytes.len()).sum::<usize>();
+        let mut sum = total + others.iter().map(|held| held.lock().bytes.len()).sum::<usize>();
         while sum > self.bytes_max
             && others.len() >= BODIES_MIN
-            && let Some(idlest) = (0..others.len()).min_by_key(|at| lock(&others[*at]).last_read)
+            && let Some(idlest) = (0..others.len()).min_by_key(|at| others[*at].lock().last_read)
         {
-            sum -= std::mem::take(&mut lock(&others.remove(idlest)).bytes).len();
+            sum -= std::mem::take(&mut others.remove(idlest).lock().bytes).len();
         }
-        let held = Arc::new(Mutex::new(Held { bytes, last_read: Instant::now() }));
+        let held = Arc::new(Lock::new(Held { bytes, last_read: Instant::now() }));
         *all = others.iter().chain([&held]).map(Arc::downgrade).collect();
         axum::body::Body::new(Reader { held, sent: 0, total })
     }
@@ -58,7 +59,7 @@ impl UnsentBodies {
 
 impl Reader {
     fn next_piece(&mut self) -> io::Result<Bytes> {
-        let (mut held, end) = (lock(&self.held), self.total.min(self.sent + PIECE_BYTES_MAX));
+        let (mut held, end) = (self.held.lock(), self.total.min(self.sent + PIECE_BYTES_MAX));
         held.last_read = Instant::now();
         let piece = held.bytes.get(self.sent..end).ok_or(io::ErrorKind::TimedOut)?;
         self.sent = end;
@@ -82,10 +83,6 @@ impl Body for Reader {
     fn size_hint(&self) -> SizeHint {
         SizeHint::with_exact((self.total - self.sent) as u64)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder of this lock panics")
 }
 
 #[cfg(test)]

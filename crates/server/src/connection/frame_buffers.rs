@@ -1,9 +1,10 @@
 //! Buffers for large frames, kept from one request to the next. A fresh one costs a page fault for every 4 KiB (decision 37).
 
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use fencepost_broker::Lock;
 
 /// The capacity of all buffers, lent or not. Further frames get buffers of their own.
 const POOL_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -16,7 +17,7 @@ const TRIM_EVERY: Duration = Duration::from_secs(1);
 
 /// The buffers that all connections share.
 #[derive(Default)]
-pub(crate) struct FrameBuffers(Mutex<Pool>);
+pub(crate) struct FrameBuffers(Lock<Pool>);
 
 #[derive(Default)]
 struct Pool {
@@ -63,7 +64,7 @@ impl FrameBuffers {
     }
 
     fn lock(&self) -> MutexGuard<'_, Pool> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 }
 

@@ -1,10 +1,10 @@
 //! The outcomes of one connection's requests, in request order. Any thread puts them in, and the connection's task takes them.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use fencepost_broker::Outcome;
+use fencepost_broker::{Lock, Outcome};
 
 use super::load::Load;
 use crate::monitoring::meters::{Mark, Timing};
@@ -14,7 +14,7 @@ pub(crate) type Answer = (Outcome, Option<Arc<Timing>>);
 
 pub(crate) struct Outbox {
     pub(crate) load: Arc<Load>,
-    state: Mutex<State>,
+    state: Lock<State>,
 }
 
 #[derive(Default)]
@@ -31,13 +31,13 @@ struct State {
 
 impl Outbox {
     pub(crate) fn new(load: Arc<Load>) -> Arc<Self> {
-        Arc::new(Self { load, state: Mutex::default() })
+        Arc::new(Self { load, state: Lock::default() })
     }
 
     /// The place of the next request's outcome.
     pub(crate) fn reserve(self: &Arc<Self>, is_fetch: bool, timing: Option<Arc<Timing>>) -> Place {
         self.load.taken_in(is_fetch);
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let number = state.first + state.places.len() as u64;
         state.places.push_back(None);
         Place { outbox: Some(Arc::clone(self)), number, is_fetch, timing }
@@ -45,17 +45,17 @@ impl Outbox {
 
     /// The connection's task is running, and will poll again before it sleeps. Waking it now would wake another thread too.
     pub(crate) fn stop_waking(&self) {
-        self.lock().waker = None;
+        self.state.lock().waker = None;
     }
 
     /// Says that no more requests come. Only the connection's task calls it.
     pub(crate) fn close(&self) {
-        self.lock().is_closed = true;
+        self.state.lock().is_closed = true;
     }
 
     /// The next outcome; `None` after the last.
     pub(crate) fn poll_next(&self, cx: &Context<'_>) -> Poll<Option<Answer>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let next = state.take_first();
         if next.is_some() || (state.is_closed && state.places.is_empty()) {
             return Poll::Ready(next);
@@ -66,16 +66,12 @@ impl Outbox {
 
     /// The next outcome, if it is there.
     pub(crate) fn try_next(&self) -> Option<Answer> {
-        self.lock().take_first()
+        self.state.lock().take_first()
     }
 
     /// Frees the outcomes, and those that come later. A waiting request may keep the outbox long after its connection.
     pub(crate) fn discard(&self) {
-        drop(std::mem::take(&mut *self.lock()));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of this lock panics")
+        drop(std::mem::take(&mut *self.state.lock()));
     }
 }
 
@@ -101,7 +97,7 @@ impl Place {
         let Some(outbox) = self.outbox.take() else { return };
         outbox.load.answered(self.is_fetch, &outcome);
         self.timing.iter().for_each(|timing| timing.mark(Mark::Outcome));
-        let mut state = outbox.lock();
+        let mut state = outbox.state.lock();
         let at = (self.number - state.first) as usize;
         let Some(place) = state.places.get_mut(at) else { return };
         *place = Some((outcome, self.timing.take()));

@@ -6,9 +6,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
+use std::sync::{Arc, LazyLock, MutexGuard};
 
-use fencepost_broker::ConnectionId;
+use fencepost_broker::{ConnectionId, Lock};
 use tokio::sync::{Semaphore, oneshot};
 
 /// The most connections that may be logging in.
@@ -22,7 +22,7 @@ static HANDSHAKE_THREADS_MAX: LazyLock<usize> =
 
 /// All pending logins, by source.
 pub(crate) struct PendingLogins {
-    table: Mutex<Table>,
+    table: Lock<Table>,
     threads: LazyLock<Arc<Semaphore>>,
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct Entered {
 
 impl PendingLogins {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self { table: Mutex::default(), threads: LazyLock::new(one_permit_per_thread) })
+        Arc::new(Self { table: Lock::default(), threads: LazyLock::new(one_permit_per_thread) })
     }
 
     /// Adds a connection, if need be in place of another.
@@ -100,7 +100,7 @@ impl PendingLogins {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().expect("no holder of this lock panics")
+        self.table.lock()
     }
 }
 

@@ -7,10 +7,11 @@ use std::fs::File;
 use std::io::{self, BufRead, ErrorKind, IoSlice, Write};
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
+use fencepost_broker::Lock;
 use rustls::ServerConnection;
 use rustls::pki_types::CertificateDer;
 use socket2::SockRef;
@@ -50,11 +51,11 @@ pub struct HttpPeer {
 
 /// The TLS state that a connection's halves share.
 #[derive(Clone)]
-struct Session(Arc<Mutex<ServerConnection>>);
+struct Session(Arc<Lock<ServerConnection>>);
 
 impl Session {
     fn lock(&self) -> MutexGuard<'_, ServerConnection> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 }
 
@@ -70,7 +71,7 @@ pub(crate) fn split(stream: TcpStream) -> (Reading, Writing) {
 /// From now on both halves go through `tls`, whose handshake is complete.
 pub(crate) fn encrypt(reading: &mut Reading, writing: &mut Writing, mut tls: ServerConnection) {
     tls.set_buffer_limit(Some(TLS_BUFFER_BYTES_MAX));
-    reading.session = Some(Session(Arc::new(Mutex::new(tls))));
+    reading.session = Some(Session(Arc::new(Lock::new(tls))));
     writing.session = reading.session.clone();
 }
 

@@ -13,8 +13,9 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
+use std::sync::{Arc, MutexGuard, PoisonError, RwLock, Weak};
 
+use fencepost_broker::Lock;
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -103,7 +104,7 @@ pub(crate) struct Handles {
     open_max: usize,
     /// The number of open files.
     open: AtomicUsize,
-    names: Mutex<Names>,
+    names: Lock<Names>,
 }
 
 #[derive(Debug, Default)]
@@ -120,7 +121,7 @@ struct Names {
 #[derive(Debug)]
 pub(crate) struct CachedFile {
     handles: Arc<Handles>,
-    name: Mutex<String>,
+    name: Lock<String>,
     file: RwLock<Option<Arc<File>>>,
     /// Used since eviction last examined it.
     is_used: AtomicBool,
@@ -131,7 +132,7 @@ pub(crate) struct CachedFile {
     /// The file was removed or replaced, so it cannot be reopened.
     is_nameless: AtomicBool,
     /// Set when a sync fails. All later syncs fail with the same error.
-    failed: Mutex<Option<Failure>>,
+    failed: Lock<Option<Failure>>,
 }
 
 /// A saved I/O error that can be returned repeatedly.
@@ -144,7 +145,7 @@ struct Failure {
 impl Handles {
     /// A cache that keeps `open_max` files open, for the directory at `root`.
     pub(crate) fn new(root: Arc<Path>, open_max: usize) -> Arc<Self> {
-        Arc::new(Self { root, open_max: open_max.max(1), open: AtomicUsize::new(0), names: Mutex::default() })
+        Arc::new(Self { root, open_max: open_max.max(1), open: AtomicUsize::new(0), names: Lock::default() })
     }
 
     /// The number of open files.
@@ -156,7 +157,7 @@ impl Handles {
     /// The file called `name`, opened with `options`.
     pub(crate) fn open(self: &Arc<Self>, name: &str, options: &OpenOptions) -> io::Result<Arc<CachedFile>> {
         let opened = self.with_room(|| {
-            let mut names = self.lock();
+            let mut names = self.names.lock();
             let file = options.open(self.root.join(name))?;
             // All users of a file share one entry. This open may have truncated the file.
             if let Some(known) = names.files.get(name).and_then(Weak::upgrade) {
@@ -168,13 +169,13 @@ impl Handles {
             }
             let cached = Arc::new(CachedFile {
                 handles: Arc::clone(self),
-                name: Mutex::new(name.to_owned()),
+                name: Lock::new(name.to_owned()),
                 file: RwLock::new(None),
                 is_used: AtomicBool::new(true),
                 is_dirty: AtomicBool::new(false),
                 is_synced: AtomicBool::new(false),
                 is_nameless: AtomicBool::new(false),
-                failed: Mutex::new(None),
+                failed: Lock::new(None),
             });
             names.insert(name.to_owned(), &cached);
             self.put(&mut names, &cached, Arc::new(file));
@@ -186,7 +187,7 @@ impl Handles {
 
     /// Renames a file or directory.
     pub(crate) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let mut names = self.lock();
+        let mut names = self.names.lock();
         if let Some(replaced) = names.files.remove(to).as_ref().and_then(Weak::upgrade) {
             self.keep_open(&mut names, &replaced);
         }
@@ -206,7 +207,7 @@ impl Handles {
 
     /// Removes a file's name.
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
-        let mut names = self.lock();
+        let mut names = self.names.lock();
         if let Some(removed) = names.files.remove(name).as_ref().and_then(Weak::upgrade) {
             self.keep_open(&mut names, &removed);
         }
@@ -234,7 +235,7 @@ impl Handles {
     fn reopen(&self, cached: &Arc<CachedFile>) -> io::Result<Arc<File>> {
         let opened = self.with_room(|| {
             // Hold the lock so that the file is not renamed between reading its name and opening it.
-            let mut names = self.lock();
+            let mut names = self.names.lock();
             if let Some(file) = cached.held() {
                 return Ok(file);
             }
@@ -251,7 +252,7 @@ impl Handles {
     }
 
     fn put(&self, names: &mut Names, cached: &Arc<CachedFile>, file: Arc<File>) {
-        *cached.file.write().expect("no holder of this lock panics") = Some(file);
+        *cached.file.write().unwrap_or_else(PoisonError::into_inner) = Some(file);
         cached.is_used.store(true, Ordering::Relaxed);
         let open = self.open.fetch_add(1, Ordering::SeqCst) + 1;
         if names.ring.len() > 2 * open {
@@ -289,18 +290,14 @@ impl Handles {
 
     fn close_one(&self, spared: Option<&CachedFile>) -> bool {
         for _ in 0..OPEN_TRIES {
-            let victim = self.lock().victim(spared);
+            let victim = self.names.lock().victim(spared);
             let Some(victim) = victim else { return false };
             if victim.close() {
                 return true;
             }
-            self.lock().ring.push_back(Arc::downgrade(&victim));
+            self.names.lock().ring.push_back(Arc::downgrade(&victim));
         }
         false
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Names> {
-        self.names.lock().expect("no holder of this lock panics")
     }
 }
 
@@ -386,16 +383,16 @@ impl CachedFile {
 
     /// The file's current name.
     pub(crate) fn name(&self) -> MutexGuard<'_, String> {
-        self.name.lock().expect("no holder of this lock panics")
+        self.name.lock()
     }
 
     fn failure(&self) -> MutexGuard<'_, Option<Failure>> {
-        self.failed.lock().expect("no holder of this lock panics")
+        self.failed.lock()
     }
 
     /// The file, if it is open. Opening it may wait for the disk.
     pub(crate) fn held(&self) -> Option<Arc<File>> {
-        let file = self.file.read().expect("no holder of this lock panics").clone()?;
+        let file = self.file.read().unwrap_or_else(PoisonError::into_inner).clone()?;
         if !self.is_used.load(Ordering::Relaxed) {
             self.is_used.store(true, Ordering::Relaxed);
         }
@@ -404,7 +401,7 @@ impl CachedFile {
 
     /// Whether a call is using the handle now.
     fn is_busy(&self) -> bool {
-        let file = self.file.read().expect("no holder of this lock panics");
+        let file = self.file.read().unwrap_or_else(PoisonError::into_inner);
         file.as_ref().is_some_and(|file| Arc::strong_count(file) > 1)
     }
 
@@ -417,7 +414,7 @@ impl CachedFile {
                 return false;
             }
         }
-        let mut held = self.file.write().expect("no holder of this lock panics");
+        let mut held = self.file.write().unwrap_or_else(PoisonError::into_inner);
         let is_idle = held.as_ref().is_some_and(|file| Arc::strong_count(file) == 1);
         if !is_idle || self.is_dirty.load(Ordering::SeqCst) || self.is_nameless.load(Ordering::SeqCst) {
             return false;
@@ -451,7 +448,7 @@ impl Drop for Writing<'_> {
 
 impl Drop for CachedFile {
     fn drop(&mut self) {
-        if self.file.get_mut().expect("no holder of this lock panics").is_some() {
+        if self.file.get_mut().unwrap_or_else(PoisonError::into_inner).is_some() {
             self.handles.open.fetch_sub(1, Ordering::SeqCst);
         }
     }

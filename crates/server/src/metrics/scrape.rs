@@ -1,10 +1,10 @@
 //! What a metric is, and what it can read.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use fencepost_broker::{
-    Broker, Census, ClusterLag, LagGroups, LagLimits, QuotaKind, QuotaReport, TopicCensus,
+    Broker, Census, ClusterLag, LagGroups, LagLimits, Lock, QuotaKind, QuotaReport, TopicCensus,
 };
 use fencepost_types::Now;
 use tokio::runtime::Handle;
@@ -57,7 +57,7 @@ pub(crate) struct Metrics {
     pub(crate) held: Arc<Held>,
     pub(crate) network: Handle,
     /// Indexed by [`Rate`].
-    pub(crate) rates: Mutex<[Option<Window<f64>>; 3]>,
+    pub(crate) rates: Lock<[Option<Window<f64>>; 3]>,
 }
 
 impl Metrics {
@@ -107,7 +107,7 @@ impl<'a> Scrape<'a> {
 
     /// The growth of `total` per second, over the last one to two minutes.
     pub(super) fn rate(&self, rate: Rate, total: f64) -> f64 {
-        let mut rates = self.server.rates.lock().expect("no holder of this lock panics");
+        let mut rates = self.server.rates.lock();
         let window = rates[rate as usize].get_or_insert_with(|| Window::new(self.meters.started, 0.0));
         window.advance(Instant::now(), total);
         (total - window.older.1) / window.older.0.elapsed().as_secs_f64()

@@ -2,12 +2,12 @@
 
 use std::fs::File;
 use std::io::Read;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
 use fencepost_broker::events::Event;
-use fencepost_broker::{Broker, BrokerState, Edge, Lane, Recovering, Work};
+use fencepost_broker::{Broker, BrokerState, Edge, Lane, Lock, Recovering, Work};
 use fencepost_types::Nanos;
 use tokio::sync::Notify;
 
@@ -35,8 +35,8 @@ pub(crate) struct RealEdge {
     workers: Workers,
     /// Set when the threads start.
     disk_threads: OnceLock<DiskThreads>,
-    random: Mutex<RandomPool>,
-    failure: Mutex<Option<String>>,
+    random: Lock<RandomPool>,
+    failure: Lock<Option<String>>,
     failed: Notify,
     state_changed: Notify,
 }
@@ -65,8 +65,8 @@ impl RealEdge {
             syncers: Syncers::default(),
             workers: Workers::default(),
             disk_threads: OnceLock::new(),
-            random: Mutex::new(pool),
-            failure: Mutex::new(None),
+            random: Lock::new(pool),
+            failure: Lock::new(None),
             failed: Notify::new(),
             state_changed: Notify::new(),
         })
@@ -85,7 +85,7 @@ impl RealEdge {
 
     /// The fatal error, if there has been one.
     pub(crate) fn failure_so_far(&self) -> Option<String> {
-        self.failure.lock().expect("no holder of this lock panics").clone()
+        self.failure.lock().clone()
     }
 
     /// Resolves when `broker` is in `state`.
@@ -163,7 +163,7 @@ impl Edge for RealEdge {
     }
 
     fn random(&self) -> u128 {
-        let mut pool = self.random.lock().expect("no holder of this lock panics");
+        let mut pool = self.random.lock();
         if pool.used + 16 > RANDOM_POOL_BYTES {
             let RandomPool { source, bytes, used } = &mut *pool;
             source.read_exact(bytes).expect("the system's random source can always be read");
@@ -178,7 +178,7 @@ impl Edge for RealEdge {
 
     fn stop(&self, sentence: &str) {
         self.health.enter(Phase::Failed);
-        self.failure.lock().expect("no holder of this lock panics").get_or_insert_with(|| {
+        self.failure.lock().get_or_insert_with(|| {
             self.hooks.iter().for_each(|hooks| hooks.failed(sentence));
             sentence.to_owned()
         });

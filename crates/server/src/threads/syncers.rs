@@ -1,13 +1,15 @@
 //! The pool of sync threads. It grows while all are busy, so that the syncs of many logs and disks overlap.
 
 use std::io;
-use std::sync::{Condvar, Mutex, MutexGuard};
+use std::sync::{Condvar, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
+
+use fencepost_broker::Lock;
 
 /// Counts and wakes the sync threads.
 #[derive(Default)]
 pub(crate) struct Syncers {
-    pool: Mutex<Pool>,
+    pool: Lock<Pool>,
     wanted: Condvar,
 }
 
@@ -38,7 +40,7 @@ impl Syncers {
         let mut pool = self.lock();
         pool.asleep += 1;
         while !pool.is_wanted && !pool.is_stopping {
-            pool = self.wanted.wait(pool).expect("no holder of this lock panics");
+            pool = self.wanted.wait(pool).unwrap_or_else(PoisonError::into_inner);
         }
         pool.asleep -= 1;
         pool.is_wanted = false;
@@ -81,7 +83,7 @@ impl Syncers {
     }
 
     fn lock(&self) -> MutexGuard<'_, Pool> {
-        self.pool.lock().expect("no holder of this lock panics")
+        self.pool.lock()
     }
 }
 

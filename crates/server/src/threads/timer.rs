@@ -2,10 +2,10 @@
 //! blocked in a disk write, and tokio's timers have a resolution of one millisecond.
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar, PoisonError};
 use std::time::Duration;
 
-use fencepost_broker::{Broker, Lane};
+use fencepost_broker::{Broker, Lane, Lock};
 use fencepost_types::Nanos;
 
 use crate::clock::Clock;
@@ -19,7 +19,7 @@ const NEVER: Nanos = Nanos(u64::MAX);
 pub(crate) struct Timer {
     /// The thread reads the deadlines again by this time. Written under the lock of `signal`.
     looks_at: AtomicU64,
-    signal: Mutex<Signal>,
+    signal: Lock<Signal>,
     changed: Condvar,
     lateness: Histogram,
 }
@@ -34,7 +34,7 @@ impl Default for Timer {
     fn default() -> Self {
         Self {
             looks_at: AtomicU64::new(NEVER.0),
-            signal: Mutex::default(),
+            signal: Lock::default(),
             changed: Condvar::new(),
             lateness: Histogram::default(),
         }
@@ -50,7 +50,7 @@ impl Timer {
         if self.looks_at.load(SeqCst) <= at.0 {
             return;
         }
-        let mut signal = self.signal.lock().expect("no holder of this lock panics");
+        let mut signal = self.signal.lock();
         self.looks_at.fetch_min(at.0, SeqCst);
         let is_asleep = std::mem::take(&mut signal.is_asleep);
         drop(signal);
@@ -61,7 +61,7 @@ impl Timer {
 
     /// Ends the thread.
     pub(crate) fn stop(&self) {
-        self.signal.lock().expect("no holder of this lock panics").stopping = true;
+        self.signal.lock().stopping = true;
         self.changed.notify_one();
     }
 
@@ -72,7 +72,7 @@ impl Timer {
 
     /// Sleeps until the lane's next deadline and returns it. Returns `None` if the timer is stopped.
     fn sleep(&self, next: impl Fn() -> Option<Nanos>, clock: &Clock) -> Option<Nanos> {
-        let mut signal = self.signal.lock().expect("no holder of this lock panics");
+        let mut signal = self.signal.lock();
         loop {
             if signal.stopping {
                 return None;
@@ -85,7 +85,7 @@ impl Timer {
             if at.is_some_and(|at| clock.until(at).is_zero()) {
                 return at;
             }
-            signal = self.signal.lock().expect("no holder of this lock panics");
+            signal = self.signal.lock();
             let looks_at = at.unwrap_or(NEVER).min(Nanos(self.looks_at.load(SeqCst)));
             self.looks_at.store(looks_at.0, SeqCst);
             let left = clock.until(looks_at);
@@ -94,9 +94,9 @@ impl Timer {
             }
             signal.is_asleep = true;
             signal = if looks_at == NEVER {
-                self.changed.wait(signal).expect("no holder of this lock panics")
+                self.changed.wait(signal).unwrap_or_else(PoisonError::into_inner)
             } else {
-                self.changed.wait_timeout(signal, left).expect("no holder of this lock panics").0
+                self.changed.wait_timeout(signal, left).unwrap_or_else(PoisonError::into_inner).0
             };
             signal.is_asleep = false;
         }

@@ -6,9 +6,9 @@
 //! number of connections bounds the queue.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Condvar, Mutex, MutexGuard};
+use std::sync::{Condvar, PoisonError};
 
-use fencepost_broker::{ConnectionId, Span, WORKS_OF_A_CONNECTION_MAX, Work};
+use fencepost_broker::{ConnectionId, Lock, Span, WORKS_OF_A_CONNECTION_MAX, Work};
 
 use crate::clock::Clock;
 use crate::configuration::CONNECTIONS_MAX;
@@ -24,7 +24,7 @@ const QUEUE_MAX: usize = CONNECTIONS_MAX * WORKS_OF_A_CONNECTION_MAX;
 /// The queues that the threads share.
 #[derive(Default)]
 pub(crate) struct Workers {
-    queues: Mutex<Queues>,
+    queues: Lock<Queues>,
     wanted: Condvar,
 }
 
@@ -114,7 +114,7 @@ impl Workers {
 
     /// Queues a job.
     pub(crate) fn push(&self, work: Work) {
-        let mut queue = self.lock();
+        let mut queue = self.queues.lock();
         if queue.stopping {
             drop(queue);
             // No thread is left to run it, so its request gets no response.
@@ -135,7 +135,7 @@ impl Workers {
     }
 
     fn next(&self, does: Does) -> Option<Work> {
-        let mut queue = self.lock();
+        let mut queue = self.queues.lock();
         loop {
             if queue.stopping {
                 return None;
@@ -143,13 +143,13 @@ impl Workers {
             if let Some(work) = queue.pop(does) {
                 return Some(work);
             }
-            queue = self.wanted.wait(queue).expect("no holder of this lock panics");
+            queue = self.wanted.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
     }
 
     /// Stops each thread after its current job. Queued jobs are dropped.
     pub(crate) fn stop(&self) {
-        let mut queue = self.lock();
+        let mut queue = self.queues.lock();
         queue.stopping = true;
         // Jobs hold references to the broker. Drop them outside the lock.
         let undone = std::mem::take(&mut *queue);
@@ -157,10 +157,6 @@ impl Workers {
         drop(queue);
         self.wanted.notify_all();
         drop(undone);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Queues> {
-        self.queues.lock().expect("no holder of this lock panics")
     }
 }
 

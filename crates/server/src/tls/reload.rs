@@ -4,7 +4,9 @@
 //! lets the first handshake after a change see it.
 
 use std::os::unix::fs::MetadataExt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+
+use fencepost_broker::Lock;
 
 use super::context::TlsContext;
 use super::settings::{ClientAuth, Contents, TlsSettings};
@@ -22,7 +24,7 @@ pub(crate) struct TlsListener {
     pub(crate) name: String,
     clock: Clock,
     /// `None` until the broker's startup has configured it.
-    loaded: Mutex<Option<Loaded>>,
+    loaded: Lock<Option<Loaded>>,
 }
 
 struct Loaded {
@@ -39,12 +41,12 @@ type Stamp = (u64, u64, i64);
 
 impl TlsListener {
     pub(crate) fn new(name: &str, clock: Clock) -> Arc<Self> {
-        Arc::new(Self { name: name.to_owned(), clock, loaded: Mutex::new(None) })
+        Arc::new(Self { name: name.to_owned(), clock, loaded: Lock::new(None) })
     }
 
     /// Switches to `settings`. After an error the previous ones stay.
     pub(crate) fn configure(&self, settings: TlsSettings) -> Result<(), String> {
-        let mut loaded = self.lock();
+        let mut loaded = self.loaded.lock();
         if loaded.as_ref().is_none_or(|loaded| loaded.settings != settings) {
             let contents = settings.contents()?;
             let context = self.load(&settings, &contents)?;
@@ -55,12 +57,12 @@ impl TlsListener {
 
     /// Whether these are the settings in use.
     pub(crate) fn has(&self, settings: &TlsSettings) -> bool {
-        self.lock().as_ref().is_some_and(|loaded| loaded.settings == *settings)
+        self.loaded.lock().as_ref().is_some_and(|loaded| loaded.settings == *settings)
     }
 
     /// Whether every client must show a certificate.
     pub(crate) fn requires_certificate(&self) -> bool {
-        self.lock().as_ref().is_some_and(|loaded| loaded.settings.client_auth == ClientAuth::Required)
+        self.loaded.lock().as_ref().is_some_and(|loaded| loaded.settings.client_auth == ClientAuth::Required)
     }
 
     /// Checks that `settings` could be used. A request must also keep the names that clients verify, unless the settings allow
@@ -86,7 +88,7 @@ impl TlsListener {
 
     /// The context for the files as they are now, or the last good one.
     pub(crate) fn context(&self) -> Arc<TlsContext> {
-        let mut loaded = self.lock();
+        let mut loaded = self.loaded.lock();
         let loaded = loaded.as_mut().expect("the broker has configured its listeners at startup");
         let stamps = self.stamps(&loaded.settings);
         if stamps.is_none() || stamps != loaded.stamps {
@@ -144,9 +146,5 @@ impl TlsListener {
 
     fn now_s(&self) -> i64 {
         self.clock.now().wall.0 / 1_000
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Loaded>> {
-        self.loaded.lock().expect("no holder of this lock panics")
     }
 }

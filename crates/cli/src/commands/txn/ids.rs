@@ -55,8 +55,7 @@ impl Command for List {
         .watchable();
 
     async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let states =
-            states().filter(|state| self.state.iter().any(|it| it.eq_ignore_ascii_case(state)));
+        let states = states().filter(|state| self.state.iter().any(|it| it.eq_ignore_ascii_case(state)));
         let older_than = self.older_than.map(millis).or(self.duration_filter.filter(|ms| *ms >= 0));
         let filter = TransactionFilter {
             states: states.map(String::from).collect(),

@@ -139,6 +139,6 @@ fn an_eviction_among_dirty_files_is_short() {
     let files = create(&disk, 200);
     files.iter().for_each(|file| file.write_at(0, &[b"x"]).unwrap());
     let handles = disk.handles();
-    let next = || handles.lock().victim(None).unwrap().name().parse::<usize>().unwrap();
+    let next = || handles.names.lock().victim(None).unwrap().name().parse::<usize>().unwrap();
     assert_eq!([next(), next()], [0, CLEAN_LOOKS_MAX + 1]);
 }

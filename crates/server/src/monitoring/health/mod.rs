@@ -6,10 +6,10 @@
 mod pulse;
 mod space;
 
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
-use fencepost_broker::{Broker, Recovering};
+use fencepost_broker::{Broker, Lock, Recovering};
 use fencepost_config::OFFSETS_TOPIC;
 
 use crate::clock::Clock;
@@ -19,7 +19,7 @@ use space::Gauge;
 
 /// The health of one server. It exists before the server, so that it can be asked during startup.
 #[derive(Clone, Default)]
-pub struct Health(Arc<(Mutex<Life>, Pulses)>);
+pub struct Health(Arc<(Lock<Life>, Pulses)>);
 
 #[derive(Default)]
 struct Life {
@@ -261,7 +261,7 @@ impl Health {
     }
 
     fn life(&self) -> MutexGuard<'_, Life> {
-        self.0.0.lock().expect("no holder of this lock panics")
+        self.0.0.lock()
     }
 }
 

@@ -1,9 +1,10 @@
 //! Whether the loops make progress. A loop that waits for work is healthy; one that stays in a single step is not.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use fencepost_broker::Lock;
 use tokio::runtime::{Handle, RuntimeMetrics};
 
 /// The value of `busy_since_ns` between two steps.
@@ -50,18 +51,18 @@ impl Pulse {
 
 /// The pulses of the engine's threads.
 #[derive(Default)]
-pub(crate) struct Pulses(Mutex<Vec<Arc<Pulse>>>);
+pub(crate) struct Pulses(Lock<Vec<Arc<Pulse>>>);
 
 impl Pulses {
     /// The pulse of a new thread.
     pub(crate) fn add(&self, name: &str) -> Arc<Pulse> {
         let pulse = Pulse::new(name);
-        self.0.lock().expect("no holder of this lock panics").push(Arc::clone(&pulse));
+        self.0.lock().push(Arc::clone(&pulse));
         pulse
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Pulse>> {
-        self.0.lock().expect("no holder of this lock panics").clone()
+        self.0.lock().clone()
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
+use fencepost_broker::Lock;
 use fencepost_broker::events::{Event, Kind};
 
 use super::histogram::Histogram;
@@ -24,7 +25,7 @@ pub(crate) struct Events {
     pub(crate) transaction_times: Histogram,
     /// From PrepareCommit to CompleteCommit.
     pub(crate) commit_times: Histogram,
-    tables: Mutex<Tables>,
+    tables: Lock<Tables>,
 }
 
 /// The counts whose labels are not known in advance.
@@ -84,7 +85,7 @@ impl Events {
     }
 
     fn tables(&self) -> MutexGuard<'_, Tables> {
-        self.tables.lock().expect("no holder of this lock panics")
+        self.tables.lock()
     }
 }
 

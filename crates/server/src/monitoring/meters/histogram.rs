@@ -1,8 +1,10 @@
 //! A histogram that takes two relaxed additions to record, and no memory before the first value.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
+
+use fencepost_broker::Lock;
 
 /// Ten steps in each power of ten. Neighbors differ by at most 30 %, which bounds the error of a quantile.
 const STEPS: [u64; 10] = [10, 13, 16, 20, 25, 32, 40, 50, 64, 80];
@@ -31,7 +33,7 @@ struct Recorded {
     counts: [AtomicU64; BUCKETS],
     sum: AtomicU64,
     /// Only scrapes use it.
-    window: Mutex<Option<Box<Window<Counts>>>>,
+    window: Lock<Option<Box<Window<Counts>>>>,
 }
 
 impl Histogram {
@@ -40,7 +42,7 @@ impl Histogram {
             Box::new(Recorded {
                 counts: [const { AtomicU64::new(0) }; BUCKETS],
                 sum: AtomicU64::new(0),
-                window: Mutex::new(None),
+                window: Lock::new(None),
             })
         };
         let recorded = self.0.get_or_init(new);
@@ -69,7 +71,7 @@ impl Histogram {
     pub(crate) fn recent(&self, now: Instant) -> Counts {
         let counts = self.counts();
         let Some(recorded) = self.0.get() else { return counts };
-        let mut window = recorded.window.lock().expect("no holder of this lock panics");
+        let mut window = recorded.window.lock();
         let window = window.get_or_insert_with(|| Box::new(Window::new(now, [0; BUCKETS])));
         if counts != window.newer.1 {
             window.advance(now, counts);

@@ -7,10 +7,10 @@
 //! Source: Kafka RequestChannel.updateRequestMetrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use fencepost_broker::{Connection, RequestProbe};
+use fencepost_broker::{Connection, Lock, RequestProbe};
 use fencepost_protocol::{ApiKey, RequestBody, ResponseBody};
 use fencepost_types::ErrorCode;
 
@@ -68,7 +68,7 @@ pub(crate) struct Timing {
     version: i16,
     read_at: Instant,
     marks_us: [AtomicU64; Mark::Written as usize + 1],
-    span: Option<Box<Mutex<Option<RequestSpan>>>>,
+    span: Option<Box<Lock<Option<RequestSpan>>>>,
 }
 
 impl Default for Requests {
@@ -98,7 +98,7 @@ impl Requests {
             version,
             read_at: Instant::now(),
             marks_us: std::array::from_fn(|_| AtomicU64::new(UNREACHED)),
-            span: span.map(|span| Box::new(Mutex::new(Some(span)))),
+            span: span.map(|span| Box::new(Lock::new(Some(span)))),
         }))
     }
 
@@ -138,7 +138,7 @@ impl Timing {
     }
 
     fn end_span(&self, response: Option<&ResponseBody>) {
-        if let Some(span) = self.span.as_ref().and_then(|span| span.lock().ok()?.take()) {
+        if let Some(span) = self.span.as_ref().and_then(|span| span.lock().take()) {
             span.end(response);
         }
     }
@@ -155,7 +155,7 @@ impl RequestProbe for Timing {
             meter.measures[Measure::Bytes as usize].record(self.bytes as u64);
             self.of_sender.get_or_init(|| Arc::clone(meter));
         }
-        if let Some(Ok(mut span)) = self.span.as_ref().map(|span| span.lock())
+        if let Some(mut span) = self.span.as_ref().map(|span| span.lock())
             && let Some(span) = &mut *span
         {
             span.describe(client_id, request);

@@ -38,7 +38,7 @@ impl Asleep {
 
     /// Waits until the thread has read the deadline `looks` times and is asleep again or finished.
     fn wait_for(&self, looks: u64) {
-        let is_asleep = || self.timer.signal.lock().unwrap().is_asleep;
+        let is_asleep = || self.timer.signal.lock().is_asleep;
         while self.looks.load(Ordering::SeqCst) < looks || !(is_asleep() || self.thread.is_finished()) {
             std::thread::yield_now();
         }
