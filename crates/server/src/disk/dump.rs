@@ -47,19 +47,8 @@ impl Disk for ReadOnlyDisk {
     }
 
     fn list(&self, path: &str) -> DiskResult<Vec<DirEntry>> {
-        let failed = |error: io::Error| disk_error("list", path, &error);
-        let path = if path.is_empty() { "." } else { path };
-        let mut entries = Vec::new();
-        for entry in fs::read_dir(path).map_err(failed)? {
-            let entry = entry.map_err(failed)?;
-            // Skip entries that were removed since the listing.
-            let Ok(metadata) = fs::metadata(entry.path()) else { continue };
-            let is_dir = metadata.is_dir();
-            let bytes = if is_dir { 0 } else { metadata.len() };
-            entries.push(DirEntry { name: entry.file_name().to_string_lossy().into_owned(), is_dir, bytes });
-        }
-        entries.sort();
-        Ok(entries)
+        let listing = fs::read_dir(if path.is_empty() { "." } else { path });
+        listing.and_then(super::sorted_entries).map_err(|error| disk_error("list", path, &error))
     }
 
     fn create(&self, path: &str) -> DiskResult<Arc<dyn DiskFile>> {

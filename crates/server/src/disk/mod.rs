@@ -111,18 +111,8 @@ impl Disk for RealDisk {
     }
 
     fn list(&self, path: &str) -> DiskResult<Vec<DirEntry>> {
-        let failed = |error: io::Error| disk_error("list", path, &error);
-        let mut entries = Vec::new();
-        for entry in self.handles.with_room(|| fs::read_dir(self.at(path))).map_err(failed)? {
-            let entry = entry.map_err(failed)?;
-            // Skip entries that were removed since the listing.
-            let Ok(metadata) = fs::metadata(entry.path()) else { continue };
-            let is_dir = metadata.is_dir();
-            let bytes = if is_dir { 0 } else { metadata.len() };
-            entries.push(DirEntry { name: entry.file_name().to_string_lossy().into_owned(), is_dir, bytes });
-        }
-        entries.sort();
-        Ok(entries)
+        let listing = self.handles.with_room(|| fs::read_dir(self.at(path)));
+        listing.and_then(sorted_entries).map_err(|error| disk_error("list", path, &error))
     }
 
     fn sync_dir(&self, path: &str) -> DiskResult<()> {
@@ -148,6 +138,20 @@ impl Disk for RealDisk {
         let bytes = |blocks: u64| blocks.saturating_mul(room.f_frsize);
         Ok(Some(DiskSpace { total_bytes: bytes(room.f_blocks), usable_bytes: bytes(room.f_bavail) }))
     }
+}
+
+fn sorted_entries(listing: fs::ReadDir) -> io::Result<Vec<DirEntry>> {
+    let mut entries = Vec::new();
+    for entry in listing {
+        let entry = entry?;
+        // Skip entries that were removed since the listing.
+        let Ok(metadata) = fs::metadata(entry.path()) else { continue };
+        let is_dir = metadata.is_dir();
+        let bytes = if is_dir { 0 } else { metadata.len() };
+        entries.push(DirEntry { name: entry.file_name().to_string_lossy().into_owned(), is_dir, bytes });
+    }
+    entries.sort();
+    Ok(entries)
 }
 
 #[derive(Debug)]
