@@ -28,6 +28,9 @@ pub mod config;
 mod connector;
 pub mod consumer;
 mod error;
+#[cfg(feature = "http")]
+#[doc(hidden)]
+pub mod http;
 pub mod json;
 mod link;
 pub mod producer;

@@ -1,16 +1,19 @@
 //! A client of a broker's admin listener.
 
+use std::error::Error;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_client::{Cluster, Connector};
+use bytes::Bytes;
+use fencepost_client::{Cluster, Connector, http};
+use hyper::Request;
+use hyper::header::HOST;
 use serde_json::Value;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::prelude::*;
 
-const RESPONSE_BYTES_MAX: u64 = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 pub(super) struct AdminListener<'a> {
     scheme: &'a str,
@@ -48,30 +51,27 @@ impl<'a> AdminListener<'a> {
         limit: Duration,
     ) -> Result<(u16, Value), Failure> {
         let exchange = async {
-            let mut stream = self.connector.connect(&self.address).await?;
-            // In HTTP/1.0 the body is not chunked and ends with the connection.
-            stream
-                .write_all(format!("{method} {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.address).as_bytes())
-                .await?;
-            stream.flush().await?;
-            let mut response = Vec::new();
-            let ended = stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await;
-            let parsed =
-                String::from_utf8_lossy(&response).split_once("\r\n\r\n").and_then(|(head, body)| {
-                    Some((
-                        head.split(' ').nth(1)?.parse().ok()?,
-                        serde_json::from_str(body).unwrap_or_default(),
-                    ))
-                });
-            parsed.ok_or_else(|| ended.err())
+            let request =
+                Request::builder().method(method).uri(path).header(HOST, &self.address).body(Bytes::new())?;
+            http::send(&*self.connector, &self.address, request, RESPONSE_BYTES_MAX).await
         };
-        let read = tokio::time::timeout(limit, exchange).await;
-        read.unwrap_or_else(|elapsed| Err(Some(elapsed.into()))).map_err(|error| self.failure(path, error))
+        match tokio::time::timeout(limit, exchange).await {
+            Ok(Ok(response)) => {
+                Ok((response.status().as_u16(), serde_json::from_slice(response.body()).unwrap_or_default()))
+            }
+            Ok(Err(error)) => Err(self.failure(path, io_cause(&*error))),
+            Err(elapsed) => Err(self.failure(path, Some(&elapsed.into()))),
+        }
     }
 
     /// Without an `error`, the response was not what this listener would send.
-    pub(super) fn failure(&self, path: &str, error: Option<io::Error>) -> Failure {
+    pub(super) fn failure(&self, path: &str, error: Option<&io::Error>) -> Failure {
         let why = error.map_or("it is not an admin listener".to_owned(), |error| error.to_string());
         Failure::unreachable(format!("cannot read {}://{}{path}: {why}", self.scheme, self.address))
     }
+}
+
+/// The failure of the connection behind `error`. There is none if the peer just does not speak HTTP.
+fn io_cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {
+    error.downcast_ref().or_else(|| io_cause(error.source()?))
 }

@@ -50,6 +50,29 @@ fn health_follows_a_recovery() {
     run(&format!("wait ready --admin http://{admin}")).ok();
 }
 
+/// A port that answers in another protocol, or closes without an answer, is told from one that cannot be reached.
+#[test]
+fn health_names_a_port_that_is_no_admin_listener() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let admin = listener.local_addr().unwrap();
+    let answers = ["SSH-2.0-OpenSSH\r\n", "", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi"];
+    let server = std::thread::spawn(move || {
+        for answer in answers {
+            let (mut stream, _) = listener.accept().unwrap();
+            BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+            stream.write_all(answer.as_bytes()).unwrap();
+        }
+    });
+    for _ in answers {
+        run(&format!("health --admin {admin}")).fails(3, "/readyz: it is not an admin listener");
+    }
+    server.join().unwrap();
+    let not_listening = tokio::net::TcpSocket::new_v4().unwrap();
+    not_listening.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    run(&format!("health --admin {}", not_listening.local_addr().unwrap()))
+        .fails(3, "/readyz: Connection refused");
+}
+
 /// The wait ends when the last stable offset moves, and not before.
 #[test]
 fn wait_lso_waits_for_open_transactions() {

@@ -1,18 +1,12 @@
-//! One HTTP request on a connection of its own, for the JWKS and for traces. Redirects are not followed.
+//! The URLs that the broker itself calls, for the JWKS and for traces.
 
 use std::error::Error;
-use std::future::poll_fn;
-use std::pin::Pin;
 use std::sync::Arc;
 
-use axum::body::Body;
 use bytes::Bytes;
-use fencepost_client::{Config, Connector};
-use hyper::body::Body as _;
+use fencepost_client::{Config, Connector, http};
 use hyper::header::HOST;
 use hyper::{Request, Response, Uri};
-use hyper_util::rt::TokioIo;
-use tokio::task::JoinSet;
 
 /// The error is a message for the operator. It never has the URL, which may hold a secret.
 pub(crate) type Fetched<T> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -51,17 +45,5 @@ pub(crate) async fn send(
     *request.uri_mut() = url.path_and_query().map_or("/", |path| path.as_str()).parse()?;
     request.headers_mut().insert(HOST, authority.as_str().parse()?);
     let port = authority.port_u16().unwrap_or(if url.scheme_str() == Some("https") { 443 } else { 80 });
-    let stream = connector.connect(&format!("{}:{port}", authority.host())).await?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // Dropping the set closes the socket, also after a timeout.
-    let mut driver = JoinSet::new();
-    driver.spawn(connection);
-    let ((head, mut body), mut bytes) =
-        (sender.send_request(request.map(Body::from)).await?.into_parts(), Vec::new());
-    while bytes.len() <= bytes_max
-        && let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await
-    {
-        bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
-    }
-    Ok(Response::from_parts(head, bytes.into()))
+    http::send(connector, &format!("{}:{port}", authority.host()), request, bytes_max).await
 }
