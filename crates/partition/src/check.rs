@@ -2,7 +2,7 @@
 
 use fencepost_types::limits::PRODUCER_BATCHES_CACHED_MAX;
 
-use crate::producer_states::ProducerStates;
+use crate::producer_states::{ProducerStates, Verifying};
 
 impl ProducerStates {
     /// Panics if any of the crate's invariants P1 to P5 is violated.
@@ -28,7 +28,7 @@ impl ProducerStates {
             assert!(first_offset < marker_offset, "P4: producer {producer_id} ended before it began");
             assert!(*marker_offset < self.map_end_offset, "P3: marker at {marker_offset}");
         }
-        for (producer_id, entry) in &self.verifications {
+        for (producer_id, Verifying { entry, .. }) in &self.verifications {
             assert!(entry.guard.0 <= self.next_guard, "P5: producer {producer_id}, {entry:?}");
             assert!(entry.lowest_sequence.is_none_or(|sequence| sequence.0 >= 0), "P5: {entry:?}");
         }

@@ -25,7 +25,7 @@ impl ProducerStates {
     pub fn expire(&mut self, now: Millis, expiration_ms: i64) -> Expired {
         let before = (self.producers.len(), self.verifications.len());
         self.producers.retain(|_, entry| !entry.is_expired(now, expiration_ms));
-        self.verifications.retain(|_, entry| now.since(entry.created_at) < expiration_ms);
+        self.verifications.retain(|_, it| now.since(it.entry.created_at) < expiration_ms);
         Expired {
             producers: before.0 - self.producers.len(),
             verifications: before.1 - self.verifications.len(),

@@ -24,9 +24,17 @@ pub struct ProducerStates {
     /// The state covers all offsets below this one.
     pub(crate) map_end_offset: Offset,
     /// Verifications in progress. Never persisted.
-    pub(crate) verifications: BTreeMap<ProducerId, VerificationEntry>,
+    pub(crate) verifications: BTreeMap<ProducerId, Verifying>,
     /// Counter for verification guards; never decreases (P5).
     pub(crate) next_guard: u64,
+}
+
+/// The batches of one producer that share a guard.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Verifying {
+    pub(crate) entry: VerificationEntry,
+    /// No batch of a lower epoch has the guard.
+    pub(crate) lowest_epoch: ProducerEpoch,
 }
 
 impl ProducerStates {

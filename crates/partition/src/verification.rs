@@ -8,7 +8,7 @@
 use fencepost_types::{Millis, ProducerEpoch, ProducerId, Sequence};
 
 use crate::batch::{BatchContent, BatchFacts};
-use crate::producer_states::ProducerStates;
+use crate::producer_states::{ProducerStates, Verifying};
 use crate::sequence::{could_be_accepted, expected_sequence, is_before};
 use crate::stage::ProduceRefusal;
 
@@ -73,7 +73,7 @@ impl ProducerStates {
                 return Ok(None);
             }
         }
-        let waiting = self.verifications.get(&producer_id);
+        let waiting = self.verification(producer_id);
         let bumps = waiting.map_or(supports_epoch_bump, |waiting| waiting.supports_epoch_bump);
         // A sequence that is already written, or can never be accepted, must not block others (producer-state trap 20).
         let expected = expected_sequence(known, epoch, bumps);
@@ -81,19 +81,21 @@ impl ProducerStates {
 
         if waiting.is_none() && self.verifications.len() >= VERIFICATIONS_MAX {
             let newest_dropped = self.next_guard.saturating_sub(VERIFICATIONS_MAX as u64 / 2);
-            self.verifications.retain(|_, entry| entry.guard.0 > newest_dropped);
+            self.verifications.retain(|_, it| it.entry.guard.0 > newest_dropped);
         }
         let next_guard = &mut self.next_guard;
-        let entry = self.verifications.entry(producer_id).or_insert_with(|| {
+        let Verifying { entry, lowest_epoch } = self.verifications.entry(producer_id).or_insert_with(|| {
             *next_guard += 1;
-            VerificationEntry {
+            let entry = VerificationEntry {
                 guard: VerificationGuard(*next_guard),
                 created_at: now,
                 lowest_sequence: None,
                 producer_epoch: epoch,
                 supports_epoch_bump,
-            }
+            };
+            Verifying { entry, lowest_epoch: epoch }
         });
+        *lowest_epoch = epoch.min(*lowest_epoch);
         if epoch > entry.producer_epoch {
             entry.producer_epoch = epoch;
             entry.lowest_sequence = sequence;
@@ -109,7 +111,7 @@ impl ProducerStates {
 
     /// The verification that `producer_id` has begun here, if any.
     pub fn verification(&self, producer_id: ProducerId) -> Option<&VerificationEntry> {
-        self.verifications.get(&producer_id)
+        self.verifications.get(&producer_id).map(|it| &it.entry)
     }
 
     /// Invalidates every guard. A replica that stops leading may never see the marker that would have done that.
@@ -119,23 +121,27 @@ impl ProducerStates {
 
     /// Puts an entry back after a marker that ended no transaction of the coordinator, so that its guard stays valid.
     pub fn resume_verification(&mut self, producer_id: ProducerId, entry: VerificationEntry) {
-        self.verifications.insert(producer_id, entry);
+        self.verifications.insert(producer_id, Verifying { entry, lowest_epoch: ProducerEpoch::NONE });
     }
 
     /// Removes the verification entry when transactional data or a marker is appended. The exception is a version 2
     /// marker with the entry's own epoch, which belongs to the previous transaction (KAFKA-18654,
     /// producer-state trap 19).
     ///
-    /// Differs from Kafka: a repeated marker of an even earlier transaction leaves the entry too. Otherwise the producer
-    /// would get a fatal error for it.
+    /// Differs from Kafka: a late batch or a repeated marker of an earlier epoch leaves the entry too. Otherwise the
+    /// producer would get a fatal error for it.
     pub(crate) fn end_verification(&mut self, facts: &BatchFacts) {
-        let is_marker = match facts.content {
-            BatchContent::Marker(_) => true,
-            BatchContent::Data | BatchContent::OtherControl => false,
+        let Some(Verifying { entry, lowest_epoch }) = self.verifications.get(&facts.producer_id) else {
+            return;
         };
-        let is_for_next = self.verifications.get(&facts.producer_id).is_some_and(|entry| {
-            is_marker && entry.supports_epoch_bump && entry.producer_epoch >= facts.producer_epoch
-        });
+        let is_for_next = match facts.content {
+            BatchContent::Data | BatchContent::OtherControl => entry.producer_epoch > facts.producer_epoch,
+            BatchContent::Marker(_) if entry.supports_epoch_bump => {
+                entry.producer_epoch >= facts.producer_epoch
+            }
+            // This marker fences no batch of its own epoch, so only the guard can stop one.
+            BatchContent::Marker(_) => *lowest_epoch > facts.producer_epoch,
+        };
         if !is_for_next {
             self.verifications.remove(&facts.producer_id);
         }

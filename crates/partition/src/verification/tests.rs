@@ -150,3 +150,35 @@ fn an_old_marker_spares_the_verification() {
     replica.mark(commit(1, 3, 0), Some(2)).unwrap();
     assert_eq!(replica.produce_with(txn(1, 5, 0, 1), guard), Ok(1));
 }
+
+/// A producer gives up on a batch, aborts and sends the first batch of its next transaction. The old batch is appended only then.
+#[test]
+fn a_late_batch_spares_the_next_verification() {
+    let mut replica = Replica::new();
+    let old = replica.verify(&txn(1, 0, 0, 1), true).unwrap();
+    let next = replica.verify(&txn(1, 1, 0, 1), true).unwrap();
+    assert_eq!(replica.produce_with(txn(1, 0, 0, 1), old), Ok(0));
+    replica.mark(abort(1, 1, 0), Some(2)).unwrap();
+    assert_eq!(replica.produce_with(txn(1, 1, 0, 1), next), Ok(2));
+}
+
+/// Below version 2, a second copy of the marker that fenced an instance does not fail the first batch of its successor.
+#[test]
+fn a_marker_of_the_predecessor_spares_the_verification() {
+    let mut replica = Replica::new();
+    replica.mark(abort(1, 1, 0), Some(0)).unwrap();
+    let guard = replica.verify(&txn(1, 2, 0, 1), false).unwrap();
+    replica.mark(abort(1, 1, 0), Some(0)).unwrap();
+    assert_eq!(replica.produce_with(txn(1, 2, 0, 1), guard), Ok(2));
+}
+
+/// Any client can claim a higher epoch. That must not keep the guard of an aborted transaction valid.
+#[test]
+fn a_higher_epoch_does_not_shield_an_older_batch() {
+    for epochs in [[0, 5], [5, 0]] {
+        let mut replica = Replica::new();
+        let [_, guard] = epochs.map(|epoch| replica.verify(&txn(1, epoch, 0, 1), false).unwrap());
+        replica.mark(abort(1, 0, 0), Some(0)).unwrap();
+        assert_eq!(replica.produce_with(txn(1, 0, 0, 1), guard), NOT_IN_TRANSACTION);
+    }
+}
