@@ -167,7 +167,7 @@ impl LogWalk<'_, '_> {
 
     fn record(&mut self, header: &BatchHeader, record: &Record) -> Walked {
         let offset = header.record_offset(record.offset_delta);
-        if self.options.like_kafka && offset.0 != self.last_record + 1 {
+        if self.options.like_kafka && offset.0 != self.last_record.saturating_add(1) {
             let text = format!("{} is followed by {offset}", self.last_record);
             let says = KafkaSays::NotConsecutive { offset: self.last_record, next_offset: offset.0 };
             self.output.problem(&Problem::notice("not-consecutive", text).kafka(says))?;

@@ -148,7 +148,7 @@ impl ImageFold {
         let epoch = header.leader_epoch;
         for record in batch.records()? {
             let record = record.map_err(BatchError::from)?;
-            let offset = header.base_offset.plus(i64::from(record.offset_delta));
+            let offset = header.record_offset(record.offset_delta);
             if !header.attributes.is_control() {
                 let value = record.value.unwrap_or_default();
                 let versioned =

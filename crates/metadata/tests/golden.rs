@@ -270,6 +270,16 @@ fn snapshots_of_ours_read_back() {
     }
 }
 
+/// The offsets inside a snapshot mean nothing, and no checksum covers them.
+#[test]
+fn a_snapshot_with_the_largest_offsets_is_read() {
+    let (_, bytes) = checkpoints("dynamic-voters").remove(0);
+    let moved = |batch: &Batch| [&i64::MAX.to_be_bytes(), &batch.bytes()[size_of::<i64>()..]].concat();
+    let damaged: Vec<u8> = batches(bytes.clone()).iter().flat_map(moved).collect();
+    let read = |bytes| read_snapshot(bytes, Offset(1), LeaderEpoch(0)).unwrap();
+    assert_eq!(read(damaged.into()), read(bytes));
+}
+
 /// A snapshot's first data record is the metadata.version level.
 /// Covers: golden/cluster-metadata/static-voters
 #[test]

@@ -48,6 +48,15 @@ fn dump_all_ways(directory: &str, files: &Files) {
     }
 }
 
+/// No checksum covers the base offset of a batch, so any record can follow one at the largest offset.
+#[test]
+fn a_record_after_the_largest_offset_is_survived() {
+    let mut files = files_of("idempotent/codecs-0");
+    let (_, segment) = files.iter_mut().find(|(name, _)| name.ends_with("0000.log")).unwrap();
+    segment[..size_of::<i64>()].copy_from_slice(&i64::MAX.to_be_bytes());
+    dump_all_ways("codecs-0", &files);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 

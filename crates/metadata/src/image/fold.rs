@@ -49,7 +49,7 @@ impl ImageFold {
 
     /// Replays one record.
     pub fn replay(&mut self, offset: Offset, record: &MetadataRecord) -> Result<(), ReplayError> {
-        self.next_offset = offset.next();
+        self.next_offset = after(offset);
         let fault = |fault| ReplayError { offset, record: record.type_name(), fault };
         match (record, &mut self.transaction) {
             (MetadataRecord::BeginTransaction(_), Some(_)) => Err(fault(ReplayFault::TransactionOpen)),
@@ -94,7 +94,7 @@ impl ImageFold {
     }
 
     fn each(&mut self, offset: Offset, change: impl Fn(&mut Image)) {
-        self.next_offset = offset.next();
+        self.next_offset = after(offset);
         if let Some(open) = &mut self.transaction {
             open.recent.changed_at = offset;
             change(open);
@@ -104,6 +104,11 @@ impl ImageFold {
         self.image.recent.changed_at = offset;
         change(&mut self.image);
     }
+}
+
+/// No checksum covers the base offset of a batch, so a damaged snapshot can have any.
+fn after(offset: Offset) -> Offset {
+    Offset(offset.0.saturating_add(1))
 }
 
 #[cfg(test)]
