@@ -1,4 +1,4 @@
-//! A value of `sasl.jaas.config`: it is refused, or its options are quoted and read again unchanged.
+//! A JAAS file or a value of `sasl.jaas.config`. The value is refused, or its options are quoted and read again unchanged.
 #![no_main]
 
 use fencepost_security::sasl::LoginModule;
@@ -10,7 +10,9 @@ fn quoted(text: &str) -> String {
 }
 
 fuzz_target!(|input: &[u8]| {
-    let Ok(module) = LoginModule::parse(&String::from_utf8_lossy(input)) else { return };
+    let text = String::from_utf8_lossy(input);
+    let _ = LoginModule::parse_file(&text);
+    let Ok(module) = LoginModule::parse(&text) else { return };
     let options: Vec<_> = module.options().map(|(key, value)| quoted(key) + "=" + &quoted(value)).collect();
     let again = LoginModule::parse(&format!("M required {};", options.join(" "))).unwrap();
     assert!(again.options().eq(module.options()));

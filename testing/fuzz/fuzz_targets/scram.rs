@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use fencepost_security::sasl::{
-    Accounts, Credential, Identity, Input, KeySet, Login, NewUser, Offer, ScramHash, Step, Verifier,
+    Accounts, Credential, Identity, Input, KeySet, Login, NewUser, Offer, ScramClient, ScramHash, Step,
+    Verifier,
 };
 use fencepost_types::Now;
 use libfuzzer_sys::fuzz_target;
@@ -39,4 +40,7 @@ fuzz_target!(|input: &[u8]| {
     }
     // The same input as an argument of `--add-scram`.
     let _ = NewUser::parse(&String::from_utf8_lossy(input), 0);
+    // And as a server's challenge to our client.
+    let (client, _) = ScramClient::begin(ScramHash::Sha256, "ann", false, "nonce".to_owned());
+    let _ = client.prove(input, "secret");
 });

@@ -1,4 +1,4 @@
-//! A key store or trust store in PEM or PKCS#12: it is read, or refused with one line. The seeds hold a throwaway test key.
+//! A key store or trust store in PEM, PKCS#12 or JKS: it is read, or refused with one line. The seeds hold a throwaway test key.
 #![no_main]
 
 use fencepost_server::{read_keystore, read_truststore};
