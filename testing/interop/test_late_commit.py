@@ -60,9 +60,10 @@ class Proxies:
         return ERROR_CODE.unpack_from(responses[0])[0] if responses else None
 
 
-def start(lab, epoch, count):
+def start(lab, epoch, count, heals=True):
     """A broker, and the arguments that name `count` ids if they must exist. Kafka's reach the last epoch by repeated initialization."""
-    node = alarms.broker(lab, POLLING, *([BORN_AT_THE_END] if epoch and not lab.is_kafka else []))
+    settings = [POLLING, BORN_AT_THE_END] if epoch and not lab.is_kafka else [POLLING]
+    node = alarms.broker(lab, *settings) if heals else lab.broker(*settings)
     if not (epoch and lab.is_kafka):
         return node, []
     names = [f'exhausted-{number}' for number in range(count)]
@@ -101,12 +102,14 @@ def test_a_commit_around_the_abort(lab, race, epoch):
 @pytest.mark.check('held commits{epoch}')
 @both_epochs
 def test_a_commit_at_each_stage_of_the_abort(lab, epoch):
-    node, ids = start(lab, epoch, POINTS)
+    """The program pauses an abort by making it hang in a topic that refuses markers. Healing would end the pause."""
+    node, ids = start(lab, epoch, POINTS, heals=False)
     proxies = Proxies(lab, node)
     verbs = {'proxy': proxies.open, 'held': proxies.held, 'release': proxies.release, 'first-error': proxies.first_error,
              'restart': lambda: node.restart(signal.SIGTERM if lab.is_kafka else signal.SIGKILL)}
     rounds = 1 if ids else HELD_ROUNDS
     judge(lab, lab.serve([*programs.java(), 'held-commit', '--bootstrap', node.bootstrap, '--rounds', rounds, *ids], verbs))
+    assert not [line for line in node.output().splitlines() if 'txn.hanging_detected' in line and '-refuses' not in line], 'a false alarm'
 
 
 @pytest.mark.check('late task')

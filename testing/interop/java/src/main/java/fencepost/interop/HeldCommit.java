@@ -74,12 +74,15 @@ final class HeldCommit {
 
     private final Clients clients;
     private final Admin admin;
+    /** Has a connection of its own, so that no other request waits behind one that is answered after the markers. */
+    private final Admin waiting;
     private final String topic = "held-commit-" + UUID.randomUUID();
 
     private HeldCommit(Options options) throws Exception {
         String bootstrap = options.text("bootstrap");
         clients = new Clients(bootstrap);
         admin = Admin.create(Map.of("bootstrap.servers", bootstrap));
+        waiting = Admin.create(Map.of("bootstrap.servers", bootstrap));
         clients.createTopics(topic);
         clients.createTopic(wide(), WIDE);
     }
@@ -129,6 +132,7 @@ final class HeldCommit {
             }
             threads.shutdownNow();
             run.admin.close();
+            run.waiting.close();
         }
     }
 
@@ -168,6 +172,7 @@ final class HeldCommit {
         private final ExecutorService own = Executors.newCachedThreadPool();
         private Future<String> verdict;
         private Future<?> succession;
+        private long producerId;
         private boolean isTooLate;
 
         Round(String id, boolean isTimeout, Point point) throws Exception {
@@ -207,6 +212,7 @@ final class HeldCommit {
                 Clients.sendAll(producer, wide(), WIDE, id);
             }
             expect(TransactionState.ONGOING);
+            producerId = described().producerId();
             verdict = own.submit(() -> Verdict.of(producer::commitTransaction));
             commits.awaitHeld();
             if (point == Point.BEFORE_THE_ABORT) {
@@ -246,9 +252,8 @@ final class HeldCommit {
                 }
                 expect(TransactionState.PREPARE_ABORT);
             } else if (point == Point.WHILE_MARKERS_ARE_WRITTEN) {
-                while (described().state() == TransactionState.ONGOING) {
-                    Thread.onSpinWait();
-                }
+                // Fencepost may describe the decision only when all markers are written. The first marker then shows that they have begun.
+                own.invokeAny(List.of(this::awaitDecision, () -> awaitMarker(new TopicPartition(topic, 0))));
             } else if (point == Point.AFTER_THE_MARKERS) {
                 await(TransactionState.COMPLETE_ABORT);
             } else {
@@ -270,8 +275,14 @@ final class HeldCommit {
             }
         }
 
-        private void awaitMarker(TopicPartition partition) throws Exception {
-            long producerId = described().producerId();
+        private Void awaitDecision() throws Exception {
+            while (waiting.describeTransactions(List.of(id)).description(id).get().state() == TransactionState.ONGOING) {
+                Thread.onSpinWait();
+            }
+            return null;
+        }
+
+        private Void awaitMarker(TopicPartition partition) throws Exception {
             long deadline = System.nanoTime() + Clients.PATIENCE.toNanos();
             while (admin.describeProducers(List.of(partition)).partitionResult(partition).get().activeProducers().stream()
                 .anyMatch(one -> one.producerId() == producerId && one.currentTransactionStartOffset().isPresent())) {
@@ -279,6 +290,7 @@ final class HeldCommit {
                     throw new Failure(partition + " got no marker");
                 }
             }
+            return null;
         }
 
         private TransactionDescription described() throws Exception {
