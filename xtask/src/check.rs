@@ -2,6 +2,7 @@
 
 mod arrows;
 mod ban;
+mod built;
 mod circles;
 mod dependencies;
 mod key_tests;
@@ -50,20 +51,15 @@ const RETIRED: &[(&str, &str)] = &[
     ("summary", "`cargo xtask book` reports a page that the summary lacks."),
 ];
 
+/// The steps that `ci` runs when the tests are built. It leaves `docs` to the nightly run, because rustdoc checks the whole tree again.
+const AFTER_THE_BUILD: &[Step] =
+    &[("clippy", built::clippy), ("consumer", built::consumer), ("pages", reference_pages)];
+
 /// This step and those after it hold cargo's lock on the build directory.
 const FIRST_THAT_COMPILES: &str = "clippy";
 
-/// Runs the named steps, or all of them. A failure does not stop the others.
+/// Runs the named steps, or all of them.
 pub fn run(names: &[String]) -> Result<Summary> {
-    run_steps(names, || ())
-}
-
-/// Runs all steps. Those that compile start when `wait` has returned.
-pub fn run_after(wait: impl Fn()) -> Result<Summary> {
-    run_steps(&[], wait)
-}
-
-fn run_steps(names: &[String], before_compiling: impl Fn()) -> Result<Summary> {
     let known: Vec<&str> = STEPS.iter().map(|(name, _)| *name).collect();
     for name in names {
         match RETIRED.iter().find(|(retired, _)| retired == name) {
@@ -75,12 +71,21 @@ fn run_steps(names: &[String], before_compiling: impl Fn()) -> Result<Summary> {
             ),
         }
     }
+    let chosen = STEPS.iter().filter(|(name, _)| names.is_empty() || names.iter().any(|n| n == name));
+    Ok(run_steps(chosen, !names.is_empty()))
+}
+
+/// Runs the steps of `ci`. Those that need the build of the tests start when `wait` has returned.
+pub fn run_after(wait: impl Fn()) -> Summary {
+    let before = STEPS.iter().take_while(|(name, _)| *name != FIRST_THAT_COMPILES);
+    run_steps(before.chain(AFTER_THE_BUILD.iter().inspect(|_| wait())), false)
+}
+
+/// A failure does not stop the other steps.
+fn run_steps<'a>(steps: impl Iterator<Item = &'a Step>, are_named: bool) -> Summary {
     let (mut passed, mut failed, mut unchecked) = (0, 0, String::new());
     let mut failures = String::new();
-    for (name, step) in STEPS.iter().filter(|(name, _)| names.is_empty() || names.iter().any(|n| n == name)) {
-        if *name == FIRST_THAT_COMPILES {
-            before_compiling();
-        }
+    for (name, step) in steps {
         let Err(error) = step() else {
             passed += 1;
             continue;
@@ -90,16 +95,16 @@ fn run_steps(names: &[String], before_compiling: impl Fn()) -> Result<Summary> {
         if is_unchecked {
             unchecked += &format!("; {name} NOT CHECKED");
         }
-        if !is_unchecked || !names.is_empty() {
+        if !is_unchecked || are_named {
             failed += 1;
             failures += &format!("{} {name}", if failed == 1 { ":" } else { "," });
         }
     }
-    Ok(Summary {
+    Summary {
         line: format!("check: {passed} steps passed, {failed} failed{failures}{unchecked}"),
         passed,
         failed,
-    })
+    }
 }
 
 fn none(violations: &[String]) -> Result<()> {

@@ -17,6 +17,8 @@ use crate::{bench, check, conformance, dist, interop, python, sim, workspace};
 
 const LOW_PRIORITY: i32 = 10;
 const LOWEST_PRIORITY: i32 = 19;
+/// Seeds of the simulator besides the saved ones. The nightly run tries thousands.
+const FRESH_SEEDS: u64 = 40;
 
 /// Runs every part, even after a failure. Conformance failures that are listed as known do not count.
 pub fn run() -> Summary {
@@ -28,7 +30,7 @@ pub fn run() -> Summary {
             download();
             set_priority(LOWEST_PRIORITY);
             // Cargo runs one build at a time, and the tests have more work waiting behind them.
-            part("check", || check::run_after(|| _ = suite.wait()))
+            part("check", || Ok(check::run_after(|| _ = suite.wait())))
         });
         // Built here, at full priority. Each part that needs it reports a failure.
         let _ = dist::build();
@@ -37,7 +39,7 @@ pub fn run() -> Summary {
             let suite = suite.get_or_init(Suite::build);
             let core = part("test-core", || suite.run_core());
             set_priority(LOWEST_PRIORITY);
-            [core, part("sim", || sim::run(&sim::Sim::default()))]
+            [core, part("sim", || sim::run(&sim::Sim::fresh(FRESH_SEEDS)))]
         });
         let clients = scope.spawn(|| part("interop", || interop::run(&interop::Interop::default())));
         let mut summaries = vec![

@@ -33,9 +33,10 @@ pub struct Sim {
     trace: bool,
 }
 
-impl Default for Sim {
-    fn default() -> Self {
-        Sim { seeds: 200, base: 0, seed: None, scenario: None, once: false, trace: false }
+impl Sim {
+    /// This many fresh seeds of every scenario, and all saved ones.
+    pub fn fresh(seeds: u64) -> Self {
+        Sim { seeds, base: 0, seed: None, scenario: None, once: false, trace: false }
     }
 }
 

@@ -73,7 +73,7 @@ pub fn building(mut command: Command) -> Command {
     }
     if is_quick() {
         command.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
-        command.env("RUSTC_WORKSPACE_WRAPPER", root().join("xtask/optimize-libraries.sh"));
+        command.env("RUSTC_WORKSPACE_WRAPPER", root().join("xtask/rustc-for-ci.sh"));
     }
     command
 }

@@ -24,6 +24,12 @@ const LISTED: &[Part] = &[
     interop("two-phase", 10),
     interop("authorizer", 20),
     interop("admin-commands", 15),
+    task(
+        "check",
+        "check clippy consumer docs",
+        30,
+        "Rustdoc, and clippy and a user's program in builds of their own",
+    ),
     task("book", "book", 20, "The documentation site and its links"),
     interop("tools-full", 15),
     interop("examples-full", 15),

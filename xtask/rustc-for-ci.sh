@@ -1,0 +1,34 @@
+#!/bin/sh
+# Wraps rustc for `cargo xtask ci`, so that one build serves the tests, the simulator, the conversations and clippy.
+# A profile cannot say what follows, because it applies to all targets of a package.
+
+# Cargo asks about the compiler.
+[ -n "$CARGO_PKG_NAME" ] || exec "$@"
+
+# Our debug assertions and the checks for overflow stay on. This drops the checks of std's unsafe code, which cost time in every loop.
+set -- "$@" -Cdebug-assertions=off -Coverflow-checks=on --cfg debug_assertions -Aexplicit_builtin_cfgs_in_flags
+
+case "${CARGO_PKG_NAME#fencepost-} $* " in
+  # Clippy is a compiler too, and lints on the way. Optimizing the tests takes longer than running them.
+  *" --test "* | cli\ * | client\ * | console\ * | inspect\ * | testkit\ * | top\ *)
+    exec clippy-driver "$@" -Copt-level=0 ;;
+  # The tests spend their time in these.
+  broker\ * | config\ * | coordinator\ * | engine\ * | group\ * | kit\ * | metadata\ * | model\ * | partition\ * | records\ * | \
+    storage\ * | transaction\ * | types\ *)
+    case " $* " in
+      *" --crate-type lib "*) set -- "$@" -Copt-level=1 -Clto=off ;;
+    esac ;;
+esac
+"$@" || exit
+
+# Clippy's code is slower than rustc's. So for the broker's crates it runs apart, and tells cargo of no file.
+for argument; do
+  shift
+  case "$argument" in
+    --emit=* | --json=*) ;;
+    *) set -- "$@" "$argument" ;;
+  esac
+done
+unused=$(mktemp) || exit
+trap 'rm -f "$unused"' EXIT
+clippy-driver "$@" --emit=metadata="$unused"
