@@ -24,7 +24,6 @@ mod process;
 mod python;
 mod register;
 mod reports;
-mod sections;
 mod sim;
 mod summary;
 mod test;
