@@ -39,11 +39,16 @@ fn warnings(messages: &[Value]) -> Vec<String> {
     texts.into_iter().map(String::from).collect()
 }
 
-/// One file for each name. A library that a build script uses is built twice, with the same names in it.
+/// One file for each name. A library that a build script uses is built a second time, perhaps with fewer features.
 fn our_libraries(messages: &[Value]) -> BTreeMap<&str, &str> {
-    let files =
-        messages.iter().filter_map(|it| Some((it["target"]["name"].as_str()?, it["filenames"][0].as_str()?)));
-    files.filter(|(name, file)| name.starts_with("fencepost_") && file.ends_with(".rlib")).collect()
+    let mut artifacts: Vec<&Value> = messages.iter().collect();
+    artifacts.sort_by_key(|it| it["features"].as_array().map(Vec::len));
+    let files = artifacts
+        .into_iter()
+        .filter_map(|it| Some((it["target"]["name"].as_str()?, it["filenames"][0].as_str()?)));
+    let mut libraries = BTreeMap::new();
+    libraries.extend(files.filter(|(name, file)| name.starts_with("fencepost_") && file.ends_with(".rlib")));
+    libraries
 }
 
 #[cfg(test)]
@@ -57,5 +62,19 @@ mod tests {
         let warning = json!({"message": {"level": "warning", "rendered": "a needless clone"}});
         let messages = [warning.clone(), json!({"reason": "build-finished", "success": true}), warning];
         assert_eq!(warnings(&messages), ["a needless clone"]);
+    }
+
+    #[test]
+    fn the_library_with_the_most_features_is_taken() {
+        let artifact = |name, file, features: &[&str]| {
+            json!({"target": {"name": name}, "filenames": [file], "features": features})
+        };
+        let messages = [
+            artifact("fencepost_layout", "whole.rlib", &["decode"]),
+            artifact("fencepost_layout", "parser.rlib", &[]),
+            artifact("fencepost_layout", "tests", &["decode"]),
+            artifact("bytes", "bytes.rlib", &[]),
+        ];
+        assert_eq!(our_libraries(&messages), [("fencepost_layout", "whole.rlib")].into());
     }
 }
