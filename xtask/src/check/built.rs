@@ -66,9 +66,7 @@ mod tests {
 
     #[test]
     fn the_library_with_the_most_features_is_taken() {
-        let artifact = |name, file, features: &[&str]| {
-            json!({"target": {"name": name}, "filenames": [file], "features": features})
-        };
+        let artifact = |name, file, features: &[&str]| json!({"target": {"name": name}, "filenames": [file], "features": features});
         let messages = [
             artifact("fencepost_layout", "whole.rlib", &["decode"]),
             artifact("fencepost_layout", "parser.rlib", &[]),

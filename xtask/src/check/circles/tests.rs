@@ -5,7 +5,6 @@ use super::*;
 fn check(files: &[(&str, &str)]) -> Result<Vec<String>> {
     let file = |(path, text): &(&str, &str)| SourceFile {
         path: format!("crates/engine/src/{path}"),
-        bytes: text.len() as u64,
         text: Some(text.to_string()),
     };
     violations(&files.iter().map(file).collect::<Vec<_>>())
