@@ -10,7 +10,7 @@ import pytest
 from turns import Java, Ledger, Librdkafka, Trouble
 
 PARTITIONS, FIRST_EPOCH, LAST_EPOCH = 4, 32_760, 32_766
-TRANSACTIONS, SHORT_MS, KILL_EVERY = 12, 1000, 3
+TRANSACTIONS, SHORT_MS, KILL_EVERY = 12, 5000, 3
 CLIENTS = ('java', 'old java', 'librdkafka')
 
 

@@ -39,7 +39,8 @@ def expect(rows, fields, wanted):
 class Stage:
     """A broker, and the two tools pointed at it."""
 
-    def __init__(self, executable, node):
+    def __init__(self, executable, node, is_kafka):
+        self.is_kafka = is_kafka
         self.executable, self.probe = executable, node.probe()
         self.bootstrap = node.bootstrap
         self.create('orders', 4)
@@ -96,7 +97,8 @@ def views(s):
     expect(s.ours('txn records orders/0')['records'], 'outcome visible', [(outcome, at == 0) for at, outcome in enumerate(outcomes)])
     expect(s.ours('txn timeline orders/0')['spans'], 'first_offset marker_offset', [(0, 1), (2, 3), (4, None), (5, 6)])
     offsets = s.ours('group describe readers')['groups'][0]['offsets']
-    expect(offsets, 'note unstable', [('3 behind an open transaction', False), ('1 left: marker only', True)])
+    staged = 'an offset is staged by an open transaction' if s.is_kafka else 'offset 2 staged by live'
+    expect(offsets, 'note unstable', [('3 behind an open transaction', False), (f'1 left: marker only; {staged}', True)])
 
 
 # Covers: operator/checklist-4
@@ -152,7 +154,7 @@ def test_the_commands(lab, scenario):
     on_kafka = scenario == 'kafka'
     # The step `lag` runs Kafka's client against either broker.
     lab.kafka()
-    stage = Stage(lab.executable, lab.broker(*SETTINGS, kafka=on_kafka))
+    stage = Stage(lab.executable, lab.broker(*SETTINGS, kafka=on_kafka), on_kafka)
     for step in (views, lag, actions):
         step(stage)
     stage.ours('txn history live', 4 if on_kafka else 0)
