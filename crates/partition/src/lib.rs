@@ -56,6 +56,7 @@ mod stage;
 #[cfg(test)]
 mod testing;
 mod verification;
+mod verification_entry;
 mod windows;
 
 pub use aborted_txn::{
@@ -77,5 +78,5 @@ pub use sequence::is_before;
 pub use snapshot::{ProducerSnapshot, SnapshotEntry, SnapshotError};
 pub use stable_offset::{LATE_TRANSACTION_BUFFER_MS, OpenTransaction};
 pub use stage::{ProduceRefusal, Staged};
-pub use verification::{VerificationEntry, VerificationGuard};
+pub use verification_entry::{VerificationEntry, VerificationGuard};
 pub use windows::WindowError;

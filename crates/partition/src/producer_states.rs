@@ -6,7 +6,7 @@ use fencepost_types::{Millis, Offset, ProducerEpoch, ProducerId};
 
 use crate::batch::{BatchContent, BatchFacts, CompletedTxn, Marker};
 use crate::entry::ProducerEntry;
-use crate::verification::VerificationEntry;
+use crate::verification_entry::VerificationEntry;
 
 /// The state of all producers and their transactions on one partition replica. See the crate documentation.
 ///

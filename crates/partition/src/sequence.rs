@@ -3,7 +3,7 @@
 use fencepost_types::{ProducerEpoch, Sequence};
 
 use crate::entry::ProducerEntry;
-use crate::verification::VerificationEntry;
+use crate::verification_entry::VerificationEntry;
 
 /// Half the sequence space. A sequence is ahead of another if the forward distance is less than this.
 const AHEAD_MAX: i32 = 1 << 30;

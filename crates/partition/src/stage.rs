@@ -6,7 +6,7 @@ use crate::batch::{AppendOrigin, BatchContent, BatchFacts};
 use crate::entry::ProducerEntry;
 use crate::producer_states::ProducerStates;
 use crate::sequence::{expected_sequence, refused_sequence};
-use crate::verification::VerificationGuard;
+use crate::verification_entry::VerificationGuard;
 
 /// What to do with a batch that was not refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

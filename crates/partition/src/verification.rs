@@ -11,36 +11,11 @@ use crate::batch::{BatchContent, BatchFacts};
 use crate::producer_states::{ProducerStates, Verifying};
 use crate::sequence::{could_be_accepted, expected_sequence, is_before};
 use crate::stage::ProduceRefusal;
+use crate::verification_entry::{VerificationEntry, VerificationGuard};
 
 /// The most entries of a partition. A refused batch leaves its entry behind, and a client can invent producer ids. At the
 /// limit the older half goes; a batch that still waits with one of their guards is refused, as after a marker.
 const VERIFICATIONS_MAX: usize = 16_384;
-
-/// Ties a coordinator's response to the append that requested it. Unique within one [`ProducerStates`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct VerificationGuard(pub u64);
-
-impl VerificationGuard {
-    /// Matches no verification, so its batch can join an open transaction but cannot open one.
-    pub const JOIN_ONLY: Self = Self(0);
-}
-
-/// A producer whose transaction here is being verified.
-///
-/// Source: Kafka VerificationStateEntry.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct VerificationEntry {
-    /// Shared by all batches that wait for the same verification.
-    pub guard: VerificationGuard,
-    /// When the first batch started the verification. Later batches do not refresh it (producer-state trap 21).
-    pub created_at: Millis,
-    /// The lowest sequence of the waiting batches that could still be accepted. Survives a failed verification.
-    pub lowest_sequence: Option<Sequence>,
-    /// The highest epoch of the waiting batches.
-    pub producer_epoch: ProducerEpoch,
-    /// Whether the transaction runs under version 2.
-    pub supports_epoch_bump: bool,
-}
 
 impl ProducerStates {
     /// Starts verification for a transactional batch. Returns `None` if the transaction is already open here. Otherwise

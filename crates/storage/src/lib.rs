@@ -38,9 +38,9 @@
 //! - L9: a follower stores its leader's batches unchanged, and no checkpoint is ever above what a truncation keeps.
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
+mod batch_order;
 mod cached_reads;
 mod checkpoint_copy;
-mod cleaner;
 mod config;
 mod disk;
 mod entry_file;
@@ -58,7 +58,6 @@ mod scan;
 mod segment;
 mod text_file;
 
-pub use cleaner::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
 pub use config::{CleanupPolicy, LogConfig};
 pub use disk::{
     DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace, FilePart,
@@ -73,6 +72,7 @@ pub use log::{
     Inspection, Log, LogFault, LogPosition, LogRecords, MarkerAppend, ReadSlice, Recovery, RecoveryReport,
     RetentionReason, Retired, SegmentCheck, TimestampSearch, inspect_log,
 };
+pub use log::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
 pub use log::{CutTxn, ExpectedLog, Losses, Salvage, for_each_intact_batch};
 pub use log::{LogSearch, SearchStep};
 pub use log_dir::{Checkpoint, LogDir, LogOffsets, PartitionDir};

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use fencepost_records::BatchHeader;
 use fencepost_types::{Millis, Offset};
 
+use crate::batch_order::{BatchOrder, Gaps};
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile, DiskResult, join};
 use crate::entry_file::EntryFile;
 use crate::error::StorageError;
 use crate::file_name::{FileKind, offset_file};
 use crate::index::{OffsetEntry, OffsetIndex, TimeEntry, TimeIndex, TxnIndex};
-use crate::log::{BatchOrder, Gaps};
 use crate::scan::{PlacedBatch, Scan};
 
 /// The largest timestamp of a segment and the last offset of the batch that has it.

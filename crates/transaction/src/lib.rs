@@ -60,6 +60,7 @@ mod index;
 mod init_producer_id;
 mod markers;
 mod partitions;
+mod progress;
 mod record;
 mod request;
 mod shard;
@@ -78,7 +79,8 @@ pub use hanging::{
     CoordinatorView, Finding, HangingReason, History, HistorySearch, MarkerSearch, OngoingAt, OpenRecords,
     Remedy, judge,
 };
-pub use markers::{Listing, MarkerProgress, MarkersOwed};
+pub use markers::{Listing, MarkersOwed};
+pub use progress::MarkerProgress;
 pub use record::{TransactionRecord, TransactionValue, value_version};
 pub use request::{
     AddPartitions, EndTxn, ExpectedProducer, FenceIdle, InitProducerId, ListFilter, Markers, MarkersLeft,

@@ -10,6 +10,7 @@ use fencepost_types::{
     Now, Offset, ProducerEpoch, ProducerId, TopicPartition, TransactionResult, TransactionVersion,
 };
 
+use crate::progress::{MarkerProgress, Progress};
 use crate::request::{Markers, MarkersLeft, Reply};
 use crate::shard::{Entry, Outcome, Soft, TransactionShard};
 use crate::state::TransactionalId;
@@ -35,17 +36,6 @@ pub struct MarkersOwed {
     pub partitions: Vec<TopicPartition>,
 }
 
-/// An update to marker progress, which is kept only in memory.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum MarkerProgress {
-    /// These partitions no longer need a marker.
-    Settled(Markers),
-    /// These partitions are not retried.
-    GivenUp(Markers),
-    /// The transaction is complete.
-    Done(TransactionalId),
-}
-
 /// Whether a partition will get a marker for a producer id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listing {
@@ -55,14 +45,6 @@ pub enum Listing {
     Listed,
     /// It has refused its marker, and the coordinator has given up.
     Refused,
-}
-
-/// The marker progress of one decision.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Progress {
-    decided_at: Offset,
-    settled: BTreeSet<TopicPartition>,
-    given_up: BTreeSet<TopicPartition>,
 }
 
 impl TransactionShard {

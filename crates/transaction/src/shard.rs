@@ -8,7 +8,7 @@ use fencepost_types::{Deadline, Millis, Nanos, Now, Offset, ProducerEpoch, Produ
 
 use crate::errors::Refusal;
 use crate::index::{Index, Owners};
-use crate::markers::{MarkerProgress, Progress};
+use crate::progress::{MarkerProgress, Progress};
 use crate::record::{TransactionRecord, TransactionValue, value_version};
 use crate::request::{Reply, Request};
 use crate::state::{TransactionState, TransactionalId, TxnMetadata};
@@ -183,6 +183,14 @@ impl TransactionShard {
         };
         Ok(Decision::write(Vec::from([record]), token, reply))
     }
+
+    /// Sets the monotonic deadline of an open transaction from the time it has left at `now`.
+    fn start_timeout(&mut self, now: Now, id: &TransactionalId) {
+        let left_ms = self.get(id).and_then(|txn| txn.time_left_ms(now.wall));
+        if let Some(left_ms) = left_ms {
+            self.timeouts.set(id, now.mono.plus_ms(left_ms));
+        }
+    }
 }
 
 /// Refuses a producer id other than the current one.
@@ -320,7 +328,7 @@ impl Shard for TransactionShard {
     fn check(&self) {
         self.check_entries();
         self.check_progress();
-        self.check_timeouts();
+        self.timeouts.check(|id| self.get(id));
     }
 }
 

@@ -10,9 +10,8 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use fencepost_types::{Nanos, Now};
+use fencepost_types::Nanos;
 
-use crate::shard::TransactionShard;
 use crate::state::{TransactionState, TransactionalId, TxnMetadata};
 
 /// The deadlines of open transactions. Two-phase-commit transactions have none.
@@ -24,7 +23,7 @@ pub(crate) struct Timeouts {
 }
 
 impl Timeouts {
-    fn set(&mut self, id: &TransactionalId, due: Nanos) {
+    pub(crate) fn set(&mut self, id: &TransactionalId, due: Nanos) {
         self.remove(id);
         self.by_id.insert(id.clone(), due);
         self.in_order.insert((due, id.clone()));
@@ -45,6 +44,17 @@ impl Timeouts {
     pub(crate) fn due(&self, now: Nanos) -> impl Iterator<Item = &TransactionalId> {
         self.in_order.iter().take_while(move |(due, _)| *due <= now).map(|(_, id)| id)
     }
+
+    pub(crate) fn check<'a>(&self, txn_of: impl Fn(&str) -> Option<&'a TxnMetadata>) {
+        let Self { by_id, in_order } = self;
+        assert_eq!(by_id.len(), in_order.len(), "X7: the deadline indexes differ in size");
+        for (due, id) in in_order {
+            assert_eq!(by_id.get(id), Some(due), "X7: {id}");
+            let txn = txn_of(id).unwrap_or_else(|| panic!("X7: a deadline of {id}, which is gone"));
+            assert_eq!(txn.state, TransactionState::Ongoing, "X7: a deadline of {id}: {txn:?}");
+            assert!(!txn.is_two_phase_commit(), "X7: {id} never times out");
+        }
+    }
 }
 
 /// Whether `after` is `before` with more partitions, so that its timeout keeps running.
@@ -53,27 +63,6 @@ pub(crate) fn is_same_open_transaction(before: &TxnMetadata, after: &TxnMetadata
         && after.state == TransactionState::Ongoing
         && before.start == after.start
         && before.timeout_ms == after.timeout_ms
-}
-
-impl TransactionShard {
-    /// Sets the monotonic deadline of an open transaction from the time it has left at `now`.
-    pub(crate) fn start_timeout(&mut self, now: Now, id: &TransactionalId) {
-        let left_ms = self.get(id).and_then(|txn| txn.time_left_ms(now.wall));
-        if let Some(left_ms) = left_ms {
-            self.timeouts.set(id, now.mono.plus_ms(left_ms));
-        }
-    }
-
-    pub(crate) fn check_timeouts(&self) {
-        let Timeouts { by_id, in_order } = &self.timeouts;
-        assert_eq!(by_id.len(), in_order.len(), "X7: the deadline indexes differ in size");
-        for (due, id) in in_order {
-            assert_eq!(by_id.get(id), Some(due), "X7: {id}");
-            let txn = self.get(id).unwrap_or_else(|| panic!("X7: a deadline of {id}, which is gone"));
-            assert_eq!(txn.state, TransactionState::Ongoing, "X7: a deadline of {id}: {txn:?}");
-            assert!(!txn.is_two_phase_commit(), "X7: {id} never times out");
-        }
-    }
 }
 
 #[cfg(test)]

@@ -16,14 +16,6 @@ use anyhow::Result;
 use crate::workspace::SourceFile;
 use modules::{ModulePath, Modules};
 
-/// The circles that are accepted, by crate. In each, the modules hold parts of one state machine (`ProducerStates`,
-/// `Log`, `TransactionShard`). A circle that gains or loses a module is reported again.
-const ACCEPTED: [(&str, &[&str]); 3] = [
-    ("partition", &["producer_states", "sequence", "stage", "verification"]),
-    ("storage", &["cleaner", "log", "segment"]),
-    ("transaction", &["markers", "shard", "timeouts"]),
-];
-
 /// How many references are printed for each edge of a circle.
 const REFERENCES_SHOWN_MAX: usize = 4;
 
@@ -40,17 +32,11 @@ pub fn violations(files: &[SourceFile]) -> Result<Vec<String>> {
     let mut found = Vec::new();
     for root in files {
         let parts: Vec<&str> = root.path.split('/').collect();
-        let ["crates", name, "src", "lib.rs" | "main.rs"] = parts[..] else { continue };
+        let ["crates", _, "src", "lib.rs" | "main.rs"] = parts[..] else { continue };
         let graph = sibling_graph(&modules::read(files, root)?);
-        let circles = circles(&graph).into_iter().filter(|circle| !is_accepted(name, circle));
-        found.extend(circles.map(|circle| describe(&root.path, &graph, &circle)));
+        found.extend(circles(&graph).iter().map(|circle| describe(&root.path, &graph, circle)));
     }
     Ok(found)
-}
-
-fn is_accepted(crate_name: &str, circle: &[&ModulePath]) -> bool {
-    let names: Vec<String> = circle.iter().map(|module| module.join("::")).collect();
-    ACCEPTED.iter().any(|(name, modules)| *name == crate_name && names == *modules)
 }
 
 fn sibling_graph(modules: &Modules) -> Graph {

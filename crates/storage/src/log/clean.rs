@@ -1,12 +1,12 @@
 //! The log's side of compaction: measuring how dirty it is, planning a cleaning and swapping in cleaned segments. See
-//! [`crate::cleaner`].
+//! [`super::cleaner`].
 
 use fencepost_types::{Millis, Now, Offset};
 
 use super::Log;
+use super::cleaner::{Cleanable, CleanerConfig, Cleaning, GroupLimits, Plan, SWAP, Source};
 use super::position::KnownPositions;
 use super::retire::Retired;
-use crate::cleaner::{Cleanable, CleanerConfig, Cleaning, GroupLimits, Plan, SWAP, Source};
 use crate::disk::{DiskResult, remove_if_there};
 use crate::error::StorageError;
 use crate::file_name::{FileKind, offset_file};

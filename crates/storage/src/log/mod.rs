@@ -3,6 +3,7 @@
 mod aborts;
 mod append;
 mod clean;
+mod cleaner;
 mod cleaner_entry;
 mod count;
 mod epoch_check;
@@ -45,6 +46,7 @@ use crate::segment::Segment;
 use crate::text_file::{format_epochs, format_partition_metadata};
 
 pub use append::{AppendOutcome, Appended, MarkerAppend};
+pub use cleaner::{Cleanable, CleanerConfig, Cleaning, CleaningReport, CleaningStep, CleaningTurn};
 pub use count::Counted;
 pub use future::{FutureLog, FuturePiece};
 pub use inspect::{Inspection, LogFault, inspect_log};
@@ -67,7 +69,6 @@ use sync::{SyncState, SyncStep};
 pub(crate) use crate::file_name::{EPOCH_FILE, METADATA_FILE};
 pub(crate) use cleaner_entry::CleanerEntries;
 pub(crate) use journaling::BeforeReplacement;
-pub(crate) use order::{BatchOrder, Gaps};
 pub(crate) use snapshots::read_snapshot;
 
 /// The log of one partition. See the crate documentation.

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use fencepost_types::{Millis, Now, Offset, TopicPartition, Uuid};
 
-use super::BatchOrder;
 use super::leftovers::{LiveFiles, settle};
 use super::old_format::refuse_old_format;
 use super::read::{damaged, missing};
@@ -17,6 +16,7 @@ use super::report::Cut;
 use super::sync::SyncStep;
 use super::torn::is_torn_tail;
 use super::{EPOCH_FILE, Log, METADATA_FILE, segment_files};
+use crate::batch_order::BatchOrder;
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskErrorKind, DiskResult, read_whole, remove_if_there};
 use crate::error::StorageError;

@@ -5,7 +5,8 @@ use fencepost_types::{LeaderEpoch, Millis, Offset};
 
 use super::read::damaged;
 use super::replay::Verified;
-use super::{BatchOrder, EPOCH_FILE, Log, segment_files};
+use super::{EPOCH_FILE, Log, segment_files};
+use crate::batch_order::BatchOrder;
 use crate::error::StorageError;
 use crate::leader_epochs::LeaderEpochs;
 use crate::scan::Scan;

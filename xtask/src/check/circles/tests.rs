@@ -114,13 +114,3 @@ fn unreadable_modules_are_errors() {
     assert!(check(&[("lib.rs", "mod missing;")]).is_err());
     assert!(check(&[("lib.rs", "mod a;"), ("a.rs", "fn (")]).is_err());
 }
-
-// An accepted circle is accepted only in its own crate, and may not grow.
-#[test]
-fn only_the_listed_circles_are_accepted() {
-    let modules = ["cleaner", "log", "segment", "other"].map(|name| vec![name.to_owned()]);
-    let modules = modules.each_ref();
-    assert!(is_accepted("storage", &modules[..3]));
-    assert!(!is_accepted("storage", &modules));
-    assert!(!is_accepted("broker", &modules[..3]));
-}

@@ -6,12 +6,13 @@ use fencepost_records::{BatchHeader, MAGIC};
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::sources::{Source, Sources};
+use crate::batch_order::BatchOrder;
 use crate::disk::read_whole;
 use crate::error::StorageError;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::old_format::refuse_old_file;
 use crate::log::torn::is_torn_tail;
-use crate::log::{BatchOrder, EPOCH_FILE, Log, Recovery};
+use crate::log::{EPOCH_FILE, Log, Recovery};
 use crate::scan::{PlacedBatch, Scan};
 use crate::text_file::{TEXT_FILE_BYTES_MAX, parse_epochs};
 
