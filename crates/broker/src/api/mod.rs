@@ -30,8 +30,8 @@ use crate::replication::alter_partition::AlterPartitions;
 use crate::replication::fetcher::Fetchers;
 use crate::transactions::TransactionCoordinator;
 use crate::transactions::markers::LocalMarkers;
-use crate::transactions::peers::TxnPeers;
 use crate::transactions::remote::Outboxes;
+use crate::transactions::remote::verification::Coordinators;
 use fetch::FetchSessions;
 use request::audit::Audit;
 use request::exchange::Exchange;
@@ -52,7 +52,7 @@ pub(crate) struct Node {
     /// For requests that a client sends to its transaction coordinator.
     pub(crate) transactions: Arc<TransactionCoordinator>,
     /// For requests that a client sends to a partition leader, which need not be its coordinator.
-    pub(crate) txn_peers: Arc<dyn TxnPeers>,
+    pub(crate) txn_peers: Arc<Coordinators>,
     /// What waits to be sent to other coordinators and leaders.
     pub(crate) outboxes: Outboxes,
     pub(crate) quotas: Arc<Quotas>,

@@ -14,7 +14,7 @@ mod completing;
 pub(crate) mod log_search;
 pub(crate) mod marker_origin;
 pub(crate) mod markers;
-mod order;
+pub(crate) mod order;
 pub(crate) mod peers;
 mod producer_ids;
 pub(crate) mod remote;

@@ -4,8 +4,8 @@ use fencepost_engine::ConnectionId;
 use fencepost_transaction::{Arrival, Arrivals, ConnectionNumber, ProducerName, Step};
 use fencepost_types::{ProducerId, TopicPartition};
 
-use super::TransactionHost;
 use super::stripes::Stripes;
+use super::{TransactionCoordinator, TransactionHost};
 
 /// The longest transactional id that is remembered without a coordinator's word for it.
 const CLAIMED_ID_BYTES_MAX: usize = 1_024;
@@ -39,6 +39,26 @@ impl RequestOrder {
             }
         }
     }
+}
+
+/// Whether a request of a producer below transaction version 2 came on a connection that the producer has left for a newer
+/// one. It may then belong to an earlier transaction, and must be rejected with a retriable code. Always false without
+/// `transaction.partition.verification.enable`.
+pub(crate) fn is_doubtful(
+    coordinator: &TransactionCoordinator,
+    connection: ConnectionId,
+    producer: ProducerName<'_>,
+    step: &Step,
+) -> bool {
+    let ProducerName { transactional_id, producer_id, producer_epoch } = producer;
+    let is_current = || {
+        let Ok(cell) = coordinator.cell_for(transactional_id) else { return false };
+        let current =
+            cell.read(|shard| shard.get(transactional_id).map(|txn| (txn.producer_id, txn.producer_epoch)));
+        current == Some((producer_id, producer_epoch))
+    };
+    coordinator.host.cluster.config().transaction_partition_verification_enable
+        && coordinator.host.order.is_doubtful(connection, producer, step, is_current)
 }
 
 impl TransactionHost {

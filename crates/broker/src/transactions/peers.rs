@@ -2,37 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use fencepost_engine::{ConnectionId, Cx};
+use fencepost_engine::Cx;
 use fencepost_events::Asker;
-use fencepost_transaction::{AddPartitions, ProducerName, Step, VerifyPartitions};
+use fencepost_transaction::{AddPartitions, ProducerName, VerifyPartitions};
 use fencepost_types::{ErrorCode, TopicPartition, TransactionVersion};
 
 use super::attempt::Attempt;
 use super::{TransactionCoordinator, cell_for_id};
 
-/// How a partition leader reaches the transaction coordinators, wherever they run.
-///
-/// Source: KIP-890, Kafka AddPartitionsToTxnManager.
-pub(crate) trait TxnPeers: Send + Sync {
-    /// Adds `partitions` to the open transaction of `producer`, or checks that they are in it. `asker` is the
-    /// producer's request, and has its transactional id.
-    fn add_or_verify(
-        &self,
-        cx: &mut Cx,
-        asker: Asker,
-        producer: ProducerName<'_>,
-        partitions: Vec<TopicPartition>,
-        mode: AddOrVerify,
-        then: Box<dyn FnOnce(&mut Cx, Verdict) + Send>,
-    );
-
-    /// Whether a request of a producer below transaction version 2 came on a connection that the producer has left for a newer
-    /// one. It may then belong to an earlier transaction, and must be rejected with a retriable code. Always false without
-    /// `transaction.partition.verification.enable`.
-    fn is_doubtful(&self, connection: ConnectionId, producer: ProducerName<'_>, step: &Step) -> bool;
-}
-
-/// What [`TxnPeers::add_or_verify`] does with a partition that is not in the transaction.
+/// What [`add_or_verify`] does with a partition that is not in the transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AddOrVerify {
     /// Adds it, on behalf of a client of this transaction version.
@@ -62,54 +40,43 @@ impl Verdict {
     }
 }
 
-/// The coordinators of this process.
-impl TxnPeers for TransactionCoordinator {
-    fn add_or_verify(
-        &self,
-        cx: &mut Cx,
-        asker: Asker,
-        producer: ProducerName<'_>,
-        partitions: Vec<TopicPartition>,
-        mode: AddOrVerify,
-        then: Box<dyn FnOnce(&mut Cx, Verdict) + Send>,
-    ) {
-        let ProducerName { transactional_id, producer_id, producer_epoch } = producer;
-        let cell = match cell_for_id(self, transactional_id) {
-            Ok(cell) => cell,
-            Err(code) => return then(cx, Verdict(Err(code))),
-        };
-        let transactional_id = asker.transactional_id.clone().unwrap_or_else(|| transactional_id.into());
-        let attempt = Attempt::new(asker, producer_id, producer_epoch);
-        match mode {
-            AddOrVerify::Add(transaction_version) => {
-                let add = AddPartitions {
-                    transactional_id,
-                    producer_id,
-                    producer_epoch,
-                    partitions,
-                    transaction_version,
-                };
-                attempt.call(cx, &cell, add, |cx, added| {
-                    then(cx, Verdict(added.map(|()| BTreeSet::new())));
-                });
-            }
-            AddOrVerify::Verify => {
-                let verify = VerifyPartitions { transactional_id, producer_id, producer_epoch, partitions };
-                attempt.call(cx, &cell, verify, |cx, rows| then(cx, Verdict(rows.map(missing))));
-            }
+/// Adds `partitions` to the open transaction of `producer`, or checks that they are in it, if its coordinator is in this
+/// process. `asker` is the producer's request, and has its transactional id.
+///
+/// Source: KIP-890, Kafka AddPartitionsToTxnManager.
+pub(crate) fn add_or_verify(
+    coordinator: &TransactionCoordinator,
+    cx: &mut Cx,
+    asker: Asker,
+    producer: ProducerName<'_>,
+    partitions: Vec<TopicPartition>,
+    mode: AddOrVerify,
+    then: Box<dyn FnOnce(&mut Cx, Verdict) + Send>,
+) {
+    let ProducerName { transactional_id, producer_id, producer_epoch } = producer;
+    let cell = match cell_for_id(coordinator, transactional_id) {
+        Ok(cell) => cell,
+        Err(code) => return then(cx, Verdict(Err(code))),
+    };
+    let transactional_id = asker.transactional_id.clone().unwrap_or_else(|| transactional_id.into());
+    let attempt = Attempt::new(asker, producer_id, producer_epoch);
+    match mode {
+        AddOrVerify::Add(transaction_version) => {
+            let add = AddPartitions {
+                transactional_id,
+                producer_id,
+                producer_epoch,
+                partitions,
+                transaction_version,
+            };
+            attempt.call(cx, &cell, add, |cx, added| {
+                then(cx, Verdict(added.map(|()| BTreeSet::new())));
+            });
         }
-    }
-
-    fn is_doubtful(&self, connection: ConnectionId, producer: ProducerName<'_>, step: &Step) -> bool {
-        let ProducerName { transactional_id, producer_id, producer_epoch } = producer;
-        let is_current = || {
-            let Ok(cell) = self.cell_for(transactional_id) else { return false };
-            let current = cell
-                .read(|shard| shard.get(transactional_id).map(|txn| (txn.producer_id, txn.producer_epoch)));
-            current == Some((producer_id, producer_epoch))
-        };
-        self.host.cluster.config().transaction_partition_verification_enable
-            && self.host.order.is_doubtful(connection, producer, step, is_current)
+        AddOrVerify::Verify => {
+            let verify = VerifyPartitions { transactional_id, producer_id, producer_epoch, partitions };
+            attempt.call(cx, &cell, verify, |cx, rows| then(cx, Verdict(rows.map(missing))));
+        }
     }
 }
 

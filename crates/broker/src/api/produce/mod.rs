@@ -29,7 +29,8 @@ use super::request::exchange::Exchange;
 use super::request::rights::{Operation::Write, Right, Rights};
 use super::request::weight::{COMPRESSION_WEIGHT, PLAIN_BYTES_LIGHT_MAX, span_of_records};
 use crate::cluster::session::Lease;
-use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
+use crate::transactions::peers::{AddOrVerify, Verdict};
+use crate::transactions::remote::verification::Coordinators;
 use results::{PartitionResult, Results};
 
 /// From this version on the leader adds partitions to the transaction (KIP-890).
@@ -149,14 +150,14 @@ impl ProduceJob {
     }
 
     /// Step 2: asks the coordinator about the partitions in which the producer's transaction is not yet open.
-    fn verify(mut self, cx: &mut Cx, peers: &Arc<dyn TxnPeers>) {
+    fn verify(mut self, cx: &mut Cx, peers: &Arc<Coordinators>) {
         let version = self.exchange.version();
         let mut guarded = Vec::new();
         for _ in 0..self.ready.len() {
             let Some(part) = self.ready.pop_front() else { break };
             match part.start_verification(cx, &self.asker) {
                 Err(code) => self.results.put(part.slot, PartitionResult::refused(code)),
-                Ok(None) => self.verified(cx, &**peers, part, Ok(())),
+                Ok(None) => self.verified(cx, peers, part, Ok(())),
                 Ok(guard) => guarded.push(Part { guard, ..part }),
             }
         }
@@ -172,7 +173,7 @@ impl ProduceJob {
         let resume = move |cx: &mut Cx, verdict: Verdict| {
             for part in guarded {
                 let verdict = verdict.of(&part.replica.name);
-                self.verified(cx, &*asked, part, verdict);
+                self.verified(cx, &asked, part, verdict);
             }
             cx.billed_to(self.exchange.payer(), |cx| self.append(cx));
         };
@@ -180,7 +181,7 @@ impl ProduceJob {
     }
 
     /// Step 3: makes a part ready, unless the coordinator objects or the batch may belong to an earlier transaction.
-    fn verified(&mut self, cx: &Cx, peers: &dyn TxnPeers, part: Part, verdict: Result<(), ErrorCode>) {
+    fn verified(&mut self, cx: &Cx, peers: &Coordinators, part: Part, verdict: Result<(), ErrorCode>) {
         let version = self.exchange.version();
         let transactional_id = self.asker.transactional_id.as_deref().unwrap_or_default();
         let is_doubtful = |(producer_id, producer_epoch, sequence)| {

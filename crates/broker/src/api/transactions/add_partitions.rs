@@ -19,7 +19,8 @@ use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{CLUSTER, Operation, Right, Rights};
 use crate::api::response::error_response::refuse;
 use crate::transactions::attempt::Attempt;
-use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
+use crate::transactions::order::is_doubtful;
+use crate::transactions::peers::{AddOrVerify, Verdict, add_or_verify};
 
 /// Topics with the code of each partition.
 type Codes = Vec<(String, Vec<(i32, ErrorCode)>)>;
@@ -120,7 +121,7 @@ impl AddPartitionsJob {
         let asker = Asker { transactional_id: Some(producer.transactional_id.into()), ..asker.clone() };
         // A response without partitions has no place for an error code.
         if let Some(connection) = self.client.filter(|_| !partitions.is_empty())
-            && node.transactions.is_doubtful(connection, producer, &Step::Add)
+            && is_doubtful(&node.transactions, connection, producer, &Step::Add)
         {
             let code = Attempt::new(asker, producer.producer_id, producer.producer_epoch).doubtful(cx);
             return self.results.put(cx, self.slot, codes(&self.entry, |_| code));
@@ -130,7 +131,7 @@ impl AddPartitionsJob {
             None => AddOrVerify::before_append(!self.entry.verify_only),
         };
         let finish = Box::new(|cx: &mut Cx, verdict| self.finish(cx, &verdict));
-        node.transactions.add_or_verify(cx, asker, producer, partitions, mode, finish);
+        add_or_verify(&node.transactions, cx, asker, producer, partitions, mode, finish);
     }
 
     /// Step 3: turns the verdict into a code for each partition.

@@ -26,7 +26,8 @@ use super::{Node, forward};
 use crate::transactions::asks::Initialized;
 use crate::transactions::attempt::Attempt;
 use crate::transactions::cell_for_id;
-use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
+use crate::transactions::order::is_doubtful;
+use crate::transactions::peers::{AddOrVerify, Verdict, add_or_verify};
 
 /// How the default client id of Java's admin client begins. Nothing else tells its `fenceProducers` from a new instance.
 const ADMIN_CLIENT_PREFIX: &str = "adminclient-";
@@ -132,7 +133,7 @@ pub(crate) fn end_txn(node: &Node, cx: &mut Cx, exchange: Exchange, request: End
     let attempt =
         Attempt { asked: Some(ask.result), ..Attempt::new(asker, ask.producer_id, ask.producer_epoch) };
     let is_old = transaction_version == TransactionVersion::V0;
-    if is_old && node.transactions.is_doubtful(exchange.connection.id, producer, &Step::End) {
+    if is_old && is_doubtful(&node.transactions, exchange.connection.id, producer, &Step::End) {
         return respond_end(exchange, Err(attempt.doubtful(cx)));
     }
     attempt.call(cx, &cell, ask, move |_, ended| respond_end(exchange, ended));
@@ -177,7 +178,7 @@ pub(crate) fn add_offsets_to_txn(
         producer_epoch: ProducerEpoch(request.producer_epoch),
     };
     let asker = exchange.asker(Some(producer.transactional_id.into()));
-    if node.transactions.is_doubtful(exchange.connection.id, producer, &Step::Add) {
+    if is_doubtful(&node.transactions, exchange.connection.id, producer, &Step::Add) {
         let code = Attempt::new(asker, producer.producer_id, producer.producer_epoch).doubtful(cx);
         return respond(exchange, code);
     }
@@ -185,5 +186,5 @@ pub(crate) fn add_offsets_to_txn(
     let added = move |_: &mut Cx, verdict: Verdict| {
         respond(exchange, verdict.of(&partition).err().unwrap_or(ErrorCode::None))
     };
-    node.transactions.add_or_verify(cx, asker, producer, partitions, add, Box::new(added));
+    add_or_verify(&node.transactions, cx, asker, producer, partitions, add, Box::new(added));
 }

@@ -17,10 +17,10 @@ use fencepost_types::{BrokerId, ErrorCode, Nanos, ProducerEpoch, ProducerId, Top
 
 use super::outbox::{Entry, Outbox};
 use crate::cluster::view::ClusterView;
-use crate::transactions::TransactionCoordinator;
 use crate::transactions::asks::Then;
 use crate::transactions::attempt::Attempt;
-use crate::transactions::peers::{AddOrVerify, TxnPeers, Verdict};
+use crate::transactions::peers::{self, AddOrVerify, Verdict};
+use crate::transactions::{TransactionCoordinator, order};
 
 /// The coordinators of all transactional ids, in this process or not.
 pub(crate) struct Coordinators {
@@ -60,10 +60,9 @@ impl Coordinators {
         }
         cluster.leader_of(&self.local.partition_for(id).ok()?).filter(|leader| *leader != cluster.node_id)
     }
-}
 
-impl TxnPeers for Coordinators {
-    fn add_or_verify(
+    /// [`peers::add_or_verify`], wherever the coordinator runs.
+    pub(crate) fn add_or_verify(
         &self,
         cx: &mut Cx,
         asker: Asker,
@@ -80,7 +79,7 @@ impl TxnPeers for Coordinators {
             });
         }
         let Some(coordinator) = self.remote(producer.transactional_id) else {
-            return self.local.add_or_verify(cx, asker, producer, partitions, mode, then);
+            return peers::add_or_verify(&self.local, cx, asker, producer, partitions, mode, then);
         };
         let config = self.local.host.cluster.config();
         let verification = Verification {
@@ -98,10 +97,16 @@ impl TxnPeers for Coordinators {
         verification.send(cx);
     }
 
-    fn is_doubtful(&self, connection: ConnectionId, producer: ProducerName<'_>, step: &Step) -> bool {
+    /// [`order::is_doubtful`], wherever the coordinator runs.
+    pub(crate) fn is_doubtful(
+        &self,
+        connection: ConnectionId,
+        producer: ProducerName<'_>,
+        step: &Step,
+    ) -> bool {
         match self.remote(producer.transactional_id) {
             Some(_) => self.local.host.is_doubtful_write(connection, producer, step),
-            None => self.local.is_doubtful(connection, producer, step),
+            None => order::is_doubtful(&self.local, connection, producer, step),
         }
     }
 }
