@@ -84,4 +84,4 @@ pub use replication::alter_partition::IsrChanges;
 pub use settings::{BrokerSettings, SocketOptions};
 pub use start_error::StartError;
 pub use transactions::marker_origin::MarkerOrigin;
-pub use transactions::markers::MarkerPeers;
+pub use transactions::remote::markers::MarkerPeers;

@@ -29,7 +29,7 @@ use crate::quotas::Quotas;
 use crate::replication::alter_partition::AlterPartitions;
 use crate::replication::fetcher::Fetchers;
 use crate::transactions::TransactionCoordinator;
-use crate::transactions::markers::LocalMarkers;
+use crate::transactions::local_markers::LocalMarkers;
 use crate::transactions::remote::Outboxes;
 use crate::transactions::remote::verification::Coordinators;
 use fetch::FetchSessions;

@@ -27,7 +27,7 @@ use fencepost_types::{Nanos, ProducerId};
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
 use crate::transactions::TransactionCoordinator;
-use crate::transactions::markers::LocalMarkers;
+use crate::transactions::local_markers::LocalMarkers;
 use crate::transactions::remote::witness::ClusterWitness;
 use crate::transactions::witness::{Suspect, TxnWitness};
 pub use report::{HangingCounts, HangingTransaction};

@@ -23,7 +23,7 @@ use crate::cluster::view::ClusterView;
 use crate::directories::startup::{self, Disks};
 use crate::settings::BrokerSettings;
 use crate::start_error::StartError;
-use crate::transactions::markers::MarkerPeers;
+use crate::transactions::remote::markers::MarkerPeers;
 
 impl Broker {
     /// Starts a standalone node on `disk`. When this returns, the first request of every kind succeeds. `clock` is read repeatedly.

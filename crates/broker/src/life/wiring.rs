@@ -31,9 +31,9 @@ use crate::replication::alter_partition::AlterPartitions;
 use crate::replication::fetcher::Fetchers;
 use crate::settings::BrokerSettings;
 use crate::transactions::TransactionHost;
-use crate::transactions::markers::{LocalMarkers, MarkerPeers};
+use crate::transactions::local_markers::LocalMarkers;
 use crate::transactions::remote::Outboxes;
-use crate::transactions::remote::markers::Leaders;
+use crate::transactions::remote::markers::{Leaders, MarkerPeers};
 use crate::transactions::remote::verification::Coordinators;
 
 /// What exists before the metadata log is opened.
@@ -122,10 +122,10 @@ fn node(
     let groups =
         Shards::new(OFFSETS_TOPIC, GroupHost { cluster: cluster.clone(), replicas: replicas.clone() });
     let marker_versions = versions.advertised_range(ApiKey::WriteTxnMarkers);
-    let markers = LocalMarkers::new(cluster.node_id, marker_versions, replicas.clone(), groups.clone());
-    let leaders = Leaders::new(cluster.clone(), network.clone(), markers.clone());
-    let host =
-        TransactionHost::new(cluster.clone(), replicas.clone(), link.clone(), decorate(leaders.clone()));
+    let markers = LocalMarkers::new(marker_versions, replicas.clone(), groups.clone());
+    let leaders = Leaders::new(cluster.clone(), network.clone(), markers.clone(), decorate);
+    let marker_outbox = leaders.outbox.clone();
+    let host = TransactionHost::new(cluster.clone(), replicas.clone(), link.clone(), leaders);
     let transactions = Shards::new(TRANSACTION_STATE_TOPIC, host);
     let coordinators = Coordinators::new(cluster.clone(), network.clone(), transactions.clone());
     let hanging = Detector::new(
@@ -140,7 +140,7 @@ fn node(
     let fetchers = Fetchers::new(cluster.clone(), replicas.clone(), network, log_starts.clone());
     Arc::new(Node {
         hanging,
-        outboxes: Outboxes { markers: leaders.outbox.clone(), verifications: coordinators.outbox.clone() },
+        outboxes: Outboxes { markers: marker_outbox, verifications: coordinators.outbox.clone() },
         txn_peers: coordinators,
         quotas: Quotas::new(&cluster.config()),
         authorization: authorizer

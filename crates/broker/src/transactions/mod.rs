@@ -4,16 +4,17 @@
 //! refused:  needs a producer id ─► fetch one ─► submit again
 //!           transaction is completing ─► completing.rs ─► submit again
 //! decided:  its events ─► transitions.rs
-//! replayed: a decision ─► markers.rs
+//! replayed: a decision ─► markers.rs ─► remote/markers.rs ─► local_markers.rs, here or on another broker
 //! ```
 
 pub(crate) mod asks;
 pub(crate) mod attempt;
 mod budget;
 mod completing;
+pub(crate) mod local_markers;
 pub(crate) mod log_search;
 pub(crate) mod marker_origin;
-pub(crate) mod markers;
+mod markers;
 pub(crate) mod order;
 pub(crate) mod peers;
 mod producer_ids;
@@ -43,9 +44,9 @@ use crate::probe::ProbeSlot;
 use budget::IdBudget;
 use completing::Completing;
 use log_search::LogSearches;
-use markers::MarkerPeers;
 use order::RequestOrder;
 use producer_ids::ProducerIds;
+use remote::markers::Leaders;
 use witness::Watches;
 
 /// All transaction shards of this broker.
@@ -64,7 +65,7 @@ pub(crate) struct TransactionHost {
     searches: LogSearches,
     cluster: Arc<ClusterView>,
     replicas: Arc<Replicas>,
-    marker_peers: Arc<dyn MarkerPeers>,
+    leaders: Leaders,
     completing: Completing,
     order: RequestOrder,
     marker_failures: Outage,
@@ -75,7 +76,7 @@ impl TransactionHost {
         cluster: Arc<ClusterView>,
         replicas: Arc<Replicas>,
         link: Arc<dyn ControllerLink>,
-        marker_peers: Arc<dyn MarkerPeers>,
+        leaders: Leaders,
     ) -> Self {
         Self {
             producer_ids: ProducerIds::new(Arc::clone(&cluster), link),
@@ -86,7 +87,7 @@ impl TransactionHost {
             searches: LogSearches::default(),
             cluster,
             replicas,
-            marker_peers,
+            leaders,
             completing: Completing::default(),
             order: RequestOrder::default(),
             marker_failures: Outage::default(),

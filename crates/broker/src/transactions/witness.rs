@@ -170,7 +170,7 @@ impl TxnWitness for TransactionCoordinator {
     }
 
     fn may_lose_markers(&self) -> bool {
-        self.host.marker_peers.has_lost_markers()
+        self.host.leaders.may_lose_markers()
     }
 }
 

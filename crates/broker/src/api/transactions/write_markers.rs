@@ -14,8 +14,8 @@ use crate::api::Node;
 use crate::api::request::exchange::Exchange;
 use crate::api::request::rights::{CLUSTER, Operation, Right};
 use crate::api::response::error_response::refuse;
+use crate::transactions::local_markers::marker_appends;
 use crate::transactions::marker_origin::MarkerOrigin;
-use crate::transactions::markers::{MarkerPeers, marker_appends};
 
 /// The most `admin.abort` events of one request. Admin tools send one marker at a time.
 const ABORT_EVENTS_MAX: usize = 1_000;
@@ -68,7 +68,7 @@ pub(crate) fn write_txn_markers(
     if claims_coordinator || !(is_standalone || is_single) {
         node.markers.write_batch(cx, &request, &origin, &codes);
     } else {
-        node.markers.write(cx, node.cluster.node_id, &request, &origin, &codes, 0);
+        node.markers.write(cx, marker_appends(&request), &origin, &codes, 0);
     }
     let timeout_ms = i64::from(node.cluster.config().request_timeout_ms);
     codes.fill_after(cx, timeout_ms, |_| ErrorCode::RequestTimedOut);

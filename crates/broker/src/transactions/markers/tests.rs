@@ -1,9 +1,12 @@
 use fencepost_protocol::encode_request;
+use fencepost_protocol::messages::WriteTxnMarkersRequest;
 use fencepost_protocol::{ApiKey, RequestBody, RequestHeader};
-use fencepost_types::TransactionVersion;
 use fencepost_types::wire::Reader;
+use fencepost_types::{ProducerEpoch, ProducerId, TransactionResult, TransactionVersion};
 
 use super::*;
+use crate::transactions::local_markers::{marker_appends, version_for};
+use crate::transactions::remote::markers::to_wire;
 
 fn owed(transaction_version: TransactionVersion) -> MarkersOwed {
     MarkersOwed {
@@ -46,7 +49,8 @@ fn what_a_leader_reads() {
     for transaction_version in [TransactionVersion::V0, TransactionVersion::V2] {
         for version in [1, 2] {
             let owed = owed(transaction_version);
-            let sent = request(&owed, owed.partitions.iter(), CoordinatorEpoch(9), version);
+            let marker = marker_of(&owed, CoordinatorEpoch(9), version);
+            let sent = WriteTxnMarkersRequest { markers: vec![to_wire(marker, &owed.partitions)] };
             let frame = encode_request(1, Some("broker"), version, &sent).into_bytes();
             let mut reader = Reader::new(frame);
             let header = RequestHeader::decode(&mut reader).unwrap();
@@ -59,6 +63,7 @@ fn what_a_leader_reads() {
             let names: Vec<_> = appends.iter().map(|(name, _)| name.clone()).collect();
             assert_eq!(names, owed.partitions);
             for (_, append) in appends {
+                assert_eq!(append, marker, "a leader in this process would get another marker");
                 assert_eq!(append.transaction_version, Some(level), "{transaction_version:?}, {version}");
                 assert_eq!((append.producer_id, append.producer_epoch), (ProducerId(7), ProducerEpoch(3)));
                 assert_eq!(append.coordinator_epoch, CoordinatorEpoch(9));

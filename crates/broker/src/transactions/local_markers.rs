@@ -1,0 +1,191 @@
+//! The leader's side of markers. Those of a coordinator in this process, of a request and of healing all take one `append`.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use fencepost_engine::{Cx, Gather, OpenTxn, Replica, Replicas, Tenure};
+use fencepost_protocol::messages::{WriteTxnMarkersRequest, write_txn_markers_request as wire};
+use fencepost_storage::MarkerAppend;
+use fencepost_types::{
+    CoordinatorEpoch, ErrorCode, Offset, ProducerEpoch, ProducerId, TopicName, TopicPartition,
+    TransactionResult,
+};
+
+use super::marker_origin::{BeforeMarker, MarkerOrigin};
+use super::unfinished_markers::UnfinishedMarkers;
+use crate::groups::GroupCoordinator;
+use crate::probe::ProbeSlot;
+
+/// Writes markers to the partitions that this broker leads. On a standalone node there are no others.
+pub(crate) struct LocalMarkers {
+    /// The newest version of WriteTxnMarkers that this broker advertises.
+    pub(super) version: Option<i16>,
+    replicas: Arc<Replicas>,
+    groups: Arc<GroupCoordinator>,
+    written: AtomicU64,
+    unfinished: Arc<UnfinishedMarkers>,
+    pub(crate) probe: ProbeSlot,
+}
+
+impl LocalMarkers {
+    pub(crate) fn new(
+        versions: RangeInclusive<i16>,
+        replicas: Arc<Replicas>,
+        groups: Arc<GroupCoordinator>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            version: version_for(&versions),
+            replicas,
+            groups,
+            written: AtomicU64::new(0),
+            unfinished: Arc::default(),
+            probe: ProbeSlot::default(),
+        })
+    }
+
+    /// Appends `markers`. The code of each goes into `codes`, from `first_slot` on, once it is acknowledged or has failed.
+    pub(crate) fn write(
+        &self,
+        cx: &mut Cx,
+        markers: impl Iterator<Item = (TopicPartition, MarkerAppend)>,
+        origin: &MarkerOrigin,
+        codes: &Arc<Gather<ErrorCode>>,
+        first_slot: usize,
+    ) {
+        let timeout_ms = self.groups.host.cluster.config().request_timeout_ms.into();
+        for (slot, (name, marker)) in (first_slot..).zip(markers) {
+            let end = self.ending(&name, marker, codes, slot);
+            match self.append(cx, &name, marker, origin, None) {
+                Err(code) => end(cx, Err(code)),
+                Ok((replica, ..)) if self.precedes_completion(&replica, origin) => end(cx, Ok(())),
+                Ok((replica, tenure, offset)) => {
+                    replica.wait_within(cx, offset.next(), tenure, timeout_ms, end)
+                }
+            }
+        }
+    }
+
+    /// [`Self::write`] for a request of another broker's coordinator, which has more markers waiting. A partition with
+    /// a silent follower fails at once, so that it does not hold them back.
+    pub(crate) fn write_batch(
+        &self,
+        cx: &mut Cx,
+        request: &WriteTxnMarkersRequest,
+        origin: &MarkerOrigin,
+        codes: &Arc<Gather<ErrorCode>>,
+    ) {
+        for (slot, (name, marker)) in marker_appends(request).enumerate() {
+            let end = self.ending(&name, marker, codes, slot);
+            let first_copy = self.unfinished.find(&name, marker);
+            match first_copy.map_or_else(|| self.append(cx, &name, marker, origin, None), Ok) {
+                Err(code) => end(cx, Err(code)),
+                Ok(appended) => {
+                    let (replica, tenure, offset) = appended.clone();
+                    let unfinished = Arc::clone(&self.unfinished);
+                    replica.wait_within(
+                        cx,
+                        offset.next(),
+                        tenure,
+                        replica.patience_ms(cx),
+                        move |cx, waited| {
+                            unfinished.waited(cx, marker, &appended, waited.is_ok());
+                            end(cx, waited);
+                        },
+                    );
+                }
+            }
+        }
+    }
+
+    /// Whether the coordinator may complete the transaction before its marker in `replica` is durable.
+    fn precedes_completion(&self, replica: &Replica, origin: &MarkerOrigin) -> bool {
+        let name = origin.coordinator_log.as_ref().filter(|_| replica.has_journal());
+        name.and_then(|name| self.replicas.get(name)).is_some_and(|log| replica.precedes(&log))
+    }
+
+    /// What puts the result of one marker into its slot.
+    fn ending(
+        &self,
+        name: &TopicPartition,
+        marker: MarkerAppend,
+        codes: &Arc<Gather<ErrorCode>>,
+        slot: usize,
+    ) -> impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + use<> {
+        let codes = Arc::clone(codes);
+        let timed = self.probe.marker(name.clone(), marker);
+        move |cx, acknowledged| {
+            let code = acknowledged.err().unwrap_or(ErrorCode::None);
+            timed(code);
+            codes.put(cx, slot, code);
+        }
+    }
+
+    /// The number of markers appended since startup.
+    pub(crate) fn written(&self) -> u64 {
+        self.written.load(Ordering::Relaxed)
+    }
+
+    /// Appends one marker; see [`Replica::append_marker`].
+    pub(crate) fn append(
+        &self,
+        cx: &mut Cx,
+        name: &TopicPartition,
+        marker: MarkerAppend,
+        origin: &MarkerOrigin,
+        heals: Option<OpenTxn>,
+    ) -> Result<(Arc<Replica>, Tenure, Offset), ErrorCode> {
+        let replica = self.replicas.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let tenure = replica.tenure()?;
+        let before = BeforeMarker::read(&replica, marker);
+        let appended = match (name.topic == self.groups.topic).then(|| self.groups.cell_at(name.partition)) {
+            // The group shard must replay the marker with the append (coordinator §11.4). While it loads, the sender retries.
+            Some(Ok(cell)) => cell.append_marker(cx, marker, heals),
+            // A refused partition has no state in memory. The next coordinator finds the marker in the log.
+            None | Some(Err(ErrorCode::CoordinatorNotAvailable)) => {
+                replica.append_marker(cx, tenure, marker, heals)
+            }
+            Some(Err(_)) => return Err(ErrorCode::NotLeaderOrFollower),
+        };
+        origin.report(cx, name, marker, before, appended.err());
+        self.written.fetch_add(appended.is_ok().into(), Ordering::Relaxed);
+        Ok((replica, tenure, appended?))
+    }
+}
+
+/// The highest version that we share with a leader that advertises `spoken`.
+///
+/// Source: KAFKA-20322: a request of a version that the leader does not know never gets a response.
+pub(super) fn version_for(spoken: &RangeInclusive<i16>) -> Option<i16> {
+    let ours = WriteTxnMarkersRequest::VERSION_MIN..=WriteTxnMarkersRequest::VERSION_MAX;
+    ours.rev().find(|version| spoken.contains(version))
+}
+
+/// The marker for each partition of a request, in its order.
+pub(crate) fn marker_appends(
+    request: &WriteTxnMarkersRequest,
+) -> impl Iterator<Item = (TopicPartition, MarkerAppend)> {
+    request.markers.iter().flat_map(|entry| {
+        let marker = marker_in(entry);
+        partitions_in(entry).map(move |name| (name, marker))
+    })
+}
+
+/// The marker of one transaction in a request. In a version 1 request the transaction version reads as 0.
+pub(super) fn marker_in(marker: &wire::Markers) -> MarkerAppend {
+    MarkerAppend {
+        producer_id: ProducerId(marker.producer_id),
+        producer_epoch: ProducerEpoch(marker.producer_epoch),
+        result: TransactionResult::from_committed(marker.transaction_result),
+        coordinator_epoch: CoordinatorEpoch(marker.coordinator_epoch),
+        transaction_version: Some(marker.transaction_version),
+    }
+}
+
+/// The partitions of one transaction in a request.
+pub(super) fn partitions_in(marker: &wire::Markers) -> impl Iterator<Item = TopicPartition> {
+    marker.topics.iter().flat_map(|topic| {
+        let name = TopicName::from(topic.name.as_str());
+        topic.partition_indexes.iter().map(move |index| TopicPartition::new(name.clone(), *index))
+    })
+}
