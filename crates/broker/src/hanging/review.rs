@@ -1,6 +1,6 @@
 //! One review of one producer in one partition. Every step of a remedy ends in a new review, so no step relies on a stale one.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use fencepost_config::keys::HangingMode;
 use fencepost_engine::{Cx, Lane, OpenTxn, Replica, Tenure, TxnWatcher};
@@ -12,7 +12,6 @@ use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset, ProducerId, Transacti
 
 use super::look_back::look_back;
 use super::{Case, Detector, HangingTransaction, Searched};
-use crate::transactions::asks::Then;
 use crate::transactions::marker_origin::MarkerOrigin;
 use crate::transactions::witness::{Evidence, Suspect, Testimony};
 
@@ -54,11 +53,14 @@ impl Review {
         let Ok((Ok(tenure), open, evidence)) = read else { return detector.end_review(cx, &suspect) };
         let witness = Arc::clone(&detector.witness);
         let review = Self { detector, replica, tenure, suspect, open, view: None };
-        let then = move |cx: &mut Cx, view: Testimony| match view {
-            Ok(view) => Self { view, ..review }.confirm(cx),
-            Err(code) => review.end(cx, Err(code)),
-        };
-        witness.view(cx, evidence, Box::new(then));
+        witness.view(cx, evidence, Box::new(move |cx, testimony| review.hear(cx, testimony)));
+    }
+
+    fn hear(self, cx: &mut Cx, testimony: Testimony) {
+        match testimony {
+            Ok(view) => Self { view, ..self }.confirm(cx),
+            Err(code) => self.end(cx, Err(code)),
+        }
     }
 
     /// Step 2, before a finding in a cluster: makes sure that this broker still leads. A successor may have the marker.
@@ -244,7 +246,8 @@ impl Review {
             (Remedy::Abort, Some(open), _) => self.write_marker(cx, open, TransactionResult::Abort, report),
             (Remedy::Commit, Some(open), _) => self.write_marker(cx, open, TransactionResult::Commit, report),
             (Remedy::FenceAndAbort, _, Some(view)) => {
-                self.detector.witness.fence(cx, view, self.after_step())
+                let step = self.step();
+                self.detector.witness.fence(cx, view, Box::new(move |cx, fenced| step.end(cx, fenced)));
             }
             (Remedy::Complete, _, Some(view)) => self.release(cx, view.clone(), report),
             (remedy, ..) => unreachable!("{remedy:?} is no step for {:?}, {:?}", self.open, self.view),
@@ -255,26 +258,13 @@ impl Review {
         let without_past = records.map(|records| OpenRecords { may_lack_marker: false, ..records });
         let is_final =
             judge(without_past.as_ref(), self.view.as_ref()).is_some_and(|it| it.remedy == Remedy::Abort);
-        let (detector, suspect, view) =
-            (Arc::downgrade(&self.detector), self.suspect.clone(), self.view.clone());
-        let (replica, done) = (Arc::clone(&self.replica), self.after_step());
-        let searched = move |cx: &mut Cx, history: Result<History, ErrorCode>| {
-            let history = match history {
-                Ok(history) => history,
-                Err(code) => return done(cx, Err(code)),
-            };
-            let found = move |cx: &mut Cx, history| {
-                let Some(detector) = detector.upgrade() else { return };
-                let searched = Searched { history, open, view, is_final };
-                detector.cases.lock().entry(suspect).and_modify(|case| case.searched = Some(searched));
-                done(cx, Ok(()));
-            };
-            look_back(cx, replica, open, history, Box::new(found));
-        };
         let epochs = open.first_epoch..=open.producer_epoch;
-        let search = HistorySearch::new(open.producer_id, self.suspect.0.clone(), epochs);
+        let history = HistorySearch::new(open.producer_id, self.suspect.0.clone(), epochs);
         let id = self.view.as_ref().map(|view| &*view.transactional_id);
-        self.detector.witness.search(cx, id, search, Box::new(searched));
+        let replica = Arc::clone(&self.replica);
+        let search = Search { step: self.step(), open, view: self.view.clone(), is_final };
+        let then = move |cx: &mut Cx, history| search.read_partition(cx, replica, history);
+        self.detector.witness.search(cx, id, history, Box::new(then));
     }
 
     /// Ends exactly `open`. The marker keeps the partition's coordinator epoch, so it fences no coordinator.
@@ -291,7 +281,6 @@ impl Review {
             coordinator_epoch: last.ok().flatten().unwrap_or_default().max(CoordinatorEpoch(0)),
             transaction_version: None,
         };
-        let done = self.after_step();
         let origin = MarkerOrigin {
             source: "healing",
             transactional_id: report.transactional_id.clone(),
@@ -299,55 +288,121 @@ impl Review {
             coordinator_log: None,
         };
         let timed = self.detector.markers.probe.marker(self.suspect.0.clone(), marker);
-        let done = move |cx: &mut Cx, written: Result<(), ErrorCode>| {
-            timed(written.err().unwrap_or(ErrorCode::None));
-            done(cx, written);
-        };
         match self.detector.markers.append(cx, &self.suspect.0, marker, &origin, Some(open)) {
-            Err(code) => done(cx, Err(code)),
+            Err(code) => self.end_marker(cx, &report, timed, Err(code)),
             Ok((replica, tenure, offset)) => replica.wait(cx, offset.next(), tenure, move |cx, durable| {
-                if durable.is_ok() {
-                    self.detector.cases.lock().entry(self.suspect).and_modify(|case| case.is_healed = true);
-                    self.detector.report_healed(cx, &self.replica, &report);
-                }
-                done(cx, durable);
+                self.end_marker(cx, &report, timed, durable);
             }),
         }
     }
 
+    fn end_marker(
+        self,
+        cx: &mut Cx,
+        report: &HangingTransaction,
+        timed: impl FnOnce(ErrorCode),
+        durable: Result<(), ErrorCode>,
+    ) {
+        let step = self.step();
+        if durable.is_ok() {
+            self.detector.cases.lock().entry(self.suspect).and_modify(|case| case.is_healed = true);
+            self.detector.report_healed(cx, &self.replica, report);
+        }
+        timed(durable.err().unwrap_or(ErrorCode::None));
+        step.end(cx, durable);
+    }
+
     /// Lets the coordinator complete, once whatever ended the transaction here is durable.
     fn release(&self, cx: &mut Cx, view: CoordinatorView, report: HangingTransaction) {
-        let (detector, replica, done) =
-            (Arc::clone(&self.detector), Arc::clone(&self.replica), self.after_step());
-        let is_reported = detector.cases.lock().get(&self.suspect).is_some_and(|case| case.is_healed);
-        let (witness, partition) = (Arc::clone(&detector.witness), self.suspect.0.clone());
-        let released = move |cx: &mut Cx, released: Result<(), ErrorCode>| {
-            if released.is_ok() && !is_reported {
-                detector.report_healed(cx, &replica, &report);
-            }
-            done(cx, released);
+        let is_reported = self.detector.cases.lock().get(&self.suspect).is_some_and(|case| case.is_healed);
+        let release = Release {
+            step: self.step(),
+            detector: Arc::clone(&self.detector),
+            replica: Arc::clone(&self.replica),
+            report: (!is_reported).then_some(report),
         };
         self.replica.wait(cx, self.replica.log_end_offset(), self.tenure, move |cx, durable| match durable {
-            Ok(()) => witness.release(cx, &view, partition, Box::new(released)),
-            Err(code) => released(cx, Err(code)),
+            Ok(()) => release.tell_coordinator(cx, &view),
+            Err(code) => release.end(cx, Err(code)),
         });
     }
 
-    /// Step 5: reviews again, at once or after a pause if the step has failed.
-    fn after_step(&self) -> Then<Result<(), ErrorCode>> {
-        let (detector, suspect) = (Arc::downgrade(&self.detector), self.suspect.clone());
-        let waiter = detector.clone();
-        let resume = move |cx: &mut Cx| {
-            let Some(detector) = detector.upgrade() else { return };
-            detector.cases.lock().entry(suspect.clone()).and_modify(|case| case.is_busy = false);
-            detector.review_suspect(cx, &suspect);
-        };
-        Box::new(move |cx, result| match (result, waiter.upgrade()) {
+    fn step(&self) -> RemedyStep {
+        RemedyStep { detector: Arc::downgrade(&self.detector), suspect: self.suspect.clone() }
+    }
+}
+
+/// A step of a remedy that is under way. Its case is busy until it ends.
+struct RemedyStep {
+    detector: Weak<Detector>,
+    suspect: Suspect,
+}
+
+impl RemedyStep {
+    /// Step 5 of a review: reviews again, at once or after a pause if the step has failed.
+    fn end(self, cx: &mut Cx, result: Result<(), ErrorCode>) {
+        match (result, self.detector.upgrade()) {
             (Err(code), Some(detector)) => {
-                cx.after(Lane::Prompt, detector.schedule.pause_ms(cx, code), resume);
+                cx.after(Lane::Prompt, detector.schedule.pause_ms(cx, code), move |cx| self.review_again(cx));
             }
-            (Ok(()), _) | (_, None) => cx.push(resume),
-        })
+            (Ok(()), _) | (_, None) => cx.push(move |cx| self.review_again(cx)),
+        }
+    }
+
+    fn review_again(self, cx: &mut Cx) {
+        let Some(detector) = self.detector.upgrade() else { return };
+        detector.cases.lock().entry(self.suspect.clone()).and_modify(|case| case.is_busy = false);
+        detector.review_suspect(cx, &self.suspect);
+    }
+}
+
+/// A search for the outcome of `open`: first in the coordinator's log, then in the partition's.
+struct Search {
+    step: RemedyStep,
+    open: OpenTxn,
+    view: Option<CoordinatorView>,
+    is_final: bool,
+}
+
+impl Search {
+    fn read_partition(self, cx: &mut Cx, replica: Arc<Replica>, history: Result<History, ErrorCode>) {
+        let open = self.open;
+        match history {
+            Ok(history) => look_back(cx, replica, open, history, Box::new(move |cx, all| self.end(cx, all))),
+            Err(code) => self.step.end(cx, Err(code)),
+        }
+    }
+
+    fn end(self, cx: &mut Cx, history: History) {
+        let Self { step, open, view, is_final } = self;
+        let Some(detector) = step.detector.upgrade() else { return };
+        let searched = Searched { history, open, view, is_final };
+        detector.cases.lock().entry(step.suspect.clone()).and_modify(|case| case.searched = Some(searched));
+        step.end(cx, Ok(()));
+    }
+}
+
+/// Tells the coordinator that a partition no longer needs the marker that it has refused.
+struct Release {
+    step: RemedyStep,
+    detector: Arc<Detector>,
+    replica: Arc<Replica>,
+    /// `None` if the healing is already reported.
+    report: Option<HangingTransaction>,
+}
+
+impl Release {
+    fn tell_coordinator(self, cx: &mut Cx, view: &CoordinatorView) {
+        let witness = Arc::clone(&self.detector.witness);
+        let partition = self.step.suspect.0.clone();
+        witness.release(cx, view, partition, Box::new(move |cx, released| self.end(cx, released)));
+    }
+
+    fn end(self, cx: &mut Cx, released: Result<(), ErrorCode>) {
+        if let (Ok(()), Some(report)) = (released, &self.report) {
+            self.detector.report_healed(cx, &self.replica, report);
+        }
+        self.step.end(cx, released);
     }
 }
 

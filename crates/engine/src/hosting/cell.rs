@@ -14,7 +14,7 @@ use std::sync::Arc;
 use fencepost_coordinator::{Decision, LogPosition, Shard, Token};
 use fencepost_records::Batch;
 use fencepost_storage::MarkerAppend;
-use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset};
+use fencepost_types::{CoordinatorEpoch, ErrorCode, Offset, ProducerEpoch, ProducerId};
 
 use super::arming::Alarm;
 use super::ask::{Ask, AskError, AskResult, OnReply, Submission};
@@ -53,6 +53,42 @@ struct CellState<S: Shard> {
     /// Requests that the shard has accepted and not yet replied to, such as a JoinGroup during a rebalance.
     parked: BTreeMap<Token, OnReply<S>>,
     alarm: Alarm,
+}
+
+impl<S: Shard> CellState<S> {
+    /// Takes in the changes of a decision that are not in the log.
+    fn absorb(&mut self, cx: &Cx, soft: Vec<S::Soft>) {
+        for change in soft {
+            self.alarm.end_backoff();
+            self.shard.absorb(cx.now, change);
+        }
+    }
+
+    /// Pairs each reply with the request that waits for it.
+    fn unpark(&mut self, replies: Vec<(Token, S::Reply)>) -> Vec<(OnReply<S>, S::Reply)> {
+        replies.into_iter().filter_map(|(token, reply)| Some((self.parked.remove(&token)?, reply))).collect()
+    }
+}
+
+/// What remains of a decision once it has changed the state. It waits for the high watermark to reach `end`.
+struct Pending<S: Shard> {
+    end: Offset,
+    /// What the host does about the decision's records, such as sending markers.
+    on_acknowledged: Option<Task>,
+    replies: Vec<(OnReply<S>, S::Reply)>,
+}
+
+impl<S: Shard<Reply: Send> + 'static> Pending<S> {
+    /// Replies as soon as the locks are released.
+    fn reply_early(&mut self, cx: &mut Cx) {
+        for (on_reply, reply) in self.replies.drain(..) {
+            cx.push(move |cx| on_reply(cx, Ok(reply)));
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.on_acknowledged.is_none() && self.replies.is_empty()
+    }
 }
 
 /// How long an answer waits for the followers.
@@ -202,50 +238,82 @@ where
         append: &CoordinatorAppend,
     ) -> Result<(), ErrorCode> {
         let Decision { records, transactional, soft, replies } = decision;
-        let (end, on_acknowledged) = if records.is_empty() {
-            H::decided(self, cx, &state.shard, request, append.asker.as_ref(), &records);
-            (self.end_needed(cx, &state.shard, request, append), None)
-        } else {
-            let batch = encode_batch::<H>(cx.now.wall, transactional, &records)?;
-            let base = self.replica.append_as_coordinator(cx, self.tenure, &batch, append);
-            self.replica.traffic.count_produce(batch.bytes().len(), base.err());
-            let base = base?;
-            H::decided(self, cx, &state.shard, request, append.asker.as_ref(), &records);
-            for (delta, record) in (0..).zip(&records) {
-                if self.host.may_fail_over() {
-                    state.shard.hold_back(base.plus(records.len() as i64), record);
-                }
-                state.shard.replay(position(base.plus(delta), &batch), record);
+        let appended = self.append(cx, &records, transactional, append)?;
+        H::decided(self, cx, &state.shard, request, append.asker.as_ref(), &records);
+        let mut pending = match appended {
+            Some((base, batch)) => self.replay(cx, state, base, &batch, &records),
+            None => {
+                let end = self.end_needed(cx, &state.shard, request, append);
+                Pending { end, on_acknowledged: None, replies: Vec::new() }
             }
-            (base.plus(records.len() as i64), H::replayed(self, cx, &state.shard, &records))
         };
-        if !records.is_empty() || !soft.is_empty() {
-            state.alarm.end_backoff();
-        }
-        soft.into_iter().for_each(|change| state.shard.absorb(cx.now, change));
+        state.absorb(cx, soft);
         check_in_debug(&state.shard);
-        let unpark = |(token, reply)| Some((state.parked.remove(&token)?, reply));
-        let mut replies: Vec<_> = replies.into_iter().filter_map(unpark).collect();
+        pending.replies = state.unpark(replies);
         if H::replies_early(self, request, append.asker.as_ref()) {
-            replies.drain(..).for_each(|(on_reply, reply)| cx.push(move |cx| on_reply(cx, Ok(reply))));
+            pending.reply_early(cx);
         }
-        if on_acknowledged.is_some() || !replies.is_empty() {
+        if !pending.is_empty() {
             // A record that the followers acknowledge confirms the leadership by itself.
-            let confirms = records.is_empty() && replies.iter().any(|(_, reply)| H::is_final(Ok(reply)));
+            let confirms =
+                records.is_empty() && pending.replies.iter().any(|(_, reply)| H::is_final(Ok(reply)));
             let limits = self.limits(cx, &state.shard, request, append);
             let cell = Arc::clone(self);
+            let end = pending.end;
             self.answer_when_certain(cx, end, limits, confirms, move |cx, certain| {
-                if let Some(task) = on_acknowledged {
-                    cell.run_when_acknowledged(cx, end, certain, task);
-                }
-                for (on_reply, reply) in replies {
-                    let result = certain.map(|()| reply);
-                    on_reply(cx, result.map_err(|code| AskError::Failed(H::append_error(code))));
-                }
+                cell.finish(cx, pending, certain)
             });
         }
         self.arm(cx, state);
         Ok(())
+    }
+
+    /// Step 1: appends `records` as one batch, and returns it with its base offset; `None` if there are none.
+    fn append(
+        &self,
+        cx: &mut Cx,
+        records: &[S::Record],
+        transactional: Option<(ProducerId, ProducerEpoch)>,
+        append: &CoordinatorAppend,
+    ) -> Result<Option<(Offset, Batch)>, ErrorCode> {
+        if records.is_empty() {
+            return Ok(None);
+        }
+        let batch = encode_batch::<H>(cx.now.wall, transactional, records)?;
+        let base = self.replica.append_as_coordinator(cx, self.tenure, &batch, append);
+        self.replica.traffic.count_produce(batch.bytes().len(), base.err());
+        Ok(Some((base?, batch)))
+    }
+
+    /// Step 2: replays the `records` of `batch`, and asks the host what follows from them.
+    fn replay(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        state: &mut CellState<S>,
+        base: Offset,
+        batch: &Batch,
+        records: &[S::Record],
+    ) -> Pending<S> {
+        let end = base.plus(records.len() as i64);
+        for (delta, record) in (0..).zip(records) {
+            if self.host.may_fail_over() {
+                state.shard.hold_back(end, record);
+            }
+            state.shard.replay(position(base.plus(delta), batch), record);
+        }
+        state.alarm.end_backoff();
+        Pending { end, on_acknowledged: H::replayed(self, cx, &state.shard, records), replies: Vec::new() }
+    }
+
+    /// Step 3, after the wait and without a lock: runs the host's task, then replies.
+    fn finish(&self, cx: &mut Cx, pending: Pending<S>, certain: Result<(), ErrorCode>) {
+        if let Some(task) = pending.on_acknowledged {
+            self.run_when_acknowledged(cx, pending.end, certain, task);
+        }
+        for (on_reply, reply) in pending.replies {
+            let result = certain.map(|()| reply);
+            on_reply(cx, result.map_err(|code| AskError::Failed(H::append_error(code))));
+        }
     }
 
     /// The end of the records that an answer without records of its own may depend on.
