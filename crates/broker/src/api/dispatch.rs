@@ -4,6 +4,8 @@
 //! frame ─► logged in? ─► header ─► version served? ─► the connection's gate ─► handler, here or on a worker thread
 //! ```
 
+mod login;
+
 use std::fmt;
 use std::sync::{Arc, Weak};
 
@@ -23,7 +25,6 @@ use super::request::rights::{CLUSTER, Operation, Right};
 use super::request::row::{Advertised, Gate, Row};
 use super::request::weight;
 use super::response::error_response::refuse;
-use super::security::login;
 use super::security::{acls, quotas, sasl, scram, tokens};
 use super::topics::{self, placement, records};
 use super::transactions::{self, add_partitions, offset_commit, write_markers};

@@ -1,7 +1,6 @@
 //! Logins, ACLs, quotas and delegation tokens.
 
 pub(crate) mod acls;
-pub(crate) mod login;
 pub(crate) mod quotas;
 pub(crate) mod sasl;
 pub(crate) mod scram;

@@ -1,5 +1,5 @@
 //! SaslHandshake and SaslAuthenticate outside a login: on a listener without SASL, or within a session. Both return
-//! `ILLEGAL_SASL_STATE`, and the connection stays open. The requests of a login are taken by `login.rs`.
+//! `ILLEGAL_SASL_STATE`, and the connection stays open. The requests of a login are taken by `dispatch/login.rs`.
 
 use fencepost_engine::Cx;
 use fencepost_protocol::messages::{

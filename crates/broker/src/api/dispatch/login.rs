@@ -27,12 +27,12 @@ use crate::probe::RequestProbe;
 const DECODED_BYTES_MAX: usize = 16 * 1024;
 
 /// Whether the frame goes on to its handler.
-pub(in crate::api) fn admits(login: &Lock<Login>, now: Nanos, frame: &[u8]) -> bool {
+pub(super) fn admits(login: &Lock<Login>, now: Nanos, frame: &[u8]) -> bool {
     login.lock().serves(now, frame.starts_with(&ApiKey::SaslHandshake.code().to_be_bytes()))
 }
 
 /// Takes a frame that is not admitted.
-pub(in crate::api) fn step(
+pub(super) fn step(
     node: &Node,
     cx: &mut Cx,
     connection: &Connection,
