@@ -422,7 +422,7 @@ fn read_only_keys_are_not_dynamic() {
     assert_eq!(view.group_value("g", assignor).expect("it has one").to_text(), "sticky");
 }
 
-/// Every key behind a typed setting is marked as used. `cargo xtask check keys` checks the converse.
+/// Every key behind a typed setting is marked as used. `cargo xtask check keys` asks for a test of each used key.
 #[test]
 fn typed_settings_are_used_keys() {
     for name in BrokerConfig::KEYS {
