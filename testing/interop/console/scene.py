@@ -85,7 +85,8 @@ def build(node, pause_s=0.1):
 
 def write_returns(fencepost, node):
     """The second record of returns/0 has headers, and JSON that is too long for a list."""
-    ok(node.probe().create_topic('returns', 1))
+    # The records have fixed dates, for which retention would delete them at its first check.
+    ok(node.probe().create_topic('returns', 1, retention_ms=-1))
     assert node.probe().wait_topic('returns', 1)
     items = [{'sku': f'TEA-{n}', 'quantity': n, 'price': 4.5 + n} for n in (1, 2, 3)]
     value = {'order': 4711, 'reason': 'The parcel arrived damaged', 'comment': HOSTILE, 'refunded': False, 'courier': None, 'items': items}
