@@ -120,4 +120,6 @@ def brokers_example():
 @pytest.mark.check('testkit starts')
 @pytest.mark.scenario('starts')
 def test_testkit_starts(lab):
-    lab.note(lab.run([*programs.java(), 'testkit-starts', '--brokers', brokers_example(), '--starts', lab.rounds(STARTS)]))
+    # The frugal options delay the compiler, which would slow the client that is measured.
+    java = ['java', '-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-Xmx512m', '-cp', programs.maven('java'), 'fencepost.interop.Main']
+    lab.note(lab.run([*java, 'testkit-starts', '--brokers', brokers_example(), '--starts', lab.rounds(STARTS)]))
