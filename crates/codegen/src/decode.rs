@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use super::emit::{Context, default, ident, version_parameter};
+use super::context::{Context, default, ident, version_parameter};
 use super::schema::{Base, Field, Kind};
 use super::shape::{Member, Shape};
 use super::versions::{by_version, condition, otherwise};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use super::emit::{Context, default, ident, version_parameter};
+use super::context::{Context, default, ident, version_parameter};
 use super::schema::{Base, Kind};
 use super::shape::Member;
 use super::versions::{condition, otherwise};

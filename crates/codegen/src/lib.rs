@@ -14,6 +14,7 @@ use std::error::Error;
 use std::path::Path;
 use std::{env, fs};
 
+mod context;
 mod decode;
 mod emit;
 mod encode;
