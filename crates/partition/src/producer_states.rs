@@ -6,7 +6,7 @@ use fencepost_types::{Millis, Offset, ProducerEpoch, ProducerId};
 
 use crate::batch::{BatchContent, BatchFacts, CompletedTxn, Marker};
 use crate::entry::ProducerEntry;
-use crate::verification_entry::VerificationEntry;
+use crate::verification_entry::{VerificationEntry, VerificationGuard};
 
 /// The state of all producers and their transactions on one partition replica. See the crate documentation.
 ///
@@ -29,12 +29,26 @@ pub struct ProducerStates {
     pub(crate) next_guard: u64,
 }
 
-/// The batches of one producer that share a guard.
+/// The batches of one producer that wait for the coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Verifying {
     pub(crate) entry: VerificationEntry,
-    /// No batch of a lower epoch has the guard.
-    pub(crate) lowest_epoch: ProducerEpoch,
+    /// The entry's first guard. A marker below version 2 that leaves the entry gives it a new one.
+    pub(crate) first_guard: VerificationGuard,
+    /// The epoch of the last such marker. The earlier guards hold only above it.
+    pub(crate) ended_epoch: ProducerEpoch,
+}
+
+impl Verifying {
+    pub(crate) fn new(entry: VerificationEntry) -> Self {
+        Self { first_guard: entry.guard, ended_epoch: ProducerEpoch::NONE, entry }
+    }
+
+    /// Whether a batch of `epoch` may open a transaction with `guard`.
+    pub(crate) fn accepts(&self, guard: VerificationGuard, epoch: ProducerEpoch) -> bool {
+        let is_earlier = (self.first_guard..self.entry.guard).contains(&guard);
+        guard == self.entry.guard || (is_earlier && epoch > self.ended_epoch)
+    }
 }
 
 impl ProducerStates {

@@ -155,8 +155,8 @@ impl ProducerStates {
         let opens_transaction = facts.is_transactional
             && !entry.is_some_and(|entry| entry.has_open_transaction_at(facts.producer_epoch));
         if opens_transaction && verification_enabled {
-            let stored = self.verification(facts.producer_id).map(|entry| entry.guard);
-            if stored.is_none() || stored != guard {
+            let stored = self.verifications.get(&facts.producer_id);
+            if !stored.zip(guard).is_some_and(|(stored, guard)| stored.accepts(guard, facts.producer_epoch)) {
                 return Err(ProduceRefusal::MissingVerification);
             }
         }

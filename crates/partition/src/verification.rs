@@ -59,18 +59,16 @@ impl ProducerStates {
             self.verifications.retain(|_, it| it.entry.guard.0 > newest_dropped);
         }
         let next_guard = &mut self.next_guard;
-        let Verifying { entry, lowest_epoch } = self.verifications.entry(producer_id).or_insert_with(|| {
+        let Verifying { entry, .. } = self.verifications.entry(producer_id).or_insert_with(|| {
             *next_guard += 1;
-            let entry = VerificationEntry {
+            Verifying::new(VerificationEntry {
                 guard: VerificationGuard(*next_guard),
                 created_at: now,
                 lowest_sequence: None,
                 producer_epoch: epoch,
                 supports_epoch_bump,
-            };
-            Verifying { entry, lowest_epoch: epoch }
+            })
         });
-        *lowest_epoch = epoch.min(*lowest_epoch);
         if epoch > entry.producer_epoch {
             entry.producer_epoch = epoch;
             entry.lowest_sequence = sequence;
@@ -96,7 +94,7 @@ impl ProducerStates {
 
     /// Puts an entry back after a marker that ended no transaction of the coordinator, so that its guard stays valid.
     pub fn resume_verification(&mut self, producer_id: ProducerId, entry: VerificationEntry) {
-        self.verifications.insert(producer_id, Verifying { entry, lowest_epoch: ProducerEpoch::NONE });
+        self.verifications.insert(producer_id, Verifying::new(entry));
     }
 
     /// Removes the verification entry when transactional data or a marker is appended. The exception is a version 2
@@ -106,7 +104,8 @@ impl ProducerStates {
     /// Differs from Kafka: a late batch or a repeated marker of an earlier epoch leaves the entry too. Otherwise the
     /// producer would get a fatal error for it.
     pub(crate) fn end_verification(&mut self, facts: &BatchFacts) {
-        let Some(Verifying { entry, lowest_epoch }) = self.verifications.get(&facts.producer_id) else {
+        let Some(Verifying { entry, ended_epoch, .. }) = self.verifications.get_mut(&facts.producer_id)
+        else {
             return;
         };
         let is_for_next = match facts.content {
@@ -114,8 +113,14 @@ impl ProducerStates {
             BatchContent::Marker(_) if entry.supports_epoch_bump => {
                 entry.producer_epoch >= facts.producer_epoch
             }
-            // This marker fences no batch of its own epoch, so only the guard can stop one.
-            BatchContent::Marker(_) => *lowest_epoch > facts.producer_epoch,
+            BatchContent::Marker(_) if entry.producer_epoch > facts.producer_epoch => {
+                // This marker does not fence a waiting batch of its own epoch, so that batch must lose its guard.
+                self.next_guard += 1;
+                entry.guard = VerificationGuard(self.next_guard);
+                *ended_epoch = facts.producer_epoch;
+                true
+            }
+            BatchContent::Marker(_) => false,
         };
         if !is_for_next {
             self.verifications.remove(&facts.producer_id);

@@ -172,7 +172,19 @@ fn a_marker_of_the_predecessor_spares_the_verification() {
     assert_eq!(replica.produce_with(txn(1, 2, 0, 1), guard), Ok(2));
 }
 
-/// Any client can claim a higher epoch. That must not keep the guard of an aborted transaction valid.
+/// The same while a late batch of the marker's own epoch waits too. Only that one is refused.
+#[test]
+fn a_marker_ends_only_the_verification_of_its_epoch() {
+    let mut replica = Replica::new();
+    let late = replica.verify(&txn(1, 0, 0, 1), false).unwrap();
+    let next = replica.verify(&txn(1, 1, 0, 1), false).unwrap();
+    replica.mark(abort(1, 0, 0), Some(0)).unwrap();
+    replica.mark(abort(1, 0, 0), Some(0)).unwrap();
+    assert_eq!(replica.produce_with(txn(1, 0, 0, 1), late), NOT_IN_TRANSACTION);
+    assert_eq!(replica.produce_with(txn(1, 1, 0, 1), next), Ok(2));
+}
+
+/// Any client can claim a higher epoch. That neither keeps the guard of an aborted transaction valid, nor blocks the next one.
 #[test]
 fn a_higher_epoch_does_not_shield_an_older_batch() {
     for epochs in [[0, 5], [5, 0]] {
@@ -180,5 +192,6 @@ fn a_higher_epoch_does_not_shield_an_older_batch() {
         let [_, guard] = epochs.map(|epoch| replica.verify(&txn(1, epoch, 0, 1), false).unwrap());
         replica.mark(abort(1, 0, 0), Some(0)).unwrap();
         assert_eq!(replica.produce_with(txn(1, 0, 0, 1), guard), NOT_IN_TRANSACTION);
+        assert_eq!(replica.produce(txn(1, 0, 0, 1)), Ok(1));
     }
 }
