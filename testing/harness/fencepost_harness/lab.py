@@ -85,6 +85,8 @@ class Lab:
     def _version(self) -> str:
         if mark := self._test.get_closest_marker('kafka'):
             return str(mark.args[0])
+        if len(self.options.kafka) > 1:
+            pytest.exit('only the tests of the folder cluster take several --kafka', pytest.ExitCode.USAGE_ERROR)
         return OLDEST if self._test.get_closest_marker('oldest') else (self.options.kafka or [NEWEST])[0]
 
     def broker(self, *settings: str, name: str = 'broker', kafka: bool = False, port: int | None = None, start: bool = True) -> Node:
