@@ -139,6 +139,26 @@ fn a_follower_restarts_at_the_leaders_log_start() {
     }
 }
 
+/// Its uncommitted tail ends at the leader's log start, inside a batch. The leader no longer knows where the logs diverge.
+#[test]
+fn a_follower_restarts_if_it_diverges_below_the_leaders_log_start() {
+    let c = Cluster::new(2);
+    c.create_topic("t", &[&[2, 1]], &[]);
+    assert_eq!(c.produce("t", 0, -1, &["a"]), 0);
+    c.cut(2, 1);
+    assert_eq!(c.produce("t", 0, 1, &["lost"]), 0);
+    c.stop(2);
+    c.heal();
+    c.run_until(|| c.isr("t", 0) == [1]);
+    c.advance_ms(100);
+    assert_eq!(c.produce("t", 0, -1, &["b", "c"]), 0);
+    delete_records(&c, "t", 0, 2);
+    c.start(2);
+    c.run_until(|| c.isr("t", 0).len() == 2);
+    assert_eq!(c.node(2).standing("t", 0), c.node(1).standing("t", 0));
+    c.assert_replicas_equal("t", 0);
+}
+
 /// Producer state and the last stable offset are the leader's, whatever the follower's own limits.
 /// Covers: cluster/F7
 #[test]

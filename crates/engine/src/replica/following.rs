@@ -150,6 +150,11 @@ impl Replica {
                 }
                 batches.fault().map(Setback::Batch)
             }
+            // A leader forgets the epochs below its log start, so it cannot report a divergence there. All that this log holds is
+            // deleted anyway.
+            Err(FollowError::Batch(_)) if start_before < end_before && end_before <= log_start_offset => {
+                return Err(Setback::Truncate(TruncationTarget::LeaderStart(log_start_offset)));
+            }
             Err(FollowError::Batch(fault)) => return Err(Setback::Batch(fault)),
             Err(FollowError::StartsInside(base)) => {
                 return Err(Setback::Truncate(TruncationTarget::BatchStart(base)));
