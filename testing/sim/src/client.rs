@@ -12,6 +12,8 @@ use crate::network::SimConnection;
 
 /// The range of the retry backoff.
 const BACKOFF_MS: (u64, u64) = (5, 40);
+/// A client that waits this long for a response does not learn to wait longer.
+const PATIENCE_MS_MAX: u64 = 1_500;
 /// A request that needs more attempts counts as hung.
 const TRIES_MAX: u32 = 5_000;
 
@@ -42,7 +44,7 @@ impl SimClient {
     /// A client that has not connected yet. `bears_late`: see [`Handle::connect`].
     pub fn new(handle: &Handle, name: impl Into<String>, bears_late: bool) -> Self {
         let mut rng = handle.fork_rng();
-        let patience_ms = rng.pick(&[if handle.is_cluster() { 150 } else { 100 }, 400, 1_500]);
+        let patience_ms = rng.pick(&[if handle.is_cluster() { 150 } else { 100 }, 400, PATIENCE_MS_MAX]);
         Self {
             handle: handle.clone(),
             name: name.into(),
@@ -69,7 +71,12 @@ impl SimClient {
             format!("{} {} v{version} #{correlation_id}", self.name, R::API_KEY.name()).into();
         if let Handle::Cluster(world) = &self.handle {
             let routes = self.routes.get_or_insert_with(|| world.routes(self.bears_late));
-            return world.call::<R>(routes, frame, &label, self.patience_ms).await;
+            let response = world.call::<R>(routes, frame, &label, self.patience_ms).await;
+            // Retries that come faster than slow disks can replicate them would overload any cluster for good.
+            if response.is_none() && world.is_at_peace.get() && self.patience_ms < PATIENCE_MS_MAX {
+                self.patience_ms *= 2;
+            }
+            return response;
         }
         let connection = match self.connection.take() {
             Some(connection) => connection,

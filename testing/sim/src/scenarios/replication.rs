@@ -95,9 +95,11 @@ async fn recreate_topic(world: Rc<ClusterWorld>, handle: Handle) {
     // Each new topic counts its leader epochs from 0, so no client is kept.
     let client = || SimClient::new(&handle, SCRATCH, false);
     let write = || requests::produce(None, -1, vec![(SCRATCH, 0, plain_batch(cluster.wall(), &["x"]))]);
-    let is_any_active = || cluster.image().brokers().values().any(|broker| broker.is_eligible());
+    // A topic that begins with one replica in sync does not survive the loss of that disk (decision 65).
+    let active_min = if world.promise == Promise::OnePowerCut { 2 } else { 1 };
+    let active = || cluster.image().brokers().values().filter(|broker| broker.is_eligible()).count();
     while !world.is_at_peace.get() {
-        if rng.one_in(5) && !cluster.is_quorum_stalled() && is_any_active() {
+        if rng.one_in(5) && !cluster.is_quorum_stalled() && active() >= active_min {
             cluster.delete_topic(SCRATCH);
             cluster.create_topic(SCRATCH, &[&[3, 1, 2]], &[world.election_rule()]);
         }
