@@ -110,17 +110,17 @@ impl ProducerStates {
         };
         let is_for_next = match facts.content {
             BatchContent::Data | BatchContent::OtherControl => entry.producer_epoch > facts.producer_epoch,
-            BatchContent::Marker(_) if entry.supports_epoch_bump => {
-                entry.producer_epoch >= facts.producer_epoch
-            }
             BatchContent::Marker(_) if entry.producer_epoch > facts.producer_epoch => {
-                // This marker does not fence a waiting batch of its own epoch, so that batch must lose its guard.
+                // Below version 2 a marker does not fence a waiting batch of its own epoch, so that batch must lose its
+                // guard. The entry's version proves nothing here, because any request can claim a higher epoch.
                 self.next_guard += 1;
                 entry.guard = VerificationGuard(self.next_guard);
                 *ended_epoch = facts.producer_epoch;
                 true
             }
-            BatchContent::Marker(_) => false,
+            BatchContent::Marker(_) => {
+                entry.supports_epoch_bump && entry.producer_epoch == facts.producer_epoch
+            }
         };
         if !is_for_next {
             self.verifications.remove(&facts.producer_id);

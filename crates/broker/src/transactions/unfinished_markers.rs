@@ -69,7 +69,7 @@ impl UnfinishedMarkers {
                     .producer(marker.producer_id)
                     .is_some_and(|it| it.current_txn_first_offset.is_none())
                 && verification
-                    .is_none_or(|it| it.supports_epoch_bump && it.producer_epoch >= marker.producer_epoch)
+                    .is_none_or(|it| it.supports_epoch_bump && it.producer_epoch == marker.producer_epoch)
         });
         (is_in_effect == Ok(true)).then_some((replica, first.tenure, first.offset))
     }

@@ -195,3 +195,16 @@ fn a_higher_epoch_does_not_shield_an_older_batch() {
         assert_eq!(replica.produce(txn(1, 0, 0, 1)), Ok(1));
     }
 }
+
+/// Nor does such a claim in a request of version 2, which stays through the older client's transactions.
+#[test]
+fn a_claim_of_version_2_does_not_shield_an_older_batch() {
+    let mut replica = Replica::new();
+    replica.verify(&txn(1, 5, 0, 1), true).unwrap();
+    let first = replica.verify(&txn(1, 0, 0, 1), false).unwrap();
+    assert_eq!(replica.produce_with(txn(1, 0, 0, 1), first), Ok(0));
+    replica.mark(abort(1, 0, 0), Some(0)).unwrap();
+    let late = replica.verify(&txn(1, 0, 1, 1), false).unwrap();
+    replica.mark(abort(1, 0, 0), Some(0)).unwrap();
+    assert_eq!(replica.produce_with(txn(1, 0, 1, 1), late), NOT_IN_TRANSACTION);
+}
