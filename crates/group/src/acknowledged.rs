@@ -15,7 +15,7 @@ impl GroupShard {
             let name = TopicPartition { topic: topic.clone(), partition: *partition };
             let before = self.durable.offsets.get(id, &name).cloned();
             self.held_back.offsets.insert(end_offset, &(id.clone(), name), before);
-            if self.durable.groups.contains_key(id) {
+            if self.durable.groups.contains_key(id) || self.streams.contains_key(id) {
                 return;
             }
         }
@@ -49,6 +49,7 @@ impl GroupShard {
             .durable
             .groups
             .keys()
+            .chain(self.streams.keys())
             .chain(self.unserved_ids())
             .chain(self.held_back.groups.keys())
             .collect();

@@ -1,6 +1,7 @@
 //! Records of `__consumer_offsets`, byte for byte as Kafka writes them (storage-formats §13).
 
 mod consumer;
+mod streams;
 
 use alloc::string::ToString;
 
@@ -15,7 +16,7 @@ use fencepost_records::persisted::{
 use fencepost_types::wire::{DecodeError, Decoded, Reader, Writer};
 use fencepost_types::{KeptBytes, LeaderEpoch, Millis, Offset, PartitionIndex, TopicName};
 
-use crate::state::unserved_group::Kind;
+use crate::state::unserved_group;
 use crate::{
     ClassicMemberMetadata, ClassicMetadata, CommittedOffset, ConsumerGroupEpoch, GroupRecord, ResolvedRegex,
     TargetAssignmentEpoch,
@@ -171,9 +172,10 @@ fn decode_unserved(
     key: &mut Reader,
     value: Option<&Bytes>,
 ) -> Decoded<Option<GroupRecord>> {
-    let Some(kind) = Kind::of(record_type) else { return Ok(None) };
+    let is_per_member = streams::is_per_member(record_type).or(unserved_group::is_per_member(record_type));
+    let Some(is_per_member) = is_per_member else { return Ok(None) };
     let group = key.string(false)?.into();
-    let member = if kind.is_per_member(record_type) { Some(key.string(false)?.into()) } else { None };
+    let member = if is_per_member { Some(key.string(false)?.into()) } else { None };
     Ok(Some(GroupRecord::Unserved { group, record_type, member, value: value.cloned() }))
 }
 

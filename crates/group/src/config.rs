@@ -1,6 +1,7 @@
 //! The group coordinator's configuration.
 
 use alloc::collections::BTreeMap;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -97,6 +98,83 @@ pub struct ConsumerGroupConfig {
 impl Default for ConsumerGroupConfig {
     fn default() -> Self {
         Self { session_timeout_ms: 45_000, heartbeat_interval_ms: 5_000, assignment_interval_ms: 1_000 }
+    }
+}
+
+/// The settings of a coordinator's streams groups.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct StreamsConfig {
+    /// `group.streams.max.size`: the most members of one group.
+    pub max_size: usize,
+    /// The settings of a group that has none of its own.
+    pub defaults: StreamsGroupConfig,
+    /// Group settings (resource type 32) by group.
+    pub by_group: BTreeMap<GroupId, StreamsGroupConfig>,
+}
+
+impl Default for StreamsConfig {
+    fn default() -> Self {
+        Self {
+            max_size: i32::MAX as usize,
+            defaults: StreamsGroupConfig::default(),
+            by_group: BTreeMap::new(),
+        }
+    }
+}
+
+impl StreamsConfig {
+    pub(crate) fn group(&self, group: &str) -> &StreamsGroupConfig {
+        self.by_group.get(group).unwrap_or(&self.defaults)
+    }
+}
+
+/// The settings of one streams group.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct StreamsGroupConfig {
+    /// `streams.session.timeout.ms`: a member that is silent for this long is removed.
+    pub session_timeout_ms: i32,
+    /// `streams.heartbeat.interval.ms`: how often members are told to send heartbeats.
+    pub heartbeat_interval_ms: i32,
+    /// `streams.initial.rebalance.delay.ms`: how long the first assignment of an empty group waits for more members.
+    pub initial_rebalance_delay_ms: i32,
+    /// `streams.assignment.interval.ms`: the minimum time between two target assignments.
+    pub assignment_interval_ms: i32,
+    /// `streams.num.standby.replicas`: the standbys of each stateful task.
+    pub num_standby_replicas: usize,
+    /// `streams.rack.aware.assignment.tags`: the client tags that each member should have.
+    pub rack_aware_assignment_tags: Vec<String>,
+    /// `streams.task.offset.interval.ms`: how often members are told to report task offsets.
+    pub task_offset_interval_ms: i32,
+    /// `streams.acceptable.recovery.lag`: the lag, in records, that members are told counts as caught up.
+    pub acceptable_recovery_lag: i64,
+}
+
+impl Default for StreamsGroupConfig {
+    fn default() -> Self {
+        Self {
+            session_timeout_ms: 45_000,
+            heartbeat_interval_ms: 5_000,
+            initial_rebalance_delay_ms: 3_000,
+            assignment_interval_ms: 1_000,
+            num_standby_replicas: 0,
+            rack_aware_assignment_tags: Vec::new(),
+            task_offset_interval_ms: 60_000,
+            acceptable_recovery_lag: 10_000,
+        }
+    }
+}
+
+impl StreamsGroupConfig {
+    /// The settings that an assignment depends on, as Kafka records them with the group epoch.
+    pub(crate) fn assignment_configs(&self) -> BTreeMap<String, String> {
+        let mut configs = BTreeMap::new();
+        configs.insert("num.standby.replicas".into(), self.num_standby_replicas.to_string());
+        if !self.rack_aware_assignment_tags.is_empty() {
+            configs.insert("rack.aware.assignment.tags".into(), self.rack_aware_assignment_tags.join(","));
+        }
+        configs
     }
 }
 

@@ -3,7 +3,7 @@
 use alloc::borrow::Cow;
 
 use fencepost_coordinator::{Decision, LogPosition, Refusal, Shard, Token};
-use fencepost_types::{Deadline, Now, Offset, TransactionResult};
+use fencepost_types::{Deadline, ErrorCode, Now, Offset, TransactionResult};
 
 use crate::classic::draft::{Decided, Draft, GroupDecision, forget};
 use crate::classic::heartbeat::heartbeat;
@@ -75,6 +75,12 @@ impl Shard for GroupShard {
     fn check(&self) {
         self.durable.check();
         self.volatile.check(&self.durable);
+        for (id, group) in &self.streams {
+            group.check(id);
+            if !self.durable.groups.contains_key(id) {
+                self.volatile.check_streams(id, group);
+            }
+        }
     }
 }
 
@@ -97,7 +103,13 @@ impl GroupShard {
             }
             Found::Nothing => self.new_classic_group(now, &request.group).join(token, request),
             Found::Classic(group) => self.draft(now, group).join(token, request),
-            Found::Unserved(group) => self.join_unserved(now, token, group, request),
+            Found::Streams(group) if group.members.is_empty() => {
+                self.join_in_place_of(now, token, self.streams_tombstones(&request.group), request)
+            }
+            Found::Streams(_) | Found::Unserved(_) => {
+                let reply = JoinReply::error(ErrorCode::InconsistentGroupProtocol, "".into());
+                Ok(Decision::answer(token, Reply::Join(reply)))
+            }
             Found::Consumer(group) if group.members.is_empty() => {
                 self.join_in_place_of(now, token, group.tombstones(&request.group), request)
             }
@@ -116,7 +128,7 @@ impl GroupShard {
             return Err(GroupRefusal::InvalidGroupId);
         }
         match self.find(&request.group) {
-            Found::Nothing | Found::Unserved(_) => {
+            Found::Nothing | Found::Streams(_) | Found::Unserved(_) => {
                 Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() })
             }
             Found::Classic(group) => self.draft(now, group).sync(token, request),
@@ -129,7 +141,7 @@ impl GroupShard {
             return Err(GroupRefusal::InvalidGroupId);
         }
         match self.find(&request.group) {
-            Found::Nothing | Found::Unserved(_) => {
+            Found::Nothing | Found::Streams(_) | Found::Unserved(_) => {
                 Err(GroupRefusal::UnknownMemberId { member_id: request.member_id.clone() })
             }
             Found::Classic(group) => heartbeat(now, token, &group, request),
@@ -142,7 +154,7 @@ impl GroupShard {
             return Err(GroupRefusal::InvalidGroupId);
         }
         match self.find(&request.group) {
-            Found::Nothing | Found::Unserved(_) => {
+            Found::Nothing | Found::Streams(_) | Found::Unserved(_) => {
                 Ok(Decision::answer(token, Reply::Leave(leave_unknown_group(request))))
             }
             Found::Classic(group) => Ok(self.draft(now, group).leave(token, request)),
@@ -166,6 +178,7 @@ impl GroupShard {
         let mut decision = Decision::answer(token, Reply::Done);
         decision.soft.push(Soft::Loaded);
         decision.soft.extend(self.unserved_sessions(now));
+        decision.soft.extend(self.streams_sessions(now));
         for (id, group) in &self.durable.groups {
             if let Group::Classic(metadata) = group
                 && metadata.members.len() > self.config.max_size
@@ -182,6 +195,7 @@ impl GroupShard {
     fn timer_is_due(&self, now: Now, token: Token, timer: &Timer) -> GroupDecision {
         match self.find(&timer.group) {
             Found::Nothing | Found::Unserved(_) => forget(timer, token),
+            Found::Streams(group) => self.streams_timer_is_due(now, token, group, timer),
             Found::Consumer(group) => self.consumer_timer_is_due(now, token, group, timer),
             Found::Classic(group) => {
                 let mut draft = self.draft(now, group);

@@ -1,8 +1,9 @@
 //! The group coordinator: membership, partition assignment and committed offsets.
 //!
-//! One [`GroupShard`] is one partition of `__consumer_offsets`. It supports two membership protocols, the classic one
-//! (members join, one of them assigns, all sync) and the consumer protocol of KIP-848 (the coordinator assigns). It
-//! also stores committed offsets, including transactional ones.
+//! One [`GroupShard`] is one partition of `__consumer_offsets`. It supports three membership protocols: the classic one
+//! (members join, one of them assigns, all sync), the consumer protocol of KIP-848 (the coordinator assigns partitions)
+//! and, through a [`FullShard`], that of Kafka Streams (KIP-1071, the coordinator assigns tasks). It also stores
+//! committed offsets, including transactional ones.
 //!
 //! ```text
 //!  request ──► decide ──► records ──► log ──► replay ──► Durable   offsets, pending offsets, generations, epochs
@@ -19,6 +20,8 @@
 //! - G5: generations and group epochs never decrease while a group has members, even across an upgrade or downgrade.
 //! - G6: a partition is owned by at most one member of a consumer group, including while it is pending revocation.
 //! - G7: no group takes the id of a share or streams group until all of that group's records have tombstones.
+//! - G8: an active task has at most one owner, and a process has a task at most once, including while it is pending
+//!   revocation.
 //!
 //! Differs from Kafka: an offset applies only to the topic id it was committed for, even if a request names the topic.
 //! An all-topics fetch with `require_stable` includes partitions that have only a pending offset. Regular expressions
@@ -38,22 +41,31 @@ mod config;
 mod consumer;
 mod dispatch;
 mod offsets;
+mod partitioning;
 mod record;
 mod refusal;
+mod replay;
 mod reply;
 mod request;
 mod shard;
 mod state;
+mod streams;
+mod streams_record;
+mod task;
 mod timers;
 mod topics;
+mod topology;
 mod unserved;
 
 use alloc::sync::Arc;
 
-pub use config::{Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy};
+pub use config::{
+    Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy, StreamsConfig, StreamsGroupConfig,
+};
 pub use fencepost_re2::{Alphabet, NamePattern};
 pub use fencepost_types::{SharedMap, SharedSet};
 pub use offsets::txn::Membership;
+pub use partitioning::{StatusCode, StreamsStatus};
 pub use record::{
     Assignment, ClassicMemberMetadata, ClassicMemberProtocols, ClassicMetadata, CommittedOffset,
     ConsumerGroupEpoch, ConsumerMemberMetadata, CurrentAssignment, EpochAssignment, GroupRecord, MemberState,
@@ -76,8 +88,17 @@ pub use state::consumer_group::{ConsumerGroup, ConsumerGroupState, ConsumerMembe
 pub use state::durable::{Durable, Group};
 pub use state::offsets::{LoggedOffset, Offsets, PartitionOffsets};
 pub use state::soft::{Expiry, Soft};
+pub use state::streams_group::StreamsGroup;
+pub use streams::messages::{
+    DescribedStreamsGroup, DescribedStreamsMember, EndpointPartitions, OwnedTasks, StreamsGroupDescribe,
+    StreamsGroupHeartbeat, StreamsHeartbeatReply, StreamsRefusal,
+};
+pub use streams::shard::{FullReply, FullRequest, FullShard, FullSoft};
+pub use streams_record::{StreamsMemberMetadata, UserEndpoint};
+pub use task::{SubtopologyId, Task, TaskId, TaskOffsets, TaskRole, Tasks};
 pub use timers::{Timer, TimerKind};
 pub use topics::{TopicFacts, Topics, VisibleTopics};
+pub use topology::{CopartitionGroup, InternalTopic, Subtopology, Topology};
 
 /// A group's name.
 pub type GroupId = Arc<str>;

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use fencepost_types::{KeptBytes, LeaderEpoch, Millis, Offset, PartitionIndex, TopicName, Uuid};
+use fencepost_types::{KeptBytes, LeaderEpoch, Millis, Now, Offset, PartitionIndex, TopicName, Uuid};
 
 use crate::{GroupId, InstanceId, MemberId};
 
@@ -85,7 +85,7 @@ pub enum GroupRecord {
         /// The topics.
         value: Option<ResolvedRegex>,
     },
-    /// A record of a share group (types 10 to 15) or a streams group (17, and 19 to 23). Only tombstones are written.
+    /// A record of a share group (types 10 to 15) or a streams group (17, and 19 to 23), with its value still encoded.
     Unserved {
         /// The group.
         group: GroupId,
@@ -94,7 +94,7 @@ pub enum GroupRecord {
         /// The member, if the key of that type has one.
         member: Option<MemberId>,
         /// The value as it is in the log.
-        // allow(kept): `UnservedGroup::apply` copies it
+        // allow(kept): a replay decodes it and keeps no slice
         value: Option<Bytes>,
     },
 }
@@ -198,6 +198,13 @@ pub struct TargetAssignmentEpoch {
     pub epoch: i32,
     /// When it was computed; 0 if the next one need not wait for the assignment interval.
     pub timestamp: Millis,
+}
+
+impl TargetAssignmentEpoch {
+    /// Whether it was computed less than `interval_ms` ago. A clock that was set back does not prolong that.
+    pub(crate) fn is_recent(self, now: Now, interval_ms: i32) -> bool {
+        (0..i64::from(interval_ms)).contains(&now.wall.since(self.timestamp))
+    }
 }
 
 /// A member's reconciliation state.

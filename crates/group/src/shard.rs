@@ -13,15 +13,19 @@ use crate::state::consumer_group::ConsumerGroup;
 use crate::state::durable::{Durable, Group};
 use crate::state::offsets::PartitionOffsets;
 use crate::state::soft::Volatile;
+use crate::state::streams_group::StreamsGroup;
 use crate::state::unserved_group::UnservedGroup;
-use crate::{ClassicMetadata, GroupConfig, GroupId, GroupRecord, ListedGroup};
+use crate::{ClassicMetadata, GroupConfig, GroupId, GroupRecord, ListedGroup, StreamsConfig};
 
 /// The groups of one partition of `__consumer_offsets`. See the crate documentation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct GroupShard {
     pub(crate) config: Arc<GroupConfig>,
+    pub(crate) streams_config: Arc<StreamsConfig>,
     pub(crate) durable: Durable,
-    /// The share and streams groups. Like `durable`, they change by replay alone.
+    /// The streams groups. Like `durable`, they change by replay alone.
+    pub(crate) streams: BTreeMap<GroupId, StreamsGroup>,
+    /// The same for share groups.
     pub(crate) unserved: BTreeMap<GroupId, UnservedGroup>,
     pub(crate) volatile: Volatile,
     pub(crate) held_back: HeldBack,
@@ -51,7 +55,9 @@ pub(crate) enum Found<'a> {
     Classic(Cow<'a, ClassicGroup>),
     /// A consumer group.
     Consumer(&'a ConsumerGroup),
-    /// A share group or a streams group.
+    /// A streams group.
+    Streams(&'a StreamsGroup),
+    /// A share group.
     Unserved(&'a UnservedGroup),
 }
 
@@ -60,7 +66,9 @@ impl GroupShard {
     pub fn new(config: Arc<GroupConfig>) -> Self {
         Self {
             config,
+            streams_config: Arc::default(),
             durable: Durable::default(),
+            streams: BTreeMap::new(),
             unserved: BTreeMap::new(),
             volatile: Volatile::default(),
             held_back: HeldBack::default(),
@@ -84,7 +92,10 @@ impl GroupShard {
 
     pub(crate) fn find(&self, id: &GroupId) -> Found<'_> {
         match self.durable.groups.get(id) {
-            None => self.unserved.get(id).map_or(Found::Nothing, Found::Unserved),
+            None => match self.streams.get(id) {
+                Some(group) => Found::Streams(group),
+                None => self.unserved.get(id).map_or(Found::Nothing, Found::Unserved),
+            },
             Some(Group::Consumer(group)) => Found::Consumer(group),
             Some(Group::Classic(metadata)) => Found::Classic(match self.volatile.classic.get(id) {
                 Some(group) => Cow::Borrowed(group),

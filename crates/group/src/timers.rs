@@ -18,13 +18,13 @@ pub struct Timer {
 /// The timeout that a timer represents.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TimerKind {
-    /// A classic group has waited long enough for its members to join.
+    /// A classic group, or a streams group that was empty, has waited long enough for its members to join.
     Join,
     /// A classic group has waited long enough for its members to sync.
     Sync,
     /// A member has been silent for too long.
     Session(MemberId),
-    /// A member of a consumer group has not revoked its partitions in time.
+    /// A member of a consumer or streams group has not revoked its partitions or tasks in time.
     Revocation(MemberId),
     /// A classic member of a consumer group has not joined again in time.
     MemberJoin(MemberId),

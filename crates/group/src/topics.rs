@@ -73,9 +73,47 @@ impl Topics {
         id.is_zero() || self.by_id.contains_key(&id)
     }
 
+    /// A hash that changes when one of `names` is created, deleted, recreated or expanded; 0 if none exists.
+    pub(crate) fn hash_of<'a>(&self, names: impl IntoIterator<Item = &'a TopicName>) -> i64 {
+        let mut hash = Fnv::default();
+        let mut is_empty = true;
+        for name in names {
+            if let Some(facts) = self.get(name) {
+                is_empty = false;
+                hash.topic(name, facts.id, facts.partition_count);
+            }
+        }
+        if is_empty { 0 } else { hash.0 as i64 }
+    }
+
     /// All topics, by name.
     pub fn iter(&self) -> impl Iterator<Item = (&TopicName, &TopicFacts)> {
         self.by_name.iter()
+    }
+}
+
+/// The 64-bit FNV-1a hash.
+struct Fnv(u64);
+
+impl Default for Fnv {
+    fn default() -> Self {
+        Self(0xcbf2_9ce4_8422_2325)
+    }
+}
+
+impl Fnv {
+    fn topic(&mut self, name: &TopicName, id: Uuid, partition_count: i32) {
+        self.bytes(name.as_bytes());
+        // A separator byte that cannot occur in a name.
+        self.bytes(&[0xff]);
+        self.bytes(&id.0);
+        self.bytes(&partition_count.to_be_bytes());
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+        }
     }
 }
 

@@ -25,7 +25,9 @@ impl GroupShard {
                 DescribedGroup { state: before.state, ..described(&group) }
             }
             (Found::Classic(_), Some(None))
-            | (Found::Nothing | Found::Consumer(_) | Found::Unserved(_), _) => dead(id, request.api_version),
+            | (Found::Nothing | Found::Consumer(_) | Found::Streams(_) | Found::Unserved(_), _) => {
+                dead(id, request.api_version)
+            }
         };
         Ok(Decision::answer(token, Reply::Describe(request.groups.iter().map(describe).collect())))
     }

@@ -31,6 +31,12 @@ impl GroupShard {
         match self.find(id) {
             Found::Nothing => None,
             Found::Unserved(group) => Some(self.listed_unserved(id, group)),
+            Found::Streams(group) => Some(ListedGroup {
+                group: id.clone(),
+                protocol_type: Arc::from("streams"),
+                state: group.state(),
+                group_type: "streams",
+            }),
             Found::Classic(group) => Some(ListedGroup {
                 group: id.clone(),
                 protocol_type: group.protocol_type.clone().unwrap_or_else(|| Arc::from("")),

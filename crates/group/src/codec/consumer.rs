@@ -170,7 +170,7 @@ fn from_columns(
 
 impl MemberState {
     /// Its number in the log.
-    fn byte(self) -> i8 {
+    pub(super) fn byte(self) -> i8 {
         match self {
             Self::Stable => 0,
             Self::UnrevokedPartitions => 1,
@@ -180,7 +180,7 @@ impl MemberState {
 
     /// Decodes the state. An unknown value becomes `UnreleasedPartitions`, so that the next heartbeat reconciles the
     /// member.
-    fn from_byte(byte: i8) -> Self {
+    pub(super) fn from_byte(byte: i8) -> Self {
         match byte {
             0 => Self::Stable,
             1 => Self::UnrevokedPartitions,

@@ -2,7 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use fencepost_types::{TopicName, Uuid};
+use fencepost_types::Uuid;
 
 use crate::consumer::assignor::{MemberSpec, Specs, assign};
 use crate::state::consumer_group::ConsumerGroup;
@@ -55,39 +55,6 @@ impl ConsumerGroup {
     /// A hash that changes when a subscribed topic is created, deleted, recreated or expanded; 0 if none exists. Kafka
     /// uses a different hash, so switching between Kafka and Fencepost causes one extra assignment.
     pub fn metadata_hash(&self, topics: &Topics) -> i64 {
-        let mut hash = Fnv::default();
-        let mut is_empty = true;
-        for name in self.subscribed_topics() {
-            if let Some(facts) = topics.get(&name) {
-                is_empty = false;
-                hash.topic(&name, facts.id, facts.partition_count);
-            }
-        }
-        if is_empty { 0 } else { hash.0 as i64 }
-    }
-}
-
-/// The 64-bit FNV-1a hash.
-struct Fnv(u64);
-
-impl Default for Fnv {
-    fn default() -> Self {
-        Self(0xcbf2_9ce4_8422_2325)
-    }
-}
-
-impl Fnv {
-    fn topic(&mut self, name: &TopicName, id: Uuid, partition_count: i32) {
-        self.bytes(name.as_bytes());
-        // A separator byte that cannot occur in a name.
-        self.bytes(&[0xff]);
-        self.bytes(&id.0);
-        self.bytes(&partition_count.to_be_bytes());
-    }
-
-    fn bytes(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-        }
+        topics.hash_of(&self.subscribed_topics())
     }
 }

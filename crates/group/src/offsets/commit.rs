@@ -51,16 +51,11 @@ impl GroupShard {
                 let has_member_epochs = request.api_version >= GROUP_ID_NOT_FOUND_FROM;
                 fencing::validate_commit(group, committer, &request.topics, has_member_epochs)?;
             }
-            Found::Unserved(group) => {
+            Found::Streams(group) => {
                 let has_member_epochs = request.api_version >= GROUP_ID_NOT_FOUND_FROM;
-                self.validate_unserved_commit(
-                    &request.group,
-                    group,
-                    committer,
-                    &request.topics,
-                    has_member_epochs,
-                )?;
+                group.validate_commit(committer, &request.topics, has_member_epochs)?;
             }
+            Found::Unserved(_) => return Err(GroupRefusal::GroupIdNotFound { group: request.group.clone() }),
         }
         let kept = request.retention_ms != DEFAULT_RETENTION;
         let expire_timestamp = kept.then(|| now.wall.plus(request.retention_ms));

@@ -52,12 +52,16 @@ impl GroupShard {
     /// empty.
     fn subscribed(&self, group: &GroupId) -> Result<Subscribed, GroupRefusal> {
         match self.find(group) {
-            Found::Nothing => Err(GroupRefusal::GroupIdNotFound { group: group.clone() }),
+            Found::Nothing | Found::Unserved(_) => {
+                Err(GroupRefusal::GroupIdNotFound { group: group.clone() })
+            }
             Found::Classic(group) if group.state != ClassicState::Empty && !group.is_consumers() => {
                 Err(GroupRefusal::NonEmptyGroup)
             }
             Found::Classic(group) => Ok(group.subscribed_topics()),
-            Found::Unserved(unserved) => self.unserved_topics(group, unserved).map(Some),
+            Found::Streams(group) => {
+                Ok(Some(group.subscribed_topics().map(|it| String::from(&**it)).collect()))
+            }
             Found::Consumer(group) => {
                 let topics = group.subscribed_topics();
                 Ok(Some(topics.iter().map(|topic| String::from(&**topic)).collect()))

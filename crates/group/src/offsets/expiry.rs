@@ -3,6 +3,8 @@
 //! Source: KIP-211, KAFKA-19163, Kafka OffsetMetadataManager.cleanupExpiredOffsets,
 //! ClassicGroup.offsetExpirationCondition.
 
+use alloc::collections::BTreeSet;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
@@ -41,8 +43,12 @@ impl GroupShard {
             None => Bound::Unbounded,
         };
         let mut after = None;
-        let groups = self.durable.groups.range::<GroupId, _>((from, Bound::Unbounded));
-        for (looked_at, (id, _)) in groups.enumerate() {
+        let range = (from, Bound::Unbounded);
+        let others = self.durable.groups.range::<GroupId, _>(range.clone()).map(|(id, _)| id);
+        let streams = self.streams.range::<GroupId, _>(range).map(|(id, _)| id);
+        let groups: BTreeSet<&GroupId> =
+            others.take(GROUPS_PER_STEP_MAX + 1).chain(streams.take(GROUPS_PER_STEP_MAX + 1)).collect();
+        for (looked_at, id) in groups.into_iter().enumerate() {
             if looked_at == GROUPS_PER_STEP_MAX || decision.records.len() >= RECORDS_PER_STEP {
                 let soft = Soft::Expiry(Expiry { due: now.mono, after });
                 decision.soft.push(soft);
@@ -64,9 +70,10 @@ impl GroupShard {
         let subscribed = match &group {
             Found::Nothing | Found::Unserved(_) => return,
             Found::Classic(group) => group.subscribed_topics(),
+            Found::Streams(group) => Some(group.subscribed_topics().map(|it| String::from(&**it)).collect()),
             Found::Consumer(group) => {
                 let topics = group.subscribed_topics();
-                Some(topics.iter().map(|topic| alloc::string::String::from(&**topic)).collect())
+                Some(topics.iter().map(|topic| String::from(&**topic)).collect())
             }
         };
         let is_read = |topic: &str| subscribed.as_ref().is_none_or(|topics| topics.contains(topic));
@@ -104,25 +111,28 @@ impl GroupShard {
 
     fn delete_if_empty(&self, id: &GroupId, group: &Found<'_>, decision: &mut GroupDecision) {
         match group {
-            Found::Nothing | Found::Unserved(_) => {}
             Found::Classic(group) if group.is_idle() => {
                 decision.records.push(GroupRecord::GroupMetadata { group: id.clone(), value: None });
-                decision.soft.push(Soft::Forget(id.clone()));
             }
-            Found::Classic(_) => {}
             Found::Consumer(group) if group.members.is_empty() => {
-                decision.records.extend(group.tombstones(id));
-                decision.soft.push(Soft::Forget(id.clone()));
+                decision.records.extend(group.tombstones(id))
             }
-            Found::Consumer(_) => {}
+            Found::Streams(group) if group.members.is_empty() => {}
+            Found::Nothing
+            | Found::Classic(_)
+            | Found::Consumer(_)
+            | Found::Streams(_)
+            | Found::Unserved(_) => return,
         }
+        decision.records.extend(self.streams_tombstones(id));
+        decision.soft.push(Soft::Forget(id.clone()));
     }
 }
 
 fn age_from(group: &Found<'_>) -> AgeFrom {
     match group {
         Found::Nothing | Found::Unserved(_) => AgeFrom::Never,
-        Found::Consumer(_) => AgeFrom::Commit,
+        Found::Consumer(_) | Found::Streams(_) => AgeFrom::Commit,
         Found::Classic(group) => age_from_classic(group),
     }
 }

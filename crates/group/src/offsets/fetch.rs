@@ -18,8 +18,8 @@ impl GroupShard {
     /// an error.
     pub(crate) fn offset_fetch(&self, token: Token, request: &OffsetFetch) -> Decided {
         match self.find(&request.group) {
-            Found::Nothing | Found::Classic(_) => {}
-            Found::Unserved(group) => self.validate_unserved_fetch(group, request)?,
+            Found::Nothing | Found::Classic(_) | Found::Unserved(_) => {}
+            Found::Streams(group) => group.validate_fetch(request)?,
             Found::Consumer(group) => {
                 fencing::validate_fetch(group, request.member_id.as_ref(), request.member_epoch)?;
             }

@@ -43,6 +43,10 @@ impl GroupShard {
                 let epoch = group.members.get(member_id).map_or(group.epoch, |it| it.current.member_epoch);
                 (epoch, group.target_timestamp, None)
             }
+            Found::Streams(group) => {
+                let epoch = group.members.get(member_id).map(|it| it.current.member_epoch);
+                (epoch.unwrap_or_else(|| group.epoch().epoch), group.target_epoch().timestamp, None)
+            }
         };
         Some(Membership { generation, rebalanced_at: Some(at).filter(|at| at.0 > 0), rival })
     }
@@ -69,20 +73,16 @@ impl GroupShard {
     fn validate_txn_commit(&self, request: &TxnOffsetCommit) -> Result<(), GroupRefusal> {
         match self.find(&request.group) {
             Found::Nothing if request.committer.generation < 0 => Ok(()),
-            Found::Nothing => Err(GroupRefusal::GroupIdNotFound { group: request.group.clone() }),
+            Found::Nothing | Found::Unserved(_) => {
+                Err(GroupRefusal::GroupIdNotFound { group: request.group.clone() })
+            }
             Found::Classic(group) => validate_classic(&group, &request.committer),
             Found::Consumer(_) if request.committer.is_nobody() => Ok(()),
             Found::Consumer(group) => {
                 fencing::validate_commit(group, &request.committer, &request.topics, true)
             }
-            Found::Unserved(_) if request.committer.is_nobody() => Ok(()),
-            Found::Unserved(group) => self.validate_unserved_commit(
-                &request.group,
-                group,
-                &request.committer,
-                &request.topics,
-                true,
-            ),
+            Found::Streams(_) if request.committer.is_nobody() => Ok(()),
+            Found::Streams(group) => group.validate_commit(&request.committer, &request.topics, true),
         }
     }
 }

@@ -227,9 +227,8 @@ impl ConsumerGroup {
     /// Whether a new target assignment is due: the group epoch has advanced and the assignment interval has passed. A
     /// clock that was set back does not delay it.
     pub fn is_assignment_due(&self, now: Now, config: &ConsumerGroupConfig) -> bool {
-        let since_last_ms = now.wall.since(self.target_timestamp);
-        self.epoch > self.target_epoch
-            && !(0..i64::from(config.assignment_interval_ms)).contains(&since_last_ms)
+        let target = TargetAssignmentEpoch { epoch: self.target_epoch, timestamp: self.target_timestamp };
+        self.epoch > target.epoch && !target.is_recent(now, config.assignment_interval_ms)
     }
 
     /// Every topic that a member is subscribed to, by name or by expression.

@@ -9,5 +9,7 @@ pub mod durable;
 pub mod offsets;
 pub mod reconcile;
 pub mod soft;
+pub mod streams_group;
+pub mod streams_memory;
 pub mod subscription;
 pub mod unserved_group;

@@ -9,6 +9,8 @@ use fencepost_types::{Deadline, Nanos, Now};
 use crate::state::classic_group::ClassicGroup;
 use crate::state::consumer_group::ConsumerGroup;
 use crate::state::durable::{Durable, Group};
+use crate::state::streams_group::StreamsGroup;
+use crate::state::streams_memory::StreamsMemory;
 use crate::timers::{Timer, TimerKind, Timers};
 use crate::{GroupConfig, GroupId, MemberState, Topics};
 
@@ -23,6 +25,8 @@ pub struct Volatile {
     pub topics: Option<Arc<Topics>>,
     /// The topic metadata version that each consumer group was last checked against.
     pub seen: BTreeMap<GroupId, i64>,
+    /// The streams groups that have had a heartbeat since the load.
+    pub streams: BTreeMap<GroupId, StreamsMemory>,
     /// The running timers.
     pub timers: Timers,
     /// The schedule and position of the offset expiration sweep.
@@ -71,6 +75,7 @@ impl Volatile {
             Soft::Forget(group) => {
                 self.classic.remove(&group);
                 self.seen.remove(&group);
+                self.streams.remove(&group);
                 self.timers.disarm_group(&group);
             }
             Soft::Topics(group, topics) => {
@@ -78,7 +83,14 @@ impl Volatile {
                 self.topics = Some(topics);
             }
             Soft::Arm(timer, at) => self.timers.arm(timer, at),
-            Soft::Disarm(timer) => self.timers.disarm(&timer),
+            Soft::Disarm(timer) => {
+                self.timers.disarm(&timer);
+                if let TimerKind::Session(member_id) = &timer.kind
+                    && let Some(memory) = self.streams.get_mut(&timer.group)
+                {
+                    memory.end_session(member_id);
+                }
+            }
             Soft::Expiry(expiry) => self.expiry = expiry,
         }
     }
@@ -152,6 +164,22 @@ impl Volatile {
             if let Group::Consumer(group) = group {
                 self.check_consumer(id, group);
             }
+        }
+    }
+
+    /// Once loaded, every member of a streams group has a session timer, and one for its pending revocation.
+    pub fn check_streams(&self, id: &GroupId, group: &StreamsGroup) {
+        let is_armed = |kind: TimerKind| !self.is_loaded || self.timers.due_at(&kind.of(id)).is_some();
+        for (member_id, member) in group.members.iter() {
+            assert!(is_armed(TimerKind::Session(member_id.clone())), "{member_id} has no session timer");
+            let is_timed = is_armed(TimerKind::Revocation(member_id.clone()));
+            assert!(is_timed || member.current.pending_revocation.is_empty(), "{member_id} of {id}");
+        }
+        for member_id in self.streams.get(id).into_iter().flat_map(|memory| memory.members.keys()) {
+            assert!(
+                group.members.contains_key(member_id),
+                "{member_id} is remembered after it has left {id}"
+            );
         }
     }
 

@@ -3,5 +3,6 @@
 mod properties;
 mod reconciliation;
 mod script;
+mod streams;
 mod transcripts;
 mod unserved;

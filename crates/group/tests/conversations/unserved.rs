@@ -19,6 +19,7 @@ use fencepost_types::{
 
 const TOPIC_ID: Uuid = Uuid::from_u128(1);
 const SESSION_MS: i64 = 60_000;
+const STREAMS_SESSION_MS: i64 = 45_000;
 const MONTH_MS: i64 = 30 * 86_400_000;
 
 /// A record's key and value.
@@ -275,11 +276,12 @@ fn any_record_holds_the_id_until_its_tombstone() {
         let held = opaque(record_type);
         for mut log in [vec![held.clone()], vec![offset(), held.clone()], vec![held.clone(), offset()]] {
             let mut coordinator = Coordinator::load(&log);
-            coordinator.wait(MONTH_MS);
+            // An empty streams group would expire.
+            coordinator.wait(if record_type <= 15 { MONTH_MS } else { SESSION_MS });
             assert_eq!(coordinator.join_as_consumer(), ErrorCode::GroupIdNotFound, "type {record_type}");
             let listed = if record_type <= 15 { "share/share/Empty" } else { "streams/streams/Empty" };
             assert_eq!(coordinator.list(&[]), listed);
-            assert_eq!(coordinator.written, [], "nothing expires");
+            assert!(record_type > 15 || coordinator.written.is_empty(), "a share group does not expire");
             log.push(tombstone(record_type));
             assert_eq!(Coordinator::load(&log).join_as_consumer(), ErrorCode::None, "type {record_type}");
         }
@@ -370,23 +372,24 @@ fn the_offsets_of_a_streams_group_are_fenced() {
 fn an_empty_streams_group_becomes_classic_or_is_deleted() {
     let emptied = || {
         let mut coordinator = Coordinator::load(&[vec![offset()], streams()].concat());
-        coordinator.wait(SESSION_MS - 1);
+        coordinator.wait(STREAMS_SESSION_MS - 1);
         assert_eq!(coordinator.list(&[]), "streams/streams/Stable");
         coordinator.wait(1);
+        assert_eq!(std::mem::take(&mut coordinator.written), [-22, -21, -19, 17, 20]);
         coordinator
     };
     let mut coordinator = emptied();
     assert_eq!(coordinator.commit(9, "m", 5, 0), ErrorCode::UnknownMemberId);
     assert_eq!(coordinator.join_as_consumer(), ErrorCode::GroupIdNotFound);
     assert_eq!(coordinator.join(), ErrorCode::MemberIdRequired);
-    assert_eq!(coordinator.written, [-22, -21, -20, -19, -17, -23, 2]);
+    assert_eq!(coordinator.written, [-20, -17, -23, 2]);
     assert_eq!(coordinator.list(&[]), "classic//Empty");
     assert_eq!(coordinator.fetch(None, -1), Ok(7));
 
     let mut coordinator = emptied();
     assert_eq!(coordinator.commit(9, "", -1, 0), ErrorCode::None);
     assert_eq!(coordinator.delete(), ErrorCode::None);
-    assert_eq!(coordinator.written, [1, -1, -22, -21, -20, -19, -17, -23]);
+    assert_eq!(coordinator.written, [1, -1, -20, -17, -23]);
     assert_eq!(coordinator.list(&[]), "");
 }
 
@@ -410,4 +413,15 @@ fn a_group_that_has_already_taken_the_id_is_served() {
     assert_eq!(coordinator.join_as_consumer(), ErrorCode::GroupIdNotFound);
     assert_eq!(coordinator.delete(), ErrorCode::None);
     assert_eq!(coordinator.list(&[]), "share/share/Empty");
+}
+
+/// The members of the hidden streams group have no sessions, so it must not outlive the group that hides it.
+#[test]
+fn a_group_that_has_taken_a_streams_groups_id_is_deleted_with_it() {
+    let classic = GroupRecord::GroupMetadata { group: "g".into(), value: Some(ClassicMetadata::default()) };
+    let mut coordinator = Coordinator::load(&[streams(), vec![classic.encode()]].concat());
+    assert_eq!(coordinator.list(&[]), "classic//Empty");
+    assert_eq!(coordinator.delete(), ErrorCode::None);
+    assert_eq!(coordinator.written, [-2, -22, -21, -20, -19, -17, -23]);
+    assert_eq!(coordinator.list(&[]), "");
 }

@@ -1,0 +1,58 @@
+//! What a coordinator knows about a streams group only in memory.
+
+use alloc::sync::Arc;
+
+use crate::partitioning::Layout;
+use crate::task::TaskOffsets;
+use crate::{MemberId, SharedMap};
+
+/// The soft state of a streams group. Cloning it takes constant time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct StreamsMemory {
+    /// The topology, checked against the topics. `None` until the first heartbeat after a load.
+    pub checked: Option<Checked>,
+    /// The member that has asked the whole application to stop.
+    pub shutdown_requested_by: Option<MemberId>,
+    /// Counts the changes to the list of endpoints.
+    pub endpoint_epoch: i32,
+    /// The members that have sent a heartbeat since the load.
+    pub members: SharedMap<MemberId, Reported>,
+}
+
+/// The result of checking a topology.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Checked {
+    /// The version of the topic metadata.
+    pub topics_version: i64,
+    /// The hash of the topology's topics at that version.
+    pub metadata_hash: i64,
+    /// The tasks and internal topics.
+    pub layout: Arc<Layout>,
+}
+
+/// What a member has last reported.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Reported {
+    /// How far its local state reaches.
+    pub task_offsets: Arc<TaskOffsets>,
+    /// How far the changelogs reach.
+    pub task_end_offsets: Arc<TaskOffsets>,
+    /// Whether it has an endpoint.
+    pub has_endpoint: bool,
+}
+
+impl StreamsMemory {
+    /// Forgets a member that is gone.
+    ///
+    /// Differs from Kafka, where the other members keep its endpoint until some tasks change.
+    pub fn end_session(&mut self, member_id: &MemberId) {
+        if self.members.remove(member_id).is_none_or(|reported| reported.has_endpoint) {
+            self.change_endpoints();
+        }
+    }
+
+    /// Makes every member fetch the list of endpoints again. A client starts at −1, which the epoch never becomes.
+    pub fn change_endpoints(&mut self) {
+        self.endpoint_epoch = self.endpoint_epoch.checked_add(1).unwrap_or(0);
+    }
+}

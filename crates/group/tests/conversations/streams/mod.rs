@@ -1,0 +1,8 @@
+//! Streams groups. The trap numbers are those of the specification.
+
+mod coordinator;
+mod members;
+mod offsets;
+mod random;
+mod tasks;
+mod topologies;
