@@ -156,6 +156,9 @@ fn asks_for_tiers(key: &Key, value: &Value) -> bool {
     key.name == "remote.storage.enable" && *value == Value::Boolean(true)
 }
 
+/// The only assignor of streams groups.
+const STREAMS_ASSIGNOR: &str = "sticky";
+
 /// Checks the keys set for a group against the broker's limits.
 pub fn check_group_config(
     values: &BTreeMap<String, String>,
@@ -166,6 +169,9 @@ pub fn check_group_config(
     let mut numbers = Vec::new();
     for (key, text) in keys_of(Scope::Group, values, unknown)? {
         let value = key.parse(text).map_err(|invalid| ConfigFault::invalid(code, key, &invalid))?;
+        if key.name == "streams.assignor.name" && value.as_text() != Some(STREAMS_ASSIGNOR) {
+            return Err(ConfigFault::new(code, format!("{} must be {STREAMS_ASSIGNOR}.", key.name)));
+        }
         numbers.extend(value.as_number().map(|number| (key.name, number)));
     }
     for (name, number) in numbers {
@@ -183,6 +189,8 @@ pub fn check_group_config(
 /// `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`.
 fn group_limits(name: &str, view: ConfigView<'_>) -> Option<(i64, i64)> {
     let (protocol, rest) = name.split_once('.')?;
+    // The bound of `streams.num.standby.replicas` is `group.streams.max.standby.replicas`.
+    let rest = rest.strip_prefix("num.").unwrap_or(rest);
     let limit = |which: &str| -> Option<i64> {
         let key = Scope::Broker.find(&format!("group.{protocol}.{which}.{rest}"))?;
         view.broker_value(key)?.as_number()

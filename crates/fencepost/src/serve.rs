@@ -35,7 +35,7 @@ pub struct ServeArguments {
     /// The address of the first listener [default: listeners of the configuration, or 127.0.0.1:9092]; port 0 picks a free one.
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
-    /// Stop if the cluster has enabled share groups or streams groups, which this broker does not serve.
+    /// Stop if the cluster has enabled share groups, which this broker does not serve.
     #[arg(long)]
     refuse_unserved_features: bool,
     /// The format of log lines: text, logfmt or json.

@@ -11,14 +11,14 @@ use fencepost_security::sasl::NewUser;
 
 use crate::features::{
     self, ELIGIBLE_LEADER_REPLICAS_VERSION, Features, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION,
-    TRANSACTION_VERSION,
+    STREAMS_VERSION, TRANSACTION_VERSION,
 };
 use crate::image::{Image, ScramCredential, ScramMechanism};
 use crate::level::MetadataVersion;
 use crate::quorum::Voter;
 
 /// The feature levels of a release such as `4.0` or `4.0-IV1`, with `overrides` of the form `NAME=LEVEL`. Without a release they
-/// are [`features::BOOTSTRAP`]. `has_dynamic_quorum` selects the default of `kraft.version`.
+/// are [`features::bootstrap_levels`]. `has_dynamic_quorum` selects the default of `kraft.version`.
 ///
 /// Errors: a message for the operator.
 pub fn levels(
@@ -27,6 +27,7 @@ pub fn levels(
     has_dynamic_quorum: bool,
 ) -> Result<Features, String> {
     let mut levels = overrides.iter().map(|text| level_of(text)).collect::<Result<Features, _>>()?;
+    let is_chosen = release.is_some() || levels.contains_key(METADATA_VERSION);
     let version = match (release, levels.get(METADATA_VERSION)) {
         (Some(_), Some(_)) => return Err(format!("give either a release or a level of {METADATA_VERSION}")),
         (Some(release), None) => version_of(release)?,
@@ -41,6 +42,9 @@ pub fn levels(
     ] {
         levels.entry(name.into()).or_insert(if version.0 >= since { level } else { 0 });
     }
+    // Kafka enables it from 4.2-IV1 on, but it depends on no metadata version. So it is off only if an older one is asked for.
+    let is_older = is_chosen && version.0 < 29;
+    levels.entry(STREAMS_VERSION.into()).or_insert((!is_older).into());
     for (name, needs) in [
         (KRAFT_VERSION, MetadataVersion(21)),
         (ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataVersion::ELIGIBLE_LEADER_REPLICAS),
@@ -56,7 +60,7 @@ fn level_of(text: &str) -> Result<(String, i16), String> {
     let (name, level) =
         text.split_once('=').ok_or_else(|| format!("{text} is not of the form NAME=LEVEL"))?;
     let (name, level) = (name.trim(), level.trim().parse().ok());
-    let is_unserved = features::CLAIMED_UNSERVED.iter().any(|(known, _)| *known == name);
+    let is_unserved = features::unserved().any(|known| known == name);
     let (min, max) = match features::supported(name) {
         Some(range) => (range.min, range.max),
         None if is_unserved => (0, 0),
@@ -117,7 +121,12 @@ mod tests {
     #[test]
     fn releases_select_levels() {
         let defaults = Image::with_features(&levels(None, &[], false).unwrap()).finalized_features();
-        assert_eq!(defaults, features::BOOTSTRAP.map(|(name, level)| (name.into(), level)).into());
+        assert_eq!(
+            defaults,
+            features::bootstrap_levels().map(|(name, level)| (name.into(), level)).collect()
+        );
+        let streams = |release| levels(Some(release), &[], false).unwrap()[STREAMS_VERSION];
+        assert_eq!(["4.1", "4.2-IV0", "4.2"].map(streams), [0, 0, 1]);
         let of = |release, feature: &str| {
             let levels = levels(Some(release), &[feature.into()], true).ok()?;
             Some(

@@ -2,6 +2,7 @@
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use crate::level::MetadataVersion;
 
@@ -27,7 +28,7 @@ const fn range(min: i16, max: i16) -> LevelRange {
     LevelRange { min, max }
 }
 
-/// The supported features that ApiVersions lists, sorted by name. An operator can finalize these levels.
+/// The features of [`served`] other than `streams.version`, sorted by name.
 pub static SUPPORTED: [(&str, LevelRange); 5] = [
     (ELIGIBLE_LEADER_REPLICAS_VERSION, range(0, 1)),
     (GROUP_VERSION, range(0, 1)),
@@ -36,22 +37,41 @@ pub static SUPPORTED: [(&str, LevelRange); 5] = [
     (TRANSACTION_VERSION, range(0, 2)),
 ];
 
-/// Features that a registration claims in addition to [`SUPPORTED`], so that we can run on a log in which
-/// they are finalized. Groups of these types are refused, and nothing else depends on them (cluster §2.2).
+/// The features that a registration claims in addition to [`SUPPORTED`]. Of these, only those of [`unserved`] are not
+/// served (cluster §2.2).
 pub static CLAIMED_UNSERVED: [(&str, LevelRange); 2] =
     [(SHARE_VERSION, range(0, 2)), (STREAMS_VERSION, range(0, 1))];
 
-/// The levels that a new log is bootstrapped with, `metadata.version` first (cluster §23). `kraft.version` 1
-/// is set by control records.
+/// The levels of [`bootstrap_levels`] other than `streams.version`.
 pub static BOOTSTRAP: [(&str, i16); 3] =
     [(METADATA_VERSION, MetadataVersion::BOOTSTRAP.0), (GROUP_VERSION, 1), (TRANSACTION_VERSION, 2)];
 
 /// The level of `kraft.version` in a new log: with it, voters can be added and removed.
 pub const BOOTSTRAP_KRAFT_VERSION: i16 = 1;
 
+/// The features that ApiVersions lists, sorted by name. An operator can finalize these levels.
+pub fn served() -> Vec<(&'static str, LevelRange)> {
+    let streams = CLAIMED_UNSERVED.iter().filter(|(name, _)| *name == STREAMS_VERSION);
+    let mut served: Vec<_> = SUPPORTED.iter().chain(streams).copied().collect();
+    served.sort();
+    served
+}
+
+/// The features that are claimed only so that we can run on a log in which they are finalized. Groups of these types are
+/// refused, and nothing else depends on them.
+pub fn unserved() -> impl Iterator<Item = &'static str> {
+    CLAIMED_UNSERVED.iter().map(|(name, _)| *name).filter(|name| supported(name).is_none())
+}
+
+/// The levels that a new log is bootstrapped with, `metadata.version` first (cluster §23). `kraft.version` 1 is set by
+/// control records.
+pub fn bootstrap_levels() -> impl Iterator<Item = (&'static str, i16)> {
+    BOOTSTRAP.into_iter().chain([(STREAMS_VERSION, 1)])
+}
+
 /// The range of a feature that we serve.
 pub fn supported(name: &str) -> Option<LevelRange> {
-    SUPPORTED.iter().find(|(feature, _)| *feature == name).map(|(_, range)| *range)
+    served().into_iter().find(|(feature, _)| *feature == name).map(|(_, range)| range)
 }
 
 /// What a registration claims.

@@ -4,6 +4,7 @@ import subprocess
 
 from fencepost_harness.cluster import FIRST_CONTROLLER
 from fencepost_harness.process import Node
+from fencepost_harness.release import OLDEST
 from fencepost_harness.waiting import WAIT_S, equal, matches, until
 
 import kprobe as k
@@ -17,6 +18,11 @@ def standalone(broker):
     """A standalone node with the directory and port of `broker`."""
     return Node(broker.cluster.executable, broker.data, f'node.id={broker.id}', 'offsets.topic.num.partitions=2',
                 'transaction.state.log.num.partitions=2', port=broker.port)
+
+
+def lacking(cluster):
+    """The options of `fencepost format` that leave out what the cluster's release of Kafka does not have."""
+    return ['--feature', 'streams.version=0'] if cluster.kafka.version == OLDEST else []
 
 
 def begin(broker):
@@ -106,6 +112,8 @@ def test_upgrade(lab):
     bridge, controller = cluster.controller(1), cluster.controller(FIRST_CONTROLLER)
     cluster.settings.append(f'controller.quorum.bootstrap.servers={bridge.bootstrap},{controller.bootstrap}')
     old = cluster.broker(1, formatted=False)
+    if options := lacking(cluster):
+        subprocess.run([lab.executable, 'format', '--data', old.data, *options], check=True, capture_output=True)
     with standalone(old) as alone:
         alone.start()
         producer, topics = begin(old), {topic.name for topic in old.metadata().topics}
@@ -159,7 +167,8 @@ def test_upgrade_static(lab):
     controller = cluster.controller(FIRST_CONTROLLER)
     cluster.settings.append(f'controller.quorum.voters={controller.id}@{controller.bootstrap}')
     old = cluster.broker(1, formatted=False)
-    subprocess.run([lab.executable, 'format', '--data', old.data, '-t', cluster.id, '--feature', 'kraft.version=0'], check=True, capture_output=True)
+    subprocess.run([lab.executable, 'format', '--data', old.data, '-t', cluster.id, '--feature', 'kraft.version=0', *lacking(cluster)],
+                   check=True, capture_output=True)
     with standalone(old) as alone:
         alone.start()
         producer = begin(old)

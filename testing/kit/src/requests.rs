@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use fencepost_protocol::messages::{
     AddPartitionsToTxnRequest, AlterClientQuotasRequest, CreateTopicsRequest, FetchRequest,
-    InitProducerIdRequest, ListOffsetsRequest, OffsetCommitRequest, ProduceRequest, WriteTxnMarkersRequest,
-    add_partitions_to_txn_request, alter_client_quotas_request, create_topics_request, fetch_request,
-    list_offsets_request, offset_commit_request, produce_request, write_txn_markers_request,
+    InitProducerIdRequest, ListOffsetsRequest, OffsetCommitRequest, ProduceRequest,
+    StreamsGroupHeartbeatRequest, WriteTxnMarkersRequest, add_partitions_to_txn_request,
+    alter_client_quotas_request, create_topics_request, fetch_request, list_offsets_request,
+    offset_commit_request, produce_request, streams_group_heartbeat_request, write_txn_markers_request,
 };
 
 #[cfg(feature = "world")]
@@ -188,4 +189,38 @@ pub fn create_topic(name: &str, partitions: i32) -> CreateTopicsRequest {
         ..Default::default()
     };
     CreateTopicsRequest { topics: vec![topic], timeout_ms: 1_000, ..Default::default() }
+}
+
+/// The join of a stream thread that is a process of its own. It reads `source`, and keeps its state in the compacted
+/// topic `GROUP-changelog`.
+pub fn join_streams_group(
+    group_id: &str,
+    member_id: &str,
+    source: &str,
+    replication_factor: i16,
+) -> StreamsGroupHeartbeatRequest {
+    use streams_group_heartbeat_request::{StateChangelogTopics, Subtopologies, TopicConfigs, Topology};
+    let changelog = StateChangelogTopics {
+        name: format!("{group_id}-changelog"),
+        partitions: 0,
+        replication_factor,
+        topic_configs: vec![TopicConfigs { key: "cleanup.policy".into(), value: "compact".into() }],
+    };
+    let subtopology = Subtopologies {
+        subtopology_id: "0".into(),
+        source_topics: vec![source.into()],
+        state_changelog_topics: vec![changelog],
+        ..Default::default()
+    };
+    StreamsGroupHeartbeatRequest {
+        group_id: group_id.into(),
+        member_id: member_id.into(),
+        rebalance_timeout_ms: 60_000,
+        topology: Some(Topology { epoch: 0, subtopologies: vec![subtopology] }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        process_id: Some(member_id.into()),
+        ..Default::default()
+    }
 }

@@ -259,6 +259,11 @@ apis! {
     ConsumerGroupHeartbeat: All, HeavyIf(weight::has_pattern),
         needs [Group(Read) on group_id] asks [Topic(Describe)] => consumer::heartbeat;
     ConsumerGroupDescribe: All, Heavy, asks [Group(Describe), Topic(Describe)] => consumer::describe;
+    StreamsGroupHeartbeat: All, HeavyIf(weight::has_topology),
+        needs [Group(Read) on group_id] asks [Topic(Describe), Cluster(Create), Topic(Create)]
+        => groups::streams::heartbeat;
+    StreamsGroupDescribe: All, Heavy, asks [Group(Describe), Topic(Describe)]
+        => groups::streams_describe::describe;
     DescribeGroups: All, Heavy, asks [Group(Describe)] => groups::admin::describe_groups;
     ListGroups: All, Heavy, asks [Cluster(Describe), Group(Describe)] => groups::admin::list_groups;
     DeleteGroups: All, Light, asks [Group(Delete)] => groups::admin::delete_groups;
@@ -333,8 +338,6 @@ apis! {
     WriteShareGroupState: All, Light, needs [Cluster(ClusterAction)] => share_state::write;
     DeleteShareGroupState: All, Light, needs [Cluster(ClusterAction)] => share_state::delete;
     ReadShareGroupStateSummary: All, Light, needs [Cluster(ClusterAction)] => share_state::read_summary;
-    StreamsGroupHeartbeat: All, Light, public => switched_off::reject;
-    StreamsGroupDescribe: All, Light, public => switched_off::reject;
     StreamsGroupTopologyDescriptionUpdate: All, Light, public => switched_off::reject;
 
     // What a broker sends to a controller. No listener of this process serves it.

@@ -24,6 +24,7 @@ use crate::cluster::controller::ControllerClient;
 use crate::cluster::view::ClusterView;
 use crate::directories::Directories;
 use crate::groups::GroupCoordinator;
+use crate::groups::creations::Creations;
 use crate::hanging::Detector;
 use crate::quotas::Quotas;
 use crate::replication::alter_partition::AlterPartitions;
@@ -49,6 +50,8 @@ pub(crate) struct Node {
     pub(crate) fetchers: Arc<Fetchers>,
     pub(crate) alter_partitions: Arc<AlterPartitions>,
     pub(crate) groups: Arc<GroupCoordinator>,
+    /// The internal topics of streams groups that this broker has asked the controller for.
+    pub(crate) streams_topics: Creations,
     /// For requests that a client sends to its transaction coordinator.
     pub(crate) transactions: Arc<TransactionCoordinator>,
     /// For requests that a client sends to a partition leader, which need not be its coordinator.

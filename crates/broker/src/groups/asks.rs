@@ -3,44 +3,81 @@
 use fencepost_engine::asks;
 use fencepost_group::{
     ConsumerGroupDescribe, ConsumerGroupHeartbeat, ConsumerHeartbeatReply, DeleteGroups, DescribeGroups,
-    DescribedConsumerGroup, DescribedGroup, GroupId, Heartbeat, JoinGroup, JoinReply, LeaveGroup, LeaveReply,
-    ListGroups, ListedGroup, OffsetCommit, OffsetDelete, OffsetFetch, Reply, Request, SyncGroup, SyncReply,
-    TopicErrors, TopicFetched, TopicsDeleted, TxnOffsetCommit,
+    DescribedConsumerGroup, DescribedGroup, DescribedStreamsGroup, FullReply, FullRequest, GroupId,
+    Heartbeat, JoinGroup, JoinReply, LeaveGroup, LeaveReply, ListGroups, ListedGroup, OffsetCommit,
+    OffsetDelete, OffsetFetch, Reply, Request, StreamsGroupDescribe, StreamsGroupHeartbeat,
+    StreamsHeartbeatReply, StreamsRefusal, SyncGroup, SyncReply, TopicErrors, TopicFetched, TopicsDeleted,
+    TxnOffsetCommit,
 };
 use fencepost_types::{ErrorCode, TopicPartition};
 
 use super::GroupHost;
 
 asks! {
-    GroupHost, Request => Reply;
+    GroupHost, FullRequest => FullReply;
 
-    JoinGroup => JoinReply { |ask| Request::JoinGroup(ask), Reply::Join(reply) => reply }
-    SyncGroup => SyncReply { |ask| Request::SyncGroup(ask), Reply::Sync(reply) => reply }
-    Heartbeat => ErrorCode { |ask| Request::Heartbeat(ask), Reply::Heartbeat(reply) => reply }
-    LeaveGroup => LeaveReply { |ask| Request::LeaveGroup(ask), Reply::Leave(reply) => reply }
-    OffsetCommit => Vec<TopicErrors> { |ask| Request::OffsetCommit(ask), Reply::Commit(reply) => reply }
-    TxnOffsetCommit => Vec<TopicErrors> { |ask| Request::TxnOffsetCommit(ask), Reply::Commit(reply) => reply }
-    OffsetFetch => Vec<TopicFetched> { |ask| Request::OffsetFetch(ask), Reply::Fetch(reply) => reply }
-    OffsetDelete => Vec<TopicErrors> { |ask| Request::OffsetDelete(ask), Reply::OffsetDelete(reply) => reply }
-    DescribeGroups => Vec<DescribedGroup> {
-        |ask| Request::DescribeGroups(ask),
-        Reply::Describe(reply) => reply,
+    JoinGroup => JoinReply {
+        |ask| FullRequest::Group(Request::JoinGroup(ask)),
+        FullReply::Group(Reply::Join(reply)) => reply,
     }
-    ListGroups => Vec<ListedGroup> { |ask| Request::ListGroups(ask), Reply::List(reply) => reply }
+    SyncGroup => SyncReply {
+        |ask| FullRequest::Group(Request::SyncGroup(ask)),
+        FullReply::Group(Reply::Sync(reply)) => reply,
+    }
+    Heartbeat => ErrorCode {
+        |ask| FullRequest::Group(Request::Heartbeat(ask)),
+        FullReply::Group(Reply::Heartbeat(reply)) => reply,
+    }
+    LeaveGroup => LeaveReply {
+        |ask| FullRequest::Group(Request::LeaveGroup(ask)),
+        FullReply::Group(Reply::Leave(reply)) => reply,
+    }
+    OffsetCommit => Vec<TopicErrors> {
+        |ask| FullRequest::Group(Request::OffsetCommit(ask)),
+        FullReply::Group(Reply::Commit(reply)) => reply,
+    }
+    TxnOffsetCommit => Vec<TopicErrors> {
+        |ask| FullRequest::Group(Request::TxnOffsetCommit(ask)),
+        FullReply::Group(Reply::Commit(reply)) => reply,
+    }
+    OffsetFetch => Vec<TopicFetched> {
+        |ask| FullRequest::Group(Request::OffsetFetch(ask)),
+        FullReply::Group(Reply::Fetch(reply)) => reply,
+    }
+    OffsetDelete => Vec<TopicErrors> {
+        |ask| FullRequest::Group(Request::OffsetDelete(ask)),
+        FullReply::Group(Reply::OffsetDelete(reply)) => reply,
+    }
+    DescribeGroups => Vec<DescribedGroup> {
+        |ask| FullRequest::Group(Request::DescribeGroups(ask)),
+        FullReply::Group(Reply::Describe(reply)) => reply,
+    }
+    ListGroups => Vec<ListedGroup> {
+        |ask| FullRequest::Group(Request::ListGroups(ask)),
+        FullReply::Group(Reply::List(reply)) => reply,
+    }
     DeleteGroups => Vec<(GroupId, ErrorCode)> {
-        |ask| Request::DeleteGroups(ask),
-        Reply::Delete(reply) => reply,
+        |ask| FullRequest::Group(Request::DeleteGroups(ask)),
+        FullReply::Group(Reply::Delete(reply)) => reply,
     }
     ConsumerGroupHeartbeat => ConsumerHeartbeatReply {
-        |ask| Request::ConsumerGroupHeartbeat(ask),
-        Reply::ConsumerHeartbeat(reply) => reply,
+        |ask| FullRequest::Group(Request::ConsumerGroupHeartbeat(ask)),
+        FullReply::Group(Reply::ConsumerHeartbeat(reply)) => reply,
     }
     ConsumerGroupDescribe => Vec<DescribedConsumerGroup> {
-        |ask| Request::ConsumerGroupDescribe(ask),
-        Reply::ConsumerDescribe(reply) => reply,
+        |ask| FullRequest::Group(Request::ConsumerGroupDescribe(ask)),
+        FullReply::Group(Reply::ConsumerDescribe(reply)) => reply,
+    }
+    StreamsGroupHeartbeat => Result<StreamsHeartbeatReply, StreamsRefusal> {
+        |ask| FullRequest::StreamsHeartbeat(Box::new(ask)),
+        FullReply::StreamsHeartbeat(reply) => *reply,
+    }
+    StreamsGroupDescribe => Result<DescribedStreamsGroup, StreamsRefusal> {
+        |ask| FullRequest::StreamsDescribe(ask),
+        FullReply::StreamsDescribe(reply) => *reply,
     }
     TopicsDeleted => Option<(GroupId, TopicPartition)> {
-        |ask| Request::TopicsDeleted(ask),
-        Reply::OffsetsForgotten(reply) => reply,
+        |ask| FullRequest::Group(Request::TopicsDeleted(ask)),
+        FullReply::Group(Reply::OffsetsForgotten(reply)) => reply,
     }
 }

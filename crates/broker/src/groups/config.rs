@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use fencepost_config::keys::{AssignorChoice, GroupMigration, Scope, Value};
 use fencepost_config::{BrokerConfig, ResourceType};
-use fencepost_group::{Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy};
+use fencepost_group::{
+    Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy, StreamsConfig, StreamsGroupConfig,
+};
 
 use crate::cluster::view::ClusterView;
 
@@ -72,6 +74,41 @@ fn consumer_configs(cluster: &ClusterView, config: &BrokerConfig) -> BTreeMap<Ar
         (Arc::from(group), config)
     });
     own.collect()
+}
+
+/// The current settings of streams groups.
+pub(crate) fn streams_config(cluster: &ClusterView) -> Arc<StreamsConfig> {
+    let statics = cluster.statics();
+    let image = cluster.image();
+    let view = cluster.config_view(&statics, &image);
+    let of_broker = |name: &str| view.broker_value(Scope::Broker.find(name)?);
+    let mut config = StreamsConfig::default();
+    let max_size = of_broker("group.streams.max.size").and_then(|value| value.as_number());
+    config.max_size = max_size.map_or(config.max_size, |size| size as usize);
+    config.defaults = streams_group_config(|name| of_broker(&format!("group.{name}")));
+    for (resource, _) in image.configs().of_kind(ResourceType::GROUP) {
+        let group = resource.name.as_str();
+        let own = streams_group_config(|name| view.group_value(group, Scope::Group.find(name)?));
+        config.by_group.insert(group.into(), own);
+    }
+    Arc::new(config)
+}
+
+/// `value` looks up a group's key. The table of keys guarantees the type, the range and a default.
+fn streams_group_config(value: impl Fn(&str) -> Option<Value>) -> StreamsGroupConfig {
+    let number = |name| value(name).and_then(|value| value.as_number()).expect("the key has a default");
+    let mut config = StreamsGroupConfig::default();
+    config.session_timeout_ms = number("streams.session.timeout.ms") as i32;
+    config.heartbeat_interval_ms = number("streams.heartbeat.interval.ms") as i32;
+    config.initial_rebalance_delay_ms = number("streams.initial.rebalance.delay.ms") as i32;
+    config.assignment_interval_ms = number("streams.assignment.interval.ms") as i32;
+    config.num_standby_replicas = number("streams.num.standby.replicas") as usize;
+    config.task_offset_interval_ms = number("streams.task.offset.interval.ms") as i32;
+    config.acceptable_recovery_lag = number("streams.acceptable.recovery.lag");
+    if let Some(Value::List(tags)) = value("streams.rack.aware.assignment.tags") {
+        config.rack_aware_assignment_tags = tags;
+    }
+    config
 }
 
 fn assignor(choice: AssignorChoice) -> Assignor {

@@ -2,19 +2,20 @@
 
 mod asks;
 pub(crate) mod config;
+pub(crate) mod creations;
 
 use std::cell::LazyCell;
 use std::sync::Arc;
 
 use fencepost_config::ResourceType;
 use fencepost_engine::{Cx, Replicas, ShardCell, ShardHost, ShardLog, Shards};
-use fencepost_group::{GroupRefusal, GroupShard, Reply, Request, TopicsDeleted};
+use fencepost_group::{FullReply, FullRequest, FullShard, GroupRefusal, Reply, TopicsDeleted};
 use fencepost_storage::StorageError;
 use fencepost_types::{ErrorCode, Sequence};
 
 use crate::cluster::appliers::{Applier, Change, ChangedConfigs};
 use crate::cluster::view::ClusterView;
-use config::group_config;
+use config::{group_config, streams_config};
 
 /// All group shards of this broker.
 pub(crate) type GroupCoordinator = Shards<GroupHost>;
@@ -28,7 +29,7 @@ pub(crate) struct GroupHost {
 }
 
 impl ShardLog for GroupHost {
-    type Shard = GroupShard;
+    type Shard = FullShard;
 
     // Kafka writes 0 in plain and transactional batches alike (storage-formats §13, storage-formats trap 17).
     const BASE_SEQUENCE: Sequence = Sequence(0);
@@ -59,19 +60,20 @@ impl ShardHost for GroupHost {
         !self.cluster.is_standalone()
     }
 
-    fn commit_timeout_ms(&self, _: &GroupShard, _: &Request) -> i64 {
+    fn commit_timeout_ms(&self, _: &FullShard, _: &FullRequest) -> i64 {
         self.cluster.config().offsets_commit_timeout_ms.into()
     }
 
     /// Most refusals make a member give up its partitions, and some end the client.
-    fn is_final(answer: Result<&Reply, &GroupRefusal>) -> bool {
+    fn is_final(answer: Result<&FullReply, &GroupRefusal>) -> bool {
         match answer {
             Err(refusal) => *refusal != GroupRefusal::RebalanceInProgress,
-            Ok(Reply::Join(reply)) => !matches!(
+            Ok(FullReply::Group(Reply::Join(reply))) => !matches!(
                 reply.error,
                 ErrorCode::None | ErrorCode::MemberIdRequired | ErrorCode::RebalanceInProgress
             ),
-            Ok(reply) => matches!(reply, Reply::Delete(_) | Reply::OffsetDelete(_)),
+            Ok(FullReply::StreamsHeartbeat(reply)) => reply.is_err(),
+            Ok(reply) => matches!(reply, FullReply::Group(Reply::Delete(_) | Reply::OffsetDelete(_))),
         }
     }
 
@@ -80,13 +82,14 @@ impl ShardHost for GroupHost {
         let cell = Arc::clone(cell);
         cx.push(move |cx| {
             if cell.host.may_fail_over() {
-                cell.configure(|shard| shard.configure(group_config(&cell.host.cluster)));
+                let cluster = &cell.host.cluster;
+                cell.configure(|shard| shard.configure(group_config(cluster), streams_config(cluster)));
             }
             delete_stale_offsets(cx, cell, TopicsDeleted::default());
         });
     }
 
-    fn refresh(&self, request: &mut Request) {
+    fn refresh(&self, request: &mut FullRequest) {
         if let Some(topics) = request.existing_topics_mut() {
             *topics = self.cluster.topic_facts();
         }
@@ -96,7 +99,9 @@ impl ShardHost for GroupHost {
 impl Applier for GroupCoordinator {
     fn apply(&self, cx: &mut Cx, change: &Change) -> Result<(), StorageError> {
         let config = LazyCell::new(|| group_config(&self.host.cluster));
-        change.move_shards(cx, self, &self.host.replicas, || GroupShard::new(Arc::clone(&config)));
+        let streams = LazyCell::new(|| streams_config(&self.host.cluster));
+        let new_shard = || FullShard::new(Arc::clone(&config), Arc::clone(&streams));
+        change.move_shards(cx, self, &self.host.replicas, new_shard);
         if !change.delta.topics_deleted.is_empty() {
             for cell in self.all() {
                 let names = change.delta.topics_deleted.iter().map(|topic| topic.name.clone()).collect();
@@ -110,7 +115,10 @@ impl Applier for GroupCoordinator {
     fn configure(&self, changed: ChangedConfigs) {
         if changed.touches(ResourceType::GROUP) {
             let config = group_config(&self.host.cluster);
-            self.all().iter().for_each(|cell| cell.configure(|shard| shard.configure(Arc::clone(&config))));
+            let streams = streams_config(&self.host.cluster);
+            for cell in self.all() {
+                cell.configure(|shard| shard.configure(Arc::clone(&config), Arc::clone(&streams)));
+            }
         }
     }
 

@@ -150,6 +150,7 @@ fn node(
         alter_partitions: AlterPartitions::new(cluster.clone(), link.clone(), &replicas),
         directories: Directories::new(&cluster, &replicas, &publisher, fetchers.clone(), link, cleaner),
         fetchers,
+        streams_topics: Default::default(),
         fetch_waits: Default::default(),
         fetch_sessions: Arc::new(FetchSessions::new(&cluster.config())),
         bad_requests: LogLimit::default(),

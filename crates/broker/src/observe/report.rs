@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fencepost_coordinator::{Shard, Token};
 use fencepost_engine::{Lane, Replica};
-use fencepost_group::{ListGroups, Reply, Request};
+use fencepost_group::{FullReply, FullRequest, ListGroups, Reply, Request};
 use fencepost_transaction::TransactionState;
 use fencepost_types::Now;
 
@@ -91,10 +91,10 @@ impl Broker {
         for cell in self.node.groups.all() {
             parked += cell.parked_count();
             let listed = cell.read(|shard| {
-                let request = Request::ListGroups(ListGroups::default());
+                let request = FullRequest::Group(Request::ListGroups(ListGroups::default()));
                 shard.decide(now, Token(0), &request).ok().and_then(|mut decision| decision.replies.pop())
             });
-            let Some((_, Reply::List(groups))) = listed else { continue };
+            let Some((_, FullReply::Group(Reply::List(groups)))) = listed else { continue };
             for group in groups {
                 *by_state.entry(group.state).or_default() += 1;
                 if !matches!(group.state, "Stable" | "Empty") {

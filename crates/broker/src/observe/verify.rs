@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fencepost_coordinator::Shard;
 use fencepost_engine::{Replica, ShardCell, ShardHost, load};
-use fencepost_group::{ClassicMetadata, Durable, Group, GroupShard};
+use fencepost_group::{ClassicMetadata, Durable, FullShard, Group, GroupShard};
 use fencepost_metadata::Image;
 use fencepost_partition::{BatchFacts, DescribedProducer, Marker, ProducerStates};
 use fencepost_records::{Batch, EndTxnMarker};
@@ -13,7 +13,7 @@ use fencepost_transaction::TransactionShard;
 use fencepost_types::{CoordinatorEpoch, ErrorCode, Millis, Offset, TopicPartition};
 
 use crate::broker::Broker;
-use crate::groups::config::group_config;
+use crate::groups::config::{group_config, streams_config};
 
 /// How much of each producer's window was restored at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,8 +54,10 @@ impl Broker {
             });
         }
         let config = group_config(&self.node.cluster);
+        let streams = streams_config(&self.node.cluster);
         for cell in self.node.groups.all() {
-            verify_shard(&cell, GroupShard::new(config.clone()), written);
+            let fresh = FullShard::new(config.clone(), streams.clone());
+            verify_shard(&cell, fresh, |shard| (written(shard), shard.streams_groups().clone()));
         }
         self.source.verify();
     }

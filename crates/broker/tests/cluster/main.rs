@@ -15,5 +15,6 @@ mod leader;
 mod lifecycle;
 mod observer;
 mod outages;
+mod streams_groups;
 mod succession;
 mod transactions;

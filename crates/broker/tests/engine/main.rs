@@ -37,6 +37,7 @@ mod response_size;
 mod restart;
 mod retries;
 mod settings;
+mod streams_groups;
 mod topic_deletion;
 mod transaction_late_commit;
 mod transaction_rotation;

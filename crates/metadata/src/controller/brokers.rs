@@ -29,7 +29,7 @@ const RESERVED_DIRECTORIES: u128 = 100;
 impl Controller {
     /// Writes the initial feature levels in one metadata transaction.
     pub(super) fn bootstrap(&self, token: Token) -> Result<Decided, ControllerRefusal> {
-        let levels = features::BOOTSTRAP.into_iter();
+        let levels = features::bootstrap_levels();
         let record = |(name, level): (&str, i16)| {
             FeatureLevelRecord { name: name.to_string(), feature_level: level }.into()
         };

@@ -216,7 +216,7 @@ impl Controller {
     /// The levels that a feature can be set to. A feature that we do not implement may only keep or lower its
     /// finalized level.
     fn range_of(&self, feature: &str, current: i16) -> Result<LevelRange, FeatureFault> {
-        let unserved = features::CLAIMED_UNSERVED.iter().any(|(name, _)| *name == feature);
+        let unserved = features::unserved().any(|name| name == feature);
         match features::supported(feature) {
             Some(range) => Ok(range),
             None if unserved => Ok(LevelRange { min: 0, max: current }),

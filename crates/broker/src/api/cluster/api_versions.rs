@@ -35,7 +35,7 @@ pub(crate) fn response(
     let forwarder = node.controller.forwarder();
     let mut supported = match forwarder.and(image.broker(node.cluster.node_id)) {
         Some(registered) => registered.features.iter().map(|(name, range)| (name.as_str(), *range)).collect(),
-        None => features::SUPPORTED.to_vec(),
+        None => features::served(),
     };
     supported.retain(|(name, range)| shown(name, range.min));
     let finalized = image.finalized_features().into_iter().filter(|(_, level)| *level > 0);

@@ -144,7 +144,7 @@ fn respond(
 }
 
 impl Exchange {
-    fn sender(&self) -> Sender {
+    pub(in crate::api) fn sender(&self) -> Sender {
         let login = self.connection.login.as_ref();
         Sender {
             principal: self.principal().clone(),

@@ -7,6 +7,9 @@ pub(crate) mod offset_fetch;
 pub(crate) mod offset_places;
 pub(crate) mod offsets;
 pub(crate) mod share_state;
+pub(crate) mod streams;
+pub(crate) mod streams_describe;
+mod streams_topics;
 pub(crate) mod switched_off;
 
 use fencepost_security::acl::java_text;

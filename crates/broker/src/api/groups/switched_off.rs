@@ -1,7 +1,7 @@
-//! The APIs of share groups and streams groups are advertised but rejected, as in Kafka with `share.version` and
-//! `streams.version` 0.
+//! APIs that are advertised but rejected: those of share groups, as in Kafka with `share.version` 0, and the one that
+//! stores a streams group's topology description, as in Kafka without a plug-in for it.
 //!
-//! Source: KIP-932, KIP-1071; the responses are those of Kafka 4.4.0 at these levels.
+//! Source: KIP-932, KIP-1331; the responses are those of Kafka 4.4.0.
 
 use fencepost_engine::Cx;
 use fencepost_protocol::RequestBody;

@@ -46,6 +46,11 @@ pub(in crate::api) fn has_pattern(_: &Node, body: &RequestBody) -> bool {
     matches!(body, RequestBody::ConsumerGroupHeartbeat(request) if request.subscribed_topic_regex.is_some())
 }
 
+/// A join of a streams group is heavy, because it checks a topology and usually assigns all tasks anew.
+pub(in crate::api) fn has_topology(_: &Node, body: &RequestBody) -> bool {
+    matches!(body, RequestBody::StreamsGroupHeartbeat(request) if request.topology.is_some())
+}
+
 /// DescribeConfigs is heavy if it names more than a few resources.
 pub(in crate::api) fn many_resources(_: &Node, body: &RequestBody) -> bool {
     matches!(body, RequestBody::DescribeConfigs(request) if request.resources.len() > RESOURCES_LIGHT_MAX)

@@ -120,12 +120,27 @@ impl Forwarder {
             };
             return self.link.call(cx, Channel::Internal, request, versions, Some(TIMEOUT_MS), done);
         };
+        self.forward_creation(cx, sender, &request, move |cx, response| {
+            forwarder.created(cx, &names, response.ok())
+        });
+    }
+
+    /// Forwards a CreateTopics that this broker has made up for `sender`. The errors are those of [`OnForwarded`].
+    pub(crate) fn forward_creation(
+        self: &Arc<Self>,
+        cx: &mut Cx,
+        sender: &Sender,
+        request: &CreateTopicsRequest,
+        then: impl FnOnce(&mut Cx, Result<CreateTopicsResponse, ErrorCode>) + Send + 'static,
+    ) {
+        let versions = ApiKey::CreateTopics.stable_versions();
         let version = *self.shared_versions(ApiKey::CreateTopics, versions.clone()).unwrap_or(versions).end();
         let done: OnForwarded = Box::new(move |cx, response| {
-            let response = response.ok().and_then(|it| decode_response::<CreateTopicsRequest>(it, version));
-            forwarder.created(cx, &names, response);
+            let decode =
+                |it| decode_response::<CreateTopicsRequest>(it, version).ok_or(ErrorCode::UnknownServerError);
+            then(cx, response.and_then(decode));
         });
-        self.forward(cx, sender, sender.encode(&request, version), done);
+        self.forward(cx, sender, sender.encode(request, version), done);
     }
 
     /// The versions among `ours` that the active controller serves too, as far as that is known; `None` if there is none.

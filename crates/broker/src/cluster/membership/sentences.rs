@@ -59,7 +59,7 @@ pub(crate) fn of(
 
 /// The finalized levels of the features that are claimed but not served, if there are any (cluster §2.2).
 pub(crate) fn unserved_features(image: &Image) -> Option<String> {
-    let levels = features::CLAIMED_UNSERVED.iter().map(|(name, _)| (name, image.feature_level(name)));
+    let levels = features::unserved().map(|name| (name, image.feature_level(name)));
     let finalized: Vec<String> =
         levels.filter(|(_, level)| *level > 0).map(|(name, level)| format!("{name}={level}")).collect();
     (!finalized.is_empty()).then(|| finalized.join(" and "))

@@ -144,8 +144,8 @@ impl CheckedLog {
             tracing::warn!("{BOOTSTRAP_SCRAM} has no effect after the first startup; remove it");
             return Ok(formatted);
         }
-        let defaults = features::BOOTSTRAP.map(|(name, level)| (name.to_owned(), level));
-        let image = formatted.unwrap_or_else(|| Image::with_features(&defaults.into()));
+        let defaults = features::bootstrap_levels().map(|(name, level)| (name.to_owned(), level));
+        let image = formatted.unwrap_or_else(|| Image::with_features(&defaults.collect()));
         let users = list.trim().split_inclusive("];").map(|user| user.trim_end_matches(';'));
         with_users(image, BOOTSTRAP_SCRAM, users, random).map(Some)
     }

@@ -226,6 +226,24 @@ fn of_groups() -> Vec<Hostile> {
             })
         }),
         hostile("a group", |n| some!(ConsumerGroupDescribeRequest { group_ids: times(s("c"), n) })),
+        hostile("a topic", |n| {
+            let mut join = fencepost_kit::requests::join_streams_group(&s("new-s"), &s("m"), "t", 0);
+            join.topology.as_mut().unwrap().subtopologies[0].source_topics = times(s("t"), n);
+            join
+        }),
+        hostile("a task", |n| {
+            let partitions = (0..n as i32).collect();
+            let tasks = streams_group_heartbeat_request::ActiveTasks { subtopology_id: s("0"), partitions };
+            some!(StreamsGroupHeartbeatRequest {
+                group_id: s("s"),
+                member_id: s("m"),
+                member_epoch: 1,
+                active_tasks: Some(vec![tasks]),
+                standby_tasks: Some(Vec::new()),
+                warmup_tasks: Some(Vec::new())
+            })
+        }),
+        hostile("a group", |n| some!(StreamsGroupDescribeRequest { group_ids: times(s("s"), n) })),
     ]
 }
 
@@ -363,7 +381,6 @@ fn of_the_unused() -> Vec<Hostile> {
     }
     let mut all = vec![
         hostile("a group", |n| some!(ShareGroupDescribeRequest { group_ids: times(s("g"), n) })),
-        hostile("a group", |n| some!(StreamsGroupDescribeRequest { group_ids: times(s("g"), n) })),
         hostile("a group", |n| {
             some!(DescribeShareGroupOffsetsRequest { groups: times(Default::default(), n) })
         }),
@@ -385,7 +402,6 @@ fn of_the_unused() -> Vec<Hostile> {
         ShareGroupHeartbeatRequest,
         ShareFetchRequest,
         ShareAcknowledgeRequest,
-        StreamsGroupHeartbeatRequest,
         AlterShareGroupOffsetsRequest,
         DeleteShareGroupOffsetsRequest,
         StreamsGroupTopologyDescriptionUpdateRequest

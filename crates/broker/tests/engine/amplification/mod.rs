@@ -99,6 +99,10 @@ fn world() -> Rc<World> {
         ..Default::default()
     };
     assert_eq!(world.client().call(1, &heartbeat).error_code, 0);
+    let mut join = fencepost_kit::requests::join_streams_group("s", "m", "absent", 0);
+    join.topology.as_mut().unwrap().subtopologies[0].source_topics =
+        heartbeat.subscribed_topic_names.unwrap();
+    assert_eq!(world.client().call(1, &join).error_code, 0);
     world
 }
 

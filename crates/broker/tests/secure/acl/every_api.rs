@@ -32,6 +32,7 @@ fn is_refusal(response: &str) -> bool {
     codes.any(|code| {
         [TOPIC_DENIED, GROUP_DENIED, CLUSTER_DENIED, TRANSACTION_DENIED, TOKEN_DENIED].contains(&code)
     }) || response.contains("cluster_authorized_operations: 0 ")
+        || response.contains("Unauthorized to CREATE")
 }
 
 /// The offsets of all logs, including the metadata log.

@@ -238,3 +238,22 @@ fn producer_details_hide_the_client_of_a_hidden_id() {
         assert_eq!(names.map(Option::is_some), [id == "x"; 4]);
     }
 }
+
+/// Trap 14 of streams groups.
+#[test]
+fn internal_topics_are_created_with_the_members_rights() {
+    let member = [(Group(Read), "g"), (Topic(Describe), "t"), (Topic(Describe), "g-changelog")];
+    let (world, alice) = stage(&member[..2]);
+    let join = || {
+        let response = alice.call(1, &requests::join_streams_group("g", "m", "t", 0));
+        world.settle();
+        (response, world.broker().image().topic_by_name("g-changelog").is_some())
+    };
+    assert_eq!(join().0.error_code, TOPIC_DENIED);
+    grant(&world, &member);
+    let (response, is_created) = join();
+    let detail = "Internal topics are missing: g-changelog; Unauthorized to CREATE on topics g-changelog.";
+    assert_eq!((&*response.status.unwrap()[1].status_detail, is_created), (detail, false));
+    grant(&world, &[&member[..], &[(Topic(Create), "g-changelog")]].concat());
+    assert!(join().1);
+}

@@ -47,6 +47,7 @@ impl Scene {
         scene.producer.produce(12, NAME, 0, &["v"]);
         assert_eq!(scene.world.client().call(9, &scene.commit()).topics[0].partitions[0].error_code, 0);
         assert_eq!(scene.world.client().call(1, &join()).error_code, 0);
+        assert_eq!(scene.world.client().call(1, &join_streams_group()).error_code, 0);
         assert_eq!(user(&scene.world, NAME).call(2, &CreateDelegationTokenRequest::default()).error_code, 0);
         // One event names the group, and one is about the topic alone.
         let mut stale = scene.producer.offset_request(NAME, NAME, 1);
@@ -134,6 +135,8 @@ impl Scene {
             LeaveGroup => list![some!(LeaveGroupRequest { group_id: name(), member_id: "m".into() })],
             ConsumerGroupHeartbeat => list![ConsumerGroupHeartbeatRequest { member_id: "new".into(), ..join() }],
             ConsumerGroupDescribe => list![some!(ConsumerGroupDescribeRequest { group_ids: vec![name()] })],
+            StreamsGroupHeartbeat => list![join_streams_group()],
+            StreamsGroupDescribe => list![some!(StreamsGroupDescribeRequest { group_ids: vec![join_streams_group().group_id] })],
             DescribeGroups => list![DescribeGroupsRequest { groups: vec![name()], include_authorized_operations: true }],
             ListGroups => list![ListGroupsRequest::default()],
             DeleteGroups => list![DeleteGroupsRequest { groups_names: vec![name()] }],
@@ -221,8 +224,8 @@ impl Scene {
             ReadShareGroupStateSummary => share_state!(ReadShareGroupStateSummaryRequest, read_share_group_state_summary_request),
             ApiVersions | GetTelemetrySubscriptions | SaslHandshake | SaslAuthenticate | RenewDelegationToken
             | ExpireDelegationToken | ShareGroupHeartbeat | ShareGroupDescribe | ShareFetch | ShareAcknowledge
-            | DescribeShareGroupOffsets | AlterShareGroupOffsets | DeleteShareGroupOffsets | StreamsGroupHeartbeat
-            | StreamsGroupDescribe | StreamsGroupTopologyDescriptionUpdate | AlterPartition | Envelope | FetchSnapshot
+            | DescribeShareGroupOffsets | AlterShareGroupOffsets | DeleteShareGroupOffsets
+            | StreamsGroupTopologyDescriptionUpdate | AlterPartition | Envelope | FetchSnapshot
             | BrokerRegistration | BrokerHeartbeat | AllocateProducerIds | AssignReplicasToDirs => Vec::new(),
         }
     }
@@ -231,6 +234,11 @@ impl Scene {
 /// A list with partition 0, or another default row.
 fn one<T: Default>() -> Vec<T> {
     vec![T::default()]
+}
+
+/// One broker cannot create the changelog, so each such join asks for it.
+fn join_streams_group() -> StreamsGroupHeartbeatRequest {
+    requests::join_streams_group("application", "m", NAME, 2)
 }
 
 /// The first heartbeat of a member.

@@ -18,11 +18,14 @@ fn bootstrap_finalizes_the_levels() {
     let image = node.controller.image();
     let levels: Vec<(&str, i16)> =
         image.features.iter().map(|(name, level)| (name.as_str(), *level)).collect();
-    assert_eq!(levels, [("group.version", 1), ("metadata.version", 27), ("transaction.version", 2)]);
+    assert_eq!(
+        levels,
+        [("group.version", 1), ("metadata.version", 27), ("streams.version", 1), ("transaction.version", 2)]
+    );
     assert_eq!(image.transaction_version(), TransactionVersion::V2);
     assert_eq!(image.finalized_features().get(features::KRAFT_VERSION), Some(&1));
     let names: Vec<&str> = node.log.iter().map(|(_, value)| record_of(value).record.type_name()).collect();
-    assert_eq!(names, ["BeginTransaction", "FeatureLevel", "FeatureLevel", "FeatureLevel", "EndTransaction"]);
+    assert_eq!(names, [&["BeginTransaction"][..], &["FeatureLevel"; 4], &["EndTransaction"]].concat());
     assert_eq!(node.ask(&Request::Bootstrap), Err(ControllerRefusal::AlreadyBootstrapped));
 }
 
