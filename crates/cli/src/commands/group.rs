@@ -8,7 +8,7 @@ use fencepost_client::protocol::messages::{
 use fencepost_client::types::{ErrorCode, TopicPartition};
 use fencepost_client::{Target, by_topic};
 use fencepost_inspect::InspectError;
-use fencepost_inspect::view::{Group, Groups};
+use fencepost_inspect::view::{Group, Groups, StreamsTasks};
 
 use super::change::{self, Outcome, listed, misrouted};
 use super::positions::{self, Offsets, Position, Selector};
@@ -73,7 +73,33 @@ impl Command for Describe {
             let command = session.inspector().await?.command(&["txn", "who-holds", &held.topic]);
             session.hint(format!("an open transaction holds back read_committed readers; see `{command}`"));
         }
+        if view.groups.iter().any(|group| group.group_type == "streams" && !group.members.is_empty()) {
+            let command = session.inspector().await?.command(&["group", "tasks", &self.group]);
+            session.hint(format!("`{command}` shows the tasks and their standbys"));
+        }
         Ok(())
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Tasks {
+    /// The application.id of an application with group.protocol=streams.
+    #[arg(add = complete::groups())]
+    group: String,
+}
+
+impl Command for Tasks {
+    const SPEC: Spec =
+        Spec::new("group tasks", "Show which member of a streams group runs each task, and its standbys")
+            .examples(&[("Watch a rebalance", "group tasks billing --watch")])
+            .prints::<StreamsTasks>(&[Table::new(
+                "tasks",
+                "task inputs member_id +client_id standbys moving_to",
+            )])
+            .watchable();
+
+    async fn run(&self, session: &Session) -> Result<(), Failure> {
+        session.print(&session.inspector().await?.tasks(&self.group).await?)
     }
 }
 

@@ -56,6 +56,7 @@ pub(crate) const ALL: &[Entry] = &[
     entry::<record::Search>(),
     entry::<group::List>(),
     entry::<group::Describe>(),
+    entry::<group::Tasks>(),
     entry::<group::Seek>(),
     entry::<group::Delete>(),
     entry::<group::DeleteOffsets>(),

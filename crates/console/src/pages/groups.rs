@@ -1,6 +1,6 @@
 //! Groups with both kinds of lag.
 
-use fencepost_inspect::view::{Group, GroupOffset};
+use fencepost_inspect::view::{Group, GroupOffset, StreamsTask};
 use maud::{Markup, html};
 
 use crate::html::parts::*;
@@ -44,7 +44,14 @@ pub(super) async fn one(visit: &Visit) -> Result<Reply> {
     if visit.wants_json() {
         return source.json(&view);
     }
-    let body = html! { (omissions(&view.omissions)) @for it in &view.groups { (group(&visit.url, it)) } };
+    // A group that cannot be described has no members here, and is among the omissions.
+    let has_tasks = view.groups.iter().any(|it| it.group_type == "streams" && !it.members.is_empty());
+    let running = if has_tasks { Some(visit.inspector.tasks(id).await?) } else { None };
+    let body = html! {
+        (omissions(&view.omissions))
+        @for it in &view.groups { (group(&visit.url, it)) }
+        @if let Some(running) = &running { h2 { "Tasks" } (tasks(&visit.url, &running.tasks)) }
+    };
     visit.page(id, "A group's offsets and members.", &source, body)
 }
 
@@ -89,6 +96,19 @@ fn group(url: &Url, group: &Group) -> Markup {
         (offsets)
         h2 { "Members" } (members)
     }
+}
+
+fn tasks(url: &Url, tasks: &[StreamsTask]) -> Markup {
+    let table = Table::new("Tasks", "Task|Reads|Member|Standbys|Moving to", "No task is assigned.").third();
+    table.show(url, tasks, |it| {
+        vec![
+            name(&it.task),
+            few(&mut it.inputs.iter().map(|it| partition_link(&it.topic, it.partition))),
+            html! { (or_dash(it.member_id.as_deref().map(name))) @if let Some(id) = &it.client_id { small { (name(id)) } } },
+            few(&mut it.standbys.iter().map(|it| name(it))),
+            or_dash(it.moving_to.as_deref().map(name)),
+        ]
+    })
 }
 
 fn staged(it: &GroupOffset) -> Markup {

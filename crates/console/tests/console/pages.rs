@@ -131,6 +131,15 @@ fn groups_markers_and_fencing_are_explained() {
     site.page("protocol").has(&["worker-client", "TV2", "transaction.version"]);
 }
 
+#[test]
+fn a_streams_group_shows_its_tasks() {
+    let site =
+        Site::of(builder().topic("app-changelog", 2).set("group.streams.initial.rebalance.delay.ms", "0"));
+    let join = fencepost_kit::requests::join_streams_group("app", "<svg/>", "orders", 0);
+    assert_eq!(site.producer("any").connection().call(&join).unwrap().error_code, 0);
+    site.page("group?id=app").has(&["streams", "Standbys", "0_1", "&lt;svg/"]).lacks("<svg/");
+}
+
 /// Covers: operator/checklist-14
 #[test]
 fn changes_are_confirmed_and_a_live_transaction_needs_force() {

@@ -116,7 +116,7 @@ fn streams(response: StreamsGroupDescribeResponse) -> Vec<(String, i16, Descript
                 .assignment
                 .active_tasks
                 .iter()
-                .flat_map(|tasks| inputs(tasks, &subtopologies))
+                .flat_map(|tasks| inputs(&tasks.subtopology_id, &tasks.partitions, &subtopologies))
                 .collect(),
         });
         let assignor = group.assignor_name.unwrap_or_default();
@@ -126,15 +126,16 @@ fn streams(response: StreamsGroupDescribeResponse) -> Vec<(String, i16, Descript
 }
 
 /// A task reads the partition with its index in each source topic of its subtopology. Source: KIP-1071.
-fn inputs(
-    tasks: &streams_group_describe_response::ActiveTasks,
+pub(super) fn inputs(
+    subtopology_id: &str,
+    numbers: &[i32],
     subtopologies: &[streams_group_describe_response::TopologySubtopologies],
 ) -> Vec<Partition> {
-    let Some(it) = subtopologies.iter().find(|it| it.subtopology_id == tasks.subtopology_id) else {
+    let Some(it) = subtopologies.iter().find(|it| it.subtopology_id == subtopology_id) else {
         return Vec::new();
     };
     let topics = it.source_topics.iter().chain(it.repartition_source_topics.iter().map(|it| &it.name));
-    topics.flat_map(|topic| partitions(topic, &tasks.partitions)).collect()
+    topics.flat_map(|topic| partitions(topic, numbers)).collect()
 }
 
 /// Each partition has a copy of the name, so one that is too long for a topic is dropped.

@@ -3,6 +3,7 @@
 mod lag;
 mod members;
 mod offsets;
+mod tasks;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};

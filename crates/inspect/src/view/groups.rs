@@ -22,7 +22,7 @@ crate::view! {
         pub group_id: String,
         /// The coordinator's broker id.
         pub coordinator: i32,
-        /// `classic` or `consumer`; on Kafka also `share` or `streams`.
+        /// `classic`, `consumer`, `streams` or `share`.
         pub group_type: String,
         /// Kafka's name of the state.
         pub state: String,
@@ -50,6 +50,34 @@ crate::view! {
         pub client_host: String,
         /// The partitions that it owns.
         pub assignment: Vec<Partition>,
+    }
+
+    /// The tasks of a streams group.
+    #[non_exhaustive]
+    pub struct StreamsTasks {
+        /// When it was read.
+        pub at_ms: i64,
+        /// By subtopology and number.
+        pub tasks: Vec<StreamsTask>,
+    }
+
+    /// A task of a Kafka Streams application.
+    #[non_exhaustive]
+    pub struct StreamsTask {
+        /// The group, which is the `application.id`.
+        pub group_id: SharedId,
+        /// Its subtopology and number, such as `0_1`.
+        pub task: String,
+        /// The partitions that it reads.
+        pub inputs: Vec<Partition>,
+        /// The member that runs it.
+        pub member_id: Option<SharedId>,
+        /// That member's `client.id`, which names its instance and thread.
+        pub client_id: Option<SharedId>,
+        /// The members that keep a copy of its state.
+        pub standbys: Vec<SharedId>,
+        /// The member that is to run it after a rebalance that is under way.
+        pub moving_to: Option<SharedId>,
     }
 
     /// A group's position in one partition.

@@ -74,6 +74,9 @@ impl Command for WhoHolds {
                 count(view.partitions_held, "held partition")
             ));
         }
+        if is_table(session) {
+            note_waiting_tasks(session, &inspector.waiting_tasks(&view.partitions).await);
+        }
         let is_bad = |it: &OpenTransaction| {
             it.verdict == Verdict::Hanging
                 || self.fail_after.is_some_and(|limit| it.age_ms >= Some(millis(limit)))
@@ -93,6 +96,21 @@ impl Command for WhoHolds {
             ));
         }
         conclude(session, bad.len(), "stuck partition", &view.omissions)
+    }
+}
+
+/// One line for each streams group.
+fn note_waiting_tasks(session: &Session, tasks: &[view::StreamsTask]) {
+    const NAMED_MAX: usize = 10;
+    for tasks in tasks.chunk_by(|a, b| a.group_id == b.group_id) {
+        let names: Vec<&str> = tasks.iter().take(NAMED_MAX).map(|it| it.task.as_str()).collect();
+        let more = if tasks.len() > NAMED_MAX { ", …" } else { "" };
+        let waiting = count(tasks.len(), "waiting task");
+        session.note(format!(
+            "Streams group {} has {waiting}: {}{more}",
+            tasks[0].group_id,
+            names.join(", ")
+        ));
     }
 }
 

@@ -4,5 +4,6 @@ mod commands;
 mod outages;
 mod stage;
 mod staged;
+mod streams;
 mod verdicts;
 mod views;
