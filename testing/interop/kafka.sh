@@ -122,6 +122,7 @@ class_of() {
     topics) class=TopicCommand ;;
     transactions) class=TransactionsCommand ;;
     consumer-groups) class=consumer.group.ConsumerGroupCommand ;;
+    streams-groups) class=streams.StreamsGroupCommand ;;
     console-consumer) class=consumer.ConsoleConsumer ;;
     console-producer) class=ConsoleProducer ;;
     configs) class=ConfigCommand ;;

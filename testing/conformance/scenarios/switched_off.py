@@ -4,6 +4,7 @@ Kafka's answers are those of a node that was formatted with `--feature share.ver
 """
 import struct
 
+from _groups import poll
 from cluster_apis import ask, compact, refusal
 from scenario import Skip, scenario
 
@@ -67,7 +68,22 @@ def share_state(run):
 
 @scenario('admin-switched-off-streams-groups', 'requests for streams groups where streams.version is 0')
 def streams_groups(run):
-    switched_off(run, 'streams.version')
+    level = run.p.features().get('streams.version', 0)
+    set_streams_version(run, 0)
+    try:
+        streams_requests(run)
+    finally:
+        set_streams_version(run, level)
+
+
+def set_streams_version(run, level):
+    update = b'\2' + compact(b'streams.version') + struct.pack('>hb', level, 1 if level else 2) + b'\0'
+    answer = ask(run, 57, 2, struct.pack('>i', 5000) + update + b'\0\0')
+    assert (answer.take('i'), answer.error()) == (0, 'NONE')
+    poll(run.p.features, lambda levels: levels.get('streams.version', 0) == level)
+
+
+def streams_requests(run):
     for version in (0, 1):
         body = GROUP + MEMBER + struct.pack('>ii', 0, 0) + b'\0\0' + struct.pack('>i', -1) + b'\xff' + b'\0\0\0' + b'\0\xff' + b'\0\0\0\0' + b'\0'
         run.note('heartbeat v%d' % version, refusal(ask(run, 88, version, body)))

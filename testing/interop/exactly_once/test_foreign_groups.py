@@ -1,4 +1,4 @@
-"""The ids of share and streams groups stay taken while Fencepost coordinates, so that Java can load the log again."""
+"""The ids of share and streams groups that Java has created stay taken while Fencepost coordinates, so that Java can load the log again."""
 import struct
 
 import pytest

@@ -95,9 +95,7 @@ def passed(pytestconfig):
     outcomes = {}
     yield outcomes
     if len(outcomes) == len(SCENARIOS):
-        broker = pytestconfig.option.against
-        refusal = '' if broker == 'kafka' else ', which Fencepost refuses (UnsupportedVersionException)'
-        page.keep(broker, 'streams', matrix_lines(outcomes, OWN_PROTOCOL + refusal))
+        page.keep(pytestconfig.option.against, 'streams', matrix_lines(outcomes, OWN_PROTOCOL))
 
 
 @pytest.mark.check('streams {scenario}')
@@ -106,19 +104,14 @@ def test_the_counts_are_exact(lab, scenario, passed):
     passed[scenario] = False
     stage = Stage(lab, standbys=int(scenario == 'standby'), protocol='streams' if scenario == PROTOCOL else 'classic')
     stage.start('a')
-    if scenario == PROTOCOL and not lab.is_kafka:
-        # A broker without this protocol must give the application a clear error, not an endless retry loop.
-        with pytest.raises(AssertionError, match='UnsupportedVersionException'):
-            stage.progress()
-    else:
-        stage.progress()
-        first_s = time.monotonic() - stage.began
-        SCENARIOS[scenario](stage, lab.rounds(10))
-        said = stage.close()
-        times = stage.recoveries_s or [0]
-        warnings = sum(' WARN' in line or 'ERROR' in line for line in stage.broker.output().splitlines())
-        lab.note(f'{said}; first output after {first_s:.1f} s; {len(stage.recoveries_s)} recoveries, mean {statistics.mean(times):.2f} s, '
-                 f'longest {max(times):.2f} s; {warnings} warnings of the broker')
+    stage.progress()
+    first_s = time.monotonic() - stage.began
+    SCENARIOS[scenario](stage, lab.rounds(10))
+    said = stage.close()
+    times = stage.recoveries_s or [0]
+    warnings = sum(' WARN' in line or 'ERROR' in line for line in stage.broker.output().splitlines())
+    lab.note(f'{said}; first output after {first_s:.1f} s; {len(stage.recoveries_s)} recoveries, mean {statistics.mean(times):.2f} s, '
+             f'longest {max(times):.2f} s; {warnings} warnings of the broker')
     passed[scenario] = True
 
 

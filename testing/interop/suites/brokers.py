@@ -10,8 +10,8 @@ READY_S = 600
 # No Java broker may lose its session with a controller on a busy machine.
 LONG_SESSION = 'broker.session.timeout.ms=60000'
 BROKERS = 3
-# Fencepost does not serve share groups or streams groups.
-FEATURES = ('--feature', 'share.version=0', '--feature', 'streams.version=0')
+# Fencepost does not serve share groups.
+FEATURES = ('--feature', 'share.version=0')
 
 
 @contextlib.contextmanager

@@ -11,7 +11,10 @@ import org.apache.kafka.streams.processor.api.FixedKeyRecord;
 import org.apache.kafka.streams.state.KeyValueStore;
 import org.apache.kafka.streams.state.Stores;
 
-/** Kafka Streams with exactly_once_v2: it repartitions by key, and appends the key's count to each value. pipelines.py describes the command line. */
+/**
+ * Kafka Streams with exactly_once_v2: it repartitions by key, and appends the key's count to each value. pipelines.py describes the command line.
+ * A fourth argument is the group.protocol.
+ */
 final class CountingStream extends ContextualFixedKeyProcessor<String, String, String> {
     private static final String STORE = "counts";
 
@@ -26,6 +29,9 @@ final class CountingStream extends ContextualFixedKeyProcessor<String, String, S
         settings.put(StreamsConfig.STATE_DIR_CONFIG, "streams-state");
         settings.put(StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         settings.put(StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
+        if (arguments.length > 3) {
+            settings.put(StreamsConfig.GROUP_PROTOCOL_CONFIG, arguments[3]);
+        }
         try (KafkaStreams streams = new KafkaStreams(builder.build(), settings)) {
             streams.setUncaughtExceptionHandler(error -> {
                 System.out.println((error + ", caused by " + error.getCause()).replace('\n', ' '));
