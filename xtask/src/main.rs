@@ -16,6 +16,7 @@ mod conformance;
 mod dist;
 mod fuzz;
 mod interop;
+mod model;
 mod mutate;
 mod nightly;
 mod package;
@@ -48,6 +49,8 @@ enum Task {
     },
     /// The simulator of the whole engine.
     Sim(sim::Sim),
+    /// The models of the transaction protocol, with their numbers of states and their stories.
+    Model(model::Model),
     /// Every scripted conversation with a broker; writes target/reports/conformance.md.
     Conformance(conformance::Conformance),
     /// Unmodified clients and Kafka's own tools against a broker.
@@ -76,7 +79,7 @@ enum Task {
     Ci,
     /// The long runs that `ci` leaves out; writes target/reports/nightly.md.
     Nightly(nightly::Nightly),
-    /// Coverage-guided fuzzing of the decoders.
+    /// Coverage-guided fuzzing of the parsers.
     Fuzz(fuzz::Fuzz),
     /// What conformance scenarios call to have their broker restarted.
     #[command(hide = true)]
@@ -100,6 +103,7 @@ fn main() -> Result<ExitCode> {
         Task::Check { steps } => check::run(&steps)?,
         Task::Test { filter, cases } => test::run(filter.as_deref(), cases)?,
         Task::Sim(options) => sim::run(&options)?,
+        Task::Model(options) => model::run(&options)?,
         Task::Conformance(options) => conformance::run(&options)?,
         Task::Interop(options) => interop::run(&options)?,
         Task::Mutate(options) => mutate::run(&options)?,

@@ -52,7 +52,7 @@ fn nextest(verb: &str) -> Result<Command> {
 }
 
 /// Runs commands that print the results of tests, and shows what is not routine. A failure does not stop the others.
-fn count(name: &str, commands: Vec<Command>) -> Result<Summary> {
+pub fn count(name: &str, commands: Vec<Command>) -> Result<Summary> {
     let of_nextest = Regex::new(r"^ +Summary \[.*\] (?:[0-9]+/)?([0-9]+) tests? run: ([0-9]+) passed")?;
     let of_cargo = Regex::new(r"^test result: [A-Za-z]+\. ([0-9]+) passed; ([0-9]+) failed")?;
     let mut passed = 0;

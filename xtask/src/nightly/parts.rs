@@ -66,6 +66,7 @@ const LISTED: &[Part] = &[
     task("sim-cluster-bank", "sim --scenario cluster-bank", 300, "Transactions on three simulated brokers")
         .scaled("--seeds", 2_000),
     interop("quick-kafka-tests", 45),
+    task("model", "model --more-faults 1", 45, "The models, with one more fault in each run"),
     task("fuzz", "fuzz", 100, "Coverage-guided fuzzing of the parsers").scaled("--seconds", 200),
     task("properties", "test", 90, "The tests with more cases and crash points")
         .scaled("--cases", 2_000)

@@ -1,0 +1,134 @@
+//! What holds in every state, and what some state must show so that a model cannot pass by exploring nothing.
+
+use fencepost_types::ProducerId;
+use stateright::{Expectation, Property};
+
+use crate::message::Record;
+use crate::producer::Phase;
+use crate::scenario::Scenario;
+use crate::world::{Sight, World};
+
+/// A statement about all states of a model, or about at least one.
+pub type Claim = Property<Scenario>;
+
+/// The claims about all states.
+pub const EXACTLY_ONCE: [Claim; 7] = [
+    NOTHING_HANGS,
+    NOTHING_TEARS,
+    NOTHING_IS_LOST,
+    NO_ABORTED_READ,
+    NO_DUPLICATE,
+    FENCING_HOLDS,
+    NO_FATAL_ERROR,
+];
+
+/// At rest, no producer waits, every transaction is complete, and readers reach the end of each partition.
+pub const NOTHING_HANGS: Claim = always("nothing hangs", |scenario, world| {
+    !world.is_at_rest(scenario)
+        || world.producers.iter().all(|it| !it.phase.awaits_response() && it.phase != Phase::Stuck)
+            && world.coordinators.iter().all(|it| !it.is_completing())
+            && world.partitions.iter().all(|it| it.last_stable_offset() == it.states.map_end_offset())
+});
+
+/// At rest, readers see all records of a transaction or none.
+pub const NOTHING_TEARS: Claim = always("nothing tears", |scenario, world| {
+    let is_whole = |records: u64| [0, records].contains(&(world.visible() & records));
+    !world.is_at_rest(scenario)
+        || scenario.producers.iter().enumerate().all(|(producer, script)| {
+            let mut transactions = script.transactions.iter().enumerate();
+            transactions.all(|(at, partitions)| is_whole(Record::all_of(producer, at, partitions.len())))
+        })
+});
+
+/// At rest, readers see every record of a confirmed commit.
+pub const NOTHING_IS_LOST: Claim = always("nothing is lost", |scenario, world| {
+    world.commits_confirmed & !world.visible() == 0 || !world.is_at_rest(scenario)
+});
+
+/// Readers see a record only after its producer has asked to commit it.
+pub const NO_ABORTED_READ: Claim =
+    always("only commits are read", |_, world| world.visible() & !world.commits_asked == 0);
+
+/// No record is in a log twice.
+pub const NO_DUPLICATE: Claim =
+    always("no record is written twice", |_, world| !world.partitions.iter().any(|it| it.has_duplicate()));
+
+/// Once its successor is initialized, a producer appends no batch, and opens or ends no transaction.
+pub const FENCING_HOLDS: Claim = always("fencing holds", |_, world| !world.has_zombie_written);
+
+/// The only error that ends a producer is being fenced, by a timeout or by an InitProducerId that it does not wait for.
+pub const NO_FATAL_ERROR: Claim = always("no fatal error", |scenario, world| {
+    world.producers.iter().zip(scenario.producers).all(|(producer, script)| match producer.phase {
+        Phase::Failed(_) => false,
+        Phase::Fenced => world.coordinators[script.transactional_id].has_cause_to_fence,
+        _ => true,
+    })
+});
+
+/// Every transaction of every script is committed and read.
+pub const ALL_COMMIT: Claim = sometimes("all transactions commit", |scenario, world| {
+    let records = scenario.producers.iter().flat_map(|script| script.transactions).map(|it| it.len());
+    world.commits_confirmed == world.visible()
+        && world.visible().count_ones() as usize == records.sum::<usize>()
+});
+
+/// A partition has committed and aborted records.
+pub const ABORT_BESIDE_COMMIT: Claim = sometimes("an abort lies beside a commit", |_, world| {
+    world.partitions.iter().any(|it| it.visible != 0 && !it.aborted.is_empty())
+});
+
+/// Two transactions are open in one partition.
+pub const INTERLEAVED: Claim = sometimes("two transactions interleave", |_, world| {
+    world.partitions.iter().any(|it| it.states.open_transaction_count() > 1)
+});
+
+/// A producer is fenced.
+pub const FENCED: Claim =
+    sometimes("a producer is fenced", |_, world| world.producers.iter().any(|it| it.phase == Phase::Fenced));
+
+/// A producer writes under the producer id that has replaced an exhausted one.
+pub const ROTATED: Claim = sometimes("a new producer id is used", |_, world| {
+    let txns = world.coordinators.iter().filter_map(|it| it.txn());
+    let mut rotated = txns.filter(|txn| txn.replaced_producer_id != ProducerId::NONE);
+    rotated.any(|txn| world.partitions.iter().any(|it| it.states.producer(txn.producer_id).is_some()))
+});
+
+/// A leader recognizes a batch that it has written.
+pub const DUPLICATE: Claim =
+    sometimes("a duplicate is recognized", |_, world| world.sight == Some(Sight::Duplicate));
+
+/// A leader refuses a batch to which the coordinator had agreed.
+pub const OVERTAKEN_BATCH: Claim =
+    sometimes("a marker overtakes a verified batch", |_, world| world.sight == Some(Sight::OvertakenBatch));
+
+/// A leader refuses a marker.
+pub const LATE_MARKER: Claim =
+    sometimes("a late marker is refused", |_, world| world.sight == Some(Sight::LateMarker));
+
+/// A marker is due in a partition without a leader.
+pub const MARKER_WITHOUT_LEADER: Claim =
+    sometimes("a marker finds no leader", |_, world| world.sight == Some(Sight::MarkerWithoutLeader));
+
+/// A commit arrives after the coordinator's abort.
+pub const LATE_COMMIT: Claim =
+    sometimes("a commit comes after the abort", |_, world| world.sight == Some(Sight::LateCommit));
+
+/// A coordinator refuses a request for the connection that it came on.
+pub const DOUBTFUL: Claim =
+    sometimes("a request is doubtful", |_, world| world.sight == Some(Sight::Doubtful));
+
+/// A new coordinator lacks its predecessor's Prepare record.
+pub const LOST_DECISION: Claim =
+    sometimes("a failover loses a decision", |_, world| world.sight == Some(Sight::LostDecision));
+
+/// A new coordinator finds a Prepare record.
+pub const RESUMED_DECISION: Claim =
+    sometimes("a failover resumes a decision", |_, world| world.sight == Some(Sight::ResumedDecision));
+
+const fn always(name: &'static str, condition: fn(&Scenario, &World) -> bool) -> Claim {
+    Property { expectation: Expectation::Always, name, condition }
+}
+
+const fn sometimes(name: &'static str, condition: fn(&Scenario, &World) -> bool) -> Claim {
+    Property { expectation: Expectation::Sometimes, name, condition }
+}
