@@ -26,9 +26,7 @@ impl GroupShard {
                 Some(_) => Err(GroupRefusal::GroupIdNotFound { group: id.clone() }.into()),
             },
             Found::Nothing => Err(GroupRefusal::GroupIdNotFound { group: id.clone() }.into()),
-            Found::Classic(_) | Found::Consumer(_) | Found::Unserved(_) => {
-                Err(StreamsRefusal::OtherType(id.clone()))
-            }
+            Found::Classic(_) | Found::Consumer(_) | Found::Unserved(_) => Err(StreamsRefusal::OtherType),
         }
     }
 

@@ -62,7 +62,7 @@ impl GroupShard {
         match self.find(id) {
             Found::Streams(group) => Ok(self.streams_draft(now, id, group)),
             Found::Nothing if is_joining => Ok(self.streams_draft(now, id, &StreamsGroup::default())),
-            Found::Nothing => Err(StreamsRefusal::NotFound(id.clone())),
+            Found::Nothing => Err(StreamsRefusal::NotFound),
             Found::Classic(group)
                 if is_joining && group.state == ClassicState::Empty && !self.unserved.contains_key(id) =>
             {
@@ -72,9 +72,7 @@ impl GroupShard {
                 draft.soft.push(Soft::Forget(id.clone()));
                 Ok(draft)
             }
-            Found::Classic(_) | Found::Consumer(_) | Found::Unserved(_) => {
-                Err(StreamsRefusal::OtherType(id.clone()))
-            }
+            Found::Classic(_) | Found::Consumer(_) | Found::Unserved(_) => Err(StreamsRefusal::OtherType),
         }
     }
 }

@@ -165,9 +165,9 @@ pub enum StreamsRefusal {
     /// One that consumer groups have too.
     Shared(GroupRefusal),
     /// A group of another type has the id.
-    OtherType(GroupId),
+    OtherType,
     /// No group has the id.
-    NotFound(GroupId),
+    NotFound,
     /// The request is invalid, for this reason.
     InvalidRequest(String),
     /// The topology is invalid, for this reason.
@@ -184,7 +184,7 @@ impl Refusal for StreamsRefusal {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Shared(refusal) => refusal.code(),
-            Self::OtherType(_) | Self::NotFound(_) => ErrorCode::GroupIdNotFound,
+            Self::OtherType | Self::NotFound => ErrorCode::GroupIdNotFound,
             Self::InvalidRequest(_) => ErrorCode::InvalidRequest,
             Self::InvalidTopology(_) => ErrorCode::StreamsInvalidTopology,
         }
@@ -192,12 +192,20 @@ impl Refusal for StreamsRefusal {
 }
 
 impl StreamsRefusal {
-    /// The error message.
-    pub fn message(&self) -> Option<String> {
+    /// The error message for a request about `group`. The wording is Kafka's where its tests compare it.
+    pub fn message(&self, group: &str) -> Option<String> {
         match self {
+            Self::Shared(GroupRefusal::UnknownMemberId { member_id }) => {
+                Some(alloc::format!("Member {member_id} is not a member of group {group}."))
+            }
+            Self::Shared(GroupRefusal::FencedMemberEpoch { expected, found }) => Some(alloc::format!(
+                "The streams group member has a {} member epoch ({found}) than the one known by the group \
+                 coordinator ({expected}). The member must abandon all its partitions and rejoin.",
+                if found > expected { "greater" } else { "smaller" }
+            )),
             Self::Shared(refusal) => refusal.message(),
-            Self::OtherType(group) => Some(alloc::format!("Group {group} is not a streams group.")),
-            Self::NotFound(group) => Some(alloc::format!("Streams group {group} not found.")),
+            Self::OtherType => Some(alloc::format!("Group {group} is not a streams group.")),
+            Self::NotFound => Some(alloc::format!("Streams group {group} not found.")),
             Self::InvalidRequest(why) | Self::InvalidTopology(why) => Some(why.clone()),
         }
     }

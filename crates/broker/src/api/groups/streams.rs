@@ -59,7 +59,7 @@ pub(crate) fn heartbeat(
     }
     let group_id = ask.group.clone();
     let creator = Arc::clone(node);
-    node.groups.call(cx, &group_id, ask, move |cx, reply| match reply {
+    node.groups.call(cx, &group_id.clone(), ask, move |cx, reply| match reply {
         Ok(Ok(mut reply)) => {
             let mut statuses = reply.statuses.iter_mut();
             if let Some(status) = statuses.find(|status| status.code == StatusCode::MissingInternalTopics) {
@@ -69,13 +69,13 @@ pub(crate) fn heartbeat(
             }
             exchange.respond(heartbeat_response(reply));
         }
-        Ok(Err(refusal)) => exchange.respond(failed(fault_of(&refusal))),
+        Ok(Err(refusal)) => exchange.respond(failed(fault_of(&refusal, &group_id))),
         Err(error) => exchange.respond(failed(error.code().into())),
     });
 }
 
-pub(super) fn fault_of(refusal: &StreamsRefusal) -> Fault {
-    Fault { code: refusal.code(), message: refusal.message() }
+pub(super) fn fault_of(refusal: &StreamsRefusal, group_id: &str) -> Fault {
+    Fault { code: refusal.code(), message: refusal.message(group_id) }
 }
 
 /// The names come first, because rights are asked only for legal ones.

@@ -54,7 +54,7 @@ pub(crate) fn describe(
         node.groups.query(cx, &group_id, Freshness::Known, ask, move |cx, reply| {
             let found = reply.map_err(|error| error.code()).and_then(|reply| size.admit(reply));
             let found = found.map_err(Fault::from).and_then(|reply| {
-                let found = reply.map_err(|refusal| fault_of(&refusal))?;
+                let found = reply.map_err(|refusal| fault_of(&refusal, &id))?;
                 require_topics(&rights, &found.topology).map_err(|code| Fault::new(code, HIDDEN_TOPICS))?;
                 Ok(found)
             });

@@ -88,7 +88,7 @@ fn a_bad_topology_gets_a_clear_error_and_leaves_no_group() {
     for (topology, words) in cases {
         let refusal = g.send("a", 0, |it| it.topology = Some(topology.into())).unwrap_err();
         assert_eq!(refusal.code(), ErrorCode::StreamsInvalidTopology);
-        assert!(refusal.message().unwrap().contains(words), "{refusal:?}");
+        assert!(refusal.message("g").unwrap().contains(words), "{refusal:?}");
     }
     g.topology.subtopologies[0].source_topic_regex.push("in.*".into());
     assert_eq!(g.error("a", 0, |_| {}), ErrorCode::InvalidRequest);
