@@ -20,7 +20,7 @@ FIRST_PORT = 26000
 CLASS_S = 1800
 PORTS_PER_JOB = 100
 # Reasons of listed failures for which the runner does not wait long.
-HOPELESS = 'documented: no streams or share groups'
+HOPELESS = 'documented: no share groups'
 # One short test of each of Kafka's two kits. The classes that they load are archived, so that later JVMs start faster.
 TRAINING = ['^(testSimpleProduceRequest|test(Async|Classic)AssignAndConsume)$',
             'kafka.server.ProduceRequestTest', 'org.apache.kafka.clients.consumer.PlaintextConsumerAssignTest']

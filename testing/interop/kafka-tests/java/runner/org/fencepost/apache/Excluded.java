@@ -10,7 +10,7 @@ public final class Excluded implements ExecutionCondition {
     /** Patterns of `Class.method`, with the reason. */
     private static final Map<String, String> REASONS = Map.of(
         ".*\\.testAdminClientHandlingBadIPWithoutTimeout", "connects to an address outside this machine",
-        "AuthorizerIntegrationTest\\..*(Streams|Share(?!GroupState)).*", "no streams or share groups: UNSUPPORTED_VERSION would count as authorized");
+        "AuthorizerIntegrationTest\\..*Share(?!GroupState).*", "no share groups: UNSUPPORTED_VERSION would count as authorized");
 
     @Override
     public ConditionEvaluationResult evaluateExecutionCondition(ExtensionContext context) {
