@@ -14,6 +14,7 @@ use alloc::vec::Vec;
 
 use fencepost_types::{ProducerEpoch, ProducerId, Sequence, TopicPartition};
 
+use crate::request::ExpectedProducer;
 use crate::state::TransactionalId;
 
 /// Maximum superseded connections tracked per producer. An untracked connection is doubtful only if a newer one has
@@ -39,10 +40,19 @@ pub struct ProducerName<'a> {
     pub producer_epoch: ProducerEpoch,
 }
 
+impl<'a> ProducerName<'a> {
+    /// What a producer is after a successful InitProducerId that expects `expected`. A delayed copy of that request succeeds
+    /// again, and would erase the outcome of a transaction whose EndTxn may still be retried.
+    pub fn after_bump(transactional_id: &'a str, expected: ExpectedProducer) -> Option<Self> {
+        let producer_epoch = expected.producer_epoch.next()?;
+        Some(Self { transactional_id, producer_id: expected.producer_id, producer_epoch })
+    }
+}
+
 /// The kind of request. A client uses either one connection per kind of work or one for everything.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
-    /// AddPartitionsToTxn or AddOffsetsToTxn of a client.
+    /// AddPartitionsToTxn or AddOffsetsToTxn of a client, or a repeated InitProducerId.
     Add,
     /// EndTxn.
     End,

@@ -151,7 +151,11 @@ impl Turn<'_> {
 
     fn is_doubtful(&mut self, index: usize, sender: Sender, call: Call) -> bool {
         let (identity, step) = match call {
-            Call::Init { .. } => return false,
+            Call::Init { expected } => {
+                let bumped = expected.and_then(|it| ProducerName::after_bump(&ID, as_expected(it)));
+                let Some(bumped) = bumped else { return false };
+                (Identity { producer_id: bumped.producer_id, epoch: bumped.producer_epoch }, Step::Add)
+            }
             Call::Add { identity, .. } => (identity, Step::Add),
             Call::End { identity, .. } => (identity, Step::End),
         };
@@ -370,6 +374,10 @@ impl Turn<'_> {
     }
 }
 
+fn as_expected(identity: Identity) -> ExpectedProducer {
+    ExpectedProducer { producer_id: identity.producer_id, producer_epoch: identity.epoch }
+}
+
 fn request(call: Call, version: TransactionVersion, fresh_producer_id: Option<ProducerId>) -> Request {
     let transactional_id = ID.clone();
     // On the wire, a request of version 1 is the same as one of version 0.
@@ -378,8 +386,7 @@ fn request(call: Call, version: TransactionVersion, fresh_producer_id: Option<Pr
         Call::Init { expected } => Request::InitProducerId(InitProducerId {
             transactional_id,
             timeout_ms: TIMEOUT_MS,
-            expected: expected
-                .map(|it| ExpectedProducer { producer_id: it.producer_id, producer_epoch: it.epoch }),
+            expected: expected.map(as_expected),
             enable_two_phase_commit: false,
             keep_prepared_txn: false,
             fresh_producer_id,

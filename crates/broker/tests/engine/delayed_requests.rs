@@ -3,9 +3,13 @@
 
 use std::rc::Rc;
 
-use fencepost_kit::requests::{READ_COMMITTED, committed_offset, committed_values, read, transaction_state};
+use fencepost_kit::requests::{
+    READ_COMMITTED, committed_offset, committed_values, init, read, transaction_state,
+};
 use fencepost_kit::{Client, Producer, World, batch};
-use fencepost_protocol::messages::{AddOffsetsToTxnRequest, EndTxnRequest, ProduceRequest};
+use fencepost_protocol::messages::{
+    AddOffsetsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ProduceRequest,
+};
 use fencepost_types::ErrorCode;
 
 /// CONCURRENT_TRANSACTIONS.
@@ -100,6 +104,20 @@ fn a_delayed_end_between_two_transactions_changes_nothing() {
     assert_eq!(run.late_end(1, &late), CONCURRENT);
     assert_eq!((run.add(0), run.produce(1, 0, "second"), run.end(1, true)), (0, 0, 0));
     assert_eq!(run.committed(0), ["first", "second"]);
+}
+
+/// A delayed copy of an epoch bump would make the state Empty, and the retry of a commit would then be fatal.
+#[test]
+fn a_delayed_bump_does_not_erase_a_commit() {
+    let run = Reconnecting::new();
+    assert_eq!(run.end(1, false), 0);
+    let (producer_id, producer_epoch) = run.producer.id.get();
+    let bump = InitProducerIdRequest { producer_id, producer_epoch, ..init("x", 60_000) };
+    run.producer.id.set((producer_id, run.next.call(4, &bump).producer_epoch));
+    assert_eq!((run.add(0), run.produce(1, 0, "first"), run.end(1, true)), (0, 0, 0));
+    assert_eq!(run.producer.client.call(4, &bump).error_code, CONCURRENT);
+    assert_eq!(run.end(1, true), 0);
+    assert_eq!(run.committed(0), ["first"]);
 }
 
 /// The response to an AddPartitionsToTxn without partitions has no place for an error code, so a rejection

@@ -67,6 +67,10 @@ pub(crate) fn init_producer_id(node: &Node, cx: &mut Cx, exchange: Exchange, req
         producer: expected.map(|it| (it.producer_id, it.producer_epoch)),
         asked: None,
     };
+    let bumped = expected.and_then(|expected| ProducerName::after_bump(&ask.transactional_id, expected));
+    if bumped.is_some_and(|it| is_doubtful(&node.transactions, exchange.connection.id, it, &Step::Add)) {
+        return respond_init(exchange, Err(attempt.doubtful(cx)));
+    }
     attempt.call(cx, &cell, ask, move |_, reply| match reply {
         Ok(Initialized::Ready(id, epoch)) => respond_init(exchange, Ok((id, epoch))),
         Ok(Initialized::Fencing) => respond_init(exchange, Err(ErrorCode::ConcurrentTransactions)),
