@@ -94,6 +94,7 @@ pub use streams::messages::{
     StreamsGroupHeartbeat, StreamsHeartbeatReply, StreamsRefusal,
 };
 pub use streams::shard::{FullReply, FullRequest, FullShard, FullSoft};
+pub use streams::validate::SUBTOPOLOGY_ID_BYTES_MAX;
 pub use streams_record::{StreamsMemberMetadata, UserEndpoint};
 pub use task::{SubtopologyId, Task, TaskId, TaskOffsets, TaskRole, Tasks};
 pub use timers::{Timer, TimerKind};

@@ -216,3 +216,18 @@ fn a_groups_own_settings_have_limits() {
         }
     }
 }
+
+#[test]
+fn offsets_under_a_long_subtopology_id_are_refused() {
+    let world = world(&[NO_DELAY]);
+    let with_id_of = |bytes| {
+        let subtopology_id = "x".repeat(bytes);
+        let offset = streams_group_heartbeat_request::TaskOffsets { subtopology_id, partition: 0, offset: 1 };
+        let join = join_streams_group("g", "a", "in", 0);
+        let request = StreamsGroupHeartbeatRequest { task_offsets: Some(vec![offset]), ..join };
+        world.client().call(1, &request).error_code
+    };
+    assert_eq!(with_id_of(256), ErrorCode::InvalidRequest.code());
+    assert_eq!(describe(&world).error_code, ErrorCode::GroupIdNotFound.code());
+    assert_eq!(with_id_of(255), 0);
+}

@@ -255,6 +255,11 @@ impl Topology {
         let message = StreamsGroupTopologyValue { epoch: self.epoch, subtopologies };
         prefixed(0, |w| message.encode(w, 0))
     }
+
+    /// Whether a replay can read this value. A reader limits its memory by the size of what it reads.
+    pub(crate) fn is_readable(value: &Bytes) -> bool {
+        read(Some(value), decode_topology).flatten().is_some()
+    }
 }
 
 fn encode_subtopology(value: &Subtopology) -> topology::Subtopologies {

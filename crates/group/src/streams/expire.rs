@@ -5,13 +5,22 @@
 
 use alloc::vec::Vec;
 
-use fencepost_coordinator::Token;
+use fencepost_coordinator::{Record, Token};
 use fencepost_types::Now;
 
 use crate::classic::draft::{GroupDecision, forget};
 use crate::state::streams_group::StreamsGroup;
 use crate::timers::{Timer, TimerKind};
-use crate::{GroupShard, Soft};
+use crate::{GroupRecord, GroupShard, Soft};
+
+/// A larger first assignment is left to the next heartbeat. A timer whose records the log refuses would be due for ever, and
+/// hold back all other timers of the shard.
+const TIMER_BYTES_MAX: usize = 512 * 1024;
+
+fn bytes_of(record: &GroupRecord) -> usize {
+    let (key, value) = record.encode();
+    key.iter().chain(&value).map(|part| part.len()).sum()
+}
 
 impl GroupShard {
     /// Starts the timers of the members in the log.
@@ -48,7 +57,12 @@ impl GroupShard {
             TimerKind::Join => {
                 draft.disarm(TimerKind::Join);
                 if let Some(checked) = draft.memory.checked.clone().filter(|_| draft.needs_assignment()) {
-                    draft.assign(&checked.layout);
+                    let mut assigned = self.streams_draft(now, &timer.group, group);
+                    assigned.disarm(TimerKind::Join);
+                    assigned.assign(&checked.layout);
+                    if assigned.records.iter().map(bytes_of).sum::<usize>() <= TIMER_BYTES_MAX {
+                        draft = assigned;
+                    }
                 }
             }
             TimerKind::Session(_)

@@ -162,6 +162,7 @@ impl StreamsDraft<'_> {
             }
             (Some(stored), _) => Ok(stored),
             (None, Some(stated)) => {
+                self.memory.checked = None;
                 self.push(StreamsRecord::Topology(Some(Some(Arc::clone(stated)))));
                 Ok(Arc::clone(stated))
             }

@@ -112,10 +112,11 @@ impl Step<'_> {
     }
 
     /// Differs from Kafka: a step within one epoch keeps the previous epoch, so a second lost response fences nobody.
+    /// A revocation does not, because a delayed heartbeat from before the member had those tasks would seem to release them.
     fn at(&self, epoch: i32, state: MemberState, assigned: EpochTasks, revoked: EpochTasks) -> CurrentTasks {
         let before = self.current;
-        let previous =
-            if epoch == before.member_epoch { before.previous_member_epoch } else { before.member_epoch };
+        let keeps_previous = epoch == before.member_epoch && revoked.is_empty();
+        let previous = if keeps_previous { before.previous_member_epoch } else { before.member_epoch };
         CurrentTasks {
             member_epoch: epoch,
             previous_member_epoch: previous,

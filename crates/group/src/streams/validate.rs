@@ -15,7 +15,7 @@ use crate::topology::{Subtopology, Topology};
 /// The largest record of a topology. It leaves half of the default `max.message.bytes` for the rest of a join.
 pub const TOPOLOGY_BYTES_MAX: usize = 512 * 1024;
 /// The longest subtopology id. Each member's records repeat it.
-const SUBTOPOLOGY_ID_BYTES_MAX: usize = 255;
+pub const SUBTOPOLOGY_ID_BYTES_MAX: usize = 255;
 
 /// The checks that do not depend on the group.
 pub fn validate(request: &StreamsGroupHeartbeat) -> Result<(), StreamsRefusal> {
@@ -85,9 +85,13 @@ fn require(holds: bool, otherwise: &str) -> Result<(), String> {
 
 /// Differs from Kafka, which has no limits, and fails with an internal error on most of these.
 fn validate_topology(topology: &Topology) -> Result<(), String> {
-    let bytes = topology.encode().len();
+    let value = topology.encode();
+    let bytes = value.len();
     if bytes > TOPOLOGY_BYTES_MAX {
         return Err(format!("The topology takes {bytes} bytes. The limit is {TOPOLOGY_BYTES_MAX}."));
+    }
+    if !Topology::is_readable(&value) {
+        return Err("The topology has too many empty parts to be read back from the log.".into());
     }
     if topology.epoch < 0 {
         return Err(format!("The topology epoch is {}, but must not be negative.", topology.epoch));

@@ -8,7 +8,9 @@ use fencepost_config::keys::GroupProtocol;
 use fencepost_coordinator::Refusal;
 use fencepost_engine::Cx;
 use fencepost_group::TaskRole::{Active, Standby, Warmup};
-use fencepost_group::{self as group, OwnedTasks, StatusCode, StreamsRefusal, TaskId};
+use fencepost_group::{
+    self as group, OwnedTasks, SUBTOPOLOGY_ID_BYTES_MAX, StatusCode, StreamsRefusal, TaskId,
+};
 use fencepost_metadata::features::STREAMS_VERSION;
 use fencepost_metadata::is_valid_topic_name;
 use fencepost_protocol::messages::{
@@ -51,6 +53,11 @@ pub(crate) fn heartbeat(
     if !is_enabled(node) {
         return refuse(exchange, request, ErrorCode::UnsupportedVersion);
     }
+    // Sorting the tasks compares these ids, and the group keeps them with the offsets.
+    if subtopology_ids(&request).any(|id| id.len() > SUBTOPOLOGY_ID_BYTES_MAX) {
+        let message = format!("A subtopology id is longer than {SUBTOPOLOGY_ID_BYTES_MAX} bytes.");
+        return exchange.respond(failed(Fault::new(ErrorCode::InvalidRequest, message)));
+    }
     let ask = heartbeat_ask(node, &exchange, request);
     if let Some(topology) = &ask.topology
         && let Err(fault) = check_topics(&node.rights(cx, &exchange), topology)
@@ -72,6 +79,16 @@ pub(crate) fn heartbeat(
         Ok(Err(refusal)) => exchange.respond(failed(fault_of(&refusal, &group_id))),
         Err(error) => exchange.respond(failed(error.code().into())),
     });
+}
+
+/// The subtopologies of the tasks and offsets that a member reports.
+fn subtopology_ids(request: &StreamsGroupHeartbeatRequest) -> impl Iterator<Item = &String> {
+    let active = request.active_tasks.iter().flatten().map(|it| &it.subtopology_id);
+    let standby = request.standby_tasks.iter().flatten().map(|it| &it.subtopology_id);
+    let warmup = request.warmup_tasks.iter().flatten().map(|it| &it.subtopology_id);
+    let offsets = request.task_offsets.iter().flatten().map(|it| &it.subtopology_id);
+    let end_offsets = request.task_end_offsets.iter().flatten().map(|it| &it.subtopology_id);
+    active.chain(standby).chain(warmup).chain(offsets).chain(end_offsets)
 }
 
 pub(super) fn fault_of(refusal: &StreamsRefusal, group_id: &str) -> Fault {

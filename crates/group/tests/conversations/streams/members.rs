@@ -65,6 +65,37 @@ fn the_first_assignment_waits_for_the_initial_delay() {
     assert_eq!(g.state(), "Stable");
 }
 
+/// A timer that the log refused would hold back the others of its shard.
+#[test]
+fn a_large_first_assignment_is_left_to_a_heartbeat() {
+    let mut g = Coordinator::new(2);
+    g.configure(|config| config.initial_rebalance_delay_ms = 3_000);
+    let members: Vec<String> = (0..20).map(|at| format!("{at:032000}")).collect();
+    members.iter().for_each(|member| drop(g.beat(member, 0)));
+    g.written();
+    g.wait(3_000);
+    assert_eq!((g.written(), g.state()), (vec![], "Assigning"));
+    assert_eq!(codes(&g.beat(&members[0], 1)), []);
+    assert_eq!(g.state(), "Reconciling");
+}
+
+/// It was sent before the member got the task that it must now revoke.
+#[test]
+fn a_delayed_heartbeat_releases_no_task() {
+    let mut g = Coordinator::new(2);
+    g.beat("a", 0);
+    g.beat("b", 0);
+    g.beat("a", 2);
+    assert_eq!(g.report("a", 2, "0_0").member_epoch, 3);
+    g.beat("b", -1);
+    assert_eq!(g.report("a", 3, "0_0").tasks, Some(tasks("0_0 0_1")));
+    let joined = g.beat("c", 0);
+    assert_eq!(g.report("a", 4, "0_0 0_1").tasks, Some(tasks("0_0")));
+    let delayed = OwnedTasks::Reported(tasks("0_0"));
+    assert_eq!(g.error("a", 3, |it| it.owned = delayed), ErrorCode::FencedMemberEpoch);
+    assert_eq!(g.beat("c", joined.member_epoch).tasks, None);
+}
+
 /// An emptied group does not wait for the interval.
 #[test]
 fn assignments_keep_their_interval() {

@@ -74,6 +74,10 @@ fn a_bad_topology_gets_a_clear_error_and_leaves_no_group() {
         (topology("in >r | <r:2147483647"), "must have 0 to 50000"),
         (topology("in >r | <r:50000"), "50002 tasks. The limit is 50000."),
         (topology(&"in ".repeat(200_000)), "The limit is 524288."),
+        (
+            changed(|it| it.subtopologies[0].copartition_groups = vec![Default::default(); 100_000]),
+            "read back",
+        ),
         (changed(|it| it.epoch = -1), "must not be negative"),
         (changed(|it| it.subtopologies[1].id = "0".into()), "Two subtopologies have the id 0."),
         (changed(|it| it.subtopologies[1].id = "x".repeat(256).into()), "longer than 255 bytes"),
