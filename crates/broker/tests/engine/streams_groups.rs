@@ -173,17 +173,17 @@ fn the_brokers_settings_apply() {
 fn a_groups_own_settings_apply() {
     let world = world(&[]);
     for (key, value) in [
-        ("streams.initial.rebalance.delay.ms", "500"),
-        ("streams.assignment.interval.ms", "2000"),
-        ("streams.session.timeout.ms", "50000"),
-        ("streams.heartbeat.interval.ms", "6000"),
-        ("streams.num.standby.replicas", "1"),
-        ("streams.task.offset.interval.ms", "20000"),
-        ("streams.rack.aware.assignment.tags", "zone"),
-        ("streams.acceptable.recovery.lag", "77"),
-        ("streams.assignor.name", "sticky"),
+        ("group:streams.initial.rebalance.delay.ms", "500"),
+        ("group:streams.assignment.interval.ms", "2000"),
+        ("group:streams.session.timeout.ms", "50000"),
+        ("group:streams.heartbeat.interval.ms", "6000"),
+        ("group:streams.num.standby.replicas", "1"),
+        ("group:streams.task.offset.interval.ms", "20000"),
+        ("group:streams.rack.aware.assignment.tags", "zone"),
+        ("group:streams.acceptable.recovery.lag", "77"),
+        ("group:streams.assignor.name", "sticky"),
     ] {
-        assert_eq!(set_text_of_group(&world, key, value), 0, "{key}");
+        assert_eq!(set_text_of_group(&world, key.trim_start_matches("group:"), value), 0, "{key}");
     }
     assert_eq!(set_text_of_group(&world, "streams.assignor.name", "other"), ErrorCode::InvalidConfig.code());
     assert_settings_apply(&world);
