@@ -9,3 +9,5 @@ mod release_0_1_0_preview;
 mod release_0_2_0;
 #[path = "../../releases/0.3.0/names.rs"]
 mod release_0_3_0;
+#[path = "../../releases/0.4.0/names.rs"]
+mod release_0_4_0;
