@@ -19,7 +19,15 @@ pub(super) struct Seat {
     pub(super) name: TopicPartition,
     pub(super) leader: BrokerId,
     pub(super) epoch: LeaderEpoch,
-    isr: Vec<BrokerId>,
+    /// The replicas that can be elected. Below the minimum ISR these include the eligible leaders (KIP-966).
+    candidates: Vec<BrokerId>,
+}
+
+impl Seat {
+    fn new(name: TopicPartition, led: &Partition) -> Self {
+        let candidates = led.isr.iter().chain(&led.eligible_leader_replicas).copied().collect();
+        Self { name, leader: led.leader, epoch: led.leader_epoch, candidates }
+    }
 }
 
 /// The coordinators, and the questions on their way to them.
@@ -139,9 +147,7 @@ impl Seats {
         else {
             return then(cx, Err(ErrorCode::NotLeaderOrFollower));
         };
-        let seat =
-            Seat { name: name.clone(), leader: led.leader, epoch: led.leader_epoch, isr: led.isr.clone() };
-        self.ask_replicas(cx, &seat, then);
+        self.ask_replicas(cx, &Seat::new(name.clone(), led), then);
     }
 
     /// Succeeds if a shard in this process still leads, and its log is committed up to `end`.
@@ -165,7 +171,7 @@ impl Seats {
         seat: &Seat,
         then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
     ) {
-        let others: Vec<_> = seat.isr.iter().copied().filter(|id| !self.is_here(*id)).collect();
+        let others: Vec<_> = seat.candidates.iter().copied().filter(|id| !self.is_here(*id)).collect();
         let replies = all_succeed(cx, others.len(), then);
         for (slot, broker) in others.into_iter().enumerate() {
             let batches = if broker == seat.leader { &self.committed } else { &self.replica_ends };
@@ -178,7 +184,7 @@ impl Seats {
     fn seat(&self, index: PartitionIndex, partition: Option<&Partition>) -> Result<Seat, ErrorCode> {
         let led = partition.filter(|it| it.has_leader()).ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let name = TopicPartition { topic: self.local.topic.clone(), partition: index };
-        Ok(Seat { name, leader: led.leader, epoch: led.leader_epoch, isr: led.isr.clone() })
+        Ok(Seat::new(name, led))
     }
 }
 
