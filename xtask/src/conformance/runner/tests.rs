@@ -12,6 +12,8 @@ for name in sys.argv[5:]:
     if name == 'hang':
         time.sleep(60)
     if name == 'die':
+        # The runner looks at the broker after the previous result, while this scenario already runs.
+        time.sleep(1)
         ask(b'die')
         time.sleep(0.1)
     if name == 'break':
