@@ -31,7 +31,7 @@ pub enum TaskRole {
     Active,
     /// It keeps a copy of the state.
     Standby,
-    /// It restores the state in order to become active. The sticky assignor gives nobody this role.
+    /// It restores the state in order to become active. The sticky assignor does not assign this role.
     Warmup,
 }
 

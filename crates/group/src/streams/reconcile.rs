@@ -111,8 +111,8 @@ impl Step<'_> {
         self.owned.is_none_or(|owned| tasks.keys().any(|task| owned.contains(task)))
     }
 
-    /// Differs from Kafka: a step within one epoch keeps the previous epoch, so a second lost response fences nobody.
-    /// A revocation does not, because a delayed heartbeat from before the member had those tasks would seem to release them.
+    /// Differs from Kafka: a step within one epoch keeps the previous epoch, so the member is not fenced if a second response is lost.
+    /// A revocation does not keep it, because a delayed heartbeat from before the member had those tasks would seem to release them.
     fn at(&self, epoch: i32, state: MemberState, assigned: EpochTasks, revoked: EpochTasks) -> CurrentTasks {
         let before = self.current;
         let keeps_previous = epoch == before.member_epoch && revoked.is_empty();
