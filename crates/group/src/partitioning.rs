@@ -19,6 +19,8 @@ use crate::topology::{InternalTopic, Subtopology, Topology};
 pub const TASKS_MAX: usize = 50_000;
 /// The most topics that a message names.
 const TOPICS_NAMED_MAX: usize = 3;
+/// A missing source topic counts as the smallest that it can become, so no topology is refused that could still run.
+const MISSING_COUNT: i32 = 1;
 
 /// A topology's tasks and internal topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -71,14 +73,6 @@ pub enum StatusCode {
     MissingClientTags = 6,
 }
 
-/// Why a topology has no tasks.
-enum Obstacle {
-    /// It can be removed by changing the topics.
-    Status(StreamsStatus),
-    /// The topology is invalid.
-    Invalid(String),
-}
-
 /// Partition counts by topic.
 type Counts<'a> = BTreeMap<&'a TopicName, i32>;
 
@@ -88,6 +82,8 @@ struct Derivation<'a> {
     topics: &'a Topics,
     /// The counts that the internal topics should have.
     derived: Counts<'a>,
+    /// The first thing that is wrong with the topics. The derivation goes on, because the topology may be invalid too.
+    status: Option<StreamsStatus>,
 }
 
 impl StatusCode {
@@ -103,23 +99,25 @@ impl Layout {
     ///
     /// Differs from Kafka, which finds a cycle or a subtopology without inputs only once all source topics exist.
     pub fn derive(topology: &Topology, topics: &Topics) -> Result<Self, String> {
-        let derivation =
-            Derivation { subtopologies: in_java_order(topology), topics, derived: Counts::new() };
-        match derivation.run() {
-            Ok(layout) => Ok(layout),
-            Err(Obstacle::Status(status)) => Ok(Self { status: Some(status), ..Self::default() }),
-            Err(Obstacle::Invalid(why)) => Err(why),
-        }
+        Derivation { subtopologies: in_java_order(topology), topics, derived: Counts::new(), status: None }.run()
+    }
+
+    /// The number of tasks; 0 unless the topology is validated.
+    pub fn task_count(&self) -> usize {
+        self.subtopologies.values().map(|tasks| tasks.count as usize).sum()
     }
 }
 
 impl<'a> Derivation<'a> {
-    fn run(mut self) -> Result<Layout, Obstacle> {
+    fn run(mut self) -> Result<Layout, String> {
         self.derive_repartition_topics()?;
-        self.require_sources()?;
-        self.copartition()?;
+        self.status = self.missing_sources();
+        self.copartition();
         let subtopologies = self.derive_tasks()?;
-        let missing_topics = self.missing_topics()?;
+        let missing_topics = match self.status.take().map_or_else(|| self.missing_topics(), Err) {
+            Ok(missing_topics) => missing_topics,
+            Err(status) => return Ok(Layout { status: Some(status), ..Layout::default() }),
+        };
         if missing_topics.is_empty() {
             return Ok(Layout { status: None, subtopologies, missing_topics });
         }
@@ -130,13 +128,12 @@ impl<'a> Derivation<'a> {
 
     /// A repartition topic without a stated count gets the largest count among its writer's inputs. Kafka goes round the
     /// subtopologies, and decides as soon as it knows one input. This makes only the visits that decide something.
-    fn derive_repartition_topics(&mut self) -> Result<(), Obstacle> {
+    fn derive_repartition_topics(&mut self) -> Result<(), String> {
         let mut readers: BTreeMap<&TopicName, Vec<usize>> = BTreeMap::new();
         let mut visits: BTreeSet<(usize, usize)> = BTreeSet::new();
         for (at, subtopology) in self.subtopologies.iter().copied().enumerate() {
             if subtopology.inputs().next().is_none() {
-                let why = format!("No source topics found for subtopology {}", subtopology.id);
-                return Err(Obstacle::Invalid(why));
+                return Err(format!("No source topics found for subtopology {}", subtopology.id));
             }
             for topic in &subtopology.repartition_source_topics {
                 readers.entry(&topic.name).or_default().push(at);
@@ -164,31 +161,30 @@ impl<'a> Derivation<'a> {
         let Some(unknown) = readers.keys().find(|topic| !self.derived.contains_key(**topic)) else {
             return Ok(());
         };
-        Err(Obstacle::Invalid(format!(
+        Err(format!(
             "Failed to compute the number of partitions of repartition topic {unknown}: no subtopology writes \
              it, or only a cycle without a source topic leads to it."
-        )))
+        ))
     }
 
-    /// A missing source topic counts as one partition here, and is reported next.
     fn largest_known_input(&self, subtopology: &Subtopology) -> Option<i32> {
-        let sources = subtopology.source_topics.iter().map(|name| self.existing(name).unwrap_or(1));
+        let sources = subtopology.source_topics.iter().map(|name| self.existing(name).unwrap_or(MISSING_COUNT));
         let repartitioned = subtopology.repartition_source_topics.iter();
         sources.chain(repartitioned.filter_map(|topic| self.derived.get(&topic.name).copied())).max()
     }
 
-    fn require_sources(&self) -> Result<(), Obstacle> {
+    fn missing_sources(&self) -> Option<StreamsStatus> {
         let sources = self.subtopologies.iter().flat_map(|subtopology| &subtopology.source_topics);
         let missing: BTreeSet<&TopicName> = sources.filter(|name| self.existing(name).is_none()).collect();
         if missing.is_empty() {
-            return Ok(());
+            return None;
         }
         let detail = format!("Source topics {} are missing.", summary(missing.into_iter()));
-        Err(Obstacle::Status(StatusCode::MissingSourceTopics.with(detail)))
+        Some(StatusCode::MissingSourceTopics.with(detail))
     }
 
     /// Gives the repartition topics of each copartition group one count. Topics downstream keep theirs.
-    fn copartition(&mut self) -> Result<(), Obstacle> {
+    fn copartition(&mut self) {
         let subtopologies = self.subtopologies.clone();
         let repartitioned = subtopologies.iter().copied().flat_map(|it| &it.repartition_source_topics);
         let stated = repartitioned.clone().filter(|topic| topic.partitions != 0);
@@ -200,31 +196,38 @@ impl<'a> Derivation<'a> {
                 let names = subtopology.copartitioned(group).unwrap_or_default();
                 let (internal, sources): (Vec<&TopicName>, Vec<&TopicName>) =
                     names.into_iter().partition(|name| repartitioned.contains(name));
-                let Some(largest) = internal.iter().chain(&sources).map(|name| self.count(name)).max() else {
-                    continue;
-                };
+                let deciding = if sources.is_empty() { &internal } else { &sources };
+                let Some(largest) = deciding.iter().map(|name| self.count(name)).max() else { continue };
                 let count = match common_count(sources.into_iter().map(|name| (name, self.count(name)))) {
                     // Kafka takes a stated count from anywhere in the topology.
                     Ok(None) => stated_count.clone(),
                     count => count,
                 };
-                let count = count.map_err(incorrect)?.unwrap_or(largest);
+                let count = match count {
+                    Ok(count) => count.unwrap_or(largest),
+                    Err(detail) => {
+                        self.status.get_or_insert_with(|| incorrect(detail));
+                        largest
+                    }
+                };
                 for name in internal {
-                    if let Some(own) = stated.get(name).filter(|own| **own != count) {
-                        return Err(incorrect(format!(
+                    let Some(own) = stated.get(name).filter(|own| **own != count) else {
+                        self.derived.insert(name, count);
+                        continue;
+                    };
+                    self.status.get_or_insert_with(|| {
+                        incorrect(format!(
                             "Number of partitions [{own}] of repartition topic [{name}] doesn't match number of \
                              partitions [{count}] of the source topic."
-                        )));
-                    }
-                    self.derived.insert(name, count);
+                        ))
+                    });
                 }
             }
         }
-        Ok(())
     }
 
     /// A subtopology has as many tasks, and its changelogs as many partitions, as its largest input.
-    fn derive_tasks(&mut self) -> Result<BTreeMap<SubtopologyId, SubtopologyTasks>, Obstacle> {
+    fn derive_tasks(&mut self) -> Result<BTreeMap<SubtopologyId, SubtopologyTasks>, String> {
         let mut all = BTreeMap::new();
         let mut changelogs = Counts::new();
         let mut total: i64 = 0;
@@ -238,15 +241,13 @@ impl<'a> Derivation<'a> {
             all.insert(subtopology.id.clone(), SubtopologyTasks { count, is_stateful, inputs });
         }
         if total > TASKS_MAX as i64 {
-            return Err(Obstacle::Invalid(format!(
-                "The topology has {total} tasks. The limit is {TASKS_MAX}."
-            )));
+            return Err(format!("The topology has {total} tasks. The limit is {TASKS_MAX}."));
         }
         self.derived.append(&mut changelogs);
         Ok(all)
     }
 
-    fn missing_topics(&self) -> Result<Vec<InternalTopic>, Obstacle> {
+    fn missing_topics(&self) -> Result<Vec<InternalTopic>, StreamsStatus> {
         let mut missing = BTreeMap::new();
         for topic in self.subtopologies.iter().flat_map(|subtopology| subtopology.internal_topics()) {
             let name = &topic.name;
@@ -268,7 +269,7 @@ impl<'a> Derivation<'a> {
 
     /// The count of an input: the real one if it exists.
     fn count(&self, name: &TopicName) -> i32 {
-        self.existing(name).unwrap_or_else(|| self.derived[name])
+        self.existing(name).or_else(|| self.derived.get(name).copied()).unwrap_or(MISSING_COUNT)
     }
 
     fn existing(&self, name: &str) -> Option<i32> {
@@ -289,8 +290,8 @@ fn common_count<'a>(mut topics: impl Iterator<Item = (&'a TopicName, i32)>) -> R
     }
 }
 
-fn incorrect(detail: String) -> Obstacle {
-    Obstacle::Status(StatusCode::IncorrectlyPartitionedTopics.with(detail))
+fn incorrect(detail: String) -> StreamsStatus {
+    StatusCode::IncorrectlyPartitionedTopics.with(detail)
 }
 
 /// The first few names, and the number of the others.

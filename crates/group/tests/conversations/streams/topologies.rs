@@ -73,6 +73,9 @@ fn a_bad_topology_gets_a_clear_error_and_leaves_no_group() {
         (topology("in >r | <r:-1"), "must have 0 to 50000"),
         (topology("in >r | <r:2147483647"), "must have 0 to 50000"),
         (topology("in >r | <r:50000"), "50002 tasks. The limit is 50000."),
+        (topology("absent >r | <r:50000"), "50001 tasks. The limit is 50000."),
+        (topology("in >r | in <r:50000 ="), "50002 tasks. The limit is 50000."),
+        (topology("in >r >s | absent <r = | <s:50000"), "50003 tasks. The limit is 50000."),
         (topology(&"in ".repeat(200_000)), "The limit is 524288."),
         (
             changed(|it| it.subtopologies[0].copartition_groups = vec![Default::default(); 100_000]),
@@ -98,6 +101,15 @@ fn a_bad_topology_gets_a_clear_error_and_leaves_no_group() {
     assert_eq!(g.error("a", 0, |_| {}), ErrorCode::InvalidRequest);
     assert_eq!(g.written(), []);
     assert_eq!(g.describe(), Err(ErrorCode::GroupIdNotFound));
+}
+
+/// `r` will have as many partitions as `absent`, and not as `large`.
+#[test]
+fn a_topology_that_can_still_fit_the_limit_waits_for_its_source() {
+    let mut g = Coordinator::with("large >r | absent <r =", &[("large", 30_000)]);
+    assert_eq!(codes(&g.beat("a", 0)), [1]);
+    g.set_topic("absent", 2);
+    assert_eq!(g.beat("a", 2).missing_topics, [internal("r", 2)]);
 }
 
 /// Traps 12 and 13.
