@@ -99,7 +99,8 @@ impl Layout {
     ///
     /// Differs from Kafka, which finds a cycle or a subtopology without inputs only once all source topics exist.
     pub fn derive(topology: &Topology, topics: &Topics) -> Result<Self, String> {
-        Derivation { subtopologies: in_java_order(topology), topics, derived: Counts::new(), status: None }.run()
+        Derivation { subtopologies: in_java_order(topology), topics, derived: Counts::new(), status: None }
+            .run()
     }
 
     /// The number of tasks; 0 unless the topology is validated.
@@ -168,7 +169,8 @@ impl<'a> Derivation<'a> {
     }
 
     fn largest_known_input(&self, subtopology: &Subtopology) -> Option<i32> {
-        let sources = subtopology.source_topics.iter().map(|name| self.existing(name).unwrap_or(MISSING_COUNT));
+        let sources =
+            subtopology.source_topics.iter().map(|name| self.existing(name).unwrap_or(MISSING_COUNT));
         let repartitioned = subtopology.repartition_source_topics.iter();
         sources.chain(repartitioned.filter_map(|topic| self.derived.get(&topic.name).copied())).max()
     }

@@ -175,7 +175,10 @@ impl Volatile {
             let is_timed = is_armed(TimerKind::Revocation(member_id.clone()));
             assert!(is_timed || member.current.pending_revocation.is_empty(), "{member_id} of {id}");
         }
-        for member_id in self.streams.get(id).into_iter().flat_map(|memory| memory.members.keys()) {
+        let Some(memory) = self.streams.get(id) else { return };
+        let offset_count: usize = memory.members.values().map(|reported| reported.offset_count()).sum();
+        assert_eq!(memory.offset_count, offset_count, "the task offsets of {id} are miscounted");
+        for member_id in memory.members.keys() {
             assert!(
                 group.members.contains_key(member_id),
                 "{member_id} is remembered after it has left {id}"

@@ -17,6 +17,8 @@ pub struct StreamsMemory {
     pub endpoint_epoch: i32,
     /// The members that have sent a heartbeat since the load.
     pub members: SharedMap<MemberId, Reported>,
+    /// How many offsets `members` hold.
+    pub offset_count: usize,
 }
 
 /// The result of checking a topology.
@@ -41,12 +43,21 @@ pub struct Reported {
     pub has_endpoint: bool,
 }
 
+impl Reported {
+    /// How many offsets it holds.
+    pub fn offset_count(&self) -> usize {
+        self.task_offsets.len() + self.task_end_offsets.len()
+    }
+}
+
 impl StreamsMemory {
     /// Forgets a member that is gone.
     ///
     /// Differs from Kafka, where the other members keep its endpoint until some tasks change.
     pub fn end_session(&mut self, member_id: &MemberId) {
-        if self.members.remove(member_id).is_none_or(|reported| reported.has_endpoint) {
+        let reported = self.members.remove(member_id);
+        self.offset_count -= reported.as_ref().map_or(0, Reported::offset_count);
+        if reported.is_none_or(|reported| reported.has_endpoint) {
             self.change_endpoints();
         }
     }

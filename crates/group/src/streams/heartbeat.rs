@@ -114,7 +114,7 @@ impl StreamsDraft<'_> {
         let topology = self.settle_topology(request)?;
         let checked = self.check_topics(&topology, &request.topics)?;
         validate_owned(request, &checked.layout)?;
-        self.note_report(request);
+        self.note_report(request, &checked.layout);
         self.note_shutdown(request);
         self.follow_changes(has_changed, &topology, &checked);
         let delay = self.assign_unless_delayed(is_delayed, &checked.layout);
@@ -186,20 +186,6 @@ impl StreamsDraft<'_> {
         };
         let checked = Checked { topics_version: topics.version(), metadata_hash, layout };
         Ok(self.memory.checked.insert(checked).clone())
-    }
-
-    fn note_report(&mut self, request: &StreamsGroupHeartbeat) {
-        let known = self.memory.members.get(&request.member_id);
-        let has_endpoint = self.group.members[&request.member_id].metadata.user_endpoint.is_some();
-        let has_offsets = request.task_offsets.is_some() || request.task_end_offsets.is_some();
-        if !has_offsets && known.is_some_and(|known| known.has_endpoint == has_endpoint) {
-            return;
-        }
-        let mut reported = known.cloned().unwrap_or_default();
-        reported.has_endpoint = has_endpoint;
-        reported.task_offsets = request.task_offsets.clone().unwrap_or(reported.task_offsets);
-        reported.task_end_offsets = request.task_end_offsets.clone().unwrap_or(reported.task_end_offsets);
-        self.memory.members.insert(request.member_id.clone(), reported);
     }
 
     fn note_shutdown(&mut self, request: &StreamsGroupHeartbeat) {

@@ -1,5 +1,7 @@
 //! How tasks move between members.
 
+use std::sync::Arc;
+
 use fencepost_group::*;
 
 use super::coordinator::*;
@@ -111,4 +113,38 @@ fn a_restarted_instance_gets_the_tasks_on_its_disk() {
         assert_eq!(g.beat(member, 1).tasks, Some(tasks(on_disk)));
     }
     assert_eq!(g.describe().unwrap().members[0].task_offsets.len(), 2);
+}
+
+/// Reports `count` tasks of subtopology 0 and one of an unknown subtopology, and returns how many offsets each member has then.
+fn kept_after_report(g: &mut Coordinator, member: &str, count: i32) -> Vec<usize> {
+    let reported = TaskRole::Active.tasks("0", (0..count).collect()).chain(tasks("7_0"));
+    let offsets = Arc::new(reported.map(|task| (task.id, 1)).collect::<TaskOffsets>());
+    g.send(member, 0, |it| {
+        it.task_offsets = Some(offsets.clone());
+        it.task_end_offsets = Some(offsets);
+    })
+    .unwrap();
+    g.describe().unwrap().members.iter().map(|it| it.task_offsets.len() + it.task_end_offsets.len()).collect()
+}
+
+#[test]
+fn a_group_keeps_offsets_only_for_its_tasks_and_64_for_each() {
+    let mut g = Coordinator::new(20);
+    for member in 0..32 {
+        assert_eq!(kept_after_report(&mut g, &format!("a{member}"), 30), vec![2 * 20; member + 1]);
+    }
+    assert_eq!(kept_after_report(&mut g, "b", 30).last(), Some(&0));
+    kept_after_report(&mut g, "a0", 15);
+    assert_eq!(kept_after_report(&mut g, "b", 30).last(), Some(&10));
+    g.beat("a1", -1);
+    assert_eq!(kept_after_report(&mut g, "b", 30).last(), Some(&40));
+    g.wait(SESSION_MS);
+    assert_eq!(kept_after_report(&mut g, "b", 30), [40]);
+}
+
+#[test]
+fn a_group_without_tasks_keeps_few_offsets() {
+    let mut g = Coordinator::with("absent +log", &[]);
+    assert_eq!(kept_after_report(&mut g, "a", 10_000), [1_024]);
+    assert_eq!(kept_after_report(&mut g, "b", 10_000), [1_024, 0]);
 }
