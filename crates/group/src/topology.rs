@@ -76,7 +76,7 @@ impl Topology {
 
     /// Whether both are equal, apart from the order of their subtopologies.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        self.epoch == other.epoch && self.sorted() == other.sorted()
+        self == other || (self.epoch == other.epoch && self.sorted() == other.sorted())
     }
 
     fn sorted(&self) -> Vec<&Subtopology> {

@@ -41,6 +41,8 @@ pub struct Reported {
     pub task_end_offsets: Arc<TaskOffsets>,
     /// Whether it has an endpoint.
     pub has_endpoint: bool,
+    /// Whether its tasks were last sent together with a new epoch. A heartbeat with that epoch then proves that they arrived.
+    pub got_tasks_with_epoch: bool,
 }
 
 impl Reported {

@@ -13,7 +13,7 @@ use crate::partitioning::{Layout, StatusCode, StreamsStatus};
 use crate::shard::Found;
 use crate::state::classic_group::ClassicState;
 use crate::state::streams_group::{StreamsGroup, StreamsMember};
-use crate::state::streams_memory::Checked;
+use crate::state::streams_memory::{Checked, Reported};
 use crate::streams::draft::StreamsDraft;
 use crate::streams::endpoints::endpoints;
 use crate::streams::messages::{StreamsGroupHeartbeat, StreamsHeartbeatReply, StreamsRefusal};
@@ -33,7 +33,8 @@ impl GroupShard {
         now: Now,
         request: &StreamsGroupHeartbeat,
     ) -> Result<(StreamsDraft<'_>, StreamsHeartbeatReply), StreamsRefusal> {
-        validate(request)?;
+        let stored = self.streams.get(&request.group).and_then(StreamsGroup::topology);
+        validate(request, stored.map(|stored| &*stored.stated))?;
         let mut draft = self.draft_for(now, request)?;
         if request.member_epoch == JOIN_EPOCH {
             draft.admit(request, self.streams_config.max_size)?;
@@ -126,6 +127,7 @@ impl StreamsDraft<'_> {
         if has_existed && changes_endpoints(&before, &after) {
             self.memory.change_endpoints();
         }
+        let needs_tasks = self.needs_tasks(request, &before, &after);
         // The epoch starts again at a load, so the member may have another list under the same number.
         let needs_endpoints = request.endpoint_epoch != self.memory.endpoint_epoch || is_first_since_load;
         Ok(StreamsHeartbeatReply {
@@ -135,8 +137,7 @@ impl StreamsDraft<'_> {
             task_offset_interval_ms: self.config.task_offset_interval_ms,
             acceptable_recovery_lag: self.config.acceptable_recovery_lag,
             statuses: self.statuses(request, &topology, delay, &checked.layout),
-            tasks: needs_tasks(request, &before, &after)
-                .then(|| after.current.assigned.keys().cloned().collect()),
+            tasks: needs_tasks.then(|| after.current.assigned.keys().cloned().collect()),
             endpoint_epoch: self.memory.endpoint_epoch,
             endpoints: needs_endpoints.then(|| endpoints(&self.group, &checked.layout)),
             missing_topics: checked.layout.missing_topics.clone(),
@@ -227,6 +228,30 @@ impl StreamsDraft<'_> {
         Some(StatusCode::AssignmentDelayed.with(format!("Assignment delayed due to the configured {cause}.")))
     }
 
+    /// Decides whether the response lists the member's tasks.
+    ///
+    /// Differs from Kafka 4.4, which does not repeat them after a lost response (KAFKA-21255). That shows as the previous
+    /// epoch. If the response had no new epoch, it shows only as other tasks than the assigned ones.
+    fn needs_tasks(
+        &mut self,
+        request: &StreamsGroupHeartbeat,
+        before: &StreamsMember,
+        after: &StreamsMember,
+    ) -> bool {
+        let reported = &self.memory.members[&request.member_id];
+        let differs = |owned| !after.current.assigned.keys().eq(owned);
+        let is_needed = request.member_epoch == JOIN_EPOCH
+            || request.member_epoch != before.current.member_epoch
+            || has_other_tasks(before, after)
+            || (!reported.got_tasks_with_epoch && request.owned.reported().is_some_and(differs));
+        let got_tasks_with_epoch = after.current.member_epoch != before.current.member_epoch;
+        if is_needed && got_tasks_with_epoch != reported.got_tasks_with_epoch {
+            let reported = Reported { got_tasks_with_epoch, ..reported.clone() };
+            self.memory.members.insert(request.member_id.clone(), reported);
+        }
+        is_needed
+    }
+
     fn statuses(
         &self,
         request: &StreamsGroupHeartbeat,
@@ -261,17 +286,6 @@ impl StreamsDraft<'_> {
         }
         statuses
     }
-}
-
-/// Whether the response must list the member's tasks.
-///
-/// Differs from Kafka 4.4, which does not repeat them after a lost response (KAFKA-21255). That shows as the previous
-/// epoch, or as other tasks than the assigned ones.
-fn needs_tasks(request: &StreamsGroupHeartbeat, before: &StreamsMember, after: &StreamsMember) -> bool {
-    request.member_epoch == JOIN_EPOCH
-        || request.member_epoch != before.current.member_epoch
-        || has_other_tasks(before, after)
-        || request.owned.reported().is_some_and(|owned| !after.current.assigned.keys().eq(owned))
 }
 
 fn changes_endpoints(before: &StreamsMember, after: &StreamsMember) -> bool {

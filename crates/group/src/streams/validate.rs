@@ -17,10 +17,11 @@ pub const TOPOLOGY_BYTES_MAX: usize = 512 * 1024;
 /// The longest subtopology id. Each member's records repeat it.
 pub const SUBTOPOLOGY_ID_BYTES_MAX: usize = 255;
 
-/// The checks that do not depend on the group.
-pub fn validate(request: &StreamsGroupHeartbeat) -> Result<(), StreamsRefusal> {
+/// The checks of the request alone. The group's `stored` topology is not checked again for every member.
+pub fn validate(request: &StreamsGroupHeartbeat, stored: Option<&Topology>) -> Result<(), StreamsRefusal> {
     validate_fields(request).map_err(StreamsRefusal::InvalidRequest)?;
-    request.topology.as_deref().map_or(Ok(()), validate_topology).map_err(StreamsRefusal::InvalidTopology)
+    let topology = request.topology.as_deref().filter(|topology| stored != Some(topology));
+    topology.map_or(Ok(()), validate_topology).map_err(StreamsRefusal::InvalidTopology)
 }
 
 /// Checks that the tasks which a member reports exist in a validated topology.
