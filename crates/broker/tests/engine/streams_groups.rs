@@ -22,6 +22,7 @@ fn join(world: &Rc<World>, member: &str) -> StreamsGroupHeartbeatResponse {
     world.client().call(1, &join_streams_group("g", member, "in", 0))
 }
 
+/// Trap 17: the list is never null.
 fn codes(response: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
     response.status.as_ref().unwrap().iter().map(|status| status.status_code).collect()
 }

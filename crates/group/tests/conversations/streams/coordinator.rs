@@ -1,6 +1,6 @@
 //! A coordinator with the one group `g`, and short ways to write its requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fencepost_coordinator::{LogPosition, Record, Refusal, Shard, Token};
@@ -129,6 +129,14 @@ impl Coordinator {
     pub fn restart(&mut self) {
         self.shard = self.replayed(self.log.iter());
         self.wait(0);
+    }
+
+    /// The last record of each key.
+    pub fn compacted(&self) -> Vec<GroupRecord> {
+        let last: BTreeMap<_, usize> =
+            self.log.iter().enumerate().map(|(at, record)| (record.encode().0, at)).collect();
+        let kept: BTreeSet<usize> = last.into_values().collect();
+        kept.into_iter().map(|at| self.log[at].clone()).collect()
     }
 
     pub fn replayed<'a>(&self, log: impl Iterator<Item = &'a GroupRecord>) -> FullShard {

@@ -199,6 +199,20 @@ fn a_static_member_returns_to_its_tasks() {
     assert_eq!(g.send("c", 0, instance).unwrap().member_epoch, 3, "another process needs a new assignment");
 }
 
+#[test]
+fn a_static_member_that_leaves_releases_only_what_it_had_to_revoke() {
+    let mut g = Coordinator::new(2);
+    g.send("a", 0, instance).unwrap();
+    g.beat("b", 0);
+    g.beat("a", 2);
+    g.send("a", -2, instance).unwrap();
+    assert_eq!(g.beat("b", 3).tasks, Some(tasks("0_1")));
+    g.wait(SESSION_MS - 1);
+    assert_eq!(g.beat("b", 3).tasks, None);
+    g.wait(1);
+    assert_eq!(g.beat("b", 3).tasks, Some(tasks("0_0 0_1")));
+}
+
 /// Trap 5. The assignment interval keeps the old target in force.
 #[test]
 fn a_static_member_brings_no_task_into_a_process_that_has_it() {

@@ -1,6 +1,10 @@
 //! Commits, and the life of a group and its offsets.
 
+use fencepost_coordinator::Record;
 use fencepost_group::*;
+use fencepost_records::persisted::StreamsGroupCurrentMemberAssignmentValue;
+use fencepost_records::persisted::streams_group_current_member_assignment_value::ActiveTasks;
+use fencepost_types::wire::Writer;
 use fencepost_types::{ErrorCode, Uuid};
 
 use super::coordinator::*;
@@ -61,6 +65,29 @@ fn an_older_epoch_commits_for_the_tasks_held_since_then() {
     }
 }
 
+/// Trap 10. The records of Kafka 4.1 have no assignment epochs.
+#[test]
+fn a_task_without_an_assignment_epoch_has_its_members() {
+    let mut g = Coordinator::new(1);
+    g.beat("a", 0);
+    let task = ActiveTasks { subtopology_id: "0".into(), partitions: vec![0], assignment_epochs: None };
+    let current = StreamsGroupCurrentMemberAssignmentValue {
+        member_epoch: 2,
+        state: 1,
+        active_tasks: vec![task],
+        ..Default::default()
+    };
+    let mut value = Writer::new();
+    value.i16(0);
+    current.encode(&mut value, 0);
+    let value = Some(value.into_bytes());
+    g.log.push(GroupRecord::Unserved { group: "g".into(), record_type: 22, member: Some("a".into()), value });
+    g.restart();
+    assert_eq!(g.send("a", 2, |it| it.client.id = "other".into()).unwrap().member_epoch, 3);
+    assert_eq!(g.commit("a", 2, "in", 0), ErrorCode::None);
+    assert_eq!(g.commit("a", 1, "in", 0), ErrorCode::StaleMemberEpoch);
+}
+
 #[test]
 fn a_standby_does_not_commit_with_an_older_epoch() {
     let mut g = Coordinator::new(1);
@@ -91,6 +118,35 @@ fn an_empty_group_changes_its_type_and_keeps_its_offsets() {
     g.topology = topology("in");
     assert_eq!(g.beat("a", 0).member_epoch, 2);
     assert_eq!(offset_count(&g), 1);
+}
+
+/// Trap 20. Kafka tests this in `GroupCoordinatorIntegrationTest`, which reaches into the broker's JVM to compact the log.
+#[test]
+fn a_group_that_was_classic_is_loaded_from_its_compacted_log() {
+    for (had_member, keeps_tombstones) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut g = Coordinator::new(2);
+        g.commit("", -1, "in", 0);
+        if had_member {
+            assert_eq!(join_classic(&mut g), ErrorCode::None);
+            (0..10).for_each(|_| g.wait(10_000));
+        }
+        g.beat("a", 0);
+        g.beat("a", -1);
+        g.log = g.compacted();
+        g.log.retain(|record| keeps_tombstones || record.encode().1.is_some());
+        g.restart();
+        assert_eq!((g.state(), offset_count(&g)), ("Empty", 1));
+        assert_eq!(g.beat("b", 0).member_epoch, 4);
+    }
+}
+
+#[test]
+fn even_an_empty_consumer_group_keeps_its_id() {
+    let mut g = Coordinator::new(2);
+    let value = Some(ConsumerGroupEpoch { epoch: 3, metadata_hash: 0 });
+    g.log.push(GroupRecord::ConsumerGroupMetadata { group: "g".into(), value });
+    g.restart();
+    assert_eq!(g.send("a", 0, |_| {}), Err(StreamsRefusal::OtherType));
 }
 
 #[test]

@@ -1,8 +1,7 @@
 //! Stream threads that join, leave, fall silent and lose responses, while the coordinator restarts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use fencepost_coordinator::Record;
 use fencepost_group::*;
 use fencepost_types::ErrorCode;
 use proptest::prelude::*;
@@ -112,11 +111,7 @@ impl Application {
 
     /// G1, also after a compaction.
     fn check_log(&self) {
-        let log = &self.g.log;
-        let last: BTreeMap<_, usize> =
-            log.iter().enumerate().map(|(at, record)| (record.encode().0, at)).collect();
-        let kept: BTreeSet<usize> = last.into_values().collect();
-        let compacted = self.g.replayed(kept.iter().map(|at| &log[*at]));
+        let compacted = self.g.replayed(self.g.compacted().iter());
         assert_eq!(compacted.streams_groups(), self.g.shard.streams_groups());
     }
 }

@@ -97,6 +97,16 @@ fn a_lost_response_is_repeated() {
     }
 }
 
+/// Kafka's `testDynamicGroupConfig` takes any task lists for a new assignment.
+#[test]
+fn tasks_are_not_repeated_to_a_member_whose_epoch_came_with_them() {
+    let mut g = Coordinator::new(2);
+    assert_eq!(g.beat("a", 0).tasks, Some(tasks("0_0 0_1")));
+    assert_eq!(g.report("a", 2, "").tasks, None);
+    g.restart();
+    assert_eq!(g.report("a", 2, "").tasks, Some(tasks("0_0 0_1")), "a new coordinator cannot know that");
+}
+
 /// Trap 18.
 #[test]
 fn a_restarted_instance_gets_the_tasks_on_its_disk() {
@@ -147,4 +157,41 @@ fn a_group_without_tasks_keeps_few_offsets() {
     let mut g = Coordinator::with("absent +log", &[]);
     assert_eq!(kept_after_report(&mut g, "a", 10_000), [1_024]);
     assert_eq!(kept_after_report(&mut g, "b", 10_000), [1_024, 0]);
+}
+
+/// Trap 5, in a log that Kafka has written: one process has a task twice, and the first release must not hide the second holder.
+#[test]
+fn a_task_waits_for_every_holder_in_its_process() {
+    let mut g = Coordinator::new(2);
+    g.configure(|config| config.num_standby_replicas = 1);
+    g.beat("a", 0);
+    g.beat("b", 0);
+    g.beat("a", 2);
+    g.report("a", 2, "0_0 s0_1");
+    assert_eq!(g.beat("b", 3).tasks, Some(tasks("0_1 s0_0")));
+    let mut moved = Coordinator::new(2);
+    moved.send("b", 0, |it| it.process_id = Some("a".into())).unwrap();
+    assert_eq!(moved.written()[0], 19);
+    g.log.push(moved.log.remove(0));
+    g.restart();
+    g.beat("a", -1);
+    let waiting = g.send("c", 0, |it| it.process_id = Some("a".into())).unwrap();
+    assert_eq!(*g.describe().unwrap().members[1].target_assignment, tasks("0_0"));
+    assert_eq!(waiting.tasks, Some(tasks("")));
+    g.report("b", 3, "0_1");
+    assert_eq!(g.beat("c", waiting.member_epoch).tasks, Some(tasks("0_0")));
+}
+
+/// The new epoch tells a report of the first revocation from one of the second.
+#[test]
+fn a_second_revocation_raises_the_epoch_by_one() {
+    let mut g = Coordinator::new(4);
+    g.beat("a", 0);
+    g.beat("b", 0);
+    assert_eq!(g.beat("a", 2).tasks, Some(tasks("0_0 0_1")));
+    g.beat("c", 0);
+    g.beat("d", 0);
+    let told = g.report("a", 2, "0_0 0_1");
+    assert_eq!((told.member_epoch, told.tasks), (3, Some(tasks("0_0"))));
+    assert_eq!(g.report("a", 3, "0_0").member_epoch, 5);
 }
