@@ -113,11 +113,16 @@ pub fn describe(
     let wanted: Option<BTreeSet<&str>> =
         wanted.filter(|keys| !keys.is_empty()).map(|keys| keys.iter().map(String::as_str).collect());
     let is_wanted = |name: &str| wanted.as_ref().is_none_or(|keys| keys.contains(name));
+    // An internal key is listed only if it is set.
+    let visible = |scope: Scope| {
+        let shows = |key: &Key| !key.internal || view.configs.value(resource, key.name).is_some();
+        scope.keys().into_iter().filter(move |key| shows(key) && is_wanted(key.name))
+    };
     match resource.kind {
         ResourceType::TOPIC => {
             topic_name::check(&resource.name).map_err(DescribeRefusal::TopicName)?;
             image.topics.by_name(&resource.name).ok_or(DescribeRefusal::UnknownTopic)?;
-            let known = visible(Scope::Topic, is_wanted).map(|key| topic_entry(view, &resource.name, key));
+            let known = visible(Scope::Topic).map(|key| topic_entry(view, &resource.name, key));
             // A controller of a newer release may have accepted further keys (cluster §17).
             let set = view.configs.get(resource).into_iter().flat_map(|values| values.iter());
             let unknown = set.filter(|(name, _)| is_wanted(name) && Scope::Topic.find(name).is_none());
@@ -143,21 +148,14 @@ pub fn describe(
         ResourceType::CLIENT_METRICS | ResourceType::GROUP if resource.name.is_empty() => {
             Err(DescribeRefusal::NoName(resource.kind))
         }
-        ResourceType::CLIENT_METRICS => Ok(visible(Scope::ClientMetrics, is_wanted)
-            .map(|key| metrics_entry(view, resource, key))
-            .collect()),
-        ResourceType::GROUP => Ok(visible(Scope::Group, is_wanted)
+        ResourceType::CLIENT_METRICS => {
+            Ok(visible(Scope::ClientMetrics).map(|key| metrics_entry(view, resource, key)).collect())
+        }
+        ResourceType::GROUP => Ok(visible(Scope::Group)
             .map(|key| entry(key, view.group_chain(&resource.name, key), false, true))
             .collect()),
         _ => Err(DescribeRefusal::UnknownKind),
     }
-}
-
-fn visible<'a>(
-    scope: Scope,
-    is_wanted: impl Fn(&str) -> bool + 'a,
-) -> impl Iterator<Item = &'static Key> + 'a {
-    scope.keys().into_iter().filter(move |key| !key.internal && is_wanted(key.name))
 }
 
 pub(crate) fn topic_entry(view: ConfigView<'_>, topic: &str, key: &'static Key) -> ConfigEntry {
@@ -194,7 +192,8 @@ fn metrics_entry(view: ConfigView<'_>, resource: &ConfigResource, key: &'static 
 
 fn broker_entries(view: ConfigView<'_>, is_wanted: impl Fn(&str) -> bool) -> Vec<ConfigEntry> {
     // An internal key is listed only if it is set.
-    let shows = |key: &&'static Key| !key.internal || view.statics.get(key.name).is_some();
+    let is_set = |key| view.broker_chain(key).iter().any(|sourced| sourced.source != ConfigSource::Default);
+    let shows = |key: &&'static Key| !key.internal || is_set(*key);
     let keys = Scope::Broker.keys().into_iter().filter(|key| shows(key) && is_wanted(key.name));
     let mut entries: Vec<ConfigEntry> = keys
         .map(|key| {

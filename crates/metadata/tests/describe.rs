@@ -143,6 +143,24 @@ fn broker_defaults_are_kafkas() {
     assert!(entries.iter().all(|e| !e.is_sensitive || e.value.is_none()));
 }
 
+/// An internal key is listed while the resource has a value of its own for it.
+#[test]
+fn an_internal_key_is_listed_while_it_is_set() {
+    let mut node = Node::with_topic(&[]);
+    for (kind, name, key, value) in [
+        (ResourceType::TOPIC, "t", "internal.segment.bytes", "2000"),
+        (ResourceType::GROUP, "g", "share.assignor.offload.enable", "false"),
+        (ResourceType::BROKER, "1", "group.share.assignor.offload.enable", "false"),
+    ] {
+        for set in [None, Some(value), None] {
+            node.set(kind, name, key, set);
+            let entries = node.describe(kind, name, None).unwrap();
+            let listed = entries.iter().find(|entry| entry.name == key);
+            assert_eq!(listed.map(|entry| entry.value.as_deref()), set.map(Some), "{key}");
+        }
+    }
+}
+
 /// Synonyms: the topic's own value, then the broker's key.
 #[test]
 fn synonyms_are_kafkas() {
