@@ -119,7 +119,7 @@ impl Server {
             stop: Stop::new(stop),
         };
         let acceptor = Acceptor::new(service, Arc::clone(&listeners), sockets, limits.connections_max);
-        let accepting = tokio::spawn(acceptor.run());
+        let accepting = acceptor.spawn();
         listeners.warn_of_open_ports();
         limits.tell();
         in_process.attach(Arc::downgrade(&broker));

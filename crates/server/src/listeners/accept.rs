@@ -15,7 +15,7 @@ use fencepost_broker::{ConnectionId, LogLimit, SecurityProtocol};
 use fencepost_security::quota::Rate;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
-use tokio::task::{self, AbortHandle, JoinSet};
+use tokio::task::{self, AbortHandle, JoinHandle, JoinSet};
 use tokio::time::{Instant, interval_at, sleep_until, timeout};
 
 use super::limits::{Limits, Quota};
@@ -94,8 +94,15 @@ impl Acceptor {
         }
     }
 
+    /// Starts [`Self::run`] as a task. An `async fn` is compiled in the crate that polls it. Without this plain function, that would be
+    /// the caller of `Server::start`, and the code of every connection would get that crate's optimization (decision 59).
+    #[inline(never)]
+    pub(crate) fn spawn(self) -> JoinHandle<()> {
+        tokio::spawn(self.run())
+    }
+
     /// Accepts until the shutdown begins, then waits for the connections to end.
-    pub(crate) async fn run(mut self) {
+    async fn run(mut self) {
         let (mut stop, mut changes, mut last) =
             (self.service.stop.clone(), self.listeners.limits.subscribe(), 0);
         let mut expiry_checks = interval_at(Instant::now() + EXPIRY_CHECK, EXPIRY_CHECK);
