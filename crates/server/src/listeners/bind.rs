@@ -10,6 +10,11 @@ use tokio::net::{TcpListener, TcpSocket};
 
 use crate::error::ServerError;
 
+/// The system grows a send buffer to megabytes for the bytes in flight. A client that stops reading must not fill those, and the
+/// progress of a slow one must still show (decision 39).
+#[cfg(target_os = "linux")]
+const NOT_SENT_BYTES_MAX: u32 = 128 * 1024;
+
 /// A socket that does not listen yet. Its port is then known before the first record is written, and no client can connect before
 /// recovery has finished (E2).
 pub(crate) struct Bound {
@@ -69,8 +74,12 @@ fn bind_to(address: SocketAddr, shares_port: bool) -> io::Result<TcpSocket> {
 pub(crate) fn listen_all(bound: Vec<Bound>, options: SocketOptions) -> Result<Vec<TcpListener>, ServerError> {
     let listen = |Bound { configured, address, socket }| {
         // Accepted sockets inherit the listener's buffer sizes.
-        if let Some(bytes) = options.send_buffer_bytes {
-            socket.set_send_buffer_size(bytes)?;
+        match options.send_buffer_bytes {
+            Some(bytes) => socket.set_send_buffer_size(bytes)?,
+            #[cfg(target_os = "linux")]
+            None => SockRef::from(&socket).set_tcp_notsent_lowat(NOT_SENT_BYTES_MAX)?,
+            #[cfg(not(target_os = "linux"))]
+            None => {}
         }
         if let Some(bytes) = options.receive_buffer_bytes {
             socket.set_recv_buffer_size(bytes)?;

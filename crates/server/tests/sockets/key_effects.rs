@@ -61,4 +61,7 @@ fn send_buffer() {
     };
     let (small, large) = (buffered("4096"), buffered("200000"));
     assert!(small + 100_000 < large, "{small} and {large}");
+    // The system's choice would take the whole response.
+    let unlimited = buffered("-1");
+    assert!(unlimited < 500_000, "{unlimited}");
 }
