@@ -80,12 +80,17 @@ impl<E: Entry> EntryFile<E> {
         self.entries.push(entry);
     }
 
+    /// The number of entries that the file does not have yet.
+    pub(crate) fn pending(&self) -> usize {
+        self.entries.len() - self.written
+    }
+
     /// Writes the entries that the file does not have yet.
     pub(crate) fn write_pending(&mut self, disk: &dyn Disk) -> DiskResult<()> {
-        if self.written == self.entries.len() {
+        if self.pending() == 0 {
             return Ok(());
         }
-        let mut bytes = Vec::with_capacity((self.entries.len() - self.written) * E::BYTES);
+        let mut bytes = Vec::with_capacity(self.pending() * E::BYTES);
         self.entries[self.written..].iter().for_each(|entry| entry.encode(&mut bytes));
         let position = (self.written * E::BYTES) as u64;
         self.handle(disk)?.write_at(position, &[&bytes])?;

@@ -24,6 +24,9 @@ pub(crate) struct LargestTimestamp {
 /// After a clean shutdown, startup verifies the checksums of the newest batches up to this size.
 const TAIL_CHECKED_BYTES_MAX: usize = 64 * 1024;
 
+/// This many entries share a write to an index file. Reads use those in memory, and recovery rebuilds the active segment's.
+const INDEX_ENTRIES_GATHERED: usize = 32;
+
 impl LargestTimestamp {
     const NONE: Self = Self { timestamp: Millis::NONE, offset: Offset::NONE };
 }
@@ -300,6 +303,11 @@ impl Segment {
         if let Ok(relative_offset) = i32::try_from(self.largest.offset.0 - self.base_offset.0) {
             self.time_index.add(TimeEntry { timestamp: self.largest.timestamp, relative_offset });
         }
+    }
+
+    /// Whether an append should [write the indexes](Self::write_indexes).
+    pub(crate) fn are_indexes_due(&self) -> bool {
+        self.offset_index.pending() >= INDEX_ENTRIES_GATHERED || self.txn_index.pending() > 0
     }
 
     /// Writes pending index entries to their files.

@@ -191,15 +191,7 @@ impl RealFile {
         self.file.held().filter(|file| self.page_cache.holds(file, position, count))
     }
 
-    fn failed(&self, operation: &'static str) -> impl Fn(io::Error) -> DiskError {
-        move |error| disk_error(operation, &self.file.name(), &error)
-    }
-}
-
-impl DiskFile for RealFile {
-    fn write_at(&self, mut position: u64, slices: &[&[u8]]) -> DiskResult<()> {
-        let mut slices: Vec<IoSlice<'_>> = slices.iter().map(|slice| IoSlice::new(slice)).collect();
-        let mut rest = &mut slices[..];
+    fn write_all(&self, mut position: u64, mut rest: &mut [IoSlice<'_>]) -> DiskResult<()> {
         // Skip empty slices, so that a write of zero bytes below is really an error.
         IoSlice::advance_slices(&mut rest, 0);
         if rest.is_empty() {
@@ -225,6 +217,22 @@ impl DiskFile for RealFile {
             }
         }
         Ok(())
+    }
+
+    fn failed(&self, operation: &'static str) -> impl Fn(io::Error) -> DiskError {
+        move |error| disk_error(operation, &self.file.name(), &error)
+    }
+}
+
+impl DiskFile for RealFile {
+    fn write_at(&self, position: u64, slices: &[&[u8]]) -> DiskResult<()> {
+        match slices {
+            // An append, which should not allocate.
+            [header, payload] => self.write_all(position, &mut [IoSlice::new(header), IoSlice::new(payload)]),
+            _ => {
+                self.write_all(position, &mut Vec::from_iter(slices.iter().map(|slice| IoSlice::new(slice))))
+            }
+        }
     }
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> DiskResult<usize> {

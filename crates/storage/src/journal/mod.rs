@@ -38,6 +38,8 @@ const CAPACITY_MIN: u64 = 32;
 const FIRST_SECTORS: u64 = 128;
 /// The most sectors that one step adds. The next commit may have to wait for them.
 const GROWTH_SECTORS_MAX: u64 = 2_048;
+/// Linux caches a file in pieces as large as the writes that made them, and each commit walks over the whole piece that it touches.
+const GROWTH_WRITE_BYTES: usize = 16 * 1024;
 /// After a failed attempt to grow, this many appends pass before the next.
 const APPENDS_BETWEEN_ATTEMPTS: u32 = 1_000;
 
@@ -355,7 +357,10 @@ impl Journal {
     }
 
     fn extend(&self, file: &dyn DiskFile, allocated: u64, zeros: &[u8]) -> DiskResult<()> {
-        file.write_at((1 + allocated) * SECTOR_BYTES as u64, &[zeros])?;
+        let start = (1 + allocated) * SECTOR_BYTES as u64;
+        for (position, piece) in (start..).step_by(GROWTH_WRITE_BYTES).zip(zeros.chunks(GROWTH_WRITE_BYTES)) {
+            file.write_at(position, &[piece])?;
+        }
         // Of two syncs of one file at once, only one would learn of a failure.
         let mut writer = lock(&self.writer);
         sync(file).inspect_err(|error| {

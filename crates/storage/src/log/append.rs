@@ -286,7 +286,9 @@ impl Log {
     /// A failed index write is retried with the next append. It must succeed only at a roll or clean shutdown.
     pub(super) fn try_to_write_indexes(&mut self) {
         let active = self.segments.last_mut().expect("a batch was appended");
-        let _ = active.write_indexes(&*self.disk);
+        if active.are_indexes_due() {
+            let _ = active.write_indexes(&*self.disk);
+        }
     }
 }
 

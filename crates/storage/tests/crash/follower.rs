@@ -116,7 +116,7 @@ fn batches_share_a_write() {
     let (mut together, mut singly) = (Follower::with(&batches[..1]), Follower::with(&[]));
     let calls = together.disk.faults.calls();
     together.append(&batches[1..7]).unwrap();
-    assert_eq!(together.disk.faults.calls() - calls, 3, "the log and two indexes");
+    assert_eq!(together.disk.faults.calls() - calls, 1, "the index entries wait for more");
     together.append(&batches[7..]).unwrap();
     batches.chunks(1).for_each(|one| singly.append(one).unwrap());
     let files = |disk: &TestDisk| {
