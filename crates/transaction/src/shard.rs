@@ -260,8 +260,15 @@ impl Shard for TransactionShard {
 
     fn replay(&mut self, at: LogPosition, record: &TransactionRecord) {
         // The first copy of the name is kept, so that the entry and the indexes share it.
-        let (known, old) = self.entries.remove_entry(&record.transactional_id).unzip();
-        let id = known.as_ref().unwrap_or(&record.transactional_id);
+        let known = self.entries.get_key_value(&record.transactional_id);
+        let id = &known.map_or(&record.transactional_id, |(id, _)| id).clone();
+        let old = match &record.value {
+            Some(TransactionValue { version, txn }) => {
+                let entry = Entry { txn: txn.clone(), offset: at.offset, value_version: *version };
+                self.entries.insert(id.clone(), entry)
+            }
+            None => self.entries.remove(id),
+        };
         self.owners.update(id, old.as_ref().map(|old| &old.txn), record.value.as_ref().map(|new| &new.txn));
         if let Some(old) = &old {
             self.index.remove(id, &old.txn);
@@ -269,10 +276,8 @@ impl Shard for TransactionShard {
                 self.timeouts.remove(id);
             }
         }
-        if let Some(TransactionValue { version, txn }) = &record.value {
-            self.index.insert(id, txn);
-            let entry = Entry { txn: txn.clone(), offset: at.offset, value_version: *version };
-            self.entries.insert(id.clone(), entry);
+        if let Some(new) = &record.value {
+            self.index.insert(id, &new.txn);
         }
     }
 

@@ -4,7 +4,12 @@ use crate::PartitionIndex;
 
 /// Java's `String.hashCode` over UTF-16 code units.
 pub fn java_string_hash(text: &str) -> i32 {
-    text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
+    let step = |hash: i32, unit: u16| hash.wrapping_mul(31).wrapping_add(i32::from(unit));
+    if text.is_ascii() {
+        text.bytes().map(u16::from).fold(0, step)
+    } else {
+        text.encode_utf16().fold(0, step)
+    }
 }
 
 /// The coordinator partition of a group id or transactional id among `partition_count` (> 0).
