@@ -19,8 +19,8 @@ from .loads import Brokers, ClientFailed, Loads
 from .results import EARLIER, KAFKA, Sample
 from .rows import BY_NAME, CLUSTER_BROKERS, Row, Setup
 
-# Fencepost's defaults.
-SYSTEM_BUFFERS = ('socket.send.buffer.bytes=-1', 'socket.receive.buffer.bytes=-1')
+# Fencepost's default.
+SEND_BUFFER = 'socket.send.buffer.bytes=-1'
 SHORT_BACK_OFF = 'add.partitions.to.txn.retry.backoff.ms=1'
 FLUSH = 'log.flush.interval.messages'
 NEVER = 2 ** 63 - 1
@@ -117,7 +117,7 @@ class Lab:
         if side != KAFKA:
             settings.append(f'fencepost.durability={"fsync" if setup is Setup.FSYNC else "page-cache"}')
         elif setup is not Setup.DEFAULT_BACK_OFF:
-            settings += [SHORT_BACK_OFF, *SYSTEM_BUFFERS]
+            settings += [SHORT_BACK_OFF, SEND_BUFFER]
         if setup is not Setup.CLUSTER:
             return Brokers([self._node(side, folder, stack, *settings)], folder)
         if side == EARLIER:

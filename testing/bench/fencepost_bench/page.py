@@ -153,7 +153,7 @@ def _method(found: Results) -> str:
         f'A figure is the median of {method["rounds"]} rounds of {method["seconds"]:g} s, each after '
         f'a short warm-up. A round ends early once it has written {WRITTEN_BYTES_MAX / 1e9:g} GB, '
         'so the rows without `fsync` measure the page cache, not the disk.',
-        f'Kafka has a 1 GiB heap and runs these loads for {method["kafka_warm_up_s"]:g} s first. Like Fencepost, it leaves the size of socket buffers to '
+        f'Kafka has a 1 GiB heap and runs these loads for {method["kafka_warm_up_s"]:g} s first. Like Fencepost, it leaves the size of send buffers to '
         f'the system. It has `{SHORT_BACK_OFF}`. With the default of 20 ms, '
         'a transaction often waits that long for the previous one to complete; `default-txn-1` shows the effect, after a shorter warm-up.',
         f"The `fsync` rows compare `fencepost.durability=fsync`, a standalone broker's default, with Kafka's `{FLUSH}=1`. All others compare "

@@ -12,7 +12,6 @@ use crate::error::ServerError;
 
 /// The system grows a send buffer to megabytes for the bytes in flight. A client that stops reading must not fill those, and the
 /// progress of a slow one must still show (decision 39).
-#[cfg(target_os = "linux")]
 const NOT_SENT_BYTES_MAX: u32 = 128 * 1024;
 
 /// A socket that does not listen yet. Its port is then known before the first record is written, and no client can connect before
@@ -76,10 +75,8 @@ pub(crate) fn listen_all(bound: Vec<Bound>, options: SocketOptions) -> Result<Ve
         // Accepted sockets inherit the listener's buffer sizes.
         match options.send_buffer_bytes {
             Some(bytes) => socket.set_send_buffer_size(bytes)?,
-            #[cfg(target_os = "linux")]
-            None => SockRef::from(&socket).set_tcp_notsent_lowat(NOT_SENT_BYTES_MAX)?,
-            #[cfg(not(target_os = "linux"))]
-            None => {}
+            None if limit_not_sent(&socket).is_ok() => {}
+            None => socket.set_send_buffer_size(NOT_SENT_BYTES_MAX)?,
         }
         if let Some(bytes) = options.receive_buffer_bytes {
             socket.set_recv_buffer_size(bytes)?;
@@ -89,6 +86,16 @@ pub(crate) fn listen_all(bound: Vec<Bound>, options: SocketOptions) -> Result<Ve
         Ok(socket)
     };
     bound.into_iter().map(listen).collect()
+}
+
+#[cfg(target_os = "linux")]
+fn limit_not_sent(socket: &TcpSocket) -> io::Result<()> {
+    SockRef::from(socket).set_tcp_notsent_lowat(NOT_SENT_BYTES_MAX)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn limit_not_sent(_: &TcpSocket) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 fn cannot_listen(listener: &ListenerAddress, source: io::Error) -> ServerError {
