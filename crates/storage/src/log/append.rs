@@ -283,7 +283,7 @@ impl Log {
         completed
     }
 
-    /// A failed index write is retried with the next append. It must succeed only at a roll or clean shutdown.
+    /// A failed index write is retried with the next one. It must succeed only at a roll or clean shutdown.
     pub(super) fn try_to_write_indexes(&mut self) {
         let active = self.segments.last_mut().expect("a batch was appended");
         if active.are_indexes_due() {
