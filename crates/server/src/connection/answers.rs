@@ -22,7 +22,7 @@ const TURN_BYTES: usize = 1024 * 1024;
 pub(crate) async fn write_answers(mut writing: Writing, outbox: &Outbox, mut patience: Patience) {
     let (mut frames, mut timings) = (Vec::new(), Vec::new());
     let mut is_over = false;
-    while !is_over && let Some(first) = poll_fn(|cx| outbox.poll_next(cx)).await {
+    while !is_over && let Some((first, sent_bytes)) = poll_fn(|cx| outbox.poll_next(cx)).await {
         let (mut next, mut requests, mut bytes) = (Some(first), 0, 0);
         while let Some((outcome, timing)) = next {
             requests += 1;
@@ -39,7 +39,7 @@ pub(crate) async fn write_answers(mut writing: Writing, outbox: &Outbox, mut pat
             timings.extend(timing.filter(|_| !is_over));
             next = if is_over || bytes >= GATHERED_BYTES_MAX { None } else { outbox.try_next() };
         }
-        if let Err(lost) = write_frames(&mut writing, &frames, &mut patience).await {
+        if let Err(lost) = write_frames(&mut writing, &frames, sent_bytes, &mut patience).await {
             return outbox.load.tell(&lost);
         }
         timings.drain(..).for_each(|timing| timing.mark(Mark::Written));
@@ -71,14 +71,16 @@ impl Patience {
     }
 }
 
-/// Writes the frames. Fails if the client stops reading for too long.
+/// Writes the frames from byte `sent_bytes` on. Fails if the client stops reading for too long.
 pub(crate) async fn write_frames(
     writing: &mut Writing,
     frames: &[Prefixed],
+    sent_bytes: usize,
     patience: &mut Patience,
 ) -> Result<(), Lost> {
     patience.progress = Progress::begin();
     let mut outgoing = Outgoing::new(frames, writing);
+    outgoing.advance(sent_bytes);
     let mut turn_bytes = 0;
     while !outgoing.is_empty() || writing.has_unsent() {
         if turn_bytes >= TURN_BYTES {
@@ -118,10 +120,12 @@ mod tests {
     use super::*;
     use crate::clock::Clock;
     use crate::connection::load::{Held, PROGRESS_WITHIN};
+    use crate::threads::syncers::with_response_turn;
 
     /// A test connection served by [`write_answers`].
     struct Answering {
         client: TcpStream,
+        all: Arc<Held>,
         outbox: Arc<Outbox>,
         load: Arc<Load>,
         writer: tokio::task::JoinHandle<()>,
@@ -137,10 +141,10 @@ mod tests {
             let (stop, told) = watch::channel(false);
             let load = Arc::new(Load::new(all, address));
             let patience = Patience::new(Duration::from_secs(600), Stop::new(told), Arc::clone(&load));
-            let outbox = Outbox::new(Arc::clone(&load));
+            let outbox = Outbox::new(Arc::clone(&load), writing.shortcut());
             let shared = Arc::clone(&outbox);
             let writer = tokio::spawn(async move { write_answers(writing, &shared, patience).await });
-            Self { client: client.unwrap(), outbox, load, writer, _stop: stop }
+            Self { client: client.unwrap(), all: Arc::clone(all), outbox, load, writer, _stop: stop }
         }
 
         fn answer(&self, frame: Frame) {
@@ -172,6 +176,31 @@ mod tests {
             first.fill(Outcome::Frame(held(1)));
             let mut received = Vec::new();
             connection.client.read_to_end(&mut received).await.unwrap();
+            assert_eq!(received, [0, 0, 0, 1, 7, 0, 0, 0, 2, 7, 7]);
+        });
+    }
+
+    /// A response that takes the shortcut arrives whole and in order, also if the socket takes only a part of it. One behind
+    /// another request waits for the writer.
+    #[test]
+    fn a_sync_thread_sends_a_response() {
+        run(async {
+            let mut connection = Answering::start(&Held::new(usize::MAX, None, Clock::start())).await;
+            for bytes in [3, 40 << 20, 5] {
+                // Lets the writer fall asleep, and the runtime learn that the socket is writable.
+                tokio::time::sleep(Duration::from_millis(1)).await;
+                with_response_turn(|| connection.answer(held(bytes)));
+                let held_bytes = connection.all.bytes();
+                assert_eq!(held_bytes, if bytes < 10 { 0 } else { bytes }, "the writer has not run");
+                let mut received = vec![0; 4 + bytes];
+                connection.client.read_exact(&mut received).await.unwrap();
+                assert!(received == [&(bytes as u32).to_be_bytes()[..], &vec![7; bytes]].concat());
+            }
+            let [mut first, mut second] = [(); 2].map(|()| connection.outbox.reserve(false, None));
+            with_response_turn(|| second.fill(Outcome::Frame(held(2))));
+            first.fill(Outcome::Frame(held(1)));
+            let mut received = [0; 11];
+            connection.client.read_exact(&mut received).await.unwrap();
             assert_eq!(received, [0, 0, 0, 1, 7, 0, 0, 0, 2, 7, 7]);
         });
     }

@@ -20,6 +20,7 @@ mod outbox;
 pub(crate) mod outgoing;
 pub(crate) mod pending_logins;
 mod rest;
+pub(crate) mod shortcut;
 pub(crate) mod transport;
 
 use std::future::poll_fn;
@@ -37,6 +38,7 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use crate::clock::Clock;
 use crate::harness::Hooks;
 use crate::monitoring::meters::{Meters, Timing};
+use crate::threads::network_threads::handling;
 use answers::{Patience, write_answers};
 use farewell::{LINGER, STOPPED, Stop, say_farewell};
 use incoming::{Incoming, READ_AHEAD_BYTES, TOO_SLOW};
@@ -82,7 +84,9 @@ impl Service {
         if let Some(hooks) = &self.hooks {
             respond = hooks.respond(&frame, respond);
         }
-        self.broker.handle_probed(now, connection, frame, respond, timing.map(|timing| timing as _));
+        handling(|| {
+            self.broker.handle_probed(now, connection, frame, respond, timing.map(|timing| timing as _))
+        });
     }
 }
 
@@ -103,7 +107,7 @@ pub(crate) async fn serve(
 ) {
     let load = Arc::new(Load::new(&service.held, connection.peer));
     let patience = Patience::new(service.idle, service.stop.clone(), Arc::clone(&load));
-    let outbox = Discarded(Outbox::new(load));
+    let outbox = Discarded(Outbox::new(load, writing.shortcut()));
     let outbox = &outbox.0;
     let mut writer = pin!(write_answers(writing, outbox, patience));
     let has_paused = AtomicBool::new(false);

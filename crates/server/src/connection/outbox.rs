@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use fencepost_broker::{Lock, Outcome};
+use fencepost_broker::{Frame, Lock, Outcome};
 
 use super::load::Load;
+use super::shortcut::Shortcut;
 use crate::monitoring::meters::{Mark, Timing};
 
 /// The outcome of a request, and its timing if there are metrics.
@@ -14,6 +15,7 @@ pub(crate) type Answer = (Outcome, Option<Arc<Timing>>);
 
 pub(crate) struct Outbox {
     pub(crate) load: Arc<Load>,
+    shortcut: Shortcut,
     state: Lock<State>,
 }
 
@@ -25,13 +27,15 @@ struct State {
     first: u64,
     /// Set while the task sleeps and waits for the first place.
     waker: Option<Waker>,
+    /// How many bytes of the first outcome have taken the shortcut.
+    sent_bytes: usize,
     /// Whether no more requests come.
     is_closed: bool,
 }
 
 impl Outbox {
-    pub(crate) fn new(load: Arc<Load>) -> Arc<Self> {
-        Arc::new(Self { load, state: Lock::default() })
+    pub(crate) fn new(load: Arc<Load>, shortcut: Shortcut) -> Arc<Self> {
+        Arc::new(Self { load, shortcut, state: Lock::default() })
     }
 
     /// The place of the next request's outcome.
@@ -53,12 +57,12 @@ impl Outbox {
         self.state.lock().is_closed = true;
     }
 
-    /// The next outcome; `None` after the last.
-    pub(crate) fn poll_next(&self, cx: &Context<'_>) -> Poll<Option<Answer>> {
+    /// The next outcome, and how many of its bytes are sent; `None` after the last.
+    pub(crate) fn poll_next(&self, cx: &Context<'_>) -> Poll<Option<(Answer, usize)>> {
         let mut state = self.state.lock();
         let next = state.take_first();
         if next.is_some() || (state.is_closed && state.places.is_empty()) {
-            return Poll::Ready(next);
+            return Poll::Ready(next.map(|answer| (answer, std::mem::take(&mut state.sent_bytes))));
         }
         state.waker = Some(cx.waker().clone());
         Poll::Pending
@@ -99,11 +103,32 @@ impl Place {
         self.timing.iter().for_each(|timing| timing.mark(Mark::Outcome));
         let mut state = outbox.state.lock();
         let at = (self.number - state.first) as usize;
+        // The task sleeps with nothing to write, and has no other response to wait for.
+        let is_idle = state.waker.is_some() && state.places.len() == 1 && !state.is_closed;
+        if is_idle && let Outcome::Frame(frame) = &outcome {
+            state.sent_bytes = outbox.shortcut.try_send(frame);
+            if state.sent_bytes == 4 + frame.bytes() {
+                state.sent_bytes = 0;
+                state.places.clear();
+                state.first += 1;
+                drop(state);
+                return self.written(&outbox, frame);
+            }
+        }
         let Some(place) = state.places.get_mut(at) else { return };
         *place = Some((outcome, self.timing.take()));
         let waker = state.waker.take_if(|_| at == 0);
         drop(state);
         waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// Does what the writer does after a write.
+    fn written(&mut self, outbox: &Outbox, frame: &Frame) {
+        if let Some(timing) = self.timing.take() {
+            timing.mark(Mark::Writer);
+            timing.mark(Mark::Written);
+        }
+        outbox.load.written(1, frame.held_bytes());
     }
 }
 

@@ -202,7 +202,7 @@ impl<'a> Outgoing<'a> {
         })
     }
 
-    fn advance(&mut self, written: usize) {
+    pub(super) fn advance(&mut self, written: usize) {
         self.at += written;
         while let Some((first, behind)) = self.frames.split_first() {
             for span in first.spans().skip(self.span) {

@@ -20,6 +20,7 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::pending_logins::PendingLogin;
+use super::shortcut::Shortcut;
 
 /// The most encrypted bytes that a connection buffers in each direction.
 const TLS_BUFFER_BYTES_MAX: usize = 64 * 1024;
@@ -64,7 +65,7 @@ pub(crate) fn split(stream: TcpStream) -> (Reading, Writing) {
     let (reading, writing) = stream.into_split();
     (
         Reading { socket: reading, login: None, session: None, encrypted: BytesMut::new() },
-        Writing { socket: writing, session: None, has_unsent: false },
+        Writing { socket: Arc::new(writing), session: None, has_unsent: false },
     )
 }
 
@@ -153,12 +154,22 @@ fn decrypt(
 
 /// The half that writes responses. Dropping it ends the stream.
 pub(crate) struct Writing {
-    pub(crate) socket: OwnedWriteHalf,
+    /// Shared only with its [`Shortcut`].
+    pub(crate) socket: Arc<OwnedWriteHalf>,
     session: Option<Session>,
     has_unsent: bool,
 }
 
 impl Writing {
+    /// The way for another thread to write. With TLS it leads nowhere.
+    pub(crate) fn shortcut(&self) -> Shortcut {
+        if self.is_plain() { Shortcut(Arc::downgrade(&self.socket)) } else { Shortcut::default() }
+    }
+
+    fn stream(&self) -> &TcpStream {
+        (*self.socket).as_ref()
+    }
+
     /// The most that one write takes.
     pub(crate) fn write_bytes_max(&self) -> usize {
         if self.session.is_some() { TLS_BUFFER_BYTES_MAX } else { usize::MAX }
@@ -177,7 +188,7 @@ impl Writing {
     /// Sends what the socket takes of a range of `file`, without a copy.
     #[cfg(target_os = "linux")]
     pub(crate) fn try_send_file(&self, file: &File, mut position: u64, count: usize) -> io::Result<usize> {
-        let socket = self.socket.as_ref();
+        let socket = self.stream();
         socket.try_io(Interest::WRITABLE, || {
             Ok(rustix::fs::sendfile(socket, file, Some(&mut position), count)?)
         })
@@ -190,7 +201,7 @@ impl Writing {
 
     /// Takes what it can without waiting, and returns how much. Nothing may be unsent. `is_continued` promises another write.
     pub(crate) fn try_write(&mut self, slices: &[IoSlice<'_>], is_continued: bool) -> io::Result<usize> {
-        let Some(session) = &self.session else { return send(self.socket.as_ref(), slices, is_continued) };
+        let Some(session) = &self.session else { return send(self.stream(), slices, is_continued) };
         let taken = session.lock().writer().write_vectored(slices)?;
         self.try_flush().map(|()| taken)
     }
@@ -199,7 +210,7 @@ impl Writing {
     pub(crate) fn try_flush(&mut self) -> io::Result<()> {
         if let Some(session) = &self.session {
             let mut tls = session.lock();
-            flush(&mut tls, self.socket.as_ref())?;
+            flush(&mut tls, self.stream())?;
             self.has_unsent = tls.wants_write();
         }
         Ok(())
@@ -217,7 +228,7 @@ impl Drop for Writing {
 }
 
 /// A partial write marks the socket as full, so that no records are read for a write that must fail.
-fn send(socket: &TcpStream, slices: &[IoSlice<'_>], is_continued: bool) -> io::Result<usize> {
+pub(super) fn send(socket: &TcpStream, slices: &[IoSlice<'_>], is_continued: bool) -> io::Result<usize> {
     let offered: usize = slices.iter().map(|slice| slice.len()).sum();
     let flags = libc::MSG_NOSIGNAL | if is_continued { MORE_FOLLOWS } else { 0 };
     let mut partial = None;

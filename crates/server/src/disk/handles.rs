@@ -19,6 +19,8 @@ use fencepost_broker::Lock;
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::threads::network_threads::waiting_for_disk;
+
 /// The name of this module in `FENCEPOST_LOG` filters.
 const LOG_TARGET: &str = "fencepost_server::handles";
 /// The soft limit is raised to the hard limit, but at most to this value, the usual cap of an "unlimited"
@@ -364,6 +366,10 @@ impl CachedFile {
     }
 
     fn sync_held(&self, file: &File) -> io::Result<()> {
+        waiting_for_disk(|| self.sync_alone(file))
+    }
+
+    fn sync_alone(&self, file: &File) -> io::Result<()> {
         // Held throughout: of two syncs of one handle at once, only one would learn of an error.
         let mut failed = self.failure();
         if let Some(failure) = failed.clone() {

@@ -21,6 +21,7 @@ use fencepost_storage::{
 use fencepost_types::Millis;
 use rustix::fs::statvfs;
 
+use crate::threads::network_threads::waiting_for_disk;
 use file_modes::create_private_directory;
 use handles::{CachedFile, HandleLimits, Handles, is_out_of_handles};
 use page_cache::PageCache;
@@ -117,7 +118,9 @@ impl Disk for RealDisk {
 
     fn sync_dir(&self, path: &str) -> DiskResult<()> {
         let opened = self.handles.with_room(|| File::open(self.at(path)));
-        opened.and_then(|directory| directory.sync_all()).map_err(|error| disk_error("sync", path, &error))
+        opened
+            .and_then(|directory| waiting_for_disk(|| directory.sync_all()))
+            .map_err(|error| disk_error("sync", path, &error))
     }
 
     fn lock(&self, path: &str) -> DiskResult<Box<dyn DiskLock>> {

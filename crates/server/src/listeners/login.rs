@@ -149,7 +149,10 @@ impl Accepted {
             Outcome::Frame(frame) => {
                 let mut patience = Patience::new(*idle, stop.clone(), Arc::new(Load::new(held, self.peer)));
                 let is_last = frame.is_last();
-                write_frames(writing, &[Prefixed::new(frame)], &mut patience).await.ok().filter(|()| !is_last)
+                write_frames(writing, &[Prefixed::new(frame)], 0, &mut patience)
+                    .await
+                    .ok()
+                    .filter(|()| !is_last)
             }
             Outcome::Nothing => Some(()),
             Outcome::Close => None,

@@ -12,7 +12,7 @@ use fencepost_types::Nanos;
 use tokio::sync::Notify;
 
 use super::disk_threads::DiskThreads;
-use super::syncers::Syncers;
+use super::syncers::{Syncers, with_response_turn};
 use super::timer::{Timer, run_timer};
 use super::workers::{Does, Workers};
 use crate::clock::Clock;
@@ -221,7 +221,7 @@ impl SyncWork {
                 let begun = Instant::now();
                 let synced = round.run();
                 edge.meters.iter().for_each(|meters| meters.sync_times.record_time(begun.elapsed()));
-                broker.end_sync(clock.now(), round, synced);
+                with_response_turn(|| broker.end_sync(clock.now(), round, synced));
             }
         });
         true

@@ -1,8 +1,9 @@
 //! The pool of sync threads. It grows while all are busy, so that the syncs of many logs and disks overlap.
 
+use std::cell::Cell;
 use std::io;
-use std::sync::{Condvar, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
+use std::sync::MutexGuard;
+use std::thread::{self, JoinHandle, Thread};
 
 use fencepost_broker::Lock;
 
@@ -10,7 +11,6 @@ use fencepost_broker::Lock;
 #[derive(Default)]
 pub(crate) struct Syncers {
     pool: Lock<Pool>,
-    wanted: Condvar,
 }
 
 #[derive(Default)]
@@ -18,8 +18,8 @@ struct Pool {
     threads: Vec<JoinHandle<()>>,
     /// The threads that have no round.
     free: usize,
-    /// Those of them that wait for [`Syncers::wake`].
-    asleep: usize,
+    /// Those of them that wait for [`Syncers::wake`]. The last is woken first, because its memory is still in the caches.
+    asleep: Vec<Thread>,
     is_wanted: bool,
     is_stopping: bool,
 }
@@ -28,21 +28,23 @@ impl Syncers {
     /// Makes one thread look for a round.
     pub(crate) fn wake(&self) {
         let mut pool = self.lock();
-        let must_notify = !std::mem::replace(&mut pool.is_wanted, true) && pool.asleep > 0;
+        let sleeper = if std::mem::replace(&mut pool.is_wanted, true) { None } else { pool.asleep.pop() };
         drop(pool);
-        if must_notify {
-            self.wanted.notify_one();
-        }
+        sleeper.iter().for_each(Thread::unpark);
     }
 
     /// Waits until a sync is wanted; `false` when the threads are to stop.
     pub(crate) fn wait(&self) -> bool {
         let mut pool = self.lock();
-        pool.asleep += 1;
+        let own = thread::current();
         while !pool.is_wanted && !pool.is_stopping {
-            pool = self.wanted.wait(pool).unwrap_or_else(PoisonError::into_inner);
+            pool.asleep.push(own.clone());
+            drop(pool);
+            thread::park();
+            pool = self.lock();
+            // It is still listed if it woke for no reason.
+            pool.asleep.retain(|thread| thread.id() != own.id());
         }
-        pool.asleep -= 1;
         pool.is_wanted = false;
         !pool.is_stopping
     }
@@ -71,8 +73,9 @@ impl Syncers {
 
     /// Ends the threads once they find no round.
     pub(crate) fn stop(&self) {
-        self.lock().is_stopping = true;
-        self.wanted.notify_all();
+        let mut pool = self.lock();
+        pool.is_stopping = true;
+        pool.asleep.iter().for_each(Thread::unpark);
     }
 
     /// Waits for the threads after [`Self::stop`].
@@ -85,6 +88,22 @@ impl Syncers {
     fn lock(&self) -> MutexGuard<'_, Pool> {
         self.pool.lock()
     }
+}
+
+thread_local! {
+    static HAS_RESPONSE_TURN: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs the end of a round, during which this thread may send one response itself.
+pub(crate) fn with_response_turn(end: impl FnOnce()) {
+    HAS_RESPONSE_TURN.set(true);
+    end();
+    HAS_RESPONSE_TURN.set(false);
+}
+
+/// True once within [`with_response_turn`].
+pub(crate) fn take_response_turn() -> bool {
+    HAS_RESPONSE_TURN.replace(false)
 }
 
 #[cfg(test)]

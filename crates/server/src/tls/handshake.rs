@@ -50,7 +50,8 @@ pub(crate) async fn handshake(
             (step(&listener, earlier, &input, &mut output), output)
         });
         let (stepped, output) = stepping.await.ok_or(HandshakeError::Closed)?;
-        let written = writing.socket.write_all(&output).await;
+        let written =
+            Arc::get_mut(&mut writing.socket).expect("it has no shortcut yet").write_all(&output).await;
         let next = stepped.map_err(|error| HandshakeError::Refused(error.to_string()))?;
         written.map_err(|_| HandshakeError::Closed)?;
         if !next.tls.is_handshaking() {
