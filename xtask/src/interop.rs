@@ -44,7 +44,7 @@ pub struct Interop {
     /// Clients of the crash runner, of the matrix, of secure or of the suites; all by default.
     #[arg(long = "client")]
     clients: Vec<String>,
-    /// Classes of Apache Kafka's tests; all of kafka-tests or quick-kafka-tests where none is named.
+    /// Classes of Apache Kafka's tests; all of kafka-tests, quick-kafka-tests or streams-tests where none is named.
     #[arg(long = "class")]
     classes: Vec<String>,
     /// Only the test methods that match this regular expression.

@@ -13,21 +13,31 @@ import tempfile
 from fencepost_harness.paths import CACHE
 from fencepost_harness.programs import locked
 
-from expectations import CLUSTER, HERE, SHAPES, Outcome, Test
+from expectations import HERE, SHAPES, STANDALONE, STREAMS, Outcome, Test
 
 WORK = CACHE / 'kafka-tests'
 FIRST_PORT = 26000
+# Streams' tests are a part of their own, which the nightly run may start beside the other.
+FIRST_STREAMS_PORT = 28000
 CLASS_S = 1800
+STREAMS_CLASS_S = 3600
 PORTS_PER_JOB = 100
 # Reasons of listed failures for which the runner does not wait long.
 HOPELESS = 'documented: no share groups'
+# It compares the list of all topics, and a standalone node has `__transaction_state` from the start. So its one broker joins a controller.
+JOINING = 'org.apache.kafka.tools.ResetIntegrationWithSslTest'
 # One short test of each of Kafka's two kits. The classes that they load are archived, so that later JVMs start faster.
 TRAINING = ['^(testSimpleProduceRequest|test(Async|Classic)AssignAndConsume)$',
             'kafka.server.ProduceRequestTest', 'org.apache.kafka.clients.consumer.PlaintextConsumerAssignTest']
+STREAMS_TRAINING = ['^(shouldWorkWithUncleanShutdownWipeOutStateStore|shouldEmitSameRecordAfterFailover)$',
+                    'org.apache.kafka.streams.integration.EOSUncleanShutdownIntegrationTest',
+                    'org.apache.kafka.streams.integration.EmitOnChangeIntegrationTest']
 # Verification is slow, and would need the jars of a Kerberos server that the SASL tests mention but do not use.
 JAVA = ['-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1', '-Xmx1300m', '-Djava.net.preferIPv4Stack=true', '-Dkafka.log.level=OFF',
         '-XX:+UnlockDiagnosticVMOptions', '-XX:-BytecodeVerificationRemote',
         '-Dlog4j2.configurationFile=%s' % (HERE.parent / 'kafka' / 'log4j2.properties')]
+# Streams gives each of its tests ten minutes.
+STREAMS_JAVA = ['-Dpatience=600', '-Dlog4j2.configurationFile=%s' % (HERE / 'log4j2-streams.properties')]
 
 
 def holds(mark, text):
@@ -58,13 +68,14 @@ def prepare():
 class Adapter:
     """Runs classes against one executable, from up to `jobs` threads at once."""
 
-    def __init__(self, executable, logs, jobs):
+    def __init__(self, executable, logs, jobs, is_kafka):
         self.executable = executable
+        self.is_kafka = is_kafka
         self.logs = logs
         self.environment = {name: value for name, value in os.environ.items() if name != 'JAVA_TOOL_OPTIONS'}
-        self.ports = queue.SimpleQueue()
+        self.slots = queue.SimpleQueue()
         for job in range(jobs):
-            self.ports.put(FIRST_PORT + job * PORTS_PER_JOB)
+            self.slots.put(job)
 
     def assemble(self, shape):
         """Makes the adapter's jar for a shape and archives the loaded classes, unless that is done."""
@@ -74,34 +85,39 @@ class Adapter:
         content = folder / 'content'
         shutil.rmtree(folder, ignore_errors=True)
         # The adapter's class in Kafka's package shadows the one that starts a cluster.
-        shutil.copytree(WORK / 'classes', content, ignore=shutil.ignore_patterns('kafka') if shape is CLUSTER else None)
+        shutil.copytree(WORK / 'classes', content, ignore=None if shape is STANDALONE else shutil.ignore_patterns('kafka'))
         services = content / 'META-INF' / 'services'
         services.mkdir(parents=True)
         (services / 'org.junit.jupiter.api.extension.Extension').write_text(''.join('org.fencepost.apache.%s\n' % name for name in shape.extensions))
         subprocess.run(['java', *JAVA, '-cp', '%s:%s/*' % (WORK / 'classes', WORK / 'jars'), 'org.fencepost.apache.' + shape.patches, content],
                        env=self.environment, check=True)
         subprocess.run(['jar', 'cf', folder / 'adapter.jar', '-C', content, '.'], check=True)
-        self.launch(shape, 'training', ['-XX:ArchiveClassesAtExit=%s' % (folder / 'classes.jsa')], TRAINING)
+        self.launch(shape, 'training', ['-XX:ArchiveClassesAtExit=%s' % (folder / 'classes.jsa')], STREAMS_TRAINING if shape is STREAMS else TRAINING)
 
     def launch(self, shape, title, options, selection):
         """Runs a JVM with ports of its own and returns each test's result. The output of the JVM and its brokers goes to SHAPE/TITLE below `logs`."""
         logs = self.logs / shape.name / title
         shutil.rmtree(logs, ignore_errors=True)
         logs.mkdir(parents=True)
-        out, port = logs / 'results.tsv', self.ports.get()
+        out = logs / 'results.tsv'
+        slot = self.slots.get()
+        port = (FIRST_STREAMS_PORT if shape is STREAMS else FIRST_PORT) + slot * PORTS_PER_JOB
+        limit_s = STREAMS_CLASS_S if shape is STREAMS else CLASS_S
+        if shape is STREAMS:
+            options = [*STREAMS_JAVA, *options]
         with tempfile.TemporaryDirectory(dir=self.logs) as scratch, open(logs / 'jvm.log', 'wb') as said:
             command = ['java', *JAVA, *options, '-Djava.io.tmpdir=%s' % scratch, '-Dfencepost.bin=%s' % self.executable, '-Dfencepost.logs=%s' % logs,
-                       '-Dfencepost.ports.first=%d' % port, '-Dfencepost.ports.count=%d' % PORTS_PER_JOB,
+                       '-Dfencepost.kafka=%s' % self.is_kafka, '-Dfencepost.ports.first=%d' % port, '-Dfencepost.ports.count=%d' % PORTS_PER_JOB,
                        '-cp', '%s:%s/*' % (WORK / shape.name / 'adapter.jar', WORK / 'jars'),
                        'org.fencepost.apache.Runner', out, logs / 'traces.log', *selection]
             # Some tests write files relative to the working directory.
             with subprocess.Popen(command, cwd=scratch, env=self.environment, stdin=subprocess.DEVNULL, stdout=said, stderr=subprocess.STDOUT) as jvm:
                 try:
-                    jvm.wait(CLASS_S)
+                    jvm.wait(limit_s)
                 except subprocess.TimeoutExpired:
-                    print('%s: no end within %d s' % (title, CLASS_S), flush=True)
+                    print('%s: no end within %d s' % (title, limit_s), flush=True)
                     jvm.terminate()  # its shutdown hooks end the brokers
-        self.ports.put(port)
+        self.slots.put(slot)
         return read(out) if out.exists() else {}
 
     def examine(self, shape, name, methods, listed):
@@ -109,7 +125,8 @@ class Adapter:
         own = {test: outcome for test, outcome in listed.items() if test.type == name and re.search(methods, test.method)}
         wanted = {test for test, outcome in own.items() if outcome.verdict == 'pass'}
         hopeless = {test.method for test, outcome in own.items() if outcome.reason.startswith(HOPELESS)} - {test.method for test in wanted}
-        options = ['-XX:SharedArchiveFile=%s' % (WORK / shape.name / 'classes.jsa'), '-Dhopeless=%s' % ','.join(hopeless)]
+        options = ['-XX:SharedArchiveFile=%s' % (WORK / shape.name / 'classes.jsa'), '-Dhopeless=%s' % ','.join(hopeless),
+                   '-Dfencepost.joins=%s' % (name == JOINING)]
         results = self.launch(shape, name, options, [methods, name])
         again = sorted({test.method for test in wanted if results.get(test, Outcome('', '')).verdict != 'pass'})
         if again:

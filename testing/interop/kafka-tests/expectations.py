@@ -21,29 +21,32 @@ class Shape:
     # The class that patches Kafka's test kits, and the adapter's JUnit extensions.
     patches: str
     extensions: tuple[str, ...]
+    classes: pathlib.Path = HERE / 'classes.tsv'
 
 
 STANDALONE = Shape('standalone', HERE / 'expected.tsv', 'Patches', ('OneType', 'Excluded'))
 CLUSTER = Shape('cluster', HERE / 'expected-cluster.tsv', 'ClusterPatches', ('OneType', 'Excluded', 'Crashes'))
-SHAPES = {shape.name: shape for shape in (STANDALONE, CLUSTER)}
+# Streams' tests have classes of their own. Each gets a standalone node or a cluster, by the number of brokers that it asks for.
+STREAMS = Shape('streams', HERE / 'expected-streams.tsv', 'StreamsPatches', ('Excluded', 'Survivors'), HERE / 'classes-streams.tsv')
+SHAPES = {shape.name: shape for shape in (STANDALONE, CLUSTER, STREAMS)}
 
 
-def classes():
+def classes(shape):
     """Reads each class name and whether it is in the quick set."""
-    rows = [line.split('\t') for line in (HERE / 'classes.tsv').read_text().splitlines()]
+    rows = [line.split('\t') for line in shape.classes.read_text().splitlines()]
     return {row[0]: row[1:] == ['quick'] for row in rows}
 
 
-def chosen(names, quick):
+def chosen(shape, names, quick):
     """Selects the classes to run by name or name suffix."""
-    known = classes()
+    known = classes(shape)
     if not names:
         return [name for name, is_quick in known.items() if is_quick or not quick]
     found = []
     for name in names:
         some = [one for one in known if one == name or one.endswith('.' + name)]
         if not some:
-            raise pytest.UsageError('no class named %s in classes.tsv' % name)
+            raise pytest.UsageError('no class named %s in %s' % (name, shape.classes.name))
         found += some
     return found
 
@@ -62,6 +65,8 @@ def keep(shape, listed):
 
 def selected(shape: Shape, name: str, lists: dict[Shape, dict[Test, Outcome]]) -> str | None:
     """A pattern for the start of the names of the class's methods that run on `shape`, or None if there are none."""
+    if shape is STREAMS:
+        return ''
     on = {one: sorted({test.method for test in listed if test.type == name}) for one, listed in lists.items()}
     if shape is CLUSTER:
         return '^(?=(%s)$)' % '|'.join(on[CLUSTER]) if on[CLUSTER] else None

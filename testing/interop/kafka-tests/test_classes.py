@@ -1,10 +1,11 @@
 """Runs Apache Kafka's unmodified integration tests on a standalone node and on clusters, and compares the results with the expected lists.
 
 `--class` takes a name from `classes.tsv`, with or without its package. A method runs on a cluster if `expected-cluster.tsv` lists it, and
-standalone unless only that file does. `--unlisted` runs it regardless.
+standalone unless only that file does. `--unlisted` runs it regardless. `--on streams` runs the tests of Kafka Streams instead, which are in
+`classes-streams.tsv` and `expected-streams.tsv`.
 
 Many tests are timing-sensitive, so an unexpected failure is retried in a new JVM. The class fails if it happens again. Unexpected passes are
-reported. `--record` updates the lists.
+reported. `--record` updates the lists, which hold the results on Fencepost. A run against Kafka is compared with the same lists.
 """
 import collections
 import concurrent.futures
@@ -14,7 +15,7 @@ from fencepost_harness.programs import locked
 
 import adapter
 import expectations
-from expectations import SHAPES, Outcome
+from expectations import CLUSTER, SHAPES, STANDALONE, Outcome
 
 Job = collections.namedtuple('Job', 'shape name methods')
 
@@ -22,10 +23,10 @@ Job = collections.namedtuple('Job', 'shape name methods')
 def pytest_generate_tests(metafunc):
     options = metafunc.config.option
     lists = {shape: expectations.expected(shape) for shape in SHAPES.values()}
-    quick = expectations.chosen(options.classes, quick=True)
     jobs = []
-    for shape in [SHAPES[options.on]] if options.on else SHAPES.values():
-        for name in dict.fromkeys(expectations.chosen(options.classes, quick=False)):
+    for shape in [SHAPES[options.on]] if options.on else (STANDALONE, CLUSTER):
+        quick = expectations.chosen(shape, options.classes, quick=True)
+        for name in dict.fromkeys(expectations.chosen(shape, options.classes, quick=False)):
             if methods := expectations.pattern(shape, name, lists, options.methods or '.', options.unlisted):
                 jobs.append(pytest.param(Job(shape, name, methods), id=f'{name}-{shape.name}', marks=[pytest.mark.quick] if name in quick else []))
     if not jobs:
@@ -44,7 +45,7 @@ class Runs:
 
     def result(self, lab, job):
         if not self.futures:
-            self.start(adapter.Adapter(lab.executable, lab.root / 'logs', self.at_once))
+            self.start(adapter.Adapter(lab.executable, lab.root / 'logs', self.at_once, lab.is_kafka))
         return self.futures[job].result()
 
     def start(self, runner):
@@ -73,7 +74,7 @@ def test_class(lab, runs, job):
         lab.note(f'  retried: {", ".join(again)}')
     for line in expectations.surprises(results, expectations.expected(job.shape)):
         lab.note(f'  {line}')
-    if lab.options.record:
+    if lab.options.record and not lab.is_kafka:
         expectations.record(job.shape, results)
     logs = lab.root / 'logs' / job.shape.name / job.name
     assert results, f'no test ran; see {logs}'

@@ -90,6 +90,7 @@ const LISTED: &[Part] = &[
     task("mutate", "mutate", 240, "Injected bugs must fail their tests").scaled("--percent", 100),
     interop("suites", 250),
     interop("kafka-tests", 250),
+    interop("streams-tests", 250),
 ];
 
 /// One xtask command of the nightly run.

@@ -9,6 +9,10 @@ public final class Crashes implements AfterEachCallback {
     @Override
     public void afterEach(ExtensionContext context) {
         Member.killAll();
+        check();
+    }
+
+    static void check() {
         List<String> faults = Runner.TOUCHED.stream().filter(note -> note.startsWith(Unsupported.CRASH) || note.startsWith(Unsupported.SLOW)).toList();
         if (!faults.isEmpty()) throw new AssertionError(faults);
     }

@@ -30,11 +30,12 @@ public final class Member implements Inside.Life {
         this.shared = shared;
         KafkaConfig wanted = shared.brokerConfig();
         int metricsPort = Listeners.freePort();
+        Map.Entry<String, String> quorum = quorum(shared);
         peer = Peer.member(wanted.nodeId(), wanted.originals(), Map.of(
             "process.roles", "broker",
             "log.dirs", String.join(",", wanted.logDirs()),
             "metadata.log.dir", wanted.metadataLogDir(),
-            "controller.quorum.bootstrap.servers", controllers(shared),
+            quorum.getKey(), quorum.getValue(),
             "fencepost.metrics.listener", "127.0.0.1:" + metricsPort));
         probe = new Probe(peer, metricsPort);
         config = new KafkaConfig(wanted.originals(), false) {
@@ -58,6 +59,13 @@ public final class Member implements Inside.Life {
     /** Ends the brokers of the current test. */
     public static void killAll() {
         for (Member member = ALL.poll(); member != null; member = ALL.poll()) member.kill();
+    }
+
+    /** The setting that names the controllers. A Java broker cannot find those of a static quorum from bootstrap servers. */
+    private static Map.Entry<String, String> quorum(SharedServer shared) {
+        Object voters = shared.brokerConfig().originals().get("controller.quorum.voters");
+        if (Peer.IS_KAFKA && voters != null) return Map.entry("controller.quorum.voters", voters.toString());
+        return Map.entry("controller.quorum.bootstrap.servers", controllers(shared));
     }
 
     private static String controllers(SharedServer shared) {
