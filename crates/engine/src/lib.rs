@@ -41,10 +41,11 @@ pub use kernel::edge::{ConnectionId, Edge, Recovering, Span, Work};
 pub use kernel::events::{EventCount, Events, log_event};
 pub use kernel::gather::Gather;
 pub use kernel::health::Health;
+#[doc(inline)]
 pub use kernel::lock::Lock;
+pub use kernel::lock::{Schedule, set_schedule};
 pub use kernel::log_limit::{Allowed, LogLimit};
 pub use kernel::outage::{Digest, Outage};
-pub use kernel::schedule::{Schedule, set_schedule};
 pub use kernel::{Cx, Kernel, Payer, Task};
 pub use replica::cleaning::{Cleaner, CleanerPace, CleanerReport};
 pub use replica::config::{HighWatermarkRule, ReplicaConfig, ReplicationConfig};

@@ -50,6 +50,8 @@ mod file_name;
 mod index;
 mod journal;
 mod leader_epochs;
+#[doc(hidden)]
+pub mod lock;
 mod log;
 mod log_dir;
 mod memory_disk;

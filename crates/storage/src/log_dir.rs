@@ -5,7 +5,7 @@ mod offsets;
 mod salvage;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use fencepost_types::{Now, Offset, TopicPartition, Uuid};
 
@@ -18,6 +18,7 @@ use crate::disk::{
 use crate::error::StorageError;
 use crate::file_name::{PartitionDirKind, retired_dir};
 use crate::journal::Journal;
+use crate::lock::Lock;
 use crate::log::{CleanerEntries, Log, METADATA_FILE, Recovery};
 use crate::text_file::{
     MetaProperties, TEXT_FILE_BYTES_MAX, format_clean_shutdown, format_offsets, parse_clean_shutdown,
@@ -79,14 +80,14 @@ pub struct LogDir {
     /// The checkpoints whose files existed at startup.
     found: BTreeSet<Checkpoint>,
     checkpoints: BTreeMap<Checkpoint, BTreeMap<TopicPartition, Offset>>,
-    forgotten: Mutex<BTreeSet<TopicPartition>>,
+    forgotten: Lock<BTreeSet<TopicPartition>>,
     cleaner_entries: CleanerEntries,
     unreadable: Vec<&'static str>,
     /// Checkpoint files that differ from their checksummed copies, with what they should contain.
     restored: Vec<(&'static str, String)>,
     /// Serializes checkpoint writes. Concurrent writers would share a temporary file, and one could restore an entry
     /// that the other removed.
-    turn: Mutex<()>,
+    turn: Lock<()>,
     journal: OnceLock<Arc<Journal>>,
     _lock: Box<dyn DiskLock>,
 }
@@ -128,11 +129,11 @@ impl LogDir {
             clean_broker_epoch: mark.as_deref().map(parse_clean_shutdown),
             found: BTreeSet::new(),
             checkpoints: BTreeMap::new(),
-            forgotten: Mutex::default(),
+            forgotten: Lock::default(),
             cleaner_entries: CleanerEntries::default(),
             unreadable: Vec::new(),
             restored: Vec::new(),
-            turn: Mutex::new(()),
+            turn: Lock::new(()),
             journal: OnceLock::new(),
             _lock: lock,
         };
@@ -183,16 +184,12 @@ impl LogDir {
 
     /// Drops a partition from the checkpoints read at startup, because they describe an earlier topic of that name.
     pub fn forget(&self, partition: &TopicPartition) {
-        self.forgotten().insert(partition.clone());
+        self.forgotten.lock().insert(partition.clone());
     }
 
     /// Whether [`Self::forget`] was called for it.
     pub fn is_forgotten(&self, partition: &TopicPartition) -> bool {
-        self.forgotten().contains(partition)
-    }
-
-    fn forgotten(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
-        self.forgotten.lock().unwrap_or_else(PoisonError::into_inner)
+        self.forgotten.lock().contains(partition)
     }
 
     /// Whether the checkpoint's file existed at startup, even if it was unreadable.
@@ -337,7 +334,7 @@ impl LogDir {
         which: &[Checkpoint],
         offsets: impl FnOnce() -> Result<LogOffsets, StorageError>,
     ) -> Result<(), StorageError> {
-        let _turn = self.turn();
+        let _turn = self.turn.lock();
         let offsets = offsets()?;
         let files: Vec<_> = which.iter().map(|one| (one.file(), format_offsets(offsets.of(*one)))).collect();
         for (file, text) in &files {
@@ -361,11 +358,6 @@ impl LogDir {
             *all.of_mut(checkpoint) = offsets();
             Ok(all)
         })
-    }
-
-    fn turn(&self) -> MutexGuard<'_, ()> {
-        // Poisoning is harmless: the mutex guards no data, and files are replaced atomically.
-        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Writes the clean-shutdown file. Call this only after every log was opened and closed and the checkpoints were

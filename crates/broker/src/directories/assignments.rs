@@ -137,6 +137,7 @@ impl Assignments {
         let (mut directories, mut sent) = (Vec::new(), Vec::new());
         while sent.len() < PARTITIONS_MAX {
             let mut state = self.state.lock();
+            assert!(state.is_busy, "one AssignReplicasToDirs is in flight at a time");
             let Some(name) = state.due.pop_first() else {
                 if sent.is_empty() {
                     state.is_busy = false;

@@ -103,6 +103,7 @@ impl AlterPartitions {
     /// The next leader for a request that ends with `last`. The names of a request ascend, so none occurs twice.
     fn next(&self, last: Option<&TopicPartition>) -> Option<Arc<Replica>> {
         let mut queue = self.queue.lock();
+        assert!(queue.is_busy, "one AlterPartition is in flight at a time");
         queue.is_busy = last.is_some() || !queue.waiting.is_empty();
         Some(queue.waiting.first_entry().filter(|first| Some(first.key()) > last)?.remove())
     }

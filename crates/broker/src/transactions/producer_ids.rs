@@ -118,6 +118,7 @@ impl ProducerIds {
     /// Asks again only for a waiting request, so an idle broker leaves a refusing controller alone.
     fn resume(self: &Arc<Self>, cx: &mut Cx) {
         let mut state = self.state.lock();
+        assert!(state.is_allocating, "one block of ids is allocated at a time");
         state.is_allocating = false;
         if !state.waiting.is_empty() {
             drop(state);

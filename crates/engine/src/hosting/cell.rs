@@ -294,6 +294,8 @@ where
         batch: &Batch,
         records: &[S::Record],
     ) -> Pending<S> {
+        assert!(!state.has_resigned, "E3: {} appends after it has resigned", self.replica.name);
+        assert!(base >= self.loaded_end, "E3: {} was truncated to {base} in its tenure", self.replica.name);
         let end = base.plus(records.len() as i64);
         for (delta, record) in (0..).zip(records) {
             if self.host.may_fail_over() {
@@ -436,6 +438,7 @@ where
     /// Starts the shard's timers after its load.
     pub(super) fn activate(self: &Arc<Self>, cx: &mut Cx) {
         let mut state = self.state.lock();
+        assert_eq!(state.tokens_issued, 0, "{} has decided before it was active", self.replica.name);
         state.shard.loaded(cx.now);
         self.arm(cx, &mut state);
         drop(state);

@@ -8,8 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use fencepost_types::Nanos;
 
-use super::lock::Lock;
-use super::schedule::thread_number;
+use super::lock::{Lock, thread_number};
 
 /// The number of stripes of a lane: one for each bit of [`Deadlines::used`].
 const STRIPES: usize = u64::BITS as usize;

@@ -6,11 +6,9 @@ pub(crate) mod events;
 pub(crate) mod gather;
 pub(crate) mod health;
 mod lines;
-pub(crate) mod lock;
 pub(crate) mod log_limit;
 pub(crate) mod outage;
 mod parallel;
-pub(crate) mod schedule;
 mod turns;
 
 use std::cell::Cell;
@@ -18,6 +16,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use fencepost_events::Event;
+pub(crate) use fencepost_storage::lock;
 use fencepost_types::{Millis, Nanos, Now};
 
 use deadlines::{DeadlineKey, Deadlines, Lane};

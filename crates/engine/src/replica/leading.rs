@@ -109,6 +109,7 @@ impl Replica {
     /// Notes that a leader's log is durable below `end`.
     pub(super) fn advance_own_end(self: &Arc<Self>, cx: &mut Cx, state: &mut ReplicaState, end: Offset) {
         if state.tenure().is_ok() {
+            assert!(end <= state.log.log_end_offset(), "{}: {end} is durable, but not written", self.name);
             state.leading.own_end = state.leading.own_end.max(end);
             state.waits.end_up_to(cx, Mark::OwnEnd, end);
             self.review(cx, state);
@@ -124,6 +125,7 @@ impl Replica {
         let facts = self.facts(cx, state);
         let allowed = state.leading.isr.high_watermark(facts, state.leading.own_end);
         if let Some(end) = allowed.filter(|end| *end > state.log.high_watermark()) {
+            assert!(end <= state.leading.own_end, "E2: {} acknowledges {end} before its own sync", self.name);
             state.log.update_high_watermark(end);
             state.waits.end_up_to(cx, Mark::HighWatermark, state.log.high_watermark());
             state.wake_satisfied_fetches(cx);

@@ -143,6 +143,7 @@ impl Replica {
     /// Begins a round of its own. Returns what to sync, and the index of the directory that has it now.
     pub(super) fn begin_round(&self) -> Option<(FlushTicket, usize)> {
         let begun = self.with(|state| {
+            assert_eq!(state.sync.phase, SyncPhase::Queued, "{} has one round at a time", self.name);
             state.sync.phase = SyncPhase::Running;
             state.sync.is_owed = false;
             let is_flush_due = std::mem::take(&mut state.sync.is_flush_due);
@@ -186,6 +187,7 @@ impl Replica {
     /// Advances the high watermark as far as the journal has committed, and waits again for the rest.
     pub(super) fn end_commit(self: &Arc<Self>, cx: &mut Cx) {
         self.visit(|state| {
+            assert!(state.sync.awaits_commit, "{} waits for a commit once", self.name);
             state.sync.awaits_commit = false;
             let durable_end = state.log.mark_committed();
             self.advance_own_end(cx, state, durable_end);

@@ -152,7 +152,10 @@ impl SyncRound {
 
     /// Also looks at the replicas that came during the round, because the commit may have included them.
     fn end_commit(self, cx: &mut Cx) {
-        let waited = std::mem::take(&mut self.directory().syncs.waiting.lock().for_commit);
+        let mut waiting = self.directory().syncs.waiting.lock();
+        assert!(waiting.is_committing, "no second commit began during this one");
+        let waited = std::mem::take(&mut waiting.for_commit);
+        drop(waiting);
         waited.iter().for_each(|replica| replica.end_commit(cx));
         // Until the responses are out, new appends gather for the next commit and wake no other thread.
         cx.push(move |_| self.directory().syncs.waiting.lock().is_committing = false);

@@ -18,9 +18,10 @@ mod format;
 mod replay;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use crate::disk::{Disk, DiskError, DiskErrorKind, DiskFile, DiskResult, remove_if_there, write_atomically};
+use crate::lock::Lock;
 use format::{JOURNAL_FILE, SECTOR_BYTES, sectors_for};
 
 pub(crate) use format::{SegmentName, Write};
@@ -53,10 +54,10 @@ pub struct Journal {
     durable: AtomicU64,
     needs_maintenance: AtomicBool,
     /// Held while the file grows or the tail moves. Taken first.
-    maintenance: Mutex<()>,
+    maintenance: Lock<()>,
     /// Held over a group's write and sync. Taken second.
-    writer: Mutex<Writer>,
-    state: Mutex<State>,
+    writer: Lock<Writer>,
+    state: Lock<State>,
 }
 
 #[derive(Debug, Default)]
@@ -118,9 +119,9 @@ impl Journal {
             capacity: (bytes / SECTOR_BYTES as u64).clamp(CAPACITY_MIN, u32::MAX.into()),
             durable: AtomicU64::new(1),
             needs_maintenance: AtomicBool::new(false),
-            maintenance: Mutex::default(),
-            writer: Mutex::default(),
-            state: Mutex::new(State { next: 1, tail: 1, durable_tail: 1, ..State::default() }),
+            maintenance: Lock::default(),
+            writer: Lock::default(),
+            state: Lock::new(State { next: 1, tail: 1, durable_tail: 1, ..State::default() }),
         }
     }
 
@@ -138,7 +139,7 @@ impl Journal {
         if bytes > LOG_BYTES_MAX {
             return false;
         }
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         state.appends_until_growth = state.appends_until_growth.saturating_sub(1);
         if self.is_growth_due(state) || self.is_checkpoint_due(state) {
             self.needs_maintenance.store(true, Ordering::Release);
@@ -168,7 +169,7 @@ impl Journal {
         if member.guard.take().is_none() {
             return;
         }
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         if self.has_room(state, name.entry_bytes()) {
             format::encode_release(name, &mut state.pending);
             member.newest = state.next;
@@ -185,7 +186,7 @@ impl Journal {
 
     /// Whether a crash that keeps a later append to the segment also keeps every entry recorded so far.
     pub(crate) fn guards(&self, member: &Member) -> bool {
-        let live = lock(&self.state).first_guard()..self.durable.load(Ordering::Acquire);
+        let live = self.state.lock().first_guard()..self.durable.load(Ordering::Acquire);
         member.guards().any(|group| live.contains(&group))
     }
 
@@ -198,7 +199,7 @@ impl Journal {
     /// Errors: a lack of space or file handles, after which it may be called again. After any other error, nothing that
     /// depends on the journal may be acknowledged.
     pub fn commit(&self) -> DiskResult<()> {
-        let newest = lock(&self.state).next;
+        let newest = self.state.lock().next;
         self.commit_through(newest)
     }
 
@@ -207,7 +208,7 @@ impl Journal {
         if self.is_durable(group) {
             return Ok(());
         }
-        let writer = &mut *lock(&self.writer);
+        let writer = &mut *self.writer.lock();
         while !self.is_durable(group) && (!writer.sectors.is_empty() || self.take_group(writer)) {
             if let Some(failure) = &writer.failure {
                 return Err(failure.clone());
@@ -219,12 +220,13 @@ impl Journal {
 
     /// Encodes the pending group. Returns false if it has nothing to say.
     fn take_group(&self, writer: &mut Writer) -> bool {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.pending.is_empty() && state.tail == state.durable_tail {
             return false;
         }
         std::mem::swap(&mut state.pending, &mut writer.spare);
         let State { next: first, tail, allocated, .. } = *state;
+        assert_eq!(first, self.durable.load(Ordering::Acquire), "a group waits for the one before it");
         state.next += sectors_for(writer.spare.len());
         assert!(state.next <= self.limit(&state), "a group must not overwrite what recovery needs");
         drop(state);
@@ -236,7 +238,7 @@ impl Journal {
     }
 
     fn write_group(&self, writer: &mut Writer) -> DiskResult<()> {
-        let file = lock(&self.state).file.clone().expect("an entry was accepted, so there is a file");
+        let file = self.state.lock().file.clone().expect("an entry was accepted, so there is a file");
         let first = self.durable.load(Ordering::Acquire);
         let written =
             if writer.is_written { Ok(()) } else { self.write_sectors(&*file, first, &writer.sectors) };
@@ -245,7 +247,7 @@ impl Journal {
             writer.failure = Some(error.clone()).filter(|error| error.shortage().is_none());
             return Err(error);
         }
-        lock(&self.state).durable_tail = writer.tail;
+        self.state.lock().durable_tail = writer.tail;
         self.durable.store(first + (writer.sectors.len() / SECTOR_BYTES) as u64, Ordering::Release);
         writer.sectors.clear();
         Ok(())
@@ -269,8 +271,8 @@ impl Journal {
     ///
     /// Errors: as for [`Self::commit`].
     pub fn maintain(&self) -> DiskResult<()> {
-        let _turn = lock(&self.maintenance);
-        let state = lock(&self.state);
+        let _turn = self.maintenance.lock();
+        let state = self.state.lock();
         let must_grow = self.is_growth_due(&state);
         let is_half_full = self.is_checkpoint_due(&state);
         drop(state);
@@ -290,37 +292,37 @@ impl Journal {
 
     /// [`Self::checkpoint`], unless recovery already begins after `group`.
     pub(crate) fn checkpoint_through(&self, group: u64) -> DiskResult<()> {
-        if group < lock(&self.state).durable_tail {
+        if group < self.state.lock().durable_tail {
             return Ok(());
         }
-        let _turn = lock(&self.maintenance);
+        let _turn = self.maintenance.lock();
         self.commit()?;
         self.move_tail()
     }
 
     fn move_tail(&self) -> DiskResult<()> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let has_entries = state.newest >= state.tail && state.tail < state.next;
         drop(state);
         if has_entries {
             let tail = self.sync_written()?;
-            lock(&self.state).tail = tail;
+            self.state.lock().tail = tail;
         }
         self.commit()
     }
 
     /// Syncs the segments of all entries so far, and returns a group that no earlier entry follows.
     fn sync_written(&self) -> DiskResult<u64> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.checkpoints += 1;
         let mut written = std::mem::take(&mut state.written);
         let next = state.next;
         drop(state);
         while let Some(file) = written.last() {
             if let Err(error) = file.upgrade().map_or(Ok(()), |file| sync(&*file)) {
-                lock(&self.state).written.append(&mut written);
+                self.state.lock().written.append(&mut written);
                 if error.shortage().is_none() {
-                    lock(&self.writer).failure.get_or_insert(error.clone());
+                    self.writer.lock().failure.get_or_insert(error.clone());
                 }
                 return Err(error);
             }
@@ -330,7 +332,7 @@ impl Journal {
     }
 
     fn grow(&self) -> DiskResult<()> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let file = state.file.clone();
         let allocated = state.allocated;
         drop(state);
@@ -344,7 +346,7 @@ impl Journal {
             }
             Some(file) => self.extend(&*file, allocated, &zeros).map(|()| file),
         };
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         match grown {
             Ok(file) => {
                 state.file = Some(file);
@@ -362,7 +364,7 @@ impl Journal {
             file.write_at(position, &[piece])?;
         }
         // Of two syncs of one file at once, only one would learn of a failure.
-        let mut writer = lock(&self.writer);
+        let mut writer = self.writer.lock();
         sync(file).inspect_err(|error| {
             if error.shortage().is_none() {
                 writer.failure.get_or_insert(error.clone());
@@ -372,14 +374,14 @@ impl Journal {
 
     /// Syncs the segments and removes the file, which leaves only Kafka's. Nothing may be appended afterwards.
     pub(crate) fn close(&self) -> DiskResult<()> {
-        let _turn = lock(&self.maintenance);
+        let _turn = self.maintenance.lock();
         self.commit()?;
         self.sync_written()?;
-        if let Some(failure) = lock(&self.writer).failure.clone() {
+        if let Some(failure) = self.writer.lock().failure.clone() {
             return Err(failure);
         }
         // No later maintenance makes a new file.
-        lock(&self.state).appends_until_growth = u32::MAX;
+        self.state.lock().appends_until_growth = u32::MAX;
         remove_if_there(&*self.disk, &format!("{JOURNAL_FILE}.tmp"))?;
         remove_if_there(&*self.disk, JOURNAL_FILE)?;
         self.disk.sync_dir("")
@@ -429,8 +431,4 @@ fn sync(file: &dyn DiskFile) -> DiskResult<()> {
             error
         }
     })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,22 +5,16 @@
 //! gets no entry that would turn an accepted gap into damage.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use fencepost_types::{Offset, TopicPartition};
 
 use super::Log;
 use crate::disk::{DiskError, DiskErrorKind, DiskResult};
+use crate::lock::Lock;
 
 /// The partitions that the cleaner checkpoint on the disk names. A log directory shares it with its logs.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct CleanerEntries(Arc<Mutex<BTreeSet<TopicPartition>>>);
-
-impl CleanerEntries {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+pub(crate) type CleanerEntries = Arc<Lock<BTreeSet<TopicPartition>>>;
 
 impl Log {
     /// What the cleaner checkpoint should say about this log, if anything.

@@ -165,6 +165,7 @@ impl ProduceTurn {
     fn release(&mut self) -> Option<QueuedProduce> {
         let connection = self.0.take()?;
         let mut order = connection.order.lock();
+        assert!(order.is_turn_taken, "B4: a connection has one turn");
         let next = order.produces.pop_front();
         order.is_turn_taken = next.is_some();
         next

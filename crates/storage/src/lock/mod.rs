@@ -1,8 +1,11 @@
-//! A mutex whose callers need not handle poisoning.
+//! The mutex of the whole engine. It is here because the storage is the lowest crate that threads share.
+
+mod schedule;
 
 use std::sync::{Mutex, MutexGuard, TryLockError};
 
-use super::schedule::{Schedule, schedule};
+use schedule::schedule;
+pub use schedule::{Schedule, set_schedule, thread_number};
 
 /// A [`Mutex`] for a process that aborts on a panic, so that no lock is ever poisoned.
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Sees every attempt to take a [`Lock`](super::lock::Lock), so that a test can run several simulated threads on one real
+/// Sees every attempt to take a [`Lock`](super::Lock), so that a test can run several simulated threads on one real
 /// one. Only builds with debug assertions consult it.
 #[doc(hidden)]
 pub trait Schedule {
@@ -34,6 +34,7 @@ pub(super) fn schedule() -> Option<&'static dyn Schedule> {
 }
 
 /// Numbers the threads in the order in which they first ask. It may choose a lock, but never a result.
-pub(super) fn thread_number() -> usize {
+#[inline]
+pub fn thread_number() -> usize {
     schedule().map_or_else(|| NUMBER.with(|number| *number), Schedule::thread)
 }
