@@ -1,7 +1,7 @@
 //! The controller of a standalone node, in the same process.
 //!
-//! It decides a request only when the records of the previous one are durable. A crash can therefore tear at most one write
-//! of the metadata log, and any other broken batch is known to be damage.
+//! It decides a request only when the records of the previous one are durable and published. A crash can therefore tear at most
+//! one write of the metadata log, and any other broken batch is known to be damage.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -81,20 +81,32 @@ impl EmbeddedController {
         self.queue.lock().waiting.clear();
     }
 
-    fn take_turn(self: Arc<Self>, cx: &mut Cx, submission: Submission<Controller>) {
+    fn take_turn(self: Arc<Self>, cx: &mut Cx, mut submission: Submission<Controller>) {
         let cell = Arc::clone(&self.cell);
         let creates_topics = matches!(submission.request, Request::CreateTopics { .. });
-        if creates_topics && !self.replicas.prepare_for_new_topics(cx) {
+        let lacks_room = creates_topics && !self.replicas.prepare_for_new_topics(cx);
+        // The turn lasts until the reply. When the log is durable, another thread may still be publishing the change.
+        let on_reply = submission.on_reply;
+        submission.on_reply = Box::new(move |cx, reply| {
+            on_reply(cx, reply);
+            self.end_turn(cx);
+        });
+        if lacks_room {
             submission.fail(cx, ErrorCode::KafkaStorageError);
         } else {
             cell.submit(cx, submission);
         }
+    }
+
+    fn end_turn(self: Arc<Self>, cx: &mut Cx) {
+        let cell = Arc::clone(&self.cell);
         let end = cell.replica.log_end_offset();
         cell.replica.wait(cx, end, cell.tenure, move |cx, durable| self.pass_turn(cx, durable));
     }
 
     fn pass_turn(self: Arc<Self>, cx: &mut Cx, durable: Result<(), ErrorCode>) {
         let mut queue = self.queue.lock();
+        assert!(queue.is_busy, "the controller decides one request at a time");
         let next = queue.waiting.pop_front();
         queue.is_busy = next.is_some();
         drop(queue);
