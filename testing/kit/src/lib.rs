@@ -46,7 +46,7 @@ pub use batches::{batch, garbled_batch, plain_batch, single_batch, values_of, zs
 pub use disk::{CrashModel, ErrorRates, Faults, TestDisk};
 #[cfg(feature = "edge")]
 pub use edge::TestEdge;
-pub use effort::scaled;
+pub use effort::{scaled, seed};
 pub use rng::Rng;
 #[cfg(feature = "wire")]
 pub use wire::{PATIENCE, SocketClient, decode_response};

@@ -73,7 +73,7 @@ fn independent_clients_share_no_lock() {
 }
 
 /// Without a subscriber, events would skip their rate limits.
-struct LogsEverything;
+pub(crate) struct LogsEverything;
 
 impl tracing::Subscriber for LogsEverything {
     fn enabled(&self, _: &tracing::Metadata<'_>) -> bool {

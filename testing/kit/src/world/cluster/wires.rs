@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use fencepost_broker::{Connection, ConnectionId, Outcome};
+use fencepost_broker::{Connection, ConnectionId, Edge, Outcome, Span, Work};
 use fencepost_peers::{Answer, Done, Network, Outgoing, PeerError, Route};
 use fencepost_protocol::{ApiKey, RequestHeader, ResponseHeader};
 use fencepost_types::BrokerId;
@@ -88,6 +88,7 @@ pub(super) struct Wires {
     calls_made: usize,
     lines: BTreeMap<(i32, Route), Line>,
     connections: BTreeMap<Line, Arc<Connection>>,
+    responds_as_work: bool,
 }
 
 struct Call {
@@ -138,6 +139,12 @@ impl Cluster {
         });
     }
 
+    /// From now on, a broker takes each response to a call of its own as a piece of heavy work. A test can then run it on
+    /// another thread, as the server does.
+    pub fn respond_as_work(&self) {
+        self.wires.borrow_mut().responds_as_work = true;
+    }
+
     /// Puts the brokers' new requests and responses on their way.
     pub(super) fn collect(&self) {
         for node in &self.nodes {
@@ -182,13 +189,18 @@ impl Cluster {
             let open = wires.calls.iter_mut().filter(|call| call.line == line);
             return open.for_each(|call| call.deadline = (self.elapsed_ms(), PeerError::Disconnected));
         };
+        let responds_as_work = wires.responds_as_work;
         drop(wires);
         let ((api_version, body), mut header) =
             (request.encode(request.versions.clone()).unwrap(), Writer::new());
         RequestHeader { api_key_code: request.api_key as i16, api_version, correlation_id, client_id }
             .encode(&mut header);
         let (frame, world) = ([header.into_bytes(), body].concat().into(), node.world.clone());
-        self.post(line, frame, timeout_ms, Box::new(move |ending| done(world.now(), ending)));
+        let finish = move |ending| {
+            let work = Work::new(ConnectionId(0), Span::Short, world.now(), move |now| done(now, ending));
+            if responds_as_work { world.edge.work(work) } else { work.run(world.now()) }
+        };
+        self.post(line, frame, timeout_ms, Box::new(finish));
     }
 
     fn transmit(&self, call: &mut Call) {
