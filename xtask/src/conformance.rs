@@ -94,7 +94,7 @@ pub fn run(options: &Conformance) -> Result<Summary> {
             environment: Vec::new(),
             scratch: scratch.clone(),
             restart_command: restart_command(&scratch)?,
-            scenario_max: SCENARIO_MAX,
+            scenario_max: |_| SCENARIO_MAX,
             ends_at: began + RUN_MAX,
         };
         let chosen: Vec<&Scenario> = scenarios.iter().skip(lane).step_by(lanes).collect();

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -34,8 +34,8 @@ pub struct Place {
     pub scratch: PathBuf,
     /// How scenarios have the broker restarted.
     pub restart_command: restart::Command,
-    /// How long one scenario may take.
-    pub scenario_max: Duration,
+    /// How long the scenario with this name may take.
+    pub scenario_max: fn(&str) -> Duration,
     /// The deadline after which the remaining scenarios count as not run.
     pub ends_at: Instant,
 }
@@ -113,7 +113,8 @@ impl Runner {
         let mut log =
             OpenOptions::new().create(true).append(true).open(self.place.scratch.join("run.log"))?;
         let (mut child, lines) = self.start_suite(left)?;
-        let halt = self.take_results(left, &lines, &mut log);
+        let mut turns = child.stdin.take().expect("stdin is piped");
+        let halt = self.take_results(left, &lines, &mut turns, &mut log);
         // It may have ended by itself.
         let _ = child.kill();
         child.wait()?;
@@ -127,10 +128,11 @@ impl Runner {
             .arg("-B")
             .arg(self.place.suite.join("run.py"))
             .args(["--bootstrap", &address.to_string(), "--restart-cmd", &self.place.restart_command.shell()])
+            .arg("--paced")
             .args(self.place.flags)
             .args(left)
             .envs(self.place.environment.iter().cloned())
-            .stdin(Stdio::null())
+            .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
         let stdout = child.stdout.take().expect("stdout is piped");
@@ -149,10 +151,12 @@ impl Runner {
         &mut self,
         left: &mut VecDeque<String>,
         lines: &Receiver<String>,
+        turns: &mut ChildStdin,
         log: &mut File,
     ) -> Result<Halt> {
-        let mut limit = Instant::now() + self.place.scenario_max;
-        while !left.is_empty() {
+        let mut began = Instant::now();
+        while let Some(running) = left.front() {
+            let limit = began + (self.place.scenario_max)(running);
             let now = Instant::now();
             if now > self.place.ends_at {
                 return Ok(Halt::TimeOver);
@@ -169,7 +173,6 @@ impl Runner {
             writeln!(log, "{line}")?;
             let Some((name, outcome)) = result(&line) else { continue };
             left.retain(|n| *n != name);
-            limit = Instant::now() + self.place.scenario_max;
             let died = self.broker_died(&name, outcome == Outcome::Failed);
             let outcome = if died { Outcome::KilledBroker } else { outcome };
             self.seen.outcomes.insert(name.clone(), outcome);
@@ -178,6 +181,9 @@ impl Runner {
                 lines.recv_timeout(DYING_MAX).iter().try_for_each(|line| writeln!(log, "{line}"))?;
                 return Ok(Halt::BrokerDied);
             }
+            // Only now may the next scenario begin, or this one could get the blame for what that does. The suite may have ended.
+            let _ = turns.write_all(b"\n");
+            began = Instant::now();
         }
         // The last scenario's diff follows its result line.
         while let Ok(line) = lines.recv_timeout(DYING_MAX) {

@@ -22,7 +22,7 @@ pub fn run_lane(mut place: Place, executable: &Path, scenarios: &[&Scenario]) ->
     let prepared = place.scratch.join("prepared");
     let mut prepare = Command::new(&place.python);
     prepare.arg("-B").arg(place.suite.join("scenarios_secure/_sec.py")).arg("prepare").arg(&prepared);
-    process::output(prepare.arg(first_free_port()?.to_string()), place.scenario_max)
+    process::output(prepare.arg(first_free_port()?.to_string()), (place.scenario_max)("prepare"))
         .context("making certificates with openssl")?;
     let [main, open] = [("broker", "settings"), ("open", "settings-open")].map(|(name, file)| Setup {
         executable: executable.to_owned(),

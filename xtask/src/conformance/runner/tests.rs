@@ -7,21 +7,24 @@ use crate::workspace;
 const SUITE: &str = r#"
 import socket, subprocess, sys, time
 host, port = sys.argv[2].split(':')
-for name in sys.argv[5:]:
-    ask = lambda word: socket.create_connection((host, int(port)), 5).sendall(word)
+def ask(word):
+    stream = socket.create_connection((host, int(port)))
+    stream.sendall(word)
+    return stream
+assert sys.argv[5] == '--paced'
+for name in sys.argv[6:]:
     if name == 'hang':
-        time.sleep(60)
+        sys.stdin.read()
     if name == 'die':
-        # The runner looks at the broker after the previous result, while this scenario already runs.
-        time.sleep(1)
-        ask(b'die')
-        time.sleep(0.1)
+        # The connection closes when the broker is gone.
+        ask(b'die').recv(1)
     if name == 'break':
         sys.exit(3)
     if name == 'restart':
         subprocess.run(sys.argv[4] + ' kill', shell=True, check=True)
         ask(b'still there')
     print('FAIL %s' % name if name in ('die', 'differ') else 'PASS %s (0.0 s)' % name, flush=True)
+    sys.stdin.readline()
 "#;
 
 /// A broker that takes connections until it reads `die`.
@@ -36,6 +39,7 @@ print('fencepost ready %s:%d' % listener.getsockname(), flush=True)
 while True:
     stream, _ = listener.accept()
     if stream.recv(100) == b'die':
+        listener.close()
         os._exit(1)
 "#;
 
@@ -58,8 +62,9 @@ fn outcomes(test: &str, names: &[&str]) -> Vec<(String, Outcome)> {
         environment: Vec::new(),
         scratch: scratch.clone(),
         restart_command: restart::Command { program: ask, socket: restart::socket_path(&scratch) },
-        scenario_max: Duration::from_secs(3),
-        ends_at: Instant::now() + Duration::from_secs(60),
+        // No other scenario can run out of time, however busy the machine is.
+        scenario_max: |name| if name == "hang" { Duration::ZERO } else { Duration::from_hours(1) },
+        ends_at: Instant::now() + Duration::from_hours(1),
     });
     let setup = Setup {
         executable,
