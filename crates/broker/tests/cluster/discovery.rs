@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use fencepost_broker::Listener;
 use fencepost_config::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use fencepost_kit::requests::init;
+use fencepost_kit::requests::{init, join_streams_group};
 use fencepost_kit::{Client, Cluster, Verdict};
 use fencepost_protocol::messages::*;
 use fencepost_types::ErrorCode;
@@ -101,6 +101,9 @@ fn internal_topics_are_created_on_first_use() {
     let cluster = Cluster::stopped(2, &[]);
     cluster.start(1);
     let client = cluster.client(1);
+    let joined = client.call(1, &join_streams_group("g", "a", "t", 0));
+    let initialized = client.call(5, &init("x", 1_000));
+    assert_eq!([joined.error_code, initialized.error_code], [ErrorCode::NotCoordinator.code(); 2]);
     assert_eq!([(); 2].map(|()| find_coordinator(&client, 1, "x").0), [NOT_AVAILABLE; 2]);
     cluster.start(2);
     assert_eq!(find_coordinator(&client, 1, "x").0, NOT_AVAILABLE);

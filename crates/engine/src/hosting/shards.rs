@@ -288,9 +288,9 @@ impl<H: ShardHost> Shards<H> {
         Ok(TopicPartition { topic: self.topic.clone(), partition: self.index_for(key)? })
     }
 
-    /// The shard of `key`. Errors: those of [`Self::partition_for`] and [`Self::cell_at`].
+    /// The shard of `key`. Errors: those of [`Self::cell_at`]. As in Kafka, a broker is `NOT_COORDINATOR` until the topic exists.
     pub fn cell_for(&self, key: &str) -> Result<Arc<ShardCell<H>>, ErrorCode> {
-        self.cell_at(self.index_for(key)?)
+        self.cell_at(self.index_for(key).map_err(|_| ErrorCode::NotCoordinator)?)
     }
 
     /// The shard of a partition. Errors: `COORDINATOR_LOAD_IN_PROGRESS` if it is not yet active, `COORDINATOR_NOT_AVAILABLE` if
