@@ -34,6 +34,8 @@ struct Thread {
     told: Tasks,
     running: Tasks,
     reported: Option<Tasks>,
+    /// The tasks that it had yet to open when it reported them as not held, and lost the response. It may still open them.
+    disowned: Tasks,
 }
 
 struct Application {
@@ -52,6 +54,8 @@ impl Application {
         self.g.send(&member_id, epoch, |it| {
             it.instance_id = at.is_multiple_of(2).then(|| at.to_string().into());
             it.process_id = Some((at / THREADS_PER_PROCESS).to_string().into());
+            it.user_endpoint =
+                (at >= THREADS_PER_PROCESS).then(|| UserEndpoint { host: "h".into(), port: 80 });
             if thread.reported.as_ref() != Some(&thread.running) {
                 it.owned = OwnedTasks::Reported(thread.running.clone());
             }
@@ -64,9 +68,14 @@ impl Application {
                 let reply = self.send(at, self.threads[at].epoch);
                 let thread = &mut self.threads[at];
                 match reply {
-                    _ if is_lost => thread.reported = None,
+                    _ if is_lost => {
+                        if thread.reported.take().as_ref() != Some(&thread.running) {
+                            thread.disowned.extend(thread.told.difference(&thread.running).cloned());
+                        }
+                    }
                     Ok(reply) => {
                         thread.epoch = reply.member_epoch;
+                        thread.disowned.clear();
                         thread.reported = Some(thread.running.clone());
                         thread.told = reply.tasks.unwrap_or(thread.told.clone());
                     }
@@ -86,7 +95,8 @@ impl Application {
         }
     }
 
-    /// G8, for the threads that the coordinator has not removed, and that it accepts their commits.
+    /// G8, for the threads that the coordinator has not removed, and that it accepts their commits. A disowned task may
+    /// have gone to another thread, but then its commits are refused.
     fn check(&mut self) {
         let members = self.g.describe().map(|group| group.members).unwrap_or_default();
         let mut owned = BTreeSet::new();
@@ -97,13 +107,18 @@ impl Application {
                 continue;
             }
             for task in &thread.running {
+                let partition = task.id.partition.0;
+                if thread.disowned.contains(task)
+                    && (task.role != TaskRole::Active
+                        || self.g.commit(&member_id, thread.epoch, "in", partition)
+                            == ErrorCode::StaleMemberEpoch)
+                {
+                    continue;
+                }
                 assert!(in_process.insert((at / THREADS_PER_PROCESS, task.id.clone())), "{task:?}");
                 if task.role == TaskRole::Active {
                     assert!(owned.insert(task.clone()), "{task:?} runs twice");
-                    assert_eq!(
-                        self.g.commit(&member_id, thread.epoch, "in", task.id.partition.0),
-                        ErrorCode::None
-                    );
+                    assert_eq!(self.g.commit(&member_id, thread.epoch, "in", partition), ErrorCode::None);
                 }
             }
         }
