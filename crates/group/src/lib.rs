@@ -40,6 +40,7 @@ mod codec;
 mod config;
 mod consumer;
 mod dispatch;
+mod endpoints;
 mod offsets;
 mod partitioning;
 mod record;
@@ -62,6 +63,7 @@ use alloc::sync::Arc;
 pub use config::{
     Assignor, ConsumerGroupConfig, GroupConfig, MigrationPolicy, StreamsConfig, StreamsGroupConfig,
 };
+pub use endpoints::{EndpointList, EndpointPartitions};
 pub use fencepost_re2::{Alphabet, NamePattern};
 pub use fencepost_types::{SharedMap, SharedSet};
 pub use offsets::txn::Membership;
@@ -90,8 +92,8 @@ pub use state::offsets::{LoggedOffset, Offsets, PartitionOffsets};
 pub use state::soft::{Expiry, Soft};
 pub use state::streams_group::StreamsGroup;
 pub use streams::messages::{
-    DescribedStreamsGroup, DescribedStreamsMember, EndpointPartitions, OwnedTasks, StreamsGroupDescribe,
-    StreamsGroupHeartbeat, StreamsHeartbeatReply, StreamsRefusal,
+    DescribedStreamsGroup, DescribedStreamsMember, OwnedTasks, StreamsGroupDescribe, StreamsGroupHeartbeat,
+    StreamsHeartbeatReply, StreamsRefusal,
 };
 pub use streams::shard::{FullReply, FullRequest, FullShard, FullSoft};
 pub use streams::validate::SUBTOPOLOGY_ID_BYTES_MAX;

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use fencepost_coordinator::{LogPosition, Shard, Token};
 use fencepost_group::{
-    Client, ConsumerGroupHeartbeat, GroupConfig, GroupShard, JoinGroup, Reply, Request, TopicFacts, Topics,
+    Client, ConsumerGroupHeartbeat, FullReply, FullRequest, FullShard, GroupConfig, GroupShard, JoinGroup,
+    OwnedTasks, Reply, Request, StreamsGroupHeartbeat, Subtopology, TopicFacts, Topics, Topology,
+    UserEndpoint,
 };
 use fencepost_types::{ErrorCode, KeptBytes, Millis, Nanos, Now, Offset, ProducerEpoch, ProducerId, Uuid};
 
@@ -181,6 +183,49 @@ fn one_more_consumer_costs_no_copy_of_the_group() {
         bytes
     });
     assert_grows_as_a_tree("a consumer", costs);
+}
+
+/// A join of a streams group gets the endpoints of all members, and copies none of them.
+#[test]
+fn one_more_stream_thread_costs_no_copy_of_the_endpoints() {
+    let Coordinator { now, topics, .. } = Coordinator::new();
+    let mut shard = FullShard::new(Arc::default(), Arc::default());
+    let subtopology = Subtopology { id: "0".into(), source_topics: vec!["t".into()], ..Default::default() };
+    let topology = Arc::new(Topology { epoch: 0, subtopologies: vec![subtopology] });
+    let mut members = 0;
+    let costs = costs(2_000, || {
+        members += 1;
+        let request = FullRequest::StreamsHeartbeatShared(Box::new(StreamsGroupHeartbeat {
+            api_version: 1,
+            client: client(),
+            group: "s".into(),
+            member_id: members.to_string().into(),
+            member_epoch: 0,
+            endpoint_epoch: -1,
+            instance_id: None,
+            rack_id: None,
+            rebalance_timeout_ms: 30_000,
+            topology: Some(topology.clone()),
+            owned: OwnedTasks::Reported(Default::default()),
+            process_id: None,
+            user_endpoint: Some(UserEndpoint { host: "h".into(), port: 80 }),
+            client_tags: None,
+            task_offsets: None,
+            task_end_offsets: None,
+            shutdown_application: false,
+            topics: topics.clone(),
+        }));
+        let before = BYTES.get();
+        let decision = shard.decide(now, Token(1), &request).expect("the request is accepted");
+        decision.records.iter().for_each(|record| shard.replay(LogPosition::plain(Offset(0)), record));
+        decision.soft.into_iter().for_each(|soft| shard.absorb(now, soft));
+        let [(_, FullReply::StreamsHeartbeat(reply))] = &decision.replies[..] else { panic!("no reply") };
+        let list = reply.as_ref().as_ref().ok().and_then(|reply| reply.shared_endpoints.as_ref());
+        let bytes = BYTES.get() - before;
+        assert_eq!(list.map(|list| list.encoded().count()), Some(members));
+        bytes
+    });
+    assert_grows_as_a_tree("a stream thread", costs);
 }
 
 /// Pending member ids are limited per group. Further requests get a retriable error until the pending ids expire.

@@ -69,7 +69,7 @@ asks! {
         FullReply::Group(Reply::ConsumerDescribe(reply)) => reply,
     }
     StreamsGroupHeartbeat => Result<StreamsHeartbeatReply, StreamsRefusal> {
-        |ask| FullRequest::StreamsHeartbeat(Box::new(ask)),
+        |ask| FullRequest::StreamsHeartbeatShared(Box::new(ask)),
         FullReply::StreamsHeartbeat(reply) => *reply,
     }
     StreamsGroupDescribe => Result<DescribedStreamsGroup, StreamsRefusal> {

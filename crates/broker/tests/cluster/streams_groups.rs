@@ -2,7 +2,10 @@
 
 use fencepost_config::OFFSETS_TOPIC;
 use fencepost_kit::requests::join_streams_group;
-use fencepost_protocol::messages::{EnvelopeRequest, StreamsGroupHeartbeatRequest};
+use fencepost_protocol::messages::{
+    EnvelopeRequest, StreamsGroupHeartbeatRequest, streams_group_heartbeat_request as sent,
+    streams_group_heartbeat_response as told,
+};
 use fencepost_types::ErrorCode;
 
 use crate::coordinators::coordinated;
@@ -28,6 +31,30 @@ fn internal_topics_are_created_once_in_the_clients_name() {
         assert!(detail("h", 4).unwrap().contains("; Creation failed: h-changelog ("));
     }
     assert_eq!(cluster.seen::<EnvelopeRequest>().len(), 2);
+}
+
+/// The list is encoded apart from the rest of the response.
+#[test]
+fn both_versions_list_the_endpoints() {
+    let cluster = coordinated(&[NO_DELAYS[0], NO_DELAYS[1], ("group.streams.num.standby.replicas", "1")]);
+    cluster.create_topic("g-changelog", &[&[1]], &[]);
+    let join = |version, member: &str| {
+        let request = StreamsGroupHeartbeatRequest {
+            user_endpoint: Some(sent::UserEndpoint { host: member.into(), port: 40_000 }),
+            endpoint_information_epoch: -1,
+            ..join_streams_group("g", member, "t", 0)
+        };
+        cluster.client(1).call(version, &request).partitions_by_user_endpoint.unwrap()
+    };
+    let of = |host: &str| told::PartitionsByUserEndpoint {
+        user_endpoint: told::UserEndpoint { host: host.into(), port: 40_000 },
+        ..Default::default()
+    };
+    let mut expected = [of("a"), of("b")];
+    expected[0].active_partitions.push(told::ActivePartitions { topic: "t".into(), partitions: vec![0] });
+    expected[1].standby_partitions.push(told::StandbyPartitions { topic: "t".into(), partitions: vec![0] });
+    assert_eq!(join(0, "a"), expected[..1]);
+    assert_eq!(join(1, "b"), expected);
 }
 
 /// Trap 19: any error but the three of a coordinator ends the application.

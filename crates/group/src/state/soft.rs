@@ -178,6 +178,9 @@ impl Volatile {
         let Some(memory) = self.streams.get(id) else { return };
         let offset_count: usize = memory.members.values().map(|reported| reported.offset_count()).sum();
         assert_eq!(memory.offset_count, offset_count, "the task offsets of {id} are miscounted");
+        if let Some(checked) = &memory.checked {
+            assert_eq!(memory.endpoints, group.endpoints(&checked.layout), "the endpoints of {id} are stale");
+        }
         for member_id in memory.members.keys() {
             assert!(
                 group.members.contains_key(member_id),

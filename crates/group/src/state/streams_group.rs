@@ -6,6 +6,8 @@ use alloc::vec::Vec;
 
 use fencepost_types::{Millis, TopicName};
 
+use crate::endpoints::EndpointList;
+use crate::partitioning::Layout;
 use crate::streams_record::{
     CurrentTasks, FIRST_EPOCH, StreamsGroupEpoch, StreamsMemberMetadata, StreamsRecord,
 };
@@ -136,6 +138,15 @@ impl StreamsGroup {
             let is_owned = task.role == TaskRole::Active && other.current.active_since(&task.id).is_some();
             !is_owned && other.metadata.process_id != *process_id
         })
+    }
+
+    /// The list of all members' endpoints.
+    pub(crate) fn endpoints(&self, layout: &Layout) -> EndpointList {
+        let mut list = EndpointList::default();
+        for (member_id, member) in self.members.iter() {
+            list.put(member_id, &member.metadata, &member.current, layout);
+        }
+        list
     }
 
     /// The records that delete the group. Kafka's loader insists on this order.

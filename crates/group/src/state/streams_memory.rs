@@ -2,6 +2,7 @@
 
 use alloc::sync::Arc;
 
+use crate::endpoints::EndpointList;
 use crate::partitioning::Layout;
 use crate::task::TaskOffsets;
 use crate::{MemberId, SharedMap};
@@ -13,6 +14,8 @@ pub struct StreamsMemory {
     pub checked: Option<Checked>,
     /// The member that has asked the whole application to stop.
     pub shutdown_requested_by: Option<MemberId>,
+    /// The members' endpoints under the layout of `checked`.
+    pub endpoints: EndpointList,
     /// Counts the changes to the list of endpoints.
     pub endpoint_epoch: i32,
     /// The members that have sent a heartbeat since the load.
@@ -39,8 +42,6 @@ pub struct Reported {
     pub task_offsets: Arc<TaskOffsets>,
     /// How far the changelogs reach.
     pub task_end_offsets: Arc<TaskOffsets>,
-    /// Whether it has an endpoint.
-    pub has_endpoint: bool,
     /// Whether its tasks were last sent together with a new epoch. A heartbeat with that epoch then proves that they arrived.
     pub got_tasks_with_epoch: bool,
 }
@@ -57,11 +58,20 @@ impl StreamsMemory {
     ///
     /// Differs from Kafka, where the other members keep its endpoint until some tasks change.
     pub fn end_session(&mut self, member_id: &MemberId) {
-        let reported = self.members.remove(member_id);
-        self.offset_count -= reported.as_ref().map_or(0, Reported::offset_count);
-        if reported.is_none_or(|reported| reported.has_endpoint) {
+        self.offset_count -= self.members.remove(member_id).map_or(0, |reported| reported.offset_count());
+        if self.endpoints.remove(member_id) {
             self.change_endpoints();
         }
+    }
+
+    /// Takes the list for a new layout.
+    ///
+    /// Differs from Kafka, where no member learns that a task which stays with its owner has gained a partition.
+    pub fn replace_endpoints(&mut self, endpoints: EndpointList) {
+        if self.checked.is_some() && endpoints != self.endpoints {
+            self.change_endpoints();
+        }
+        self.endpoints = endpoints;
     }
 
     /// Makes every member fetch the list of endpoints again. A client starts at −1, which the epoch never becomes.

@@ -15,7 +15,6 @@ use crate::state::classic_group::ClassicState;
 use crate::state::streams_group::{StreamsGroup, StreamsMember};
 use crate::state::streams_memory::{Checked, Reported};
 use crate::streams::draft::StreamsDraft;
-use crate::streams::endpoints::endpoints;
 use crate::streams::messages::{StreamsGroupHeartbeat, StreamsHeartbeatReply, StreamsRefusal};
 use crate::streams::validate::{validate, validate_owned};
 use crate::streams_record::{NOT_VALIDATED, StreamsGroupEpoch, StreamsRecord};
@@ -124,7 +123,12 @@ impl StreamsDraft<'_> {
         self.arm(TimerKind::Session(member_id.clone()), self.config.session_timeout_ms);
 
         let after = self.group.members[member_id].clone();
-        if has_existed && changes_endpoints(&before, &after) {
+        let has_new_entry = changes_endpoints(&before, &after);
+        // A static member that returns has its old entry under a new member id.
+        if has_new_entry || request.member_epoch == JOIN_EPOCH {
+            self.memory.endpoints.put(member_id, &after.metadata, &after.current, &checked.layout);
+        }
+        if has_existed && has_new_entry {
             self.memory.change_endpoints();
         }
         let needs_tasks = self.needs_tasks(request, &before, &after);
@@ -139,7 +143,8 @@ impl StreamsDraft<'_> {
             statuses: self.statuses(request, &topology, delay, &checked.layout),
             tasks: needs_tasks.then(|| after.current.assigned.keys().cloned().collect()),
             endpoint_epoch: self.memory.endpoint_epoch,
-            endpoints: needs_endpoints.then(|| endpoints(&self.group, &checked.layout)),
+            endpoints: None,
+            shared_endpoints: needs_endpoints.then(|| self.memory.endpoints.clone()),
             missing_topics: checked.layout.missing_topics.clone(),
         })
     }
@@ -183,7 +188,11 @@ impl StreamsDraft<'_> {
         let metadata_hash = topics.hash_of(topology.required_topics());
         let layout = match earlier.filter(|checked| checked.metadata_hash == metadata_hash) {
             Some(checked) => Arc::clone(&checked.layout),
-            None => Arc::new(Layout::derive(topology, topics).map_err(StreamsRefusal::InvalidTopology)?),
+            None => {
+                let layout = Layout::derive(topology, topics).map_err(StreamsRefusal::InvalidTopology)?;
+                self.memory.replace_endpoints(self.group.endpoints(&layout));
+                Arc::new(layout)
+            }
         };
         let checked = Checked { topics_version: topics.version(), metadata_hash, layout };
         Ok(self.memory.checked.insert(checked).clone())

@@ -1,13 +1,13 @@
 //! The requests, replies and refusals of streams groups.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use fencepost_coordinator::Refusal;
-use fencepost_types::{ErrorCode, PartitionIndex, TopicName};
+use fencepost_types::ErrorCode;
 
+use crate::endpoints::{EndpointList, EndpointPartitions};
 use crate::partitioning::StreamsStatus;
 use crate::streams_record::{StreamsMemberMetadata, UserEndpoint};
 use crate::task::{TaskOffsets, Tasks};
@@ -97,20 +97,10 @@ pub struct StreamsHeartbeatReply {
     pub endpoint_epoch: i32,
     /// That list, if the member does not have it.
     pub endpoints: Option<Vec<EndpointPartitions>>,
+    /// The same list, without a copy.
+    pub shared_endpoints: Option<EndpointList>,
     /// The internal topics that the broker should create for the sender.
     pub missing_topics: Vec<InternalTopic>,
-}
-
-/// The input partitions whose state one member can be asked for.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub struct EndpointPartitions {
-    /// Where.
-    pub endpoint: UserEndpoint,
-    /// Those of its active tasks.
-    pub active: BTreeMap<TopicName, BTreeSet<PartitionIndex>>,
-    /// Those of its other tasks.
-    pub standby: BTreeMap<TopicName, BTreeSet<PartitionIndex>>,
 }
 
 /// StreamsGroupDescribe of one group.

@@ -3,7 +3,6 @@
 pub mod assignor;
 pub mod describe;
 pub mod draft;
-pub mod endpoints;
 pub mod expire;
 pub mod fencing;
 pub mod heartbeat;

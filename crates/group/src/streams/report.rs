@@ -13,16 +13,14 @@ const OFFSETS_PER_TASK_MAX: usize = 64;
 const OFFSETS_OF_ANY_GROUP: usize = 1_024;
 
 impl StreamsDraft<'_> {
-    /// Notes the member's task offsets, and whether it has an endpoint.
+    /// Notes the member's task offsets.
     pub fn note_report(&mut self, request: &StreamsGroupHeartbeat, layout: &Layout) {
         let known = self.memory.members.get(&request.member_id);
-        let has_endpoint = self.group.members[&request.member_id].metadata.user_endpoint.is_some();
         let has_offsets = request.task_offsets.is_some() || request.task_end_offsets.is_some();
-        if !has_offsets && known.is_some_and(|known| known.has_endpoint == has_endpoint) {
+        if !has_offsets && known.is_some() {
             return;
         }
         let mut reported = known.cloned().unwrap_or_default();
-        reported.has_endpoint = has_endpoint;
         let of_others = self.memory.offset_count - reported.offset_count();
         let limit = (OFFSETS_PER_TASK_MAX * layout.task_count()).max(OFFSETS_OF_ANY_GROUP);
         let mut room = limit.saturating_sub(of_others);

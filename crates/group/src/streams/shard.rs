@@ -37,6 +37,9 @@ pub enum FullRequest {
     StreamsHeartbeat(Box<StreamsGroupHeartbeat>),
     /// A streams group is described.
     StreamsDescribe(StreamsGroupDescribe),
+    /// [`Self::StreamsHeartbeat`], whose reply has only [`StreamsHeartbeatReply::shared_endpoints`]. A copy of that list costs
+    /// as much as the group has tasks.
+    StreamsHeartbeatShared(Box<StreamsGroupHeartbeat>),
 }
 
 /// The reply to the [`FullRequest`] of the same name.
@@ -68,7 +71,9 @@ impl FullRequest {
     pub fn existing_topics_mut(&mut self) -> Option<&mut Arc<Topics>> {
         match self {
             Self::Group(request) => request.existing_topics_mut(),
-            Self::StreamsHeartbeat(request) => Some(&mut request.topics),
+            Self::StreamsHeartbeat(request) | Self::StreamsHeartbeatShared(request) => {
+                Some(&mut request.topics)
+            }
             Self::StreamsDescribe(_) => None,
         }
     }
@@ -91,13 +96,21 @@ impl FullShard {
         &self.0.streams
     }
 
-    fn heartbeat(&self, now: Now, token: Token, request: &StreamsGroupHeartbeat) -> FullDecision {
-        let (draft, reply) = match self.0.streams_heartbeat(now, request) {
+    fn heartbeat(
+        &self,
+        now: Now,
+        token: Token,
+        request: &StreamsGroupHeartbeat,
+        copies_endpoints: bool,
+    ) -> FullDecision {
+        let (draft, mut reply) = match self.0.streams_heartbeat(now, request) {
             Ok(decided) => decided,
             Err(refusal) => {
                 return Decision::answer(token, FullReply::StreamsHeartbeat(Box::new(Err(refusal))));
             }
         };
+        let copied = reply.shared_endpoints.as_ref().filter(|_| copies_endpoints);
+        reply.endpoints = copied.map(|list| list.entries().cloned().collect());
         let mut soft = wrapped(draft.soft);
         soft.push(FullSoft(Change::Streams(draft.id, Box::new(draft.memory))));
         let reply = FullReply::StreamsHeartbeat(Box::new(Ok(reply)));
@@ -128,7 +141,8 @@ impl Shard for FullShard {
                 let replies = replies.into_iter().map(|(token, reply)| (token, FullReply::Group(reply)));
                 Ok(Decision { records, transactional, soft: wrapped(soft), replies: replies.collect() })
             }
-            FullRequest::StreamsHeartbeat(request) => Ok(self.heartbeat(now, token, request)),
+            FullRequest::StreamsHeartbeat(request) => Ok(self.heartbeat(now, token, request, true)),
+            FullRequest::StreamsHeartbeatShared(request) => Ok(self.heartbeat(now, token, request, false)),
             FullRequest::StreamsDescribe(request) => {
                 let described = self.0.streams_describe(&request.group);
                 Ok(Decision::answer(token, FullReply::StreamsDescribe(Box::new(described))))

@@ -1,6 +1,5 @@
 //! StreamsGroupHeartbeat (KIP-1071).
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fencepost_config::is_internal;
@@ -17,7 +16,7 @@ use fencepost_protocol::messages::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, streams_group_heartbeat_request as sent,
     streams_group_heartbeat_response as told,
 };
-use fencepost_types::{ErrorCode, PartitionIndex, TopicName};
+use fencepost_types::{ErrorCode, PartitionIndex};
 
 use super::{client_of, streams_topics};
 use crate::api::Node;
@@ -74,7 +73,11 @@ pub(crate) fn heartbeat(
                 status.detail +=
                     &streams_topics::create(&creator, cx, &exchange, &reply.missing_topics, pause_ms);
             }
-            exchange.respond(heartbeat_response(reply));
+            match reply.shared_endpoints.take() {
+                None => exchange.respond(heartbeat_response(reply)),
+                Some(list) => exchange
+                    .respond_with_last_list(heartbeat_response(reply), &list.encoded().collect::<Vec<_>>()),
+            }
         }
         Ok(Err(refusal)) => exchange.respond(failed(fault_of(&refusal, &group_id))),
         Err(error) => exchange.respond(failed(error.code().into())),
@@ -226,24 +229,6 @@ fn heartbeat_response(reply: group::StreamsHeartbeatReply) -> StreamsGroupHeartb
         standby_tasks: tasks.map(|tasks| task_rows!(told::StandbyTasks, Standby, tasks)),
         warmup_tasks: tasks.map(|tasks| task_rows!(told::WarmupTasks, Warmup, tasks)),
         endpoint_information_epoch: reply.endpoint_epoch,
-        partitions_by_user_endpoint: reply.endpoints.map(|all| all.into_iter().map(endpoint_row).collect()),
         ..Default::default()
-    }
-}
-
-fn endpoint_row(entry: group::EndpointPartitions) -> told::PartitionsByUserEndpoint {
-    let rows = |topics: BTreeMap<TopicName, BTreeSet<PartitionIndex>>| {
-        topics.into_iter().map(|(topic, all)| (topic.to_string(), all.into_iter().map(|it| it.0).collect()))
-    };
-    let active = rows(entry.active).map(|(topic, partitions)| told::ActivePartitions { topic, partitions });
-    let standby =
-        rows(entry.standby).map(|(topic, partitions)| told::StandbyPartitions { topic, partitions });
-    told::PartitionsByUserEndpoint {
-        user_endpoint: told::UserEndpoint {
-            host: entry.endpoint.host.to_string(),
-            port: entry.endpoint.port,
-        },
-        active_partitions: active.collect(),
-        standby_partitions: standby.collect(),
     }
 }

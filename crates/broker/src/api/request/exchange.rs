@@ -18,6 +18,7 @@ use fencepost_security::Principal;
 use fencepost_security::sasl::Login;
 use fencepost_storage::FilePart;
 use fencepost_types::Nanos;
+use fencepost_types::wire::Writer;
 
 use super::frame::Frame;
 use crate::access::listeners::Listener;
@@ -123,6 +124,19 @@ impl Exchange {
         self.send(version, response.into(), parts);
     }
 
+    /// Sends a flexible response whose last field is a null list, with these encoded elements in its place.
+    pub(crate) fn respond_with_last_list(self, response: impl Into<ResponseBody>, elements: &[&[u8]]) {
+        const NULL: u8 = 0;
+        const NO_TAGS: u8 = 0;
+        let encoded = self.encode(self.version(), response.into()).into_bytes();
+        let mut body = Writer::new();
+        body.slice(encoded.strip_suffix(&[NULL, NO_TAGS]).expect("the response ends with a null list"));
+        body.array_count(Some(elements.len()), true);
+        elements.iter().for_each(|element| body.slice(element));
+        body.u8(NO_TAGS);
+        (self.respond)(Outcome::Frame(Frame::new(body.into_pieces(), Vec::new())));
+    }
+
     /// Responds in another version than the request's. Only ApiVersions does that.
     pub(crate) fn respond_in_version(self, version: i16, response: impl Into<ResponseBody>) {
         self.send(version, response.into(), Vec::new());
@@ -143,11 +157,15 @@ impl Exchange {
         (self.respond)(Outcome::Close);
     }
 
-    fn send(self, version: i16, mut response: ResponseBody, parts: Vec<FilePart>) {
+    fn send(self, version: i16, response: ResponseBody, parts: Vec<FilePart>) {
+        let body = self.encode(version, response);
+        (self.respond)(Outcome::Frame(Frame::new(body.into_pieces(), parts)));
+    }
+
+    fn encode(&self, version: i16, mut response: ResponseBody) -> Writer {
         response.set_throttle_time_ms(self.throttle_ms);
         self.probe.iter().for_each(|probe| probe.responds(&response, self.throttle_ms));
-        let body = encode_response(self.header.correlation_id, self.api_key, version, &response);
-        (self.respond)(Outcome::Frame(Frame::new(body.into_pieces(), parts)));
+        encode_response(self.header.correlation_id, self.api_key, version, &response)
     }
 }
 

@@ -281,7 +281,12 @@ fn members_learn_each_change_of_the_endpoints() {
         listed(&g.send("a", 2, |it| it.endpoint_epoch = 1).unwrap()).as_deref(),
         Some("a in:2 short:1")
     );
+    g.set_topic("short", 2);
+    assert_eq!(
+        listed(&g.send("a", 4, |it| it.endpoint_epoch = 2).unwrap()).as_deref(),
+        Some("a in:2 short:2")
+    );
     g.set_topic("short", 0);
-    let missing = g.send("a", 4, endpoint).unwrap();
+    let missing = g.send("a", 5, endpoint).unwrap();
     assert_eq!((codes(&missing), listed(&missing).as_deref()), (vec![1], Some("a")));
 }

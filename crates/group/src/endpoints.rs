@@ -1,0 +1,111 @@
+//! The list that tells a Streams application which instance answers interactive queries for a partition.
+//!
+//! During a rebalance nearly every heartbeat changes one entry and gets all of them. So an entry is built and encoded when
+//! it changes, and responses share it.
+//!
+//! Source: KIP-1071, Kafka EndpointToPartitionsManager.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+
+use bytes::Bytes;
+use fencepost_types::wire::Writer;
+use fencepost_types::{PartitionIndex, SharedMap, TopicName};
+
+use crate::MemberId;
+use crate::partitioning::Layout;
+use crate::streams_record::{CurrentTasks, StreamsMemberMetadata, UserEndpoint};
+use crate::task::{EpochTasks, TaskRole};
+
+/// One entry for each member with an endpoint. Cloning it takes constant time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct EndpointList(SharedMap<MemberId, Arc<(EndpointPartitions, Bytes)>>);
+
+/// The input partitions whose state one member can be asked for.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct EndpointPartitions {
+    /// Where.
+    pub endpoint: UserEndpoint,
+    /// Those of its active tasks.
+    pub active: BTreeMap<TopicName, BTreeSet<PartitionIndex>>,
+    /// Those of its other tasks.
+    pub standby: BTreeMap<TopicName, BTreeSet<PartitionIndex>>,
+}
+
+impl EndpointList {
+    /// Replaces a member's entry.
+    ///
+    /// Differs from Kafka: while the topology is not validated the entry has no partitions, where Kafka fails.
+    pub(crate) fn put(
+        &mut self,
+        member_id: &MemberId,
+        metadata: &StreamsMemberMetadata,
+        current: &CurrentTasks,
+        layout: &Layout,
+    ) {
+        let Some(endpoint) = metadata.user_endpoint.clone() else {
+            self.remove(member_id);
+            return;
+        };
+        let entry = EndpointPartitions {
+            endpoint,
+            active: partitions(&current.assigned, &[TaskRole::Active], layout),
+            standby: partitions(&current.assigned, &[TaskRole::Standby, TaskRole::Warmup], layout),
+        };
+        let encoded = entry.encode();
+        self.0.insert(member_id.clone(), Arc::new((entry, encoded)));
+    }
+
+    /// Returns whether the member had an entry.
+    pub(crate) fn remove(&mut self, member_id: &MemberId) -> bool {
+        self.0.remove(member_id).is_some()
+    }
+
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &EndpointPartitions> {
+        self.0.values().map(|entry| &entry.0)
+    }
+
+    /// Each entry as an element of `PartitionsByUserEndpoint` in a StreamsGroupHeartbeat response.
+    pub fn encoded(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.values().map(|entry| &*entry.1)
+    }
+}
+
+impl EndpointPartitions {
+    fn encode(&self) -> Bytes {
+        const NO_TAGS: u32 = 0;
+        let mut w = Writer::new();
+        w.string(&self.endpoint.host, true);
+        w.u16(self.endpoint.port);
+        w.uvarint(NO_TAGS);
+        for topics in [&self.active, &self.standby] {
+            w.array_count(Some(topics.len()), true);
+            for (topic, partitions) in topics {
+                w.string(topic, true);
+                w.array_count(Some(partitions.len()), true);
+                partitions.iter().for_each(|partition| w.i32(partition.0));
+                w.uvarint(NO_TAGS);
+            }
+        }
+        w.uvarint(NO_TAGS);
+        w.into_bytes()
+    }
+}
+
+/// The existing partitions that the tasks in these roles read.
+fn partitions(
+    assigned: &EpochTasks,
+    roles: &[TaskRole],
+    layout: &Layout,
+) -> BTreeMap<TopicName, BTreeSet<PartitionIndex>> {
+    let mut partitions: BTreeMap<TopicName, BTreeSet<PartitionIndex>> = BTreeMap::new();
+    for (subtopology, numbers) in roles.iter().flat_map(|role| role.list(assigned.keys())) {
+        for (topic, count) in layout.subtopologies.get(subtopology).into_iter().flat_map(|it| &it.inputs) {
+            for number in numbers.iter().take_while(|number| *number < count) {
+                partitions.entry(topic.clone()).or_default().insert(PartitionIndex(*number));
+            }
+        }
+    }
+    partitions
+}
