@@ -35,6 +35,7 @@ OTHER_COMMANDS = {
     '`testing/bench/transactional_ids.py`': 'Memory and start time with a million transactional ids',
     '`testing/bench/timeouts.py`': 'How late a transaction times out',
     '`testing/bench/rebalance.py`': 'Rebalances of large groups',
+    '`testing/bench/streams_groups.py`': 'Streams groups, beside Kafka: the handover after a clean stop, and the processor time for 1,000 members',
 }
 
 
