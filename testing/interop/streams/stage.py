@@ -6,6 +6,7 @@ import time
 
 from fencepost_harness import programs
 from fencepost_harness.lab import Lab
+from fencepost_harness.process import Node
 from fencepost_harness.talker import Talker
 
 import alarms
@@ -42,21 +43,21 @@ def wait_for(program: Talker, beginning: str, limit_s: float = END_S) -> str:
 
 
 class Stage:
-    """`standbys` and `protocol` are the application's `num.standby.replicas` and `group.protocol`."""
+    """`standbys` and `protocol` are the application's `num.standby.replicas` and `group.protocol`. Without a `broker` it starts one."""
 
-    def __init__(self, lab: Lab, standbys: int, protocol: str) -> None:
+    def __init__(self, lab: Lab, standbys: int, protocol: str, broker: Node | None = None, rate: int = RATE) -> None:
         self.lab = lab
         self.standbys = standbys
         self.protocol = protocol
         self.java = programs.java('fencepost.streams.Main', 'streams')
         self.began = time.monotonic()
         # Changelogs are to be compacted while the application writes and restores from them.
-        self.broker = alarms.broker(lab, 'log.cleaner.backoff.ms=200')
+        self.broker = broker or alarms.broker(lab, 'log.cleaner.backoff.ms=200')
         self.random = random.Random(lab.seed)
         # How long it took until every output partition had a new committed record.
         self.recoveries_s: list[float] = []
         self.base_ms = time.time_ns() // 1_000_000
-        self.feeder = lab.talker('feed', self.command('feed', '--base', self.base_ms, '--rate', RATE))
+        self.feeder = lab.talker('feed', self.command('feed', '--base', self.base_ms, '--rate', rate))
         wait_for(self.feeder, 'topics', START_S)
         self.watcher = lab.talker('watch', self.command('watch'))
         # The committed records of each output partition.
@@ -68,12 +69,17 @@ class Stage:
     def command(self, program: str, *options: object) -> list[object]:
         return [*self.java, program, '--bootstrap', self.broker.bootstrap, *options]
 
-    def start(self, name: str) -> None:
+    def start(self, name: str, *options: object) -> None:
         """Starts an instance, on the state that an earlier one of that name has left."""
         state = self.lab.folder / name
         (state / 'native').mkdir(parents=True, exist_ok=True)
         command = self.command('run', '--name', name, '--state', state, '--group-protocol', self.protocol, '--standbys', self.standbys, '--log', 'INFO')
-        self.instances[name] = self.lab.talker(name, command, env=os.environ | {'ROCKSDB_SHAREDLIB_DIR': str(state / 'native')})
+        self.instances[name] = self.lab.talker(name, [*command, *options], env=os.environ | {'ROCKSDB_SHAREDLIB_DIR': str(state / 'native')})
+
+    def stop(self, name: str) -> None:
+        instance = self.instances.pop(name)
+        instance.tell('end')
+        wait_for(instance, 'closed')
 
     def kill(self, name: str) -> None:
         self.instances.pop(name).kill()

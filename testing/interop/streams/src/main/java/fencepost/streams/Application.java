@@ -126,6 +126,8 @@ final class Application {
         settings.put(StreamsConfig.NUM_STREAM_THREADS_CONFIG, 2);
         settings.put(StreamsConfig.NUM_STANDBY_REPLICAS_CONFIG, options.text("standbys", "0"));
         settings.put(StreamsConfig.GROUP_PROTOCOL_CONFIG, options.text("group-protocol", "classic"));
+        settings.put(StreamsConfig.producerPrefix("transaction.timeout.ms"), options.text("transaction-timeout-ms", "10000"));
+        settings.put(StreamsConfig.producerPrefix("max.block.ms"), options.text("max-block-ms", "60000"));
         settings.put(StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         settings.put(StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         // Without caches each word produces one update, so the sequence 1, 2, 3, … reveals duplicates and gaps.
