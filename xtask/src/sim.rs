@@ -10,7 +10,7 @@ use crate::dist;
 use crate::summary::Summary;
 
 /// What to run.
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 pub struct Sim {
     /// How many fresh seeds of each scenario; all saved ones run as well. Without --scenario, those with three brokers run
     /// every hundredth.
@@ -31,12 +31,33 @@ pub struct Sim {
     /// With --seed: print what happens, line by line.
     #[arg(long)]
     trace: bool,
+    /// With --seed: print only the faults and what the clients saw.
+    #[arg(long)]
+    story: bool,
+    /// With --seed: keep only these actors, faults and settings.
+    #[arg(long, value_name = "PART,...")]
+    only: Option<String>,
+    /// With --seed: stop each actor after this many steps.
+    #[arg(long)]
+    steps: Option<u64>,
+    /// With --seed: draw other delays.
+    #[arg(long)]
+    timing: Option<u64>,
+    /// With --seed and --scenario: write what the clients saw to this file, for fencepost-history.
+    #[arg(long, value_name = "FILE")]
+    history: Option<String>,
+    /// Print how often each outcome and path was reached.
+    #[arg(long)]
+    marks: bool,
+    /// Do not cut the first failure down.
+    #[arg(long)]
+    no_shrink: bool,
 }
 
 impl Sim {
     /// This many fresh seeds of every scenario, and all saved ones.
     pub fn fresh(seeds: u64) -> Self {
-        Sim { seeds, base: 0, seed: None, scenario: None, once: false, trace: false }
+        Sim { seeds, ..Sim::default() }
     }
 }
 
@@ -47,15 +68,22 @@ pub fn run(options: &Sim) -> Result<Summary> {
         Some(seed) => command.args(["--seed", &seed.to_string()]),
         None => command.args(["--seeds", &options.seeds.to_string(), "--base", &options.base.to_string()]),
     };
-    if let Some(scenario) = &options.scenario {
-        command.args(["--scenario", scenario]);
-    }
-    if options.once {
-        command.arg("--once");
-    }
-    if options.trace {
-        command.arg("--trace");
-    }
+    let values = [
+        ("scenario", options.scenario.clone()),
+        ("only", options.only.clone()),
+        ("steps", options.steps.map(|steps| steps.to_string())),
+        ("timing", options.timing.map(|timing| timing.to_string())),
+        ("history", options.history.clone()),
+    ];
+    command.args(values.into_iter().filter_map(|(name, value)| Some(format!("--{name}={}", value?))));
+    let flags = [
+        ("--once", options.once),
+        ("--trace", options.trace),
+        ("--story", options.story),
+        ("--marks", options.marks),
+        ("--no-shrink", options.no_shrink),
+    ];
+    command.args(flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)));
     let mut child = command.stdout(Stdio::piped()).spawn()?;
     let stdout = child.stdout.take().expect("stdout is piped");
     let mut last = String::new();

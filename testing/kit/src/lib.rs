@@ -53,4 +53,4 @@ pub use wire::{PATIENCE, SocketClient, decode_response};
 #[cfg(feature = "world")]
 pub use world::cluster::{CLIENTS, CLUSTER_ID, CONTROLLERS, Cluster, Jitter, Line, QUORUM, Seen, Verdict};
 #[cfg(feature = "world")]
-pub use world::{Call, Client, OutcomeSlot, Producer, World, listener};
+pub use world::{Call, Client, OutcomeSlot, Producer, World, listener, with_sasl};

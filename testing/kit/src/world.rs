@@ -10,8 +10,8 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use fencepost_broker::{
-    Broker, BrokerSettings, ConnectionId, Disks, Durability, KnownWindows, Listener, LogDisk, Span, Standing,
-    StartError,
+    Broker, BrokerSettings, ConnectionId, Disks, Durability, KnownWindows, Listener, LogDisk,
+    SecurityProtocol, Span, Standing, StartError,
 };
 use fencepost_config::StaticConfig;
 use fencepost_peers::NoNetwork;
@@ -379,6 +379,12 @@ impl<D> World<D> {
 /// The listener that clients connect through by default.
 pub fn listener() -> Listener {
     Listener::plaintext("localhost", 9092)
+}
+
+/// The listener `SASL_PLAINTEXT` at the address of another.
+pub fn with_sasl(listener: Listener) -> Listener {
+    let protocol = SecurityProtocol::SaslPlaintext;
+    Listener { name: protocol.name().to_owned(), protocol, ..listener }
 }
 
 fn update_request(level: i16, upgrade_type: i8) -> UpdateFeaturesRequest {

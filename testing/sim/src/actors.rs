@@ -7,11 +7,13 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use fencepost_history::Entry;
 use fencepost_kit::Rng;
 use fencepost_types::Millis;
 
 use crate::cluster::ClusterWorld;
-use crate::network::{Arrival, SimConnection};
+use crate::network::{Arrival, SimConnection, listener};
+use crate::trace::{Notebook, Trace};
 use crate::world::{Event, MS, World};
 
 /// A run that takes more simulated time than this counts as hung.
@@ -38,7 +40,7 @@ impl Handle {
     /// Connects to the current broker process. With `bears_late`, the network may deliver a duplicate of a
     /// request much later.
     pub fn connect(&self, bears_late: bool) -> SimConnection {
-        self.alone().borrow_mut().connect(bears_late)
+        self.alone().borrow_mut().connect(bears_late, listener())
     }
 
     /// Sends a frame and waits up to `patience_ms` for the response. `None` if there is none; the connection
@@ -93,6 +95,57 @@ impl Handle {
         }
     }
 
+    /// Microseconds since the start.
+    pub(crate) fn elapsed_us(&self) -> u64 {
+        match self {
+            Self::Alone(world) => world.borrow().now / 1_000,
+            Self::Cluster(_) => self.elapsed_ms() * 1_000,
+        }
+    }
+
+    /// Whether the faults have ended.
+    pub(crate) fn is_at_peace(&self) -> bool {
+        match self {
+            Self::Alone(world) => world.borrow().is_at_peace,
+            Self::Cluster(world) => world.is_at_peace.get(),
+        }
+    }
+
+    /// Whether the network now delivers some requests twice.
+    pub(crate) fn repeats_requests(&self) -> bool {
+        !self.is_cluster() && self.with_world(|world| world.faults().repeat_request > 0)
+    }
+
+    /// Adds to the history what a client does or sees now.
+    pub(crate) fn record(&self, client: &str, event: fencepost_history::Event) {
+        let entry = Entry { at_us: self.elapsed_us(), client: client.to_owned(), event };
+        self.with_trace(|trace| trace.record(entry));
+    }
+
+    /// Counts an outcome or a path of an actor, under its role.
+    pub(crate) fn mark(&self, actor: &str, what: &str) {
+        self.notebook().mark(&format!("{}: {what}", role(actor)));
+    }
+
+    pub(crate) fn notebook(&self) -> Rc<Notebook> {
+        self.with_trace(|trace| trace.notebook())
+    }
+
+    pub(crate) fn with_trace<T>(&self, act: impl FnOnce(&mut Trace) -> T) -> T {
+        match self {
+            Self::Alone(world) => act(&mut world.borrow_mut().trace),
+            Self::Cluster(world) => act(&mut world.trace.borrow_mut()),
+        }
+    }
+
+    /// Runs the world until every actor has finished.
+    pub(crate) fn run(&self, actors: Vec<Actor>) {
+        match self {
+            Self::Alone(world) => run(world, actors),
+            Self::Cluster(world) => world.run(actors),
+        }
+    }
+
     /// Forks an independent random generator.
     pub fn fork_rng(&self) -> Rng {
         match self {
@@ -123,6 +176,11 @@ impl Handle {
         let Self::Alone(world) = self else { panic!("this needs a standalone broker") };
         world
     }
+}
+
+/// What kind of actor it is: `teller` for `teller-2`.
+pub(crate) fn role(actor: &str) -> &str {
+    actor.split('-').next().unwrap_or(actor)
 }
 
 /// Runs the world until every actor has finished. Panics if the run hangs.

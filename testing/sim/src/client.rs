@@ -1,19 +1,27 @@
 //! A simulated client: framing, correlation ids, timeouts and reconnects.
 
+pub(crate) mod login;
+
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use fencepost_kit::{Rng, decode_response};
-use fencepost_protocol::{Request, encode_request};
+use bytes::Bytes;
+use fencepost_kit::{Rng, decode_response, with_sasl};
+use fencepost_protocol::{ApiKey, Request, encode_request};
 use fencepost_types::ErrorCode;
 
 use crate::actors::Handle;
 use crate::cluster::Routes;
-use crate::network::SimConnection;
+use crate::describe::describe;
+use crate::network::{SimConnection, listener};
+use login::Mechanism;
 
 /// The range of the retry backoff.
 const BACKOFF_MS: (u64, u64) = (5, 40);
 /// A client that waits this long for a response does not learn to wait longer.
 const PATIENCE_MS_MAX: u64 = 1_500;
+/// A quota may ask for a pause that is longer than a run.
+const THROTTLE_MS_MAX: u64 = 300;
 /// A request that needs more attempts counts as hung.
 const TRIES_MAX: u32 = 5_000;
 
@@ -23,10 +31,22 @@ pub struct SimClient {
     name: String,
     rng: Rng,
     bears_late: bool,
+    bears_copies: bool,
+    login: Option<Mechanism>,
+    /// When it logs in again, by broker.
+    sessions: BTreeMap<i32, u64>,
     patience_ms: u64,
     connection: Option<SimConnection>,
     routes: Option<Routes>,
     next_correlation_id: i32,
+}
+
+/// A request that is ready to be sent.
+struct Call {
+    version: i16,
+    correlation_id: i32,
+    frame: Bytes,
+    label: Rc<str>,
 }
 
 /// The final response to a request, after any retries.
@@ -50,6 +70,9 @@ impl SimClient {
             name: name.into(),
             rng,
             bears_late,
+            bears_copies: true,
+            login: None,
+            sessions: BTreeMap::new(),
             patience_ms,
             connection: None,
             routes: None,
@@ -62,29 +85,88 @@ impl SimClient {
         Self { patience_ms, ..self }
     }
 
+    /// Makes the network deliver each request at most once. A copy of an InitProducerId would rightly fence its sender.
+    pub(crate) fn without_copies(self) -> Self {
+        Self { bears_late: false, bears_copies: false, ..self }
+    }
+
+    /// Makes it log in on each connection.
+    pub(crate) fn with_login(self, mechanism: Mechanism) -> Self {
+        Self { login: Some(mechanism), ..self }
+    }
+
     /// Sends a request once. `None` if there is no response; the request may still have been executed.
     pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response> {
+        let call = self.encode(version, request);
+        let to = match &self.handle {
+            Handle::Alone(_) => 0,
+            Handle::Cluster(world) => {
+                let routes = self.routes.get_or_insert_with(|| world.routes(self.bears_late));
+                routes.has_sasl = self.login.is_some();
+                world.route(routes, R::API_KEY, &call.frame).or_else(|| self.learn_patience())?
+            }
+        };
+        if let Some(mechanism) = self.login {
+            self.log_in(to, mechanism).await?;
+        }
+        self.exchange::<R>(to, call).await
+    }
+
+    fn encode<R: Request>(&mut self, version: i16, request: &R) -> Call {
         let correlation_id = self.next_correlation_id;
         self.next_correlation_id = correlation_id.wrapping_add(1);
         let frame = encode_request(correlation_id, Some(&self.name), version, request).into_bytes();
-        let label: Rc<str> =
-            format!("{} {} v{version} #{correlation_id}", self.name, R::API_KEY.name()).into();
-        if let Handle::Cluster(world) = &self.handle {
-            let routes = self.routes.get_or_insert_with(|| world.routes(self.bears_late));
-            let response = world.call::<R>(routes, frame, &label, self.patience_ms).await;
-            // Retries that come faster than slow disks can replicate them would overload any cluster for good.
-            if response.is_none() && world.is_at_peace.get() && self.patience_ms < PATIENCE_MS_MAX {
-                self.patience_ms *= 2;
-            }
-            return response;
+        let mut label = format!("{} {} v{version} #{correlation_id}", self.name, R::API_KEY.name());
+        if self.handle.with_trace(|trace| trace.prints()) {
+            label += &describe(R::API_KEY, &frame);
         }
-        let connection = match self.connection.take() {
-            Some(connection) => connection,
-            None => self.handle.connect(self.bears_late),
+        Call { version, correlation_id, frame, label: label.into() }
+    }
+
+    async fn exchange<R: Request>(&mut self, to: i32, call: Call) -> Option<R::Response> {
+        let Call { version, correlation_id, frame, label } = call;
+        // Without a response, the connection and its session are gone.
+        let session = self.sessions.remove(&to);
+        let response = if let (Handle::Cluster(world), Some(routes)) = (&self.handle, &self.routes) {
+            world
+                .call::<R>(routes, to, frame, &label, self.patience_ms)
+                .await
+                .or_else(|| self.learn_patience())?
+        } else {
+            let mut connection = self.connection.take().unwrap_or_else(|| {
+                let listener = if self.login.is_some() { with_sasl(listener()) } else { listener() };
+                self.handle.with_world(|world| world.connect(self.bears_late, listener))
+            });
+            let is_login = matches!(R::API_KEY, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
+            connection.bears_copies = self.bears_copies && !is_login;
+            let answer = self.handle.exchange(&connection, frame, &label, self.patience_ms).await?;
+            self.connection = Some(connection);
+            decode_response::<R>(version, correlation_id, answer)
         };
-        let answer = self.handle.exchange(&connection, frame, &label, self.patience_ms).await?;
-        self.connection = Some(connection);
-        Some(decode_response::<R>(version, correlation_id, answer))
+        self.sessions.extend(session.map(|session| (to, session)));
+        Some(response)
+    }
+
+    /// Retries that come faster than slow disks can replicate them would overload any cluster for good. Returns `None`.
+    fn learn_patience<T>(&mut self) -> Option<T> {
+        if self.handle.is_at_peace() && self.patience_ms < PATIENCE_MS_MAX {
+            self.patience_ms *= 2;
+        }
+        None
+    }
+
+    /// Closes its connections.
+    pub(crate) fn disconnect(&mut self) {
+        (self.connection, self.routes) = (None, None);
+        self.sessions.clear();
+    }
+
+    /// Waits as a quota demands, up to a limit.
+    pub(crate) async fn obey(&self, throttle_ms: i32) {
+        if throttle_ms > 0 {
+            self.handle.mark(&self.name, "throttled");
+            self.handle.sleep(THROTTLE_MS_MAX.min(throttle_ms as u64)).await;
+        }
     }
 
     /// Retries until the response is not a retriable error, up to `tries` attempts. `None` if they run out;
@@ -96,13 +178,13 @@ impl SimClient {
         code: impl Fn(&R::Response) -> ErrorCode,
         tries: u32,
     ) -> Option<Answer<R::Response>> {
-        let mut is_certain =
-            self.handle.is_cluster() || self.handle.with_world(|world| world.faults().repeat_request == 0);
+        let mut is_certain = !self.handle.repeats_requests();
         for _ in 0..tries {
             match self.call(version, request).await {
                 Some(response) => {
                     let code = code(&response);
                     self.handle.note(&format!("{} {}: {code}", self.name, R::API_KEY.name()));
+                    self.handle.mark(&self.name, &format!("{} {code}", R::API_KEY.name()));
                     if !code.is_retriable() {
                         return Some(Answer { response, code, is_certain });
                     }
@@ -116,6 +198,20 @@ impl SimClient {
             self.handle.sleep(pause).await;
         }
         None
+    }
+
+    /// [`Self::try_ask`] with a number of tries, and otherwise [`Self::ask`].
+    pub(crate) async fn ask_within<R: Request>(
+        &mut self,
+        version: i16,
+        request: &R,
+        code: impl Fn(&R::Response) -> ErrorCode,
+        tries: Option<u32>,
+    ) -> Option<Answer<R::Response>> {
+        match tries {
+            Some(tries) => self.try_ask(version, request, code, tries).await,
+            None => Some(self.ask(version, request, code).await),
+        }
     }
 
     /// Makes the next request look up its broker again.

@@ -14,10 +14,10 @@ use bytes::Bytes;
 use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use fencepost_kit::{Cluster, Jitter, Line, Rng};
 use fencepost_protocol::messages::FindCoordinatorRequest;
-use fencepost_protocol::{ApiKey, Request, RequestBody, RequestHeader};
-use fencepost_types::wire::Reader;
-use fencepost_types::{LeaderEpoch, TopicPartition};
+use fencepost_protocol::{ApiKey, Request, RequestBody};
+use fencepost_types::{LeaderEpoch, TopicPartition, Uuid};
 
+use crate::describe::body_of;
 use crate::trace::{Summary, Trace};
 pub(crate) use faults::disturb;
 pub(crate) use stalls::{delay_loads, pause_brokers};
@@ -32,6 +32,26 @@ const FAULTS_MS: i64 = 10_000;
 const CONVERGENCE_MS_MAX: i64 = 15_000;
 /// Steps between comparisons of live and replayed state.
 const STEPS_BETWEEN_VERIFICATIONS: u64 = 2_000;
+
+/// A key and its value.
+pub(crate) type Setting = (&'static str, &'static str);
+pub(crate) const COMPACTED: Setting = ("cleanup.policy", "compact");
+/// Sessions and heartbeats that are about twenty times shorter than in production.
+pub(crate) const GROUP_SETTINGS: [Setting; 13] = [
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("group.min.session.timeout.ms", "100"),
+    ("group.consumer.min.session.timeout.ms", "100"),
+    ("group.consumer.session.timeout.ms", "2000"),
+    ("group.consumer.min.heartbeat.interval.ms", "100"),
+    ("group.consumer.heartbeat.interval.ms", "200"),
+    ("group.consumer.assignment.interval.ms", "100"),
+    ("group.streams.min.session.timeout.ms", "100"),
+    ("group.streams.session.timeout.ms", "2000"),
+    ("group.streams.min.heartbeat.interval.ms", "100"),
+    ("group.streams.heartbeat.interval.ms", "200"),
+    ("group.streams.assignment.interval.ms", "100"),
+    ("group.streams.initial.rebalance.delay.ms", "100"),
+];
 
 /// The failures that a run's configuration claims to survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +80,7 @@ pub struct ClusterWorld {
     pub(crate) is_calm: Cell<bool>,
     /// The broker in a long pause, which only [`pause_brokers`] ends.
     long_paused: Cell<Option<i32>>,
-    trace: RefCell<Trace>,
+    pub(crate) trace: RefCell<Trace>,
     accidents: Cell<u64>,
     /// When sleeping actors wake up.
     alarms_ms: RefCell<BTreeSet<i64>>,
@@ -71,21 +91,23 @@ pub struct ClusterWorld {
 pub(crate) struct Routes {
     client: usize,
     bears_late: bool,
-    leaders: BTreeMap<TopicPartition, (LeaderEpoch, i32)>,
+    /// Whether it connects to the listener with SASL.
+    pub(crate) has_sasl: bool,
+    leaders: BTreeMap<TopicPartition, (Uuid, (LeaderEpoch, i32))>,
     /// The partitions that need no lookup.
     pub(crate) trusted: BTreeSet<TopicPartition>,
 }
 
 impl ClusterWorld {
-    /// Three ready brokers with random settings and different clocks.
-    pub(crate) fn new(mut rng: Rng, promise: Promise, trace: Trace) -> Rc<Self> {
-        let settings = settings(&mut rng, promise);
+    /// Three ready brokers with different clocks. Their settings are random, except for `chosen`.
+    pub(crate) fn new(mut rng: Rng, promise: Promise, chosen: &[Setting], trace: Trace) -> Rc<Self> {
+        let settings = [&settings(&mut rng, promise), &GROUP_SETTINGS[..], chosen].concat();
         let has_elr = promise == Promise::OnePowerCut || rng.one_in(2);
         let elr = format!("eligible.leader.replicas.version={}", u8::from(has_elr));
         let levels = [rng.pick(&["metadata.version=25", "metadata.version=33"]), &elr];
         let cluster = Cluster::at_levels(BROKERS.len() as i32, &settings, &levels);
         let jitter = Jitter {
-            rng: rng.fork(),
+            rng: Rng::new(rng.bits() ^ trace.notebook().cut.timing),
             latency_ms_max: rng.pick(&[1, 3, 10]),
             sync_ms_max: rng.pick(&[1, 10, 60]),
             has_late_requests: !rng.one_in(3),
@@ -114,11 +136,12 @@ impl ClusterWorld {
         Rc::new(world)
     }
 
-    /// Creates a topic with two partitions on all brokers.
-    pub(crate) fn create_topic(&self, name: &str) {
-        let configs = [("min.insync.replicas", "2"), self.election_rule()];
+    /// Creates a topic with two partitions on all brokers. Each replica compacts at its own pace, so their bytes may differ.
+    pub(crate) fn create_topic(&self, name: &str, configs: &[(&str, &str)]) {
+        let is_compared = !configs.contains(&COMPACTED);
+        let configs = [&[("min.insync.replicas", "2"), self.election_rule()], configs].concat();
         self.cluster.create_topic(name, &[&[1, 2, 3], &[2, 3, 1]], &configs);
-        self.watch.borrow_mut().add(&self.cluster, name, true);
+        self.watch.borrow_mut().add(&self.cluster, name, is_compared);
     }
 
     /// The topic setting for unclean elections. Without them, a partition whose last in-sync replica has lost its disk waits for
@@ -130,7 +153,7 @@ impl ClusterWorld {
         )
     }
 
-    /// Has a broker create the coordinators' topics. Each replica compacts them at its own pace, so their bytes may differ.
+    /// Has a broker create the coordinators' topics, which are compacted.
     pub(crate) fn create_internal_topics(&self) {
         for (key_type, topic) in [(0, OFFSETS_TOPIC), (1, TRANSACTION_STATE_TOPIC)] {
             let request = FindCoordinatorRequest { key: "any".to_owned(), key_type, ..Default::default() };
@@ -202,36 +225,43 @@ impl ClusterWorld {
     /// An empty cache, on new connections.
     pub(crate) fn routes(&self, bears_late: bool) -> Routes {
         self.clients.set(self.clients.get() + 1);
-        Routes { client: self.clients.get(), bears_late, leaders: BTreeMap::new(), trusted: BTreeSet::new() }
+        let (leaders, trusted) = Default::default();
+        Routes { client: self.clients.get(), bears_late, has_sasl: false, leaders, trusted }
     }
 
-    /// Looks the leader up at a random broker if necessary. Like a real client, it never returns to an older epoch (KIP-320).
-    fn route(&self, routes: &mut Routes, name: Option<TopicPartition>) -> Option<i32> {
+    /// The broker for a request. It looks the leader up at a random broker if necessary. Like a real client, it never returns to
+    /// an older epoch of the same topic (KIP-320).
+    pub(crate) fn route(&self, routes: &mut Routes, api_key: ApiKey, frame: &Bytes) -> Option<i32> {
         let asked = self.rng.borrow_mut().pick(&BROKERS);
-        let Some(name) = name else { return Some(asked) };
+        let Some(name) = addressed(api_key, frame) else { return Some(asked) };
         if routes.trusted.insert(name.clone()) && self.cluster.is_ready(asked) {
             let image = self.cluster.node(asked).broker().image();
-            if let Some(partition) = image.partition(&name.topic, name.partition).filter(|it| it.has_leader())
+            if let Some(topic) = image.topic_by_name(&name.topic)
+                && let Some(partition) = topic.partitions.get(&name.partition).filter(|it| it.has_leader())
             {
-                let known = routes.leaders.entry(name.clone()).or_default();
-                *known = (*known).max((partition.leader_epoch, partition.leader.0));
+                let new = (topic.id, (partition.leader_epoch, partition.leader.0));
+                let known = routes.leaders.entry(name.clone()).or_insert(new);
+                if known.0 != new.0 || known.1 < new.1 {
+                    *known = new;
+                }
             }
         }
-        routes.leaders.get(&name).map(|(_, leader)| *leader)
+        routes.leaders.get(&name).map(|(_, (_, leader))| *leader)
     }
 
-    /// Sends a request to the leader that the client knows. `None` if there is no response.
+    /// Sends a request to a broker. `None` if there is no response.
     pub(crate) async fn call<R: Request>(
         &self,
-        routes: &mut Routes,
+        routes: &Routes,
+        to: i32,
         frame: Bytes,
         label: &str,
         patience_ms: u64,
     ) -> Option<R::Response> {
-        let to = self.route(routes, addressed(R::API_KEY, &frame))?;
         self.note(&format!("{label}: to broker {to}"));
         let ending = Rc::new(Cell::new(None));
         let (line, slot) = (Line::of_client(routes.client, to, routes.bears_late), Rc::clone(&ending));
+        let line = if routes.has_sasl { line.with_sasl() } else { line };
         self.cluster.post(line, frame, patience_ms as i64, Box::new(move |it| slot.set(Some(it))));
         let answer = std::future::poll_fn(|_| ending.take().map_or(Poll::Pending, Poll::Ready)).await.ok()?;
         self.trace.borrow_mut().bytes(&answer.body);
@@ -241,39 +271,43 @@ impl ClusterWorld {
 
 /// The partition whose leader serves a request; `None` if any broker does. Each internal topic has one partition.
 fn addressed(api_key: ApiKey, frame: &Bytes) -> Option<TopicPartition> {
-    let mut reader = Reader::new(frame.clone());
-    let version = RequestHeader::decode(&mut reader).ok()?.api_version;
-    let body = RequestBody::decode(api_key, version, &mut reader).ok()?;
+    let body = body_of(api_key, frame);
     let (topic, index) = match &body {
         RequestBody::Produce(it) => (&*it.topic_data[0].name, it.topic_data[0].partition_data[0].index),
         RequestBody::Fetch(it) => (&*it.topics[0].topic, it.topics[0].partitions[0].partition),
+        RequestBody::ListOffsets(it) => (&*it.topics[0].name, it.topics[0].partitions[0].partition_index),
         RequestBody::DeleteRecords(it) => (&*it.topics[0].name, it.topics[0].partitions[0].partition_index),
-        RequestBody::InitProducerId(it) if it.transactional_id.is_none() => return None,
+        RequestBody::DescribeProducers(it) => (&*it.topics[0].name, it.topics[0].partition_indexes[0]),
+        RequestBody::WriteTxnMarkers(it) => {
+            (&*it.markers[0].topics[0].name, it.markers[0].topics[0].partition_indexes[0])
+        }
         RequestBody::ConsumerGroupHeartbeat(_)
         | RequestBody::Heartbeat(_)
         | RequestBody::JoinGroup(_)
+        | RequestBody::LeaveGroup(_)
         | RequestBody::OffsetFetch(_)
+        | RequestBody::StreamsGroupHeartbeat(_)
         | RequestBody::SyncGroup(_)
         | RequestBody::TxnOffsetCommit(_) => (OFFSETS_TOPIC, 0),
-        _ => (TRANSACTION_STATE_TOPIC, 0),
+        RequestBody::InitProducerId(it) if it.transactional_id.is_none() => return None,
+        RequestBody::AddOffsetsToTxn(_)
+        | RequestBody::AddPartitionsToTxn(_)
+        | RequestBody::EndTxn(_)
+        | RequestBody::InitProducerId(_)
+        | RequestBody::ListTransactions(_) => (TRANSACTION_STATE_TOPIC, 0),
+        _ => return None,
     };
     Some(TopicPartition::new(topic, index))
 }
 
 /// The timers are about ten times faster than in production, so that a short run has many failovers.
-fn settings(rng: &mut Rng, promise: Promise) -> Vec<(&'static str, &'static str)> {
+fn settings(rng: &mut Rng, promise: Promise) -> Vec<Setting> {
     let syncs = promise == Promise::AnyPowerCut || (promise == Promise::Convergence && rng.one_in(3));
     vec![
         ("fencepost.durability", if syncs { "fsync" } else { "page-cache" }),
         ("fencepost.hanging.transactions", "heal"),
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),
-        ("group.min.session.timeout.ms", "100"),
-        ("group.consumer.min.session.timeout.ms", "100"),
-        ("group.consumer.session.timeout.ms", "2000"),
-        ("group.consumer.min.heartbeat.interval.ms", "100"),
-        ("group.consumer.heartbeat.interval.ms", "200"),
-        ("group.consumer.assignment.interval.ms", "100"),
         ("min.insync.replicas", "2"),
         ("broker.heartbeat.interval.ms", "200"),
         ("broker.session.timeout.ms", rng.pick(&["600", "1200"])),

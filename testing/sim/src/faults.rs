@@ -3,6 +3,8 @@
 use fencepost_broker::Durability;
 use fencepost_kit::Rng;
 
+use crate::cut::Cut;
+
 /// A way in which the broker process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Accident {
@@ -34,6 +36,22 @@ impl Accident {
                 &[Self::ProcessKill, Self::ProcessKill, Self::ProcessKillMidStep, Self::CleanStop]
             }
         }
+    }
+
+    /// Its name on the command line.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::MachineCrash => "power-cut",
+            Self::MachineCrashMidStep => "power-cut-mid-step",
+            Self::ProcessKill => "kill",
+            Self::ProcessKillMidStep => "kill-mid-step",
+            Self::CleanStop => "clean-stop",
+        }
+    }
+
+    /// Whether it comes between two calls to the disk.
+    pub(crate) fn is_mid_step(self) -> bool {
+        matches!(self, Self::MachineCrashMidStep | Self::ProcessKillMidStep)
     }
 
     /// Whether what was not synced may be lost.
@@ -96,5 +114,28 @@ impl Faults {
             sync_us_max: rng.pick(&[1_000, 1_000, 8_000, 60_000]),
             fail_sync_permille,
         }
+    }
+
+    /// Without the kinds that `cut` leaves out.
+    pub(crate) fn within(mut self, cut: &Cut) -> Self {
+        let rates = [
+            ("lost-requests", &mut self.lose_request),
+            ("lost-responses", &mut self.lose_answer),
+            ("repeated-requests", &mut self.repeat_request),
+            ("crashes", &mut self.accident_every_steps),
+            ("crashes-after-responses", &mut self.accident_after_answer),
+        ];
+        for (name, rate) in rates {
+            if *rate > 0 && !cut.keeps(name) {
+                *rate = 0;
+            }
+        }
+        if self.sync_us_max > Self::NONE.sync_us_max && !cut.keeps("slow-syncs") {
+            self.sync_us_max = Self::NONE.sync_us_max;
+        }
+        if self.fail_sync_permille > 0 && !cut.keeps("failed-syncs") {
+            self.fail_sync_permille = 0;
+        }
+        self
     }
 }

@@ -2,7 +2,7 @@
 //! single-threaded, and one seed determines the whole run.
 //!
 //! ```text
-//!  scenario: actors (async, one at a time) and checkers
+//!  scenario: actors (async, one at a time) ──► history ──► its checker
 //!     │ frames            ▲ answers            seed ──► rng ──► everything
 //!     ▼                   │
 //!  network: latency, loss, repetition         world: events in order of time
@@ -38,13 +38,21 @@
 //! 11. A leader epoch has one leader.
 //! 12. A replica's high watermark never decreases while its process runs.
 //! 13. Once the faults end, every replica rejoins the ISR and has the leader's log.
+//!
+//! On one broker and on three:
+//!
 //! 14. A group's output has each input record below its committed offsets once, and no other.
 //! 15. A stable offset is never older than a commit that was acknowledged before it was asked for.
 //! 16. A client that follows the protocol, and whose transactions do not time out, gets no fatal error.
+//! 17. Once the faults end, every transaction is decided and every reader and group reaches the end, within 15 s, or 30 s in a
+//!     cluster.
 
 pub mod actors;
+mod cast;
 pub mod client;
 pub mod cluster;
+pub mod cut;
+mod describe;
 pub mod faults;
 pub mod network;
 mod power;

@@ -1,15 +1,20 @@
 //! `fencepost-sim`: runs fresh seeds and all saved ones, or traces a single seed.
 
-use std::path::Path;
-use std::process::ExitCode;
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use clap::Parser;
+use fencepost_sim::cut::Cut;
 use fencepost_sim::runner::{self, Run};
 use fencepost_sim::scenarios::Scenario;
+use fencepost_sim::trace::Trace;
 
 /// The simulator: the engine on a simulated disk, network and clock.
-#[derive(Parser, Debug)]
+#[derive(Parser, Clone, Debug)]
 struct Options {
     /// How many fresh seeds of each scenario. Without --scenario, those with three brokers run a part of them.
     #[arg(long, default_value_t = 200)]
@@ -29,7 +34,33 @@ struct Options {
     /// With --seed: print what happens, line by line, and what the engine logs.
     #[arg(long)]
     trace: bool,
+    /// With --seed: print only the faults and what the clients saw.
+    #[arg(long, requires = "seed", conflicts_with = "trace")]
+    story: bool,
+    /// With --seed: keep only these actors, faults and settings.
+    #[arg(long, requires = "seed", value_name = "PART,...")]
+    only: Option<String>,
+    /// With --seed: stop each actor after this many steps.
+    #[arg(long, requires = "seed")]
+    steps: Option<u64>,
+    /// With --seed: draw other delays.
+    #[arg(long, requires = "seed", default_value_t = 0)]
+    timing: u64,
+    /// With --seed and --scenario: write what the clients saw to this file, for fencepost-history.
+    #[arg(long, requires_all = ["seed", "scenario"], value_name = "FILE")]
+    history: Option<PathBuf>,
+    /// Print how often each outcome and path was reached.
+    #[arg(long)]
+    marks: bool,
+    /// Do not cut the first failure down.
+    #[arg(long)]
+    no_shrink: bool,
 }
+
+/// Begins the line that names the kind of a failure.
+const KIND: &str = "kind of failure: ";
+/// The most lines of a shrunken run that are shown.
+const STORY_LINES_MAX: usize = 60;
 
 /// The directory of seeds that once found a bug.
 const SAVED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds");
@@ -37,6 +68,7 @@ const SAVED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds");
 /// How many runs there are, and how many have passed.
 static RUNS: AtomicUsize = AtomicUsize::new(0);
 static PASSED: AtomicUsize = AtomicUsize::new(0);
+static MARKS: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
 
 fn main() -> ExitCode {
     match run(&Options::parse()) {
@@ -53,13 +85,13 @@ fn run(options: &Options) -> Result<ExitCode, String> {
         None => Scenario::ALL.to_vec(),
         Some(name) => vec![Scenario::from_name(name).ok_or_else(|| format!("there is no scenario {name}"))?],
     };
-    report_failures();
+    report_failures(options.clone());
     if let Some(seed) = options.seed {
         RUNS.store(scenarios.len(), Ordering::Relaxed);
         for scenario in scenarios {
-            play_one(Run { scenario, seed }, options.trace);
+            play_one(Run { scenario, seed }, options)?;
         }
-        return Ok(summarise());
+        return Ok(summarise(options));
     }
     let seeds = options.base..options.base + options.seeds;
     let times = if options.once { "once" } else { "twice" };
@@ -73,20 +105,44 @@ fn run(options: &Options) -> Result<ExitCode, String> {
         fresh.chain(saved.into_iter().filter(|run| scenarios.contains(&run.scenario))).collect();
     RUNS.store(runs.len(), Ordering::Relaxed);
     play_all(&runs, if options.once { Run::passes_once } else { Run::passes });
-    Ok(summarise())
+    Ok(summarise(options))
 }
 
-fn play_one(run: Run, trace: bool) {
-    if trace {
+fn play_one(run: Run, options: &Options) -> Result<(), String> {
+    if options.trace {
         let subscriber = tracing_subscriber::fmt()
             .without_time()
             .with_max_level(tracing_subscriber::filter::LevelFilter::DEBUG);
-        subscriber.with_writer(std::io::stdout).init();
-        println!("{:?}", run.play(true));
-        PASSED.fetch_add(1, Ordering::Relaxed);
-    } else if run.passes() {
-        PASSED.fetch_add(1, Ordering::Relaxed);
+        // It is set already if this is not the first scenario.
+        let _ = subscriber.with_writer(std::io::stdout).try_init();
     }
+    let only = options.only.as_ref().map(|only| only.split_terminator(',').map(str::to_owned).collect());
+    let cut = Cut::new(only, options.steps, options.timing);
+    let has_passed = if options.trace || options.story || options.once || cut != Cut::default() {
+        let trace = if options.story { Trace::story() } else { Trace::new(options.trace) };
+        let summary = catch_unwind(AssertUnwindSafe(|| run.play_with(trace.of(cut))));
+        summary.iter().filter(|_| options.trace).for_each(|summary| println!("{summary:?}"));
+        summary.is_ok()
+    } else {
+        run.passes()
+    };
+    count(has_passed);
+    write_history(options)
+}
+
+/// Adds this thread's latest run to the totals.
+fn count(has_passed: bool) {
+    PASSED.fetch_add(usize::from(has_passed), Ordering::Relaxed);
+    let mut totals = MARKS.lock().expect("counting does not panic");
+    for (mark, count) in runner::notebook().map(|notebook| notebook.marks.take()).unwrap_or_default() {
+        *totals.entry(mark).or_default() += count;
+    }
+}
+
+fn write_history(options: &Options) -> Result<(), String> {
+    let (Some(path), Some(notebook)) = (&options.history, runner::notebook()) else { return Ok(()) };
+    let lines = fencepost_history::to_json_lines(&notebook.history.borrow());
+    std::fs::write(path, lines).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Executes the runs in parallel. Each one is single-threaded.
@@ -95,9 +151,7 @@ fn play_all(runs: &[Run], passes: fn(Run) -> bool) {
     let next = AtomicUsize::new(0);
     let work = || {
         while let Some(run) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
-            if passes(*run) {
-                PASSED.fetch_add(1, Ordering::Relaxed);
-            }
+            count(passes(*run));
         }
     };
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
@@ -108,21 +162,68 @@ fn play_all(runs: &[Run], passes: fn(Run) -> bool) {
     });
 }
 
-/// Installs a panic hook that prints the replay command. With `panic = "abort"` it also prints the summary.
-fn report_failures() {
+/// Installs a panic hook that prints the replay command, and shrinks the first failure. With `panic = "abort"` it also
+/// prints the summary.
+fn report_failures(options: Options) {
     let say = std::panic::take_hook();
+    // The lock also keeps a second failure from ending the process during the search.
+    let shrinks = Mutex::new(!(options.no_shrink || options.trace || options.story));
     std::panic::set_hook(Box::new(move |panic| {
+        let mut shrinks = shrinks.lock().expect("the hook does not panic");
         say(panic);
-        if let Some(run) = runner::playing() {
-            println!("FAILED {} seed {}; again: {}", run.scenario.name(), run.seed, run.command());
+        if let (Some(run), Some(notebook)) = (runner::playing(), runner::notebook()) {
+            let kind = runner::kind_of_failure(panic.payload_as_str().unwrap_or_default());
+            let arguments = run.arguments(&notebook.cut).join(" ");
+            println!(
+                "FAILED {} seed {}; again: cargo xtask sim {arguments} --trace",
+                run.scenario.name(),
+                run.seed
+            );
+            println!("{KIND}{kind}");
+            if std::mem::take(&mut *shrinks) {
+                shrink(run, &notebook.cut, &kind);
+            }
         }
         if cfg!(panic = "abort") {
+            write_history(&options).unwrap_or_else(|sentence| eprintln!("fencepost-sim: {sentence}"));
             std::process::exit(i32::from(print_summary()));
         }
     }));
 }
 
-fn summarise() -> ExitCode {
+/// Prints a small cut of the run that fails in the same way, and its story. Each try is a process, because a failure may end it.
+fn shrink(run: Run, cut: &Cut, kind: &str) {
+    let replay = |cut: &Cut| {
+        let output = Command::new(std::env::current_exe().ok()?)
+            .args(run.arguments(cut))
+            .arg("--story")
+            .output()
+            .ok()?;
+        let [story, message] =
+            [output.stdout, output.stderr].map(|it| String::from_utf8_lossy(&it).into_owned());
+        story.lines().any(|line| line.strip_prefix(KIND) == Some(kind)).then_some((story, message))
+    };
+    println!("shrinking its {} parts", cut.parts().len());
+    let small = cut.shrink(|candidate| replay(candidate).is_some());
+    let Some((story, message)) = replay(&small) else { return println!("it does not fail again") };
+    let mut lines: Vec<&str> = story.lines().take_while(|line| !line.starts_with("FAILED ")).collect();
+    // What comes after the last evidence explains nothing.
+    let last_evidence = lines.iter().rposition(|line| message.lines().any(|it| it == *line));
+    lines.truncate(last_evidence.map_or(lines.len(), |at| at + 1));
+    let left_out = lines.len().saturating_sub(STORY_LINES_MAX);
+    if left_out > 0 {
+        println!("({left_out} earlier lines are left out)");
+    }
+    lines[left_out..].iter().for_each(|line| println!("{line}"));
+    message.lines().filter(|line| !line.starts_with("note: ")).for_each(|line| println!("{line}"));
+    println!("SHRUNK to: cargo xtask sim {} --story", run.arguments(&small).join(" "));
+}
+
+fn summarise(options: &Options) -> ExitCode {
+    if options.marks {
+        let totals = MARKS.lock().expect("counting does not panic");
+        totals.iter().for_each(|(mark, count)| println!("{count:>10}  {mark}"));
+    }
     ExitCode::from(print_summary())
 }
 

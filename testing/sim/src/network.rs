@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use fencepost_broker::{Connection, ConnectionId, Listener, Outcome};
+use fencepost_broker::{Connection, ConnectionId, Listener, Outcome, SecurityProtocol};
 
 use crate::world::{Event, MS, World};
 
@@ -23,6 +23,9 @@ pub struct SimConnection {
     connection: Arc<Connection>,
     is_open: Rc<Cell<bool>>,
     bears_late: bool,
+    has_login: bool,
+    /// Whether the network may duplicate its next request.
+    pub(crate) bears_copies: bool,
 }
 
 impl Drop for SimConnection {
@@ -47,6 +50,7 @@ pub(crate) struct Delivery {
     generation: u64,
     connection: Arc<Connection>,
     is_open: Rc<Cell<bool>>,
+    has_login: bool,
     is_repeat: bool,
     outlives_connection: bool,
     frame: Bytes,
@@ -58,6 +62,8 @@ pub(crate) struct Delivery {
 pub(crate) struct InFlight {
     slot: Arc<Mutex<Slot>>,
     at: u64,
+    /// Whether the broker may close its connection, because the session has expired.
+    has_login: bool,
     label: Rc<str>,
     arrival: Option<ArrivalCell>,
 }
@@ -95,14 +101,16 @@ pub(crate) fn listener() -> Listener {
 impl World {
     /// Connects to the current broker process. With `bears_late`, the network may deliver a duplicate of a
     /// request much later.
-    pub(crate) fn connect(&mut self, bears_late: bool) -> SimConnection {
+    pub(crate) fn connect(&mut self, bears_late: bool, listener: Listener) -> SimConnection {
         self.next_connection += 1;
         let id = ConnectionId(self.next_connection);
         SimConnection {
             generation: self.generation,
-            connection: Connection::new(id, ([127, 0, 0, 1], 0).into(), listener()),
+            has_login: listener.protocol == SecurityProtocol::SaslPlaintext,
+            connection: Connection::new(id, ([127, 0, 0, 1], 0).into(), listener),
             is_open: Rc::new(Cell::new(true)),
             bears_late,
+            bears_copies: true,
         }
     }
 
@@ -119,13 +127,14 @@ impl World {
             return;
         }
         if self.rng.one_in(self.faults.lose_request) {
-            self.note(&format!("{label}: the request is lost"));
+            self.note(&format!("fault: {label} is lost"));
             return;
         }
         let delivery = |is_repeat: bool| Delivery {
             generation: connection.generation,
             connection: Arc::clone(&connection.connection),
             is_open: Rc::clone(&connection.is_open),
+            has_login: connection.has_login,
             is_repeat,
             outlives_connection: is_repeat && connection.bears_late,
             frame: frame.clone(),
@@ -134,9 +143,10 @@ impl World {
         };
         let after = self.latency();
         self.plan(after, Event::Deliver(delivery(false)));
-        if self.rng.one_in(self.faults.repeat_request) {
+        if connection.bears_copies && self.rng.one_in(self.faults.repeat_request) {
             let late =
                 if connection.bears_late { self.rng.range(0, self.faults.late_ms_max * MS + 1) } else { 0 };
+            self.copies_end_ms = self.copies_end_ms.max((self.now + after + late).div_ceil(MS));
             self.plan(after + late, Event::Deliver(delivery(true)));
         }
     }
@@ -150,13 +160,17 @@ impl World {
         if !delivery.is_open.get() && !delivery.outlives_connection {
             return;
         }
-        let again = if delivery.is_repeat { " (again)" } else { "" };
-        self.note(&format!("{}{again}: delivered", delivery.label));
+        if delivery.is_repeat {
+            self.note(&format!("fault: {} is delivered again", delivery.label));
+        } else {
+            self.note(&format!("{}: delivered", delivery.label));
+        }
+        let has_login = delivery.has_login;
         let slot = Arc::new(Mutex::new(Slot::Waiting));
         let responder = Responder(Arc::clone(&slot));
         let at = self.now;
         let Some(node) = &mut self.node else { return };
-        node.asked.push(InFlight { slot, at, label: delivery.label, arrival: delivery.arrival });
+        node.asked.push(InFlight { slot, at, has_login, label: delivery.label, arrival: delivery.arrival });
         let respond = Box::new(move |outcome| responder.answer(outcome));
         node.broker.handle(now, &delivery.connection, delivery.frame, respond);
     }
@@ -178,6 +192,10 @@ impl World {
                 Slot::Came(Outcome::Frame(frame)) => {
                     self.answer(&asked, frame.read().expect("the disk can be read"))
                 }
+                Slot::Came(Outcome::Close) if asked.has_login => {
+                    self.note(&format!("{}: the connection is closed", asked.label));
+                    asked.arrival.iter().for_each(|arrival| self.arrive_later(arrival, None));
+                }
                 Slot::Came(outcome @ (Outcome::Close | Outcome::Nothing)) => {
                     panic!("{}: answered with {outcome:?}", asked.label)
                 }
@@ -195,7 +213,7 @@ impl World {
         self.trace.bytes(&frame);
         let Some(arrival) = &asked.arrival else { return };
         if self.rng.one_in(self.faults.lose_answer) {
-            self.note(&format!("{}: the answer is lost", asked.label));
+            self.note(&format!("fault: the response to {} is lost", asked.label));
             return;
         }
         self.note(&format!("{}: answered, {} bytes", asked.label, frame.len()));

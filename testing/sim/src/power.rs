@@ -129,11 +129,7 @@ impl World {
 
     fn arm_some(&mut self) {
         let choices = Accident::covered_by(self.durability).iter().copied();
-        let mid_step = choices.filter(|accident| match accident {
-            Accident::MachineCrashMidStep | Accident::ProcessKillMidStep => true,
-            Accident::MachineCrash | Accident::ProcessKill | Accident::CleanStop => false,
-        });
-        let mid_step: Vec<_> = mid_step.collect();
+        let mid_step: Vec<_> = choices.filter(|accident| accident.is_mid_step()).collect();
         let accident = self.rng.pick(&mid_step);
         self.arm(accident);
     }
@@ -153,7 +149,8 @@ impl World {
 
     /// Ends the process, crashes the machine if the accident requires it, and schedules the restart.
     pub(crate) fn lose(&mut self, accident: Accident) {
-        self.note(&format!("{accident:?}"));
+        self.note(&format!("fault: the broker has a {accident:?}"));
+        self.trace.notebook().mark(&format!("fault: {}", accident.name()));
         self.accidents += 1;
         self.armed = None;
         if let Some(node) = self.node.take() {

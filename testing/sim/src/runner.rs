@@ -1,11 +1,13 @@
 //! Runs seeds and identifies the one that fails.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
+use std::rc::Rc;
 
+use crate::cut::Cut;
 use crate::scenarios::{Scenario, Summary};
-use crate::trace::Trace;
+use crate::trace::{Notebook, Trace};
 
 /// One run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,30 +19,37 @@ pub struct Run {
 }
 
 thread_local! {
-    static PLAYING: Cell<Option<Run>> = const { Cell::new(None) };
+    static PLAYING: RefCell<Option<(Run, Rc<Notebook>)>> = const { RefCell::new(None) };
 }
 
 impl Run {
     /// The command that replays this run with a trace.
     pub fn command(self) -> String {
-        format!("cargo xtask sim --seed {} --scenario {} --trace", self.seed, self.scenario.name())
+        format!("cargo xtask sim {} --trace", self.arguments(&Cut::default()).join(" "))
+    }
+
+    /// The arguments that select a cut of this run.
+    pub fn arguments(self, cut: &Cut) -> Vec<String> {
+        let own = ["--seed", &self.seed.to_string(), "--scenario", self.scenario.name()].map(str::to_owned);
+        own.into_iter().chain(cut.arguments()).collect()
     }
 
     /// Runs once. Panics if a check fails.
     pub fn play(self, prints: bool) -> Summary {
-        PLAYING.set(Some(self));
-        let summary = self.scenario.run(self.seed, Trace::new(prints));
-        PLAYING.set(None);
-        summary
+        self.play_with(Trace::new(prints))
+    }
+
+    /// [`Self::play`] with a trace, which may cut the run down.
+    pub fn play_with(self, trace: Trace) -> Summary {
+        PLAYING.set(Some((self, trace.notebook())));
+        self.scenario.run(self.seed, trace)
     }
 
     /// Runs twice. Panics if a check fails or the two runs differ (S1).
     pub fn play_twice(self) -> Summary {
         let first = self.play(false);
         let second = self.play(false);
-        PLAYING.set(Some(self));
         assert_eq!(first, second, "S1: the same seed gave a different trace");
-        PLAYING.set(None);
         first
     }
 
@@ -55,9 +64,19 @@ impl Run {
     }
 }
 
-/// This thread's current run.
+/// This thread's latest run.
 pub fn playing() -> Option<Run> {
-    PLAYING.get()
+    PLAYING.with_borrow(|playing| playing.as_ref().map(|(run, _)| *run))
+}
+
+/// The notebook of that run.
+pub fn notebook() -> Option<Rc<Notebook>> {
+    PLAYING.with_borrow(|playing| playing.as_ref().map(|(_, notebook)| Rc::clone(notebook)))
+}
+
+/// What stays the same in a failure's message when the run is cut down: its first words, without numbers.
+pub fn kind_of_failure(message: &str) -> String {
+    message.split([':', '\n']).next().unwrap_or_default().replace(|it: char| it.is_ascii_digit(), "")
 }
 
 /// Reads the saved regression runs from the files in `directory`. Each line has a scenario and a seed, and

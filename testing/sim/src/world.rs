@@ -17,7 +17,7 @@ use fencepost_types::{Millis, Now};
 use crate::faults::{Accident, Faults};
 use crate::network::{Arrival, ArrivalCell, Delivery};
 use crate::power::Node;
-use crate::trace::{Fingerprint, Trace};
+use crate::trace::{Fingerprint, Summary, Trace};
 
 /// Nanoseconds in a millisecond.
 pub const MS: u64 = 1_000_000;
@@ -99,6 +99,10 @@ pub struct World {
     pub(crate) steps_to_accident: u64,
     /// Whether any transaction may hang.
     pub(crate) has_careless_producers: bool,
+    /// Whether the faults have ended.
+    pub(crate) is_at_peace: bool,
+    /// When the last copy of a request has arrived.
+    pub(crate) copies_end_ms: u64,
     next_order: u64,
     events: BinaryHeap<Reverse<Planned>>,
     steps: u64,
@@ -113,7 +117,7 @@ pub(crate) fn cache_miss_every(seed: u64) -> usize {
 impl World {
     /// A world with an empty disk and a broker that has just started on it.
     pub fn new(seed: u64, faults: Faults, settings: BrokerSettings, trace: Trace) -> Rc<RefCell<Self>> {
-        let mut rng = Rng::new(seed);
+        let (mut rng, faults) = (Rng::new(seed), faults.within(&trace.notebook().cut));
         let disk = TestDisk::new();
         disk.seed(rng.bits());
         disk.set_now(Millis(0));
@@ -136,6 +140,8 @@ impl World {
             accidents: 0,
             steps_to_accident: faults.accident_every_steps,
             has_careless_producers: false,
+            is_at_peace: false,
+            copies_end_ms: 0,
             next_order: 0,
             events: BinaryHeap::new(),
             steps: 0,
@@ -180,7 +186,7 @@ impl World {
 
     /// Stops injecting faults.
     pub fn make_peace(&mut self) {
-        self.faults = Faults::NONE;
+        (self.faults, self.is_at_peace) = (Faults::NONE, true);
         self.set_disk_faults();
         if self.armed.take().is_some() {
             self.disk.faults.power_on();
@@ -198,6 +204,11 @@ impl World {
     pub fn fingerprint(&mut self) -> Fingerprint {
         self.trace.disk(&self.disk);
         self.trace.fingerprint()
+    }
+
+    /// Ends the run, whose transactions were committed, unknown or aborted.
+    pub(crate) fn summary(&mut self, (committed, unknown, aborted): (u64, u64, u64)) -> Summary {
+        Summary { fingerprint: self.fingerprint(), accidents: self.accidents, committed, unknown, aborted }
     }
 
     pub(crate) fn plan(&mut self, after: u64, event: Event) {

@@ -65,6 +65,8 @@ const LISTED: &[Part] = &[
         .scaled("--seeds", 2_000),
     task("sim-cluster-bank", "sim --scenario cluster-bank", 300, "Transactions on three simulated brokers")
         .scaled("--seeds", 2_000),
+    task("sim-cluster-swarm", "sim --scenario cluster-swarm", 300, "Every actor on three simulated brokers")
+        .scaled("--seeds", 2_000),
     interop("quick-kafka-tests", 45),
     task("model", "model --more-faults 1", 45, "The models, with one more fault in each run"),
     task("fuzz", "fuzz", 100, "Coverage-guided fuzzing of the parsers").scaled("--seconds", 200),

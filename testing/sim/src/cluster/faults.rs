@@ -44,6 +44,31 @@ enum Fault {
     SnapshotMetadata,
 }
 
+impl Fault {
+    /// Its name on the command line.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Cut => "cut-link",
+            Self::Isolate => "isolation",
+            Self::SlowLink => "slow-link",
+            Self::HeldLink => "held-link",
+            Self::StaleMetadata => "stale-metadata",
+            Self::FlakyRequests => "flaky-requests",
+            Self::Pause => "pause",
+            Self::SlowDisk => "slow-disk",
+            Self::ClockStep => "clock-step",
+            Self::Accident(accident) => accident.name(),
+            Self::Blackout => "blackout",
+            Self::MoveLeader => "leader-move",
+            Self::Reassign => "reassignment",
+            Self::MoveDirectory => "directory-move",
+            Self::StallQuorum => "stalled-quorum",
+            Self::ElectController => "controller-election",
+            Self::SnapshotMetadata => "metadata-snapshot",
+        }
+    }
+}
+
 const FAULTS: [Fault; 24] = [
     Fault::Cut,
     Fault::Isolate,
@@ -80,6 +105,8 @@ struct Disturber<'a> {
     accidents: BTreeMap<i32, Accident>,
     /// The brokers that have shut down uncleanly since the ISRs were last full, and whether they have lost writes.
     suspects: BTreeMap<i32, bool>,
+    /// Whether there was a fault since the last repair.
+    is_harmed: bool,
 }
 
 /// Injects faults for a while, and then repairs everything. Each kind of fault is absent in half of the runs.
@@ -100,7 +127,12 @@ pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
         partitions,
         accidents: BTreeMap::new(),
         suspects: BTreeMap::new(),
+        is_harmed: false,
     };
+    let notebook = world.trace.borrow().notebook();
+    let is_kept = |fault: Fault| notebook.cut.keeps(fault.name());
+    let mut steps_left =
+        if faults.iter().filter(|it| is_kept(**it)).count() > 0 { notebook.cut.steps(u64::MAX) } else { 0 };
     while cluster.elapsed_ms() < end_ms {
         let pause_ms = if it.rng.one_in(4) { it.rng.below(20) } else { it.rng.below(pause_ms_max) };
         world.sleep(pause_ms).await;
@@ -110,7 +142,11 @@ pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
         it.end_armed(8);
         it.restart(2);
         let fault = it.rng.pick(&faults);
-        it.inject(fault);
+        if steps_left > 0 && is_kept(fault) {
+            steps_left -= 1;
+            notebook.mark(&format!("fault: {}", fault.name()));
+            it.inject(fault);
+        }
     }
     it.heal();
     while !it.accidents.is_empty() || !BROKERS.iter().all(|id| cluster.is_ready(*id)) {
@@ -124,6 +160,7 @@ pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
 
 impl Disturber<'_> {
     fn inject(&mut self, fault: Fault) {
+        self.is_harmed = true;
         let (cluster, rng) = (self.cluster, &mut self.rng);
         let id = rng.pick(&BROKERS);
         let other = rng.pick(&[id % 3 + 1, id % 3 + 1, QUORUM, QUORUM, CLIENTS]);
@@ -179,7 +216,11 @@ impl Disturber<'_> {
     }
 
     fn heal(&mut self) {
-        self.world.note("fault: all healed");
+        self.world.note(if std::mem::take(&mut self.is_harmed) {
+            "fault: all healed"
+        } else {
+            "nothing to heal"
+        });
         self.cluster.heal();
         for id in BROKERS {
             if self.world.long_paused.get() != Some(id) {

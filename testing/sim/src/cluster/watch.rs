@@ -53,6 +53,11 @@ impl Watch {
         &self.0[name].committed
     }
 
+    /// Whether the batches of this partition are kept.
+    pub(crate) fn compares(&self, name: &TopicPartition) -> bool {
+        self.0.get(name).is_some_and(|history| history.is_compared)
+    }
+
     /// The committed batch that begins at `offset`.
     pub(crate) fn committed_at(&self, name: &TopicPartition, offset: Offset) -> Option<&Batch> {
         self.0[name].at(offset)

@@ -5,8 +5,11 @@ use std::rc::Rc;
 
 use fencepost_kit::Rng;
 
-use super::pipeline::Pipeline;
 use crate::actors::Actor;
+use crate::cast::pipeline::{COPIERS, FEEDER, Habits, INPUT, Pipeline, Protocol};
+use crate::cast::producer::Dialect;
+use crate::cast::stage::Stage;
+use crate::cast::writer::Writer;
 use crate::cluster::{ClusterWorld, delay_loads, pause_brokers};
 
 /// Separates the generator from the scenario's. With this value, the seeds that were saved without extras get none.
@@ -43,28 +46,42 @@ impl Extras {
         }
     }
 
-    /// Runs the scenario's `actors` and the extras until all have finished, and checks what the extras have done.
-    pub(super) fn run_beside(mut self, world: &Rc<ClusterWorld>, mut actors: Vec<Actor>) {
+    /// Runs the scenario's `actors` and the extras until all have finished.
+    pub(super) fn run_beside(mut self, world: &Rc<ClusterWorld>, stage: &Rc<Stage>, mut actors: Vec<Actor>) {
         world.note(&format!("{self:?}"));
         world.is_calm.set(self.is_calm);
-        let pipeline = self.has_pipeline.then(|| Pipeline::new(world));
-        if let Some(pipeline) = &pipeline {
-            actors.extend(pipeline.actors(self.rng.fork()));
+        if self.has_pipeline {
+            actors.extend(pipeline(world, stage, self.rng.fork()));
         }
         if self.pauses_brokers {
-            actors.push(Box::pin(pause_brokers(Rc::clone(world), self.rng.fork())));
+            actors.extend(stage.cast("long-pauses", pause_brokers(Rc::clone(world), self.rng.fork())));
         }
-        if self.delays_loads {
+        if self.delays_loads && stage.keeps("delayed-loads") {
             delay_loads(world, self.rng.fork());
         }
         for disk in crate::cluster::BROKERS.into_iter().flat_map(|id| world.cluster.disks(id)) {
             disk.faults.miss_cache(self.cache_miss_every);
         }
-        world.run(actors);
-        if let Some(pipeline) = pipeline {
-            world.run(vec![Box::pin(pipeline.check_end())]);
-        }
+        stage.run(actors);
     }
+}
+
+/// A feeder and two or three workers.
+fn pipeline(world: &ClusterWorld, stage: &Rc<Stage>, mut rng: Rng) -> Vec<Actor> {
+    use Protocol::{Classic, Consumer};
+    stage.create_topic(INPUT, &[]);
+    stage.create_topic(COPIERS.output, &[]);
+    let protocols = rng.pick(&[[Classic; 3], [Consumer; 3], [Classic, Consumer, Classic]]);
+    let pipeline = Pipeline::new(stage, COPIERS, protocols[0] != protocols[1]);
+    let (own_stage, own_rng) = (Rc::clone(stage), rng.fork());
+    let feed = async move { Writer::new(&own_stage, FEEDER, Some(own_rng)).plain(INPUT, 1).await };
+    let mut actors = Vec::from_iter(stage.cast(FEEDER, feed));
+    for (number, protocol) in protocols.into_iter().enumerate().take(rng.pick(&[2, 3])) {
+        // Below version 2 a late marker can end the next transaction (KIP-890).
+        let dialect = if !world.has_late_requests && rng.one_in(2) { Dialect::V1 } else { Dialect::V2 };
+        actors.extend(pipeline.worker(number, Habits::new(protocol, dialect)));
+    }
+    actors
 }
 
 #[cfg(test)]

@@ -21,11 +21,14 @@ use fencepost_kit::Rng;
 use fencepost_kit::requests::{marker, write_markers};
 use fencepost_protocol::messages::WriteTxnMarkersResponse;
 use fencepost_types::TransactionResult::{self, Abort, Commit};
-use fencepost_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, TransactionVersion};
+use fencepost_types::{
+    ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition, TransactionVersion,
+};
 
 use super::Summary;
-use super::bank::{account, open_accounts, settings};
-use crate::actors::{self, Actor, Handle};
+use super::bank::{ACCOUNTS, settings};
+use crate::actors::{self, Handle};
+use crate::cast::stage::Stage;
 use crate::client::SimClient;
 use crate::faults::Faults;
 use crate::trace::Trace;
@@ -77,20 +80,25 @@ struct Ledger {
 /// Runs the scenario.
 pub fn run(seed: u64, trace: Trace) -> Summary {
     let mut rng = Rng::new(seed);
-    let settings = settings(seed, &mut rng, false);
+    let settings = settings(seed, &mut rng, &[("transaction.partition.verification.enable", "false")]);
     let faults = Faults::any(&mut rng, settings.durability);
     let world = World::new(rng.bits(), faults, settings, trace);
     world.borrow_mut().has_careless_producers = true;
     let (handle, ledger) = (Handle::new(&world), Rc::new(RefCell::new(Ledger::default())));
-    actors::run(&world, vec![Box::pin(open_accounts(handle.clone(), 1_000))]);
-    let producer = |number| Box::pin(play(handle.clone(), Rc::clone(&ledger), number)) as Actor;
-    actors::run(&world, (0..rng.range(4, 12)).map(producer).collect());
+    let stage = Stage::new(handle.clone());
+    stage.create_topic(ACCOUNTS, &[("segment.ms", "1000")]);
+    let producer =
+        |number| stage.cast(&format!("producer-{number}"), play(handle.clone(), Rc::clone(&ledger), number));
+    stage.run((0..rng.range(4, 12)).filter_map(producer).collect());
     actors::run(&world, vec![Box::pin(settle(handle.clone(), Rc::clone(&ledger)))]);
 
     let (ledger, mut world) = (ledger.borrow(), world.borrow_mut());
     let (committed, possible) = (ledger.committed.len() as u64, ledger.may_be_visible.len() as u64);
-    let (accidents, unknown, aborted) = (world.accidents(), possible - committed, ledger.written - possible);
-    Summary { fingerprint: world.fingerprint(), accidents, committed, unknown, aborted }
+    world.summary((committed, possible - committed, ledger.written - possible))
+}
+
+fn account(number: i32) -> TopicPartition {
+    TopicPartition::new(ACCOUNTS, number)
 }
 
 /// Plays a random script until its end or its first error.

@@ -3,8 +3,8 @@
 pub mod bank;
 mod extras;
 pub mod hanging;
-mod pipeline;
 pub mod replication;
+pub mod swarm;
 
 pub use crate::trace::Summary;
 use crate::trace::Trace;
@@ -20,11 +20,18 @@ pub enum Scenario {
     Replication,
     /// The bank on three brokers.
     ClusterBank,
+    /// A random mix of all actors, faults and settings: see [`swarm`].
+    Swarm,
+    /// The swarm on three brokers.
+    ClusterSwarm,
+    /// The swarm on a broker that acknowledges what it has not synced. It shows that the checks can fail, and how.
+    Canary,
 }
 
 impl Scenario {
-    /// All scenarios.
-    pub const ALL: [Self; 4] = [Self::Bank, Self::Hanging, Self::Replication, Self::ClusterBank];
+    /// All scenarios that must pass.
+    pub const ALL: [Self; 6] =
+        [Self::Bank, Self::Hanging, Self::Replication, Self::ClusterBank, Self::Swarm, Self::ClusterSwarm];
 
     /// Its name on the command line.
     pub fn name(self) -> &'static str {
@@ -33,20 +40,23 @@ impl Scenario {
             Self::Hanging => "hanging",
             Self::Replication => "replication",
             Self::ClusterBank => "cluster-bank",
+            Self::Swarm => "swarm",
+            Self::ClusterSwarm => "cluster-swarm",
+            Self::Canary => "canary",
         }
     }
 
     /// A run of all scenarios gives this one every n-th seed, because three brokers take longer than one.
     pub fn seed_step(self) -> usize {
         match self {
-            Self::Bank | Self::Hanging => 1,
-            Self::Replication | Self::ClusterBank => 100,
+            Self::Bank | Self::Hanging | Self::Swarm | Self::Canary => 1,
+            Self::Replication | Self::ClusterBank | Self::ClusterSwarm => 100,
         }
     }
 
     /// From its name.
     pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|scenario| scenario.name() == name)
+        Self::ALL.into_iter().chain([Self::Canary]).find(|scenario| scenario.name() == name)
     }
 
     /// Runs the scenario with a seed. Panics if a check fails.
@@ -56,6 +66,9 @@ impl Scenario {
             Self::Hanging => hanging::run(seed, trace),
             Self::Replication => replication::run(seed, trace),
             Self::ClusterBank => bank::run_in_cluster(seed, trace),
+            Self::Swarm => swarm::run(seed, trace, false),
+            Self::ClusterSwarm => swarm::run_in_cluster(seed, trace),
+            Self::Canary => swarm::run(seed, trace, true),
         }
     }
 }

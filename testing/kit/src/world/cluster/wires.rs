@@ -19,6 +19,7 @@ use super::nodes::{Node, listener};
 use super::quorum::Served;
 use super::script::Verdict;
 use super::{CLIENTS, CONTROLLERS, Cluster, Step};
+use crate::world::with_sasl;
 
 /// A broker's [`Network`]. The cluster empties it between two steps.
 #[derive(Default)]
@@ -42,12 +43,18 @@ pub struct Line {
     pub(super) to: i32,
     number: usize,
     bears_late: bool,
+    has_sasl: bool,
 }
 
 impl Line {
     /// The connection of client `number` to broker `to`. With `bears_late`, a request may arrive after its timeout.
     pub fn of_client(number: usize, to: i32, bears_late: bool) -> Self {
-        Self { from: CLIENTS, to, number, bears_late }
+        Self { from: CLIENTS, to, number, bears_late, has_sasl: false }
+    }
+
+    /// The same to the listener `SASL_PLAINTEXT`, which the brokers' settings must have.
+    pub fn with_sasl(self) -> Self {
+        Self { has_sasl: true, ..self }
     }
 }
 
@@ -157,8 +164,9 @@ impl Cluster {
             match &call.stage {
                 Stage::Queued if !earlier.iter().any(|it| it.line == call.line && it.finish.is_some()) => {
                     if let Some(node) = self.find(call.line.to) {
-                        call.connection =
-                            Some(connections.entry(call.line).or_insert_with(|| accept(node)).clone());
+                        call.connection = Some(
+                            connections.entry(call.line).or_insert_with(|| accept(node, call.line)).clone(),
+                        );
                     }
                     self.transmit(call);
                 }
@@ -182,7 +190,7 @@ impl Cluster {
         let to = route.peer.host.rsplit('-').next().and_then(|id| id.parse().ok()).unwrap_or(i32::MAX);
         let mut wires = self.wires.borrow_mut();
         let bears_late = self.jitter.borrow().as_ref().is_none_or(|it| it.has_late_requests);
-        let new = Line { from: node.id, to, number: wires.lines.len(), bears_late };
+        let new = Line { from: node.id, to, number: wires.lines.len(), bears_late, has_sasl: false };
         let (line, correlation_id) =
             (*wires.lines.entry((node.id, route)).or_insert(new), wires.calls_made as i32);
         let Some((request, timeout_ms, done)) = call else {
@@ -347,8 +355,9 @@ impl Cluster {
     }
 }
 
-fn accept(node: &Node) -> Arc<Connection> {
+fn accept(node: &Node, line: Line) -> Arc<Connection> {
     let count = &node.world.next_connection;
     count.set(count.get() + 1);
-    Connection::new(ConnectionId(count.get()), ([127, 0, 0, 1], 0).into(), listener(node.id))
+    let listener = if line.has_sasl { with_sasl(listener(node.id)) } else { listener(node.id) };
+    Connection::new(ConnectionId(count.get()), ([127, 0, 0, 1], 0).into(), listener)
 }

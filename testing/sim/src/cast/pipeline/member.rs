@@ -1,21 +1,22 @@
-//! A worker's membership in the group, under the classic protocol or that of KIP-848.
+//! A worker's membership in the group, under the classic protocol, that of KIP-848, or that of streams groups (KIP-1071).
 
 use std::rc::Rc;
 
 use bytes::Bytes;
 use fencepost_client::requests::code;
-use fencepost_kit::Rng;
+use fencepost_kit::{Rng, requests};
 use fencepost_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, OffsetFetchRequest,
-    OffsetFetchResponse, SyncGroupRequest, TxnOffsetCommitRequest, consumer_group_heartbeat_request,
-    join_group_request, offset_fetch_request, sync_group_request,
+    ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
+    StreamsGroupHeartbeatRequest, SyncGroupRequest, consumer_group_heartbeat_request, join_group_request,
+    leave_group_request, streams_group_heartbeat_request, sync_group_request,
 };
 use fencepost_records::persisted::consumer_protocol_assignment::AssignedPartitions;
 use fencepost_records::persisted::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use fencepost_types::ErrorCode;
 use fencepost_types::wire::{Reader, Writer};
 
-use super::{GROUP, INPUT, PARTITIONS, Pipeline};
+use super::{INPUT, Pipeline, input};
+use crate::cast::stage::PARTITIONS;
 use crate::client::SimClient;
 
 /// The session of a classic member. It equals `group.consumer.session.timeout.ms`.
@@ -23,50 +24,54 @@ pub(super) const SESSION_MS: i32 = 2_000;
 const REBALANCE_TIMEOUT_MS: i32 = 1_500;
 /// Longer than a JoinGroup waits, and than most pauses of a broker.
 const PATIENCE_MS: u64 = 3_000;
-/// Attempts of an OffsetFetch between two heartbeats.
-const OFFSET_FETCH_TRIES: u32 = 4;
+/// The member epoch with which a member leaves.
+const LEAVING: i32 = -1;
+/// The status of a streams group whose internal topics are being created, and of one whose assignment is delayed.
+const PASSING_STATUSES: [i8; 2] = [3, 5];
 const JOIN_GROUP_VERSION: i16 = 9;
 const SYNC_GROUP_VERSION: i16 = 5;
 const HEARTBEAT_VERSION: i16 = 4;
 const CONSUMER_GROUP_HEARTBEAT_VERSION: i16 = 1;
-const OFFSET_FETCH_VERSION: i16 = 9;
+const STREAMS_GROUP_HEARTBEAT_VERSION: i16 = 1;
+const LEAVE_GROUP_VERSION: i16 = 5;
 /// The version of subscriptions and assignments.
 const EMBEDDED_VERSION: i16 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Protocol {
+pub(crate) enum Protocol {
     Classic,
     Consumer,
+    Streams,
 }
 
 pub(super) struct Member {
     pipeline: Rc<Pipeline>,
     name: String,
     protocol: Protocol,
-    /// Whether the group has members of both protocols, and so changes its type.
-    is_mixed: bool,
     client: SimClient,
     rng: Rng,
     id: String,
     /// The generation or member epoch; `None` until it has joined.
     epoch: Option<i32>,
+    /// Its partitions, or its active tasks.
     owned: Vec<i32>,
+    standby: Vec<i32>,
     /// The last assignment under KIP-848, which the next heartbeat acknowledges.
     acknowledged: Vec<consumer_group_heartbeat_request::TopicPartitions>,
 }
 
 impl Member {
-    pub(super) fn new(pipeline: &Rc<Pipeline>, name: &str, protocol: Protocol, is_mixed: bool) -> Self {
+    pub(super) fn new(pipeline: &Rc<Pipeline>, name: &str, protocol: Protocol) -> Self {
         Self {
             pipeline: Rc::clone(pipeline),
             name: name.to_owned(),
             protocol,
-            is_mixed,
-            client: SimClient::new(&pipeline.handle, name, true).with_patience(PATIENCE_MS),
-            rng: pipeline.handle.fork_rng(),
+            client: pipeline.stage.client(name, true).with_patience(PATIENCE_MS),
+            rng: pipeline.stage.handle.fork_rng(),
             id: String::new(),
             epoch: None,
             owned: Vec::new(),
+            standby: Vec::new(),
             acknowledged: Vec::new(),
         }
     }
@@ -77,7 +82,8 @@ impl Member {
         match (self.protocol, self.epoch) {
             (Protocol::Classic, None) => self.join().await,
             (Protocol::Classic, Some(generation)) => self.classic_heartbeat(generation).await,
-            (Protocol::Consumer, _) => self.consumer_heartbeat().await,
+            (Protocol::Consumer, epoch) => self.consumer_heartbeat(epoch.unwrap_or(0)).await,
+            (Protocol::Streams, epoch) => self.streams_heartbeat(epoch.unwrap_or(0)).await,
         }
         before == (self.epoch, self.owned.clone())
     }
@@ -88,36 +94,38 @@ impl Member {
         self.drop_out();
     }
 
-    /// The group's offset, or 0 if it has none. `None` if it is not stable or there is no response. Checks invariant 15.
-    pub(super) async fn stable_offset(&mut self, partition: i32) -> Option<i64> {
-        let topic = offset_fetch_request::GroupsTopics {
-            name: INPUT.to_owned(),
-            partition_indexes: vec![partition],
-            ..Default::default()
-        };
-        let epoch = self.epoch.filter(|_| self.protocol == Protocol::Consumer);
-        let group = offset_fetch_request::Groups {
-            group_id: GROUP.to_owned(),
-            member_id: epoch.map(|_| self.id.clone()),
-            member_epoch: epoch.unwrap_or(-1),
-            topics: Some(vec![topic]),
-        };
-        let request = OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() };
-        let known = self.pipeline.progress(partition).committed;
-        let answer =
-            self.client.try_ask(OFFSET_FETCH_VERSION, &request, offset_code, OFFSET_FETCH_TRIES).await?;
-        if !self.accepts("OffsetFetch", answer.code) {
-            return None;
+    /// Says once that it leaves, and then forgets everything.
+    pub(super) async fn leave(&mut self) {
+        match self.protocol {
+            _ if self.epoch.is_none() => return,
+            Protocol::Classic => {
+                let members =
+                    vec![leave_group_request::Members { member_id: self.id.clone(), ..Default::default() }];
+                let request = LeaveGroupRequest { group_id: self.group(), members, ..Default::default() };
+                self.client.call(LEAVE_GROUP_VERSION, &request).await;
+            }
+            Protocol::Consumer => self.consumer_heartbeat(LEAVING).await,
+            Protocol::Streams => self.streams_heartbeat(LEAVING).await,
         }
-        let offset = answer.response.groups[0].topics[0].partitions[0].committed_offset.max(0);
-        let requested = self.pipeline.progress(partition).requested;
-        assert!(
-            (known..=requested).contains(&offset),
-            "{} gets the stable offset {offset} for {INPUT}-{partition}: {known} is committed, {requested} requested",
-            self.name
-        );
-        self.pipeline.update(partition, |it| it.committed = it.committed.max(offset));
-        Some(offset)
+        self.pipeline.stage.handle.mark(&self.name, &format!("leaves a {:?} group", self.protocol));
+        self.restart();
+    }
+
+    /// The group's offset, or 0 if it has none. `None` if it is not stable or there is no response.
+    pub(super) async fn stable_offset(&mut self, index: i32) -> Option<i64> {
+        let member =
+            self.epoch.filter(|_| self.protocol != Protocol::Classic).map(|epoch| (&*self.id, epoch));
+        let place = (self.pipeline.application.group, &input(index));
+        match self.pipeline.stage.stable_offset(&self.name, &mut self.client, place, member).await {
+            Ok(offset) => {
+                self.pipeline.note_committed(index, offset);
+                Some(offset)
+            }
+            Err(code) => {
+                self.accepts("OffsetFetch", code?);
+                None
+            }
+        }
     }
 
     /// The partitions that it may work on.
@@ -125,10 +133,14 @@ impl Member {
         &self.owned
     }
 
-    /// Names the member in a commit, so that the group can fence it (KIP-447).
-    pub(super) fn sign(&self, request: &mut TxnOffsetCommitRequest) {
-        request.member_id.clone_from(&self.id);
-        request.generation_id_or_member_epoch = self.epoch.expect("only a member has partitions");
+    /// The tasks whose state it keeps up to date for another member.
+    pub(super) fn standby(&self) -> &[i32] {
+        &self.standby
+    }
+
+    /// Its id and epoch.
+    pub(super) fn signature(&self) -> (String, i32) {
+        (self.id.clone(), self.epoch.expect("only a member has partitions"))
     }
 
     async fn join(&mut self) {
@@ -136,7 +148,7 @@ impl Member {
             ConsumerProtocolSubscription { topics: vec![INPUT.to_owned()], ..Default::default() };
         let metadata = embed(|writer| subscription.encode(writer, EMBEDDED_VERSION));
         let request = JoinGroupRequest {
-            group_id: GROUP.to_owned(),
+            group_id: self.group(),
             session_timeout_ms: SESSION_MS,
             rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
             member_id: self.id.clone(),
@@ -155,7 +167,7 @@ impl Member {
 
     async fn sync(&mut self, joined: JoinGroupResponse) {
         let request = SyncGroupRequest {
-            group_id: GROUP.to_owned(),
+            group_id: self.group(),
             generation_id: joined.generation_id,
             member_id: self.id.clone(),
             assignments: self.assign(&joined),
@@ -193,7 +205,7 @@ impl Member {
 
     async fn classic_heartbeat(&mut self, generation_id: i32) {
         let request = HeartbeatRequest {
-            group_id: GROUP.to_owned(),
+            group_id: self.group(),
             generation_id,
             member_id: self.id.clone(),
             group_instance_id: None,
@@ -204,14 +216,12 @@ impl Member {
         }
     }
 
-    async fn consumer_heartbeat(&mut self) {
-        if self.id.is_empty() {
-            self.id = format!("{}-{:x}", self.name, self.rng.bits());
-        }
+    async fn consumer_heartbeat(&mut self, member_epoch: i32) {
+        self.choose_id();
         let request = ConsumerGroupHeartbeatRequest {
-            group_id: GROUP.to_owned(),
+            group_id: self.group(),
             member_id: self.id.clone(),
-            member_epoch: self.epoch.unwrap_or(0),
+            member_epoch,
             rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
             subscribed_topic_names: Some(vec![INPUT.to_owned()]),
             topic_partitions: Some(self.acknowledged.clone()),
@@ -236,11 +246,67 @@ impl Member {
         }
     }
 
-    /// Whether `code` is no error. After one that a consumer recovers from, the member must join again; any other breaks
-    /// invariant 16.
-    pub(super) fn accepts(&mut self, request: &str, code: ErrorCode) -> bool {
+    /// Each worker is a process with one thread.
+    async fn streams_heartbeat(&mut self, member_epoch: i32) {
+        use streams_group_heartbeat_request::{ActiveTasks, StandbyTasks};
+        self.choose_id();
+        let replicas = if self.pipeline.stage.handle.is_cluster() { 3 } else { 1 };
+        let join = requests::join_streams_group(&self.group(), &self.id, INPUT, replicas);
+        let tasks =
+            |numbers: &[i32]| (!numbers.is_empty()).then(|| ("0".to_owned(), numbers.to_vec())).into_iter();
+        let active =
+            tasks(&self.owned).map(|(subtopology_id, partitions)| ActiveTasks { subtopology_id, partitions });
+        let standby = tasks(&self.standby)
+            .map(|(subtopology_id, partitions)| StandbyTasks { subtopology_id, partitions });
+        let request = StreamsGroupHeartbeatRequest {
+            member_epoch,
+            rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
+            topology: join.topology.filter(|_| member_epoch == 0),
+            active_tasks: Some(active.collect()),
+            standby_tasks: Some(standby.collect()),
+            process_id: Some(self.name.clone()),
+            ..join
+        };
+        let answer =
+            self.client.try_ask(STREAMS_GROUP_HEARTBEAT_VERSION, &request, |it| code(it.error_code), 1).await;
+        let Some(answer) = answer.filter(|it| self.accepts("StreamsGroupHeartbeat", it.code)) else { return };
+        let response = answer.response;
+        for status in response.status.iter().flatten() {
+            self.pipeline.stage.handle.mark(&self.name, &format!("status {}", status.status_code));
+            // Kafka Streams ends its thread after the others.
+            assert!(
+                PASSING_STATUSES.contains(&status.status_code),
+                "fatal error: {} gets {status:?}",
+                self.name
+            );
+        }
+        self.epoch = Some(response.member_epoch);
+        if let (Some(active), Some(standby)) = (response.active_tasks, response.standby_tasks) {
+            self.owned = active.into_iter().flat_map(|it| it.partitions).collect();
+            self.standby = standby.into_iter().flat_map(|it| it.partitions).collect();
+            let twice = self.owned.iter().find(|task| self.standby.contains(task));
+            assert!(twice.is_none(), "a task in two roles: {} has {twice:?}", self.name);
+        }
+    }
+
+    fn choose_id(&mut self) {
+        if self.id.is_empty() {
+            self.id = format!("{}-{:x}", self.name, self.rng.bits());
+        }
+    }
+
+    /// Whether `code` is no error. Any that a consumer does not recover from is noted as fatal.
+    fn accepts(&mut self, request: &str, code: ErrorCode) -> bool {
+        if !code.is_none() && !self.is_dropped_by(code) {
+            self.pipeline.stage.record_fatal(&self.name, request, code);
+            self.restart();
+        }
+        code.is_none()
+    }
+
+    /// Whether `code` says that the member must join again. If so, it gives up its partitions.
+    pub(super) fn is_dropped_by(&mut self, code: ErrorCode) -> bool {
         match code {
-            ErrorCode::None => return true,
             ErrorCode::UnknownMemberId if self.protocol == Protocol::Classic => self.id.clear(),
             ErrorCode::UnknownMemberId
             | ErrorCode::IllegalGeneration
@@ -248,16 +314,21 @@ impl Member {
             | ErrorCode::FencedMemberEpoch
             | ErrorCode::StaleMemberEpoch => {}
             // As in Kafka, when the group became a classic one after this member's session had ended.
-            ErrorCode::GroupIdNotFound if self.is_mixed && self.epoch.is_some() => {}
-            _ => panic!("a fatal error: {}'s {request} is answered {code}", self.name),
+            ErrorCode::GroupIdNotFound if self.pipeline.is_mixed && self.epoch.is_some() => {}
+            _ => return false,
         }
         self.drop_out();
-        false
+        true
+    }
+
+    fn group(&self) -> String {
+        self.pipeline.application.group.to_owned()
     }
 
     fn drop_out(&mut self) {
         self.epoch = None;
         self.owned.clear();
+        self.standby.clear();
         self.acknowledged.clear();
     }
 }
@@ -268,11 +339,4 @@ fn embed(encode: impl FnOnce(&mut Writer)) -> Bytes {
     writer.i16(EMBEDDED_VERSION);
     encode(&mut writer);
     writer.into_bytes()
-}
-
-fn offset_code(response: &OffsetFetchResponse) -> ErrorCode {
-    match code(response.groups[0].error_code) {
-        ErrorCode::None => code(response.groups[0].topics[0].partitions[0].error_code),
-        code => code,
-    }
 }

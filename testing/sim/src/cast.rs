@@ -1,0 +1,14 @@
+//! The actors of all scenarios. Each works on one broker and on several, and notes in the history what it sees.
+//!
+//! A scenario chooses their habits. A habit that is off draws no random number, so adding one leaves the saved seeds as they are.
+
+pub(crate) mod ending;
+pub(crate) mod operator;
+pub(crate) mod pipeline;
+pub(crate) mod producer;
+mod queries;
+pub(crate) mod reader;
+mod records;
+pub(crate) mod stage;
+pub(crate) mod teller;
+pub(crate) mod writer;

@@ -1,0 +1,82 @@
+//! Every actor, fault and setting, of which each seed draws its own mix. Most are absent from most runs, so that those which
+//! are present meet often.
+//!
+//! The history must have no anomaly, and the time for recovery starts the moment the faults end (invariant 17).
+//!
+//! Source: Groce et al., Swarm Testing.
+
+mod mix;
+
+use std::rc::Rc;
+
+use fencepost_broker::Durability;
+use fencepost_kit::Rng;
+
+use super::Summary;
+use super::bank::settings;
+use super::extras::Extras;
+use crate::actors::Handle;
+use crate::cast::ending::finish;
+use crate::cast::reader::Bench;
+use crate::cast::stage::Stage;
+use crate::cluster::{ClusterWorld, GROUP_SETTINGS, Promise, disturb};
+use crate::faults::{Accident, Faults};
+use crate::trace::Trace;
+use crate::world::World;
+use mix::Mix;
+
+/// Separates its generator from that of other scenarios with the same seed.
+const SALT: u64 = 28 << 40;
+/// Longer than the broker is down.
+const RESTART_PAUSE_MS: u64 = 100;
+
+/// Runs the scenario on one broker. That of a `canary` never syncs, but has power cuts as if it did.
+pub fn run(seed: u64, trace: Trace, is_canary: bool) -> Summary {
+    let mut rng = Rng::new(seed ^ SALT);
+    let mut mix = Mix::draw(rng.fork(), &trace.notebook().cut);
+    let mut settings = settings(seed, &mut rng, &[&GROUP_SETTINGS, &mix.settings[..]].concat());
+    let promised = if is_canary { Durability::Fsync } else { settings.durability };
+    if is_canary {
+        settings.durability = Durability::PageCache;
+    }
+    let faults = Faults::any(&mut rng, promised);
+    let world = World::new(rng.bits(), faults, settings, trace);
+    world.borrow_mut().durability = promised;
+    let (stage, bench) = (Stage::new(Handle::new(&world)), Bench::default());
+
+    let mut actors = mix.actors(&stage, &bench);
+    // Sessions must have time to expire.
+    let faults_ms = if mix.has_groups() { rng.pick(&[1_500, 5_000]) } else { rng.pick(&[300, 1_000, 2_500]) };
+    let handle = stage.handle.clone();
+    actors.push(Box::pin(async move {
+        handle.sleep(faults_ms).await;
+        handle.with_world(World::make_peace);
+    }));
+    actors.push(Box::pin(Rc::clone(&stage).keep_time()));
+    stage.run(actors);
+    let restart = rng.pick(
+        &Accident::covered_by(promised).iter().copied().filter(|it| !it.is_mid_step()).collect::<Vec<_>>(),
+    );
+    finish(&stage, &bench, &[restart], RESTART_PAUSE_MS);
+    let outcomes = stage.outcomes();
+    world.borrow_mut().summary(outcomes)
+}
+
+/// Runs the scenario on three brokers.
+pub fn run_in_cluster(seed: u64, trace: Trace) -> Summary {
+    let mut rng = Rng::new(seed ^ SALT);
+    let mut mix = Mix::draw(rng.fork(), &trace.notebook().cut);
+    let promise = rng.pick(&[Promise::AnyPowerCut, Promise::OnePowerCut, Promise::AnyKill]);
+    let world = ClusterWorld::new(rng.fork(), promise, &mix.settings, trace);
+    world.create_internal_topics();
+    let (stage, bench) = (Stage::new(Handle::Cluster(Rc::clone(&world))), Bench::default());
+
+    let mut actors = mix.actors(&stage, &bench);
+    actors.push(Box::pin(disturb(Rc::clone(&world))));
+    actors.push(Box::pin(Rc::clone(&stage).keep_time()));
+    let mut extras = Extras::of(rng.bits());
+    extras.has_pipeline = false;
+    extras.run_beside(&world, &stage, actors);
+    finish(&stage, &bench, &[], 0);
+    world.summary(stage.outcomes())
+}

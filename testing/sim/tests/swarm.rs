@@ -1,0 +1,144 @@
+//! The swarm reaches what it is meant to test, and a failure is found and made short.
+
+use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::Command;
+
+use fencepost_sim::runner::{Run, kind_of_failure};
+use fencepost_sim::scenarios::Scenario;
+use fencepost_sim::trace::Trace;
+
+/// Plays seeds until each mark has been reached. A change of the broker's timing only changes how many that takes.
+fn reaches(scenario: Scenario, seeds_max: u64, marks: &[&str]) {
+    let mut missing = BTreeSet::from_iter(marks.iter().copied());
+    for seed in 0..seeds_max {
+        let (run, trace) = (Run { scenario, seed }, Trace::new(false));
+        let notebook = trace.notebook();
+        println!("{}", run.command());
+        run.play_with(trace);
+        missing.retain(|mark| notebook.count(mark) == 0);
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("{seeds_max} seeds never reach {missing:#?}");
+}
+
+#[test]
+fn every_actor_reaches_its_paths_on_one_broker() {
+    let marks = [
+        "teller: V0 Commit Confirmed",
+        "teller: V0 Commit Unknown",
+        "teller: V1 Commit Confirmed",
+        "teller: V1 Abort Failed",
+        "teller: V2 Commit Confirmed",
+        "teller: V2 Commit Unknown",
+        "teller: V2 Commit Failed",
+        "teller: TwoPhase Commit Confirmed",
+        "teller: recovers a prepared transaction",
+        "teller: gets a new producer id",
+        "teller: is refused as a zombie",
+        "teller: leaves a transaction open",
+        "teller: writes to a topic that gets deleted",
+        "teller: Produce UNKNOWN_TOPIC_OR_PARTITION",
+        "teller: throttled",
+        "idempotent: acknowledged after a retry",
+        "plain: Produce NONE",
+        "hasty: Produce NONE",
+        "reader: ReadCommitted meets an open transaction",
+        "reader: ReadUncommitted meets an open transaction",
+        "reader: drops an aborted record",
+        "reader: passes a gap of the cleaner",
+        "reader: skips deleted records",
+        "reader: throttled",
+        "worker: Heartbeat REBALANCE_IN_PROGRESS",
+        "worker: ConsumerGroupHeartbeat UNKNOWN_MEMBER_ID",
+        "worker: OffsetFetch UNSTABLE_OFFSET_COMMIT",
+        "worker: TxnOffsetCommit UNKNOWN_MEMBER_ID",
+        "worker: V1 Commit Confirmed",
+        "worker: V2 Commit Confirmed",
+        "worker: leaves a Classic group",
+        "worker: leaves a Consumer group",
+        "worker: is refused as a zombie",
+        "streamer: status 3",
+        "streamer: keeps a standby",
+        "streamer: restores from the changelog",
+        "streamer: passes a gap of the cleaner",
+        "streamer: commits offsets across a rebalance",
+        "streamer: TxnOffsetCommit ILLEGAL_GENERATION",
+        "streamer: is refused as a zombie",
+        "operator: InitProducerId CONCURRENT_TRANSACTIONS",
+        "operator: WriteTxnMarkers NONE",
+        "operator: DeleteRecords NONE",
+        "operator: DeleteTopics NONE",
+        "operator: IncrementalAlterConfigs NONE",
+        "operator: sets transaction.version 0",
+        "operator: sets transaction.version 2",
+        "client: Plain login SASL_AUTHENTICATION_FAILED",
+        "client: Plain renewal NONE",
+        "client: Scram login NONE",
+        "observer: waits for a transaction",
+        "fault: power-cut-mid-step",
+        "fault: kill-mid-step",
+    ];
+    reaches(Scenario::Swarm, 1_000, &marks);
+}
+
+#[test]
+fn every_kind_of_actor_works_on_three_brokers() {
+    let marks = [
+        "teller: V2 Commit Confirmed",
+        "idempotent: acknowledged after a retry",
+        "reader: ListOffsets NOT_LEADER_OR_FOLLOWER",
+        "worker: V2 Commit Confirmed",
+        "streamer: V2 Commit Confirmed",
+        "operator: IncrementalAlterConfigs NONE",
+        "client: Plain login NONE",
+        "fault: reassignment",
+    ];
+    reaches(Scenario::ClusterSwarm, 60, &marks);
+}
+
+/// The kind of a run's failure, if it fails.
+fn failure(run: Run, trace: Trace) -> Option<String> {
+    let panic = catch_unwind(AssertUnwindSafe(|| run.play_with(trace))).err()?;
+    Some(kind_of_failure(panic.downcast_ref::<String>().map_or("", String::as_str)))
+}
+
+/// The canary's broker acknowledges what it has not synced. The checker sees that, the command shrinks the run, and the
+/// command that it prints fails in the same way.
+#[test]
+fn a_planted_bug_is_found_and_shrunk() {
+    let is_found = |seed: &u64| {
+        let trace = Trace::new(false);
+        let notebook = trace.notebook();
+        failure(Run { scenario: Scenario::Canary, seed: *seed }, trace)
+            .is_some_and(|kind| kind == "lost write")
+            && notebook.cut.parts().len() >= 6
+    };
+    let seed = (0..200).find(is_found).expect("a lost write is found").to_string();
+    let simulate = |arguments: &[&str]| {
+        // A compiler wrapper in `sh` drops Cargo's variable for it, whose name has a hyphen.
+        let command = std::env::current_exe().unwrap().parent().unwrap().with_file_name("fencepost-sim");
+        let output = Command::new(command).args(arguments).env("RUST_BACKTRACE", "0").output().unwrap();
+        assert_eq!(output.status.code(), Some(1));
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let said = simulate(&["--scenario", "canary", "--seed", &seed]);
+    assert!(
+        said.contains(&format!("again: cargo xtask sim --seed {seed} --scenario canary --trace")),
+        "{said}"
+    );
+    let command =
+        said.lines().find_map(|line| line.strip_prefix("SHRUNK to: cargo xtask sim ")).expect(&said);
+    let value = |flag| command.split(' ').find_map(|word| word.strip_prefix(flag)).expect(command);
+    assert!(
+        value("--only=").split(',').count() <= 4 && value("--steps=").parse::<u64>().unwrap() <= 8,
+        "{command}"
+    );
+
+    let story = simulate(&Vec::from_iter(command.split(' ')));
+    for words in ["is told that", "fault: the broker has a MachineCrash", "kind of failure: lost write"] {
+        assert!(story.contains(words), "{story}");
+    }
+}
