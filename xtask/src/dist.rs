@@ -70,7 +70,7 @@ pub fn as_for_tests(binary: &str) -> Result<PathBuf> {
         let mut command = workspace::cargo();
         // Selecting a test makes cargo resolve features as `cargo test` does, so the two share one build.
         command.args(["build", "--quiet", "--locked", "--test", "cli"]);
-        command.args(["--bin", "fencepost", "--bin", "fencepost-sim"]);
+        command.args(["--bin", "fencepost", "--bin", "fencepost-sim", "--bin", "fencepost-history"]);
         command.status().is_ok_and(|status| status.success())
     });
     ensure!(is_built, "building {binary} failed");
@@ -88,13 +88,13 @@ pub fn shipped() -> Result<PathBuf> {
     if cfg!(target_os = "linux") { strip(&built) } else { Ok(built) }
 }
 
-/// Builds the broker, the simulator or `examples/NAME` of the testkit with optimization and returns its path. On Linux it is statically linked.
+/// Builds the broker, the simulator, the history checker or `examples/NAME` of the testkit with optimization and returns its path. On Linux it is statically linked.
 /// `cargo xtask ci` has no time for this, and gets the build of the tests.
 pub fn release(binary: &str) -> Result<PathBuf> {
     if workspace::is_quick() { as_for_tests(binary) } else { optimized("release", binary) }
 }
 
-/// Both packages are always selected, so that cargo resolves the same features for both and compiles the engine once.
+/// All three packages are always selected, so that cargo resolves the same features for each and compiles the engine once.
 fn optimized(profile: &str, binary: &str) -> Result<PathBuf> {
     let host = host()?;
     let mut command = workspace::cargo();
@@ -103,7 +103,7 @@ fn optimized(profile: &str, binary: &str) -> Result<PathBuf> {
         Some(example) => command.args(["--example", example, "--package", "fencepost-testkit"]),
         None => command.args(["--bin", binary]),
     };
-    command.args(["--package", "fencepost", "--package", "fencepost-sim"]);
+    command.args(["--package", "fencepost", "--package", "fencepost-sim", "--package", "fencepost-history"]);
     let linux = host.contains("-linux-");
     if linux {
         command.env("CARGO_ENCODED_RUSTFLAGS", linux_flags(&host).join("\x1f"));

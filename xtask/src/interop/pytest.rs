@@ -41,6 +41,9 @@ pub fn run(part: &Part, options: &Interop, fencepost: Option<&Path>) -> Result<C
     if part.name == "dev" && options.scenario.as_deref().is_none_or(|names| names.contains("starts")) {
         command.env("FENCEPOST_TESTKIT_BROKERS", dist::release("examples/brokers")?);
     }
+    if part.name.starts_with("history") {
+        command.env("FENCEPOST_HISTORY", dist::release("fencepost-history")?);
+    }
 
     let limit = limit(part, options);
     let status = process::run_in_group(&mut command, limit)?;

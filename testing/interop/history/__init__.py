@@ -1,0 +1,1 @@
+"""The history checker judges real clients through kills."""
