@@ -23,6 +23,8 @@ pub(crate) struct Partition<'a> {
     pub(crate) writes: Vec<Write<'a>>,
     by_value: BTreeMap<&'a str, usize>,
     pub(crate) reads: Vec<Read<'a>>,
+    /// When the high watermark was last asked for, and the answer.
+    pub(crate) end: Option<(u64, i64)>,
     /// When each deletion was asked for, and below which offset.
     pub(crate) deletions: Vec<(u64, i64)>,
     /// A transactional id, and the offset from which its records may have been aborted by force.
@@ -190,8 +192,9 @@ impl<'a> Facts<'a> {
                     return Err("the faults end twice");
                 }
             }
-            Event::Follow { partition } | Event::Ends { partition, .. } => {
-                self.partitions.entry(partition).or_default();
+            Event::Follow { partition } => _ = self.partitions.entry(partition).or_default(),
+            Event::Ends { partition, asked_us, high_watermark, .. } => {
+                self.partitions.entry(partition).or_default().end = Some((*asked_us, *high_watermark));
             }
             Event::Fatal { .. } | Event::Undecided { .. } => {}
         }

@@ -80,7 +80,13 @@ impl<'a> Log<'a> {
     fn check_nothing_is_lost(&mut self) -> BTreeSet<&'a str> {
         let peace_us = self.facts.peace.map_or(0, |(entry, _)| entry.at_us);
         let last_reads = self.partition.reads.iter().filter(|it| it.is_committed && it.asked_us >= peace_us);
-        let kept: BTreeSet<&str> = last_reads.clone().flat_map(|it| it.records).map(|it| &*it.1).collect();
+        // A later restart may have cut the log short.
+        let mut kept: BTreeSet<&str> = BTreeSet::new();
+        for read in last_reads.clone() {
+            let later_end = self.partition.end.filter(|(asked_us, _)| *asked_us > read.entry.at_us);
+            let end = later_end.map_or(i64::MAX, |(_, end)| end);
+            kept.extend(read.records.iter().filter(|(offset, _)| *offset < end).map(|(_, value)| &**value));
+        }
         let mut lost = BTreeSet::new();
         for write in self.partition.writes.iter().filter(|it| !kept.contains(it.value)) {
             let is_owed =

@@ -28,6 +28,7 @@ fn a_lost_write() {
     new().write("p", "x", 0).finish(&[("p", &[])]).has(&[LostWrite]);
     new().write("p", "x", 0).read("p", 0, 1, &[(0, "x")]).finish(&[("p", &[])]).has(&[LostWrite]);
     transfer().commit("a1").finish(BOTH).has(&[]);
+    transfer().commit("a1").finish(BOTH).ends("q", 0, 0).has(&[LostWrite, WentBack]);
     transfer().commit("a1").finish(HALF).has(&[LostWrite]);
     transfer().commit("a1").finish(NEITHER).has(&[LostWrite]);
 }
