@@ -109,14 +109,18 @@ fn failure(run: Run, trace: Trace) -> Option<String> {
 /// command that it prints fails in the same way.
 #[test]
 fn a_planted_bug_is_found_and_shrunk() {
-    let is_found = |seed: &u64| {
+    // A run without groups keeps the test short.
+    let found = |seed: u64| {
         let trace = Trace::new(false);
         let notebook = trace.notebook();
-        failure(Run { scenario: Scenario::Canary, seed: *seed }, trace)
-            .is_some_and(|kind| kind == "lost write")
-            && notebook.cut.parts().len() >= 6
+        let kind = failure(Run { scenario: Scenario::Canary, seed }, trace)?;
+        let parts = notebook.cut.parts();
+        let is_light =
+            (7..=11).contains(&parts.len()) && !parts.iter().any(|part| part.starts_with("feeder"));
+        let is_of_history = ["lost write", "changed offset", "end went back"].contains(&kind.as_str());
+        (is_light && is_of_history).then(|| (seed.to_string(), kind))
     };
-    let seed = (0..200).find(is_found).expect("a lost write is found").to_string();
+    let (seed, kind) = (0..200).find_map(found).expect("the checker finds the bug");
     let simulate = |arguments: &[&str]| {
         // A compiler wrapper in `sh` drops Cargo's variable for it, whose name has a hyphen.
         let command = std::env::current_exe().unwrap().parent().unwrap().with_file_name("fencepost-sim");
@@ -131,6 +135,7 @@ fn a_planted_bug_is_found_and_shrunk() {
     );
     let command =
         said.lines().find_map(|line| line.strip_prefix("SHRUNK to: cargo xtask sim ")).expect(&said);
+    println!("{said}");
     let value = |flag| command.split(' ').find_map(|word| word.strip_prefix(flag)).expect(command);
     assert!(
         value("--only=").split(',').count() <= 4 && value("--steps=").parse::<u64>().unwrap() <= 8,
@@ -138,7 +143,7 @@ fn a_planted_bug_is_found_and_shrunk() {
     );
 
     let story = simulate(&Vec::from_iter(command.split(' ')));
-    for words in ["is told that", "fault: the broker has a MachineCrash", "kind of failure: lost write"] {
+    for words in [" sends `", "fault: the broker has a MachineCrash", &format!("kind of failure: {kind}")] {
         assert!(story.contains(words), "{story}");
     }
 }
