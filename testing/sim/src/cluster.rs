@@ -104,7 +104,11 @@ impl ClusterWorld {
         let settings = [&settings(&mut rng, promise), &GROUP_SETTINGS[..], chosen].concat();
         let has_elr = promise == Promise::OnePowerCut || rng.one_in(2);
         let elr = format!("eligible.leader.replicas.version={}", u8::from(has_elr));
-        let levels = [rng.pick(&["metadata.version=25", "metadata.version=33"]), &elr];
+        let mut levels = vec![rng.pick(&["metadata.version=25", "metadata.version=33"]), &elr];
+        // The older release has no streams groups unless they are asked for.
+        if chosen.iter().any(|(key, _)| key.starts_with("group.streams.")) {
+            levels.push("streams.version=1");
+        }
         let cluster = Cluster::at_levels(BROKERS.len() as i32, &settings, &levels);
         let jitter = Jitter {
             rng: Rng::new(rng.bits() ^ trace.notebook().cut.timing),
