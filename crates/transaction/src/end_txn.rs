@@ -61,6 +61,11 @@ impl TransactionShard {
             EpochRelation::Retry | EpochRelation::RetryAfterRotation => true,
             EpochRelation::Other => return Err(fenced(txn, request.producer_epoch)),
         };
+        // Differs from Kafka: only an end that bumped the epoch can be retried with the previous one. After any other, that is
+        // the epoch of a fenced instance, which would be told of its successor's outcome and given its epoch.
+        if is_retry && !txn.client_transaction_version.bumps_epoch() {
+            return Err(fenced(txn, request.producer_epoch));
+        }
         match (txn.state, result, is_retry) {
             (Ongoing, Commit | Abort, false) | (Empty | CompleteCommit | CompleteAbort, Abort, false) => {
                 let after = prepared_with_bump(txn, *result, now, request.fresh_producer_id)?;

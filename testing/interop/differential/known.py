@@ -39,6 +39,13 @@ def end_without_epoch(case):
         case.kafka in ('NONE', 'INVALID_TXN_STATE') and case.fencepost == 'PRODUCER_FENCED'
 
 
+def fenced_retry(case):
+    """Kafka takes the previous epoch for a retry even if an older client has ended a transaction since."""
+    before = (step for step in case.sequence.past[:-1] if step.api == 'EndTxn' and step.version < 5)
+    return case.step.api == 'EndTxn' and case.step.version >= 5 and case.kafka in ('NONE', 'INVALID_TXN_STATE') and \
+        case.fencepost == 'PRODUCER_FENCED' and any(step.fields['producer_epoch'] in (case.step.fields['producer_epoch'] + 1, 0) for step in before)
+
+
 def negative_epoch(case):
     batch = case.batch()
     return batch is not None and batch.pid != -1 and batch.epoch < 0 and case.fencepost == 'INVALID_RECORD'
@@ -101,6 +108,7 @@ def negative_marker(case):
 KNOWN = (
     Known('a commit that comes after the abort', 'docs/internals/transactions.md, KAFKA-20785', late_commit, parts=False),
     Known('an end with epoch -1 where the epoch is 0', 'docs/internals/transactions.md, coordinator trap 28', end_without_epoch, parts=False),
+    Known('a retry of the end of an older successor', 'docs/internals/transactions.md', fenced_retry, parts=False),
     Known('a batch with a negative epoch', BETTER + 'idem-negative-epoch.json', negative_epoch, parts=True),
     Known('a transactional batch without a producer id', BETTER + 'idem-txn-without-producer-id.json', no_producer_id, parts=True),
     Known('the sequence that is waited for', BETTER + 'idem-txn-refused-sequence-then-right-one.json, idem-txn-late-retry-then-next.json',

@@ -203,5 +203,7 @@ fn clients_of_both_kinds_share_an_id() {
     let end = world.client().call(5, &new.end_request(true));
     assert_eq!(end.error_code, fenced, "{end:?}");
     back.end(4, true);
+    let end = world.client().call(5, &new.end_request(true));
+    assert_eq!(end.error_code, fenced, "the successor's commit passes for its own: {end:?}");
     assert_eq!(committed_values(&world.client(), "t", 0), ["a", "b", "c"]);
 }

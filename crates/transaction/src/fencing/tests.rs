@@ -63,8 +63,7 @@ fn the_old_producer_learns_of_the_abort_at_level_2() {
     }
 }
 
-/// coordinator §9.4: at levels 0 and 1, the old producer is fenced, except that a version 2 EndTxn treats its epoch as
-/// a retry.
+/// coordinator §9.4: at levels 0 and 1, the old producer is fenced. Kafka treats its version 2 abort as a retry.
 #[test]
 fn the_old_producer_is_fenced_below_level_2() {
     for level in [V0, V1] {
@@ -74,9 +73,32 @@ fn the_old_producer_is_fenced_below_level_2() {
         assert_eq!(coordinator.init(Some((P, 5))), "PRODUCER_FENCED");
         assert_eq!(word(&coordinator.ask(&add((P, 5), &[0], V0))), "PRODUCER_FENCED");
         assert_eq!(coordinator.end((P, 5), Abort, V0), "PRODUCER_FENCED");
-        assert_eq!(coordinator.end((P, 5), Abort, V2), "NONE 100/6");
+        assert_eq!(coordinator.end((P, 5), Abort, V2), "PRODUCER_FENCED");
         assert_eq!(coordinator.end((P, 5), Commit, V2), "PRODUCER_FENCED");
         assert_eq!(coordinator.init(None), "NONE 100/7");
+    }
+}
+
+/// A successor of an older version ends its transactions one epoch above the instance that it has fenced. That instance's
+/// version 2 EndTxn is no retry, also after a failover.
+#[test]
+fn an_older_successor_keeps_the_old_producer_fenced() {
+    for (level, ended) in [V0, V1, V2].into_iter().flat_map(|level| [(level, Commit), (level, Abort)]) {
+        let mut coordinator = Coordinator::with(level, txn_in(TransactionState::CompleteCommit, V2));
+        assert_eq!(coordinator.init(None), "NONE 100/6");
+        assert_eq!(word(&coordinator.ask(&add((P, 6), &[0], V0))), "NONE");
+        assert_eq!(coordinator.end((P, 6), ended, V0), "NONE");
+        coordinator.settle();
+        for _ in 0..2 {
+            for result in [Commit, Abort] {
+                assert_eq!(
+                    coordinator.end((P, 5), result, V2),
+                    "PRODUCER_FENCED",
+                    "{level:?} {ended:?} {result:?}"
+                );
+            }
+            coordinator.restart();
+        }
     }
 }
 

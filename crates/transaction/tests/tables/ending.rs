@@ -128,6 +128,8 @@ fn under_version_2() -> Vec<Case> {
             let seen = |producer| outcome(V2, Some(&txn), &end(producer, result, V2));
             let seen_rotated = |producer| outcome(V2, Some(&rotated), &end(producer, result, V2));
             let row = format!("9.3 | {state} {name}");
+            // Unlike in Kafka, an end of an older version has no retry at the previous epoch.
+            let [retry, overflow_retry] = if version == V2 { [retry, overflow_retry] } else { [FENCED; 2] };
             cases.push(Case::new(&row, cell("current"), seen((P, 5)), current));
             cases.push(Case::new(&row, cell("retry"), seen((P, 4)), retry));
             cases.push(Case::new(

@@ -74,7 +74,7 @@ fn overflow_retry(
     epoch: i16,
     result: fencepost_types::TransactionResult,
 ) -> Option<&'static str> {
-    if epoch != LAST || txn.previous_producer_id != REPLACED {
+    if epoch != LAST || txn.previous_producer_id != REPLACED || txn.client_transaction_version != V2 {
         return None;
     }
     match (txn.state, result) {

@@ -206,8 +206,9 @@ fn expected_bumping_end(txn: &TxnMetadata, request: &EndTxn) -> String {
     let is_retry = epoch >= 0 && epoch.checked_add(1) == Some(current);
     let column = match (epoch == current && epoch >= 0, is_retry || is_overflow_retry) {
         (true, _) => 0,
-        (false, true) => 1,
-        (false, false) => return FENCED.into(),
+        // Unlike in Kafka, an end of an older version has no retry at the previous epoch.
+        (false, true) if txn.client_transaction_version == V2 => 1,
+        (false, _) => return FENCED.into(),
     };
     let (column, prepared) =
         if request.result == Commit { (column, PrepareCommit) } else { (column + 2, PrepareAbort) };
