@@ -24,6 +24,8 @@ mod commands;
 pub mod complete;
 mod entry;
 mod failure;
+#[doc(hidden)]
+pub mod fuzzing;
 mod grammar;
 mod names;
 mod options;

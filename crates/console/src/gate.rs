@@ -58,8 +58,8 @@ pub(crate) struct Entered {
 /// The content of an `Authorization` header.
 pub(crate) struct Credentials {
     /// Empty for a token.
-    user: String,
-    secret: Secret<String>,
+    pub user: String,
+    pub secret: Secret<String>,
 }
 
 /// The mechanism of each user's last login. HTTP does not name one, and each wrong guess is a refusal in the audit trail.

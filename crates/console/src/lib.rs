@@ -18,6 +18,8 @@
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm))]
 
 mod front;
+#[doc(hidden)]
+pub mod fuzzing;
 mod gate;
 mod html;
 mod limits;

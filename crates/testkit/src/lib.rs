@@ -33,6 +33,8 @@ mod builder;
 mod control;
 mod error;
 mod faults;
+#[doc(hidden)]
+pub mod fuzzing;
 mod local_client;
 mod log;
 mod releases;

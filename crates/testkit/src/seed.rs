@@ -179,7 +179,7 @@ fn create_acls(client: &LocalClient<'_>, rule: &str) -> Result<(), Error> {
 }
 
 /// One ACL for each operation of a rule; see [`Builder::acl`](crate::Builder::acl).
-fn parse_acls(rule: &str) -> Option<Vec<create_acls_request::Creations>> {
+pub(crate) fn parse_acls(rule: &str) -> Option<Vec<create_acls_request::Creations>> {
     let is_named = |known: &dyn ToString, text: &str| {
         known.to_string().eq_ignore_ascii_case(&text.replace(['-', '_'], ""))
     };

@@ -14,6 +14,8 @@ use libfuzzer_sys::fuzz_target;
 const IS_STOPPED: u8 = 1;
 const SEALS: u8 = 2;
 const EDITS_NAME: u8 = 4;
+/// The journal has the most to parse, so it need not wait for its turn among the files.
+const EDITS_JOURNAL: u8 = 8;
 
 const SETTINGS: [(&str, &str); 3] = [
     ("offsets.topic.num.partitions", "1"),
@@ -71,7 +73,8 @@ fuzz_target!(|input: &[u8]| {
         (disk.copy(), *wall)
     });
     let files = disk.files();
-    let path = &files[usize::from(*file) % files.len()];
+    let journal = files.iter().find(|path| flags & EDITS_JOURNAL != 0 && path.ends_with(".journal"));
+    let path = journal.unwrap_or(&files[usize::from(*file) % files.len()]);
     let mut content = disk.content(path);
     if flags & EDITS_NAME != 0 {
         let (directory, name) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));

@@ -3,7 +3,9 @@
 #![no_main]
 
 use fencepost_config::keys::Scope;
-use fencepost_config::{Placeholder, key_of_variable, parse_properties};
+use fencepost_config::{
+    Placeholder, check_client_metrics, check_topic_config, key_of_variable, parse_properties,
+};
 use fencepost_input::{BrokerInput, JavaOptions, Variables, is_provider_key, read_properties};
 use libfuzzer_sys::fuzz_target;
 
@@ -23,6 +25,8 @@ fuzz_target!(|input: &[u8]| {
             );
         }
     }
+    let values = pairs.iter().cloned().collect();
+    let _ = (check_topic_config(&values), check_client_metrics(&values));
     let _ = fencepost_client::Config::from_properties(&pairs);
     // A provider would read the files that the input names.
     pairs.retain(|(key, _)| !is_provider_key(key));

@@ -30,6 +30,8 @@ mod user;
 mod version;
 mod wait;
 
+pub(crate) use reassign::file as plan_file;
+
 use crate::entry::{Entry, entry, program};
 
 /// In the order of `--help`.

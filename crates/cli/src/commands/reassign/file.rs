@@ -19,11 +19,11 @@ const VERSION: i32 = 1;
 const ANY_DIRECTORY: &str = "any";
 
 /// Where the replicas of each partition are to be.
-pub(in crate::commands) type Targets = BTreeMap<TopicPartition, Wanted>;
+pub(crate) type Targets = BTreeMap<TopicPartition, Wanted>;
 
 /// Where the replicas of one partition are to be.
 #[derive(Debug, PartialEq)]
-pub(in crate::commands) struct Wanted {
+pub(crate) struct Wanted {
     /// The first is the preferred leader.
     pub replicas: Vec<i32>,
     /// The directory on some of those brokers.
@@ -67,7 +67,7 @@ pub(super) fn read(path: &Path) -> Result<Targets, Failure> {
 }
 
 /// The text of a plan, with a line for each partition.
-pub(super) fn write(targets: &Targets) -> String {
+pub(crate) fn write(targets: &Targets) -> String {
     let lines = targets.iter().map(|(partition, wanted)| {
         let directory = |id| wanted.log_dirs.get(id).map_or(ANY_DIRECTORY, String::as_str).to_owned();
         let entry = Entry {
@@ -81,7 +81,7 @@ pub(super) fn write(targets: &Targets) -> String {
     format!("{{\"version\":{VERSION},\"partitions\":[{}\n]}}\n", lines.collect::<Vec<_>>().join(","))
 }
 
-fn parse(text: &str) -> Result<Targets, String> {
+pub(crate) fn parse(text: &str) -> Result<Targets, String> {
     let document: Document =
         serde_json::from_str(&text::plain_json(text)).map_err(|error| error.to_string())?;
     if let Some(version) = document.version.filter(|version| *version != VERSION) {

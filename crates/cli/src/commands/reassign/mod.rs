@@ -6,7 +6,7 @@
 //! file: the plan as Kafka's JSON
 //! ```
 
-mod file;
+pub(crate) mod file;
 mod job;
 mod moves;
 mod placement;

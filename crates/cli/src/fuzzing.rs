@@ -1,0 +1,25 @@
+//! The private parsers, for the targets of `testing/fuzz`. No command runs, and no file is read.
+
+use std::ffi::OsString;
+
+use crate::commands::{self, plan_file};
+use crate::failure::Failure;
+use crate::grammar::Selection;
+use crate::options::Options;
+
+/// Reads a command line: its command, its options, and values such as selectors and positions.
+pub fn read_arguments(arguments: Vec<OsString>) -> Result<(), Failure> {
+    let catalog: Vec<_> = commands::ALL.iter().map(|entry| entry.declaration).collect();
+    let selection = Selection::new(&catalog, arguments);
+    selection.check(&catalog)?;
+    let matches = selection.parser(&catalog).no_binary_name(true).try_get_matches_from(&selection.rest)?;
+    if let Some(index) = selection.command {
+        Options::read(&catalog[index].spec, &matches)?;
+    }
+    Ok(())
+}
+
+/// Reads a reassignment plan, and writes it again.
+pub fn rewrite_plan(text: &str) -> Result<String, String> {
+    plan_file::parse(text).map(|targets| plan_file::write(&targets))
+}
