@@ -96,7 +96,7 @@ def test_a_commit_around_the_abort(lab, race, epoch):
     else:
         from_ms, to_ms = 0, 400
     judge(lab, lab.run([*programs.java(), 'late-commit', '--bootstrap', node.bootstrap, '--race', race, '--from-ms', from_ms, '--to-ms', to_ms,
-                        '--rounds', ROUNDS, *ids]))
+                        '--rounds', ROUNDS, '--seed', lab.seed, *ids]))
 
 
 @pytest.mark.check('held commits{epoch}')

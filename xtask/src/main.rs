@@ -25,9 +25,11 @@ mod process;
 mod python;
 mod register;
 mod reports;
+mod seed;
 mod sim;
 mod summary;
 mod test;
+mod threads;
 mod tools;
 mod workspace;
 
@@ -51,11 +53,13 @@ enum Task {
     Sim(sim::Sim),
     /// The models of the transaction protocol, with their numbers of states and their stories.
     Model(model::Model),
+    /// The races between threads, under many schedules.
+    Threads(threads::Threads),
     /// Every scripted conversation with a broker; writes target/reports/conformance.md.
     Conformance(conformance::Conformance),
     /// Unmodified clients and Kafka's own tools against a broker.
     Interop(interop::Interop),
-    /// Injects known bugs one at a time; the tests listed with each must fail.
+    /// Injects known bugs one at a time; the tests listed with each must fail. With --generated, runs cargo-mutants.
     Mutate(mutate::Mutate),
     /// Benchmarks against Apache Kafka on the same machine; writes docs/performance.md.
     Bench(bench::Bench),
@@ -104,6 +108,7 @@ fn main() -> Result<ExitCode> {
         Task::Test { filter, cases } => test::run(filter.as_deref(), cases)?,
         Task::Sim(options) => sim::run(&options)?,
         Task::Model(options) => model::run(&options)?,
+        Task::Threads(options) => threads::run(&options)?,
         Task::Conformance(options) => conformance::run(&options)?,
         Task::Interop(options) => interop::run(&options)?,
         Task::Mutate(options) => mutate::run(&options)?,

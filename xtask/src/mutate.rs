@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -14,13 +14,15 @@ use crate::process::{Guarded, wait};
 use crate::summary::Summary;
 use crate::workspace;
 
+mod generated;
 pub mod list;
+mod survivors;
 
 use list::{Mutation, Test};
 
 /// The directory of the mutation lists.
 const DIRECTORY: &str = "testing/mutations";
-/// Time limit for one test, including the rebuild after a change to a core crate.
+/// Time limit for one test, after its build.
 const LIMIT: Duration = Duration::from_secs(600);
 
 /// What to try.
@@ -31,6 +33,33 @@ pub struct Mutate {
     /// Try only this percentage of the mutations, spread evenly over the lists.
     #[arg(long, default_value_t = 100)]
     percent: usize,
+    /// Try only one of several equal shares, such as 1/4 or 4/4.
+    #[arg(long, value_parser = shard, default_value = "1/1")]
+    shard: (usize, usize),
+    /// In place of the lists, try the mutants that cargo-mutants makes of the crates `transaction` and `partition`.
+    #[arg(long)]
+    generated: bool,
+    /// Leave out the generated mutants that earlier runs have caught.
+    #[arg(long, requires = "generated")]
+    resume: bool,
+}
+
+impl Mutate {
+    /// Keeps what the options select.
+    fn choose<T>(&self, all: &mut Vec<T>, contains: impl Fn(&T, &str) -> bool) {
+        all.retain(|one| self.filter.as_ref().is_none_or(|filter| contains(one, filter)));
+        let mut is_chosen = (0..).map(|index| index * self.percent % 100 < self.percent);
+        all.retain(|_| is_chosen.next() == Some(true));
+        let (share, shares) = self.shard;
+        let mut turns = (1..=shares).cycle();
+        all.retain(|_| turns.next() == Some(share));
+    }
+}
+
+fn shard(text: &str) -> Result<(usize, usize), &'static str> {
+    let numbers =
+        text.split_once('/').and_then(|(share, shares)| share.parse().ok().zip(shares.parse().ok()));
+    numbers.filter(|(share, shares)| (1..=*shares).contains(share)).ok_or("expected K/N, with K from 1 to N")
 }
 
 /// How a test ended.
@@ -44,14 +73,15 @@ enum Ended {
 
 /// Applies and tests the mutations one by one.
 pub fn run(options: &Mutate) -> Result<Summary> {
-    let mut mutations = read_lists()?;
-    if let Some(filter) = &options.filter {
-        mutations.retain(|mutation| mutation.title.contains(filter) || mutation.is_in(filter));
+    if options.generated {
+        let choose = |names: &mut Vec<String>| options.choose(names, |name, filter| name.contains(filter));
+        return generated::run(&copy_of_the_tree("mutants")?, options.resume, choose);
     }
-    let mut is_chosen = (0..).map(|index| index * options.percent % 100 < options.percent);
-    mutations.retain(|_| is_chosen.next() == Some(true));
+    let mut mutations = read_lists()?;
+    options
+        .choose(&mut mutations, |mutation, filter| mutation.title.contains(filter) || mutation.is_in(filter));
     ensure!(!mutations.is_empty(), "no mutation was selected");
-    let tree = copy_of_the_tree()?;
+    let tree = copy_of_the_tree("mutate")?;
     let mut wrong = Vec::new();
     let tests: BTreeSet<&Test> = mutations.iter().flat_map(|mutation| &mutation.tests).collect();
     for test in &tests {
@@ -62,7 +92,7 @@ pub fn run(options: &Mutate) -> Result<Summary> {
     }
     for mutation in &mutations {
         let undo = mutation.make(&tree)?;
-        let survived = survivors(&tree, mutation);
+        let survived = tests_that_pass(&tree, mutation);
         for (path, text) in undo {
             fs::write(tree.join(path), text)?;
         }
@@ -77,7 +107,7 @@ pub fn run(options: &Mutate) -> Result<Summary> {
 }
 
 /// The tests that do not fail although the mutation is applied.
-fn survivors(tree: &Path, mutation: &Mutation) -> Result<Vec<String>> {
+fn tests_that_pass(tree: &Path, mutation: &Mutation) -> Result<Vec<String>> {
     let mut survived = Vec::new();
     for test in &mutation.tests {
         match run_test(tree, test)? {
@@ -93,6 +123,7 @@ fn read_lists() -> Result<Vec<Mutation>> {
     let mut paths: Vec<PathBuf> = fs::read_dir(workspace::root().join(DIRECTORY))?
         .map(|entry| Ok(entry?.path()))
         .collect::<Result<_>>()?;
+    paths.retain(|path| path.is_file());
     paths.sort();
     for path in paths {
         let text = fs::read_to_string(&path)?;
@@ -103,8 +134,8 @@ fn read_lists() -> Result<Vec<Mutation>> {
 
 /// Copies the working tree into the build directory. Unchanged files keep their modification time, so they
 /// are not rebuilt.
-fn copy_of_the_tree() -> Result<PathBuf> {
-    let tree = workspace::target_dir().join("xtask/mutate");
+fn copy_of_the_tree(name: &str) -> Result<PathBuf> {
+    let tree = workspace::target_dir().join("xtask").join(name);
     for file in workspace::files()? {
         let (from, to) = (workspace::root().join(&file.path), tree.join(&file.path));
         let content = fs::read(from)?;
@@ -118,14 +149,20 @@ fn copy_of_the_tree() -> Result<PathBuf> {
 }
 
 fn run_test(tree: &Path, test: &Test) -> Result<Ended> {
-    let mut command: Command = workspace::cargo();
-    command.current_dir(tree).args(["test", "--locked", "--package", &test.package()]);
-    command.args(test.target()).args(["--", "--exact", &test.path()]);
+    let cargo = || {
+        let mut command = workspace::cargo();
+        // Use a separate target directory, or cargo could reuse mutated artifacts for the real tree.
+        command.current_dir(tree).env("CARGO_TARGET_DIR", tree.join("target"));
+        command.args(["test", "--locked", "--package", &test.package()]).args(test.target());
+        command
+    };
+    // The build has no time limit, because a slow one must not count as a test that hangs. The run reports its errors.
+    cargo().arg("--no-run").output()?;
+    let mut command = cargo();
+    command.args(["--", "--exact", &test.path()]);
     // Redirect both streams to one file, so that no pipe can fill up.
     let output = tree.join("target-output.txt");
     let file = fs::File::create(&output)?;
-    // Use a separate target directory, or cargo could reuse mutated artifacts for the real tree.
-    command.env("CARGO_TARGET_DIR", tree.join("target"));
     command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
     let mut child = Guarded(command.spawn()?);
     let Ok(status) = wait(&mut child, LIMIT) else {
@@ -178,6 +215,47 @@ impl Mutation {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    // A change of the code that breaks a list is noticed now, not at night.
+    #[test]
+    fn every_mutation_applies_and_names_tests_that_exist() {
+        let tree = workspace::scratch("test-mutations").unwrap();
+        let read = |path: &str| fs::read_to_string(workspace::root().join(path)).unwrap_or_default();
+        let mut wrong = Vec::new();
+        for mutation in read_lists().unwrap() {
+            for change in &mutation.changes {
+                fs::create_dir_all(tree.join(&change.path).parent().unwrap()).unwrap();
+                fs::write(tree.join(&change.path), read(&change.path)).unwrap();
+            }
+            wrong.extend(mutation.make(&tree).err().map(|error| error.to_string()));
+            for test in &mutation.tests {
+                let head = test.title().map_or(format!("fn {}(", test.name), |title| format!("== {title}\n"));
+                wrong.extend(
+                    (!read(&test.file).contains(&head)).then(|| format!("{}: no {test}", mutation.title)),
+                );
+            }
+        }
+        assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    }
+
+    #[test]
+    fn shards_share_out_what_is_selected() {
+        let chosen = |arguments: &str| {
+            let crate::Task::Mutate(options) =
+                clap::Parser::parse_from(format!("xtask mutate {arguments}").split(' '))
+            else {
+                panic!("another task");
+            };
+            let mut all = vec!["a1", "a2", "b1", "a3", "a4", "a5"];
+            options.choose(&mut all, |name, filter| name.contains(filter));
+            all.concat()
+        };
+        assert_eq!(
+            ["a --shard 1/2", "a --shard 2/2", "--percent 50"].map(chosen),
+            ["a1a3a5", "a2a4", "a1b1a4"]
+        );
+        assert!(["0/2", "3/2", "2"].iter().all(|text| shard(text).is_err()));
+    }
 
     // Passed, failed, and the ways in which nothing was tested.
     #[test]

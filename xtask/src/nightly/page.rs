@@ -12,10 +12,10 @@ const HEAD: &str = "\
 part, so rows may come from different commits. `cargo xtask nightly --list` describes the parts.
 
 Effort 1 is the full size; a lower effort means fewer rounds, seeds or cases. Parts marked \"fixed\" always run in full. The figures are
-the closing lines of the part's log. Dates are in UTC.
+the closing lines of the part's log. Dates are in UTC. `cargo xtask nightly PART --seed SEED` makes the same random choices again.
 
-| Part | Result | Figures | Effort | Duration | Date | Commit |
-|---|---|---|---|---|---|---|
+| Part | Result | Figures | Effort | Duration | Date | Commit | Seed |
+|---|---|---|---|---|---|---|---|
 ";
 const FIGURES_WORDS_MAX: usize = 60;
 
@@ -35,11 +35,13 @@ pub struct Row<'a> {
     pub date: String,
     /// The commit that it tested.
     pub commit: String,
+    /// The seed of the run.
+    pub seed: u32,
 }
 
 impl fmt::Display for Row<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Row { part, passed, figures, effort, duration, date, commit } = self;
+        let Row { part, passed, figures, effort, duration, date, commit, seed } = self;
         let result = match passed {
             Some(true) => "passed",
             Some(false) => "**failed**",
@@ -47,21 +49,33 @@ impl fmt::Display for Row<'_> {
         };
         let effort = part.size(*effort).map_or("fixed".into(), |size| format!("{effort} (`{size}`)"));
         let (name, seconds) = (part.name, duration.as_secs());
-        write!(f, "| {name} | {result} | {figures} | {effort} | {seconds} s | {date} | {commit} |")
+        write!(f, "| {name} | {result} | {figures} | {effort} | {seconds} s | {date} | {commit} | {seed} |")
     }
 }
 
 /// The page with one row replaced. Other rows are kept, and a part without a row is shown as never run.
 pub fn updated(page: &str, row: &Row<'_>) -> String {
     let known = format!("{row}\n{page}");
-    let row_of = |part: &Part| {
-        let start = format!("| {} |", part.name);
-        match known.lines().find(|line| line.starts_with(&start)) {
-            Some(line) => format!("{line}\n"),
-            None => format!("{start} never run | | | | | |\n"),
-        }
+    let line = |part: &Part| match row_of(&known, part) {
+        Some(line) => format!("{line}\n"),
+        None if part.within.is_some() => String::new(),
+        None => format!("| {} | never run | | | | | | |\n", part.name),
     };
-    HEAD.to_owned() + &PARTS.iter().map(row_of).collect::<String>()
+    HEAD.to_owned() + &PARTS.iter().map(line).collect::<String>()
+}
+
+/// Whether the page says that `part` has passed at `commit`, with at least this effort.
+pub fn has_passed(page: &str, part: &Part, commit: &str, effort: f64) -> bool {
+    let cells: Vec<&str> = row_of(page, part).unwrap_or_default().split(" | ").collect();
+    let [_name, "passed", .., shown_effort, _duration, _date, tested, _seed] = cells[..] else {
+        return false;
+    };
+    let number = shown_effort.split(' ').next().and_then(|number| number.parse::<f64>().ok());
+    tested == commit && (part.size(effort).is_none() || number.is_some_and(|number| number >= effort))
+}
+
+fn row_of<'a>(page: &'a str, part: &Part) -> Option<&'a str> {
+    page.lines().find(|line| line.starts_with(&format!("| {} |", part.name)))
 }
 
 /// The summary at the end of a log as a table cell, without local paths.
@@ -90,7 +104,7 @@ mod tests {
     fn row(name: &str, passed: Option<bool>, commit: &str) -> Row<'static> {
         let part = PARTS.iter().find(|part| part.name == name).unwrap();
         let (figures, date, commit) = ("7 of 7".into(), "2026-01-02".into(), commit.into());
-        Row { part, passed, figures, effort: 0.5, duration: Duration::from_secs(9), date, commit }
+        Row { part, passed, figures, effort: 0.5, duration: Duration::from_secs(9), date, commit, seed: 4 }
     }
 
     // A run replaces its own row and no other.
@@ -100,11 +114,35 @@ mod tests {
             [row("sim", Some(true), "aaa"), row("matrix", None, "bbb"), row("sim", Some(false), "ccc")];
         let page = runs.iter().fold(String::new(), |page, row| updated(&page, row));
         assert!(
-            page.contains("| sim | **failed** | 7 of 7 | 0.5 (`--seeds 10000`) | 9 s | 2026-01-02 | ccc |")
+            page.contains(
+                "| sim | **failed** | 7 of 7 | 0.5 (`--seeds 10000`) | 9 s | 2026-01-02 | ccc | 4 |"
+            )
         );
-        assert!(page.contains("| matrix | **timed out** | 7 of 7 | fixed | 9 s | 2026-01-02 | bbb |"));
+        assert!(page.contains("| matrix | **timed out** | 7 of 7 | fixed | 9 s | 2026-01-02 | bbb | 4 |"));
         assert!(!page.contains("aaa"));
-        assert_eq!(page.matches("never run").count(), PARTS.len() - 2);
+        assert_eq!(
+            page.matches("never run").count(),
+            PARTS.iter().filter(|part| part.within.is_none()).count() - 2
+        );
+    }
+
+    // A resumed run repeats whatever has failed, never ran, ran at another commit or was smaller.
+    #[test]
+    fn only_an_equal_pass_is_believed() {
+        let rows = [
+            row("sim", Some(true), "aaa"),
+            row("matrix", Some(true), "aaa"),
+            row("fuzz", Some(false), "aaa"),
+            row("crash", None, "aaa"),
+        ];
+        let page = rows.iter().fold(String::new(), |page, row| updated(&page, row));
+        let passed = |commit, effort| {
+            let believed = PARTS.iter().filter(|part| has_passed(&page, part, commit, effort));
+            believed.map(|part| part.name).collect::<Vec<_>>()
+        };
+        assert_eq!([0.1, 0.5].map(|effort| passed("aaa", effort)), [["matrix", "sim"]; 2]);
+        assert_eq!(passed("aaa", 1.0), ["matrix"]);
+        assert!(passed("aaa, modified 1", 0.5).is_empty());
     }
 
     // Figures neither break the table nor name a local path.

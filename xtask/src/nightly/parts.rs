@@ -8,6 +8,11 @@ use crate::interop;
 /// At effort 1, tests that read `FENCEPOST_EFFORT` try this many times more crash points than in `ci`.
 pub const CI_TO_NIGHTLY: f64 = 5.0;
 
+/// The variables from which the Rust tests take their seed.
+pub const SEED_VARIABLES: [&str; 2] = ["FENCEPOST_SEED", "PROPTEST_RNG_SEED"];
+/// The simulator's seeds are consecutive. Each seed of a run owns this many, so that two runs share none.
+const SIM_SEEDS_PER_SEED: u64 = 1_000_000;
+
 /// The time limit of an interop part that has no row here.
 const UNLISTED_MINUTES: u64 = 60;
 
@@ -67,15 +72,18 @@ const LISTED: &[Part] = &[
         .scaled("--seeds", 2_000),
     task("sim-cluster-swarm", "sim --scenario cluster-swarm", 300, "Every actor on three simulated brokers")
         .scaled("--seeds", 2_000),
-    interop("quick-kafka-tests", 45),
+    interop("quick-kafka-tests", 45).within("kafka-tests"),
     task("model", "model --more-faults 1", 45, "The models, with one more fault in each run"),
-    task("fuzz", "fuzz", 100, "Coverage-guided fuzzing of the parsers").scaled("--seconds", 200),
+    task("threads", "threads", 60, "Races between threads, under many schedules").scaled("--times", 50),
+    task("fuzz", "fuzz", 150, "Coverage-guided fuzzing of the parsers")
+        .scaled("--total-seconds", 3_600)
+        .alone(),
     task("properties", "test", 90, "The tests with more cases and crash points")
         .scaled("--cases", 2_000)
         .alone(),
     // The benchmarks publish their figures, so the effort does not shrink them.
     task("bench", "bench", 60, "The table of docs/performance.md, against Kafka").alone(),
-    task("bench-start", "bench start", 45, "Start time and memory, against Kafka").alone(),
+    task("bench-start", "bench start", 45, "Start time and memory, against Kafka").alone().within("bench"),
     task("bench-txn", "bench txn", 90, "Transactions per second, against Kafka").alone(),
     task("bench-security", "bench security", 45, "The cost of TLS and ACLs, against Kafka").alone(),
     task("bench-compaction", "bench compaction", 45, "Disk use after a million commits").alone(),
@@ -90,6 +98,8 @@ const LISTED: &[Part] = &[
     )
     .alone(),
     task("mutate", "mutate", 240, "Injected bugs must fail their tests").scaled("--percent", 100),
+    task("mutants", "mutate --generated", 240, "cargo-mutants on the rules of transactions")
+        .scaled("--percent", 100),
     interop("suites", 250),
     interop("kafka-tests", 250),
     interop("streams-tests", 250),
@@ -100,8 +110,10 @@ const LISTED: &[Part] = &[
 pub struct Part {
     /// The name on the command line and on the page.
     pub name: &'static str,
-    /// Whether it measures time and so needs the machine to itself.
+    /// Whether it measures time or uses every core, and so needs the machine to itself.
     pub alone: bool,
+    /// The part that shows all that this one does. This one then runs only if it is named.
+    pub within: Option<&'static str>,
     /// The xtask command and its description; `None` for the interop part of the same name.
     task: Option<(&'static str, &'static str)>,
     /// The option that the effort multiplies, and its value at effort 1.
@@ -110,7 +122,7 @@ pub struct Part {
 }
 
 const fn interop(name: &'static str, limit_minutes: u64) -> Part {
-    Part { name, alone: false, task: None, scaled: None, limit_minutes }
+    Part { name, alone: false, within: None, task: None, scaled: None, limit_minutes }
 }
 
 const fn task(name: &'static str, command: &'static str, limit_minutes: u64, about: &'static str) -> Part {
@@ -124,6 +136,10 @@ impl Part {
 
     const fn alone(self) -> Part {
         Part { alone: true, ..self }
+    }
+
+    const fn within(self, other: &'static str) -> Part {
+        Part { within: Some(other), ..self }
     }
 
     /// Whether it is a part of `cargo xtask interop`.
@@ -145,6 +161,15 @@ impl Part {
             self.task.map_or_else(|| format!("interop {}", self.name), |(command, _)| command.into());
         let size = self.size(effort).unwrap_or_default();
         format!("{command} {size}").split_whitespace().map(String::from).collect()
+    }
+
+    /// The arguments that give it the seed of the run. The Rust tests read [`SEED_VARIABLES`], and other tasks choose nothing.
+    pub fn seed_arguments(&self, seed: u32) -> Vec<String> {
+        match self.arguments(1.0)[0].as_str() {
+            "interop" | "fuzz" | "threads" => vec!["--seed".into(), seed.to_string()],
+            "sim" => vec!["--base".into(), (u64::from(seed) * SIM_SEEDS_PER_SEED).to_string()],
+            _ => Vec::new(),
+        }
     }
 
     /// The scaled option with its value, which is at least 1; `None` if the part has a fixed size.
@@ -188,9 +213,24 @@ mod tests {
     #[test]
     fn every_command_parses() {
         for part in PARTS.iter() {
-            let line = ["xtask".to_owned()].into_iter().chain(part.arguments(0.33));
+            let line =
+                ["xtask".to_owned()].into_iter().chain(part.arguments(0.33)).chain(part.seed_arguments(7));
             assert!(crate::Task::try_parse_from(line).is_ok() && !part.about().is_empty(), "{}", part.name);
         }
+    }
+
+    #[test]
+    fn a_part_that_is_left_out_is_within_one_that_runs() {
+        for other in PARTS.iter().filter_map(|part| part.within) {
+            assert!(PARTS.iter().any(|part| part.name == other && part.within.is_none()), "{other}");
+        }
+    }
+
+    #[test]
+    fn the_seed_reaches_every_kind_of_random_part() {
+        let given = |name| PARTS.iter().find(|part| part.name == name).unwrap().seed_arguments(7).join(" ");
+        assert_eq!(["crash", "cluster-measured", "fuzz", "threads"].map(given), ["--seed 7"; 4]);
+        assert_eq!(given("sim"), "--base 7000000");
     }
 
     // The effort scales a size in both directions, but never to zero.
