@@ -4,7 +4,6 @@
 
 use bytes::Bytes;
 use fencepost_kit::World;
-use fencepost_protocol::Message;
 use fencepost_protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
 use fencepost_types::wire::Reader;
 use libfuzzer_sys::fuzz_target;

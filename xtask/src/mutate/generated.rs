@@ -68,6 +68,9 @@ fn try_all(tree: &Path, targets: &str, names: &[&String]) -> Result<()> {
     let mut command = cargo_mutants(tree)?;
     command.args(["--in-place", "--no-shuffle", "--timeout=900", "--output"]).arg(tree);
     command.args(names.iter().map(|name| format!("--re=^{}$", regex::escape(name))));
+    // The mutants that delete a field obey only this filter.
+    let files: BTreeSet<&str> = names.iter().filter_map(|name| name.split(':').next()).collect();
+    command.args(files.iter().map(|file| format!("--file={file}")));
     let runner = format!("--config=target.'cfg(unix)'.runner={RUNNER:?}");
     command.args([targets, "--locked", &runner].map(|argument| format!("--cargo-arg={argument}")));
     // The profile is that of a quick build, and a property test neither shrinks its case nor saves it for the next mutant.

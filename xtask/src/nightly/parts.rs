@@ -98,7 +98,7 @@ const LISTED: &[Part] = &[
     )
     .alone(),
     task("mutate", "mutate", 240, "Injected bugs must fail their tests").scaled("--percent", 100),
-    task("mutants", "mutate --generated", 240, "cargo-mutants on the rules of transactions")
+    task("mutants", "mutate --generated", 300, "cargo-mutants on the rules of transactions")
         .scaled("--percent", 100),
     interop("suites", 250),
     interop("kafka-tests", 250),
