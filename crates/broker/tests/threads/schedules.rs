@@ -112,7 +112,7 @@ pub(crate) fn wait_until(is_done: impl Fn() -> bool) {
 
 /// A number below `end` that the schedule chooses.
 pub(crate) fn choose(end: usize) -> usize {
-    shuttle::rand::Rng::gen_range(&mut shuttle::rand::thread_rng(), 0..end)
+    shuttle::rand::Rng::gen_range(&mut shuttle::rand::thread_rng(), 0..end) // allow(randomness): seeded
 }
 
 /// Unlike shuttle's threads, its local tasks may use the kit's clients.
