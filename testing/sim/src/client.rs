@@ -155,9 +155,12 @@ impl SimClient {
         None
     }
 
-    /// Closes its connections.
+    /// Closes its connections. It keeps the leader epochs, or it could return to a deposed leader.
     pub(crate) fn disconnect(&mut self) {
-        (self.connection, self.routes) = (None, None);
+        self.connection = None;
+        if let (Handle::Cluster(world), Some(routes)) = (&self.handle, &mut self.routes) {
+            routes.client = world.routes(self.bears_late).client;
+        }
         self.sessions.clear();
     }
 

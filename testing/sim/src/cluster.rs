@@ -89,7 +89,8 @@ pub struct ClusterWorld {
 
 /// A client's cache of leaders. It may be stale, and is refreshed after an error.
 pub(crate) struct Routes {
-    client: usize,
+    /// Names its connections.
+    pub(crate) client: usize,
     bears_late: bool,
     /// Whether it connects to the listener with SASL.
     pub(crate) has_sasl: bool,
