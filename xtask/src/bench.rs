@@ -3,6 +3,7 @@
 mod authorizer;
 mod compaction;
 pub mod counts;
+mod layout;
 pub mod machine;
 mod metadata;
 mod page;
@@ -40,7 +41,7 @@ pub struct Bench {
     /// `metadata` run.
     #[arg(long, default_value_t = 1_000_000)]
     count: u32,
-    /// For the table, `txn`, `security`, `scale` and `counts`: use this Fencepost executable instead of building one.
+    /// For the table, `txn`, `security`, `scale`, `counts` and `layout`: use this Fencepost executable instead of building one.
     #[arg(long)]
     executable: Option<PathBuf>,
     /// For `counts`: write new budgets.
@@ -69,6 +70,8 @@ pub enum Name {
     Scale,
     /// Syncs, system calls, allocations and instructions for each operation, against their budgets. Part of `ci`.
     Counts,
+    /// Finds the functions that those operations run, and writes the list that the linker keeps together.
+    Layout,
 }
 
 /// Runs the benchmark.
@@ -85,6 +88,7 @@ pub fn run(options: &Bench) -> Result<Summary> {
         Some(Name::Scale) => scale::run(executable),
         Some(Name::Compaction) => compaction::run(options.count),
         Some(Name::Metadata) => metadata::run(options.count),
+        Some(Name::Layout) => layout::run(executable),
         Some(Name::Counts) => counts::run(executable, options.record),
     }
 }

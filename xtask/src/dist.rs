@@ -122,7 +122,8 @@ fn optimized(profile: &str, binary: &str) -> Result<PathBuf> {
 
 /// The flags that make the binary static and small.
 fn linux_flags(host: &str) -> Vec<&'static str> {
-    let mut flags = vec![STATIC];
+    // These replace the flags of `.cargo/config.toml`.
+    let mut flags = vec![STATIC, "-Csymbol-mangling-version=v0"];
     // Rust links with lld for this target, which can merge identical functions.
     if host == "x86_64-unknown-linux-gnu" {
         flags.push("-Clink-arg=-Wl,--icf=all");

@@ -7,6 +7,7 @@ budget both runs are repeated, and the cheapest of each is used.
 import argparse
 import collections
 import concurrent.futures
+import contextlib
 import dataclasses
 import itertools
 import json
@@ -85,10 +86,10 @@ class Counted:
         self.dumps = 0
         self.traced_bytes = 0
 
-    def start(self) -> None:
+    def start(self, *more_options: str) -> None:
         options = ['--tool=callgrind', '--instr-atstart=no', '--trace-syscalls=yes', '--compress-strings=no', '--dump-line=no', '--read-inline-info=no',
                    f'--log-file={self.folder}/trace', f'--callgrind-out-file={self.folder}/profile', f'--vgdb-prefix={self.folder}/vgdb']
-        self.node.command = ['valgrind', *options, *self.node.command]
+        self.node.command = ['valgrind', *options, *more_options, *self.node.command]
         # The log has a limit of lines per second, so its cost would depend on the speed of the machine.
         self.node.spawn(env=os.environ | {'FENCEPOST_LOG': 'warn', 'TOKIO_WORKER_THREADS': '2'})
         self.node.wait_for_ready_line()
@@ -113,8 +114,11 @@ class Counted:
             file.seek(self.traced_bytes)
             trace = file.read()
         self.traced_bytes += len(trace)
-        profile = (self.folder / f'profile.{self.dumps}').read_text(errors='replace')
-        return totals(operation, trace.decode(errors='replace'), profile)
+        return totals(operation, trace.decode(errors='replace'), self.profile())
+
+    def profile(self) -> str:
+        """Callgrind's report of the latest run."""
+        return (self.folder / f'profile.{self.dumps}').read_text(errors='replace')
 
     def _command(self, *words: str) -> None:
         command = ['vgdb', f'--vgdb-prefix={self.folder}/vgdb', f'--pid={self.node.child().pid}', '--max-invoke-ms=10', *words]
@@ -173,20 +177,26 @@ def faults(operation: Operation, counts: Counts, budgets: dict[str, Counts]) -> 
     return found + [f'{operation.name}: {counts[name]:.1f} {name}, which is too few to be true' for name in needed if counts[name] < 0.9]
 
 
-def count_all(options: argparse.Namespace, durability: str, budgets: dict[str, Counts]) -> dict[Operation, Counts]:
-    folder = options.scratch / durability
-    operations = [operation for operation in OPERATIONS if operation.durability == durability]
-    found = {}
-    with Node(options.executable, folder / 'data', f'fencepost.durability={durability}') as node:
+@contextlib.contextmanager
+def under_callgrind(executable: pathlib.Path, client: pathlib.Path, folder: pathlib.Path, durability: str, *more_options: str) -> Iterator[Counted]:
+    """A running broker that has what the operations of this durability read."""
+    with Node(executable, folder / 'data', f'fencepost.durability={durability}') as node:
         if durability == 'page-cache':
             # Valgrind would make this slow.
             node.spawn()
             node.wait_for_ready_line()
-            repeat(options.client, node, f'{FETCHED} --size=2000 --depth=5', 5300)
-            repeat(options.client, node, f'{IDLE} --mode=idle --partitions={IDLE_PARTITIONS}', 1)
+            repeat(client, node, f'{FETCHED} --size=2000 --depth=5', 5300)
+            repeat(client, node, f'{IDLE} --mode=idle --partitions={IDLE_PARTITIONS}', 1)
             node.stop()
-        broker = Counted(node, options.client, folder)
-        broker.start()
+        broker = Counted(node, client, folder)
+        broker.start(*more_options)
+        yield broker
+
+
+def count_all(options: argparse.Namespace, durability: str, budgets: dict[str, Counts]) -> dict[Operation, Counts]:
+    operations = [operation for operation in OPERATIONS if operation.durability == durability]
+    found = {}
+    with under_callgrind(options.executable, options.client, options.scratch / durability, durability) as broker:
         for operation in operations:
             for counts in itertools.islice(broker.attempts(operation), RECORDED_ATTEMPTS if options.record else ATTEMPTS):
                 found[operation] = counts

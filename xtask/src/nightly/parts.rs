@@ -201,9 +201,10 @@ mod tests {
             assert!(part.is_quick || is_nightly("interop", &part.name), "{}", part.name);
         }
         for bench in crate::bench::Name::value_variants() {
-            let is_in_ci = *bench == crate::bench::Name::Counts;
+            // The first is part of CI, and the second rewrites a source file.
+            let is_apart = matches!(bench, crate::bench::Name::Counts | crate::bench::Name::Layout);
             assert!(
-                is_in_ci || is_nightly("bench", bench.to_possible_value().unwrap().get_name()),
+                is_apart || is_nightly("bench", bench.to_possible_value().unwrap().get_name()),
                 "{bench:?}"
             );
         }
