@@ -120,6 +120,7 @@ mod tests {
     use super::*;
     use crate::clock::Clock;
     use crate::connection::load::{Held, PROGRESS_WITHIN};
+    use crate::connection::shortcut::Shortcut;
     use crate::threads::syncers::with_response_turn;
 
     /// A test connection served by [`write_answers`].
@@ -141,7 +142,7 @@ mod tests {
             let (stop, told) = watch::channel(false);
             let load = Arc::new(Load::new(all, address));
             let patience = Patience::new(Duration::from_secs(600), Stop::new(told), Arc::clone(&load));
-            let outbox = Outbox::new(Arc::clone(&load), writing.shortcut());
+            let outbox = Outbox::new(Arc::clone(&load), Shortcut::to(&writing));
             let shared = Arc::clone(&outbox);
             let writer = tokio::spawn(async move { write_answers(writing, &shared, patience).await });
             Self { client: client.unwrap(), all: Arc::clone(all), outbox, load, writer, _stop: stop }

@@ -20,7 +20,7 @@ mod outbox;
 pub(crate) mod outgoing;
 pub(crate) mod pending_logins;
 mod rest;
-pub(crate) mod shortcut;
+mod shortcut;
 pub(crate) mod transport;
 
 use std::future::poll_fn;
@@ -45,6 +45,7 @@ use incoming::{Incoming, READ_AHEAD_BYTES, TOO_SLOW};
 use load::{Arriving, Held, Load, Lost, Progress, is_fetch};
 use outbox::Outbox;
 use rest::{rest, was_muted_within};
+use shortcut::Shortcut;
 use transport::{Reading, Writing};
 
 /// Close reason: `connections.max.idle.ms` has passed.
@@ -107,7 +108,7 @@ pub(crate) async fn serve(
 ) {
     let load = Arc::new(Load::new(&service.held, connection.peer));
     let patience = Patience::new(service.idle, service.stop.clone(), Arc::clone(&load));
-    let outbox = Discarded(Outbox::new(load, writing.shortcut()));
+    let outbox = Discarded(Outbox::new(load, Shortcut::to(&writing)));
     let outbox = &outbox.0;
     let mut writer = pin!(write_answers(writing, outbox, patience));
     let has_paused = AtomicBool::new(false);

@@ -4,19 +4,23 @@
 //! that twice for a transaction. Only one response of a round goes this way, so the next sync does not wait for many sockets.
 
 use std::io::IoSlice;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use fencepost_broker::{Chunk, Frame};
 use tokio::net::tcp::OwnedWriteHalf;
 
-use super::transport::send;
+use super::transport::{Writing, send};
 use crate::threads::syncers::take_response_turn;
 
-/// A socket without TLS. It does not keep the socket open.
-#[derive(Default)]
-pub(crate) struct Shortcut(pub(super) Weak<OwnedWriteHalf>);
+/// Another way to a connection's socket. It does not keep the socket open.
+pub(crate) struct Shortcut(Weak<OwnedWriteHalf>);
 
 impl Shortcut {
+    /// With TLS it leads nowhere.
+    pub(crate) fn to(writing: &Writing) -> Self {
+        Self(if writing.is_plain() { Arc::downgrade(&writing.socket) } else { Weak::new() })
+    }
+
     /// Sends what the socket takes of `frame` and its length, without waiting, and returns how much. The connection's writer must be
     /// idle. It sends the rest, and meets any error again.
     pub(super) fn try_send(&self, frame: &Frame) -> usize {

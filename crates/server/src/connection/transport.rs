@@ -20,7 +20,6 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::pending_logins::PendingLogin;
-use super::shortcut::Shortcut;
 
 /// The most encrypted bytes that a connection buffers in each direction.
 const TLS_BUFFER_BYTES_MAX: usize = 64 * 1024;
@@ -154,18 +153,13 @@ fn decrypt(
 
 /// The half that writes responses. Dropping it ends the stream.
 pub(crate) struct Writing {
-    /// Shared only with its [`Shortcut`].
+    /// Shared only with its shortcut.
     pub(crate) socket: Arc<OwnedWriteHalf>,
     session: Option<Session>,
     has_unsent: bool,
 }
 
 impl Writing {
-    /// The way for another thread to write. With TLS it leads nowhere.
-    pub(crate) fn shortcut(&self) -> Shortcut {
-        if self.is_plain() { Shortcut(Arc::downgrade(&self.socket)) } else { Shortcut::default() }
-    }
-
     fn stream(&self) -> &TcpStream {
         (*self.socket).as_ref()
     }
