@@ -15,6 +15,7 @@ from fencepost_harness.waiting import WAIT_S, background, equal, until
 
 from pipelines import KEYS, PARTITIONS, RECOVERY_MAX_S, SOURCE, java_program, miscounted
 from rig import Rig, alarms, three_brokers
+from streams.membership import expulsions
 
 # A killed instance is noticed sooner than by default.
 SETTINGS = ('group.streams.num.standby.replicas=1', 'group.streams.initial.rebalance.delay.ms=0', 'group.streams.min.heartbeat.interval.ms=1000',
@@ -69,7 +70,8 @@ class Application:
     def start(self, name):
         folder = self.lab.folder / name
         folder.mkdir(exist_ok=True)
-        command = [*java_program(self.lab, 'CountingStream'), self.cluster.bootstrap(), SOURCE, self.name, 'streams']
+        java, *program = java_program(self.lab, 'CountingStream')
+        command = [java, '-Dlog.level=INFO', *program, self.cluster.bootstrap(), SOURCE, self.name, 'streams']
         with (folder / 'fatal').open('a') as fatal, (folder / 'log').open('a') as log:
             self.instances[name] = self.lab.spawn(command, cwd=folder, stdin=subprocess.PIPE, stdout=fatal, stderr=log)
 
@@ -131,7 +133,8 @@ class Application:
         assert not miscounted(values)
         assert not alarms(self.cluster)
         self.cluster.compare()
-        self.lab.note(f'{self.fed:,} records counted exactly; fatal errors: {self.fatal_errors() or 0}')
+        assert not self.fatal_errors()
+        self.lab.note(f'{self.fed:,} records counted exactly')
 
 
 def start(lab, java):
@@ -164,7 +167,7 @@ def test_the_coordinator_moves_from_java_to_fencepost_and_back(lab):
     assert app.settled() == on_fencepost
     app.stop('one')
     app.settled()
-    assert not app.fatal_errors()
+    assert not expulsions(lab.folder.glob('*/log'))
     app.finish()
 
 

@@ -128,6 +128,8 @@ class Adapter:
         options = ['-XX:SharedArchiveFile=%s' % (WORK / shape.name / 'classes.jsa'), '-Dhopeless=%s' % ','.join(hopeless),
                    '-Dfencepost.joins=%s' % (name == JOINING)]
         results = self.launch(shape, name, options, [methods, name])
+        crashes = [f'{test.method}: {outcome.reason[:300]}' for test, outcome in results.items() if 'fencepost exited with' in outcome.reason]
+        assert not crashes, f'no retry excuses a crash: {crashes}'
         again = sorted({test.method for test in wanted if results.get(test, Outcome('', '')).verdict != 'pass'})
         if again:
             alone = self.launch(shape, name + '/again', options, ['^(%s)$' % '|'.join(again), name])

@@ -4,6 +4,7 @@ import json
 import pytest
 from fencepost_harness.waiting import equal, until
 
+from streams.membership import expulsions
 from streams.stage import RECOVERY_S, Stage
 
 GROUP = 'streams-interop'
@@ -54,4 +55,5 @@ def test_the_application_keeps_its_tasks_and_counts_exactly(lab, new_node):
     swap()
     stage.start('b', *PATIENT)
     settled(lab, stage)
+    assert not expulsions(lab.folder.glob('[ab].log'))
     lab.note(stage.close())

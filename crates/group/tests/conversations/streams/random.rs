@@ -103,12 +103,11 @@ impl Application {
         let mut in_process = BTreeSet::new();
         for (at, thread) in self.threads.clone().iter().enumerate() {
             let member_id = self.member_id(at);
-            if members.iter().all(|member| *member.member_id != member_id) {
-                continue;
-            }
+            let Some(member) = members.iter().find(|member| *member.member_id == member_id) else { continue };
             for task in &thread.running {
                 let partition = task.id.partition.0;
                 if thread.disowned.contains(task)
+                    && !member.assignment.contains(task)
                     && (task.role != TaskRole::Active
                         || self.g.commit(&member_id, thread.epoch, "in", partition)
                             == ErrorCode::StaleMemberEpoch)
