@@ -63,7 +63,7 @@ impl TransactionShard {
         };
         // Differs from Kafka: only an end that bumped the epoch can be retried with the previous one. After any other, that is
         // the epoch of a fenced instance, which would be told of its successor's outcome and given its epoch.
-        if is_retry && !txn.client_transaction_version.bumps_epoch() {
+        if is_retry && self.has_ended_without_bump(id, txn) {
             return Err(fenced(txn, request.producer_epoch));
         }
         match (txn.state, result, is_retry) {
@@ -88,6 +88,13 @@ impl TransactionShard {
             }
             (PrepareCommit | PrepareAbort, Commit | Abort, _) => unreachable!("completing was refused above"),
         }
+    }
+
+    /// At level 2 the record says so. Below, it has no version or looks like the coordinator's own abort, which does bump
+    /// (coordinator §9.4), so only the records before it can tell.
+    fn has_ended_without_bump(&self, id: &str, txn: &TxnMetadata) -> bool {
+        (self.config.transaction_version.bumps_epoch() && !txn.client_transaction_version.bumps_epoch())
+            || self.entries.get(id).is_some_and(|entry| entry.has_kept_epoch)
     }
 }
 

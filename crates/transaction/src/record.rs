@@ -52,13 +52,10 @@ pub struct TransactionValue {
 
 /// The version of the value in which `txn` is written at a finalized level of `transaction.version`.
 ///
-/// Differs from Kafka: even at level 0, the result of an InitProducerId or a version 2 EndTxn that may be retried is written
-/// in the flexible form, because only that form can hold the last epoch. Kafka reads both forms at every level.
+/// Differs from Kafka: even at level 0, the result of an InitProducerId that may be retried is written in the flexible
+/// form, because only that form can hold the last epoch. Kafka reads both forms at every level.
 pub fn value_version(finalized: TransactionVersion, txn: &TxnMetadata) -> i16 {
-    let is_bumping_end =
-        txn.state != TransactionState::Ongoing && txn.client_transaction_version.bumps_epoch();
-    let is_bump = txn.state == TransactionState::Empty || is_bumping_end;
-    let may_be_lost = is_bump && txn.last_producer_epoch != ProducerEpoch::NONE;
+    let may_be_lost = txn.state == TransactionState::Empty && txn.last_producer_epoch != ProducerEpoch::NONE;
     match finalized {
         TransactionVersion::V0 => i16::from(may_be_lost),
         TransactionVersion::V1 | TransactionVersion::V2 => 1,

@@ -63,7 +63,8 @@ fn the_old_producer_learns_of_the_abort_at_level_2() {
     }
 }
 
-/// coordinator §9.4: at levels 0 and 1, the old producer is fenced. Kafka treats its version 2 abort as a retry.
+/// coordinator §9.4: at levels 0 and 1, the old producer is fenced, except that a version 2 EndTxn treats its epoch as
+/// a retry.
 #[test]
 fn the_old_producer_is_fenced_below_level_2() {
     for level in [V0, V1] {
@@ -73,7 +74,7 @@ fn the_old_producer_is_fenced_below_level_2() {
         assert_eq!(coordinator.init(Some((P, 5))), "PRODUCER_FENCED");
         assert_eq!(word(&coordinator.ask(&add((P, 5), &[0], V0))), "PRODUCER_FENCED");
         assert_eq!(coordinator.end((P, 5), Abort, V0), "PRODUCER_FENCED");
-        assert_eq!(coordinator.end((P, 5), Abort, V2), "PRODUCER_FENCED");
+        assert_eq!(coordinator.end((P, 5), Abort, V2), "NONE 100/6");
         assert_eq!(coordinator.end((P, 5), Commit, V2), "PRODUCER_FENCED");
         assert_eq!(coordinator.init(None), "NONE 100/7");
     }

@@ -222,20 +222,22 @@ fn a_failover_forgets_no_retry() {
     assert_eq!(three.init(Some((P, 32766))), "NONE 101/0");
 }
 
-/// coordinator trap 21: at level 0, a version 2 transaction is accepted. Its end is written with tags, so after a failover
-/// it still has version 2 markers, its next producer id, and the same answer to a retry.
+/// coordinator trap 21: at level 0, a version 2 transaction is accepted and written without tags. It still completes
+/// after a failover, with version 0 markers and a rotation at the next InitProducerId.
 /// Covers: coordinator trap 21
 #[test]
-fn level_0_keeps_the_end_of_a_version_2_transaction() {
+fn level_0_writes_version_2_transactions_without_tags() {
     let mut coordinator = Coordinator::with(V0, txn_at(TransactionState::Ongoing, V2, 32766));
     assert_eq!(coordinator.end((P, 32766), Commit, V2), "NONE 101/0");
+    let mut before_failover = coordinator.clone();
+    before_failover.settle();
+    assert_eq!(before_failover.state(), (TransactionState::CompleteCommit, ProducerId(101), 0));
     coordinator.restart();
     let owed = coordinator.shard.markers_owed_by(TX).expect("markers are owed");
-    assert_eq!((owed.transaction_version, owed.producer_epoch), (V2, ProducerEpoch::MAX));
+    assert_eq!((owed.transaction_version, owed.producer_epoch), (V0, ProducerEpoch::MAX));
     coordinator.settle();
-    coordinator.restart();
-    assert_eq!(coordinator.state(), (TransactionState::CompleteCommit, ProducerId(101), 0));
-    assert_eq!(coordinator.end((P, 32766), Commit, V2), "NONE 101/0");
+    assert_eq!(coordinator.state(), (TransactionState::CompleteCommit, P, 32767));
+    assert_eq!(coordinator.init(None), "NONE 102/0");
 }
 
 /// coordinator §4: the level decides the version of values, from the next record on.
@@ -249,7 +251,7 @@ fn the_level_decides_the_value_version() {
     }
 }
 
-/// coordinator trap 9: at level 0, an older client has only a retriable InitProducerId written in the flexible
+/// coordinator trap 9: at level 0, only the result of an InitProducerId that may be retried is written in the flexible
 /// form. The retry then gets the same response after a failover.
 /// Covers: coordinator trap 9
 #[test]

@@ -88,12 +88,10 @@ fn afterwards(start: Start, opened: TransactionVersion) -> Vec<Case> {
         let tag = if level == V2 { " TV2" } else { "" };
         let init_again =
             if level == V2 { "Empty 100/6 L5 TV2 -> NONE 100/6".to_string() } else { FENCED.to_string() };
-        // Kafka tells the pair at every level. Below 2, the record could as well be an older successor's abort.
-        let abort_again = if level == V2 { "NONE 100/6" } else { FENCED };
         let rows = [
             ("EndTxn below 5", "commit", told(&end((P, 5), Commit, V0)), FENCED.to_string()),
             ("EndTxn below 5", "abort", told(&end((P, 5), Abort, V0)), FENCED.to_string()),
-            ("EndTxn 5", "abort", told(&end((P, 5), Abort, V2)), abort_again.to_string()),
+            ("EndTxn 5", "abort", told(&end((P, 5), Abort, V2)), "NONE 100/6".to_string()),
             ("EndTxn 5", "commit", told(&end((P, 5), Commit, V2)), FENCED.to_string()),
             ("old producer", "add", told(&add((P, 5), &[0], V0)), FENCED.to_string()),
             ("old producer", "implicit add", told(&add((P, 5), &[0], V2)), FENCED.to_string()),
