@@ -163,7 +163,11 @@ where
             }
             Err(refusal) => {
                 drop(state);
-                return H::refused(self, cx, submission, refusal);
+                // After its disk has failed, the state may rest on records that are lost.
+                return match self.replica.leader_epoch_in(self.tenure) {
+                    Ok(_) => H::refused(self, cx, submission, refusal),
+                    Err(code) => submission.fail(cx, H::append_error(code)),
+                };
             }
         };
         state.parked.insert(token, submission.on_reply);
