@@ -90,11 +90,12 @@ impl TransactionShard {
         }
     }
 
-    /// At level 2 the record says so. Below, it has no version or looks like the coordinator's own abort, which does bump
-    /// (coordinator §9.4), so only the records before it can tell.
+    /// Once the earlier records are compacted, only one of level 2 can tell. An older one has no version, or looks like the
+    /// coordinator's own abort, which does bump (coordinator §9.4).
     fn has_ended_without_bump(&self, id: &str, txn: &TxnMetadata) -> bool {
-        (self.config.transaction_version.bumps_epoch() && !txn.client_transaction_version.bumps_epoch())
-            || self.entries.get(id).is_some_and(|entry| entry.has_kept_epoch)
+        let Some(entry) = self.entries.get(id) else { return false };
+        let names_version = entry.value_version > 0 && self.config.transaction_version.bumps_epoch();
+        entry.has_kept_epoch.unwrap_or(names_version && !txn.client_transaction_version.bumps_epoch())
     }
 }
 

@@ -86,21 +86,16 @@ pub(crate) struct Entry {
     pub(crate) offset: Offset,
     /// The version of the record's value. Version 0 omits some fields of `txn`.
     pub(crate) value_version: i16,
-    /// Whether the records before it show that its transaction has ended in the epoch in which it ran.
-    pub(crate) has_kept_epoch: bool,
+    /// Whether its transaction has ended in the epoch in which it ran. `None` unless the records before it show that.
+    pub(crate) has_kept_epoch: Option<bool>,
 }
 
 impl Entry {
-    fn keeps_epoch_in(&self, next: &TxnMetadata) -> bool {
-        match self.txn.state {
-            TransactionState::Ongoing => {
-                next.state.completing().is_some() && next.producer_epoch == self.txn.producer_epoch
-            }
-            TransactionState::PrepareCommit | TransactionState::PrepareAbort => self.has_kept_epoch,
-            TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
-                false
-            }
+    fn keeps_epoch_in(&self, next: &TxnMetadata) -> Option<bool> {
+        if self.txn.state.completing().is_some() {
+            return self.has_kept_epoch;
         }
+        next.state.completing().map(|_| next.producer_epoch == self.txn.producer_epoch)
     }
 }
 
@@ -280,7 +275,7 @@ impl Shard for TransactionShard {
         let id = &known.map_or(&record.transactional_id, |(id, _)| id).clone();
         let old = match &record.value {
             Some(TransactionValue { version, txn }) => {
-                let has_kept_epoch = known.is_some_and(|(_, old)| old.keeps_epoch_in(txn));
+                let has_kept_epoch = known.and_then(|(_, old)| old.keeps_epoch_in(txn));
                 let entry =
                     Entry { txn: txn.clone(), offset: at.offset, value_version: *version, has_kept_epoch };
                 self.entries.insert(id.clone(), entry)
