@@ -8,9 +8,8 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
-use bytes::Bytes;
 use fencepost_types::wire::Writer;
-use fencepost_types::{PartitionIndex, SharedMap, TopicName};
+use fencepost_types::{KeptBytes, PartitionIndex, SharedMap, TopicName};
 
 use crate::MemberId;
 use crate::partitioning::Layout;
@@ -19,7 +18,7 @@ use crate::task::{EpochTasks, TaskRole};
 
 /// One entry for each member with an endpoint. Cloning it takes constant time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct EndpointList(SharedMap<MemberId, Arc<(EndpointPartitions, Bytes)>>);
+pub struct EndpointList(SharedMap<MemberId, Arc<(EndpointPartitions, KeptBytes)>>);
 
 /// The input partitions whose state one member can be asked for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -73,7 +72,7 @@ impl EndpointList {
 }
 
 impl EndpointPartitions {
-    fn encode(&self) -> Bytes {
+    fn encode(&self) -> KeptBytes {
         const NO_TAGS: u32 = 0;
         let mut w = Writer::new();
         w.string(&self.endpoint.host, true);
@@ -89,7 +88,7 @@ impl EndpointPartitions {
             }
         }
         w.uvarint(NO_TAGS);
-        w.into_bytes()
+        KeptBytes::copy_of(&w.into_bytes())
     }
 }
 
