@@ -19,7 +19,7 @@ use login::Mechanism;
 /// The range of the retry backoff.
 const BACKOFF_MS: (u64, u64) = (5, 40);
 /// A client that waits this long for a response does not learn to wait longer.
-const PATIENCE_MS_MAX: u64 = 1_500;
+pub(crate) const PATIENCE_MS_MAX: u64 = 1_500;
 /// A quota may ask for a pause that is longer than a run.
 const THROTTLE_MS_MAX: u64 = 300;
 /// A request that needs more attempts counts as hung.

@@ -18,8 +18,8 @@ use fencepost_types::{ErrorCode, TopicPartition};
 
 use super::stage::{PARTITIONS, Stage};
 use crate::actors::Actor;
-use crate::client::SimClient;
 use crate::client::login::{PASSWORD, USER};
+use crate::client::{PATIENCE_MS_MAX, SimClient};
 
 /// The topic that is deleted and created again and again. The history is not about it.
 pub(super) const SCRATCH: &str = "scratch";
@@ -253,6 +253,11 @@ impl Operator {
         self.command(0, &request, |it| it.results[0].error_code, &[], None).await;
         // Every broker must have learned of it.
         self.stage.handle.sleep(if self.stage.handle.is_cluster() { 500 } else { 0 }).await;
+    }
+
+    /// For commands that the run waits for. The faults do not end meanwhile, so a timeout below a slow sync would repeat for ever.
+    pub(crate) fn patient(self) -> Self {
+        Self { client: self.client.with_patience(PATIENCE_MS_MAX), ..self }
     }
 
     /// Returns whether the command is confirmed. An error that is not `harmless` is fatal.

@@ -177,7 +177,7 @@ impl Mix {
     fn prepare(&mut self, stage: &Rc<Stage>, has_scratch: bool) {
         let level = self.lowest_level(stage).map(|lowest| self.rng.pick(&[lowest, 1, 2, 2, 2, 2]));
         let (level, has_scram) = (level.filter(|it| *it < 2), self.logins.contains(&Some(Mechanism::Scram)));
-        let mut operator = Operator::new(stage, "admin");
+        let mut operator = Operator::new(stage, "admin").patient();
         stage.handle.run(vec![Box::pin(async move {
             if let Some(level) = level {
                 operator.set_level(level).await;
