@@ -9,7 +9,7 @@ use crate::Entry;
 pub enum Kind {
     /// The history breaks the rules of its format, and was not judged.
     Malformed,
-    /// A record was read that nobody had sent, or whose send had failed.
+    /// A reader got a record that was never sent, or whose send failed.
     Phantom,
     /// An instance committed after its successor had initialized.
     ZombieCommit,

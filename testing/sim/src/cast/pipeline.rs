@@ -22,7 +22,7 @@ pub(crate) use member::Protocol;
 use worker::Worker;
 
 pub(crate) const INPUT: &str = "input";
-/// The role of whoever writes the input.
+/// The role of the producers that write the input.
 pub(crate) const FEEDER: &str = "feeder";
 
 /// The names of one group and its topics.

@@ -14,7 +14,7 @@ const LIST_OFFSETS_VERSION: i16 = 7;
 const OFFSET_FETCH_VERSION: i16 = 9;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-/// Attempts of one question. Whoever asks has other things to do as well.
+/// How often a query is tried before its caller goes on with other work.
 const TRIES: u32 = 4;
 
 impl Stage {

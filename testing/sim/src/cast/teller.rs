@@ -280,7 +280,7 @@ impl Teller {
         }
     }
 
-    /// The process dies with its transaction prepared. Long after the timeout, another goes on with the saved id and epoch.
+    /// Simulates a crash after the prepare. Long after the timeout, a new process resumes with the saved id and epoch.
     async fn recover_prepared(&mut self) {
         self.client.disconnect();
         self.stage.handle.sleep(2 * self.habits.timeout_ms as u64).await;
