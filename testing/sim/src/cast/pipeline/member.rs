@@ -88,6 +88,12 @@ impl Member {
         before == (self.epoch, self.owned.clone())
     }
 
+    /// Whether it has lost its partitions and kept its id. A consumer with a rebalance listener then joins again only after it has heard of
+    /// the loss. In a group that was emptied and replaced, it could otherwise get the epoch that an open transaction still names.
+    pub(super) fn waits_for_its_application(&self) -> bool {
+        self.epoch.is_none() && self.protocol != Protocol::Classic
+    }
+
     /// Forgets everything, as a process that restarts. The old member stays until its session ends.
     pub(super) fn restart(&mut self) {
         self.id.clear();

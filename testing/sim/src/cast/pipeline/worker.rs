@@ -232,6 +232,9 @@ impl Worker {
         if self.habits.heartbeats_in_txn > 0 {
             for _ in 0..self.rng.below(self.habits.heartbeats_in_txn + 1) {
                 self.stage.handle.sleep(self.rng.below(100)).await;
+                if self.member.waits_for_its_application() {
+                    break;
+                }
                 is_unchanged &= self.member.poll().await;
             }
         }
