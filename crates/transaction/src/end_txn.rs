@@ -74,6 +74,17 @@ impl TransactionShard {
                     Reply::Ended { producer_id: next.producer_id, producer_epoch: next.producer_epoch };
                 self.write(id, after, token, reply)
             }
+            // Differs from Kafka, which returns 32767 after an abort below level 2. Nothing can fence that epoch, so its
+            // producer would outlive a timeout and commit the rest of an aborted transaction.
+            (CompleteCommit, Commit, true) | (CompleteAbort, Abort, true)
+                if txn.producer_epoch == ProducerEpoch::MAX =>
+            {
+                let producer_id = fresh_producer_id(Some(txn), request.fresh_producer_id)?;
+                let producer_epoch = ProducerEpoch(0);
+                let after =
+                    txn.initialized(producer_id, producer_epoch, LAST_CLIENT_EPOCH, txn.timeout_ms, now.wall);
+                self.write(id, after, token, Reply::Ended { producer_id, producer_epoch })
+            }
             (CompleteCommit, Commit, true) | (CompleteAbort, Abort, true) => {
                 let (producer_id, producer_epoch) = (txn.producer_id, txn.producer_epoch);
                 Ok(Decision::answer(token, Reply::Ended { producer_id, producer_epoch }))

@@ -27,7 +27,7 @@
 //! Invariants
 //! - X1: the state of an id is exactly its newest record, including that record's time, so live state equals replayed
 //!   state. Version 0 values have fewer fields ([`TxnMetadata::as_version_0`]): at `transaction.version` 0, a failover
-//!   loses the last epoch and any rotation in progress, as in Kafka.
+//!   loses the version of a transaction, as in Kafka.
 //! - X2: the epoch of a producer id never decreases, and no two transactional ids share a producer id.
 //! - X3: under version 2, two transactions of one id never share producer id and epoch.
 //! - X4: a decided transaction (Prepare*) becomes Complete* with the same outcome, and only when every one of its

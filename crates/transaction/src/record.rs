@@ -15,7 +15,7 @@ use fencepost_types::{
     Millis, PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition, TransactionVersion,
 };
 
-use crate::state::{TransactionState, TransactionalId, TxnMetadata};
+use crate::state::{LAST_CLIENT_EPOCH, TransactionState, TransactionalId, TxnMetadata};
 
 /// The version of every key.
 const KEY_VERSION: i16 = 0;
@@ -52,12 +52,15 @@ pub struct TransactionValue {
 
 /// The version of the value in which `txn` is written at a finalized level of `transaction.version`.
 ///
-/// Differs from Kafka: even at level 0, the result of an InitProducerId that may be retried is written in the flexible
-/// form, because only that form can hold the last epoch. Kafka reads both forms at every level.
+/// Differs from Kafka: even at level 0, two kinds of record have the flexible form, which Kafka reads at every level. Only it can
+/// hold the last epoch for an InitProducerId that may be retried, and both producer ids of a version 2 rotation.
 pub fn value_version(finalized: TransactionVersion, txn: &TxnMetadata) -> i16 {
     let may_be_lost = txn.state == TransactionState::Empty && txn.last_producer_epoch != ProducerEpoch::NONE;
+    let rotates = txn.client_transaction_version.bumps_epoch()
+        && txn.state != TransactionState::Ongoing
+        && txn.last_producer_epoch == LAST_CLIENT_EPOCH;
     match finalized {
-        TransactionVersion::V0 => i16::from(may_be_lost),
+        TransactionVersion::V0 => i16::from(may_be_lost || rotates),
         TransactionVersion::V1 | TransactionVersion::V2 => 1,
     }
 }

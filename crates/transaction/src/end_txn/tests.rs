@@ -215,6 +215,36 @@ fn an_exhausted_epoch_rotates() {
     }
 }
 
+/// coordinator §8: below level 2 a timeout at epoch 32766 replaces no producer id. The abort of a version 2 producer does, because
+/// no timeout could fence a producer that holds 32767.
+#[test]
+fn a_retry_is_never_given_epoch_32767() {
+    for level in [V0, V1] {
+        let mut coordinator = Coordinator::with(level, txn_at(Ongoing, V2, 32766));
+        coordinator.now = at(60_000);
+        coordinator.tick();
+        coordinator.settle();
+        assert_eq!(coordinator.state(), (CompleteAbort, P, 32767));
+        assert_eq!(coordinator.end((P, 32766), Abort, V2), "NONE 101/0");
+        coordinator.restart();
+        coordinator.add((FRESH, 0), &[0], V2);
+    }
+}
+
+/// The producer already holds its next id, so level 0 must not forget it.
+#[test]
+fn a_rotation_survives_a_load_at_level_0() {
+    let mut coordinator = Coordinator::with(V0, txn_at(Ongoing, V2, 32766));
+    assert_eq!(coordinator.end((P, 32766), Commit, V2), "NONE 101/0");
+    coordinator.restart();
+    coordinator.settle();
+    coordinator.restart();
+    assert_eq!(coordinator.state(), (CompleteCommit, FRESH, 0));
+    assert_eq!(coordinator.end((P, 32766), Commit, V2), "NONE 101/0");
+    coordinator.add((FRESH, 0), &[0], V2);
+    assert_eq!(coordinator.log.last().unwrap().1.as_ref().unwrap()[..2], [0, 0]);
+}
+
 /// coordinator trap 13: an abort with no open transaction sets the start time to now, and completion keeps it.
 /// Covers: coordinator trap 13
 #[test]

@@ -223,21 +223,17 @@ fn a_failover_forgets_no_retry() {
 }
 
 /// coordinator trap 21: at level 0, a version 2 transaction is accepted and written without tags. It still completes
-/// after a failover, with version 0 markers and a rotation at the next InitProducerId.
+/// after a failover, with version 0 markers.
 /// Covers: coordinator trap 21
 #[test]
 fn level_0_writes_version_2_transactions_without_tags() {
-    let mut coordinator = Coordinator::with(V0, txn_at(TransactionState::Ongoing, V2, 32766));
-    assert_eq!(coordinator.end((P, 32766), Commit, V2), "NONE 101/0");
-    let mut before_failover = coordinator.clone();
-    before_failover.settle();
-    assert_eq!(before_failover.state(), (TransactionState::CompleteCommit, ProducerId(101), 0));
+    let mut coordinator = Coordinator::with(V0, txn_at(TransactionState::Ongoing, V2, 32765));
+    assert_eq!(coordinator.end((P, 32765), Commit, V2), "NONE 100/32766");
     coordinator.restart();
     let owed = coordinator.shard.markers_owed_by(TX).expect("markers are owed");
-    assert_eq!((owed.transaction_version, owed.producer_epoch), (V0, ProducerEpoch::MAX));
+    assert_eq!((owed.transaction_version, owed.producer_epoch), (V0, ProducerEpoch(32766)));
     coordinator.settle();
-    assert_eq!(coordinator.state(), (TransactionState::CompleteCommit, P, 32767));
-    assert_eq!(coordinator.init(None), "NONE 102/0");
+    assert_eq!(coordinator.state(), (TransactionState::CompleteCommit, P, 32766));
 }
 
 /// coordinator §4: the level decides the version of values, from the next record on.

@@ -215,6 +215,16 @@ fn expected_bumping_end(txn: &TxnMetadata, request: &EndTxn) -> String {
     match cells[column] {
         'i' => INVALID.into(),
         'f' => FENCED.into(),
+        // Unlike in Kafka, no client is given 32767.
+        'n' if current == i16::MAX => {
+            let after = written(txn, Empty, |after| {
+                (after.producer_id, after.producer_epoch, after.replaced_producer_id) =
+                    (FRESH, ProducerEpoch(0), P);
+                (after.last_producer_epoch, after.start) =
+                    (ProducerEpoch(LAST), fencepost_types::Millis::NONE);
+            });
+            format!("{after} -> NONE {FRESH}/0")
+        }
         'n' => format!("NONE {P}/{current}"),
         _prepare => {
             let (after, next) = expected_bump(txn, prepared);

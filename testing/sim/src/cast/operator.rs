@@ -47,8 +47,8 @@ pub(crate) enum Duty {
     RecreateTopic,
     /// Changes the settings of topics, of the brokers, and of this streams group.
     Configure(&'static str),
-    /// Moves `transaction.version` between this level and 2.
-    Feature(i16),
+    /// Moves `transaction.version` between 0 and 2.
+    Feature,
     Quota,
 }
 
@@ -72,7 +72,7 @@ impl Operator {
             Duty::DeleteRecords(_) => "operator-records",
             Duty::RecreateTopic => "operator-topics",
             Duty::Configure(_) => "operator-settings",
-            Duty::Feature(_) => "operator-features",
+            Duty::Feature => "operator-features",
             Duty::Quota => "operator-quotas",
         };
         stage.cast(name, Self::new(stage, name).work(duty))
@@ -91,8 +91,8 @@ impl Operator {
                 Duty::DeleteRecords(topic) => _ = self.delete_records(topic).await,
                 Duty::RecreateTopic => self.recreate_topic().await,
                 Duty::Configure(group) => self.configure(group).await,
-                Duty::Feature(lowest) => {
-                    let level = self.rng.range(lowest as u64, 3) as i16;
+                Duty::Feature => {
+                    let level = self.rng.range(0, 3) as i16;
                     self.set_level(level).await;
                 }
                 Duty::Quota => {

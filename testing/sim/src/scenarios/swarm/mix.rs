@@ -33,8 +33,6 @@ pub(super) struct Mix {
     has_counters: bool,
     logins: Vec<Option<Mechanism>>,
     has_tiny_segments: bool,
-    /// Whether new transactional ids begin near the last epoch.
-    exhausts_epochs: bool,
 }
 
 impl Mix {
@@ -61,7 +59,7 @@ impl Mix {
                 ("log.cleaner.delete.retention.ms", rng.pick(&["0", "100", "86400000"])),
             ]
         });
-        let exhausts_epochs = option("last-epochs", 4, &|rng| {
+        option("last-epochs", 4, &|rng| {
             vec![("fencepost.test.initial.producer.epoch", rng.pick(&["32760", "32765", "32766"]))]
         });
         // SCRAM is rare because each login costs thousands of hashes.
@@ -70,17 +68,7 @@ impl Mix {
         logins.retain(|_| has_logins);
         let [has_writers, has_copiers, has_counters] = [3, 4, 4].map(|one_in| rng.one_in(one_in));
         let has_tellers = rng.one_in(2) || !(has_copiers || has_counters);
-        Self {
-            rng,
-            settings,
-            has_tellers,
-            has_writers,
-            has_copiers,
-            has_counters,
-            logins,
-            has_tiny_segments,
-            exhausts_epochs,
-        }
+        Self { rng, settings, has_tellers, has_writers, has_copiers, has_counters, logins, has_tiny_segments }
     }
 
     pub(super) fn has_groups(&self) -> bool {
@@ -158,7 +146,7 @@ impl Mix {
 
     fn duties(&mut self, stage: &Stage, is_compacted: bool) -> Vec<Duty> {
         let mut duties = vec![Duty::Fence, Duty::Configure(COUNTERS.group), Duty::Quota];
-        duties.extend(self.lowest_level(stage).map(Duty::Feature));
+        duties.extend(bears_old_versions(stage).then_some(Duty::Feature));
         if self.has_tellers {
             duties.extend([Duty::Abort(ACCOUNTS), Duty::RecreateTopic]);
             duties.extend((!is_compacted).then_some(Duty::DeleteRecords(ACCOUNTS)));
@@ -167,15 +155,9 @@ impl Mix {
         duties
     }
 
-    /// The lowest `transaction.version` at which the guarantees hold, if that is not 2.
-    fn lowest_level(&self, stage: &Stage) -> Option<i16> {
-        // The records of level 0 have no place for the next producer id.
-        bears_old_versions(stage).then_some(i16::from(self.exhausts_epochs))
-    }
-
     /// What an operator does before the clients start.
     fn prepare(&mut self, stage: &Rc<Stage>, has_scratch: bool) {
-        let level = self.lowest_level(stage).map(|lowest| self.rng.pick(&[lowest, 1, 2, 2, 2, 2]));
+        let level = bears_old_versions(stage).then(|| self.rng.pick(&[0, 1, 2, 2, 2, 2]));
         let (level, has_scram) = (level.filter(|it| *it < 2), self.logins.contains(&Some(Mechanism::Scram)));
         let mut operator = Operator::new(stage, "admin").patient();
         stage.handle.run(vec![Box::pin(async move {
