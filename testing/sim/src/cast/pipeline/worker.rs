@@ -107,18 +107,28 @@ impl Worker {
         let mut inputs = Inputs::new();
         for index in self.member.owned().to_vec() {
             let Some(from) = self.position(index).await else { continue };
-            let request = fetch_committed(&input(index), Offset(from), 0);
-            let fetched = self.stage.fetch(&self.name, &mut self.to_leaders, &request, Some(1)).await;
-            // The broker may have become a follower that is behind.
-            self.to_leaders.forget_leaders();
-            if let Some(fetched) = fetched.ok().filter(|it| it.next > from) {
-                let offsets = fetched.records.iter().map(|(offset, _)| *offset).collect();
-                inputs.insert(index, Consumed { offsets, next: fetched.next });
+            let mut consumed = Consumed { offsets: Vec::new(), next: from };
+            // A Fetch ends with its segment, which may have one batch. After the faults it reads ahead, as consumers do.
+            while self.fetch(index, &mut consumed).await && self.stage.handle.is_at_peace() {}
+            if consumed.next > from {
+                inputs.insert(index, consumed);
             }
         }
         // An OffsetFetch may have ended the membership.
         inputs.retain(|index, _| self.member.owned().contains(index));
         inputs
+    }
+
+    /// Returns whether there is more to read.
+    async fn fetch(&mut self, index: i32, consumed: &mut Consumed) -> bool {
+        let request = fetch_committed(&input(index), Offset(consumed.next), 0);
+        let fetched = self.stage.fetch(&self.name, &mut self.to_leaders, &request, Some(1)).await;
+        // The broker may have become a follower that is behind.
+        self.to_leaders.forget_leaders();
+        let Some(fetched) = fetched.ok().filter(|it| it.next > consumed.next) else { return false };
+        consumed.offsets.extend(fetched.records.iter().map(|(offset, _)| *offset));
+        consumed.next = fetched.next;
+        fetched.next < fetched.last_stable_offset
     }
 
     /// The state is restored after the offset is stable, so that it includes the transaction of that offset.
