@@ -4,26 +4,28 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use crate::process::{Guarded, wait};
 use crate::summary::Summary;
 use crate::workspace;
 
+mod edit;
 mod generated;
 pub mod list;
+mod programs;
 mod survivors;
+mod switch;
 
+use edit::Edit;
 use list::{Mutation, Test};
+use programs::Program;
 
 /// The directory of the mutation lists.
 const DIRECTORY: &str = "testing/mutations";
-/// Time limit for one test, after its build.
-const LIMIT: Duration = Duration::from_secs(600);
+/// A test that needs more processor time loops, and so has caught the mutation.
+const PROCESSOR_SECONDS_MAX: u32 = 600;
 
 /// What to try.
 #[derive(Args, Debug)]
@@ -67,11 +69,11 @@ fn shard(text: &str) -> Result<(usize, usize), &'static str> {
 enum Ended {
     Passed,
     Failed,
-    /// Nothing was run: it does not build, or there is no such test.
+    /// Nothing was run: there is no such test, or it did not start.
     NotRun(String),
 }
 
-/// Applies and tests the mutations one by one.
+/// Tests the mutations one by one.
 pub fn run(options: &Mutate) -> Result<Summary> {
     if options.generated {
         let choose = |names: &mut Vec<String>| options.choose(names, |name, filter| name.contains(filter));
@@ -82,23 +84,33 @@ pub fn run(options: &Mutate) -> Result<Summary> {
         .choose(&mut mutations, |mutation, filter| mutation.title.contains(filter) || mutation.is_in(filter));
     ensure!(!mutations.is_empty(), "no mutation was selected");
     let tree = copy_of_the_tree("mutate")?;
-    let mut wrong = Vec::new();
+    let edits: Vec<Vec<Edit>> = mutations.iter().map(|it| it.edits(&tree)).collect::<Result<_>>()?;
     let tests: BTreeSet<&Test> = mutations.iter().flat_map(|mutation| &mutation.tests).collect();
+    // Always the same packages, so that every build has the same features.
+    let packages: BTreeSet<String> =
+        tests.iter().map(|test| format!("--package={}", test.package())).collect();
+    let selection = |targets: BTreeSet<String>| packages.iter().cloned().chain(targets).collect::<Vec<_>>();
+
+    let all_targets = selection(tests.iter().map(|test| test.selector()).collect());
+    let (programs, switched) = switch::build(&tree, &edits, &all_targets)?;
+    let mut wrong = Vec::new();
     for test in &tests {
-        match run_test(&tree, test)? {
+        match run_test(&programs, test, None)? {
             Ended::Passed => {}
             other => wrong.push(format!("{test}: {other:?} without any mutation")),
         }
     }
-    for mutation in &mutations {
-        let undo = mutation.make(&tree)?;
-        let survived = tests_that_pass(&tree, mutation);
-        for (path, text) in undo {
-            fs::write(tree.join(path), text)?;
+    for &index in &switched {
+        wrong.extend(tests_that_pass(&programs, &mutations[index], Some(index))?);
+    }
+    // These builds replace the programs above.
+    for index in (0..mutations.len()).filter(|index| !switched.contains(index)) {
+        let mutation = &mutations[index];
+        let targets = selection(mutation.tests.iter().map(Test::selector).collect());
+        match edit::during(&tree, &edits[index], || programs::build(&tree, &targets))? {
+            Ok(programs) => wrong.extend(tests_that_pass(&programs, mutation, None)?),
+            Err(errors) => wrong.push(format!("{}: it does not build\n{}", mutation.title, errors.text)),
         }
-        let survived = survived?;
-        println!("{}: {}", mutation.title, if survived.is_empty() { "noticed" } else { "NOT NOTICED" });
-        wrong.extend(survived);
     }
     wrong.iter().for_each(|line| println!("{line}"));
     let (all, failed) = (mutations.len(), wrong.len());
@@ -106,15 +118,16 @@ pub fn run(options: &Mutate) -> Result<Summary> {
     Ok(Summary { line, passed: all.saturating_sub(failed), failed })
 }
 
-/// The tests that do not fail although the mutation is applied.
-fn tests_that_pass(tree: &Path, mutation: &Mutation) -> Result<Vec<String>> {
+/// The tests that do not fail although the mutation is applied, or turned on by `switch`.
+fn tests_that_pass(programs: &[Program], mutation: &Mutation, switch: Option<usize>) -> Result<Vec<String>> {
     let mut survived = Vec::new();
     for test in &mutation.tests {
-        match run_test(tree, test)? {
+        match run_test(programs, test, switch)? {
             Ended::Failed => {}
             other => survived.push(format!("{}: {test}: {other:?}", mutation.title)),
         }
     }
+    println!("{}: {}", mutation.title, if survived.is_empty() { "noticed" } else { "NOT NOTICED" });
     Ok(survived)
 }
 
@@ -148,32 +161,16 @@ fn copy_of_the_tree(name: &str) -> Result<PathBuf> {
     Ok(tree)
 }
 
-fn run_test(tree: &Path, test: &Test) -> Result<Ended> {
-    let cargo = || {
-        let mut command = workspace::cargo();
-        // Use a separate target directory, or cargo could reuse mutated artifacts for the real tree.
-        command.current_dir(tree).env("CARGO_TARGET_DIR", tree.join("target"));
-        command.args(["test", "--locked", "--package", &test.package()]).args(test.target());
-        command
-    };
-    // The build has no time limit, because a slow one must not count as a test that hangs. The run reports its errors.
-    cargo().arg("--no-run").output()?;
-    let mut command = cargo();
-    command.args(["--", "--exact", &test.path()]);
-    // Redirect both streams to one file, so that no pipe can fill up.
-    let output = tree.join("target-output.txt");
-    let file = fs::File::create(&output)?;
-    command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
-    let mut child = Guarded(command.spawn()?);
-    let Ok(status) = wait(&mut child, LIMIT) else {
-        // A test that hangs has caught the mutation.
-        return Ok(Ended::Failed);
-    };
-    let said = fs::read_to_string(&output)?;
-    Ok(judge(status.success(), &said, test.title()))
+fn run_test(programs: &[Program], test: &Test, switch: Option<usize>) -> Result<Ended> {
+    let is_its =
+        |it: &&Program| it.directory.ends_with(test.directory()) && it.target.as_deref() == test.target();
+    let program = programs.iter().find(is_its).with_context(|| format!("no program has {test}"))?;
+    let (has_passed, said) =
+        program.run(&["--exact", &test.path()], switch::variable(switch), PROCESSOR_SECONDS_MAX)?;
+    Ok(judge(has_passed, &said, test.title()))
 }
 
-/// Interprets cargo's output. A transcript counts as failed only if its own title is reported.
+/// Interprets a program's output. A transcript counts as failed only if its own title is reported.
 fn judge(success: bool, said: &str, title: Option<&str>) -> Ended {
     let is_other = title.is_some_and(|title| !success && !said.contains(&format!("== {title}\n")));
     if is_other {
@@ -188,23 +185,23 @@ fn judge(success: bool, said: &str, title: Option<&str>) -> Ended {
 }
 
 impl Mutation {
-    /// Applies the mutation and returns the original files.
-    fn make(&self, tree: &Path) -> Result<Vec<(String, String)>> {
-        let mut undo: Vec<(String, String)> = Vec::new();
+    /// Finds the lines that it changes.
+    fn edits(&self, tree: &Path) -> Result<Vec<Edit>> {
+        let mut edits: Vec<Edit> = Vec::new();
         for change in &self.changes {
-            let path = tree.join(&change.path);
-            let text = fs::read_to_string(&path).with_context(|| change.path.clone())?;
-            let count = text.matches(&change.from).count();
-            if count != 1 {
-                bail!("{}: found {count} times in {}: {}", self.title, change.path, change.from);
-            }
-            fs::write(&path, text.replacen(&change.from, &change.to, 1))?;
-            if undo.iter().all(|(path, _)| *path != change.path) {
-                undo.push((change.path.clone(), text));
-            }
+            let text = edit::read(tree, &change.path)?;
+            let starts: Vec<usize> = text.match_indices(&change.from).map(|(start, _)| start).collect();
+            let count = starts.len();
+            ensure!(count == 1, "{}: found {count} times in {}: {}", self.title, change.path, change.from);
+            let range = starts[0]..starts[0] + change.from.len();
+            let overlaps = |it: &Edit| {
+                it.path == change.path && it.range.start < range.end && range.start < it.range.end
+            };
+            ensure!(!edits.iter().any(overlaps), "{}: changed twice: {}", self.title, change.from);
+            edits.push(Edit { path: change.path.clone(), range, to: change.to.clone() });
         }
-        ensure!(!undo.is_empty(), "{} changes nothing", self.title);
-        Ok(undo)
+        ensure!(!edits.is_empty(), "{} changes nothing", self.title);
+        Ok(edits)
     }
 
     fn is_in(&self, part: &str) -> bool {
@@ -219,15 +216,10 @@ mod tests {
     // A change of the code that breaks a list is noticed now, not at night.
     #[test]
     fn every_mutation_applies_and_names_tests_that_exist() {
-        let tree = workspace::scratch("test-mutations").unwrap();
         let read = |path: &str| fs::read_to_string(workspace::root().join(path)).unwrap_or_default();
         let mut wrong = Vec::new();
         for mutation in read_lists().unwrap() {
-            for change in &mutation.changes {
-                fs::create_dir_all(tree.join(&change.path).parent().unwrap()).unwrap();
-                fs::write(tree.join(&change.path), read(&change.path)).unwrap();
-            }
-            wrong.extend(mutation.make(&tree).err().map(|error| error.to_string()));
+            wrong.extend(mutation.edits(workspace::root()).err().map(|error| error.to_string()));
             for test in &mutation.tests {
                 let head = test.title().map_or(format!("fn {}(", test.name), |title| format!("== {title}\n"));
                 wrong.extend(

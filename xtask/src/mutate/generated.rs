@@ -1,43 +1,55 @@
 //! `cargo xtask mutate --generated`: cargo-mutants on the rules of transactions. Each mutant must fail a test of its own crate, or
 //! have a reason in `testing/mutations/generated/survivors.txt`.
+//!
+//! One build with a switch settles most of them. cargo-mutants itself tries the rest, each in a build of its own.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
+use serde_json::Value;
+
+use super::edit::{self, Edit};
+use super::programs::{self, Program};
 use super::survivors::{self, Mutant, Reasons};
+use super::switch;
 use crate::summary::Summary;
 use crate::{tools, workspace};
 
 const CARGO_MUTANTS: &str = "27.1.0";
 const PACKAGES: [&str; 2] = ["--package=fencepost-transaction", "--package=fencepost-partition"];
-/// The unit tests catch most mutants, and need a third of the builds. Only the rest meet all tests.
-const PASSES: [&str; 2] = ["--lib", "--tests"];
-/// Ends a mutant that loops, by processor seconds and KiB. A limit on the clock would count a busy machine as a catch.
-const RUNNER: [&str; 3] = ["sh", "-c", "ulimit -t 60; ulimit -v 4000000; exec \"$0\" \"$@\""];
+/// A mutant whose tests need more processor time loops.
+const PROCESSOR_SECONDS_MAX: u32 = 30;
+/// A slower test is never tried first.
+const QUICK: Duration = Duration::from_millis(200);
 /// The exit codes of cargo-mutants after it has tried every mutant: all caught, some missed, some timed out.
 const COMPLETE: [i32; 3] = [0, 2, 3];
 
 /// Tries the mutants that `choose` leaves, in `tree`. With `resumes`, those that an earlier run has caught are left out.
 pub fn run(tree: &Path, resumes: bool, choose: impl FnOnce(&mut Vec<String>)) -> Result<Summary> {
     let reasons = Reasons::parse(&fs::read_to_string(workspace::root().join(survivors::FILE))?)?;
-    let listed = tools::run(cargo_mutants(tree)?.arg("--list"))?;
-    let mut chosen: Vec<String> = listed.lines().map(String::from).collect();
+    let listed: Vec<Value> =
+        serde_json::from_str(&tools::run(cargo_mutants(tree)?.args(["--list", "--json"]))?)?;
+    let mut chosen: Vec<String> = listed.iter().map(|mutant| text(&mutant["name"]).to_owned()).collect();
     let all: Vec<Mutant> = chosen.iter().map(|name| Mutant::find(tree, name)).collect::<Result<_>>()?;
     let unused = reasons.unused(&all);
     choose(&mut chosen);
     ensure!(!chosen.is_empty(), "no mutant was selected");
 
     let mut results = Results::open(tree, resumes)?;
-    for targets in PASSES {
-        let left: Vec<&String> = chosen.iter().filter(|name| !results.is_settled(name)).collect();
-        if !left.is_empty() {
-            try_all(tree, targets, &left)?;
-            results.collect(tree)?;
-        }
+    let is_open = |name: &str| chosen.iter().any(|it| it == name) && !results.is_settled(name);
+    let open: Vec<&Value> = listed.iter().filter(|mutant| is_open(text(&mutant["name"]))).collect();
+    if !open.is_empty() {
+        try_switched(tree, &open, &mut results)?;
+    }
+    let left: Vec<&String> = chosen.iter().filter(|name| !results.is_settled(name)).collect();
+    if !left.is_empty() {
+        try_all(tree, &left)?;
+        results.collect(tree)?;
     }
     let mut wrong: Vec<String> =
         unused.iter().map(|mutant| format!("no such mutant, so remove its reason:\n{mutant}")).collect();
@@ -64,24 +76,75 @@ pub fn run(tree: &Path, resumes: bool, choose: impl FnOnce(&mut Vec<String>)) ->
     Ok(Summary { line, passed: caught + explained, failed: wrong.len() })
 }
 
-fn try_all(tree: &Path, targets: &str, names: &[&String]) -> Result<()> {
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// Notes those of the listed mutants that fail a test in the build with a switch.
+fn try_switched(tree: &Path, mutants: &[&Value], results: &mut Results) -> Result<()> {
+    let edits: Vec<Vec<Edit>> =
+        mutants.iter().map(|mutant| Ok(vec![edit_of(tree, mutant)?])).collect::<Result<_>>()?;
+    let selection: Vec<String> = PACKAGES.into_iter().chain(["--tests"]).map(String::from).collect();
+    let (programs, switched) = switch::build(tree, &edits, &selection)?;
+    let run = |program: &Program, test: &str, mutant: Option<usize>| {
+        program.run(&["--exact", test], switch::variable(mutant), PROCESSOR_SECONDS_MAX)
+    };
+    let mut tests = Vec::new();
+    for program in &programs {
+        for test in program.tests()? {
+            let began = Instant::now();
+            let (has_passed, said) = run(program, &test, None)?;
+            ensure!(has_passed, "{test} fails without any mutant:\n{said}");
+            tests.push((began.elapsed(), program, test));
+        }
+    }
+    // The quick tests come first, and before them those that caught the last mutants, which are neighbors of the next.
+    tests.sort_by_key(|(duration, ..)| *duration);
+    for &index in &switched {
+        let (directory, _) = edits[index][0].path.split_once("/src/").context("a mutant is in a library")?;
+        for place in 0..tests.len() {
+            let (duration, program, test) = &tests[place];
+            if program.directory.ends_with(directory) && !run(program, test, Some(index))?.0 {
+                if *duration < QUICK {
+                    tests[..=place].rotate_right(1);
+                }
+                results.caught.insert(text(&mutants[index]["name"]).to_owned());
+                results.collect(tree)?;
+                break;
+            }
+        }
+        let name = text(&mutants[index]["name"]);
+        println!("{name}: {}", if results.is_settled(name) { "noticed" } else { "not noticed" });
+    }
+    Ok(())
+}
+
+fn edit_of(tree: &Path, mutant: &Value) -> Result<Edit> {
+    let path = text(&mutant["file"]).to_owned();
+    let source = edit::read(tree, &path)?;
+    // Lines and characters count from 1.
+    let offset = |place: &Value| {
+        let [line, column] =
+            ["line", "column"].map(|name| usize::try_from(place[name].as_u64()?).ok()?.checked_sub(1));
+        let start: usize = source.split_inclusive('\n').take(line?).map(str::len).sum();
+        Some(start + source[start..].char_indices().nth(column?)?.0)
+    };
+    let (start, end) = offset(&mutant["span"]["start"])
+        .zip(offset(&mutant["span"]["end"]))
+        .with_context(|| format!("no span in {mutant}"))?;
+    Ok(Edit { path, range: start..end, to: text(&mutant["replacement"]).to_owned() })
+}
+
+fn try_all(tree: &Path, names: &[&String]) -> Result<()> {
     let mut command = cargo_mutants(tree)?;
     command.args(["--in-place", "--no-shuffle", "--timeout=900", "--output"]).arg(tree);
     command.args(names.iter().map(|name| format!("--re=^{}$", regex::escape(name))));
     // The mutants that delete a field obey only this filter.
     let files: BTreeSet<&str> = names.iter().filter_map(|name| name.split(':').next()).collect();
     command.args(files.iter().map(|file| format!("--file={file}")));
-    let runner = format!("--config=target.'cfg(unix)'.runner={RUNNER:?}");
-    command.args([targets, "--locked", &runner].map(|argument| format!("--cargo-arg={argument}")));
-    // The profile is that of a quick build, and a property test neither shrinks its case nor saves it for the next mutant.
-    command.envs([
-        ("CARGO_INCREMENTAL", "1"),
-        ("CARGO_PROFILE_DEV_DEBUG", "false"),
-        ("RUST_BACKTRACE", "0"),
-        ("PROPTEST_RNG_SEED", "1"),
-        ("PROPTEST_MAX_SHRINK_ITERS", "0"),
-        ("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1"),
-    ]);
+    let runner = format!("--config=target.'cfg(unix)'.runner={:?}", programs::limited(PROCESSOR_SECONDS_MAX));
+    command.args(["--tests", "--locked", &runner].map(|argument| format!("--cargo-arg={argument}")));
+    command.envs(programs::ENVIRONMENT);
     let status = command.env_remove("FENCEPOST_EFFORT").status()?;
     ensure!(status.code().is_some_and(|code| COMPLETE.contains(&code)), "cargo-mutants ended with {status}");
     Ok(())

@@ -115,16 +115,23 @@ impl Test {
         self.file.ends_with(TRANSCRIPT).then_some(&*self.name)
     }
 
-    /// The arguments that choose the library or one of the test binaries.
-    pub fn target(&self) -> Vec<String> {
+    /// The directory of its package.
+    pub fn directory(&self) -> String {
+        self.parts()[..2].join("/")
+    }
+
+    /// The name of its test binary, or `None` for a unit test.
+    pub fn target(&self) -> Option<&str> {
         match self.parts()[2..] {
-            ["testdata", ..] => vec!["--test".to_owned(), "conversations".to_owned()],
-            ["tests", target, ..] => {
-                let target = target.strip_suffix(".rs").unwrap_or(target);
-                vec!["--test".to_owned(), target.to_owned()]
-            }
-            _ => vec!["--lib".to_owned()],
+            ["testdata", ..] => Some("conversations"),
+            ["tests", target, ..] => Some(target.strip_suffix(".rs").unwrap_or(target)),
+            _ => None,
         }
+    }
+
+    /// The argument of cargo that chooses that binary.
+    pub fn selector(&self) -> String {
+        self.target().map_or("--lib".to_owned(), |target| format!("--test={target}"))
     }
 
     /// The test's name with its modules.
@@ -183,18 +190,18 @@ mod tests {
     #[test]
     fn tests_are_found_by_their_file() {
         for (file, target, path) in [
-            ("crates/c/src/a/tests.rs", &["--lib"][..], "a::tests::t"),
-            ("crates/c/src/a.rs", &["--lib"], "a::tests::t"),
-            ("crates/c/src/tables/a.rs", &["--lib"], "tables::a::t"),
-            ("crates/c/tests/a.rs", &["--test", "a"], "t"),
-            ("crates/c/tests/engine/b.rs", &["--test", "engine"], "b::t"),
-            ("crates/c/tests/engine/b/mod.rs", &["--test", "engine"], "b::t"),
-            ("crates/c/src/a/tests/mod.rs", &["--lib"], "a::tests::t"),
-            ("crates/c/testdata/a.script", &["--test", "conversations"], TRANSCRIPTS),
+            ("crates/c/src/a/tests.rs", "--lib", "a::tests::t"),
+            ("crates/c/src/a.rs", "--lib", "a::tests::t"),
+            ("crates/c/src/tables/a.rs", "--lib", "tables::a::t"),
+            ("crates/c/tests/a.rs", "--test=a", "t"),
+            ("crates/c/tests/engine/b.rs", "--test=engine", "b::t"),
+            ("crates/c/tests/engine/b/mod.rs", "--test=engine", "b::t"),
+            ("crates/c/src/a/tests/mod.rs", "--lib", "a::tests::t"),
+            ("crates/c/testdata/a.script", "--test=conversations", TRANSCRIPTS),
         ] {
             let test = test(file);
             assert_eq!((test.package().as_str(), test.path().as_str()), ("fencepost-c", path));
-            assert_eq!(test.target(), target);
+            assert_eq!(test.selector(), target);
         }
     }
 }
