@@ -225,6 +225,39 @@ fn a_batch_torn_before_its_checksum_is_cut() {
     }
 }
 
+/// With only a few bytes in the lost sector, the batch has a valid length and checksum, and a smaller base offset. Recovery and the
+/// inspection of a metadata log both know it for torn. Other changes to those bytes are damage.
+#[test]
+fn a_batch_torn_inside_its_offset_is_cut() {
+    const BASE: i64 = 0x0303_0303_0303_0303;
+    for before in 1..=11 {
+        for is_torn in [true, false] {
+            let overhead = place(&written_with(&[300, 60]), 1).1 - 300;
+            let written = written_with(&[512 - before - overhead, 60]);
+            let (path, position) = place(&written, 1);
+            let mut content = logs(&written).into_iter().next().unwrap().1.to_vec();
+            content[..8].copy_from_slice(&BASE.to_be_bytes());
+            content[position..position + 8].copy_from_slice(&(BASE + 1).to_be_bytes());
+            if is_torn {
+                content[position..512].fill(0)
+            } else {
+                content[position] ^= 1
+            }
+            let disk = MemoryDisk::new();
+            disk.create_dir("t-0").unwrap();
+            let id = read(&written, "t-0/partition.metadata").unwrap();
+            disk.create("t-0/partition.metadata").unwrap().write_at(0, &[&id]).unwrap();
+            let path = path.replace(&format!("{:020}", 0), &format!("{BASE:020}"));
+            disk.create(&path).unwrap().write_at(0, &[&content]).unwrap();
+
+            let found = fencepost_storage::inspect_log(&disk, "t-0", Offset(0), Offset(0), &mut |_| Ok(()));
+            assert_eq!(found.unwrap().fault.unwrap().is_torn_tail, is_torn, "{before} bytes");
+            let end = reopen(&disk, unclean(0)).ok().map(|log| log.log_end_offset());
+            assert_eq!(end, is_torn.then_some(Offset(BASE + 1)), "{before} bytes");
+        }
+    }
+}
+
 /// In a compacted log, a base offset raised by a flipped bit can look like a gap. It must not cause later data to be
 /// truncated, or move the log end past the next segment or the durable end.
 /// Covers: damage/offset-jump

@@ -5,7 +5,7 @@ use fencepost_records::{Batch, MAGIC};
 use fencepost_types::{LeaderEpoch, Offset};
 
 use super::leftovers::offset_files;
-use super::torn::{is_torn, whole_batch_after};
+use super::torn::{has_unwritten_start, is_torn, whole_batch_after};
 use crate::disk::{Disk, DiskErrorKind, DiskFile, join};
 use crate::error::StorageError;
 use crate::file_name::{FileKind, FileStage};
@@ -191,11 +191,17 @@ fn fault(
     found: &Inspection,
 ) -> Result<LogFault, StorageError> {
     let (first, later) = (&segments[0], &segments[1..]);
-    let is_whole = matches!(problem, Problem::Whole(_));
+    let lacks_start = has_unwritten_start(&*first.file, position, found.end_offset)?;
+    let is_whole = matches!(problem, Problem::Whole(_)) && !lacks_start;
     let (Problem::Whole(mut text) | Problem::Broken(mut text)) = problem;
     let mut is_torn_tail = false;
     if !is_whole {
-        let mut next = whole_batch_after(&*first.file, position, first.bytes, found.end_offset)?;
+        let mut next = whole_batch_after(
+            &*first.file,
+            position + u64::from(lacks_start),
+            first.bytes,
+            found.end_offset,
+        )?;
         for segment in later {
             next = match next {
                 Some(next) => Some(next),
@@ -205,7 +211,7 @@ fn fault(
         if let Some((_, next)) = next {
             text = format!("{text}, and a whole batch of offset {next} follows");
         } else {
-            is_torn_tail = is_torn(&*first.file, position, first.bytes)?;
+            is_torn_tail = lacks_start || is_torn(&*first.file, position, first.bytes)?;
         }
     }
     let later_bytes: u64 = later.iter().map(|segment| segment.bytes).sum();
