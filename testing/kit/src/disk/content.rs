@@ -22,9 +22,20 @@ pub(super) enum Edit {
 impl Content {
     pub(super) fn write(&mut self, position: u64, bytes: Vec<u8>, now: Millis) {
         if !bytes.is_empty() {
-            self.bytes.change(Edit::Write { position: position as usize, bytes });
+            let dropped = self.dropped_before(position as usize);
+            let position = position as usize - dropped.len();
+            let bytes = if dropped.is_empty() { bytes } else { [dropped, &bytes].concat() };
+            self.bytes.change(Edit::Write { position, bytes });
             self.modified = now;
         }
+    }
+
+    /// The start of the sector with `position`, if a failed sync has dropped it. A write makes its whole sector dirty again.
+    fn dropped_before(&self, position: usize) -> &[u8] {
+        let range = position - position % SECTOR_BYTES..position;
+        let is_dropped =
+            |cached: &&[u8]| self.bytes.is_synced() && self.bytes.durable.get(range.clone()) != Some(cached);
+        self.bytes.current.get(range.clone()).filter(is_dropped).unwrap_or_default()
     }
 
     pub(super) fn truncate(&mut self, bytes: u64, now: Millis) {
