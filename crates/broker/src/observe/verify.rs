@@ -1,5 +1,6 @@
 //! Checks of a running broker, for tests and the simulator.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_coordinator::Shard;
@@ -67,7 +68,9 @@ impl Broker {
 /// live state may hold more, because producers and open transactions outlive their records.
 fn verify_producers(replica: &Replica, windows: KnownWindows, some_evicted: bool) {
     let mut replayed = ProducerStates::new(Offset(0));
+    let mut base_offsets = BTreeSet::new();
     let read = replica.for_each_batch(Offset(0), |batch| {
+        base_offsets.insert(batch.base_offset());
         replayed.replay(None, &facts(batch)?);
         Ok(())
     });
@@ -108,13 +111,12 @@ fn verify_producers(replica: &Replica, windows: KnownWindows, some_evicted: bool
             // As in Kafka, a loaded snapshot has forgotten which markers are not yet replicated. Their transactions are decided
             // all the same.
             replayed.on_high_watermark(log.replayed_from());
-            let began_in_deleted =
-                !is_whole && live.first_unstable_offset().is_some_and(|first| first < start);
-            let expected = if began_in_deleted {
-                start
-            } else {
-                replayed.last_stable_offset(log.high_watermark(), start)
-            };
+            // The replay misses a transaction whose first batch is gone. The cleaner removes only stable ones, but a restart can
+            // set the high watermark back below a marker.
+            let is_gone = |first: &Offset| *first < start || (is_compacted && !base_offsets.contains(first));
+            let missed = live.first_unstable_offset().filter(is_gone).map(|first| first.max(start));
+            let of_replay = replayed.last_stable_offset(log.high_watermark(), start);
+            let expected = missed.map_or(of_replay, |first| first.min(of_replay));
             assert_eq!(log.last_stable_offset(), expected, "the last stable offset of {name}");
             assert!(expected <= log.high_watermark(), "{name}");
             assert!(log.high_watermark() <= log.log_end_offset(), "{name}");
