@@ -49,6 +49,7 @@ pub use kernel::outage::{Digest, Outage};
 pub use kernel::{Cx, Kernel, Payer, Task};
 pub use replica::cleaning::{Cleaner, CleanerPace, CleanerReport};
 pub use replica::config::{HighWatermarkRule, ReplicaConfig, ReplicationConfig};
+pub use replica::copies::Copies;
 pub use replica::directory::{Directory, DirectoryWatcher};
 pub use replica::fetch_wait::{Available, FetchIsolation, FetchPoint, FetchWatch};
 pub use replica::following::{FetchPosition, Followed, Readiness, Setback, Truncation, TruncationTarget};

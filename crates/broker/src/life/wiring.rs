@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fencepost_config::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
-use fencepost_engine::{Cleaner, CleanerPace, Cx, LogLimit, LogStarts, Replicas, Shards};
+use fencepost_engine::{Cleaner, CleanerPace, Copies, Cx, LogLimit, LogStarts, Replica, Replicas, Shards};
 use fencepost_peers::{ControllerLink, Network};
 use fencepost_protocol::ApiKey;
 use fencepost_security::acl::Authorizer;
@@ -165,11 +165,23 @@ fn node(
 }
 
 fn cleaner(cluster: Arc<ClusterView>, replicas: Arc<Replicas>) -> Arc<Cleaner> {
-    Cleaner::new(replicas, move || {
+    let view = Arc::clone(&cluster);
+    let copies = move |replica: &Replica| {
+        let image = view.image();
+        match image.topic(replica.topic_id).and_then(|topic| topic.partitions.get(&replica.name.partition)) {
+            Some(partition) if partition.replicas.len() == 1 => Copies::Single,
+            Some(partition) if partition.isr.len() == partition.replicas.len() => {
+                Copies::InSync { partition_epoch: partition.partition_epoch.0 }
+            }
+            Some(_) | None => Copies::Lagging,
+        }
+    };
+    let pace = move || {
         let config = cluster.config();
         CleanerPace {
             backoff_ms: config.log_cleaner_backoff_ms,
             bytes_per_second_max: config.log_cleaner_io_max_bytes_per_second,
         }
-    })
+    };
+    Cleaner::replicated(replicas, pace, copies)
 }

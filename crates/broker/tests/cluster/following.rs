@@ -4,7 +4,8 @@ use std::rc::Rc;
 
 use fencepost_kit::{Cluster, batch, requests, single_batch};
 use fencepost_protocol::messages::{DeleteRecordsRequest, FetchRequest, delete_records_request};
-use fencepost_types::{ErrorCode, Offset, TopicPartition};
+use fencepost_records::BatchBuilder;
+use fencepost_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 
 const TIMED_OUT: i16 = ErrorCode::RequestTimedOut.code();
 const SMALL_SEGMENTS: (&str, &str) = ("segment.ms", "1");
@@ -182,6 +183,56 @@ fn a_follower_has_its_leaders_batches_and_producers() {
         (producers, c.batches(id, "t", 0), c.disk(id, 0).content("t-0/00000000000000000000.txnindex"))
     });
     assert_eq!(follower, leader);
+}
+
+/// A follower that is away for longer than `delete.retention.ms` still gets the marker of its open transaction, and the tombstone
+/// of its value. Both go once it has been back for a minute.
+#[test]
+fn markers_and_tombstones_wait_for_an_absent_follower() {
+    let settings =
+        [("log.cleaner.backoff.ms", "1000"), ("transaction.partition.verification.enable", "false")];
+    let compacted =
+        [("cleanup.policy", "compact"), ("delete.retention.ms", "0"), ("min.cleanable.dirty.ratio", "0")];
+    let c = pair(&settings, &[&compacted[..], &[SMALL_SEGMENTS]].concat());
+    let transactional = |epoch| {
+        let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch::NONE)
+            .producer(ProducerId(7), ProducerEpoch(epoch), Sequence(0))
+            .transactional(true);
+        builder.append(c.wall(), Some(b"in a transaction"), Some(b"value"), &[]);
+        append(&c, Some("id"), builder.build().unwrap().into_bytes())
+    };
+    let end = |epoch, commits| {
+        c.client(1)
+            .call(1, &requests::write_markers(vec![requests::marker((7, epoch), commits, 0, &[("t", 0)])]));
+        c.advance_ms(5);
+    };
+    let clean = || {
+        for _ in 0..6 {
+            append(&c, None, single_batch(c.wall(), Some(b"other"), b"value"));
+            c.advance_ms(1_100);
+        }
+    };
+    let has_record = |id, offset| {
+        c.batches(id, "t", 0).iter().any(|it| it.base_offset().0 == offset && it.header().record_count > 0)
+    };
+    append(&c, None, single_batch(c.wall(), Some(b"key"), b"value"));
+    let marker = transactional(0) + 1;
+    c.stop(2);
+    end(0, false);
+    let mut builder = BatchBuilder::new(Offset(0), LeaderEpoch::NONE);
+    builder.append(c.wall(), Some(b"key"), None, &[]);
+    let tombstone = append(&c, None, builder.build().unwrap().into_bytes());
+    transactional(1);
+    end(1, true);
+    clean();
+    assert!(!has_record(1, marker - 1));
+    c.start(2);
+    c.run_until(|| c.isr("t", 0) == [1, 2]);
+    clean();
+    assert!([1, 2].iter().all(|id| has_record(*id, marker) && has_record(*id, tombstone)));
+    c.advance_ms(61_000);
+    clean();
+    assert!([1, 2].iter().all(|id| !has_record(*id, marker) && !has_record(*id, tombstone)));
 }
 
 /// A follower copies a compacted log with its gaps, and then compacts and deletes by itself.

@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fencepost_storage::{Checkpoint, Cleaning, CleaningStep, CleaningTurn, StorageError};
-use fencepost_types::{Nanos, TopicPartition, Uuid};
+use fencepost_types::{Millis, Nanos, TopicPartition, Uuid};
 
 use super::Replica;
+use super::copies::Copies;
 use super::set::Replicas;
 use crate::kernel::Cx;
 use crate::kernel::deadlines::Lane;
@@ -35,6 +36,7 @@ pub struct CleanerPace {
 pub struct Cleaner {
     replicas: Arc<Replicas>,
     pace: Box<dyn Fn() -> CleanerPace + Send + Sync>,
+    copies: Box<dyn Fn(&Replica) -> Copies + Send + Sync>,
     current: Lock<Option<Box<Pass>>>,
     /// Logs with an unreadable batch. As in Kafka, they are skipped until the next restart.
     uncleanable: Lock<BTreeSet<(TopicPartition, Uuid)>>,
@@ -65,11 +67,21 @@ enum Stepped {
 }
 
 impl Cleaner {
-    /// An idle cleaner. `pace` is called for every step, because the settings can change.
+    /// An idle cleaner of logs that have no other replica. `pace` is called for every step, because the settings can change.
     pub fn new(replicas: Arc<Replicas>, pace: impl Fn() -> CleanerPace + Send + Sync + 'static) -> Arc<Self> {
+        Self::replicated(replicas, pace, |_| Copies::Single)
+    }
+
+    /// The same for any logs. It keeps a marker or tombstone until `copies` shows that every replica has it.
+    pub fn replicated(
+        replicas: Arc<Replicas>,
+        pace: impl Fn() -> CleanerPace + Send + Sync + 'static,
+        copies: impl Fn(&Replica) -> Copies + Send + Sync + 'static,
+    ) -> Arc<Self> {
         Arc::new(Self {
             replicas,
             pace: Box::new(pace),
+            copies: Box::new(copies),
             current: Lock::default(),
             uncleanable: Lock::default(),
             last_search: Lock::default(),
@@ -192,7 +204,9 @@ impl Cleaner {
         *self.last_search.lock() = (cx.now.mono, ratio_max);
         let (_, replica) = dirtiest?;
         let started = replica.with(|state| state.log.start_cleaning(cx.now, &state.config.cleaner)).ok()?;
-        let cleaning = started.inspect_err(|error| self.cannot_begin(cx, &replica, error)).ok()??;
+        let mut cleaning = started.inspect_err(|error| self.cannot_begin(cx, &replica, error)).ok()??;
+        let horizon_max = replica.with(|state| state.copies.horizon_max(cx.now));
+        cleaning.limit_horizon(horizon_max.unwrap_or(Millis(i64::MIN)));
         Some(Box::new(Pass { replica, cleaning }))
     }
 
@@ -203,6 +217,8 @@ impl Cleaner {
         if !policy.compact || self.uncleanable.lock().contains(&(replica.name.clone(), replica.topic_id)) {
             return None;
         }
+        let copies = (self.copies)(replica);
+        replica.with(|state| state.copies.note(cx.now, copies)).ok()?;
         let cleanable = replica.with(|state| state.log.cleanable(cx.now, &config)).ok()?;
         let cleanable = cleanable.inspect_err(|error| self.cannot_begin(cx, replica, error)).ok()?;
         Some((cleanable.dirty_ratio(), cleanable.is_due(config.min_cleanable_dirty_ratio)))

@@ -13,6 +13,7 @@ mod checkpoints;
 pub(crate) mod cleaning;
 pub(crate) mod config;
 mod contact;
+pub(crate) mod copies;
 pub(crate) mod directory;
 pub(crate) mod fetch_wait;
 pub(crate) mod following;
@@ -96,6 +97,7 @@ pub struct ReplicaState {
     producers: ProducerCount,
     writers: BTreeMap<ProducerId, LastWrite>,
     open_txns: OpenTxns,
+    copies: copies::SeenCopies,
     /// Whether the last append lacked disk space or a file handle. Logged once, not for every retry.
     is_short: bool,
     /// A log start offset that survives any restart.
@@ -155,6 +157,7 @@ impl Replica {
             producers: ProducerCount::default(),
             writers: BTreeMap::new(),
             open_txns: OpenTxns::default(),
+            copies: copies::SeenCopies::default(),
             is_short: false,
         };
         Arc::new(Self {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use fencepost_records::Batch;
-use fencepost_types::Offset;
+use fencepost_types::{Millis, Offset};
 
 use super::keep::{Keeper, Kept};
 use super::key_offsets::KeyOffsets;
@@ -27,6 +27,7 @@ pub struct Cleaning {
     kept_transactions: KeptTransactions,
     /// Whether the rewrite has passed a batch that is too large to filter.
     follows_unfiltered: bool,
+    horizon_max: Millis,
     stage: Stage,
     /// Index of the source segment being read.
     at: usize,
@@ -108,6 +109,7 @@ impl Cleaning {
             keys: KeyOffsets::new(&plan.config, records_max, plan.first_dirty),
             transactions: CleanedTransactions::new(&plan.aborted),
             kept_transactions: KeptTransactions::default(),
+            horizon_max: plan.now,
             follows_unfiltered: false,
             plan,
             stage: Stage::Mapping,
@@ -118,6 +120,11 @@ impl Cleaning {
             report,
             retired: Vec::new(),
         }
+    }
+
+    /// Keeps the markers and tombstones whose delete horizon is after `horizon_max`, because another replica may lack them.
+    pub fn limit_horizon(&mut self, horizon_max: Millis) {
+        self.horizon_max = self.horizon_max.min(horizon_max);
     }
 
     /// Processes about `bytes_max` bytes, or performs one sync. The log stays available meanwhile.
@@ -386,6 +393,7 @@ impl Cleaning {
         let keeper = Keeper {
             now: self.plan.now,
             delete_retention_ms: self.plan.config.delete_retention_ms,
+            horizon_max: self.horizon_max,
             keys: &self.keys,
             last_records: &self.plan.last_records,
             follows_unfiltered: self.follows_unfiltered,

@@ -28,6 +28,8 @@ pub(crate) enum Kept {
 pub(crate) struct Keeper<'a> {
     pub(crate) now: Millis,
     pub(crate) delete_retention_ms: i64,
+    /// The latest delete horizon that counts as passed.
+    pub(crate) horizon_max: Millis,
     pub(crate) keys: &'a KeyOffsets,
     pub(crate) last_records: &'a BTreeMap<ProducerId, LastRecord>,
     /// Whether an earlier batch is [`Kept::Unfiltered`]. A tombstone then stays, or the value it deleted could come back.
@@ -39,7 +41,7 @@ impl Keeper<'_> {
     pub(crate) fn control(&self, batch: &Batch, used: ControlUse, is_last: bool) -> Result<Kept, String> {
         let header = batch.header();
         let is_pinned = self.is_last_of_producer(header);
-        let is_past = header.delete_horizon().is_some_and(|horizon| horizon <= self.now);
+        let is_past = header.delete_horizon().is_some_and(|horizon| horizon <= self.horizon_max);
         match used {
             ControlUse::Needed => Ok(Kept::Whole),
             ControlUse::Empty if is_pinned || is_last => Ok(Kept::Whole),
@@ -104,7 +106,7 @@ impl Keeper<'_> {
         }
         let Some(key) = &record.key else { return false };
         let is_newest = self.keys.get(key).is_none_or(|newest: Offset| offset >= newest);
-        let is_lasting = header.delete_horizon().is_none_or(|horizon| self.now < horizon);
+        let is_lasting = header.delete_horizon().is_none_or(|horizon| self.horizon_max < horizon);
         is_newest && (record.value.is_some() || is_lasting || self.follows_unfiltered)
     }
 
