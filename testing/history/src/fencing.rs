@@ -21,7 +21,9 @@ pub(crate) fn check(facts: &Facts, found: &mut Vec<Anomaly>) {
         let Event::Fatal { request, code } = &entry.event else { continue };
         let inits = facts.inits.iter().enumerate();
         let mut own = inits.filter(|(_, it)| it.asked.client == entry.client);
-        let own = own.rfind(|(_, it)| it.done.is_some_and(|done| done.at_us <= entry.at_us));
+        // One client's entries of the same moment are in the order of the history.
+        let place = |it: &Entry| (it.at_us, std::ptr::from_ref(it));
+        let own = own.rfind(|(_, it)| it.done.is_some_and(|done| place(done) < place(entry)));
         let has_cause = |(at, init)| has_rival(facts, init, entry) || may_have_timed_out(facts, at, entry);
         if !(FENCING_CODES.contains(&code.as_str()) && own.is_some_and(has_cause)) {
             let sentence = format!("{} did nothing to deserve {code} for {request}", entry.client);

@@ -237,6 +237,10 @@ fn a_fatal_error_needs_a_cause() {
     open.clone().fatal("a", "PRODUCER_FENCED").finish(&[]).has(&[FatalError]);
     open.clone().init("b").fatal("a", "PRODUCER_FENCED").finish(&[]).has(&[]);
     open.clone().fatal("a", "PRODUCER_FENCED").init("b").finish(&[]).has(&[FatalError]);
+    let mut at_once = open.clone().init("b").fatal("a", "PRODUCER_FENCED").init("a");
+    let now_us = at_once.0.last().unwrap().at_us;
+    at_once.0.iter_mut().rev().take(3).for_each(|entry| entry.at_us = now_us);
+    at_once.finish(&[]).has(&[]);
     open.clone().wait_ms(100).fatal("a", "PRODUCER_FENCED").finish(&[]).has(&[]);
     open.clone().commit("a1").wait_ms(100).fatal("a", "PRODUCER_FENCED").finish(&[]).has(&[FatalError]);
     // KAFKA-20785: a timeout is a cause for fencing, and for nothing else.
