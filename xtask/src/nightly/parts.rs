@@ -65,13 +65,24 @@ const LISTED: &[Part] = &[
     interop("console", 20).alone(),
     interop("hostile", 15).alone(),
     interop("txn-commands", 30).alone(),
-    task("sim", "sim", 180, "The simulator on many seeds").scaled("--seeds", 20_000),
-    task("sim-replication", "sim --scenario replication", 300, "Three simulated brokers")
+    task("sim-twice", "sim", 30, "Each seed gives the same run again").scaled("--seeds", 500),
+    task("sim", "sim --once", 180, "The simulator on many seeds").scaled("--seeds", 20_000),
+    task("sim-replication", "sim --once --scenario replication", 300, "Three simulated brokers")
         .scaled("--seeds", 2_000),
-    task("sim-cluster-bank", "sim --scenario cluster-bank", 300, "Transactions on three simulated brokers")
-        .scaled("--seeds", 2_000),
-    task("sim-cluster-swarm", "sim --scenario cluster-swarm", 300, "Every actor on three simulated brokers")
-        .scaled("--seeds", 2_000),
+    task(
+        "sim-cluster-bank",
+        "sim --once --scenario cluster-bank",
+        300,
+        "Transactions on three simulated brokers",
+    )
+    .scaled("--seeds", 2_000),
+    task(
+        "sim-cluster-swarm",
+        "sim --once --scenario cluster-swarm",
+        300,
+        "Every actor on three simulated brokers",
+    )
+    .scaled("--seeds", 2_000),
     interop("quick-kafka-tests", 45).within("kafka-tests"),
     task("model", "model --more-faults 1", 45, "The models, with one more fault in each run"),
     task("threads", "threads", 60, "Races between threads, under many schedules").scaled("--times", 50),
