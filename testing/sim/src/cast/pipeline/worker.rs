@@ -17,6 +17,9 @@ use crate::cast::records::Terms;
 use crate::cast::stage::{PARTITIONS, Stage};
 use crate::client::SimClient;
 
+/// For one partition. It sends no heartbeat meanwhile.
+const READ_AHEAD_US: u64 = SESSION_MS as u64 * 1_000 / 10;
+
 /// What a transaction consumes of one partition.
 struct Consumed {
     /// The offsets of the records.
@@ -109,7 +112,11 @@ impl Worker {
             let Some(from) = self.position(index).await else { continue };
             let mut consumed = Consumed { offsets: Vec::new(), next: from };
             // A Fetch ends with its segment, which may have one batch. After the faults it reads ahead, as consumers do.
-            while self.fetch(index, &mut consumed).await && self.stage.handle.is_at_peace() {}
+            let until_us = self.stage.handle.elapsed_us() + READ_AHEAD_US;
+            while self.fetch(index, &mut consumed).await
+                && self.stage.handle.is_at_peace()
+                && self.stage.handle.elapsed_us() < until_us
+            {}
             if consumed.next > from {
                 inputs.insert(index, consumed);
             }

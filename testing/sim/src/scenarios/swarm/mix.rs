@@ -176,6 +176,7 @@ impl Mix {
 
     fn tellers(&mut self, stage: &Rc<Stage>, has_scratch: bool) -> Vec<Option<Actor>> {
         let (count, has_twins) = (self.rng.range(1, 4), self.rng.one_in(3));
+        let mut twins_init_once = None;
         let cast = |number| {
             let mut habits = self.teller_habits(stage, "teller", number, ACCOUNTS);
             habits.scribbles_one_in = if has_scratch { 3 } else { 0 };
@@ -183,6 +184,8 @@ impl Mix {
                 habits.transactional_id = "twins".to_owned();
                 // The other's InitProducerId may be the last, and set the timeout.
                 habits.vanishes = false;
+                // A copy of either's InitProducerId fences both.
+                habits.inits_once = *twins_init_once.get_or_insert(habits.inits_once);
             }
             teller(stage, habits)
         };
