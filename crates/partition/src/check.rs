@@ -62,3 +62,6 @@ impl ProducerStates {
         restorable
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -39,6 +39,7 @@ fn a_damaged_file_is_an_error() {
     let good: Vec<u8> =
         [entry(1, 20, 22, 23), entry(2, 21, 24, 25)].iter().flat_map(AbortedTxn::encode).collect();
     assert_eq!(decode_aborted_index(&good, Offset(20)).unwrap().len(), 2);
+    assert_eq!(decode_aborted_index(&good, Offset(22)).unwrap().len(), 2, "a marker may begin its segment");
     assert_eq!(decode_aborted_index(&[], Offset(20)), Ok(Vec::new()));
     let torn = decode_aborted_index(&good[..67], Offset(20)).unwrap_err();
     assert_eq!(torn, AbortedIndexError::Torn { rest_bytes: 33 });

@@ -72,6 +72,8 @@ fn the_high_watermark_stands_still_below_the_minimum() {
     assert!(isr.expand(facts(0, 10), BrokerId(2), Offset(5)));
     assert_eq!((watermark(&isr, facts(0, 10)), isr.is_maximal_under_min(2)), (None, false));
     assert!(!leading(&[1, 2, 3], [0, 0]).is_under_min(4));
+    assert!(isr.followers().iter().map(|follower| isr.is_maximal(follower)).eq([true, false]));
+    assert!(isr.is_maximal_under_min(3) && leading(&[1, 2], [0, 0]).is_under_min(3));
 }
 
 /// A follower that is always one Fetch behind stays in sync, and one at the log end never lags.
@@ -88,6 +90,42 @@ fn lag_is_measured_in_time() {
     assert!(isr.shrink(facts(90_001 + LAG_MS, 20)));
 }
 
+/// A Fetch that is recorded late extends the lag time, unless its follower has moved or is outside the ISR.
+#[test]
+fn a_repeated_fetch_counts_for_a_member_at_that_position() {
+    let lags_from = |members: &[i32], id, end| {
+        let mut isr = leading(members, [10, 10]);
+        isr.fetched(facts(0, 20), BrokerId(3), at(20));
+        isr.repeated(ms(500), BrokerId(id), at(end));
+        isr.next_deadline(facts(600, 20))
+    };
+    assert_eq!(lags_from(&[1, 2, 3], 2, 10), Some(ms(LAG_MS + 501)));
+    for (members, id, end) in [(&[1, 2, 3][..], 2, 9), (&[1, 2, 3], 3, 10), (&[1, 3], 2, 10)] {
+        assert_eq!(lags_from(members, id, end), Some(ms(LAG_MS + 1)), "{members:?}, {id} at {end}");
+    }
+}
+
+/// The low watermark waits for the followers that are alive, also outside the ISR.
+#[test]
+fn the_low_watermark_is_the_lowest_live_log_start() {
+    let mut isr = Isr::new(ms(0), &partition(0, &[1, 2]), Offset(5));
+    for (id, start, expected) in [(2, 3, -1), (3, 2, 2), (3, 9, 3), (2, 9, 4)] {
+        let position = FollowerPosition { log_start_offset: Offset(start), ..at(10) };
+        isr.fetched(facts(0, 10), BrokerId(id), position);
+        assert_eq!(isr.low_watermark(&ALIVE, Offset(4)), Offset(expected));
+        assert_eq!(isr.low_watermark(&None::<AliveBroker>, Offset(4)), Offset(4));
+    }
+}
+
+/// A leader without followers commits what it has, whatever the minimum.
+#[test]
+fn a_leader_alone_waits_for_nobody() {
+    let alone = PartitionState::alone(LeaderEpoch(5));
+    let isr = Isr::new(ms(0), &alone, Offset(7));
+    assert_eq!((alone.leader_epoch, isr.epoch_start_offset()), (LeaderEpoch(5), Offset(7)));
+    assert_eq!(watermark(&isr, facts(0, 10)), Some(10));
+}
+
 /// To join takes the high watermark, the start of the epoch, and a current registration (KIP-841, KIP-903).
 #[test]
 fn who_may_join() {
@@ -98,6 +136,9 @@ fn who_may_join() {
     assert!(joins(5, 3, ALIVE) && !joins(4, 3, ALIVE) && !joins(6, 7, ALIVE) && !joins(10, 3, None));
     assert!(!joins(10, 3, Some(AliveBroker { broker_epoch: 8, is_shutting_down: false })));
     assert!(!joins(10, 3, Some(AliveBroker { broker_epoch: 7, is_shutting_down: true })));
+    let mut isr = leading(&[1, 2], [10, 10]);
+    isr.fetched(facts(0, 10), BrokerId(3), FollowerPosition { broker_epoch: -1, ..at(10) });
+    assert!(isr.expand(facts(0, 10), BrokerId(3), Offset(10)), "an older Fetch states no broker epoch");
 }
 
 /// A follower outside the ISR that has caught up is awaited until it lags, is fenced or restarts.
@@ -107,6 +148,7 @@ fn a_joining_follower_is_awaited() {
     isr.fetched(now, BrokerId(2), at(20));
     assert_eq!((watermark(&isr, now), isr.next_deadline(now)), (Some(10), Some(ms(LAG_MS + 1))));
     assert_eq!(watermark(&isr, facts(LAG_MS + 1, 20)), Some(20));
+    assert_eq!(isr.next_deadline(facts(LAG_MS + 1, 20)), None);
     assert_eq!(watermark(&isr, LeaderFacts { brokers: &None::<AliveBroker>, ..now }), Some(20));
     isr.fetched(now, BrokerId(3), FollowerPosition { broker_epoch: -1, ..at(10) });
     assert_eq!(watermark(&isr, now), Some(20));
@@ -143,6 +185,19 @@ fn only_newer_metadata_ends_a_proposal() {
     isr.responded(ms(0), &proposal, &accepted(partition(1, &[1, 2, 3])));
     isr.update(ms(0), &partition(1, &[1, 2, 3]));
     assert_eq!((watermark(&isr, now), isr.size()), (Some(10), 2));
+}
+
+/// A response names no replicas, so the metadata of its partition epoch still brings them. Older metadata does not.
+#[test]
+fn metadata_behind_a_response_brings_the_replicas() {
+    let mut isr = leading(&[1, 2], [10, 10]);
+    assert!(isr.expand(facts(0, 10), BrokerId(3), Offset(10)));
+    let moved = PartitionState { replicas: [1, 3].map(BrokerId).into(), ..partition(1, &[1, 3]) };
+    isr.responded(ms(0), &isr.pending().unwrap().clone(), &accepted(moved.clone()));
+    for metadata in [moved, partition(0, &[1, 2])] {
+        isr.update(ms(0), &metadata);
+        assert_eq!(isr.followers().iter().map(|follower| follower.id).collect::<Vec<_>>(), [BrokerId(3)]);
+    }
 }
 
 /// A leader and a controller, with late metadata, and requests that are repeated, reordered and lost.

@@ -53,6 +53,18 @@ fn replay_takes_the_largest_numbers() {
     states.replay(None, &BatchFacts { last_offset_delta: i32::MIN, ..negative });
 }
 
+/// All producers are listed by id, and those with an open transaction by its age.
+#[test]
+fn producers_are_listed_in_order() {
+    let mut replica = Replica::new();
+    for facts in [txn(3, 0, 0, 1), data(2, 0, 0, 1), txn(1, 0, 0, 1)] {
+        replica.append(facts);
+    }
+    assert!(!replica.states.is_empty());
+    assert!(replica.states.producers().map(|(id, _)| id.0).eq([1, 2, 3]));
+    assert!(replica.states.open_producers().map(|id| id.0).eq([3, 1]));
+}
+
 /// Clearing drops the state derived from the log (producer-state §12) and can lower the end offset.
 #[test]
 fn clear_forgets_the_log() {

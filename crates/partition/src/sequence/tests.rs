@@ -152,6 +152,9 @@ fn a_sequence_written_meanwhile_does_not_block_others() {
     let mut replica = Replica::emptied();
     replica.verify(&txn(1, 0, 5, 1), false).unwrap();
     replica.produce(data(1, 0, 5, 1)).unwrap();
+    replica.verify(&txn(1, 0, 6, 1), false).unwrap();
+    let entry = replica.states.verification(fencepost_types::ProducerId(1)).unwrap();
+    assert_eq!(entry.lowest_sequence, Some(Sequence(6)));
     assert_eq!(replica.produce(txn(1, 0, 6, 1)), Ok(2));
 }
 
@@ -179,4 +182,8 @@ fn order_on_the_circle() {
     assert!(could_be_accepted(Expected::Exactly(Sequence(MAX)), Sequence(2)));
     assert!(!could_be_accepted(Expected::Exactly(Sequence(2)), Sequence(MAX)));
     assert!(!could_be_accepted(Expected::Any, Sequence::NONE));
+    for (ahead, is_after) in [(MAX / 2, true), (MAX / 2 + 1, false)] {
+        assert_eq!(is_before(Sequence(0), Sequence(ahead)), is_after);
+        assert_eq!(could_be_accepted(Expected::Exactly(Sequence(0)), Sequence(ahead)), is_after);
+    }
 }

@@ -125,7 +125,9 @@ fn late_transactions() {
     // Another batch resets the idle time. A transaction without a timestamp is never late.
     replica.produce(BatchFacts { max_timestamp: START.plus(1), ..txn(1, 0, 1, 1) }).unwrap();
     assert!(!replica.states.has_late_transaction(late.plus(1), 60_000));
-    replica.produce(BatchFacts { max_timestamp: Millis::NONE, ..txn(1, 0, 2, 1) }).unwrap();
-    assert!(!replica.states.has_late_transaction(late.plus(1), 60_000));
+    for (sequence, max_timestamp) in [(2, Millis(0)), (3, Millis::NONE)] {
+        replica.produce(BatchFacts { max_timestamp, ..txn(1, 0, sequence, 1) }).unwrap();
+        assert!(!replica.states.has_late_transaction(late.plus(1), 60_000));
+    }
     assert!(!replica.states.has_late_transaction(Millis(i64::MAX), i64::MAX));
 }

@@ -1,6 +1,6 @@
 use alloc::vec::Vec;
 
-use fencepost_types::{ErrorCode, Millis, ProducerId};
+use fencepost_types::{ErrorCode, Millis, ProducerEpoch, ProducerId, Sequence};
 
 use crate::testing::{Replica, START, abort, commit, txn};
 
@@ -21,12 +21,18 @@ fn first_batches_share_a_guard() {
     assert_eq!(replica.produce_with(txn(1, 0, 1, 1), two), Ok(1));
 }
 
-/// Invented producer ids leave a bounded number of entries, and a recent guard survives them.
+/// Invented producer ids leave a bounded number of entries. Only a new entry beyond the limit drops any: the older half.
 #[test]
 fn entries_are_bounded() {
     let (mut replica, max) = (Replica::new(), super::VERIFICATIONS_MAX as i64);
-    let guards: Vec<_> = (0..=max).map(|id| replica.verify(&txn(id, 0, 0, 1), false).unwrap()).collect();
-    assert!(replica.states.verifications.len() < super::VERIFICATIONS_MAX);
+    // `Replica::verify` would check the whole state for each entry.
+    let start =
+        |id| replica.states.start_verification(START, ProducerId(id), ProducerEpoch(0), Sequence(0), false);
+    let guards: Vec<_> = (0..max).map(start).map(Result::unwrap).collect();
+    for (id, entries) in [(0, max), (max, max / 2 + 1)] {
+        replica.verify(&txn(id, 0, 0, 1), false).unwrap();
+        assert_eq!(replica.states.verifications.len() as i64, entries);
+    }
     assert_eq!(replica.produce_with(txn(0, 0, 0, 1), guards[0]), NOT_IN_TRANSACTION);
     assert_eq!(replica.produce_with(txn(max - 1, 0, 0, 1), guards[max as usize - 1]), Ok(0));
 }
@@ -131,6 +137,27 @@ fn verifications_survive_a_rebuild_but_not_a_restart() {
     replica.verify(&txn(2, 0, 0, 1), false).unwrap();
     replica.restart();
     assert_eq!(replica.states.verification(ProducerId(2)), None);
+}
+
+/// A guard from an earlier time as leader opens nothing, even once the producer is being verified again.
+#[test]
+fn a_cancelled_guard_stays_invalid() {
+    let mut replica = Replica::new();
+    let old = replica.verify(&txn(1, 0, 0, 1), false).unwrap();
+    replica.states.cancel_verifications();
+    replica.verify(&txn(1, 0, 0, 1), false).unwrap();
+    assert_eq!(replica.produce_with(txn(1, 0, 0, 1), old), NOT_IN_TRANSACTION);
+}
+
+/// A marker that only heals a hanging transaction need not fail the batch that is being verified.
+#[test]
+fn a_resumed_verification_keeps_its_guard() {
+    let mut replica = Replica::new();
+    let guard = replica.verify(&txn(1, 0, 0, 1), false).unwrap();
+    let entry = replica.states.verification(ProducerId(1)).unwrap().clone();
+    replica.mark(abort(1, 0, 0), Some(0)).unwrap();
+    replica.states.resume_verification(ProducerId(1), entry);
+    assert_eq!(replica.produce_with(txn(1, 0, 0, 1), guard), Ok(1));
 }
 
 /// A non-transactional batch does not affect the producer's verification.

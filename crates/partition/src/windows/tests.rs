@@ -142,3 +142,14 @@ fn windows_do_not_revive_producers() {
     states.load_windows(&windows, &snapshot).unwrap();
     assert!(states.is_empty());
 }
+
+/// A batch at the snapshot's offset is refused even for a producer that the state lacks, with no newest batch to compare.
+#[test]
+fn a_window_ends_below_its_snapshot() {
+    let mut replica = replica();
+    let snapshot = replica.states.encode_snapshot();
+    replica.states.producers.get_mut(&ProducerId(1)).unwrap().batches[4].last_offset = replica.end;
+    let windows = replica.states.encode_windows(&snapshot).unwrap();
+    let refused = ProducerStates::new(replica.end).load_windows(&windows, &snapshot);
+    assert_eq!(refused, Err(WindowError::BadWindow(ProducerId(1))));
+}
