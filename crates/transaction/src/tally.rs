@@ -34,3 +34,37 @@ impl TransactionShard {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use fencepost_coordinator::{LogPosition, Shard};
+    use fencepost_types::Offset;
+
+    use super::*;
+    use crate::TxnMetadata;
+    use crate::testing::*;
+
+    /// A transaction counts toward the oldest start until it is complete.
+    #[test]
+    fn a_tally_follows_a_transaction() {
+        let decided = txn_in(TransactionState::PrepareCommit, V2);
+        let mut coordinator = Coordinator::with(V2, decided.clone());
+        let open = txn_in(TransactionState::Ongoing, V2);
+        coordinator.append(&record("later", TxnMetadata { producer_id: FRESH, start: Millis(T), ..open }));
+        let expected = Tally {
+            by_state: [0, 1, 1, 0, 0, 0],
+            oldest_start: Some(decided.start),
+            oldest_decision: Some(decided.last_update),
+            lacking_markers: orders(&[0, 1]),
+        };
+        assert_eq!(coordinator.shard.tally(), expected);
+        coordinator.shard.replay(LogPosition::plain(Offset(2)), &record(TX, decided.completed(Millis(T))));
+        let expected = Tally {
+            by_state: [0, 1, 0, 0, 1, 0],
+            oldest_start: Some(Millis(T)),
+            oldest_decision: None,
+            lacking_markers: Vec::new(),
+        };
+        assert_eq!(coordinator.shard.tally(), expected);
+    }
+}

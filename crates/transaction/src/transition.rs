@@ -194,3 +194,6 @@ impl TxnMetadata {
         assert!(is_kept && remembers, "invalid transition: {self:?} after {before:?}");
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -117,6 +117,25 @@ fn abandoned_entries_take_no_space() {
     assert!(order.takes(OLD, &batch(1_000)));
 }
 
+/// A broker that sees no EndTxn is told of the end. The same batch after that is no retry.
+#[test]
+fn an_end_elsewhere_forgets_rejected_batches() {
+    for (ended, is_retry) in [(ID, false), (ProducerId(8), true)] {
+        let mut order = Order::after(&[(OLD, batch(0)), (NEW, batch(0))]);
+        assert!(!order.takes(OLD, &batch(1)));
+        order.0.end(ended);
+        assert_eq!(order.takes(OLD, &batch(1)), is_retry);
+    }
+}
+
+/// A repeated InitProducerId is tracked under the epoch that it gave, if there is one.
+#[test]
+fn a_bump_names_the_next_epoch() {
+    let expected = |epoch| ExpectedProducer { producer_id: ID, producer_epoch: ProducerEpoch(epoch) };
+    assert_eq!(ProducerName::after_bump("x", expected(4)), Some(producer("x", 5)));
+    assert_eq!(ProducerName::after_bump("x", expected(i16::MAX)), None);
+}
+
 /// A client with one connection per kind of work is never doubted, in whatever order it opens or reopens them.
 #[test]
 fn a_connection_for_each_kind_of_work_is_in_order() {

@@ -4,7 +4,8 @@ use alloc::vec::Vec;
 
 use crate::testing::*;
 use crate::*;
-use fencepost_types::{Millis, ProducerEpoch, ProducerId};
+use fencepost_coordinator::{LogPosition, Shard, Token};
+use fencepost_types::{Millis, Offset, ProducerEpoch, ProducerId};
 
 /// One id in each state, named after it, with producer ids 1 to 6.
 fn in_each_state() -> Coordinator {
@@ -66,6 +67,32 @@ fn unknown_ids_are_not_described() {
     let mut coordinator = in_each_state();
     assert_eq!(word(&described(&mut coordinator, "")), "INVALID_REQUEST");
     assert_eq!(word(&described(&mut coordinator, "nobody")), "TRANSACTIONAL_ID_NOT_FOUND");
+}
+
+/// A record is shown once it is below the high watermark. Only a completion is shown at once.
+#[test]
+fn only_acknowledged_records_are_shown() {
+    use TransactionState::{CompleteCommit, Ongoing, PrepareCommit};
+    let shown = |shard: &TransactionShard| -> Vec<_> {
+        let decision = shard.decide(at(0), Token(1), &Request::List(ListFilter::default())).unwrap();
+        let Reply::Listed(rows) = &decision.replies[0].1 else { panic!("not listed") };
+        rows.iter().map(|row| row.state).collect()
+    };
+    let mut shard = TransactionShard::new(ShardConfig::default());
+    for (offset, written, at_once) in [
+        (0, Some(Ongoing), None),
+        (1, Some(PrepareCommit), Some(Ongoing)),
+        (2, Some(CompleteCommit), Some(CompleteCommit)),
+        (3, None, Some(CompleteCommit)),
+    ] {
+        let value = written.map(|state| TransactionValue { version: 1, txn: txn_in(state, V2) });
+        let record = TransactionRecord { transactional_id: TX.into(), value };
+        shard.hold_back(Offset(offset + 1), &record);
+        shard.replay(LogPosition::plain(Offset(offset)), &record);
+        assert_eq!(shown(&shard), at_once.as_slice(), "{written:?}");
+        shard.acknowledged(Offset(offset + 1));
+        assert_eq!(shown(&shard), written.as_slice());
+    }
 }
 
 /// coordinator §13: state names must match exactly. Dead and PrepareEpochFence are valid but match nothing. Unknown

@@ -231,6 +231,17 @@ fn a_retry_is_never_given_epoch_32767() {
     }
 }
 
+/// After compaction only a value that has a transaction version can show that the end kept its epoch.
+#[test]
+fn a_value_without_a_version_allows_a_retry() {
+    for (version, expected) in [(0, "NONE 100/5"), (1, "PRODUCER_FENCED")] {
+        let value = Some(TransactionValue { version, txn: txn_in(CompleteCommit, V0).as_version_0() });
+        let mut coordinator = Coordinator::new();
+        coordinator.append(&TransactionRecord { transactional_id: TX.into(), value });
+        assert_eq!(coordinator.end((P, 4), Commit, V2), expected);
+    }
+}
+
 /// The producer already holds its next id, so level 0 must not forget it.
 #[test]
 fn a_rotation_survives_a_load_at_level_0() {

@@ -120,3 +120,13 @@ fn every_answer_to_a_marker_has_an_action() {
         assert_eq!(marker_action(code), MarkerAction::Retry, "{code}");
     }
 }
+
+/// cluster §19.2: a leader returns only success or a code that a Java coordinator retries or gives up on.
+#[test]
+fn a_marker_gets_a_code_that_java_handles() {
+    let handled = [0, 3, 6, 7, 19, 20, 47, 52].map(|code| ErrorCode::from_code(code).unwrap());
+    for code in ErrorCode::ALL {
+        let expected = if handled.contains(code) { *code } else { ErrorCode::KafkaStorageError };
+        assert_eq!(marker_code(*code), expected, "{code}");
+    }
+}

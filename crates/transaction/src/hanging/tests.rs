@@ -16,8 +16,9 @@ const DECIDED: Millis = Millis(1_000);
 /// A record is a state and an epoch, with flags: `p` lists the partition, `v2` is of transaction version 2, `v0` has value
 /// version 0, `retry` has a last epoch. `gap` is a record that compaction has removed. The open records are their first and
 /// last epoch, with flags: `old` were not seen arriving, `late` are dated after the decision, `during`, `before` and
-/// `after` were seen during the newest transaction, an earlier one, or one that this view does not have yet. After `<` come
-/// the batches before them in the partition: data, a commit marker or an abort marker with its epoch, or a `gap`.
+/// `after` were seen during the newest transaction, an earlier one, or one that this view does not have yet. `remote` ones
+/// are judged by DescribeTransactions. After `<` come the batches before them in the partition: data, a commit marker or an
+/// abort marker with its epoch, or a `gap`.
 const TABLE: &str = "
     Ongoing 5 p                                        | 5 5          | healthy
     Ongoing 5 p                                        | 3 9 old      | healthy
@@ -84,6 +85,10 @@ const TABLE: &str = "
     Empty 5, gap, PrepareAbort 5 p, Empty 6            | 5 5 old      | stale_epoch log_compacted
     gap, Empty 5, gap                                  | 5 5 old      | never_begun fence_and_abort
     gap, Empty 5 retry                                 | 5 5 old      | never_begun log_compacted
+    gap, Empty 5, gap                                  | 5 5 old remote | never_begun log_compacted
+    CompleteCommit 6 v2                                | 5 5 remote   | ended abort
+    CompleteCommit 6 v2                                | 4 4 remote   | stale_epoch abort
+    Ongoing 6                                          | 5 5 remote   | stale_epoch abort
 ";
 
 fn partition() -> TopicPartition {
@@ -135,6 +140,13 @@ fn load(log: &str, epochs: RangeInclusive<ProducerEpoch>) -> (TransactionShard, 
     (shard, search)
 }
 
+fn description(shard: &TransactionShard) -> TransactionDescription {
+    let describe = Request::Describe { transactional_id: "x".into() };
+    let mut decision = shard.decide(Now::default(), Token(1), &describe).unwrap();
+    let (_, Reply::Described(txn)) = decision.replies.remove(0) else { panic!("not described") };
+    txn
+}
+
 fn look_back(history: History, epoch: ProducerEpoch, batches: &str) -> History {
     let Some(mut search) = MarkerSearch::new(history, P, epoch) else { return history };
     let mut at = Offset(0);
@@ -166,7 +178,11 @@ fn finding(log: &str, records: &str) -> String {
         written_during: seen
             .map(|(_, offset, start)| OngoingAt { offset: Offset(offset), start: Millis(start) }),
     });
-    judge(open.as_ref(), shard.view_of(P, &partition()).as_ref())
+    let mut view = shard.view_of(P, &partition());
+    if has("remote") {
+        view = view.map(|own| CoordinatorView::described(&description(&shard), own.listing, Some(epoch(1))));
+    }
+    judge(open.as_ref(), view.as_ref())
         .map_or("healthy".into(), |found| format!("{} {}", found.reason.name(), found.remedy.name()))
 }
 
@@ -182,14 +198,53 @@ fn the_rule_for_hanging_transactions() {
     assert!(Remedy::ALL.iter().all(|remedy| TABLE.contains(&format!(" {}\n", remedy.name()))));
 }
 
+/// An operator must decide only where a commit can be neither proven nor ruled out.
+#[test]
+fn three_remedies_are_left_to_an_operator() {
+    let unproven = Remedy::ALL.iter().filter(|remedy| remedy.is_unproven()).map(|remedy| remedy.name());
+    assert_eq!(unproven.collect::<Vec<_>>(), ["may_be_committed", "log_compacted", "mixed_epochs"]);
+}
+
+/// A healing marker fences older writers, skips an epoch that is still to be issued, and keeps that of a replaced id.
+#[test]
+fn the_epoch_of_a_healing_marker() {
+    for (log, epoch, expected) in [
+        ("Ongoing 5", 3, 5),
+        ("Ongoing 5", 5, 5),
+        ("Ongoing 5", 6, 7),
+        ("Ongoing 5", i16::MAX, i16::MAX),
+        ("CompleteCommit 6 v2", 5, 6),
+        ("CompleteCommit 6 v2", 6, 7),
+        ("Empty 0 rotated", 3, 3),
+    ] {
+        let epoch = ProducerEpoch(epoch);
+        let view = load(log, epoch..=epoch).0.view_of(P, &partition()).unwrap();
+        assert_eq!(view.marker_epoch(P, epoch), ProducerEpoch(expected), "{log}, {epoch}");
+    }
+}
+
+/// A view matches a description until the producer, the state or the transaction changes. New partitions do not count.
+#[test]
+fn a_view_matches_only_its_own_transaction() {
+    let shard = |log| load(log, ProducerEpoch(5)..=ProducerEpoch(5)).0;
+    let view = shard("Ongoing 5").view_of(P, &partition()).unwrap();
+    let same = description(&shard("Ongoing 5 p"));
+    assert!(view.matches(&same));
+    assert!(!view.matches(&TransactionDescription { start: Millis(600), ..same }));
+    for log in ["Ongoing 6", "Ongoing 5 rotated", "PrepareAbort 5"] {
+        assert!(!view.matches(&description(&shard(log))), "{log}");
+    }
+}
+
 /// Gaps in other logs matter only while no log has the producer id.
 #[test]
 fn only_the_producers_own_log_must_be_whole() {
     for (log, is_whole) in [("Empty 5", true), ("", false)] {
         let (_, mut search) = load(log, ProducerEpoch(5)..=ProducerEpoch(5));
-        search.end_log(Offset(9));
-        search.end_log(Offset(0));
-        assert_eq!(search.history().is_whole, is_whole, "{log}");
+        for intact_from in [9, 0] {
+            search.end_log(Offset(intact_from));
+            assert_eq!(search.history().is_whole, is_whole, "{log}");
+        }
     }
 }
 

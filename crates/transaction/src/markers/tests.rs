@@ -60,6 +60,8 @@ fn the_last_marker_completes() {
         assert_eq!(coordinator.ask(&first), Ok(Reply::Markers(MarkersLeft::Owed(1))));
         assert_eq!(owed(&coordinator), [0]);
     }
+    let listing = |partition| coordinator.shard.view_of(P, partition).unwrap().listing;
+    assert_eq!(orders(&[0, 1]).iter().map(listing).collect::<Vec<_>>(), [Listing::Listed, Listing::Absent]);
     let last = Request::MarkersWritten(about(&coordinator, &[0]));
     assert_eq!(coordinator.ask(&last), Ok(Reply::Markers(MarkersLeft::Nothing)));
     assert_eq!(coordinator.state(), (CompleteCommit, P, 5));
@@ -157,6 +159,8 @@ fn a_refused_marker_leaves_the_transaction_decided() {
     let describe = Request::Describe { transactional_id: TransactionalId::from(TX) };
     let Ok(Reply::Described(description)) = coordinator.ask(&describe) else { panic!("not described") };
     assert_eq!(description.partitions.into_iter().collect::<Vec<_>>(), orders(&[0]));
+    assert_eq!(description.marked.into_iter().collect::<Vec<_>>(), orders(&[1]));
+    assert_eq!(coordinator.shard.markers_given_up().collect::<Vec<_>>(), [(P, orders(&[0]).remove(0))]);
     for request in [init(None), add((P, 5), &[0], V2), end((P, 5), Commit, V2)] {
         assert_eq!(coordinator.ask(&request), completing(true));
     }

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use crate::testing::*;
 use crate::*;
 use fencepost_coordinator::{Record, Shard, Token};
-use fencepost_types::{ProducerEpoch, ProducerId, TransactionResult, TransactionVersion};
+use fencepost_types::{Offset, ProducerEpoch, ProducerId, TransactionResult, TransactionVersion};
 use proptest::prelude::*;
 
 /// One step of a random run. Producers are specified relative to the current one.
@@ -107,7 +107,7 @@ impl Run {
         let owed = self.coordinator.shard.markers_owed_by(TX).map(|owed| news(&owed));
         let nothing = Markers {
             transactional_id: TransactionalId::from(TX),
-            decided_at: fencepost_types::Offset(0),
+            decided_at: Offset(0),
             partitions: Vec::new(),
         };
         Markers { partitions: orders(&[partition]), ..owed.unwrap_or(nothing) }
@@ -297,4 +297,12 @@ fn what_a_load_would_give() {
         let expected = TxnMetadata { start: txn.start, last_update: txn.last_update, ..expected };
         assert_eq!(*txn, expected, "{level:?}");
     }
+}
+
+/// The offset of an id is that of its newest record.
+#[test]
+fn an_id_has_the_offset_of_its_newest_record() {
+    let mut coordinator = Coordinator::with(V2, txn_in(TransactionState::Empty, V2));
+    coordinator.add((P, 5), &[0], V2);
+    assert_eq!([TX, "nobody"].map(|id| coordinator.shard.offset_of(id)), [Some(Offset(1)), None]);
 }
