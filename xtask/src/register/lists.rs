@@ -29,7 +29,9 @@ fn exists(tests: &[Test], path: &str, name: &str) -> bool {
 /// tests that cover it.
 pub fn mutations(files: &[SourceFile], tests: &[Test]) -> Result<Vec<String>> {
     let (mut found, mut listed) = (Vec::new(), BTreeSet::new());
-    for file in files.iter().filter(|file| file.path.starts_with("testing/mutations/")) {
+    let is_list =
+        |path: &str| path.strip_prefix("testing/mutations/").is_some_and(|name| !name.contains('/'));
+    for file in files.iter().filter(|file| is_list(&file.path)) {
         let text = file.text.as_deref().unwrap_or_default();
         for mutation in list::parse(text).with_context(|| file.path.clone())? {
             let place = format!("{}: {}", file.path, mutation.title);
