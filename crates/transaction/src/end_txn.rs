@@ -66,24 +66,17 @@ impl TransactionShard {
         if is_retry && self.has_ended_without_bump(id, txn) {
             return Err(fenced(txn, request.producer_epoch));
         }
-        match (txn.state, result, is_retry) {
+        // Differs from Kafka, which returns epoch 32767 here after a timeout below level 2. No transaction may begin at it, so this
+        // abort counts as a new one, which rotates the producer id.
+        let is_exhausted =
+            txn.producer_epoch == ProducerEpoch::MAX && (txn.state, *result) == (CompleteAbort, Abort);
+        match (txn.state, result, is_retry && !is_exhausted) {
             (Ongoing, Commit | Abort, false) | (Empty | CompleteCommit | CompleteAbort, Abort, false) => {
                 let after = prepared_with_bump(txn, *result, now, request.fresh_producer_id)?;
                 let next = after.completed(now.wall);
                 let reply =
                     Reply::Ended { producer_id: next.producer_id, producer_epoch: next.producer_epoch };
                 self.write(id, after, token, reply)
-            }
-            // Differs from Kafka, which returns 32767 after an abort below level 2. Nothing can fence that epoch, so its
-            // producer would outlive a timeout and commit the rest of an aborted transaction.
-            (CompleteCommit, Commit, true) | (CompleteAbort, Abort, true)
-                if txn.producer_epoch == ProducerEpoch::MAX =>
-            {
-                let producer_id = fresh_producer_id(Some(txn), request.fresh_producer_id)?;
-                let producer_epoch = ProducerEpoch(0);
-                let after =
-                    txn.initialized(producer_id, producer_epoch, LAST_CLIENT_EPOCH, txn.timeout_ms, now.wall);
-                self.write(id, after, token, Reply::Ended { producer_id, producer_epoch })
             }
             (CompleteCommit, Commit, true) | (CompleteAbort, Abort, true) => {
                 let (producer_id, producer_epoch) = (txn.producer_id, txn.producer_epoch);

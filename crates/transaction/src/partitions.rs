@@ -4,11 +4,12 @@
 //! handleVerifyPartitionsInTransaction.
 
 use fencepost_coordinator::{Decision, Token};
-use fencepost_types::Now;
+use fencepost_types::{Now, ProducerEpoch};
 
 use crate::request::{AddPartitions, Reply, VerifyPartitions};
 use crate::shard::{
-    Outcome, Soft, TransactionShard, refuse_other_epoch, refuse_other_producer, refuse_replaced_producer,
+    Outcome, Soft, TransactionShard, fenced, refuse_other_epoch, refuse_other_producer,
+    refuse_replaced_producer,
 };
 use crate::state::TransactionState;
 
@@ -24,6 +25,11 @@ impl TransactionShard {
         refuse_other_producer(txn, producer_id)?;
         refuse_other_epoch(txn, producer_epoch)?;
         let is_open = txn.state == TransactionState::Ongoing;
+        // Differs from Kafka: nothing can fence epoch 32767, so its producer would outlive a timeout and commit the rest of an
+        // aborted transaction.
+        if !is_open && producer_epoch == ProducerEpoch::MAX {
+            return Err(fenced(txn, producer_epoch));
+        }
         if is_open && request.partitions.iter().all(|partition| txn.partitions.contains(partition)) {
             return Ok(Decision::answer(token, Reply::PartitionsAdded));
         }

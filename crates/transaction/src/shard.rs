@@ -95,7 +95,10 @@ impl Entry {
         if self.txn.state.completing().is_some() {
             return self.has_kept_epoch;
         }
-        next.state.completing().map(|_| next.producer_epoch == self.txn.producer_epoch)
+        // At 32767 a rotation takes the place of the bump.
+        let is_kept =
+            next.producer_epoch == self.txn.producer_epoch && next.next_producer_id == ProducerId::NONE;
+        next.state.completing().map(|_| is_kept)
     }
 }
 

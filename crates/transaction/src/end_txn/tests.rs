@@ -218,7 +218,7 @@ fn an_exhausted_epoch_rotates() {
 /// coordinator §8: below level 2 a timeout at epoch 32766 replaces no producer id. The abort of a version 2 producer does, because
 /// no timeout could fence a producer that holds 32767.
 #[test]
-fn a_retry_is_never_given_epoch_32767() {
+fn an_abort_after_a_timeout_is_not_given_epoch_32767() {
     for level in [V0, V1] {
         let mut coordinator = Coordinator::with(level, txn_at(Ongoing, V2, 32766));
         coordinator.now = at(60_000);
@@ -226,9 +226,19 @@ fn a_retry_is_never_given_epoch_32767() {
         coordinator.settle();
         assert_eq!(coordinator.state(), (CompleteAbort, P, 32767));
         assert_eq!(coordinator.end((P, 32766), Abort, V2), "NONE 101/0");
+        coordinator.settle();
         coordinator.restart();
+        assert_eq!(coordinator.end((P, 32766), Abort, V2), "NONE 101/0");
         coordinator.add((FRESH, 0), &[0], V2);
     }
+}
+
+/// Another broker may have handed out that epoch. Its producer recovers with an abort.
+#[test]
+fn no_transaction_begins_at_epoch_32767() {
+    let mut coordinator = Coordinator::with(V1, txn_at(CompleteAbort, V2, 32767));
+    assert_eq!(word(&coordinator.ask(&add((P, 32767), &[0], V2))), "PRODUCER_FENCED");
+    assert_eq!(coordinator.end((P, 32767), Abort, V2), "NONE 101/0");
 }
 
 /// After compaction only a value that has a transaction version can show that the end kept its epoch.

@@ -201,8 +201,8 @@ fn prepare_images() -> Vec<Case> {
         (Ongoing, i16::MAX, Commit, rotates("PrepareCommit").as_str()),
         (Ongoing, i16::MAX, Abort, rotates("PrepareAbort").as_str()),
         (Ongoing, LAST, Commit, FENCED),
-        (CompleteCommit, LAST, Commit, "Empty 101/0 L32766 V100 TV2 -> NONE 101/0"),
-        (CompleteAbort, LAST, Abort, "Empty 101/0 L32766 V100 TV2 -> NONE 101/0"),
+        (CompleteCommit, LAST, Commit, "NONE 100/32767"),
+        (CompleteAbort, LAST, Abort, rotates("PrepareAbort").as_str()),
     ] {
         let request = with_fresh(end((P, epoch), result, V2));
         let seen = outcome(V2, Some(&txn_at(state, V2, i16::MAX)), &request);

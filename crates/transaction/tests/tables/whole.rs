@@ -113,6 +113,10 @@ fn expected_add(txn: &TxnMetadata, request: &AddPartitions) -> String {
     if epoch != txn.producer_epoch.0 || epoch == -1 {
         return FENCED.into();
     }
+    // Unlike in Kafka.
+    if epoch == i16::MAX && state != Ongoing {
+        return FENCED.into();
+    }
     let is_new = |partition: &fencepost_types::TopicPartition| partition.partition.0 > 1;
     if state == Ongoing && !request.partitions.iter().any(is_new) {
         return "NONE".into();
@@ -215,17 +219,8 @@ fn expected_bumping_end(txn: &TxnMetadata, request: &EndTxn) -> String {
     match cells[column] {
         'i' => INVALID.into(),
         'f' => FENCED.into(),
-        // Unlike in Kafka, no client is given 32767.
-        'n' if current == i16::MAX => {
-            let after = written(txn, Empty, |after| {
-                (after.producer_id, after.producer_epoch, after.replaced_producer_id) =
-                    (FRESH, ProducerEpoch(0), P);
-                (after.last_producer_epoch, after.start) =
-                    (ProducerEpoch(LAST), fencepost_types::Millis::NONE);
-            });
-            format!("{after} -> NONE {FRESH}/0")
-        }
-        'n' => format!("NONE {P}/{current}"),
+        // Unlike in Kafka, an abort does not return 32767.
+        'n' if current < i16::MAX || request.result == Commit => format!("NONE {P}/{current}"),
         _prepare => {
             let (after, next) = expected_bump(txn, prepared);
             format!("{after} -> NONE {next}")
