@@ -258,6 +258,19 @@ fn a_batch_torn_inside_its_offset_is_cut() {
     }
 }
 
+/// A replicated log may have gaps. After a flipped bit has made one, the next batch seems to lack the start of its offset.
+#[test]
+fn a_leap_of_offsets_does_not_make_the_next_batch_torn() {
+    let overhead = place(&written_with(&[300, 60]), 1).1 - 300;
+    let disk = written_with(&[512 - 5 - overhead, 60]);
+    flip_bit(&disk, 0, 4, 0);
+    let before = logs(&disk);
+    assert!(
+        try_open(&disk, "t-0", &LogConfig { is_replicated: true, ..config() }, unclean(0), at(T)).is_err()
+    );
+    assert_eq!(logs(&disk), before);
+}
+
 /// In a compacted log, a base offset raised by a flipped bit can look like a gap. It must not cause later data to be
 /// truncated, or move the log end past the next segment or the durable end.
 /// Covers: damage/offset-jump

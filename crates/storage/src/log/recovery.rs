@@ -14,7 +14,7 @@ use super::read::{damaged, missing};
 use super::replay::{Verified, repair_magic};
 use super::report::Cut;
 use super::sync::SyncStep;
-use super::torn::is_torn_tail;
+use super::torn::{has_unwritten_start, is_torn_tail};
 use super::{EPOCH_FILE, Log, METADATA_FILE, segment_files};
 use crate::batch_order::BatchOrder;
 use crate::config::LogConfig;
@@ -353,10 +353,12 @@ impl Log {
         let log = segment.log.clone();
         let mut walk = Scan::walk(&*log, 0, segment.bytes);
         let (mut end, mut order) = (0, BatchOrder::new(segment.base_offset, gaps));
+        let mut follows_gap = false;
         while let Some(batch) = walk.next()? {
             if !order.admits(&batch.header) || !walk.is_intact(&batch)? {
                 break;
             }
+            follows_gap = batch.header.base_offset > order.end_offset();
             order.pass(&batch.header);
             repair_magic(&*log, &batch)?;
             segment.index_batch(&batch, interval_bytes);
@@ -369,7 +371,9 @@ impl Log {
         }
         if end < segment.bytes {
             let expected = segment.end_offset;
-            if expected < durable_end || !is_torn_tail(&*log, end, segment.bytes, expected)? {
+            let lacks_start = !follows_gap && has_unwritten_start(&*log, end, expected)?;
+            if expected < durable_end || !(lacks_start || is_torn_tail(&*log, end, segment.bytes, expected)?)
+            {
                 return Err(damaged(segment, end));
             }
             let mut cut = Cut::new(segment, end);

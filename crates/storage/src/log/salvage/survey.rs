@@ -11,7 +11,7 @@ use crate::disk::read_whole;
 use crate::error::StorageError;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::old_format::refuse_old_file;
-use crate::log::torn::is_torn_tail;
+use crate::log::torn::{has_unwritten_start, is_torn_tail};
 use crate::log::{EPOCH_FILE, Log, Recovery};
 use crate::scan::{PlacedBatch, Scan};
 use crate::text_file::{TEXT_FILE_BYTES_MAX, parse_epochs};
@@ -150,8 +150,10 @@ impl Survey {
                 }
                 Some(_) => ("is a batch whose offset or leader epoch does not follow", self.is_last_doubtful),
             };
+            let lacks_start =
+                !self.is_last_doubtful && has_unwritten_start(&*source.file, position, self.end_offset)?;
             if self.end_offset < durable_end
-                || !is_torn_tail(&*source.file, position, source.bytes, self.end_offset)?
+                || !(lacks_start || is_torn_tail(&*source.file, position, source.bytes, self.end_offset)?)
             {
                 self.cut(&source.path, format!("at byte {position} there {problem}"));
                 if blames_last {
