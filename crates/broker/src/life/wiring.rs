@@ -21,6 +21,7 @@ use crate::cluster::controller::forwarder::Forwarder;
 use crate::cluster::guard::Guard;
 use crate::cluster::membership::Membership;
 use crate::cluster::replicas::ReplicaApplier;
+use crate::cluster::session::Lease;
 use crate::cluster::source::MetadataSource;
 use crate::cluster::view::ClusterView;
 use crate::directories::Directories;
@@ -166,11 +167,12 @@ fn node(
 
 fn cleaner(cluster: Arc<ClusterView>, replicas: Arc<Replicas>) -> Arc<Cleaner> {
     let view = Arc::clone(&cluster);
-    let copies = move |replica: &Replica| {
+    let copies = move |now, replica: &Replica| {
+        let is_current = view.session.lease(now, 1) == Lease::Valid;
         let image = view.image();
         match image.topic(replica.topic_id).and_then(|topic| topic.partitions.get(&replica.name.partition)) {
             Some(partition) if partition.replicas.len() == 1 => Copies::Single,
-            Some(partition) if partition.isr.len() == partition.replicas.len() => {
+            Some(partition) if is_current && partition.isr.len() == partition.replicas.len() => {
                 Copies::InSync { partition_epoch: partition.partition_epoch.0 }
             }
             Some(_) | None => Copies::Lagging,

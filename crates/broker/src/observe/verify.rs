@@ -68,9 +68,12 @@ impl Broker {
 /// live state may hold more, because producers and open transactions outlive their records.
 fn verify_producers(replica: &Replica, windows: KnownWindows, some_evicted: bool) {
     let mut replayed = ProducerStates::new(Offset(0));
-    let mut base_offsets = BTreeSet::new();
+    let (mut base_offsets, mut last_marker) = (BTreeSet::new(), Offset::NONE);
     let read = replica.for_each_batch(Offset(0), |batch| {
         base_offsets.insert(batch.base_offset());
+        if batch.header().is_control() {
+            last_marker = batch.base_offset();
+        }
         replayed.replay(None, &facts(batch)?);
         Ok(())
     });
@@ -113,7 +116,9 @@ fn verify_producers(replica: &Replica, windows: KnownWindows, some_evicted: bool
             replayed.on_high_watermark(log.replayed_from());
             // The replay misses a transaction whose first batch is gone. The cleaner removes only stable ones, but a restart can
             // set the high watermark back below a marker.
-            let is_gone = |first: &Offset| *first < start || (is_compacted && !base_offsets.contains(first));
+            let may_be_cleaned = is_compacted && last_marker >= log.high_watermark();
+            let is_gone =
+                |first: &Offset| *first < start || (may_be_cleaned && !base_offsets.contains(first));
             let missed = live.first_unstable_offset().filter(is_gone).map(|first| first.max(start));
             let of_replay = replayed.last_stable_offset(log.high_watermark(), start);
             let expected = missed.map_or(of_replay, |first| first.min(of_replay));

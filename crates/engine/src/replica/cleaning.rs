@@ -36,7 +36,7 @@ pub struct CleanerPace {
 pub struct Cleaner {
     replicas: Arc<Replicas>,
     pace: Box<dyn Fn() -> CleanerPace + Send + Sync>,
-    copies: Box<dyn Fn(&Replica) -> Copies + Send + Sync>,
+    copies: Box<dyn Fn(Nanos, &Replica) -> Copies + Send + Sync>,
     current: Lock<Option<Box<Pass>>>,
     /// Logs with an unreadable batch. As in Kafka, they are skipped until the next restart.
     uncleanable: Lock<BTreeSet<(TopicPartition, Uuid)>>,
@@ -58,6 +58,8 @@ pub struct CleanerReport {
 struct Pass {
     replica: Arc<Replica>,
     cleaning: Cleaning,
+    /// Whether it keeps all markers and tombstones.
+    waits_for_replicas: bool,
 }
 
 enum Stepped {
@@ -69,14 +71,14 @@ enum Stepped {
 impl Cleaner {
     /// An idle cleaner of logs that have no other replica. `pace` is called for every step, because the settings can change.
     pub fn new(replicas: Arc<Replicas>, pace: impl Fn() -> CleanerPace + Send + Sync + 'static) -> Arc<Self> {
-        Self::replicated(replicas, pace, |_| Copies::Single)
+        Self::replicated(replicas, pace, |_, _| Copies::Single)
     }
 
     /// The same for any logs. It keeps a marker or tombstone until `copies` shows that every replica has it.
     pub fn replicated(
         replicas: Arc<Replicas>,
         pace: impl Fn() -> CleanerPace + Send + Sync + 'static,
-        copies: impl Fn(&Replica) -> Copies + Send + Sync + 'static,
+        copies: impl Fn(Nanos, &Replica) -> Copies + Send + Sync + 'static,
     ) -> Arc<Self> {
         Arc::new(Self {
             replicas,
@@ -172,7 +174,7 @@ impl Cleaner {
         }
     }
 
-    fn pass_failed(&self, cx: &mut Cx, Pass { replica, cleaning }: Pass, error: &StorageError) {
+    fn pass_failed(&self, cx: &mut Cx, Pass { replica, cleaning, .. }: Pass, error: &StorageError) {
         let is_harmless = cleaning.is_harmless();
         cleaning.abandon();
         if replica.is_offline() {
@@ -205,9 +207,9 @@ impl Cleaner {
         let (_, replica) = dirtiest?;
         let started = replica.with(|state| state.log.start_cleaning(cx.now, &state.config.cleaner)).ok()?;
         let mut cleaning = started.inspect_err(|error| self.cannot_begin(cx, &replica, error)).ok()??;
-        let horizon_max = replica.with(|state| state.copies.horizon_max(cx.now));
+        let horizon_max = replica.with(|state| state.copies.horizon_max(cx.now)).ok().flatten();
         cleaning.limit_horizon(horizon_max.unwrap_or(Millis(i64::MIN)));
-        Some(Box::new(Pass { replica, cleaning }))
+        Some(Box::new(Pass { replica, cleaning, waits_for_replicas: horizon_max.is_none() }))
     }
 
     /// The share of dirty bytes in a compacted log, and whether a pass is due.
@@ -217,7 +219,7 @@ impl Cleaner {
         if !policy.compact || self.uncleanable.lock().contains(&(replica.name.clone(), replica.topic_id)) {
             return None;
         }
-        let copies = (self.copies)(replica);
+        let copies = (self.copies)(cx.now.mono, replica);
         replica.with(|state| state.copies.note(cx.now, copies)).ok()?;
         let cleanable = replica.with(|state| state.log.cleanable(cx.now, &config)).ok()?;
         let cleanable = cleanable.inspect_err(|error| self.cannot_begin(cx, replica, error)).ok()?;
@@ -265,6 +267,7 @@ impl Pass {
             keys = report.keys,
             bytes_before = report.bytes_before,
             bytes_after = report.bytes_after,
+            waits_for_replicas = self.waits_for_replicas,
             "a log was compacted"
         );
     }

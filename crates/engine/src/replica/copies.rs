@@ -19,7 +19,7 @@ pub enum Copies {
         /// Shows whether that was interrupted.
         partition_epoch: i32,
     },
-    /// Some are not.
+    /// Some are not, or the metadata may be outdated.
     Lagging,
 }
 
@@ -34,14 +34,14 @@ impl SeenCopies {
         }
     }
 
-    /// The latest delete horizon of the markers and tombstones that every replica has.
-    pub(super) fn horizon_max(&self, now: Now) -> Millis {
+    /// The latest delete horizon of the markers and tombstones that every replica has; `None` if any may be missing.
+    pub(super) fn horizon_max(&self, now: Now) -> Option<Millis> {
         match self.0 {
-            Some((Copies::Single, _)) => now.wall,
+            Some((Copies::Single, _)) => Some(now.wall),
             Some((Copies::InSync { .. }, since)) if since.plus_ms(SETTLED_MS) <= now.mono => {
-                now.wall.plus(-SETTLED_MS)
+                Some(now.wall.plus(-SETTLED_MS))
             }
-            Some((Copies::InSync { .. } | Copies::Lagging, _)) | None => Millis(i64::MIN),
+            Some((Copies::InSync { .. } | Copies::Lagging, _)) | None => None,
         }
     }
 }
