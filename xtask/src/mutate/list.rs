@@ -148,7 +148,7 @@ impl Test {
         }
         modules.pop_if(|last| matches!(*last, "mod" | "main" | "lib"));
         let is_inline =
-            parts[2] == "src" && modules.last() != Some(&"tests") && modules.first() != Some(&"tables");
+            parts[2] == "src" && !modules.contains(&"tests") && modules.first() != Some(&"tables");
         if is_inline {
             modules.push("tests");
         }
@@ -197,6 +197,7 @@ mod tests {
             ("crates/c/tests/engine/b.rs", "--test=engine", "b::t"),
             ("crates/c/tests/engine/b/mod.rs", "--test=engine", "b::t"),
             ("crates/c/src/a/tests/mod.rs", "--lib", "a::tests::t"),
+            ("crates/c/src/a/tests/b.rs", "--lib", "a::tests::b::t"),
             ("crates/c/testdata/a.script", "--test=conversations", TRANSCRIPTS),
         ] {
             let test = test(file);

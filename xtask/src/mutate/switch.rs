@@ -17,7 +17,7 @@ const VARIABLE: &str = "FENCEPOST_MUTATION";
 
 /// The environment variable that turns on the mutation with this index, or none.
 pub fn variable(mutation: Option<usize>) -> (&'static str, String) {
-    (VARIABLE, mutation.map(|index| index.to_string()).unwrap_or_default())
+    (VARIABLE, mutation.map_or("none".into(), |index| index.to_string()))
 }
 
 /// Builds the test programs of `selection`. Returns them with the indexes of the mutations that they contain.

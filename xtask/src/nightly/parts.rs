@@ -66,6 +66,8 @@ const LISTED: &[Part] = &[
     interop("hostile", 15).alone(),
     interop("txn-commands", 30).alone(),
     task("sim-twice", "sim", 30, "Each seed gives the same run again").scaled("--seeds", 500),
+    task("sim-cluster-twice", "sim --scenario cluster-swarm", 30, "The same on three brokers")
+        .scaled("--seeds", 200),
     task("sim", "sim --once", 180, "The simulator on many seeds").scaled("--seeds", 20_000),
     task("sim-replication", "sim --once --scenario replication", 300, "Three simulated brokers")
         .scaled("--seeds", 2_000),

@@ -112,6 +112,9 @@ fn a_truncation_below_the_checkpoints_survives_a_power_cut() {
     assert_eq!(c.produce("t", 0, -1, &["b"]), 0);
     rejoin(&c, 1);
     c.power_cut(1, 1);
+    // A damaged replica would be copied again, and so pass the rest.
+    let points = String::from_utf8(c.disk(1, 0).content("recovery-point-offset-checkpoint")).unwrap();
+    assert!(points.lines().any(|line| line == "t 0 1"), "{points}");
     rejoin(&c, 1);
     c.move_leader("t", 0, 1);
     c.advance_ms(100);

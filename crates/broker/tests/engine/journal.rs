@@ -133,5 +133,7 @@ fn a_cleaned_segment_is_not_overwritten() {
     assert!(cleaned.concat().len() < dirty.concat().len());
     world.restart();
     assert_eq!(segments(), cleaned);
+    // The replay would keep the journal if it had entries for them, and only the cleaner's checkpoint had saved them.
+    assert!(!world.disk.files().iter().any(|file| file.ends_with("journal.kept")));
     assert_eq!(transaction_state(&world.client(), "x0"), "CompleteCommit");
 }

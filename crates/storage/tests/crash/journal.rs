@@ -220,6 +220,18 @@ fn a_crash_keeps_the_acknowledged_and_the_order() {
     assert!(restored > 0 && cuts > 0 && relied > 0, "{restored} {cuts} {relied}");
 }
 
+/// Until then a crash would keep the segment's tail, and with it an append that has relied on another log.
+#[test]
+fn an_entry_guards_once_it_is_durable() {
+    let mut node = Node::start(&TestDisk::new(), 1 << 20, 1 << 20).unwrap();
+    node.append(0, b"direct").unwrap();
+    node.sync(0).unwrap();
+    node.append(0, b"journaled").unwrap();
+    assert!(node.logs[0].awaits_only_journal() && !node.logs[0].is_guarded());
+    node.commit().unwrap();
+    assert!(node.logs[0].is_guarded());
+}
+
 /// Covers: journal/shared-sync
 #[test]
 fn one_write_and_one_sync_serve_all_logs() {
