@@ -109,24 +109,25 @@ impl JournalReplay {
     ) -> DiskResult<bool> {
         let mut length = file.bytes()?;
         let end = journaled.runs.last().map_or(0, Run::end);
-        let mut writes = Vec::new();
-        for run in journaled.runs {
+        let mut missing_bytes = 0;
+        for run in &journaled.runs {
             if run.position > length {
                 objection.get_or_insert("it ends before the journal's records begin");
             }
             length = length.max(run.end());
             if file.read(run.position, run.bytes.len())? != run.bytes {
-                writes.push(run);
+                missing_bytes += run.bytes.len() as u64;
             }
         }
         if let Some(objection) = objection {
-            self.skipped.extend((!writes.is_empty()).then_some((path, objection)));
+            self.skipped.extend((missing_bytes > 0).then_some((path, objection)));
             return Ok(false);
         }
-        self.restored_bytes += writes.iter().map(|run| run.bytes.len() as u64).sum::<u64>();
+        self.restored_bytes += missing_bytes;
         let cut_at = (journaled.is_guarded && length > end).then_some(end);
         self.cuts.extend(cut_at.map(|end| (path, length - end)));
-        self.segments.push(Restoration { file, writes, cut_at });
+        // Also what reads as it should: after a failed sync and a kill, it may be only in the page cache, and marked as clean.
+        self.segments.push(Restoration { file, writes: journaled.runs, cut_at });
         Ok(cut_at.is_some())
     }
 

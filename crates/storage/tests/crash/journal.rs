@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fencepost_kit::{CrashModel, Rng, TestDisk};
+use fencepost_kit::{CrashModel, ErrorRates, Rng, TestDisk};
 use fencepost_records::{Batch, BatchBuilder};
 use fencepost_storage::{
     Checkpoint, Disk, FlushScope, JournalReplay, Log, LogConfig, LogDir, LogOffsets, MetaProperties,
@@ -425,5 +425,23 @@ fn nothing_is_durable_after_a_failed_sync() {
         node.commit().unwrap_err();
         node.sync(0).unwrap_err();
         assert_eq!(node.logs[0].mark_committed(), Offset(2));
+    }
+}
+
+/// The failed sync has dropped the segment's pages. Neither a checkpoint nor a replay may take them for written.
+#[test]
+fn a_failed_sync_of_a_segment_loses_no_journaled_record() {
+    for seed in 0..20 {
+        let mut node = Node::warm();
+        node.append(0, &[9; LARGE_BYTES]).unwrap();
+        node.disk.seed(seed);
+        node.disk.faults.set_rates(ErrorRates { sync_error_permille: 1000, ..ErrorRates::default() });
+        node.sync(0).unwrap_err();
+        node.disk.faults.set_rates(ErrorRates::default());
+        node.log_dir.journal().unwrap().checkpoint().unwrap_err();
+        let disk = node.killed();
+        replay(&disk);
+        disk.crash(seed);
+        assert!(disk.content(SEGMENT).windows(9).any(|bytes| bytes == b"journaled"), "seed {seed}");
     }
 }

@@ -314,7 +314,10 @@ impl Cleaning {
     /// Syncs one file per call, and finally the journal and the directory.
     fn sync_sources(&mut self) -> Result<(), StorageError> {
         match self.plan.unsynced.pop() {
-            Some(file) => file.sync()?,
+            Some(file) => match &self.plan.journal {
+                Some(before) => before.journal().sync_segment(&*file)?,
+                None => file.sync()?,
+            },
             None => {
                 self.plan.journal.as_ref().map_or(Ok(()), |journal| journal.run())?;
                 self.plan.disk.sync_dir(&self.plan.directory)?;
