@@ -50,7 +50,8 @@ impl<R: Read> TextReader<R> {
         let count = self.source.read(&mut chunk)?;
         self.undecoded.extend_from_slice(&chunk[..count]);
         let has_ended = count == 0;
-        let can_tell = has_ended || self.undecoded.len() >= MARK_BYTES || self.undecoded.ends_with(b"\n");
+        let is_short_line = self.undecoded.ends_with(b"\n") && !self.undecoded.contains(&0);
+        let can_tell = has_ended || self.undecoded.len() >= MARK_BYTES || is_short_line;
         if self.encoding.is_none() && can_tell {
             let (encoding, mark_bytes) = Encoding::of(&self.undecoded);
             self.undecoded.drain(..mark_bytes);
@@ -235,4 +236,14 @@ pub fn plain_json(text: &str) -> String {
         if !is_in_string && character != '\n' && is_blank(character) { ' ' } else { character }
     };
     text.chars().map(plain).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_line_end_of_utf_16_is_no_short_line() {
+        assert_eq!(read((&b"\0\n"[..]).chain(&b"\0>"[..]), 100).unwrap(), "\n>");
+    }
 }

@@ -160,7 +160,8 @@ fn take_window<'a>(bytes: &mut &'a [u8]) -> Option<Window<'a>> {
 fn is_possible(batches: &[[u8; BATCH_BYTES]], end: Offset) -> bool {
     let mut previous = Offset::NONE;
     let mut fits = |batch: CachedBatch| {
-        let is_behind = batch.offset_delta >= 0 && batch.base_offset() > previous;
+        let is_behind =
+            batch.offset_delta >= 0 && batch.last_offset >= Offset(0) && batch.base_offset() > previous;
         previous = batch.last_offset;
         is_behind && batch.last_offset < end
     };

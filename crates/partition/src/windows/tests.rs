@@ -153,3 +153,14 @@ fn a_window_ends_below_its_snapshot() {
     let refused = ProducerStates::new(replica.end).load_windows(&windows, &snapshot);
     assert_eq!(refused, Err(WindowError::BadWindow(ProducerId(1))));
 }
+
+#[test]
+fn the_lowest_offset_is_refused_without_an_overflow() {
+    let mut replica = replica();
+    let snapshot = replica.states.encode_snapshot();
+    let batch = &mut replica.states.producers.get_mut(&ProducerId(1)).unwrap().batches[0];
+    (batch.last_offset, batch.offset_delta) = (Offset(i64::MIN), 1);
+    let windows = replica.states.encode_windows(&snapshot).unwrap();
+    let refused = ProducerStates::new(replica.end).load_windows(&windows, &snapshot);
+    assert_eq!(refused, Err(WindowError::BadWindow(ProducerId(1))));
+}
