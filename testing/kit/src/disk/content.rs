@@ -22,11 +22,21 @@ pub(super) enum Edit {
 impl Content {
     pub(super) fn write(&mut self, position: u64, bytes: Vec<u8>, now: Millis) {
         if !bytes.is_empty() {
+            self.complete_last_sector();
             let dropped = self.dropped_before(position as usize);
             let position = position as usize - dropped.len();
             let bytes = if dropped.is_empty() { bytes } else { [dropped, &bytes].concat() };
             self.bytes.change(Edit::Write { position, bytes });
             self.modified = now;
+        }
+    }
+
+    /// A failed sync can leave the length inside a sector, but the sector itself was written whole. A later write may uncover it.
+    fn complete_last_sector(&mut self) {
+        let length = self.bytes.durable.len();
+        let end = length.next_multiple_of(SECTOR_BYTES).min(self.bytes.current.len());
+        if self.bytes.is_synced() && length < end {
+            self.bytes.durable.extend_from_slice(&self.bytes.current[length..end]);
         }
     }
 

@@ -28,6 +28,8 @@ const PATIENCE_MS: u64 = 3_000;
 const LEAVING: i32 = -1;
 /// The status of a streams group whose internal topics are being created, and of one whose assignment is delayed.
 const PASSING_STATUSES: [i8; 2] = [3, 5];
+/// A coordinator that is cut off from the controller may not know the input yet.
+const MISSING_SOURCE_TOPICS: i8 = 1;
 const JOIN_GROUP_VERSION: i16 = 9;
 const SYNC_GROUP_VERSION: i16 = 5;
 const HEARTBEAT_VERSION: i16 = 4;
@@ -279,9 +281,12 @@ impl Member {
         let response = answer.response;
         for status in response.status.iter().flatten() {
             self.pipeline.stage.handle.mark(&self.name, &format!("status {}", status.status_code));
+            let may_be_stale = status.status_code == MISSING_SOURCE_TOPICS
+                && self.pipeline.stage.handle.is_cluster()
+                && !self.pipeline.stage.handle.is_at_peace();
             // Kafka Streams ends its thread after the others.
             assert!(
-                PASSING_STATUSES.contains(&status.status_code),
+                PASSING_STATUSES.contains(&status.status_code) || may_be_stale,
                 "fatal error: {} gets {status:?}",
                 self.name
             );
