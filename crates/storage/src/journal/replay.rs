@@ -126,7 +126,7 @@ impl JournalReplay {
         self.restored_bytes += missing_bytes;
         let cut_at = (journaled.is_guarded && length > end).then_some(end);
         self.cuts.extend(cut_at.map(|end| (path, length - end)));
-        // Also what reads as it should: after a failed sync and a kill, it may be only in the page cache, and marked as clean.
+        // Rewrite even the bytes that match. After a failed sync and a kill, they may exist only in the page cache.
         self.segments.push(Restoration { file, writes: journaled.runs, cut_at });
         Ok(cut_at.is_some())
     }

@@ -74,7 +74,7 @@ pub struct FlushTicket {
     steps: Vec<SyncStep>,
     /// The journal, and the last group with an entry of the log.
     journal: Option<(Arc<Journal>, u64)>,
-    /// The journal again, also if it owes the log nothing.
+    /// The log's journal, which must learn of a failed sync.
     copies_in: Option<Arc<Journal>>,
     end_offset: Offset,
     /// The base offset of the active segment, and the position of `end_offset` in it.

@@ -14,7 +14,7 @@ const LIST_OFFSETS_VERSION: i16 = 7;
 const OFFSET_FETCH_VERSION: i16 = 9;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-/// How often a query is tried before its caller goes on with other work.
+/// The maximum number of attempts for one query.
 const TRIES: u32 = 4;
 
 impl Stage {
