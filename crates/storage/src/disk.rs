@@ -146,7 +146,7 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// Truncates (or extends with zeros) to `bytes`.
     fn truncate(&self, bytes: u64) -> DiskResult<()>;
 
-    /// Makes the content durable.
+    /// Makes the content durable. After a failure, even for lack of space, no later sync of the file may succeed.
     fn sync(&self) -> DiskResult<()>;
 
     /// When it was last written, by the disk's clock; [`Millis::NONE`] on a disk without one.

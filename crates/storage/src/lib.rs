@@ -45,6 +45,7 @@ mod config;
 mod disk;
 mod entry_file;
 mod error;
+mod failed_syncs;
 mod fetched;
 mod file_name;
 mod index;

@@ -16,6 +16,7 @@ use crate::disk::{
     write_atomically,
 };
 use crate::error::StorageError;
+use crate::failed_syncs::remember_failed_syncs;
 use crate::file_name::{PartitionDirKind, retired_dir};
 use crate::journal::Journal;
 use crate::lock::Lock;
@@ -118,6 +119,7 @@ impl LogDir {
     ///
     /// Errors: [`crate::DiskErrorKind::Locked`] while another process holds the lock; [`StorageError::WrongOwner`].
     pub fn look(disk: Arc<dyn Disk>, new: MetaProperties) -> Result<Self, StorageError> {
+        let disk = remember_failed_syncs(disk);
         disk.create_dir("")?;
         let lock = disk.lock(LOCK)?;
         let (meta, owed) = whose(&*disk, new)?;

@@ -293,6 +293,7 @@ impl World {
             return;
         };
         let synced = round.run();
+        node.has_failed_sync |= synced.as_ref().is_err_and(|error| error.to_string().contains("simulated"));
         self.next_round += 1;
         node.rounds.insert(self.next_round, (round, synced));
         self.plan_sync(Some(self.next_round));
@@ -303,7 +304,6 @@ impl World {
         let now = self.clock();
         let Some(node) = &mut self.node else { return };
         let (round, synced) = node.rounds.remove(&round).expect("a round ends once");
-        node.has_failed_sync |= synced.as_ref().is_err_and(|error| error.to_string().contains("simulated"));
         node.broker.end_sync(now, round, synced);
     }
 

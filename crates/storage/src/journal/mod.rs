@@ -190,16 +190,6 @@ impl Journal {
         member.guards().any(|group| live.contains(&group))
     }
 
-    /// Syncs a segment that may have entries. A failure drops its pages and is reported only once, so a checkpoint would then
-    /// succeed, and give up the last copy of acknowledged records.
-    pub(crate) fn sync_segment(&self, file: &dyn DiskFile) -> DiskResult<()> {
-        file.sync().inspect_err(|error| {
-            if error.shortage().is_none() {
-                self.writer.lock().failure.get_or_insert(error.clone());
-            }
-        })
-    }
-
     pub(crate) fn is_durable(&self, group: u64) -> bool {
         group < self.durable.load(Ordering::Acquire)
     }

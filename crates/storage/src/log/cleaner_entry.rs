@@ -54,11 +54,7 @@ impl Log {
         if self.durable_end() >= self.log_end_offset {
             return Ok(());
         }
-        let synced = match &self.journaling {
-            Some(journaling) => journaling.journal().sync_segment(&*active.log),
-            None => active.log.sync(),
-        };
-        let synced = synced.and_then(|()| self.disk.sync_dir(&self.directory));
+        let synced = active.log.sync().and_then(|()| self.disk.sync_dir(&self.directory));
         // A sync that lacked space may have dropped pages, and a retry would not report that.
         synced.map_err(|error| match error.kind {
             DiskErrorKind::NoSpace => DiskError { kind: DiskErrorKind::Io, ..error },

@@ -162,7 +162,7 @@ impl FutureLog {
         (log.log_start_offset, log.high_watermark) = (source.log_start_offset, source.high_watermark);
         log.log_end_offset = source.log_end_offset;
         (log.cleaner_checkpoint, log.checkpoint_limit) = (source.cleaner_checkpoint, source.checkpoint_limit);
-        log.producers = source.producers.clone();
+        (log.producers, log.replayed_from) = (source.producers.clone(), source.replayed_from);
         log.epochs_changed |= log.epochs.entries() != source.epochs.entries();
         log.epochs = source.epochs.clone();
     }

@@ -36,10 +36,6 @@ pub(crate) struct BeforeReplacement {
 }
 
 impl BeforeReplacement {
-    pub(crate) fn journal(&self) -> &Journal {
-        &self.journal
-    }
-
     /// Keeps recovery from cutting the records that supersede others, and from writing over the replacements.
     pub(crate) fn run(&self) -> DiskResult<()> {
         self.journal.commit()?;
@@ -48,10 +44,6 @@ impl BeforeReplacement {
 }
 
 impl Journaling {
-    pub(super) fn journal(&self) -> &Arc<Journal> {
-        &self.journal
-    }
-
     /// The journal and the group that a sync of the log must include, unless that is durable.
     pub(super) fn owed(&self) -> Option<(Arc<Journal>, u64)> {
         let group = self.member.newest;

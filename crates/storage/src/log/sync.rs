@@ -74,8 +74,6 @@ pub struct FlushTicket {
     steps: Vec<SyncStep>,
     /// The journal, and the last group with an entry of the log.
     journal: Option<(Arc<Journal>, u64)>,
-    /// The log's journal, which must learn of a failed sync.
-    copies_in: Option<Arc<Journal>>,
     end_offset: Offset,
     /// The base offset of the active segment, and the position of `end_offset` in it.
     end_position: Option<(Offset, u64)>,
@@ -89,10 +87,7 @@ impl FlushTicket {
     pub fn run(&self) -> DiskResult<()> {
         for step in &self.steps {
             match step {
-                SyncStep::File(file) => match &self.copies_in {
-                    Some(journal) => journal.sync_segment(&**file)?,
-                    None => file.sync()?,
-                },
+                SyncStep::File(file) => file.sync()?,
                 SyncStep::Directory(path) => match self.disk.sync_dir(path) {
                     // The partition was deleted meanwhile, so no request waits for this sync.
                     Err(error) if error.kind == DiskErrorKind::NotFound => {}
@@ -213,7 +208,6 @@ impl Log {
             disk: self.disk.clone(),
             steps,
             journal: self.journaling.as_ref().and_then(Journaling::owed),
-            copies_in: self.journaling.as_ref().map(|it| Arc::clone(it.journal())),
             end_offset,
             end_position,
             owed_end: self.sync.done + self.sync.owed.len() as u64,

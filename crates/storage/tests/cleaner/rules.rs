@@ -221,6 +221,22 @@ fn the_last_batch_of_a_producer_stays_empty() {
     assert_eq!(writer.shape()[..2], ["4-4! [4]", "7-7 [7]"], "their state depends on later batches now");
 }
 
+/// The producer's newest batch may be uncommitted. After its truncation, the batches must still tell the sequence.
+#[test]
+fn a_replicated_log_keeps_the_batch_that_a_truncation_makes_the_last() {
+    let mut writer = Writer::new(MemoryDisk::new(), LogConfig { is_replicated: true, ..compacted() });
+    writer.idempotent(9, &[("a", Some("1"))]);
+    writer.plain(&[("a", Some("2"))]);
+    writer.roll();
+    let described = bounds(&writer.log).4;
+    let uncommitted = writer.idempotent(9, &[("b", Some("1"))]);
+    writer.clean();
+    writer.log.truncate_to(uncommitted, at(T)).unwrap();
+    rebuild(&mut writer);
+    assert_eq!(bounds(&writer.log).4, described);
+    assert_eq!(writer.shape(), ["0-0 []", "1-1 [1]", "2-2 [2]"]);
+}
+
 /// C3, producer-state traps 35 and 36: the marker of a producer without data keeps its record past its horizon, until
 /// the producer expires. A rebuild would ignore an emptied marker and let a zombie write.
 /// Covers: producer-state trap 35

@@ -445,3 +445,18 @@ fn a_failed_sync_of_a_segment_loses_no_journaled_record() {
         assert!(disk.content(SEGMENT).windows(9).any(|bytes| bytes == b"journaled"), "seed {seed}");
     }
 }
+
+/// The kernel tells one caller of a failed sync. The cleaner must not trust a name that a sync round has lost.
+#[test]
+fn no_sync_succeeds_after_one_has_failed() {
+    for is_directory in [false, true] {
+        let node = Node::warm();
+        let disk = node.log_dir.disk();
+        let (file, other) = (disk.create("one").unwrap(), disk.create("other").unwrap());
+        file.write_at(0, &[b"lost"]).unwrap();
+        node.disk.faults.set_rates(ErrorRates { sync_error_permille: 1000, ..ErrorRates::default() });
+        let failure = if is_directory { disk.sync_dir("") } else { file.sync() }.unwrap_err();
+        node.disk.faults.set_rates(ErrorRates::default());
+        assert_eq!([file.sync(), other.sync(), disk.sync_dir("")], [(); 3].map(|()| Err(failure.clone())));
+    }
+}

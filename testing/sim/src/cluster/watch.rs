@@ -99,7 +99,12 @@ impl Watch {
                 // An empty log may restart at the base of the batch that holds its start.
                 let checked =
                     before.filter(|it| it.start < it.end).map_or(start, |before| before.high_watermark);
-                assert!(checked <= high_watermark, "the high watermark goes back from {checked}: {place}");
+                // A follower that cannot be elected may drop what its leader has compacted away, and copy the rest again.
+                let is_behind = before.is_some_and(|before| before.end < history.committed_end);
+                assert!(
+                    checked <= high_watermark || (!history.is_compared && is_behind && leads_in.is_none()),
+                    "the high watermark goes back from {checked}: {place}"
+                );
                 let stored = history.stored.entry(id).or_default();
                 *stored = (*stored).max(if promise == Promise::AnyPowerCut { synced } else { end });
                 if high_watermark > history.committed_end {
@@ -170,28 +175,35 @@ impl History {
         self.committed_end = end;
     }
 
-    /// Compares a replica's batches from `from` to `until` with the committed ones, and adds those that are new.
+    /// Compares a replica's batches from `from` to `until` with the committed ones, and adds those that are new. Compaction
+    /// removes batches and records, but keeps the offsets and the leader epoch of a batch.
     fn compare(&mut self, replica: &Replica, from: Offset, until: Offset, place: &str) {
-        if !self.is_compared || from >= until {
+        if from >= until {
             return;
         }
-        let mut next = from;
+        let (mut next, is_whole) = (from, self.is_compared);
+        let identity = |batch: &Batch| {
+            (batch.last_offset(), batch.header().leader_epoch, is_whole.then(|| batch.bytes().clone()))
+        };
         let read = replica.for_each_batch(from, |batch| {
             let base = batch.base_offset();
             if base < until {
-                assert!(base <= next, "a gap from {next} to {base}: {place}");
+                assert!(base <= next || !is_whole, "a gap from {next} to {base}: {place}");
                 next = batch.last_offset().next();
                 if base == self.committed.last().map_or(Offset(0), |last| last.last_offset().next()) {
                     self.committed.push(batch.clone());
                 }
                 assert!(
-                    self.at(base).map(Batch::bytes) == Some(batch.bytes()),
+                    self.at(base).map(identity) == Some(identity(batch)),
                     "another batch was committed at {base}: {place}"
                 );
             }
             Ok(())
         });
-        assert!(read.is_ok() && next >= until, "the log cannot be read at {next}, {read:?}: {place}");
+        assert!(
+            read.is_ok() && (next >= until || !is_whole),
+            "the log cannot be read at {next}, {read:?}: {place}"
+        );
     }
 
     fn at(&self, offset: Offset) -> Option<&Batch> {

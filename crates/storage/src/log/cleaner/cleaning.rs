@@ -1,10 +1,11 @@
 //! One cleaning of one log, in steps of bounded size.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use fencepost_partition::{LastRecord, SnapshotEntry};
 use fencepost_records::Batch;
-use fencepost_types::{Millis, Offset};
+use fencepost_types::{Millis, Offset, ProducerId};
 
 use super::keep::{Keeper, Kept};
 use super::key_offsets::KeyOffsets;
@@ -25,6 +26,8 @@ pub struct Cleaning {
     keys: KeyOffsets,
     transactions: CleanedTransactions,
     kept_transactions: KeptTransactions,
+    /// See [`Self::read_last_records_at_end`].
+    last_records_at_end: BTreeMap<ProducerId, LastRecord>,
     /// Whether the rewrite has passed a batch that is too large to filter.
     follows_unfiltered: bool,
     horizon_max: Millis,
@@ -109,6 +112,7 @@ impl Cleaning {
             keys: KeyOffsets::new(&plan.config, records_max, plan.first_dirty),
             transactions: CleanedTransactions::new(&plan.aborted),
             kept_transactions: KeptTransactions::default(),
+            last_records_at_end: BTreeMap::new(),
             horizon_max: plan.now,
             follows_unfiltered: false,
             plan,
@@ -308,16 +312,31 @@ impl Cleaning {
             self.plan.sources.partition_point(|source| source.base_offset < self.keys.covered_end());
         self.groups = group(&self.plan.sources[..covered], self.plan.limits).into();
         self.stage = Stage::Syncing;
+        self.read_last_records_at_end()
+    }
+
+    /// Finds the last batch that each producer has in the sources. Its later ones may be uncommitted, and once they are
+    /// truncated, a replica that copies this log learns the producer's sequence from that batch alone.
+    ///
+    /// Differs from Kafka, which keeps only the newest batch.
+    fn read_last_records_at_end(&mut self) -> Result<(), StorageError> {
+        let Plan { disk, directory, end, last_records, may_be_truncated: true, .. } = &self.plan else {
+            return Ok(());
+        };
+        let entries = read_snapshot(&**disk, directory, *end)?.map(|snapshot| snapshot.entries);
+        let last = |entry: SnapshotEntry| match entry.last_offset {
+            Offset(0..) => (entry.producer_id, LastRecord::Data(entry.last_offset)),
+            Offset(_) => (entry.producer_id, LastRecord::Marker(entry.producer_epoch)),
+        };
+        self.last_records_at_end =
+            entries.into_iter().flatten().map(last).filter(|(id, _)| last_records.contains_key(id)).collect();
         Ok(())
     }
 
     /// Syncs one file per call, and finally the journal and the directory.
     fn sync_sources(&mut self) -> Result<(), StorageError> {
         match self.plan.unsynced.pop() {
-            Some(file) => match &self.plan.journal {
-                Some(before) => before.journal().sync_segment(&*file)?,
-                None => file.sync()?,
-            },
+            Some(file) => file.sync()?,
             None => {
                 self.plan.journal.as_ref().map_or(Ok(()), |journal| journal.run())?;
                 self.plan.disk.sync_dir(&self.plan.directory)?;
@@ -398,7 +417,7 @@ impl Cleaning {
             delete_retention_ms: self.plan.config.delete_retention_ms,
             horizon_max: self.horizon_max,
             keys: &self.keys,
-            last_records: &self.plan.last_records,
+            last_records: [&self.plan.last_records, &self.last_records_at_end],
             follows_unfiltered: self.follows_unfiltered,
         };
         let kept = if batch.header().is_control() {

@@ -31,7 +31,8 @@ pub(crate) struct Keeper<'a> {
     /// The latest delete horizon that counts as passed.
     pub(crate) horizon_max: Millis,
     pub(crate) keys: &'a KeyOffsets,
-    pub(crate) last_records: &'a BTreeMap<ProducerId, LastRecord>,
+    /// The batches that producer state depends on now, and those that it would depend on after a truncation.
+    pub(crate) last_records: [&'a BTreeMap<ProducerId, LastRecord>; 2],
     /// Whether an earlier batch is [`Kept::Unfiltered`]. A tombstone then stays, or the value it deleted could come back.
     pub(crate) follows_unfiltered: bool,
 }
@@ -112,8 +113,8 @@ impl Keeper<'_> {
 
     /// Whether its producer's state depends on this batch (C3).
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
-        let last = self.last_records.get(&header.producer_id);
-        header.has_producer_id() && last.is_some_and(|last| last.is_in(&batch_facts(header, None)))
+        let mut last = self.last_records.iter().filter_map(|records| records.get(&header.producer_id));
+        header.has_producer_id() && last.any(|last| last.is_in(&batch_facts(header, None)))
     }
 
     /// The delete horizon for records that become removable now.
