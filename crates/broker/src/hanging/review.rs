@@ -70,7 +70,8 @@ impl Review {
             return self.end(cx, Ok(()));
         }
         let (witness, partition) = (Arc::clone(&self.detector.witness), self.suspect.0.clone());
-        witness.confirm_leader(cx, &partition, Box::new(move |cx, led| self.end(cx, led)));
+        let id = self.view.as_ref().map(|view| Arc::clone(&view.transactional_id));
+        witness.confirm_leader(cx, &partition, id.as_deref(), Box::new(move |cx, led| self.end(cx, led)));
     }
 
     fn end(self, cx: &mut Cx, asked: Result<(), ErrorCode>) {

@@ -189,9 +189,11 @@ impl ShardHost for TransactionHost {
     fn is_final(answer: Result<&Reply, &Refusal>) -> bool {
         match answer {
             Err(refusal) => !matches!(refusal, Refusal::Completing { .. } | Refusal::ProducerIdNeeded),
-            // Below version 2, the commit of a transaction that only a successor knows looks like a retry, and a batch that
-            // is verified for a transaction which a successor has ended would hang.
-            Ok(reply) => matches!(reply, Reply::Ended { .. } | Reply::PartitionsVerified(_)),
+            // Below version 2, a transaction that only a successor knows looks like the last one, and its requests like retries.
+            // A batch that is verified for a transaction which a successor has ended would hang.
+            Ok(reply) => {
+                matches!(reply, Reply::Ended { .. } | Reply::PartitionsAdded | Reply::PartitionsVerified(_))
+            }
         }
     }
 

@@ -67,8 +67,15 @@ pub(crate) trait TxnWitness: Send + Sync {
     /// Whether a running coordinator may have completed a commit without one of its markers.
     fn may_lose_markers(&self) -> bool;
 
-    /// Succeeds if no other broker had taken over `partition` before this call.
-    fn confirm_leader(&self, cx: &mut Cx, _partition: &TopicPartition, then: ThenResult<()>) {
+    /// Succeeds if no other broker had taken over `partition` before this call, and the coordinator of `id` has not seen its
+    /// topic deleted.
+    fn confirm_leader(
+        &self,
+        cx: &mut Cx,
+        _partition: &TopicPartition,
+        _id: Option<&str>,
+        then: ThenResult<()>,
+    ) {
         then(cx, Ok(()));
     }
 

@@ -48,6 +48,19 @@ fn a_deposed_coordinator_confirms_no_commit() {
     assert_eq!(cluster.client(1).call(3, &producer.end_request(true)).error_code, NOT_AVAILABLE);
 }
 
+/// The successor has ended the transaction that had the partition, so it would refuse the batch, and then the abort.
+#[test]
+fn a_deposed_coordinator_adds_nothing() {
+    let cluster = coordinated(&[]);
+    let producer = Producer::start(cluster.client(1), "x");
+    producer.add_partition("t", 0);
+    depose(&cluster);
+    assert_eq!(cluster.client(2).call(3, &producer.end_request(true)).error_code, 0);
+    cluster.resume(1);
+    let added = cluster.client(1).call(3, &producer.add_request("t", 0)).results_by_topic_v3_and_below;
+    assert_eq!(added[0].results_by_partition[0].partition_error_code, NOT_AVAILABLE);
+}
+
 /// A batch that it verified for a transaction which the successor has ended would hang.
 #[test]
 fn a_deposed_coordinator_verifies_nothing() {

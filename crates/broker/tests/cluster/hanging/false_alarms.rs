@@ -50,6 +50,27 @@ fn a_deposed_leader_reports_nothing() {
     assert_no_alarm(&cluster);
 }
 
+/// The coordinator owes no marker to a topic that is deleted, of which the leader has not heard.
+#[test]
+fn the_leader_of_a_deleted_topic_reports_nothing() {
+    for is_created_again in [false, true] {
+        let cluster = Cluster::with(3, &[COORDINATES, HEAL]);
+        cluster.create_topic(TRANSACTION_STATE_TOPIC, &[&[1, 2]], &[]);
+        cluster.create_topic("t", &[&[3]], &[]);
+        let producer = begun(&cluster, "x");
+        cluster.cut(3, QUORUM);
+        cluster.delete_topic("t");
+        producer.end(5, true);
+        cluster.advance_ms(100);
+        if is_created_again {
+            cluster.create_topic("t", &[&[2]], &[]);
+        }
+        cluster.advance_ms(8_000);
+        assert!(cluster.node(3).broker().image().topic_by_name("t").is_some());
+        assert_no_alarm(&cluster);
+    }
+}
+
 /// Failovers of the coordinator and the leader, while the transaction stays open.
 #[test]
 fn a_transaction_outlasts_failovers() {

@@ -34,7 +34,7 @@ use inquiry::Inquiry;
 use log::RemoteLog;
 use polling::Polls;
 use questions::Description;
-use seat::{Seat, Seats};
+use seat::{Seat, Seats, all_succeed};
 
 /// The coordinators of all transactional ids, in this process or not.
 pub(crate) struct ClusterWitness {
@@ -119,8 +119,18 @@ impl TxnWitness for ClusterWitness {
         true
     }
 
-    fn confirm_leader(&self, cx: &mut Cx, partition: &TopicPartition, then: ThenResult<()>) {
-        self.seats.confirm_own(cx, partition, then);
+    fn confirm_leader(
+        &self,
+        cx: &mut Cx,
+        partition: &TopicPartition,
+        id: Option<&str>,
+        then: ThenResult<()>,
+    ) {
+        let Some(id) = id else { return self.seats.confirm_own(cx, partition, then) };
+        let of_topic = all_succeed(cx, 2, then);
+        let of_leader = Arc::clone(&of_topic);
+        self.seats.confirm_own(cx, partition, move |cx, led| of_leader.put(cx, 0, led));
+        self.seats.confirm_topic(cx, &partition.topic, id, move |cx, is_same| of_topic.put(cx, 1, is_same));
     }
 
     /// A broker that has lost its part in a coordinator's log may never respond. Its questions go to the successor.

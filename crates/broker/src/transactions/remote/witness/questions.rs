@@ -1,4 +1,4 @@
-//! The three requests of a review, which Apache Kafka serves too.
+//! The requests of a review, which Apache Kafka serves too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -9,11 +9,11 @@ use fencepost_protocol::messages::describe_transactions_response::TransactionSta
 use fencepost_protocol::messages::list_offsets_request::{Partitions, Topics};
 use fencepost_protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, ListOffsetsRequest, ListOffsetsResponse,
-    ListTransactionsRequest, ListTransactionsResponse,
+    ListTransactionsRequest, ListTransactionsResponse, MetadataRequest, MetadataResponse, metadata_request,
 };
 use fencepost_transaction::{TransactionDescription, TransactionState, TransactionalId};
 use fencepost_types::{
-    ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicName, TopicPartition,
+    ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicName, TopicPartition, Uuid,
 };
 
 use super::batches::{Question, success};
@@ -141,5 +141,33 @@ impl Question for Position {
             if row.offset < 0 { Err(UNINTELLIGIBLE) } else { Ok(Offset(row.offset)) }
         };
         keys.iter().map(offset).collect()
+    }
+}
+
+/// The id that a broker has for a topic's name.
+pub(super) struct TopicId;
+
+impl Question for TopicId {
+    type Key = TopicName;
+    type Reply = Uuid;
+    type Request = MetadataRequest;
+    const VERSIONS: RangeInclusive<i16> = 10..=12;
+
+    fn request(&self, names: &[TopicName]) -> Self::Request {
+        let topic = |name: &TopicName| metadata_request::Topics {
+            name: Some(name.to_string()),
+            ..Default::default()
+        };
+        let topics = Some(names.iter().map(topic).collect());
+        MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() }
+    }
+
+    fn replies(names: &[TopicName], response: MetadataResponse) -> Vec<Result<Uuid, ErrorCode>> {
+        let rows: BTreeMap<_, _> = response.topics.iter().map(|row| (row.name.as_deref(), row)).collect();
+        let id = |name: &TopicName| {
+            let row = rows.get(&Some(&**name)).ok_or(UNINTELLIGIBLE)?;
+            success(error_code(row.error_code)).map(|()| row.topic_id)
+        };
+        names.iter().map(id).collect()
     }
 }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use fencepost_engine::{Cx, Gather};
 use fencepost_metadata::image::Partition;
 use fencepost_transaction::{CoordinatorView, TransactionDescription, TransactionalId, TxnMetadata};
-use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
+use fencepost_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::batches::{Batches, Link, TIMEOUT_MS};
-use super::questions::{Describe, Description, Owner, Position};
+use super::questions::{Describe, Description, Owner, Position, TopicId};
 use crate::transactions::witness::Suspect;
 use crate::transactions::{TransactionCell, TransactionCoordinator};
 
@@ -38,6 +38,7 @@ pub(super) struct Seats {
     pub(super) committed: Arc<Batches<Position>>,
     descriptions: Arc<Batches<Describe>>,
     replica_ends: Arc<Batches<Position>>,
+    topic_ids: Arc<Batches<TopicId>>,
 }
 
 impl Seats {
@@ -48,6 +49,7 @@ impl Seats {
             committed: Batches::new(Position::COMMITTED, &link),
             descriptions: Batches::new(Describe, &link),
             replica_ends: Batches::new(Position::REPLICA_END, &link),
+            topic_ids: Batches::new(TopicId, &link),
             link,
         })
     }
@@ -58,6 +60,7 @@ impl Seats {
         self.committed.clear();
         self.descriptions.clear();
         self.replica_ends.clear();
+        self.topic_ids.clear();
     }
 
     /// Errors: `COORDINATOR_NOT_AVAILABLE` if the partition of `id` has no leader.
@@ -148,6 +151,27 @@ impl Seats {
             return then(cx, Err(ErrorCode::NotLeaderOrFollower));
         };
         self.ask_replicas(cx, &Seat::new(name.clone(), led), then);
+    }
+
+    /// Succeeds if the coordinator of `id` means the same topic by `name` as this broker. It owes no marker to one that it has
+    /// seen deleted, and a new topic's replicas accept the leader epochs of the old one.
+    pub(super) fn confirm_topic(
+        &self,
+        cx: &mut Cx,
+        name: &TopicName,
+        id: &str,
+        then: impl FnOnce(&mut Cx, Result<(), ErrorCode>) + Send + 'static,
+    ) {
+        let own = self.link.cluster.borrow_image().topic_by_name(name).map(|topic| topic.id);
+        match self.of(id) {
+            Ok(seat) if !self.is_here(seat.leader) => {
+                self.topic_ids.ask(cx, seat.leader, name.clone(), move |cx, theirs| {
+                    let is_same = |theirs| (own == Some(theirs)).then_some(());
+                    then(cx, theirs.and_then(|theirs| is_same(theirs).ok_or(ErrorCode::InconsistentTopicId)));
+                });
+            }
+            seat => then(cx, seat.map(drop)),
+        }
     }
 
     /// Succeeds if a shard in this process still leads, and its log is committed up to `end`.
