@@ -172,6 +172,14 @@ impl Handle {
         matches!(self, Self::Cluster(_))
     }
 
+    /// Whether a running broker of a cluster has not heard of `topic` yet.
+    pub(crate) fn is_topic_unknown_somewhere(&self, topic: &str) -> bool {
+        let Self::Cluster(world) = self else { return false };
+        let cluster = &world.cluster;
+        let mut running = cluster.ids().into_iter().filter(|id| cluster.is_running(*id));
+        running.any(|id| cluster.node(id).broker().image().topic_by_name(topic).is_none())
+    }
+
     fn alone(&self) -> &RefCell<World> {
         let Self::Alone(world) = self else { panic!("this needs a standalone broker") };
         world

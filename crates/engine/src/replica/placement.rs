@@ -130,9 +130,9 @@ impl Replicas {
             return Err(format!("{name}: the directory is missing, although it had records"));
         }
         if is_lost && !placement.is_dispensable && !placement.accepts_loss {
-            return Err(
-                "its log directory was removed or replaced, and no other replica has taken over".to_owned()
-            );
+            let cause =
+                if placement.is_lost { "has failed or was replaced" } else { "was removed or replaced" };
+            return Err(format!("its log directory {cause}, and no other replica has taken over"));
         }
         if is_lost {
             let records = if placement.is_dispensable { "copied from the leader" } else { "lost" };

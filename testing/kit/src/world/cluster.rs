@@ -142,6 +142,13 @@ impl Cluster {
         self.jitter.replace(Some(jitter));
     }
 
+    /// From now on, the jitter makes no sync longer than `sync_ms_max`.
+    pub fn limit_syncs(&self, sync_ms_max: u64) {
+        if let Some(jitter) = &mut *self.jitter.borrow_mut() {
+            jitter.sync_ms_max = jitter.sync_ms_max.min(sync_ms_max);
+        }
+    }
+
     /// From now on, each piece of work that no client has caused, such as a coordinator's load, waits for `delay_ms()`.
     /// Other work overtakes it.
     pub fn delay_background_work(&self, delay_ms: impl FnMut() -> i64 + 'static) {

@@ -17,6 +17,8 @@ use fencepost_types::TopicPartition;
 use super::{BROKERS, ClusterWorld, FAULTS_MS, Promise};
 use crate::faults::Accident;
 
+/// A simulated broker syncs one log at a time. On a slower disk, followers can miss the shortest `replica.lag.time.max.ms` for good.
+const HEALTHY_SYNC_MS_MAX: u64 = 10;
 /// Maximum number of disk changes before an armed accident happens.
 const CALLS_BEFORE_ACCIDENT_MAX: u64 = 40;
 
@@ -154,6 +156,7 @@ pub(crate) async fn disturb(world: Rc<ClusterWorld>) {
         it.restart(1);
         world.sleep(100).await;
     }
+    cluster.limit_syncs(HEALTHY_SYNC_MS_MAX);
     world.note("peace");
     world.is_at_peace.set(true);
 }

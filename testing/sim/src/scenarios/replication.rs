@@ -13,7 +13,9 @@ use std::rc::Rc;
 
 use fencepost_client::requests::produce_code;
 use fencepost_kit::{Rng, plain_batch, requests};
+use fencepost_metadata::image::LOST;
 use fencepost_records::Batch;
+use fencepost_storage::Disk;
 use fencepost_types::{ErrorCode, TopicPartition};
 
 use crate::actors::{Actor, Handle};
@@ -92,6 +94,19 @@ async fn recreate_topic(world: Rc<ClusterWorld>, handle: Handle) {
     }
     Rc::clone(&world).converge().await;
     while cluster.isr(SCRATCH, 0) != cluster.ids() {
+        // If that disk failed before the replica had files, the broker cannot know that none were lost, and waits for the operator.
+        let partition = cluster.partition(SCRATCH, 0);
+        let candidates = [&partition.isr, &partition.eligible_leader_replicas, &partition.last_known_elr];
+        let is_only = |id| candidates.into_iter().flatten().eq([id]);
+        let awaits_operator = partition.replicas.iter().any(|id| {
+            is_only(id)
+                && partition.directory(*id) == Some(LOST)
+                && cluster.disks(id.0).iter().all(|disk| disk.list(&format!("{SCRATCH}-0")).is_err())
+        });
+        if awaits_operator {
+            cluster.delete_topic(SCRATCH);
+            cluster.create_topic(SCRATCH, &[&[3, 1, 2]], &[world.election_rule()]);
+        }
         world.sleep(50).await;
     }
     assert_eq!(client().ask(PRODUCE_VERSION, &write(), produce_code).await.code, ErrorCode::None);

@@ -28,7 +28,7 @@ const PATIENCE_MS: u64 = 3_000;
 const LEAVING: i32 = -1;
 /// The status of a streams group whose internal topics are being created, and of one whose assignment is delayed.
 const PASSING_STATUSES: [i8; 2] = [3, 5];
-/// A coordinator that is cut off from the controller may not know the input yet.
+/// A coordinator that is cut off from the controller may not know the input yet. Kafka Streams waits two heartbeats for that.
 const MISSING_SOURCE_TOPICS: i8 = 1;
 const JOIN_GROUP_VERSION: i16 = 9;
 const SYNC_GROUP_VERSION: i16 = 5;
@@ -275,15 +275,14 @@ impl Member {
             process_id: Some(self.name.clone()),
             ..join
         };
+        let is_input_new = self.pipeline.stage.handle.is_topic_unknown_somewhere(INPUT);
         let answer =
             self.client.try_ask(STREAMS_GROUP_HEARTBEAT_VERSION, &request, |it| code(it.error_code), 1).await;
         let Some(answer) = answer.filter(|it| self.accepts("StreamsGroupHeartbeat", it.code)) else { return };
         let response = answer.response;
         for status in response.status.iter().flatten() {
             self.pipeline.stage.handle.mark(&self.name, &format!("status {}", status.status_code));
-            let may_be_stale = status.status_code == MISSING_SOURCE_TOPICS
-                && self.pipeline.stage.handle.is_cluster()
-                && !self.pipeline.stage.handle.is_at_peace();
+            let may_be_stale = status.status_code == MISSING_SOURCE_TOPICS && is_input_new;
             // Kafka Streams ends its thread after the others.
             assert!(
                 PASSING_STATUSES.contains(&status.status_code) || may_be_stale,
