@@ -1,8 +1,5 @@
 //! Which leader epoch began at which offset: Kafka's `leader-epoch-checkpoint`.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
-
 use fencepost_types::{LeaderEpoch, Offset};
 
 /// The leader epoch cache. Epochs strictly increase and start offsets never decrease.
@@ -11,14 +8,12 @@ use fencepost_types::{LeaderEpoch, Offset};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct LeaderEpochs {
     entries: Vec<(LeaderEpoch, Offset)>,
-    /// Where the gap before an epoch's listed start begins, if the epoch may have begun in it. The file does not have this.
-    gap_starts: BTreeMap<LeaderEpoch, Offset>,
 }
 
 impl LeaderEpochs {
     /// Builds the cache from the checkpoint file's entries.
     pub(crate) fn new(entries: Vec<(LeaderEpoch, Offset)>) -> Self {
-        Self { entries, gap_starts: BTreeMap::new() }
+        Self { entries }
     }
 
     pub(crate) fn entries(&self) -> &[(LeaderEpoch, Offset)] {
@@ -38,21 +33,7 @@ impl LeaderEpochs {
         }
         self.entries.retain(|(_, known)| *known < start);
         self.entries.push((epoch, start));
-        self.gap_starts.retain(|known, _| *known < epoch);
         true
-    }
-
-    /// Records that `epoch` is listed at the end of `gap`, which has no batches.
-    pub(crate) fn note_gap(&mut self, epoch: LeaderEpoch, gap: Range<Offset>) {
-        if !gap.is_empty() {
-            self.gap_starts.insert(epoch, gap.start);
-        }
-    }
-
-    /// Where the gap before the first epoch above `epoch` begins, if one was noted.
-    pub(crate) fn gap_after(&self, epoch: LeaderEpoch) -> Option<Offset> {
-        let (next, _) = self.entries.get(self.entries.partition_point(|(known, _)| *known <= epoch))?;
-        self.gap_starts.get(next).copied()
     }
 
     /// Removes entries that start at or after `end`. Returns whether anything changed.

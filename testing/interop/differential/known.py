@@ -87,7 +87,11 @@ def replaced(case):
     first = {'EndTxn': 5, 'Produce': 12, 'TxnOffsetCommit': 5, 'AddPartitionsToTxn': 4}
     if case.step.version < first.get(case.step.api, 100):
         return False
-    has_rotated = any(len({pid for pid, _ in case.sequence.pairs[name]}) > 1 for name in case.sequence.names)
+    # The states show a rotation also if no response has named the new id.
+    described = [row for _, kafka, _ in case.sequence.trace if isinstance(kafka, dict)
+                 for row in kafka.get('transaction_states', ()) if row.get('error_code') == 'NONE']
+    has_rotated = any(len({row['producer_id'] for row in described if row['transactional_id'] == name}) > 1 or
+                      len({pid for pid, _ in case.sequence.pairs[name]}) > 1 for name in case.sequence.names)
     return has_rotated and case.kafka == 'INVALID_PRODUCER_ID_MAPPING' and case.fencepost in ('PRODUCER_FENCED', 'INVALID_PRODUCER_EPOCH')
 
 

@@ -277,12 +277,7 @@ impl Truncation {
             }
             TruncationTarget::Divergence(..) | TruncationTarget::LeaderEnd(_) => {
                 let to = self.kept_end(&state);
-                if to < high_watermark && state.log.config().cleanup_policy.compact {
-                    tracing::warn!(
-                        %partition, %from, %to, %high_watermark,
-                        "a follower truncates committed records that its leader has compacted away, or lost in an unclean election"
-                    );
-                } else if to < high_watermark {
+                if to < high_watermark {
                     tracing::error!(
                         %partition, %from, %to, %high_watermark,
                         "a follower truncates committed records that its leader lacks, as after an unclean election"

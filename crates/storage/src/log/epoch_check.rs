@@ -26,7 +26,6 @@ impl Log {
             return Err(self.wrong_epoch(start, epoch, &format!("the partition's is {leader_epoch}")));
         }
         self.epochs.truncate_from_start(self.log_start_offset);
-        self.find_epoch_gaps()?;
         Ok(self.write_epochs()?)
     }
 

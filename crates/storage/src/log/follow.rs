@@ -89,7 +89,6 @@ impl Log {
             // An epoch in which this replica led without writing may be above the batch's.
             self.epochs_changed |= self.epochs.truncate_from_end(end);
             self.epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset);
-            self.epochs.note_gap(header.leader_epoch, end..header.base_offset);
         }
         self.write_epochs()?;
         if header.last_offset().0 - end.0 >= SEGMENT_OFFSETS_MAX {

@@ -7,7 +7,6 @@ mod cleaner;
 mod cleaner_entry;
 mod count;
 mod epoch_check;
-mod epoch_gaps;
 mod extent;
 mod follow;
 mod future;

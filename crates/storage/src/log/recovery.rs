@@ -137,7 +137,6 @@ impl Log {
             self.check_epochs(&listed_epochs, recovery)?;
         }
         self.settle_offsets(recovery, now)?;
-        self.find_epoch_gaps()?;
         self.sync_recovered(first_recovered)
     }
 

@@ -281,11 +281,7 @@ pub(crate) fn check_params(
     }
     if params.last_fetched_epoch >= 0 {
         let fetched = LeaderEpoch(params.last_fetched_epoch);
-        let end = match reading.follower {
-            Some(_) => log.certain_end_for_epoch(fetched),
-            None => log.end_offset_for_epoch(fetched),
-        };
-        match end {
+        match log.end_offset_for_epoch(fetched) {
             None => return Err(refused(ErrorCode::OffsetOutOfRange)),
             Some((epoch, end_offset)) if epoch < fetched || end_offset < params.offset => {
                 return Err(Outcome::Diverging { epoch, end_offset, at });
