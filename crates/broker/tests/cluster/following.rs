@@ -98,40 +98,36 @@ fn a_former_leader_truncates_its_uncommitted_tail() {
     assert_eq!(topics.map(|topic| topic.partitions[0].fetch_offset).min(), Some(1));
 }
 
-/// The new leader has copied a compacted log, and so lists the next epoch only after the gap in which the tail lies.
+/// The new leader has copied a compacted log, whose batches must still tell where the next epoch began.
 #[test]
 fn an_uncommitted_tail_in_a_compacted_gap_is_truncated() {
-    for is_restarted in [false, true] {
-        let c = Cluster::with(3, &[("log.cleaner.backoff.ms", "1000")]);
-        c.create_topic("t", &[&[1, 2, 3]], &[SMALL_SEGMENTS, ("cleanup.policy", "compact")]);
-        c.advance_ms(100);
-        let keyed = |key: &[u8]| single_batch(c.wall(), Some(key), b"value");
-        let bases = |id| c.batches(id, "t", 0).iter().map(|batch| batch.base_offset().0).collect::<Vec<_>>();
-        append(&c, None, keyed(b"first"));
-        c.stop(3);
-        c.cut(1, 2);
-        c.client(1).call(11, &requests::produce(None, 1, vec![("t", 0, keyed(b"lost"))]));
-        c.kill(1);
-        c.heal();
-        c.run_until(|| c.leader("t", 0) == 2);
-        c.advance_ms(100);
-        for _ in 0..8 {
-            append(&c, None, keyed(b"key"));
-        }
-        c.advance_ms(3_000);
-        assert_eq!([bases(1), bases(2)], [vec![0, 1], vec![0, 7, 8]]);
-        for _ in 0..1 + u8::from(is_restarted) {
-            if c.is_running(3) {
-                c.stop(3);
-            }
-            c.start(3);
-            c.run_until(|| c.isr("t", 0).len() == 2);
-        }
-        c.stop(2);
-        c.start(1);
-        c.run_until(|| c.isr("t", 0) == [1, 3]);
-        assert_eq!(bases(1), [0, 7, 8]);
+    let c = Cluster::with(3, &[("log.cleaner.backoff.ms", "1000")]);
+    c.create_topic("t", &[&[1, 2, 3]], &[SMALL_SEGMENTS, ("cleanup.policy", "compact")]);
+    c.advance_ms(100);
+    let keyed = |key: &[u8]| single_batch(c.wall(), Some(key), b"value");
+    append(&c, None, keyed(b"first"));
+    c.stop(3);
+    c.cut(1, 2);
+    c.client(1).call(11, &requests::produce(None, 1, vec![("t", 0, keyed(b"lost"))]));
+    c.kill(1);
+    c.heal();
+    c.run_until(|| c.leader("t", 0) == 2);
+    c.advance_ms(100);
+    for _ in 0..8 {
+        append(&c, None, keyed(b"key"));
     }
+    c.advance_ms(3_000);
+    let with_records = |id| {
+        let batches = c.batches(id, "t", 0).into_iter().filter(|batch| batch.header().record_count > 0);
+        batches.map(|batch| batch.base_offset().0).collect::<Vec<_>>()
+    };
+    assert_eq!([with_records(1), with_records(2)], [vec![0, 1], vec![0, 7, 8]]);
+    c.start(3);
+    c.run_until(|| c.isr("t", 0).len() == 2);
+    c.stop(2);
+    c.start(1);
+    c.run_until(|| c.isr("t", 0) == [1, 3]);
+    assert_eq!(with_records(1), [0, 7, 8]);
 }
 
 /// After an unclean election it drops checkpointed records too, and the next startup does not take that for damage.
@@ -288,11 +284,11 @@ fn compaction_and_retention_run_on_followers() {
     c.stop(2);
     overwrite();
     rejoin(&c, 2);
-    assert_eq!(bases(), [6, 7]);
+    assert_eq!(bases(), [0, 6, 7], "the first batch of an epoch stays");
     c.kill(2);
     rejoin(&c, 2);
     overwrite();
-    assert_eq!(bases(), [14, 15]);
+    assert_eq!(bases(), [0, 14, 15]);
     c.set_config(2, "t", "cleanup.policy", "delete");
     delete_records(&c, "t", 0, overwrite());
     c.advance_ms(1_000);

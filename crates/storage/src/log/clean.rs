@@ -100,7 +100,7 @@ impl Log {
             aborted: self.aborted_transactions_in(first_base, cleanable.end_offset),
             snapshots: self.snapshots.clone(),
             last_records: self.producers.last_records(),
-            may_be_truncated: self.config.is_replicated,
+            is_replicated: self.config.is_replicated,
             unsynced: unsynced.collect(),
             journal: self.before_replacement(),
             lease: self.lease.clone(),

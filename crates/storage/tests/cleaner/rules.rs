@@ -225,6 +225,7 @@ fn the_last_batch_of_a_producer_stays_empty() {
 #[test]
 fn a_replicated_log_keeps_the_batch_that_a_truncation_makes_the_last() {
     let mut writer = Writer::new(MemoryDisk::new(), LogConfig { is_replicated: true, ..compacted() });
+    writer.plain(&[("first", Some("1"))]);
     writer.idempotent(9, &[("a", Some("1"))]);
     writer.plain(&[("a", Some("2"))]);
     writer.roll();
@@ -234,7 +235,7 @@ fn a_replicated_log_keeps_the_batch_that_a_truncation_makes_the_last() {
     writer.log.truncate_to(uncommitted, at(T)).unwrap();
     rebuild(&mut writer);
     assert_eq!(bounds(&writer.log).4, described);
-    assert_eq!(writer.shape(), ["0-0 []", "1-1 [1]", "2-2 [2]"]);
+    assert_eq!(writer.shape(), ["0-0 [0]", "1-1 []", "2-2 [2]", "3-3 [3]"]);
 }
 
 /// C3, producer-state traps 35 and 36: the marker of a producer without data keeps its record past its horizon, until

@@ -99,12 +99,7 @@ impl Watch {
                 // An empty log may restart at the base of the batch that holds its start.
                 let checked =
                     before.filter(|it| it.start < it.end).map_or(start, |before| before.high_watermark);
-                // A follower that cannot be elected may drop what its leader has compacted away, and copy the rest again.
-                let is_behind = before.is_some_and(|before| before.end < history.committed_end);
-                assert!(
-                    checked <= high_watermark || (!history.is_compared && is_behind && leads_in.is_none()),
-                    "the high watermark goes back from {checked}: {place}"
-                );
+                assert!(checked <= high_watermark, "the high watermark goes back from {checked}: {place}");
                 let stored = history.stored.entry(id).or_default();
                 *stored = (*stored).max(if promise == Promise::AnyPowerCut { synced } else { end });
                 if high_watermark > history.committed_end {

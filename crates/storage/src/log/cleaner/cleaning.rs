@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use fencepost_partition::{LastRecord, SnapshotEntry};
 use fencepost_records::Batch;
-use fencepost_types::{Millis, Offset, ProducerId};
+use fencepost_types::{LeaderEpoch, Millis, Offset, ProducerId};
 
 use super::keep::{Keeper, Kept};
 use super::key_offsets::KeyOffsets;
@@ -30,6 +30,8 @@ pub struct Cleaning {
     last_records_at_end: BTreeMap<ProducerId, LastRecord>,
     /// Whether the rewrite has passed a batch that is too large to filter.
     follows_unfiltered: bool,
+    /// The epoch of the last batch that the rewrite has passed.
+    leader_epoch: LeaderEpoch,
     horizon_max: Millis,
     stage: Stage,
     /// Index of the source segment being read.
@@ -115,6 +117,7 @@ impl Cleaning {
             last_records_at_end: BTreeMap::new(),
             horizon_max: plan.now,
             follows_unfiltered: false,
+            leader_epoch: LeaderEpoch::NONE,
             plan,
             stage: Stage::Mapping,
             at: 0,
@@ -320,7 +323,7 @@ impl Cleaning {
     ///
     /// Differs from Kafka, which keeps only the newest batch.
     fn read_last_records_at_end(&mut self) -> Result<(), StorageError> {
-        let Plan { disk, directory, end, last_records, may_be_truncated: true, .. } = &self.plan else {
+        let Plan { disk, directory, end, last_records, is_replicated: true, .. } = &self.plan else {
             return Ok(());
         };
         let entries = read_snapshot(&**disk, directory, *end)?.map(|snapshot| snapshot.entries);
@@ -372,7 +375,8 @@ impl Cleaning {
             let mut reader = self.reader.take().unwrap_or_else(|| BatchReader::new(source, io_buffer_bytes));
             while let Some(batch) = reader.next()? {
                 let is_last = self.at == last_with_data && reader.is_at_end();
-                self.rewrite_batch(&batch, is_last, &mut output, &reader)?;
+                let is_landmark = self.begins_epoch(&batch) || is_last;
+                self.rewrite_batch(&batch, is_landmark, &mut output, &reader)?;
                 left = left.saturating_sub(batch.bytes().len() as u64);
                 if left == 0 {
                     self.reader = Some(reader);
@@ -386,6 +390,15 @@ impl Cleaning {
         self.output = Some(output);
         self.stage = Stage::Claiming;
         Ok(())
+    }
+
+    /// Whether a replica that copies this log learns from `batch` where a leader epoch begins. Without it, that replica would
+    /// later, as a leader, let a follower keep uncommitted records, or make it truncate committed markers and tombstones.
+    ///
+    /// Differs from Kafka, which may remove that batch.
+    fn begins_epoch(&mut self, batch: &Batch) -> bool {
+        let epoch = batch.header().leader_epoch;
+        std::mem::replace(&mut self.leader_epoch, epoch) != epoch && self.plan.is_replicated
     }
 
     /// Reads the snapshot at the start of a group, since a rebuild of producer state may start from it. Snapshots
@@ -408,7 +421,7 @@ impl Cleaning {
     fn rewrite_batch(
         &mut self,
         batch: &Batch,
-        is_last: bool,
+        is_landmark: bool,
         output: &mut CleanedSegment,
         reader: &BatchReader,
     ) -> Result<(), StorageError> {
@@ -422,10 +435,10 @@ impl Cleaning {
         };
         let kept = if batch.header().is_control() {
             let used = self.transactions.control(batch);
-            keeper.control(batch, used, is_last)
+            keeper.control(batch, used, is_landmark)
         } else {
             let is_aborted = self.transactions.data(batch.header());
-            keeper.data(batch, is_aborted, is_last)
+            keeper.data(batch, is_aborted, is_landmark)
         };
         self.report.bytes_moved += batch.bytes().len() as u64;
         let rewritten;

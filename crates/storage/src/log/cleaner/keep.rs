@@ -38,19 +38,20 @@ pub(crate) struct Keeper<'a> {
 }
 
 impl Keeper<'_> {
-    /// Decides what to retain of a control batch. `is_last` marks the last batch of a replacement (C4).
-    pub(crate) fn control(&self, batch: &Batch, used: ControlUse, is_last: bool) -> Result<Kept, String> {
+    /// Decides what to retain of a control batch. A landmark stays, if only empty: it ends a replacement (C4), or
+    /// begins a leader epoch.
+    pub(crate) fn control(&self, batch: &Batch, used: ControlUse, is_landmark: bool) -> Result<Kept, String> {
         let header = batch.header();
         let is_pinned = self.is_last_of_producer(header);
         let is_past = header.delete_horizon().is_some_and(|horizon| horizon <= self.horizon_max);
         match used {
             ControlUse::Needed => Ok(Kept::Whole),
-            ControlUse::Empty if is_pinned || is_last => Ok(Kept::Whole),
+            ControlUse::Empty if is_pinned || is_landmark => Ok(Kept::Whole),
             ControlUse::Empty => Ok(Kept::Nothing),
             // C3: keep the record, because a rebuild cannot recover the epoch from an emptied marker.
             ControlUse::Outlived if is_past && is_pinned => Ok(Kept::Whole),
             ControlUse::Outlived if is_past => {
-                if is_last {
+                if is_landmark {
                     emptied(header)
                 } else {
                     Ok(Kept::Nothing)
@@ -62,9 +63,9 @@ impl Keeper<'_> {
     }
 
     /// Decides what to retain of a data batch. `is_aborted` is whether its transaction was aborted.
-    pub(crate) fn data(&self, batch: &Batch, is_aborted: bool, is_last: bool) -> Result<Kept, String> {
+    pub(crate) fn data(&self, batch: &Batch, is_aborted: bool, is_landmark: bool) -> Result<Kept, String> {
         let header = batch.header();
-        let must_stay = is_last || self.is_last_of_producer(header);
+        let must_stay = is_landmark || self.is_last_of_producer(header);
         let must_stay_empty = || match must_stay {
             false => Ok(Kept::Nothing),
             true if header.record_count == 0 => Ok(Kept::Whole),

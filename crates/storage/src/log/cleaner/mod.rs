@@ -27,6 +27,8 @@
 //!   and the offsets of an interrupted replacement show which segments it replaces. Differs from Kafka, which retains
 //!   only the last batch of a pass and may leave a segment empty (storage-formats §6, trap 7).
 //! - C5: a crash at any point leaves the log as it was before a replacement or as it is after it.
+//! - C6: a replicated log also retains, emptied if necessary, the first batch of each leader epoch, and each producer's last
+//!   batch in the cleaned range. A copy of it then has the same epochs, and after a truncation the same sequences.
 //!
 //! Source: Kafka Cleaner, CleanedTransactionMetadata, LogCleanerManager; KIP-58, KIP-98, KIP-354, KIP-534.
 

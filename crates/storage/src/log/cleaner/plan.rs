@@ -99,8 +99,8 @@ pub(crate) struct Plan {
     pub(crate) aborted: Vec<AbortedTxn>,
     /// The batches that producer state depends on.
     pub(crate) last_records: BTreeMap<ProducerId, LastRecord>,
-    /// Whether a truncation may remove those batches, and so make the state depend on earlier ones again.
-    pub(crate) may_be_truncated: bool,
+    /// Whether other replicas may copy the result, and the log may be truncated. Both need some more batches.
+    pub(crate) is_replicated: bool,
     /// Offsets of the snapshots.
     pub(crate) snapshots: BTreeSet<Offset>,
     /// Files to sync before replacing any segment. Otherwise a crash could lose a record after the older record that it
