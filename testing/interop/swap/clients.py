@@ -13,6 +13,8 @@ OFFSETS_S = 10
 # During shutdown Kafka briefly reports no brokers. librdkafka then drops its only one, and a consumer that is validating its offset
 # may wait forever.
 STALLED_S = 5
+# A producer may wait forever too. After this long, it is asked whether it still has a broker.
+CALL_S = 10
 NOT_YET = {'NOT_LEADER_OR_FOLLOWER', 'UNKNOWN_TOPIC_OR_PARTITION', 'COORDINATOR_LOAD_IN_PROGRESS', 'COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR',
            'LEADER_NOT_AVAILABLE', 'REQUEST_TIMED_OUT'}
 # With the default recovery strategy, send_offsets_to_transaction waits for the dropped broker until the next one stops too.
@@ -68,18 +70,24 @@ class LoadWriter:
     def begin_instance(self):
         self.producer = Producer(self.conf)
         with self.gate:
-            self.retry(lambda: self.producer.init_transactions(PATIENCE_S))
+            self.retry(self.producer, self.producer.init_transactions)
         self.instances += 1
 
     @staticmethod
-    def retry(call):
+    def retry(producer, call):
+        """Repeats a call behind the gate, where a broker runs. Gives up early only if the producer cannot even get metadata."""
         deadline = time.time() + PATIENCE_S
         while True:
             try:
-                return call()
+                return call(CALL_S)
             except KafkaException as e:
                 if not e.args[0].retriable() or time.time() > deadline:
                     raise
+                try:
+                    producer.list_topics(timeout=CALL_S)
+                except KafkaException:
+                    print('a producer has dropped its only broker, and is replaced', flush=True)
+                    raise e from None
                 time.sleep(0.02)
 
     def transaction(self, number):
@@ -94,7 +102,7 @@ class LoadWriter:
                 self.producer.poll(0)
             with self.gate:
                 ending = commit
-                self.retry(lambda: self.producer.commit_transaction(PATIENCE_S) if commit else self.producer.abort_transaction(PATIENCE_S))
+                self.retry(self.producer, self.producer.commit_transaction if commit else self.producer.abort_transaction)
             self.outcome[number] = commit
         except KafkaException as e:
             self.failed(number, e.args[0], ending)
@@ -104,7 +112,7 @@ class LoadWriter:
             self.outcome[number] = False
             try:
                 with self.gate:
-                    self.retry(lambda: self.producer.abort_transaction(PATIENCE_S))
+                    self.retry(self.producer, self.producer.abort_transaction)
                 return
             except KafkaException:
                 pass
@@ -169,7 +177,7 @@ class Pipeline:
             self.workers += 1
             try:
                 with self.gate:
-                    LoadWriter.retry(lambda: producer.init_transactions(PATIENCE_S))
+                    LoadWriter.retry(producer, producer.init_transactions)
                 consumer.subscribe(['steady'])
                 self.copy(consumer, producer)
             except KafkaException:
@@ -190,7 +198,7 @@ class Pipeline:
             at = [p for p in consumer.position(consumer.assignment()) if p.offset >= 0]
             producer.send_offsets_to_transaction(at, consumer.consumer_group_metadata(), OFFSETS_S)
             with self.gate:
-                LoadWriter.retry(lambda: producer.commit_transaction(PATIENCE_S))
+                LoadWriter.retry(producer, producer.commit_transaction)
             self.commits += 1
 
     @staticmethod
