@@ -11,7 +11,7 @@ import subprocess
 import threading
 import time
 
-import confluent_client
+from . import confluent_client
 from .contract import PAUSE_S, Adapter, Lacks, Record, ensure, steps
 
 NAME = 'kcat'
