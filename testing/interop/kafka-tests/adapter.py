@@ -128,7 +128,11 @@ class Adapter:
         options = ['-XX:SharedArchiveFile=%s' % (WORK / shape.name / 'classes.jsa'), '-Dhopeless=%s' % ','.join(hopeless),
                    '-Dfencepost.joins=%s' % (name == JOINING)]
         results = self.launch(shape, name, options, [methods, name])
-        crashes = [f'{test.method}: {outcome.reason[:300]}' for test, outcome in results.items() if 'fencepost exited with' in outcome.reason]
+        # A broker refuses to start in a cluster whose format is too old.
+        refused = {test for test, outcome in own.items() if outcome.reason.startswith('needs an older format') and test in results and
+                   'fencepost exited with 4]' in results[test].reason and 'fencepost did not start' in results[test].reason}
+        crashes = [f'{test.method}: {outcome.reason[:300]}' for test, outcome in results.items()
+                   if 'fencepost exited with' in outcome.reason and test not in refused]
         assert not crashes, f'no retry excuses a crash: {crashes}'
         again = sorted({test.method for test in wanted if results.get(test, Outcome('', '')).verdict != 'pass'})
         if again:
