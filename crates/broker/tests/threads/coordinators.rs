@@ -194,9 +194,15 @@ fn a_topic_is_created_once() {
 /// the thread that submitted it finds the records durable.
 #[test]
 fn a_topic_that_exists_is_visible() {
-    let stage = Stage::new(&World::new(), Cell::new(0));
+    let fresh = || Stage::new(&World::new(), Cell::new(0));
+    let shared = RefCell::new(fresh());
     give_way_before("Applier");
     explore(10 * SCHEDULES, move || {
+        // Each round adds a topic, and a debug build checks all of them after every change.
+        if shared.borrow().own.get() == 100 {
+            shared.replace(fresh());
+        }
+        let stage = Rc::clone(&shared.borrow());
         stage.own.update(|number| number + 1);
         let create_twice = |Stage { world, own: number }: &Stage<Cell<u32>>| {
             let name = number.get().to_string();
