@@ -447,6 +447,7 @@ fn a_failed_sync_of_a_segment_loses_no_journaled_record() {
 }
 
 /// The kernel tells one caller of a failed sync. The cleaner must not trust a name that a sync round has lost.
+/// Covers: journal/failed-sync
 #[test]
 fn no_sync_succeeds_after_one_has_failed() {
     for is_directory in [false, true] {
