@@ -238,6 +238,34 @@ fn a_replicated_log_keeps_the_batch_that_a_truncation_makes_the_last() {
     assert_eq!(writer.shape(), ["0-0 [0]", "1-1 []", "2-2 [2]", "3-3 [3]"]);
 }
 
+/// C6: the batch that begins an epoch stays for ever. As a marker without a record it would stop Python's consumers, and with
+/// its producer it would give a new replica a stale sequence or an open transaction.
+#[test]
+fn a_placeholder_has_no_producer() {
+    let firsts: [fn(&mut Writer<MemoryDisk>) -> Offset; 3] = [
+        |writer| writer.idempotent(9, &[("a", Some("1"))]),
+        |writer| writer.transactional(9, 0, &[("a", Some("1"))]),
+        |writer| writer.end(9, 0, true, 0),
+    ];
+    for first in firsts {
+        let mut writer = Writer::new(MemoryDisk::new(), LogConfig { is_replicated: true, ..compacted() });
+        first(&mut writer);
+        let leader_epoch = batch_at(&writer, 0).unwrap().header().leader_epoch;
+        writer.end(9, 1, true, 0);
+        writer.plain(&[("a", Some("2"))]);
+        writer.log.producer_states_mut().expire(Millis(writer.now_ms + 100_000_000), 86_400_000);
+        for _ in 0..4 {
+            writer.roll();
+            writer.clean();
+            writer.now_ms += DELETE_RETENTION_MS;
+        }
+        assert_eq!(writer.shape()[..2], ["0-0 []", "2-2 [2]"]);
+        assert_eq!(batch_at(&writer, 0).unwrap().header().leader_epoch, leader_epoch);
+        rebuild(&mut writer);
+        assert!(writer.log.producer_states().producer(ProducerId(9)).is_none());
+    }
+}
+
 /// C3, producer-state traps 35 and 36: the marker of a producer without data keeps its record past its horizon, until
 /// the producer expires. A rebuild would ignore an emptied marker and let a zombie write.
 /// Covers: producer-state trap 35

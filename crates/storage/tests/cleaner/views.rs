@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fencepost_partition::DescribedProducer;
 use fencepost_records::{Batch, Batches, EndTxnMarker};
 use fencepost_storage::{Disk, Log};
-use fencepost_types::Offset;
+use fencepost_types::{Offset, ProducerEpoch, ProducerId, Sequence};
 
 use crate::common::*;
 
@@ -76,6 +76,7 @@ fn records(batches: &[Batch]) -> BTreeMap<Offset, String> {
 }
 
 /// Retained batches keep their offset ranges, producers, epochs and sequences, and retained records are unchanged.
+/// A placeholder has neither records nor a producer.
 pub fn check_kept(before: &[Batch], after: &[Batch]) {
     let identity = |batch: &Batch| {
         let header = batch.header();
@@ -87,7 +88,12 @@ pub fn check_kept(before: &[Batch], after: &[Batch]) {
         before.iter().map(|batch| (batch.base_offset(), identity(batch))).collect();
     for batch in after {
         batch.verify_crc().unwrap();
-        assert_eq!(known.get(&batch.base_offset()), Some(&identity(batch)));
+        let mut wanted = known[&batch.base_offset()];
+        if batch.header().record_count == 0 && !batch.header().has_producer_id() {
+            (wanted.3, wanted.4.0, wanted.4.1) =
+                ((ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE), false, false);
+        }
+        assert_eq!(identity(batch), wanted);
     }
     let (before, after) = (records(before), records(after));
     for (offset, record) in &after {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fencepost_partition::LastRecord;
 use fencepost_records::{Batch, BatchBuilder, BatchHeader, Compression, Record, RecordIter};
-use fencepost_types::{Millis, Offset, ProducerId};
+use fencepost_types::{Millis, Offset, ProducerEpoch, ProducerId, Sequence};
 
 use super::key_offsets::KeyOffsets;
 use super::transactions::ControlUse;
@@ -38,25 +38,19 @@ pub(crate) struct Keeper<'a> {
 }
 
 impl Keeper<'_> {
-    /// Decides what to retain of a control batch. A landmark stays, if only empty: it ends a replacement (C4), or
-    /// begins a leader epoch.
+    /// Decides what to retain of a control batch. A landmark leaves at least a placeholder: it ends a replacement (C4), or
+    /// begins a leader epoch (C6).
     pub(crate) fn control(&self, batch: &Batch, used: ControlUse, is_landmark: bool) -> Result<Kept, String> {
         let header = batch.header();
         let is_pinned = self.is_last_of_producer(header);
         let is_past = header.delete_horizon().is_some_and(|horizon| horizon <= self.horizon_max);
         match used {
             ControlUse::Needed => Ok(Kept::Whole),
-            ControlUse::Empty if is_pinned || is_landmark => Ok(Kept::Whole),
-            ControlUse::Empty => Ok(Kept::Nothing),
+            ControlUse::Empty if is_pinned => Ok(Kept::Whole),
+            ControlUse::Empty => removed(header, is_landmark),
             // C3: keep the record, because a rebuild cannot recover the epoch from an emptied marker.
             ControlUse::Outlived if is_past && is_pinned => Ok(Kept::Whole),
-            ControlUse::Outlived if is_past => {
-                if is_landmark {
-                    emptied(header)
-                } else {
-                    Ok(Kept::Nothing)
-                }
-            }
+            ControlUse::Outlived if is_past => removed(header, is_landmark),
             ControlUse::Outlived if header.delete_horizon().is_some() => Ok(Kept::Whole),
             ControlUse::Outlived => rewrite(batch, Some(self.new_horizon()), &records_of(batch)?, |_| true),
         }
@@ -65,14 +59,13 @@ impl Keeper<'_> {
     /// Decides what to retain of a data batch. `is_aborted` is whether its transaction was aborted.
     pub(crate) fn data(&self, batch: &Batch, is_aborted: bool, is_landmark: bool) -> Result<Kept, String> {
         let header = batch.header();
-        let must_stay = is_landmark || self.is_last_of_producer(header);
-        let must_stay_empty = || match must_stay {
-            false => Ok(Kept::Nothing),
+        let without_records = || match self.is_last_of_producer(header) {
+            false => removed(header, is_landmark),
             true if header.record_count == 0 => Ok(Kept::Whole),
             true => emptied(header),
         };
         if is_aborted {
-            return must_stay_empty();
+            return without_records();
         }
         // Differs from Kafka, which rewrites such a batch. Here that would need all its decompressed records in memory.
         let records = match batch.records() {
@@ -91,7 +84,7 @@ impl Keeper<'_> {
         }
         let needs_horizon = has_tombstone && header.delete_horizon().is_none();
         match (kept, gone) {
-            (0, _) => must_stay_empty(),
+            (0, _) => without_records(),
             (_, 0) if !needs_horizon => Ok(Kept::Whole),
             (_, _) => {
                 let new_horizon = needs_horizon.then(|| self.new_horizon());
@@ -162,6 +155,22 @@ fn rewrite(
         }
     }
     builder.build().map(Kept::Rewritten).map_err(|error| error.to_string())
+}
+
+/// What is left of a batch that nothing depends on. A landmark's placeholder has its offsets and leader epoch, but no
+/// producer: it may stay for ever, and a new replica would take it for a live producer or an open transaction. It is no
+/// control batch either, because aiokafka and kafka-python fail on an empty one.
+fn removed(header: &BatchHeader, is_landmark: bool) -> Result<Kept, String> {
+    if !is_landmark {
+        return Ok(Kept::Nothing);
+    }
+    emptied(&BatchHeader {
+        attributes: header.attributes.with_transactional(false).with_control(false),
+        producer_id: ProducerId::NONE,
+        producer_epoch: ProducerEpoch::NONE,
+        base_sequence: Sequence::NONE,
+        ..*header
+    })
 }
 
 /// An empty batch with the same header, except for the codec and timestamps.

@@ -23,12 +23,12 @@
 //! - C3: the batch that a live producer's state depends on is retained. A data batch may be emptied, but a marker stays
 //!   whole, because a rebuild ignores an emptied marker (producer-state traps 35 and 36). Differs from Kafka, which
 //!   empties the marker too.
-//! - C4: the last batch of every replacement is retained, emptied if necessary. A segment thus extends to the next one,
+//! - C4: the last batch of every replacement is retained, at least as an empty placeholder. A segment thus extends to the next one,
 //!   and the offsets of an interrupted replacement show which segments it replaces. Differs from Kafka, which retains
 //!   only the last batch of a pass and may leave a segment empty (storage-formats §6, trap 7).
 //! - C5: a crash at any point leaves the log as it was before a replacement or as it is after it.
-//! - C6: a replicated log also retains, emptied if necessary, the first batch of each leader epoch, and each producer's last
-//!   batch in the cleaned range. A copy of it then has the same epochs, and after a truncation the same sequences.
+//! - C6: a replicated log also retains the first batch of each leader epoch, at least as a placeholder, and each producer's
+//!   last batch in the cleaned range. A copy of it then has the same epochs, and after a truncation the same sequences.
 //!
 //! Source: Kafka Cleaner, CleanedTransactionMetadata, LogCleanerManager; KIP-58, KIP-98, KIP-354, KIP-534.
 
