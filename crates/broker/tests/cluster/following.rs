@@ -195,6 +195,63 @@ fn a_follower_restarts_if_it_diverges_below_the_leaders_log_start() {
     c.assert_replicas_equal("t", 0);
 }
 
+/// The leader's log starts inside the uncommitted tail, or at its end. What the follower has below that start is deleted, but it
+/// would leave a transaction open for ever.
+#[test]
+fn an_uncommitted_transaction_below_the_leaders_log_start_is_forgotten() {
+    for (tail, later) in [(2, 0), (3, 0), (3, 1)] {
+        let c = Cluster::with(2, &[("transaction.partition.verification.enable", "false")]);
+        c.create_topic("t", &[&[2, 1]], &[]);
+        assert_eq!(c.produce("t", 0, -1, &["a"]), 0);
+        c.cut(2, 1);
+        for sequence in 0..tail {
+            let records = batch((7, 0), sequence, true, c.wall(), &["lost"]);
+            c.client(2).call(11, &requests::produce(Some("id"), 1, vec![("t", 0, records)]));
+        }
+        assert_eq!(c.node(2).standing("t", 0).log_end_offset.0, i64::from(1 + tail));
+        c.stop(2);
+        c.heal();
+        c.run_until(|| c.isr("t", 0) == [1]);
+        c.advance_ms(100);
+        (0..2 + later).for_each(|_| assert_eq!(c.produce("t", 0, -1, &["b"]), 0));
+        delete_records(&c, "t", 0, 3);
+        c.start(2);
+        c.run_until(|| c.isr("t", 0).len() == 2 && c.node(2).standing("t", 0).log_start_offset == Offset(3));
+        assert_eq!(c.node(2).standing("t", 0), c.node(1).standing("t", 0));
+    }
+}
+
+/// The batch that began the next epoch was deleted before the leader copied the log, and the log starts in a compacted gap.
+#[test]
+fn an_uncommitted_tail_in_a_gap_at_the_log_start_is_dropped() {
+    let c = Cluster::with(3, &[("log.cleaner.backoff.ms", "1000")]);
+    c.create_topic("t", &[&[2, 1, 3]], &[SMALL_SEGMENTS, ("cleanup.policy", "compact,delete")]);
+    c.advance_ms(100);
+    let keyed = |key: &[u8]| single_batch(c.wall(), Some(key), b"value");
+    append(&c, None, keyed(b"first"));
+    c.stop(3);
+    c.cut(2, 1);
+    for key in [b"1", b"2", b"3"] {
+        c.client(2).call(11, &requests::produce(None, 1, vec![("t", 0, keyed(key))]));
+    }
+    c.kill(2);
+    c.heal();
+    c.run_until(|| c.leader("t", 0) == 1);
+    c.advance_ms(100);
+    for _ in 0..8 {
+        append(&c, None, keyed(b"key"));
+    }
+    c.advance_ms(3_000);
+    delete_records(&c, "t", 0, 2);
+    c.start(3);
+    c.run_until(|| c.isr("t", 0).len() == 2);
+    c.stop(1);
+    c.start(2);
+    c.run_until(|| c.isr("t", 0) == [2, 3]);
+    let bases = c.batches(2, "t", 0).into_iter().map(|batch| batch.base_offset().0);
+    assert_eq!(bases.filter(|base| *base >= 2).collect::<Vec<_>>(), [7, 8]);
+}
+
 /// Producer state and the last stable offset are the leader's, whatever the follower's own limits.
 /// Covers: cluster/F7
 #[test]

@@ -141,6 +141,9 @@ impl Replica {
         if !state.is_at(position) {
             return Err(Setback::Outdated);
         }
+        if state.has_unverifiable_tail(high_watermark, log_start_offset) {
+            return Err(Setback::Truncate(TruncationTarget::LeaderStart(log_start_offset)));
+        }
         let (start_before, end_before) = (state.log.log_start_offset(), state.log.log_end_offset());
         let setback = match state.log.append_as_follower(cx.now, batches) {
             Ok(()) => {
@@ -314,6 +317,19 @@ impl ReplicaState {
             last_fetched_epoch: self.log.last_fetched_epoch().unwrap_or(LeaderEpoch::NONE),
             log_start_offset: self.log.log_start_offset(),
         })
+    }
+
+    /// Whether this log may diverge below the leader's log start, where the leader has forgotten the epochs. Uncommitted batches
+    /// there would leave a transaction open for ever. After compaction the leader may not know of those above it either.
+    ///
+    /// Differs from Kafka, whose follower keeps them.
+    fn has_unverifiable_tail(&self, leader_high_watermark: Offset, leader_start: Offset) -> bool {
+        let end = self.log.log_end_offset();
+        // A replica that may be in the ISR must keep what is not deleted. For it, the leader has no gap at its log start.
+        let can_start_over = end <= leader_start || end < leader_high_watermark;
+        self.log.high_watermark() < leader_start.min(end)
+            && can_start_over
+            && self.log.last_fetched_epoch() != Some(self.leader_epoch)
     }
 
     fn is_at(&self, position: FetchPosition) -> bool {
