@@ -61,6 +61,8 @@ public final class AbortedFetch {
     try (KafkaProducer<byte[], byte[]> producer = producer(bootstrap, "aborted-fetch-last")) {
       producer.beginTransaction();
       producer.send(new ProducerRecord<>(topic, 0, null, LAST));
+      // Without a flush, the client now and then sends EndTxn before the record, which every broker refuses.
+      producer.flush();
       producer.commitTransaction();
     }
   }

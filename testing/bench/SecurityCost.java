@@ -55,6 +55,8 @@ final class SecurityCost {
             long began = System.nanoTime();
             producer.beginTransaction();
             producer.send(record);
+            // Without a flush, the client now and then sends EndTxn before the record, which every broker refuses.
+            producer.flush();
             producer.commitTransaction();
             nanos[n] = System.nanoTime() - began;
         }

@@ -97,6 +97,8 @@ final class Dev {
             producer.initTransactions();
             producer.beginTransaction();
             producer.send(new ProducerRecord<>("orders", "paid"));
+            // Without a flush, the client now and then sends EndTxn before the record, which every broker refuses.
+            producer.flush();
             producer.commitTransaction();
         }
     }
