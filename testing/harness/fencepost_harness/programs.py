@@ -36,6 +36,14 @@ def installed(name: str, version: str, install: Callable[[pathlib.Path], object]
     return directory
 
 
+def debian(name: str) -> None:
+    """Installs Debian's package of this name, unless the program is there. Only root can."""
+    if not shutil.which(name):
+        for arguments in (['update'], ['install', '--yes', '--no-install-recommends', name]):
+            done = subprocess.run(['apt-get', *arguments], env=os.environ | {'DEBIAN_FRONTEND': 'noninteractive'})
+            assert done.returncode == 0, f'{name} is not on the PATH; install it'
+
+
 def npm(name: str, version: str) -> pathlib.Path:
     """The `node_modules` directory with a package from npm."""
     def install(directory: pathlib.Path) -> None:

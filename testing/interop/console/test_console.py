@@ -1,7 +1,6 @@
 """Checks the console in headless Chromium and `fencepost top` in tmux, against a broker with a hanging transaction."""
 import os
 import pathlib
-import shutil
 import statistics
 import subprocess
 import time
@@ -27,12 +26,9 @@ PAGES = '''stuck stuck?skip=500 partition?topic=wide&partition=0 timeline?topic=
 
 @pytest.fixture(scope='module')
 def node_modules():
-    """Installs the browser, tmux and Playwright, and returns the NODE_PATH. Debian's packages can be installed only by root."""
+    """Installs the browser, tmux and Playwright, and returns the NODE_PATH."""
     for name in ('chromium', 'tmux'):
-        if not shutil.which(name):
-            for arguments in (['update'], ['install', '--yes', '--no-install-recommends', name]):
-                done = subprocess.run(['apt-get', *arguments], env=os.environ | {'DEBIAN_FRONTEND': 'noninteractive'})
-                assert done.returncode == 0, f'{name} is not on the PATH; install it'
+        programs.debian(name)
     return programs.npm('playwright-core', PLAYWRIGHT)
 
 

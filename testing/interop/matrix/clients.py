@@ -64,6 +64,8 @@ CLIENTS: dict[str, str | Callable[[], list[str]]] = {
 def adapter(lab: Lab, client: str) -> Any:
     """What python/contract.py describes. A program starts at the first `connect`, and is killed after the test."""
     source = CLIENTS[client]
+    if client == 'kcat':
+        programs.debian('kcat')
     if isinstance(source, str):
         return importlib.import_module(f'.python.{source}', __package__)
     process = importlib.import_module('.python.remote', __package__).Process(source())

@@ -5,7 +5,6 @@ It has no calls for topics and for the offsets of a group; those are made and re
 import asyncio
 import json
 import re
-import shutil
 import signal
 import subprocess
 import threading
@@ -22,16 +21,12 @@ FORMAT = '%p|%o|%k|%s|%h\\n'
 
 
 def version():
-    if not shutil.which('kcat'):
-        return ''
     said = subprocess.run(['kcat', '-V'], capture_output=True, text=True, check=False, timeout=CALL_S).stdout
     kcat, librdkafka = re.search(r'Version (\S+)', said), re.search(r'librdkafka (\S+)', said)
     return '%s (librdkafka %s)' % (kcat.group(1), librdkafka.group(1))
 
 
 async def connect(bootstrap):
-    if not shutil.which('kcat'):
-        raise Lacks('kcat is not installed here (Debian: kcat)')
     return Client(bootstrap)
 
 
