@@ -70,7 +70,8 @@ fn verify_producers(replica: &Replica, windows: KnownWindows, some_evicted: bool
     let mut replayed = ProducerStates::new(Offset(0));
     let (mut base_offsets, mut last_marker) = (BTreeSet::new(), Offset::NONE);
     let read = replica.for_each_batch(Offset(0), |batch| {
-        base_offsets.insert(batch.base_offset());
+        // The cleaner's placeholder for a batch has no producer, and begins no transaction.
+        base_offsets.extend(batch.header().has_producer_id().then(|| batch.base_offset()));
         if batch.header().is_control() {
             last_marker = batch.base_offset();
         }
