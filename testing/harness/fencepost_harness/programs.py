@@ -36,12 +36,12 @@ def installed(name: str, version: str, install: Callable[[pathlib.Path], object]
     return directory
 
 
-def debian(name: str) -> None:
-    """Installs Debian's package of this name, unless the program is there. Only root can."""
-    if not shutil.which(name):
+def debian(name: str, file: pathlib.Path | None = None) -> None:
+    """Installs Debian's package of this name, which only root can, unless its file or else the program of that name is there."""
+    if not (file.exists() if file else shutil.which(name)):
         for arguments in (['update'], ['install', '--yes', '--no-install-recommends', name]):
             done = subprocess.run(['apt-get', *arguments], env=os.environ | {'DEBIAN_FRONTEND': 'noninteractive'})
-            assert done.returncode == 0, f'{name} is not on the PATH; install it'
+            assert done.returncode == 0, f'{name} is missing; install it'
 
 
 def npm(name: str, version: str) -> pathlib.Path:

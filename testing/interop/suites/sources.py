@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import tarfile
 
+from fencepost_harness import programs
 from fencepost_harness.paths import KAFKA
 
 FRANZ_GO = 'github.com/twmb/franz-go@v1.22.3'
@@ -20,7 +21,7 @@ EDITS = {
                    'rd_kafka_NewTopic_new(topicname, partition_cnt, RD_MIN(replication_factor, 1),'),
 }
 BUILD_S = 3600
-# Debian package rapidjson-dev. Without it librdkafka omits some tests, including those for transactions.
+# Without it librdkafka omits some tests, including those for transactions.
 RAPIDJSON = pathlib.Path('/usr/include/rapidjson/schema.h')
 
 
@@ -85,8 +86,7 @@ def build(name, folder):
     elif name == 'sarama':
         run(['go', 'test', '-tags', 'functional', '-c', '-o', 'suite.test', '.'], folder)
     else:
-        if not RAPIDJSON.exists():
-            raise AssertionError('librdkafka: no rapidjson (Debian: rapidjson-dev)')
+        programs.debian('rapidjson-dev', RAPIDJSON)
         run(['./configure'], folder)
         run(['make', '-j2', 'libs'], folder)
         run(['make', '-C', 'tests', '-j2', 'build'], folder)
