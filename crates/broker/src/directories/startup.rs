@@ -214,7 +214,9 @@ pub(crate) fn set_aside_strays(
                 let placed = placement(cluster, replicas, image, &name.topic, partition);
                 let may_be_new = placed.is_dispensable || placed.accepts_loss || placed.directory != Some(log_dir.directory_id());
                 let is_earlier = |id| !cluster.is_standalone() && topic.is_some_and(|it| are_unrelated(it.id, id));
-                !directory.topic_id.is_some_and(|id| may_be_new || is_earlier(id))
+                // Before the first sync, a power cut can lose the id alone. Opening the log would give it the present topic's.
+                let is_unsynced = log_dir.offset(Checkpoint::RecoveryPoint, name).is_none_or(|point| point.0 == 0);
+                !directory.topic_id.map_or(is_unsynced && placed.is_dispensable, |id| may_be_new || is_earlier(id))
             };
             if !is_ours && log_dir.remembers_data(name) && partition.is_some_and(is_needed) {
                 // The directory's topic id is damaged. Opening the log reports that.

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use fencepost_kit::{Cluster, batch, requests, single_batch};
 use fencepost_protocol::messages::{DeleteRecordsRequest, FetchRequest, delete_records_request};
 use fencepost_records::BatchBuilder;
+use fencepost_storage::Disk;
 use fencepost_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, TopicPartition};
 
 const TIMED_OUT: i16 = ErrorCode::RequestTimedOut.code();
@@ -250,6 +251,22 @@ fn an_uncommitted_tail_in_a_gap_at_the_log_start_is_dropped() {
     c.run_until(|| c.isr("t", 0) == [2, 3]);
     let bases = c.batches(2, "t", 0).into_iter().map(|batch| batch.base_offset().0);
     assert_eq!(bases.filter(|base| *base >= 2).collect::<Vec<_>>(), [7, 8]);
+}
+
+/// A power cut can keep the records and the checkpointed high watermark of a young topic, but not its id.
+#[test]
+fn records_without_a_topic_id_do_not_enter_a_recreated_topic() {
+    let c = pair(&[("replica.high.watermark.checkpoint.interval.ms", "100")], &[]);
+    assert_eq!(c.produce("t", 0, -1, &["old"]), 0);
+    c.advance_ms(1_000);
+    c.kill(2);
+    c.disk(2, 0).remove("t-0/partition.metadata").unwrap();
+    c.run_until(|| c.isr("t", 0) == [1]);
+    c.delete_topic("t");
+    c.create_topic("t", &[&[1, 2]], &[]);
+    c.advance_ms(100);
+    assert_eq!(c.produce("t", 0, -1, &["new"]), 0);
+    rejoin(&c, 2);
 }
 
 /// Producer state and the last stable offset are the leader's, whatever the follower's own limits.
