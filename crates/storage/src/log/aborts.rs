@@ -55,7 +55,8 @@ impl Log {
         let Some(segment) = self.floor_index(offset).map(|at| &self.segments[at]) else { return Ok(true) };
         let Some(batch) = find_batch(segment, offset)? else { return Ok(true) };
         let header = &batch.header;
-        let is_cleaned = header.base_offset > offset;
+        let is_placeholder = header.record_count == 0 && !header.has_producer_id();
+        let is_cleaned = header.base_offset > offset || is_placeholder;
         let is_data = header.is_transactional() && !header.is_control();
         let is_producer = (header.producer_id == entry.producer_id) == is_own;
         Ok(is_cleaned || (header.base_offset == offset && is_data && is_producer))

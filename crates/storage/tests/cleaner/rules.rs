@@ -266,6 +266,24 @@ fn a_placeholder_has_no_producer() {
     }
 }
 
+/// The index of a later segment may name a placeholder as a transaction's first batch. A start need not write it again.
+#[test]
+fn a_placeholder_does_not_discredit_a_transaction_index() {
+    let mut writer = Writer::new(MemoryDisk::new(), LogConfig { is_replicated: true, ..compacted() });
+    writer.transactional(9, 0, &[("a", Some("1"))]);
+    writer.transactional(9, 0, &[("a", Some("2"))]);
+    writer.roll();
+    writer.end(9, 0, false, 0);
+    writer.clean();
+    assert!(!batch_at(&writer, 0).unwrap().header().has_producer_id());
+    writer.sync();
+    let path = format!("t-0/{}", writer.files().iter().rfind(|name| name.ends_with(".txnindex")).unwrap());
+    let before = writer.disk.open(&path).unwrap();
+    writer.reopen(clean());
+    before.truncate(0).unwrap();
+    assert_eq!(writer.disk.open(&path).unwrap().bytes().unwrap(), 0, "it is another file");
+}
+
 /// C3, producer-state traps 35 and 36: the marker of a producer without data keeps its record past its horizon, until
 /// the producer expires. A rebuild would ignore an emptied marker and let a zombie write.
 /// Covers: producer-state trap 35
