@@ -225,6 +225,11 @@ pub(crate) fn set_aside_strays(
             if !is_ours && is_suspect {
                 tracing::warn!(partition = %name, "kept a directory of an unknown partition, because the metadata may have lost records");
             } else if !is_ours {
+                let is_other = topic.is_none_or(|it| directory.topic_id.is_some_and(|id| are_unrelated(it.id, id)));
+                if !is_other && log_dir.remembers_data(name) {
+                    // These may be the records for which the controller would elect this replica.
+                    replicas.emptied.lock().insert(name.clone());
+                }
                 strays.push(directory.partition);
             }
         }

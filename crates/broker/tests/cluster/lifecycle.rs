@@ -163,6 +163,31 @@ fn records_lost_after_a_clean_stop_make_it_unclean() {
     }
 }
 
+/// Nor is one that starts empty because its topic id is damaged, or gone together with its recovery point.
+#[test]
+fn records_set_aside_after_a_clean_stop_make_it_unclean() {
+    for is_gone in [false, true] {
+        let cluster = Cluster::new(2);
+        cluster.create_topic("t", &[&[2, 1]], &[("min.insync.replicas", "2")]);
+        assert_eq!(cluster.produce("t", 0, -1, &["a"]), 0);
+        cluster.advance_ms(1_000);
+        cluster.stop(1);
+        assert!(cluster.partition("t", 0).eligible_leader_replicas.contains(&BrokerId(1)));
+        let disk = cluster.disk(1, 0);
+        let mut text = disk.content("t-0/partition.metadata");
+        let at = text.len() - 5;
+        text[at] = if text[at] == b'A' { b'B' } else { b'A' };
+        disk.put("t-0/partition.metadata", if is_gone { &[] } else { &text });
+        for file in disk.files().iter().filter(|file| is_gone && file.starts_with("recovery-point")) {
+            disk.remove(file).unwrap();
+        }
+        cluster.cut(1, 2);
+        cluster.start(1);
+        assert!(disk.files().iter().any(|file| file.contains("-stray/")), "{is_gone}");
+        assert!(!cluster.partition("t", 0).eligible_leader_replicas.contains(&BrokerId(1)), "{is_gone}");
+    }
+}
+
 /// During a long recovery heartbeats go on, ask for the fence, and report no offset although the log is being fetched.
 ///
 /// Covers: cluster/F5, cluster/F14
