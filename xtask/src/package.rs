@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 
 use crate::summary::Summary;
-use crate::{conformance, dist, process, python, tools, workspace};
+use crate::{conformance, dist, prerequisites, process, python, tools, workspace};
 
 const CARGO_DEB: &str = "3.8.0";
 /// Time limit for the checks of one package.
@@ -27,6 +27,10 @@ pub struct Package {
 
 /// Leaves the image and the Debian package in `dist` below the build directory.
 pub fn run(options: &Package) -> Result<Summary> {
+    if options.names.iter().any(|name| name == "image") {
+        // Before the long build, and outside the checks' namespace, which has no network.
+        prerequisites::install_buildah()?;
+    }
     let (scratch, output) = (workspace::scratch("package")?, workspace::target_dir().join("dist"));
     let executable = match &options.executable {
         Some(path) => workspace::root().join(path),

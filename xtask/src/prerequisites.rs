@@ -103,7 +103,17 @@ const BY_HAND: Need = Need { name: "", about: "", probe: "", version_min: [0, 0]
 
 /// Installs what is missing. The error names everything that could not be installed.
 pub fn install() -> Result<Summary> {
-    let mut missing = missing_of(NEEDS.iter().collect(), &path()?);
+    provide(NEEDS)?;
+    Ok(Summary { line: "setup: everything that the tests need is there".into(), passed: 1, failed: 0 })
+}
+
+/// Installs what `cargo xtask package` needs for the image. No other task does.
+pub fn install_buildah() -> Result<()> {
+    provide(&[Need { about: "Buildah", probe: "buildah --version", debian: &["buildah"], ..BY_HAND }])
+}
+
+fn provide(needs: &[Need]) -> Result<()> {
+    let mut missing = missing_of(needs.iter().collect(), &path()?);
     for source in [from_conda, from_debian] {
         if missing.is_empty() {
             break;
@@ -112,7 +122,7 @@ pub fn install() -> Result<Summary> {
         missing = missing_of(missing, &path()?);
     }
     ensure!(missing.is_empty(), complaint(&missing));
-    Ok(Summary { line: "setup: everything that the tests need is there".into(), passed: 1, failed: 0 })
+    Ok(())
 }
 
 /// Starts this program anew with the installed programs on its `PATH`, unless they are there already.
