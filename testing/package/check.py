@@ -9,6 +9,7 @@ No container engine or systemd runs here. A process gets the root, user, variabl
 import configparser
 import contextlib
 import fcntl
+import gzip
 import json
 import os
 import pathlib
@@ -27,6 +28,7 @@ sys.path.insert(0, str(REPOSITORY / 'testing/bench'))
 
 from first_commit import commit  # noqa: E402
 
+# Compressed, as it is pulled. The executable alone is larger, because it is built for speed (decision 59).
 IMAGE_BYTES_MAX = 20_000_000
 # systemd rates a unit from 0 (locked down) to 100.
 EXPOSURE_MAX = 20
@@ -97,9 +99,9 @@ def image(scratch, context, archive):
     for name, service in services.items():
         container(tree, scratch / name, config, service)
         print(f'OK image as {name}: commits, is healthy, stops and restarts')
-    size = archive.stat().st_size
-    assert size < IMAGE_BYTES_MAX, f'the image has {size} bytes'
-    print(f'OK {archive.name}: {size / 1e6:.1f} MB')
+    size, compressed = archive.stat().st_size, len(gzip.compress(archive.read_bytes()))
+    assert compressed < IMAGE_BYTES_MAX, f'the compressed image has {compressed} bytes'
+    print(f'OK {archive.name}: {size / 1e6:.1f} MB, {compressed / 1e6:.1f} MB compressed')
 
 
 def container(tree, path, config, service):
