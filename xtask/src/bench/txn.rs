@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -19,8 +19,6 @@ use crate::{interop, process, workspace};
 const STEP_MAX: Duration = Duration::from_secs(120);
 /// Length of one measurement.
 const SECONDS: u32 = 10;
-/// Attempts per measurement. The Java client occasionally fails by sending EndTxn before its record.
-const ATTEMPTS: usize = 3;
 /// Matches Kafka's default durability.
 const PAGE_CACHE: &str = "fencepost.durability=page-cache";
 /// Gives Kafka the durability of `fsync`: each batch is on disk when it is acknowledged.
@@ -133,7 +131,7 @@ pub fn run(runs: usize, fencepost: Option<&Path>) -> Result<Summary> {
             let log = scratch.join("broker.log");
             let mut answering = Answering::start(contender, fencepost, &data, &log, &examples)?;
             for (row, client) in Client::ALL.into_iter().enumerate() {
-                let figures = measure_again(client, &examples, answering.address)?;
+                let figures = measure(client, &examples, answering.address).with_context(|| client.name())?;
                 println!(
                     "bench: {}: {}: {:.0} a second",
                     contender.name(),
@@ -229,24 +227,8 @@ fn examples() -> Result<PathBuf> {
     Ok(workspace::target_dir().join("release/examples"))
 }
 
-fn measure_again(client: Client, examples: &Path, address: SocketAddr) -> Result<Figures> {
-    let mut attempt = 1;
-    loop {
-        match measure(client, examples, address) {
-            Err(error) if attempt < ATTEMPTS => println!("bench: {}, again: {error:#}", client.name()),
-            done => return done.with_context(|| client.name()),
-        }
-        attempt += 1;
-    }
-}
-
 fn measure(client: Client, examples: &Path, address: SocketAddr) -> Result<Figures> {
     let address = address.to_string();
-    // A new name each time: an attempt that failed leaves its topic.
-    let topic = |client: &str| -> Result<String> {
-        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
-        Ok(format!("{client}-{}", since.as_millis()))
-    };
     let python = |topic: &str, seconds: u32| -> Result<Command> {
         let mut command = Command::new(interop::interpreter()?);
         command.arg("-B").arg(workspace::root().join("testing/bench/back_to_back.py"));
@@ -260,15 +242,14 @@ fn measure(client: Client, examples: &Path, address: SocketAddr) -> Result<Figur
             command
         }
         Client::Raw => {
-            let topic = topic("raw")?;
-            ensure!(process::succeeds(&mut python(&topic, 0)?, STEP_MAX)?, "no topic for the raw client");
+            ensure!(process::succeeds(&mut python("raw", 0)?, STEP_MAX)?, "no topic for the raw client");
             let mut command = Command::new(examples.join("back_to_back"));
-            command.args([&address, &topic, &SECONDS.to_string()]);
+            command.args([&address, "raw", &SECONDS.to_string()]);
             command
         }
-        Client::Librdkafka => python(&topic("librdkafka")?, SECONDS)?,
+        Client::Librdkafka => python("librdkafka", SECONDS)?,
         Client::LibrdkafkaReads => {
-            let mut command = python(&topic("reads")?, SECONDS)?;
+            let mut command = python("reads", SECONDS)?;
             command.arg("read");
             command
         }

@@ -72,6 +72,8 @@ final class JavaLoad {
                 producer.beginTransaction();
                 // Taking the partitions in turn gives every cluster the same mix of local and remote leaders.
                 producer.send(new ProducerRecord<>(topic, done % partitions, null, value));
+                // Without a flush, the client now and then sends EndTxn before the record, which every broker refuses.
+                producer.flush();
                 producer.commitTransaction();
             } else {
                 producer.send(new ProducerRecord<>(topic, value), (metadata, error) -> failure.compareAndSet(null, error));

@@ -46,6 +46,8 @@ final class Transactions {
     private static void one(KafkaProducer<String, String> producer, String topic) {
         producer.beginTransaction();
         producer.send(new ProducerRecord<>(topic, 0, null, "one record"));
+        // Without a flush, the client now and then sends EndTxn before the record, which every broker refuses.
+        producer.flush();
         producer.commitTransaction();
     }
 }
