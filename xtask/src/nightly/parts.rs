@@ -97,7 +97,8 @@ const LISTED: &[Part] = &[
     // The benchmarks publish their figures, so the effort does not shrink them.
     task("bench", "bench", 60, "The table of docs/performance.md, against Kafka").alone(),
     task("bench-start", "bench start", 45, "Start time and memory, against Kafka").alone().within("bench"),
-    task("bench-txn", "bench txn", 90, "Transactions per second, against Kafka").alone(),
+    // The table has the same loads against a tuned Kafka, except those of librdkafka, whose own timers set their rate.
+    task("bench-txn", "bench txn", 90, "Transactions per second, against Kafka").alone().within("bench"),
     task("bench-security", "bench security", 45, "The cost of TLS and ACLs, against Kafka").alone(),
     task("bench-compaction", "bench compaction", 45, "Disk use after a million commits").alone(),
     task("bench-metadata", "bench metadata", 45, "The cost of a million metadata changes").alone(),
