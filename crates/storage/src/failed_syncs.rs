@@ -2,7 +2,8 @@
 //!
 //! The kernel drops what it could not write, and tells only one caller. The next sync succeeds, although the data is gone. Sync
 //! rounds, the journal and the cleaner sync the same files and directories on different threads, so one of them could give up
-//! the last copy of acknowledged records before the log directory is offline.
+//! the last copy of acknowledged records before the log directory is offline. A partition's directory also gets a note, so that the
+//! next process does not trust what the page cache shows of it.
 
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
@@ -10,24 +11,45 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use fencepost_types::Millis;
 
-use crate::disk::{DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace};
+use crate::disk::{
+    DirEntry, Disk, DiskError, DiskErrorKind, DiskFile, DiskLock, DiskResult, DiskSpace, join, parent,
+};
+use crate::file_name::FAILED_SYNC_FILE;
 
 /// `disk`, on which no sync succeeds after one has met an I/O error.
 pub(crate) fn remember_failed_syncs(disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
-    Arc::new(WatchedDisk { disk, failure: Arc::default() })
+    let failure = Arc::new(Failure { disk: Arc::clone(&disk), first: OnceLock::new() });
+    Arc::new(WatchedDisk { disk, failure })
 }
 
 /// The first I/O error of a sync on the disk.
-#[derive(Debug, Default)]
-struct Failure(OnceLock<DiskError>);
+#[derive(Debug)]
+struct Failure {
+    disk: Arc<dyn Disk>,
+    first: OnceLock<DiskError>,
+}
 
 impl Failure {
-    fn watch(&self, sync: impl FnOnce() -> DiskResult<()>) -> DiskResult<()> {
-        match sync() {
-            Err(error) if error.kind == DiskErrorKind::Io => Err(self.0.get_or_init(|| error).clone()),
-            // Read afterwards, so that a failure on another thread meanwhile counts too.
-            synced => self.0.get().cloned().map_or(synced, Err),
+    /// Passes on the result of a sync. `directory_of` finds the directory to note from the path in an error.
+    fn watch(&self, synced: DiskResult<()>, directory_of: fn(&str) -> &str) -> DiskResult<()> {
+        let Err(mut error) = synced else {
+            // Read after the sync, so that a failure on another thread meanwhile counts too.
+            return self.first.get().cloned().map_or(Ok(()), Err);
+        };
+        if error.kind == DiskErrorKind::Io {
+            self.first.get_or_init(|| error.clone());
         }
+        let directory = directory_of(&error.path);
+        let may_have_dropped = matches!(error.kind, DiskErrorKind::Io | DiskErrorKind::NoSpace);
+        // The note needs no sync: it matters only as long as the page cache lasts.
+        if may_have_dropped
+            && !directory.is_empty()
+            && self.disk.create(&join(directory, FAILED_SYNC_FILE)).is_err()
+        {
+            error.text += "; mount the disk again before a restart";
+            return Err(error);
+        }
+        Err(self.first.get().cloned().unwrap_or(error))
     }
 }
 
@@ -79,7 +101,7 @@ impl Disk for WatchedDisk {
     }
 
     fn sync_dir(&self, path: &str) -> DiskResult<()> {
-        self.failure.watch(|| self.disk.sync_dir(path))
+        self.failure.watch(self.disk.sync_dir(path), |path| path)
     }
 
     fn lock(&self, path: &str) -> DiskResult<Box<dyn DiskLock>> {
@@ -93,7 +115,7 @@ impl Disk for WatchedDisk {
 
 impl DiskFile for WatchedFile {
     fn sync(&self) -> DiskResult<()> {
-        self.failure.watch(|| self.file.sync())
+        self.failure.watch(self.file.sync(), parent)
     }
 
     fn write_at(&self, position: u64, slices: &[&[u8]]) -> DiskResult<()> {

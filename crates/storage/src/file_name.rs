@@ -5,6 +5,8 @@ use fencepost_types::{Offset, TopicPartition};
 
 pub(crate) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
 pub(crate) const METADATA_FILE: &str = "partition.metadata";
+/// An empty file in a partition's directory, in which a sync has failed. Kafka ignores it.
+pub(crate) const FAILED_SYNC_FILE: &str = "fencepost.failed-sync";
 
 /// The largest valid offset, chosen so that offset arithmetic cannot overflow. A file name or batch with a larger one
 /// is invalid.

@@ -48,6 +48,7 @@ struct Machine {
     generation: u64,
     locked: BTreeSet<String>,
     now: Millis,
+    has_failed_directory_sync: bool,
 }
 
 impl TestDisk {
@@ -59,6 +60,7 @@ impl TestDisk {
             generation: 0,
             locked: BTreeSet::new(),
             now: Millis::NONE,
+            has_failed_directory_sync: false,
         };
         Self { machine: Arc::new(Mutex::new(machine)), faults: Faults::default() }
     }
@@ -104,8 +106,14 @@ impl TestDisk {
     /// [`Self::crash`] under another model, decided by the disk's own generator.
     pub fn crash_with(&self, model: CrashModel) {
         self.kill();
-        let Machine { tree, rng, .. } = &mut *self.machine();
+        let Machine { tree, rng, has_failed_directory_sync, .. } = &mut *self.machine();
         tree.crash(model, rng);
+        *has_failed_directory_sync = false;
+    }
+
+    /// Whether the sync of a directory has failed since the last crash.
+    pub fn has_failed_directory_sync(&self) -> bool {
+        self.machine().has_failed_directory_sync
     }
 
     /// Whether a crash would lose nothing.
@@ -191,11 +199,12 @@ impl Disk for TestDisk {
     }
 
     fn sync_dir(&self, path: &str) -> DiskResult<()> {
-        let Machine { tree, rng, .. } = &mut *self.machine();
+        let Machine { tree, rng, has_failed_directory_sync, .. } = &mut *self.machine();
         let mut plan = self.faults.plan();
         plan.take_handle("sync", path)?;
         let directory = tree.directory("sync", path)?;
         plan.sync(path, &mut tree.directories[directory], rng)
+            .inspect_err(|_| *has_failed_directory_sync = true)
     }
 
     fn lock(&self, path: &str) -> DiskResult<Box<dyn DiskLock>> {

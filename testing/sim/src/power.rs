@@ -76,7 +76,7 @@ impl World {
             Ok(broker) => broker,
             Err(error) if self.faults.fail_sync_permille > 0 => {
                 self.note(&format!("the start fails: {error}"));
-                return self.lose(Accident::MachineCrash);
+                return self.lose_after_failed_sync();
             }
             Err(error) => panic!("the broker failed to recover: {error}"),
         };
@@ -178,20 +178,26 @@ impl World {
         }
         match stopped {
             Ok(()) => self.lose(Accident::CleanStop),
-            Err(_) if self.faults.fail_sync_permille > 0 => self.lose(Accident::MachineCrash),
+            Err(_) if self.faults.fail_sync_permille > 0 => self.lose_after_failed_sync(),
             Err(error) => panic!("a clean stop must not fail: {error}"),
         }
     }
 
-    /// Handles a fatal engine error. The only valid cause is an injected sync failure, which is treated as a
-    /// machine crash.
+    /// Handles a fatal engine error. The only valid cause is an injected sync failure.
     pub(crate) fn stopped_by_itself(&mut self, sentence: &str) {
         let has_failed_sync = self.node.as_ref().is_some_and(|node| node.has_failed_sync);
         assert!(
             self.faults.fail_sync_permille > 0 || has_failed_sync,
             "the broker stopped by itself: {sentence}"
         );
-        self.lose(Accident::MachineCrash);
+        self.lose_after_failed_sync();
+    }
+
+    /// An operator restarts the machine, or a supervisor only the process. A journaling file system that cannot sync a
+    /// directory shuts down, and loses its cache when it is mounted again.
+    fn lose_after_failed_sync(&mut self) {
+        let reboots = self.disk.has_failed_directory_sync() || self.accidents.is_multiple_of(4);
+        self.lose(if reboots { Accident::MachineCrash } else { Accident::ProcessKill });
     }
 
     /// Passes the fault rates to the disk.

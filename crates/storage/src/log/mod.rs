@@ -22,6 +22,7 @@ mod repair;
 mod replay;
 mod report;
 mod retire;
+mod rewrite;
 mod salvage;
 mod search;
 mod segment_check;

@@ -13,6 +13,7 @@ use super::old_format::refuse_old_format;
 use super::read::{damaged, missing};
 use super::replay::{Verified, repair_magic};
 use super::report::Cut;
+use super::rewrite::rewrite_after_failed_sync;
 use super::sync::SyncStep;
 use super::torn::{has_unwritten_start, is_torn_tail};
 use super::{EPOCH_FILE, Log, METADATA_FILE, segment_files};
@@ -71,10 +72,11 @@ impl Log {
         let log_start_offset = Offset(recovery.log_start_offset.0.clamp(0, OFFSET_MAX));
         let recovery = Recovery { log_start_offset, ..recovery };
         let mut log = Self::absent(disk, partition, topic_id, config, Offset(0));
-        match log.disk.list(&log.directory) {
+        let entries = match log.disk.list(&log.directory) {
             Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(log),
             listed => listed?,
         };
+        rewrite_after_failed_sync(&*log.disk, &log.directory, &entries, recovery.recovery_point)?;
         log.cleaner_checkpoint = recovery.cleaner_checkpoint;
         log.cleaner_entries.lock().extend(recovery.cleaner_checkpoint.map(|_| log.partition.clone()));
         log.check_metadata(recovery.durable_end())?;

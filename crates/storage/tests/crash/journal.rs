@@ -446,6 +446,47 @@ fn a_failed_sync_of_a_segment_loses_no_journaled_record() {
     }
 }
 
+/// Without a reboot the page cache shows what the disk lacks. Records that are acknowledged later must not rest on that.
+/// Covers: journal/restart-after-failed-sync
+#[test]
+fn a_restart_writes_again_what_a_failed_sync_has_dropped() {
+    let mut failures = 0;
+    for (seed, rolls) in (0..100).flat_map(|seed| [(seed, false), (seed, true)]) {
+        let mut node =
+            Node::start(&Node::warm().killed(), 1 << 20, if rolls { 70_200 } else { 1 << 20 }).unwrap();
+        node.append(0, &[9; LARGE_BYTES]).unwrap();
+        node.disk.seed(seed);
+        node.disk.faults.set_rates(ErrorRates { sync_error_permille: 300, ..ErrorRates::default() });
+        failures += usize::from(node.sync(0).is_err());
+        node.disk.faults.set_rates(ErrorRates::default());
+        let mut node = Node::start(&node.killed(), 1 << 20, 1 << 20).unwrap();
+        assert!(!node.disk.files().iter().any(|path| path.contains("failed-sync")));
+        node.append(0, b"acknowledged").unwrap();
+        node.sync(0).unwrap();
+        node.disk.crash(seed);
+        assert!(values_after_restart(&node.disk) == node.values, "seed {seed}, rolls: {rolls}");
+    }
+    assert!(failures > 100, "{failures}");
+}
+
+#[test]
+fn a_full_disk_is_rewritten_in_place() {
+    for seed in 0..10 {
+        // Not yet in the journal, whose replay would cut the batch off.
+        let mut node = Node::start(&Node::warm().killed(), 1 << 20, 1 << 20).unwrap();
+        node.append(0, &[9; LARGE_BYTES]).unwrap();
+        node.disk.seed(seed);
+        node.disk.faults.set_rates(ErrorRates { sync_error_permille: 1000, ..ErrorRates::default() });
+        node.log_dir.disk().open(SEGMENT).unwrap().sync().unwrap_err();
+        node.disk.faults.set_rates(ErrorRates::default());
+        let (values, disk) = (node.values.clone(), node.killed());
+        disk.faults.fail_writes(Some(&format!("{SEGMENT}.tmp")));
+        Node::start(&disk, 1 << 20, 1 << 20).unwrap();
+        disk.crash(seed);
+        assert!(values_after_restart(&disk) == values, "seed {seed}");
+    }
+}
+
 /// The kernel tells one caller of a failed sync. The cleaner must not trust a name that a sync round has lost.
 /// Covers: journal/failed-sync
 #[test]
