@@ -36,6 +36,8 @@ struct Thread {
     reported: Option<Tasks>,
     /// The tasks that it had yet to open when it reported them as not held, and lost the response. It may still open them.
     disowned: Tasks,
+    /// The tasks that it has lost since its last response. It may have got them back, at a new assignment epoch (trap 8).
+    taken: Tasks,
 }
 
 struct Application {
@@ -76,6 +78,7 @@ impl Application {
                     Ok(reply) => {
                         thread.epoch = reply.member_epoch;
                         thread.disowned.clear();
+                        thread.taken.clear();
                         thread.reported = Some(thread.running.clone());
                         thread.told = reply.tasks.unwrap_or(thread.told.clone());
                     }
@@ -104,15 +107,21 @@ impl Application {
         for (at, thread) in self.threads.clone().iter().enumerate() {
             let member_id = self.member_id(at);
             let Some(member) = members.iter().find(|member| *member.member_id == member_id) else { continue };
+            let is_taken = |task: &&Task| !member.assignment.contains(task);
+            self.threads[at].taken.extend(thread.told.iter().filter(is_taken).cloned());
             for task in &thread.running {
                 let partition = task.id.partition.0;
-                if thread.disowned.contains(task)
-                    && !member.assignment.contains(task)
-                    && (task.role != TaskRole::Active
-                        || self.g.commit(&member_id, thread.epoch, "in", partition)
-                            == ErrorCode::StaleMemberEpoch)
-                {
-                    continue;
+                if thread.disowned.contains(task) && self.threads[at].taken.contains(task) {
+                    let is_harmless = match task.role {
+                        TaskRole::Active => {
+                            self.g.commit(&member_id, thread.epoch, "in", partition)
+                                == ErrorCode::StaleMemberEpoch
+                        }
+                        _ => !member.assignment.contains(task),
+                    };
+                    if is_harmless {
+                        continue;
+                    }
                 }
                 assert!(in_process.insert((at / THREADS_PER_PROCESS, task.id.clone())), "{task:?}");
                 if task.role == TaskRole::Active {
